@@ -3,10 +3,12 @@
 //! A pid file holds the process id and the start time of the process. A signal is therefore never sent to another
 //! process that later got the same id.
 
+use std::env;
 use std::fs::{self, File};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
@@ -14,6 +16,12 @@ use rustix::process::{Pid, Signal, kill_process};
 
 /// Longest time that a daemon may take for a clean stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Number of daemons that share the processors of this machine, in a small cluster.
+const DAEMONS: usize = 8;
+/// The variable with which users set the number of threads of a daemon's runtime. By default, a daemon has one thread for each
+/// processor, as if it had the machine to itself. The threads of all daemons together would mostly wake one another.
+const THREADS: &str = "TOKIO_WORKER_THREADS";
 
 /// Prefix of the names of S3 gateways.
 pub(super) const GATEWAY: &str = "s3";
@@ -71,7 +79,11 @@ impl Daemon {
         };
         let log = File::options().append(true).create(true).open(self.log());
         let log = log.with_context(|| format!("cannot write {}", self.log().display()))?;
+        let threads = env::var(THREADS).unwrap_or_else(|_| {
+            available_parallelism().map_or(1, |processors| processors.get().div_ceil(DAEMONS)).to_string()
+        });
         let child = Command::new(program)
+            .env(THREADS, threads)
             .args(role_argument)
             .arg("--config")
             .arg(self.home.join(role).with_extension("toml"))
