@@ -29,8 +29,9 @@ fn stream(to: &mut [u8], from: &[u8]) {
         // SAFETY: both are 64 bytes, one borrowed for writing and at a multiple of 64. Every x86-64 has the instructions.
         #[allow(unsafe_code)]
         unsafe {
-            let quarters = [0, 1, 2, 3].map(|at| _mm_loadu_si128(from.add(at)));
-            quarters.into_iter().enumerate().for_each(|(at, quarter)| _mm_stream_si128(to.add(at), quarter));
+            for quarter in 0..4 {
+                _mm_stream_si128(to.add(quarter), _mm_loadu_si128(from.add(quarter)));
+            }
         }
     }
     to_last.copy_from_slice(last);
