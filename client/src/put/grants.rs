@@ -88,7 +88,8 @@ mod tests {
     /// with each use.
     #[test]
     fn grants_are_used_for_a_while() {
-        let (tenant, bucket): (TenantName, BucketName) = ("dijon".parse().unwrap(), "archive".parse().unwrap());
+        let (tenant, bucket): (TenantName, BucketName) =
+            ("dijon".parse().unwrap(), "archive".parse().unwrap());
         let (mut grants, start) = (Grants::default(), Monotonic::new(Duration::from_secs(5)));
         assert!(grants.reuse(&tenant, &bucket, start).is_none());
         grants.keep(&tenant, &bucket, &grant(3), start);
@@ -110,7 +111,8 @@ mod tests {
     /// A grant for objects of one kind is not kept, because it would be used for objects of the other kind.
     #[test]
     fn grants_for_one_kind_are_not_kept() {
-        let (tenant, bucket): (TenantName, BucketName) = ("dijon".parse().unwrap(), "archive".parse().unwrap());
+        let (tenant, bucket): (TenantName, BucketName) =
+            ("dijon".parse().unwrap(), "archive".parse().unwrap());
         let (mut grants, now) = (Grants::default(), Monotonic::default());
         let only_large = Grant { small_bytes_max: 65_536, ..grant(3) };
         let only_small = Grant { groups: Vec::new(), small_groups: grant(3).groups, ..only_large.clone() };

@@ -222,7 +222,8 @@ impl<'a, E: Env> Put<'a, E> {
             return Ok((grant, is_small));
         }
         let is_longer = !grant.small_groups.is_empty();
-        let size = if is_longer { Size::Known(grant.size_of_kind(false)) } else { Size::AtLeast(feed.totals().0) };
+        let size =
+            if is_longer { Size::Known(grant.size_of_kind(false)) } else { Size::AtLeast(feed.totals().0) };
         let grant = self.open(size, &[]).await?;
         let is_small = self.is_small(feed, &grant).await?;
         Ok((grant, is_small))
