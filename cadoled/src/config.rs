@@ -29,10 +29,33 @@ pub struct Config {
     /// The log settings.
     #[serde(default)]
     pub log: Log,
+    /// The network settings. Version 0.1.0 refuses the section, so it is written only where it matters.
+    #[serde(default, skip_serializing_if = "Network::is_default")]
+    pub network: Network,
     /// A metadata server.
     pub meta: Option<Meta>,
     /// A storage node.
     pub node: Option<Node>,
+}
+
+/// The network settings.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Network {
+    /// Whether the daemon uses TCP beside QUIC.
+    pub tcp: bool,
+}
+
+impl Default for Network {
+    fn default() -> Self {
+        Self { tcp: true }
+    }
+}
+
+impl Network {
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// openraft warns at each heartbeat to an unreachable peer. The daemon itself reports such peers more clearly.
@@ -521,13 +544,14 @@ mod tests {
     #[test]
     fn page_is_right() {
         // A new section needs a table here and on the page.
-        let Config { tls: _, log: _, meta: _, node: _ } = check(NODE).expect("valid");
+        let Config { tls: _, log: _, network: _, meta: _, node: _ } = check(NODE).expect("valid");
         let tls = "tls = { ca = 'ca', certificate = 'c', key = 'k' }\n";
         let meta = "meta = { id = 1, listen = 'a:1', data = 'd' }\n";
         let node = "[node]\nid = 1\nrack = 'r'\nlisten = 'a:1'\nmetas = ['a:2']\ndata = 'd'\n";
         for (section, file) in [
             ("[tls]", format!("{meta}[tls]\nca = 'ca'\ncertificate = 'c'\nkey = 'k'\n")),
             ("[log]", format!("{tls}{meta}[log]\n")),
+            ("[network]", format!("{tls}{meta}[network]\n")),
             ("[meta]", format!("{tls}[meta]\nid = 1\nlisten = 'a:1'\ndata = 'd'\n")),
             ("[node]", format!("{tls}{node}disk = [{{ name = 'd', path = 'd' }}]\n")),
             ("[[node.disk]]", format!("{tls}{node}[[node.disk]]\nname = 'd'\npath = 'd'\n")),

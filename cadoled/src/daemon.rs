@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use env::Env;
 use os::{Host, HostOptions};
 use proto::Identity;
 use rustix::fs::{Access, access};
@@ -52,6 +53,7 @@ pub fn run_meta(file: &Path) -> anyhow::Result<End> {
         let mut renewals = Renewals::new()?;
         let options = HostOptions::new(credentials).kv_directory(&meta.data);
         let host = Host::start_caching(options, meta.cache_bytes())?;
+host.net().use_tcp(config.network.tcp);
         let server = meta::Server::start(host.clone(), meta.options()?).await?;
         info!(id = %meta.id, address = server.address(), "metadata server started");
         let mut signals = Signals::new()?;
@@ -98,6 +100,7 @@ pub fn run_node(file: &Path) -> anyhow::Result<End> {
             .only_mounted(node.only_mounted)
             .kv_directory(&node.data);
         let host = Host::start_caching(options, node.cache_bytes())?;
+        host.net().use_tcp(config.network.tcp);
         let server = node::Server::start(host.clone(), node.options()?).await?;
         info!(id = %node.id, address = server.address(), "storage node started");
         let mut signals = Signals::new()?;

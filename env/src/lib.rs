@@ -6,7 +6,7 @@
 //! documentation of each trait is its contract. [`conformance`] (a feature) checks this contract for every
 //! implementation.
 //!
-//! The seam lies above QUIC (ordered streams that can be reset), above the submission ring (owned, aligned
+//! The seam lies above TCP and QUIC (ordered streams that can be reset), above the submission ring (owned, aligned
 //! buffers, batches, an explicit flush) and above RocksDB (get, ordered scan, atomic batch, sync, checkpoint).
 //! These are narrow contracts, which a simulator can keep exactly.
 //!

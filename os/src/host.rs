@@ -110,13 +110,14 @@ impl Host {
     }
 
     /// As [`start`](Self::start), with a limit in bytes for the memory in which all key-value stores together keep
-    /// blocks of their files.
+    /// blocks of their files. The limit of open files is raised, too, because stores and connections need many.
     ///
     /// # Errors
     ///
     /// As [`start`](Self::start).
     #[cfg(feature = "daemon")]
     pub fn start_caching(options: HostOptions, bytes: usize) -> Result<Self, StartError> {
+        crate::limits::raise_open_files();
         let storage = Storage::new(&options, Some(bytes));
         Ok(Self { storage, ..Self::start(options)? })
     }

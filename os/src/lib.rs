@@ -1,7 +1,7 @@
 //! The implementation of `env` for Linux.
 //!
 //! This is the one crate that touches sockets, files, threads, the wall clock and the operating system's randomness.
-//! `Host` bundles QUIC with certificates on both sides, time, randomness and tasks as an [`env::Env`]. As an
+//! `Host` bundles a network with certificates on both sides, time, randomness and tasks as an [`env::Env`]. As an
 //! [`env::DaemonEnv`], it also has disks and RocksDB. Each part passes the suites of `env::conformance`, and so does
 //! its counterpart in the simulator.
 //!
@@ -14,7 +14,7 @@
 //!
 //! | feature | adds |
 //! | --- | --- |
-//! | `net` | `Host`, certificates, QUIC |
+//! | `net` | `Host`, certificates, TLS over TCP, QUIC |
 //! | `aws-lc` | a second cryptographic library: faster on some processors |
 //! | `disks`, `kv`, `daemon` | disks for shards; key-value stores; a `Host` that has both |
 //! | `authority` | the cluster's certificate authority |

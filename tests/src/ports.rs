@@ -11,7 +11,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(200);
 
 /// Waits until the ports of all daemons are free. No other test can take the ports while the returned TCP listener
-/// exists. Daemons use only UDP, so the listener does not disturb them.
+/// exists. The listener has another loopback address than the daemons, so it does not disturb them.
 pub(crate) async fn take(layout: &Layout) -> TcpListener {
     let start = Instant::now();
     loop {
@@ -30,7 +30,7 @@ fn try_take(layout: &Layout) -> Result<TcpListener, (&str, io::Error)> {
     let metas = layout.metas.iter().map(|meta| meta.address.as_str());
     let addresses: Vec<&str> = metas.chain(layout.nodes.iter().map(|node| node.address.as_str())).collect();
     let first = addresses.first().expect("a cluster has a daemon");
-    let turn = TcpListener::bind(first).map_err(|error| (*first, error))?;
+    let turn = TcpListener::bind(first.replace("127.0.0.1", "127.0.0.2")).map_err(|error| (*first, error))?;
     for address in addresses {
         UdpSocket::bind(address).map_err(|error| (address, error))?;
     }

@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::ca::issue_into;
-use crate::config::{Config, Disk, Log, Meta, Node, parse};
+use crate::config::{Config, Disk, Log, Meta, Network, Node, parse};
 use crate::dev::ports;
 
 /// The name in the operator certificate of the development cluster.
@@ -241,6 +241,7 @@ impl Layout {
         Ok(Config {
             tls: paths("..", &format!("node-{}", node.id)),
             log: Log { level: shape.log.clone(), ..Log::default() },
+            network: Network::default(),
             meta: None,
             node: Some(Node {
                 site: "loopback".parse()?,
@@ -270,6 +271,7 @@ fn meta_config(meta: &MetaServer, shape: &Shape) -> anyhow::Result<Config> {
     Ok(Config {
         tls: paths("..", &format!("meta-{}", meta.id)),
         log: Log { level: shape.log.clone(), ..Log::default() },
+        network: Network::default(),
         meta: Some(Meta {
             suspect_after_ms: shape.suspect_after_ms,
             down_after_ms: shape.down_after_ms,

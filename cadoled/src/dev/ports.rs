@@ -5,7 +5,7 @@
 //! therefore chosen below that range.
 
 use std::fs;
-use std::net::UdpSocket;
+use std::net::{TcpListener, UdpSocket};
 
 use anyhow::{Context, bail};
 use env::Rng;
@@ -48,8 +48,11 @@ fn any(count: u32) -> anyhow::Result<Vec<u16>> {
     // The search begins at a random port, so that two clusters created at the same time choose different ports.
     let begin = LOWEST + u16::try_from(OsRng::new().below(u64::from(above - LOWEST)))?;
     let candidates = (begin..above).chain(LOWEST..begin);
-    let held: Vec<(u16, UdpSocket)> =
-        candidates.filter_map(|port| Some((port, hold(port).ok()?))).take(wanted).collect();
+    let held: Vec<(u16, UdpSocket)> = candidates
+        .filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
+        .filter_map(|port| Some((port, hold(port).ok()?)))
+        .take(wanted)
+        .collect();
     if held.len() < wanted {
         bail!("only {} of {wanted} ports are free between {LOWEST} and {above}", held.len());
     }

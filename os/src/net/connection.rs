@@ -1,4 +1,4 @@
-//! Connections and their streams.
+//! Connections and their streams, over either transport.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -9,17 +9,39 @@ use futures_util::FutureExt;
 use proto::Identity;
 
 use super::error::{self, CODE_CLOSED, CODE_GIVEN_UP};
+use super::tcp;
 
-/// A QUIC connection whose peer is known.
+/// A connection, or a half of a stream, of one of the two transports.
+#[derive(Clone)]
+enum Over<Q, T> {
+    Quic(Q),
+    Tcp(T),
+}
+
+/// A connection whose peer is known.
 #[derive(Clone)]
 pub struct OsConnection {
-    connection: quinn::Connection,
+    connection: Over<quinn::Connection, tcp::Connection>,
     peer: Arc<Identity>,
+    address: SocketAddr,
 }
 
 impl OsConnection {
-    pub(super) fn new(connection: quinn::Connection, peer: Identity) -> Self {
-        Self { connection, peer: Arc::new(peer) }
+    pub(super) fn over_quic(connection: quinn::Connection, peer: Identity) -> Self {
+        Self {
+            address: connection.remote_address(),
+            connection: Over::Quic(connection),
+            peer: Arc::new(peer),
+        }
+    }
+
+    pub(super) fn over_tcp(connection: tcp::Connection, peer: Identity, address: SocketAddr) -> Self {
+        Self { connection: Over::Tcp(connection), peer: Arc::new(peer), address }
+    }
+
+    /// True for TLS over TCP, and false for QUIC.
+    pub fn is_tcp(&self) -> bool {
+        matches!(self.connection, Over::Tcp(_))
     }
 }
 
@@ -32,26 +54,48 @@ impl Connection for OsConnection {
     }
 
     fn peer_address(&self) -> String {
-        canonical(self.connection.remote_address()).to_string()
+        canonical(self.address).to_string()
     }
 
     async fn open(&self) -> Result<(OsSendStream, OsRecvStream), NetError> {
-        let (send, recv) = self.connection.open_bi().await.map_err(|e| error::lost(&e))?;
-        Ok((OsSendStream::new(send), OsRecvStream(recv)))
+        match &self.connection {
+            Over::Quic(connection) => {
+                connection.open_bi().await.map(quic_stream).map_err(|e| error::lost(&e))
+            }
+            Over::Tcp(connection) => connection.open().await.map(tcp_stream),
+        }
     }
 
     async fn accept(&self) -> Result<(OsSendStream, OsRecvStream), NetError> {
-        let (send, recv) = self.connection.accept_bi().await.map_err(|e| error::lost(&e))?;
-        Ok((OsSendStream::new(send), OsRecvStream(recv)))
+        match &self.connection {
+            Over::Quic(connection) => {
+                connection.accept_bi().await.map(quic_stream).map_err(|e| error::lost(&e))
+            }
+            Over::Tcp(connection) => connection.accept().await.map(tcp_stream),
+        }
     }
 
     fn close(&self, reason: &str) {
-        self.connection.close(CODE_CLOSED, reason.as_bytes());
+        match &self.connection {
+            Over::Quic(connection) => connection.close(CODE_CLOSED, reason.as_bytes()),
+            Over::Tcp(connection) => connection.close(reason),
+        }
     }
 
     fn is_closed(&self) -> bool {
-        self.connection.close_reason().is_some()
+        match &self.connection {
+            Over::Quic(connection) => connection.close_reason().is_some(),
+            Over::Tcp(connection) => connection.is_closed(),
+        }
     }
+}
+
+fn quic_stream((send, recv): (quinn::SendStream, quinn::RecvStream)) -> (OsSendStream, OsRecvStream) {
+    (OsSendStream { stream: Over::Quic(send), state: Writing::Whole }, OsRecvStream(Over::Quic(recv)))
+}
+
+fn tcp_stream((send, recv): (tcp::SendHalf, tcp::RecvHalf)) -> (OsSendStream, OsRecvStream) {
+    (OsSendStream { stream: Over::Tcp(send), state: Writing::Whole }, OsRecvStream(Over::Tcp(recv)))
 }
 
 /// An IPv4 peer of a socket for both families is written as IPv4.
@@ -77,14 +121,8 @@ enum Writing {
 
 /// The half of a stream that this side writes.
 pub struct OsSendStream {
-    stream: quinn::SendStream,
+    stream: Over<quinn::SendStream, tcp::SendHalf>,
     state: Writing,
-}
-
-impl OsSendStream {
-    fn new(stream: quinn::SendStream) -> Self {
-        Self { stream, state: Writing::Whole }
-    }
 }
 
 impl SendStream for OsSendStream {
@@ -93,7 +131,10 @@ impl SendStream for OsSendStream {
             return Err(NetError::Lost("the stream is finished or was given up".to_owned()));
         }
         self.state = Writing::Torn;
-        self.stream.write_chunk(bytes).await.map_err(error::writing)?;
+        match &mut self.stream {
+            Over::Quic(stream) => stream.write_chunk(bytes).await.map_err(error::writing)?,
+            Over::Tcp(stream) => stream.write(bytes).await?,
+        }
         self.state = Writing::Whole;
         Ok(())
     }
@@ -102,7 +143,10 @@ impl SendStream for OsSendStream {
         if self.state != Writing::Whole {
             return Err(NetError::Lost("the stream is finished or was given up".to_owned()));
         }
-        self.stream.finish().map_err(|error| NetError::Lost(error.to_string()))?;
+        match &mut self.stream {
+            Over::Quic(stream) => stream.finish().map_err(|error| NetError::Lost(error.to_string()))?,
+            Over::Tcp(stream) => stream.finish(),
+        }
         self.state = Writing::Finished;
         Ok(())
     }
@@ -111,21 +155,28 @@ impl SendStream for OsSendStream {
 /// Resets an unfinished stream. quinn would finish it, and the peer would take half a message for a whole one.
 impl Drop for OsSendStream {
     fn drop(&mut self) {
-        if self.state != Writing::Finished {
+        if self.state != Writing::Finished
+            && let Over::Quic(stream) = &mut self.stream
+        {
             // Fails when the stream has failed already.
-            let _ = self.stream.reset(CODE_GIVEN_UP);
+            let _ = stream.reset(CODE_GIVEN_UP);
         }
     }
 }
 
-/// The half of a stream that this side reads. When it is dropped, quinn tells the peer to stop.
-pub struct OsRecvStream(quinn::RecvStream);
+/// The half of a stream that this side reads. Dropping it tells the peer to stop.
+pub struct OsRecvStream(Over<quinn::RecvStream, tcp::RecvHalf>);
 
 impl RecvStream for OsRecvStream {
     async fn read(&mut self, max_bytes: usize) -> Result<Option<Bytes>, NetError> {
         assert!(max_bytes > 0, "a read of at most {max_bytes} bytes would not differ from the end");
-        let chunk = self.0.read_chunk(max_bytes, true).await.map_err(error::reading)?;
-        Ok(chunk.map(|chunk| chunk.bytes))
+        match &mut self.0 {
+            Over::Quic(stream) => {
+                let chunk = stream.read_chunk(max_bytes, true).await.map_err(error::reading)?;
+                Ok(chunk.map(|chunk| chunk.bytes))
+            }
+            Over::Tcp(stream) => stream.read(max_bytes).await,
+        }
     }
 }
 
@@ -133,7 +184,9 @@ impl RecvStream for OsRecvStream {
 /// packet of its own, unless the end has been read.
 impl Drop for OsRecvStream {
     fn drop(&mut self) {
-        // Nothing to do for a stream that has failed, or that the peer has not ended yet.
-        drop(self.0.read_chunk(1, true).now_or_never());
+        if let Over::Quic(stream) = &mut self.0 {
+            // Nothing to do for a stream that has failed, or that the peer has not ended yet.
+            drop(stream.read_chunk(1, true).now_or_never());
+        }
     }
 }

@@ -11,6 +11,11 @@ pub(super) const CODE_REFUSED: VarInt = VarInt::from_u32(1);
 /// The code of a stream that was given up.
 pub(super) const CODE_GIVEN_UP: VarInt = VarInt::from_u32(0);
 
+/// The reason for a connection that this side closed.
+pub(super) const CLOSED_HERE: &str = "closed by this side";
+/// The reason for a connection whose peer sent nothing for too long.
+pub(super) const SILENT: &str = "no sign of life";
+
 /// The QUIC error codes of TLS alerts, RFC 9001 section 4.8.
 const CRYPTO_BASE: u64 = 0x100;
 const CRYPTO_LAST: u64 = 0x1ff;
@@ -70,14 +75,20 @@ pub(super) fn describe(error: &ConnectionError) -> String {
             Some(alert) => peers_alert(alert),
             None => format!("aborted by the peer: {close}"),
         },
-        ConnectionError::ApplicationClosed(close) if close.reason.is_empty() => {
-            "closed by the peer".to_owned()
-        }
-        ConnectionError::ApplicationClosed(close) => format!("closed by the peer: {}", text(&close.reason)),
+        ConnectionError::ApplicationClosed(close) => closed_by_peer(&close.reason),
         ConnectionError::Reset => "the peer has restarted".to_owned(),
-        ConnectionError::TimedOut => "no sign of life".to_owned(),
-        ConnectionError::LocallyClosed => "closed by this side".to_owned(),
+        ConnectionError::TimedOut => SILENT.to_owned(),
+        ConnectionError::LocallyClosed => CLOSED_HERE.to_owned(),
         ConnectionError::CidsExhausted => "too many connections".to_owned(),
+    }
+}
+
+/// Describes a connection that the peer closed for this reason.
+pub(super) fn closed_by_peer(reason: &[u8]) -> String {
+    if reason.is_empty() {
+        "closed by the peer".to_owned()
+    } else {
+        format!("closed by the peer: {}", text(reason))
     }
 }
 

@@ -1,8 +1,9 @@
 //! Accepts connections.
 //!
-//! One task takes incoming connections. Each handshake is a task of its own with a time limit, so that a client that
+//! A task for each transport takes incoming connections. Each handshake is a task of its own with a time limit, so that a client that
 //! is slow, unresponsive or hostile does not delay others.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use env::Listener;
 use proto::Identity;
 use quinn::{ConnectionError, Endpoint, Incoming};
 use rustls::pki_types::CertificateDer;
+use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tracing::{debug, info};
 
@@ -17,29 +19,33 @@ use super::connection::{OsConnection, canonical};
 use super::error::{CODE_CLOSED, CODE_REFUSED, describe};
 use super::refusals::Refusals;
 use super::security::Security;
-use crate::certificate;
+use super::transport::Side;
+use super::{tcp, tls};
 
-/// The most handshakes at the same time.
+/// The most handshakes of each transport at the same time.
 const HANDSHAKES_MAX: usize = 256;
 /// With fewer free places than this, a client must first prove that its address is genuine.
 const HANDSHAKES_RESERVED: usize = HANDSHAKES_MAX / 2;
 /// The time limit of a handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The most connections at one address at the same time. This bounds the memory that all peers together can take.
+/// The most QUIC connections at one address at the same time. This bounds the memory that all peers together can take.
 const CONNECTIONS_MAX: usize = 8192;
 /// The most connections that are established and not accepted yet.
 const BACKLOG: usize = 64;
+/// The pause after the system has failed to accept a connection, for example for lack of file descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Accepts QUIC connections at one address. Dropping it refuses new connections; accepted ones go on.
+/// Accepts connections at one address. Dropping it refuses new connections; accepted ones go on.
 pub struct OsListener {
     accepted: mpsc::Receiver<OsConnection>,
     address: String,
 }
 
 impl OsListener {
-    /// Accepts connections at `endpoint` until the listener is dropped, or until `stopping` becomes true.
+    /// Accepts connections at `endpoint` and `tcp` until the listener is dropped, or until `stopping` becomes true.
     pub(super) fn start(
         endpoint: Endpoint,
+        tcp: Option<TcpListener>,
         address: String,
         security: watch::Receiver<Security>,
         stopping: watch::Receiver<bool>,
@@ -51,8 +57,13 @@ impl OsListener {
             refusals: Arc::new(Refusals::new()),
             security,
         };
-        info!(address, "listening");
-        tokio::spawn(run(endpoint, handshakes, stopping));
+        info!(address, tcp = tcp.is_some(), "listening");
+        if let Some(listener) = tcp {
+            // Sockets that stay silent must not take the places of QUIC's handshakes.
+            let slots = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+            tokio::spawn(run_tcp(listener, Handshakes { slots, ..handshakes.clone() }, stopping.clone()));
+        }
+        tokio::spawn(run_quic(endpoint, handshakes, stopping));
         Self { accepted, address }
     }
 }
@@ -69,7 +80,7 @@ impl Listener for OsListener {
     }
 }
 
-async fn run(endpoint: Endpoint, handshakes: Handshakes, mut stopping: watch::Receiver<bool>) {
+async fn run_quic(endpoint: Endpoint, handshakes: Handshakes, mut stopping: watch::Receiver<bool>) {
     loop {
         let incoming = tokio::select! {
             biased;
@@ -88,6 +99,29 @@ async fn run(endpoint: Endpoint, handshakes: Handshakes, mut stopping: watch::Re
             }
             Some(incoming) => handshakes.admit(incoming),
             None => break,
+        }
+    }
+}
+
+/// A socket for which there is no room is closed. Its peer then connects over QUIC.
+async fn run_tcp(listener: TcpListener, handshakes: Handshakes, mut stopping: watch::Receiver<bool>) {
+    loop {
+        let accepted = tokio::select! {
+            biased;
+            () = stopped(&mut stopping) => return,
+            () = handshakes.accepted.closed() => return,
+            accepted = listener.accept() => accepted,
+        };
+        let Ok((stream, address)) = accepted else {
+            tokio::time::sleep(ACCEPT_PAUSE).await;
+            continue;
+        };
+        match (tcp::Socket::accepted(stream), handshakes.slots.clone().try_acquire_owned()) {
+            (Ok(socket), Ok(slot)) => {
+                tokio::spawn(handshakes.clone().over_tcp(socket, canonical(address), slot, stopping.clone()));
+            }
+            (Err(error), _) => handshakes.refusals.refused(address, error),
+            (_, Err(_)) => handshakes.refusals.refused(address, "too many TCP handshakes at once"),
         }
     }
 }
@@ -115,7 +149,7 @@ impl Handshakes {
         }
         match self.slots.clone().try_acquire_owned() {
             Ok(slot) => {
-                tokio::spawn(self.clone().shake_hands(incoming, slot));
+                tokio::spawn(self.clone().over_quic(incoming, slot));
             }
             Err(_) => self.refuse(incoming, "too many handshakes at once"),
         }
@@ -126,9 +160,7 @@ impl Handshakes {
         incoming.refuse();
     }
 
-    /// Holds `slot` until the connection is accepted, so that connections do not pile up at a service that accepts
-    /// none.
-    async fn shake_hands(self, incoming: Incoming, slot: OwnedSemaphorePermit) {
+    async fn over_quic(self, incoming: Incoming, slot: OwnedSemaphorePermit) {
         let address = canonical(incoming.remote_address());
         let work = async {
             // The endpoint has the certificate with which it was opened. A renewed certificate is used from here on.
@@ -140,10 +172,41 @@ impl Handshakes {
             })?;
             let Ok(place) = self.accepted.reserve().await else { return Ok(()) };
             welcome(&connection).await.map_err(|error| describe(&error))?;
-            debug!(%address, %peer, "connection accepted");
-            place.send(OsConnection::new(connection, peer));
-            Ok::<(), String>(())
+            debug!(%address, %peer, "connection accepted over QUIC");
+            place.send(OsConnection::over_quic(connection, peer));
+            Ok(())
         };
+        self.complete(address, slot, work).await;
+    }
+
+    async fn over_tcp(
+        self,
+        socket: tcp::Socket,
+        address: SocketAddr,
+        slot: OwnedSemaphorePermit,
+        stopping: watch::Receiver<bool>,
+    ) {
+        let work = async {
+            let config = self.security.borrow().tls_server.clone();
+            let socket = socket.secure_server(config).await.map_err(|error| error.to_string())?;
+            let peer = socket.peer()?;
+            let Ok(place) = self.accepted.reserve().await else { return Ok(()) };
+            debug!(%address, %peer, "connection accepted over TCP");
+            let connection = tcp::Connection::start(socket, Side::Server, stopping);
+            place.send(OsConnection::over_tcp(connection, peer, address));
+            Ok(())
+        };
+        self.complete(address, slot, work).await;
+    }
+
+    /// Holds `slot` until the connection is accepted, so that connections do not pile up at a service that accepts
+    /// none.
+    async fn complete(
+        &self,
+        address: SocketAddr,
+        slot: OwnedSemaphorePermit,
+        work: impl Future<Output = Result<(), String>>,
+    ) {
         match tokio::time::timeout(HANDSHAKE_TIMEOUT, work).await {
             Ok(Ok(())) => {}
             Ok(Err(reason)) => self.refusals.refused(address, reason),
@@ -177,11 +240,6 @@ pub(super) async fn await_welcome(connection: &quinn::Connection) -> Result<(), 
 pub(super) fn identify(connection: &quinn::Connection) -> Result<Identity, String> {
     let chain = connection
         .peer_identity()
-        .and_then(|identity| identity.downcast::<Vec<CertificateDer<'static>>>().ok())
-        .ok_or("the peer showed no certificate")?;
-    let own = chain.first().ok_or("the peer showed no certificate")?;
-    match certificate::read(own) {
-        Ok(facts) => Ok(facts.identity),
-        Err(error) => Err(format!("the certificate cannot be used: {error}")),
-    }
+        .and_then(|identity| identity.downcast::<Vec<CertificateDer<'static>>>().ok());
+    tls::identify(&chain.unwrap_or_default())
 }

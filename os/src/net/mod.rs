@@ -1,22 +1,26 @@
-//! The network: QUIC with certificates on both sides, by quinn.
+//! The network: streams with certificates on both sides, on TLS over TCP (`tcp`) or on QUIC, by quinn.
 //!
 //! - Both sides prove their identity with certificates of the cluster's authority (`tls`). There is no plaintext
 //!   mode. `connect` returns when each side has accepted the other.
-//! - There is one socket for all outgoing connections, and one for each address listened on. A connection uses about
-//!   one core at most. A caller that needs more makes several connections.
+//! - A listener offers both transports on the same port number. The side that connects prefers TCP (`dial`).
+//! - QUIC has one socket for all outgoing connections, and one for each address listened on.
+//! - A connection uses about one core at most. A caller that needs more makes several connections.
 //! - A renewed certificate is used for new connections. Existing connections go on.
 //! - A stream that is dropped unfinished is reset, even where quinn would finish it.
 
 mod connection;
+mod dial;
 mod error;
 mod listener;
 mod refusals;
 mod security;
+mod tcp;
 mod tls;
 mod transport;
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -24,15 +28,16 @@ use env::{Expect, Net, NetError};
 use proto::{InvalidInput, Timestamp};
 use quinn::{Endpoint, ServerConfig, TokioRuntime};
 use ring::hmac;
+use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tracing::debug;
+use tracing::{debug, warn};
 
 pub use connection::{OsConnection, OsRecvStream, OsSendStream};
 pub use listener::OsListener;
 
-use crate::certificate;
 use crate::credentials::Credentials;
-use error::{CODE_CLOSED, CODE_REFUSED};
+use dial::Dial;
+use error::CODE_CLOSED;
 use security::Security;
 
 /// The time limit for a connection, name lookup included. It is shorter than the callers' own limit, so that they
@@ -54,6 +59,7 @@ struct Inner {
     client: Endpoint,
     security: watch::Sender<Security>,
     stopping: watch::Sender<bool>,
+    uses_tcp: AtomicBool,
 }
 
 impl OsNet {
@@ -70,7 +76,12 @@ impl OsNet {
             .or_else(|_| endpoint(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), None))
             .map_err(|error| cannot(error.to_string()))?;
         let ((security, _), (stopping, _)) = (watch::channel(security), watch::channel(false));
-        Ok(Self(Arc::new(Inner { client, security, stopping })))
+        Ok(Self(Arc::new(Inner { client, security, stopping, uses_tcp: AtomicBool::new(true) })))
+    }
+
+    /// Sets whether new listeners and connections use TCP beside QUIC, as they do at first.
+    pub fn use_tcp(&self, uses_tcp: bool) {
+        self.0.uses_tcp.store(uses_tcp, Ordering::Relaxed);
     }
 
     /// The credentials of this process.
@@ -127,25 +138,25 @@ impl OsNet {
     async fn connect_one(
         &self,
         address: &str,
-        socket_address: SocketAddr,
+        resolved: SocketAddr,
         expect: &Expect,
     ) -> Result<OsConnection, NetError> {
-        let name = certificate::server_name(expect.role());
-        let config = self.0.security.borrow().client.clone();
-        let connecting = self.0.client.connect_with(config, socket_address, name).map_err(|error| {
-            NetError::Unreachable { address: address.to_owned(), reason: error.to_string() }
-        })?;
-        let connection = connecting.await.map_err(|e| expected(error::connecting(address, &e), expect))?;
-        let untrusted = |reason: String| {
-            connection.close(CODE_REFUSED, reason.as_bytes());
-            NetError::Untrusted { address: address.to_owned(), reason }
-        };
-        let peer = listener::identify(&connection).map_err(untrusted)?;
-        if !expect.accepts(&peer) {
-            return Err(untrusted(format!("{peer} is there, not {expect}")));
+        let (security, stopping) = (self.0.security.borrow().clone(), self.0.stopping.subscribe());
+        let uses_tcp = self.0.uses_tcp.load(Ordering::Relaxed) && !*stopping.borrow();
+        let dial = Dial { address, resolved, expect, security, endpoint: &self.0.client, stopping };
+        if uses_tcp { dial.best().await } else { dial.over_quic().await }
+    }
+
+    /// Listens for TCP beside QUIC. Another program may have the TCP port, which is no reason not to start.
+    async fn listen_tcp(&self, address: SocketAddr) -> Option<TcpListener> {
+        if !self.0.uses_tcp.load(Ordering::Relaxed) {
+            return None;
         }
-        listener::await_welcome(&connection).await.map_err(|e| error::connecting(address, &e))?;
-        Ok(OsConnection::new(connection, peer))
+        let listener = bind_patiently(|| TcpListener::bind(address)).await;
+        if let Err(error) = &listener {
+            warn!(%address, %error, "the TCP port cannot be used: peers connect over QUIC, which takes more processor time");
+        }
+        listener.ok()
     }
 }
 
@@ -154,7 +165,8 @@ impl Net for OsNet {
     type Connection = OsConnection;
 
     async fn connect(&self, address: &str, expect: &Expect) -> Result<OsConnection, NetError> {
-        match tokio::time::timeout(CONNECT_TIMEOUT, self.connect_any(address, expect)).await {
+        // The state of a handshake is large, and would otherwise be a part of the future of every call.
+        match tokio::time::timeout(CONNECT_TIMEOUT, Box::pin(self.connect_any(address, expect))).await {
             Ok(connected) => connected,
             Err(_) => Err(NetError::Unreachable {
                 address: address.to_owned(),
@@ -170,10 +182,12 @@ impl Net for OsNet {
         };
         let found = resolve(address).await.map_err(cannot)?;
         let first = found.first().copied().ok_or_else(|| cannot(io::ErrorKind::AddrNotAvailable.into()))?;
-        let endpoint = listen_patiently(first, &self.0).await.map_err(cannot)?;
+        let Security { credentials, server, .. } = self.0.security.borrow().clone();
+        let server = Some((server, transport::reset_key(credentials.key().secret_der(), first)));
+        let endpoint = bind_patiently(|| async { endpoint(first, server.clone()) }).await.map_err(cannot)?;
         let bound = endpoint.local_addr().map_err(cannot)?;
-        let security = self.0.security.subscribe();
-        Ok(OsListener::start(endpoint, bound.to_string(), security, self.0.stopping.subscribe()))
+        let (tcp, security) = (self.listen_tcp(bound).await, self.0.security.subscribe());
+        Ok(OsListener::start(endpoint, tcp, bound.to_string(), security, self.0.stopping.subscribe()))
     }
 
     fn certificate_end(&self) -> Option<Timestamp> {
@@ -199,16 +213,6 @@ impl WeakNet {
     }
 }
 
-/// Adds the expected peer to the error for a wrong certificate.
-fn expected(error: NetError, expect: &Expect) -> NetError {
-    match error {
-        NetError::Untrusted { address, reason } => {
-            NetError::Untrusted { address, reason: format!("{expect} was expected: {reason}") }
-        }
-        other => other,
-    }
-}
-
 async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
     let found: Vec<_> = tokio::net::lookup_host(address).await?.take(ADDRESSES_MAX).collect();
     if found.is_empty() {
@@ -219,12 +223,10 @@ async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
 
 /// Opens a listening socket. The previous listener at this address may still be closing its connections, so this
 /// waits a while.
-async fn listen_patiently(address: SocketAddr, host: &Inner) -> io::Result<Endpoint> {
-    let security = host.security.borrow().clone();
-    let resets = transport::reset_key(security.credentials.key().secret_der(), address);
+async fn bind_patiently<T, F: Future<Output = io::Result<T>>>(bind: impl Fn() -> F) -> io::Result<T> {
     let deadline = tokio::time::Instant::now() + LISTEN_TIMEOUT;
     loop {
-        match endpoint(address, Some((security.server.clone(), resets.clone()))) {
+        match bind().await {
             Err(error)
                 if error.kind() == io::ErrorKind::AddrInUse && tokio::time::Instant::now() < deadline =>
             {

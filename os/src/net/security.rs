@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::{ClientConfig, ServerConfig};
 
 use super::tls;
@@ -14,6 +15,8 @@ pub(super) struct Security {
     pub(super) credentials: Credentials,
     pub(super) client: ClientConfig,
     pub(super) server: ServerConfig,
+    pub(super) tls_client: Arc<rustls::ClientConfig>,
+    pub(super) tls_server: Arc<rustls::ServerConfig>,
 }
 
 impl Security {
@@ -21,15 +24,18 @@ impl Security {
     ///
     /// When the credentials cannot be used. The text says why.
     pub(super) fn new(credentials: Credentials) -> Result<Self, String> {
-        let mut client = ClientConfig::new(Arc::new(tls::client(&credentials)?));
+        let (tls_client, tls_server) = (tls::client(&credentials)?, tls::server(&credentials)?);
+        let client = QuicClientConfig::try_from(tls_client.clone()).map_err(|error| error.to_string())?;
+        let server = QuicServerConfig::try_from(tls_server.clone()).map_err(|error| error.to_string())?;
+        let mut client = ClientConfig::new(Arc::new(client));
         client.transport_config(Arc::new(transport::config(Side::Client)));
-        let mut server = ServerConfig::with_crypto(Arc::new(tls::server(&credentials)?));
+        let mut server = ServerConfig::with_crypto(Arc::new(server));
         server
             .transport_config(Arc::new(transport::config(Side::Server)))
             .max_incoming(transport::INCOMING_MAX)
             .incoming_buffer_size_total(transport::INCOMING_BYTES_MAX)
             // Servers do not change their addresses, and clients of a data centre do not roam.
             .migration(false);
-        Ok(Self { credentials, client, server })
+        Ok(Self { credentials, client, server, tls_client, tls_server })
     }
 }

@@ -5,11 +5,13 @@
 
 use std::sync::Arc;
 
-use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
+use proto::Identity;
 use rustls::client::{Resumption, WebPkiServerVerifier};
+use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::version::TLS13;
 
+use crate::certificate;
 use crate::credentials::{Credentials, provider};
 
 /// The protocol's name; a later, incompatible protocol has another.
@@ -20,7 +22,7 @@ const ALPN: &[u8] = b"cadole/1";
 /// # Errors
 ///
 /// When the credentials cannot be used. The text says why.
-pub(super) fn client(credentials: &Credentials) -> Result<QuicClientConfig, String> {
+pub(super) fn client(credentials: &Credentials) -> Result<Arc<rustls::ClientConfig>, String> {
     let provider = provider();
     let verifier = WebPkiServerVerifier::builder_with_provider(credentials.roots(), provider.clone())
         .build()
@@ -33,7 +35,7 @@ pub(super) fn client(credentials: &Credentials) -> Result<QuicClientConfig, Stri
         .map_err(|error| error.to_string())?;
     config.alpn_protocols = vec![ALPN.to_vec()];
     config.resumption = Resumption::disabled();
-    QuicClientConfig::try_from(config).map_err(|error| error.to_string())
+    Ok(Arc::new(config))
 }
 
 /// The settings of the side that listens.
@@ -41,7 +43,7 @@ pub(super) fn client(credentials: &Credentials) -> Result<QuicClientConfig, Stri
 /// # Errors
 ///
 /// When the credentials cannot be used. The text says why.
-pub(super) fn server(credentials: &Credentials) -> Result<QuicServerConfig, String> {
+pub(super) fn server(credentials: &Credentials) -> Result<Arc<rustls::ServerConfig>, String> {
     let provider = provider();
     let verifier = WebPkiClientVerifier::builder_with_provider(credentials.roots(), provider.clone())
         .build()
@@ -55,5 +57,18 @@ pub(super) fn server(credentials: &Credentials) -> Result<QuicServerConfig, Stri
     config.alpn_protocols = vec![ALPN.to_vec()];
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
-    QuicServerConfig::try_from(config).map_err(|error| error.to_string())
+    Ok(Arc::new(config))
+}
+
+/// The identity in a chain of certificates that a handshake has verified.
+///
+/// # Errors
+///
+/// When the chain names no holder. The text says why.
+pub(super) fn identify(chain: &[CertificateDer<'_>]) -> Result<Identity, String> {
+    let own = chain.first().ok_or("the peer showed no certificate")?;
+    match certificate::read(own) {
+        Ok(facts) => Ok(facts.identity),
+        Err(error) => Err(format!("the certificate cannot be used: {error}")),
+    }
 }

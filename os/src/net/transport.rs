@@ -1,4 +1,5 @@
-//! The settings of QUIC, and the sockets.
+//! The settings of QUIC, and its sockets. The receive windows and the limit of streams are also part of the protocol over TCP,
+//! whose peers do not announce them.
 //!
 //! One peer can make this process keep [`RECEIVE_WINDOW_BYTES`] that the peer sent and this process has not read, and
 //! [`SEND_WINDOW_BYTES`] that the peer has not acknowledged. One stream has a small part of the receive window, so
@@ -30,21 +31,21 @@ const DATAGRAM_BYTES_MAX: u16 = 6500;
 const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 
 /// The receive window of one connection.
-const RECEIVE_WINDOW_BYTES: u32 = 16 << 20;
+pub(super) const RECEIVE_WINDOW_BYTES: u32 = 16 << 20;
 /// The receive window of one stream.
 ///
 /// A shard of 1 MiB and its header arrive without waiting for more credit.
-const STREAM_RECEIVE_WINDOW_BYTES: u32 = (1 << 20) + (64 << 10);
+pub(super) const STREAM_RECEIVE_WINDOW_BYTES: u32 = (1 << 20) + (64 << 10);
 /// The send window of one connection.
 const SEND_WINDOW_BYTES: u64 = 16 << 20;
 /// The most streams that a peer may have open.
-const STREAMS_MAX: u32 = 256;
+pub(super) const STREAMS_MAX: u32 = 256;
 
-/// Time between two keep-alive packets. The side that connected sends them. Their acknowledgements keep the connection alive on
-/// both sides.
-const KEEP_ALIVE: Duration = Duration::from_secs(1);
+/// Time between two keep-alive packets. Over QUIC, the side that connected sends them, and their acknowledgements keep the
+/// connection alive on both sides.
+pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// A connection is lost after this time without any packet of the peer.
-const IDLE_TIMEOUT_MS: u32 = 5_000;
+pub(super) const IDLE_TIMEOUT_MS: u32 = 5_000;
 /// The assumed round-trip time before the first measurement. The first packet of a handshake is repeated after three
 /// times this duration.
 const INITIAL_RTT: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! QUIC keeps the contract of the network, and strangers do not stop it.
+//! TCP and QUIC keep the contract of the network, and strangers do not stop them.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -15,12 +15,14 @@ use quinn::crypto::rustls::QuicClientConfig;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio::io::AsyncReadExt;
+use tokio::net::{TcpListener, TcpStream};
 
-/// The contract, over IPv4 and IPv6.
+/// The contract, over IPv4 and IPv6, with a listener that offers TCP and with one that does not.
 #[tokio::test(flavor = "multi_thread")]
 async fn contract() {
     let trust = Trust::new();
-    for loopback in ["127.0.0.1", "[::1]"] {
+    for (loopback, tcp) in [("127.0.0.1", true), ("127.0.0.1", false), ("[::1]", true), ("[::1]", false)] {
         // Held so that nobody else takes the port, and never read.
         let silent = UdpSocket::bind(format!("{loopback}:0")).unwrap();
         let case = NetCase {
@@ -29,7 +31,9 @@ async fn contract() {
             address: format!("{loopback}:0"),
             nobody: silent.local_addr().unwrap().to_string(),
         };
-        conformance::net(&trust.host("node/3"), &trust.host("meta/1"), &case).await;
+        let listening = trust.host("node/3");
+        listening.net().use_tcp(tcp);
+        conformance::net(&listening, &trust.host("meta/1"), &case).await;
     }
 }
 
@@ -59,8 +63,8 @@ impl Server {
     }
 }
 
-/// Connects past our own checks, with any certificate or none, and says how it ended.
-async fn barge_in(trust: &Trust, address: SocketAddr, issued: Option<Issued>, alpn: &[u8]) -> String {
+/// The TLS settings of a client with any certificate or none.
+fn any_client(trust: &Trust, issued: Option<Issued>, alpn: &[u8]) -> Arc<rustls::ClientConfig> {
     let mut roots = RootCertStore::empty();
     let ca = trust.issue("operator/alice").ca_pem;
     roots.add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
@@ -79,6 +83,21 @@ async fn barge_in(trust: &Trust, address: SocketAddr, issued: Option<Issued>, al
             .unwrap(),
     };
     config.alpn_protocols = vec![alpn.to_vec()];
+    Arc::new(config)
+}
+
+/// Whether the listener sends a frame to this client over TCP.
+async fn is_welcome_over_tcp(address: SocketAddr, config: Arc<rustls::ClientConfig>) -> bool {
+    let (socket, name) =
+        (TcpStream::connect(address).await.unwrap(), "node.cadole.internal".try_into().unwrap());
+    let Ok(mut stream) = tokio_rustls::TlsConnector::from(config).connect(name, socket).await else {
+        return false;
+    };
+    stream.read_u8().await.is_ok()
+}
+
+/// Connects over QUIC past our own checks, and says how it ended.
+async fn barge_in(address: SocketAddr, config: Arc<rustls::ClientConfig>) -> String {
     let config = quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(config).unwrap()));
     let endpoint = quinn::Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
     let connecting = endpoint.connect_with(config, address, "node.cadole.internal").unwrap();
@@ -104,11 +123,15 @@ async fn strangers_are_refused() {
         ("no certificate", None, b"cadole/1"),
         ("another protocol", genuine(), b"h3"),
     ] {
-        let end = barge_in(&trust, server.address, issued, alpn).await;
+        let config = any_client(&trust, issued, alpn);
+        assert!(!is_welcome_over_tcp(server.address, config.clone()).await, "{what}");
+        let end = barge_in(server.address, config).await;
         assert!(end.contains("aborted by peer"), "{what}: {end}");
         server.still_serves(&trust).await;
     }
-    let end = barge_in(&trust, server.address, genuine(), b"cadole/1").await;
+    let config = any_client(&trust, genuine(), b"cadole/1");
+    assert!(is_welcome_over_tcp(server.address, config.clone()).await);
+    let end = barge_in(server.address, config).await;
     assert_eq!(end, "accepted", "the genuine one is not refused");
 }
 
@@ -184,4 +207,51 @@ async fn a_service_that_does_not_accept_delays_nobody_forever() {
         assert!(connections.len() < 1000, "connections that nobody accepts are bounded");
     };
     assert!(matches!(failed, NetError::Unreachable { .. }), "{failed}");
+}
+
+/// TCP is used exactly if both sides want it.
+#[tokio::test(flavor = "multi_thread")]
+async fn tcp_needs_both_sides() {
+    let (trust, expect) = (Trust::new(), Expect::Role(Role::Node));
+    for (listens, connects) in [(true, true), (true, false), (false, true)] {
+        let (server, client) = (trust.host("node/3"), trust.host("meta/1"));
+        server.net().use_tcp(listens);
+        client.net().use_tcp(connects);
+        let listener = server.net().listen("127.0.0.1:0").await.unwrap();
+        // On a busy machine, QUIC may win a race.
+        let mut used_tcp = false;
+        for _ in 0..10 {
+            used_tcp |= client.net().connect(&listener.address(), &expect).await.unwrap().is_tcp();
+        }
+        assert_eq!(used_tcp, listens && connects);
+    }
+}
+
+/// Another program has the TCP port and never answers. The daemon starts, and its peers reach it over QUIC.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_taken_tcp_port_does_no_harm() {
+    let (trust, other) = (Trust::new(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let (host, address) = (trust.host("node/3"), other.local_addr().unwrap());
+    let listener = host.net().listen(&address.to_string()).await.unwrap();
+    Server { _host: host, listener, address }.still_serves(&trust).await;
+}
+
+/// Sockets that send nothing take all places for TCP handshakes. Clients are served all the same.
+#[tokio::test(flavor = "multi_thread")]
+async fn silent_sockets_do_no_harm() {
+    let trust = Trust::new();
+    let mut server = Server::start(&trust).await;
+    let mut silent = Vec::new();
+    for _ in 0..260 {
+        silent.push(TcpStream::connect(server.address).await.unwrap());
+    }
+    server.still_serves(&trust).await;
+}
+
+/// The error for a storage node that does not run comes from its machine, and not from a time limit.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_does_not_run_is_noticed() {
+    let address = UdpSocket::bind("127.0.0.3:0").unwrap().local_addr().unwrap().to_string();
+    let error = Trust::new().host("meta/1").net().connect(&address, &Expect::Role(Role::Node)).await.err();
+    assert_eq!(error, Some(NetError::Unreachable { address, reason: "no process listens there".to_owned() }));
 }
