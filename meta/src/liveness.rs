@@ -7,6 +7,9 @@
 //! down, so its slots do not wait anew under each leader. A new leader only gives the disk time to return, as long as it takes to
 //! find a node down.
 //!
+//! A node is suspect without any silence when there are two signs that its process has ended: the leader has lost its connection,
+//! and a client reports a failure.
+//!
 //! A node that flaps counts as up later each time ([`Flapping`]), so that clients and the healer need not follow each change.
 //! This rule is off while so many nodes are unresponsive that every node is needed. A disk that answers far later than its peers
 //! is suspect, too ([`Slowness`]).
@@ -76,6 +79,17 @@ struct Heard {
     closed: BTreeMap<DiskId, DiskFailure>,
     /// How full the file systems are that the daemon needs.
     volumes: Vec<wire::Volume>,
+    contact: Contact,
+}
+
+/// The signs, since its last heartbeat, that the process of a node has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Contact {
+    Connected,
+    /// The leader has lost a connection of the node.
+    Disconnected,
+    /// A client has reported a failure, too.
+    Gone,
 }
 
 /// Why a disk does not serve.
@@ -145,9 +159,32 @@ impl Liveness {
         let closed = others.into_iter().filter(|report| !report.failure.is_empty());
         let closed = closed.filter_map(|report| Some((of_name(&report.name)?, DiskFailure::of(&report))));
         let closed = closed.filter(|(disk, _)| !disks.contains_key(disk)).collect();
-        self.nodes
-            .insert(node, Heard { incarnation, at: now, disks: Some(disks), closed, volumes: Vec::new() });
+        self.nodes.insert(node, Heard { disks: Some(disks), closed, ..Heard::unheard(incarnation, now) });
         Ok(())
+    }
+
+    /// Notes that a connection of the node was lost.
+    pub fn disconnected(&mut self, node: NodeId) {
+        if let Some(heard) = self.nodes.get_mut(&node).filter(|heard| heard.contact == Contact::Connected) {
+            heard.contact = Contact::Disconnected;
+        }
+    }
+
+    /// Takes the disks that have failed a client. If one of them is on a disconnected node that the map has as up, all
+    /// disconnected nodes become suspect, so that the client need not try each node of a dead rack. Returns true in that case.
+    pub fn client_failed(&mut self, map: &ClusterMap, disks: &[u32]) -> bool {
+        let mut disks = disks.iter().filter_map(|disk| map.disks().get(&DiskId(*disk)));
+        let is_disconnected = |heard: &Heard| heard.contact != Contact::Connected;
+        let is_news = disks.any(|disk| {
+            map.disk_health(disk.id) == Health::Up && self.nodes.get(&disk.node).is_some_and(is_disconnected)
+        });
+        if is_news {
+            self.nodes
+                .values_mut()
+                .filter(|heard| is_disconnected(heard))
+                .for_each(|heard| heard.contact = Contact::Gone);
+        }
+        is_news
     }
 
     /// Takes over how full the file systems are that the daemon of a node needs, from the latest heartbeat.
@@ -211,6 +248,9 @@ impl Liveness {
         for node in map.nodes().values() {
             let Some(heard) = self.nodes.get(&node.id) else { continue };
             let mut health = self.by_silence(heard, now);
+            if heard.contact == Contact::Gone {
+                health = health.max(Health::Suspect);
+            }
             if heard.disks.is_none() {
                 health = health.max(node.health);
             } else if unsteady.contains(&node.id) {
@@ -389,7 +429,14 @@ impl Liveness {
 
 impl Heard {
     fn unheard(incarnation: Incarnation, now: Monotonic) -> Self {
-        Self { incarnation, at: now, disks: None, closed: BTreeMap::new(), volumes: Vec::new() }
+        Self {
+            incarnation,
+            at: now,
+            disks: None,
+            closed: BTreeMap::new(),
+            volumes: Vec::new(),
+            contact: Contact::Connected,
+        }
     }
 }
 
@@ -536,6 +583,23 @@ mod tests {
         beat(&mut liveness, &up, 1, 26);
         assert_eq!(nodes(liveness.changes(at(26), &map(Health::Down))), [(1, 1), (2, 2)]);
         assert_eq!(liveness.heard_ago(NodeId(1), at(28)), Some(Duration::from_secs(2)));
+    }
+
+    /// Neither a client's word nor a lost connection makes a node suspect. Both together do, until its next heartbeat.
+    #[test]
+    fn two_signs_replace_the_silence() {
+        let (mut liveness, up) = (liveness(), map(Health::Up));
+        beat(&mut liveness, &up, 1, 0);
+        beat(&mut liveness, &up, 2, 0);
+        assert!(!liveness.client_failed(&up, &[1, 2, 3, 99]));
+        liveness.disconnected(NodeId(1));
+        assert!(!liveness.client_failed(&up, &[3]));
+        assert_eq!(liveness.changes(at(0), &up), None);
+        assert!(liveness.client_failed(&up, &[2, 3]));
+        assert_eq!(nodes(liveness.changes(at(0), &up)), [(1, 2)]);
+        assert!(!liveness.client_failed(&map(Health::Suspect), &[2]));
+        beat(&mut liveness, &up, 1, 1);
+        assert_eq!(liveness.changes(at(1), &up), None);
     }
 
     /// A flapping node is suspect for longer after each return. It is not suspect when the cluster needs it.

@@ -118,6 +118,7 @@ fn identity(text: &str) -> Identity {
 impl Cluster {
     /// Creates the machines and processes of the plan. The cluster is not bootstrapped yet.
     pub fn build(world: &World, plan: Plan) -> Arc<Self> {
+        world.network().set_tcp(plan.has_tcp);
         let operator = world.add_host("operator", identity("operator/alice"));
         let late = late::State::new(world, &plan);
         let cluster = Arc::new(Self {

@@ -39,6 +39,8 @@ pub struct Plan {
     pub faults: BTreeMap<FaultClass, Duration>,
     /// The normal latencies and errors of the network.
     pub network: NetworkPlan,
+    /// True if connections behave like TCP when a process dies, and false for QUIC.
+    pub has_tcp: bool,
     /// The longest normal latency of disks, in microseconds.
     pub disk_us_max: u64,
     /// The capacity of the smallest disks, in bytes.
@@ -204,6 +206,7 @@ impl Plan {
             storm: ms(&stream, 10_000, 40_000),
             faults: draw_faults(&root.fork("faults")),
             network: NetworkPlan::draw(&root.fork("network")),
+            has_tcp: root.fork("transport").chance(500_000),
             disk_us_max: stream.skewed(10, 20_000),
             disk_bytes_min,
             room: room_plan,
@@ -241,6 +244,7 @@ impl Plan {
             storm: Duration::from_secs(60),
             faults: BTreeMap::new(),
             network: NetworkPlan { latency_us: (100, 300), spike_ppm: 0, spike_us_max: 0, reset_ppm: 0 },
+            has_tcp: true,
             disk_us_max: 1_000,
             disk_bytes_min: 128 << 20,
             room: None,

@@ -5,10 +5,10 @@
 //! ```
 
 use std::fs;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use os::CredentialPaths;
 use os::ca::Authority;
 use os::rng::OsRng;
@@ -23,8 +23,6 @@ use crate::ca::issue_into;
 
 /// The name of the gateway.
 const NAME: &str = "s3-1";
-/// Number of attempts to find a port that is also free for TCP.
-const PORTS: usize = 20;
 
 /// The data that S3 clients need to reach the cluster.
 #[derive(Clone, Debug)]
@@ -90,7 +88,7 @@ impl Access {
 async fn make(dir: &Path, layout: &Layout, variables: &Path) -> anyhow::Result<String> {
     let home = dir.join(NAME);
     fs::create_dir_all(&home)?;
-    let address = format!("127.0.0.1:{}", free_port()?);
+    let address = format!("127.0.0.1:{}", ports::free(0, 1)?.first().context("no port is free")?);
     issue_into(
         &Authority::open(&dir.join("ca"))?,
         &Identity::Gateway(NAME.parse()?),
@@ -134,15 +132,4 @@ async fn make(dir: &Path, layout: &Layout, variables: &Path) -> anyhow::Result<S
     );
     fs::write(variables, text)?;
     Ok(address)
-}
-
-fn free_port() -> anyhow::Result<u16> {
-    for _ in 0..PORTS {
-        if let Some(port) = ports::free(0, 1)?.first()
-            && TcpListener::bind(("127.0.0.1", *port)).is_ok()
-        {
-            return Ok(*port);
-        }
-    }
-    bail!("no port is free")
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use codec::{SlotMask, StripeDigests};
 use env::rpc::CallError;
-use env::{AlignedBuf, Clock, Env};
+use env::{AlignedBuf, Clock, Env, NetError};
 use futures_util::stream::{FusedStream, FuturesUnordered, Stream, StreamExt};
 use proto::{
     Epoch, ErrorCode, ExtentId, Failure, GroupId, ShardName, SlotIndex, StripeIndex, TenantTag, wire,
@@ -62,6 +62,8 @@ pub(super) enum End {
         needed: usize,
         /// The failures.
         reasons: Reasons,
+        /// A node could not be reached. It may be restarting.
+        misses_node: bool,
     },
 }
 
@@ -82,6 +84,7 @@ pub(super) struct ExtentWriter<'a, E: Env> {
     length: u64,
     refreshes: u32,
     reasons: Vec<String>,
+    misses_node: bool,
 }
 
 enum Event {
@@ -113,6 +116,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
             length: 0,
             refreshes: 0,
             reasons: Vec::new(),
+            misses_node: false,
         }
     }
 
@@ -236,6 +240,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
         {
             return self.after_refresh(stripe, slot, shard);
         }
+        self.misses_node |= matches!(error, CallError::Net { error: NetError::Unreachable { .. }, .. });
         self.session.note_failure(self.group.place(slot), &error);
         self.fail(stripe, slot, &error.to_string());
         self.verdict()
@@ -313,6 +318,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
             durable: self.progress.durable(),
             needed: self.group.min_durable,
             reasons: self.reasons.iter().cloned().collect(),
+            misses_node: self.misses_node,
         };
         self.finish(end)
     }

@@ -42,7 +42,10 @@ use hint::{Hints, ObjectFacts};
 
 /// Number of consecutive extents without any written stripe, before the put fails.
 const FAILED_EXTENTS_MAX: u32 = 6;
-/// Number of these extents that move to another group at the first failure.
+/// A put that cannot reach a node tries more extents for this time, within its timeout. The machine of a node that restarts
+/// refuses each attempt at once.
+const NODE_RESTART: Duration = Duration::from_secs(18);
+/// Number of failed extents that move to another group at the first failure.
 const RESTARTS_MAX: u32 = 3;
 /// The pause between later attempts. A node that has just started opens its disks during this time.
 const BACK_OFF: BackOff = BackOff::new(Duration::from_millis(500), Duration::from_secs(2));
@@ -252,7 +255,8 @@ impl<'a, E: Env> Put<'a, E> {
         let mut put_id = None;
         let mut backlog = VecDeque::new();
         let mut avoid: Vec<GroupId> = Vec::new();
-        let mut fruitless = 0;
+        let clock = self.session.env.clock();
+        let (mut fruitless, mut written_at) = (0, clock.now());
         loop {
             let offered = if is_small { grant.small_groups } else { grant.groups };
             let alike = offered.into_iter().filter(|group| group.geometry() == facts.geometry).collect();
@@ -270,7 +274,9 @@ impl<'a, E: Env> Put<'a, E> {
             let tag = TenantTag::of(self.tenant);
             let writer = ExtentWriter::new(self.session, tag, id, choice, hints, limits);
             let Written { extent, below_policy, end } = writer.run(&mut stripes, &mut backlog).await?;
-            fruitless = if extent.is_some() { 0 } else { fruitless + 1 };
+            (fruitless, written_at) =
+                if extent.is_some() { (0, clock.now()) } else { (fruitless + 1, written_at) };
+            let may_wait = clock.now().since(written_at) < NODE_RESTART.min(self.idle.limit);
             body.below_policy |= below_policy && extent.is_some();
             body.extents.extend(extent);
             match end {
@@ -279,7 +285,9 @@ impl<'a, E: Env> Put<'a, E> {
                     Some(stripe) => backlog.extend(stripe),
                     None => return Ok(()),
                 },
-                End::Broken { durable, needed, reasons, .. } if fruitless >= FAILED_EXTENTS_MAX => {
+                End::Broken { durable, needed, reasons, misses_node, .. }
+                    if fruitless >= FAILED_EXTENTS_MAX && !(misses_node && may_wait) =>
+                {
                     return Err(PutError::NotDurable { durable, needed, reasons });
                 }
                 End::Broken { group, reasons, .. } => {
@@ -289,7 +297,7 @@ impl<'a, E: Env> Put<'a, E> {
                         avoid.push(group);
                     }
                     if let Some(pauses) = fruitless.checked_sub(RESTARTS_MAX) {
-                        self.session.env.clock().sleep(BACK_OFF.pause(pauses)).await;
+                        clock.sleep(BACK_OFF.pause(pauses)).await;
                     }
                 }
             }

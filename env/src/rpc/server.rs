@@ -75,6 +75,9 @@ pub trait Handler<E: Env>: Clone + Send + Sync + 'static {
     /// Answers one request. The future is dropped at the deadline of the request, or when the connection is
     /// lost.
     fn handle(&self, incoming: Incoming<E>) -> impl Future<Output = Result<Answer, Failure>> + Send;
+
+    /// Learns that a connection of this peer was lost or closed. The peer may have other connections.
+    fn disconnected(&self, _peer: &Identity) {}
 }
 
 /// Answers requests until the listener ends or this future is dropped. Then the connections are closed, so that
@@ -143,7 +146,7 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
             biased;
             // No value is ever sent. The receiver only notices that the sender was dropped.
             _ = ended.changed() => self.connection.close("the service has stopped"),
-            () = self.requests(greeted) => {}
+            () = self.requests(greeted) => self.handler.disconnected(self.connection.peer()),
         }
     }
 

@@ -106,12 +106,7 @@ async fn round<E: DaemonEnv>(
     }
     shared.node.settle_membership().await?;
     let now = shared.env.clock().now();
-    let health =
-        shared.node.replica().look(|machine| shared.watch(term).liveness.changes(now, machine.map()));
-    if let Some(health) = health {
-        tell(&health);
-        propose(shared, Action::SetHealth(health)).await?;
-    }
+    update_health(shared, term).await?;
     let wall = shared.node.wall();
     let outs = shared
         .node
@@ -154,6 +149,19 @@ async fn round<E: DaemonEnv>(
     // Each move is of another group, so one commit is enough for all.
     let moved = future::try_join_all(moves.into_iter().map(|action| propose(shared, action))).await?;
     Ok(moved.contains(&true) || expiry.is_under_way() || deletes)
+}
+
+/// Brings the health of nodes and disks in the map up to date.
+pub(super) async fn update_health<E: DaemonEnv>(shared: &ServerState<E>, term: u64) -> Result<(), Failure> {
+    let _alone = shared.updating_health.lock().await;
+    let now = shared.env.clock().now();
+    let health =
+        shared.node.replica().look(|machine| shared.watch(term).liveness.changes(now, machine.map()));
+    if let Some(health) = health {
+        tell(&health);
+        propose(shared, Action::SetHealth(health)).await?;
+    }
+    Ok(())
 }
 
 fn unreadable(error: StorageError) -> Failure {

@@ -10,6 +10,7 @@ use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{DiskId, ErrorCode, Failure, Incarnation, NodeId, wire};
 
+use super::leading::update_health;
 use super::service::{ServerState, Watch, failed};
 use crate::options::Throttle;
 use crate::pace::throttle_of;
@@ -130,6 +131,14 @@ impl<E: DaemonEnv> ServerState<E> {
             checked.map_err(failed)?;
         }
         let term = self.node.standing().term;
+        let failed_disks = &request.avoid_disks;
+        if self
+            .node
+            .replica()
+            .look(|machine| self.watch(term).liveness.client_failed(machine.map(), failed_disks))
+        {
+            update_health(self, term).await?;
+        }
         let full_percent = self.options.fullness.full_percent;
         let full_disks: BTreeSet<DiskId> = self.watch(term).liveness.full_disks(full_percent).collect();
         let mut tried = BTreeSet::new();

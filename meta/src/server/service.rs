@@ -49,6 +49,8 @@ pub(super) struct ServerState<E: DaemonEnv> {
     pub(super) proposals: Semaphore,
     /// Held while this server founds or joins a cluster.
     pub(super) joining: tokio::sync::Mutex<()>,
+    /// Held while changes of health are proposed, so that each is proposed once.
+    pub(super) updating_health: tokio::sync::Mutex<()>,
     /// Notified when nodes report finished work.
     pub(super) work_done: Arc<Notify>,
     watch: Lock<Watch>,
@@ -102,6 +104,12 @@ impl<E: DaemonEnv> Handler<E> for Service<E> {
         let (cluster_time_ms, members_version) = (shared.cluster_time_ms(), shared.node.members_version());
         Ok(Answer { cluster_time_ms, members_version, ..Answer::new(result) })
     }
+
+    fn disconnected(&self, peer: &Identity) {
+        if let (Identity::Node(node), Some(shared)) = (peer, self.shared()) {
+            shared.watch.lock().liveness.disconnected(*node);
+        }
+    }
 }
 
 impl<E: DaemonEnv> ServerState<E> {
@@ -117,6 +125,7 @@ impl<E: DaemonEnv> ServerState<E> {
         Self {
             proposals: Semaphore::new(options.proposals_in_flight_max),
             joining: tokio::sync::Mutex::default(),
+            updating_health: tokio::sync::Mutex::default(),
             told_uninvited: AtomicBool::new(false),
             work_done: Arc::default(),
             watch,

@@ -205,7 +205,7 @@ impl Host {
             disk.owner_died(death);
         }
         self.0.kvs.owner_died(death);
-        world.network().host_died(world, self.0.id);
+        world.network().host_died(world, self.0.id, death);
     }
 
     /// The last time at which the power failed while a process was running.

@@ -10,7 +10,8 @@
 //! in pieces ([`NetFaults`]); links that are cut or slow, in each direction separately ([`Link`]); broken connections
 //! that each end notices at a different time; and a [`Tap`] that observes, replaces or refuses single writes. When a
 //! host dies, its peers notice this after the idle timeout, or earlier if a new process listens at the same address. A
-//! paused host also keeps its connections until the idle timeout.
+//! paused host also keeps its connections until the idle timeout. With [`Network::set_tcp`], peers learn at once of a process
+//! that dies on a running machine.
 //!
 //! In all cases, the bytes of a stream arrive completely, in order and unchanged, or the stream fails, unless the tap
 //! replaces them. The simulation ignores bandwidth, so a write's latency does not depend on its length. It also ignores

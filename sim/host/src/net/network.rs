@@ -1,6 +1,6 @@
 //! The network between all hosts: links, listeners, connections, and their faults.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use super::conn::{Conn, Side};
 use super::faults::{Link, NetFaults, Tap};
 use super::listener::Inbox;
 use super::wait::STALLED;
-use crate::host::{HostId, Life};
+use crate::host::{Death, HostId, Life};
 use crate::rng::Stream;
 use crate::world::{World, lock};
 
@@ -42,6 +42,7 @@ struct Wire {
     /// All links that are slow or cut.
     links: BTreeMap<(HostId, HostId), LinkState>,
     cuts: u64,
+    has_tcp: bool,
     tap: Option<Arc<dyn Tap>>,
 }
 
@@ -58,6 +59,8 @@ struct Registry {
     listeners: BTreeMap<(HostId, u16), Weak<Inbox>>,
     next_pause: u64,
     pauses: BTreeMap<HostId, u64>,
+    /// Machines whose kernels answer for their last dead process.
+    refusing: BTreeSet<HostId>,
 }
 
 /// The random decisions about a write, made before it is sent.
@@ -75,6 +78,11 @@ impl Network {
     /// Sets the behaviour of the network.
     pub fn configure(&self, faults: NetFaults) {
         lock(&self.wire).faults = faults;
+    }
+
+    /// Sets whether the machine of a dead process closes its connections and refuses new ones, as it does with TCP.
+    pub fn set_tcp(&self, has_tcp: bool) {
+        lock(&self.wire).has_tcp = has_tcp;
     }
 
     /// The present behaviour of the network.
@@ -156,17 +164,35 @@ impl Network {
         conn.sever(self.later(now, ROUND_TRIP), learns, "reset by the network");
     }
 
-    /// Handles the death of a process. Its peers notice it after the idle timeout, or when its successor listens.
-    pub(crate) fn host_died(&self, world: &World, host: HostId) {
-        lock(&self.registry).pauses.remove(&host);
+    /// Handles the death of a process. Its peers notice it after the idle timeout, when its successor listens, or when its
+    /// machine closes the TCP connections.
+    pub(crate) fn host_died(&self, world: &World, host: HostId, death: Death) {
+        let kernel_answers = lock(&self.wire).has_tcp && death == Death::Process;
+        {
+            let mut registry = lock(&self.registry);
+            registry.pauses.remove(&host);
+            registry.refusing.remove(&host);
+            registry.refusing.extend(kernel_answers.then_some(host));
+        }
         let now = world.now();
         for (conn, side) in self.conns_of(host) {
             if !conn.life(side).is_alive() {
+                let closed =
+                    if kernel_answers { self.transit(host, conn.host(side.other()), now) } else { STALLED };
                 let mut learns = [None; 2];
-                learns[side.other().index()] = Some(self.silence(now));
-                conn.sever(self.later(now, ROUND_TRIP), learns, "no sign of life");
+                learns[side.other().index()] = Some(self.silence(now).min(closed));
+                let reason =
+                    if closed == STALLED { "no sign of life" } else { "the peer has ended or restarted" };
+                conn.sever(self.later(now, ROUND_TRIP), learns, reason);
             }
         }
+    }
+
+    /// The time at which `from` learns that no process listens at the address; none if one does, or if no such answer comes.
+    pub(super) fn refusal(&self, from: HostId, to: HostId, port: u16, now: Duration) -> Option<Duration> {
+        let is_refusing = lock(&self.registry).refusing.contains(&to);
+        let round_trip = || self.transit(to, from, self.transit(from, to, now));
+        (is_refusing && self.inbox(to, port).is_none()).then(round_trip).filter(|at| *at != STALLED)
     }
 
     /// Handles the pause of a process. If it lasts longer than the idle timeout, the peers close its connections.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::{Expect, Net, NetError};
-use proto::Timestamp;
+use proto::{Role, Timestamp};
 
 use super::conn::{Conn, Side};
 use super::connection::SimConnection;
@@ -92,18 +92,27 @@ impl SimNet {
         port: u16,
         expect: &Expect,
     ) -> Result<SimConnection, NetError> {
+        let world = self.0.world();
+        if expect.role() == Role::Node
+            && let Some(at) = world.network().refusal(self.0.host.id(), to, port, world.now())
+        {
+            world.sleep_until(at).await;
+            return Err(NetError::Unreachable {
+                address: address.to_owned(),
+                reason: "no process listens there".to_owned(),
+            });
+        }
         let inbox = self.reach(to, port).await;
         let peer = inbox.life().host.identity();
         if !expect.accepts(peer) {
             // The handshake checks the role in the certificate. The name is checked only after it.
-            if expect.role() == peer.role() && self.0.world().network().chance(GLIMPSE_PPM) {
+            if expect.role() == peer.role() && world.network().chance(GLIMPSE_PPM) {
                 drop(self.join(&inbox, address));
             }
             let reason = format!("{expect} was expected: {peer} is there, not {expect}");
             return Err(NetError::Untrusted { address: address.to_owned(), reason });
         }
         let (conn, connection) = self.join(&inbox, address);
-        let world = self.0.world();
         let welcome = conn.transit(false, Side::Listening, world.now());
         world.sleep_until(welcome).await;
         if conn.is_lost(Side::Connecting) {
