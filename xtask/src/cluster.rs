@@ -19,6 +19,8 @@ pub(crate) struct Cluster {
     bin: PathBuf,
     dir: PathBuf,
     supervisor: Child,
+    /// The network namespace in which `clusterctl` runs.
+    clients: Option<String>,
 }
 
 impl Cluster {
@@ -38,7 +40,27 @@ impl Cluster {
     ///
     /// When the cluster does not start.
     pub(crate) fn start_as(bin: &Path, dir: &Path, shape: &[&str]) -> anyhow::Result<Self> {
-        let mut supervisor = Command::new(bin.join("cadoled"))
+        Self::start_in(None, bin, dir, shape)
+    }
+
+    /// Starts a cluster in the network namespace `servers`, whose clients run in the namespace `clients`.
+    ///
+    /// # Errors
+    ///
+    /// When the cluster does not start.
+    pub(crate) fn start_between(
+        bin: &Path,
+        dir: &Path,
+        servers: &str,
+        clients: &str,
+    ) -> anyhow::Result<Self> {
+        let mut cluster = Self::start_in(Some(servers), bin, dir, &[])?;
+        cluster.clients = Some(clients.to_owned());
+        Ok(cluster)
+    }
+
+    fn start_in(namespace: Option<&str>, bin: &Path, dir: &Path, shape: &[&str]) -> anyhow::Result<Self> {
+        let mut supervisor = command_in(namespace, &bin.join("cadoled"))
             .args(["dev", "--base-port", "0", "--dir"])
             .arg(dir)
             .args(shape)
@@ -46,7 +68,7 @@ impl Cluster {
             .spawn()
             .context("cannot start cadoled")?;
         let stdout = supervisor.stdout.take().context("cadoled has no output")?;
-        let cluster = Self { bin: bin.to_owned(), dir: dir.to_owned(), supervisor };
+        let cluster = Self { bin: bin.to_owned(), dir: dir.to_owned(), supervisor, clients: None };
         let mut lines = BufReader::new(stdout).lines();
         while let Some(line) = lines.next() {
             if line?.starts_with("the cluster is ready") {
@@ -60,7 +82,7 @@ impl Cluster {
 
     /// A `clusterctl` command for this cluster.
     pub(crate) fn clusterctl(&self) -> Command {
-        let mut command = Command::new(self.bin.join("clusterctl"));
+        let mut command = command_in(self.clients.as_deref(), &self.bin.join("clusterctl"));
         command.arg("--config").arg(self.dir.join("clusterctl.toml"));
         command
     }
@@ -127,11 +149,6 @@ impl Cluster {
         self.daemons().into_iter().map(|(_, pid)| pid).collect()
     }
 
-    /// Resident memory of all running daemons, in bytes.
-    pub(crate) fn memory_bytes(&self) -> u64 {
-        self.pids().into_iter().filter_map(resident_bytes).sum()
-    }
-
     /// The bytes that the running storage nodes have read from and written to devices so far.
     pub(crate) fn node_io(&self) -> Io {
         let nodes = self.daemons().into_iter().filter(|(name, _)| name.starts_with("node-"));
@@ -148,6 +165,14 @@ impl Cluster {
         };
         homes.filter_map(daemon).collect()
     }
+}
+
+/// A command for the program, in a network namespace or in that of this process.
+fn command_in(namespace: Option<&str>, program: &Path) -> Command {
+    let Some(namespace) = namespace else { return Command::new(program) };
+    let mut command = Command::new("ip");
+    command.args(["netns", "exec", namespace]).arg(program);
+    command
 }
 
 /// The bytes that some processes have read and written.
@@ -173,7 +198,7 @@ fn io_of(pid: u32) -> Option<(u64, u64)> {
 }
 
 /// Reads `VmRSS`, see proc(5). `None` if the process is not running.
-fn resident_bytes(pid: u32) -> Option<u64> {
+pub(crate) fn resident_bytes(pid: u32) -> Option<u64> {
     let text = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     line.trim().strip_suffix(" kB")?.parse::<u64>().ok().map(|kib| kib * 1024)

@@ -12,6 +12,14 @@ use crate::{cpu, rocksdb};
 /// The duration of the first build, for messages.
 const FIRST_BUILD: &str = "about 25 minutes of processor time";
 
+/// The command with the words of this line: a program and its arguments. No shell is involved.
+pub(crate) fn words(line: &str) -> Command {
+    let mut words = line.split(' ');
+    let mut command = Command::new(words.next().unwrap_or_default());
+    command.args(words);
+    command
+}
+
 /// Runs a command and waits for its end.
 ///
 /// # Errors

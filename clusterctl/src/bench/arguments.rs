@@ -87,7 +87,7 @@ pub(crate) struct Arguments {
     /// Write a chart of latency and throughput over time to this SVG file.
     #[arg(long, value_name = "FILE")]
     pub(super) plot: Option<PathBuf>,
-    /// Process ids of daemons on this machine, for example 1201,1202. Their CPU time is reported as that of the servers.
+    /// Process ids of daemons on this machine, for example 1201,1202. Their CPU time, memory and disk traffic are reported.
     #[arg(long, value_name = "PID", value_delimiter = ',')]
     pub(super) server_pid: Vec<u32>,
 }

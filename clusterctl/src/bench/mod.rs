@@ -10,17 +10,16 @@
 
 mod arguments;
 mod content;
-mod cpu;
 mod interrupt;
 mod load;
 mod measured;
-
 mod plot;
 mod report;
 mod room;
 mod schedule;
 mod target;
 mod timeline;
+mod usage;
 
 use std::io::Write;
 use std::path::Path;
@@ -32,11 +31,11 @@ use anyhow::Context;
 pub(crate) use arguments::Arguments;
 use arguments::Plan;
 use content::Content;
-use cpu::Seconds;
 use interrupt::Interrupt;
 use load::{Objects, Outcome};
 use report::Report;
 use target::Target;
+use usage::Usage;
 
 use crate::Session;
 use crate::output::{Format, complain, note};
@@ -65,14 +64,14 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         complain(error);
         note(&last_words);
     }
-    let Found { profile, outcome, cpu, is_limited_by_space, is_interrupted } = measured?;
+    let Found { profile, outcome, usage, is_limited_by_space, is_interrupted } = measured?;
     let report = Report {
         plan: &plan,
         bucket: target.bucket.name().as_str(),
         profile: &profile,
         left: (is_kept || cleaned.is_err()).then(|| target.remedy()),
         outcome: &outcome,
-        cpu,
+        usage,
         is_limited_by_space,
         is_interrupted,
     };
@@ -84,7 +83,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
 struct Found {
     profile: String,
     outcome: Outcome,
-    cpu: Seconds,
+    usage: Usage,
     /// The free space of the cluster sets the limit on the number of puts.
     is_limited_by_space: bool,
     is_interrupted: bool,
@@ -112,15 +111,15 @@ async fn measure(
         bar.finish_and_clear();
         prepared?;
     }
-    let before = Seconds::until_now(&arguments.server_pid)?;
+    let before = Usage::until_now(&arguments.server_pid)?;
     let bar = counter(&format!("measuring {}", plan.workload), 0);
     let outcome = load::measure(&objects, plan, interrupt, &bar).await;
     bar.finish_and_clear();
     let outcome = outcome?;
-    // If a daemon has ended meanwhile, the result lacks only the CPU time of the servers.
-    let after = Seconds::until_now(&arguments.server_pid).or_else(|_| Seconds::until_now(&[]))?;
-    let (cpu, is_interrupted) = (after.since(before), interrupt.has_come());
-    Ok(Found { profile, outcome, cpu, is_limited_by_space, is_interrupted })
+    // If a daemon has ended meanwhile, the result lacks only the figures of the servers.
+    let after = Usage::until_now(&arguments.server_pid).or_else(|_| Usage::until_now(&[]))?;
+    let (usage, is_interrupted) = (after.since(before), interrupt.has_come());
+    Ok(Found { profile, outcome, usage, is_limited_by_space, is_interrupted })
 }
 
 fn tell(session: &Session, arguments: &Arguments, report: &Report<'_>) -> anyhow::Result<ExitCode> {

@@ -7,10 +7,10 @@ use proto::printable;
 use serde_json::{Value, json};
 
 use super::arguments::Plan;
-use super::cpu::Seconds;
 use super::load::Outcome;
 use super::measured::{Failed, Kind, Succeeded, ratio, rounded};
 use super::timeline::Point;
+use super::usage::Usage;
 use crate::output::{count, size, table};
 
 /// Reported quantiles, with their names in JSON.
@@ -25,7 +25,7 @@ pub(super) struct Report<'a> {
     /// The command that deletes the objects, if they still exist.
     pub(super) left: Option<String>,
     pub(super) outcome: &'a Outcome,
-    pub(super) cpu: Seconds,
+    pub(super) usage: Usage,
     /// The free space of the cluster sets the limit on the number of puts.
     pub(super) is_limited_by_space: bool,
     pub(super) is_interrupted: bool,
@@ -100,7 +100,12 @@ impl Report<'_> {
             format!("{}, {seconds:.1} s", self.title()),
             table(&header, &[1, 2, 3, 4, 5, 6, 7, 8], rows),
             self.cpu_text(),
+            self.memory_text(),
         ];
+        let per_byte: Vec<_> = self.per_byte().map(|(_, text, bytes)| format!("{bytes:.2} {text}")).collect();
+        lines.extend(
+            (!per_byte.is_empty()).then(|| format!("for each byte of objects: {}", per_byte.join(", "))),
+        );
         // The message of a failure already ends with its code.
         let failure = |((kind, _), failed): (&(Kind, Option<&str>), &Failed)| {
             format!(
@@ -115,8 +120,35 @@ impl Report<'_> {
         lines.join("\n")
     }
 
+    fn memory_text(&self) -> String {
+        let servers = self.usage.servers.map(|servers| format!("; servers {}", size(servers.memory_bytes)));
+        format!(
+            "memory at the end: client {}{}",
+            size(self.usage.client.memory_bytes),
+            servers.unwrap_or_default()
+        )
+    }
+
+    /// The bytes on the network and on disks for each byte of objects, each with its name in JSON and in text.
+    fn per_byte(&self) -> impl Iterator<Item = (&'static str, &'static str, f64)> {
+        let (network, disks) = (self.usage.network, self.usage.servers.and_then(|servers| servers.disks));
+        let all = [
+            ("sent", "sent", network.map(|network| network.bytes_out)),
+            ("received", "received by this machine", network.map(|network| network.bytes_in)),
+            ("written", "written", disks.map(|disks| disks.bytes_out)),
+            ("read", "read by the servers", disks.map(|disks| disks.bytes_in)),
+        ];
+        let of_objects = Some(self.outcome.measured.bytes()).filter(|bytes| *bytes > 0);
+        all.into_iter().filter_map(move |(name, text, bytes)| Some((name, text, ratio(bytes?, of_objects?))))
+    }
+
+    /// The CPU time of the client and of the servers.
+    fn cpu_seconds(&self) -> (f64, Option<f64>) {
+        (self.usage.client.cpu_seconds, self.usage.servers.map(|servers| servers.cpu_seconds))
+    }
+
     fn cpu_text(&self) -> String {
-        let Seconds { client, servers } = self.cpu;
+        let (client, servers) = self.cpu_seconds();
         let all = [("client", Some(client)), ("servers", servers)];
         let one = |(name, seconds): (&str, Option<f64>)| {
             let seconds = seconds?;
@@ -171,7 +203,7 @@ impl Report<'_> {
             (kind.name().to_owned(), value)
         };
         let failure = |((kind, code), failed): (&(Kind, Option<&str>), &Failed)| json!({ "operation": kind.name(), "code": code, "count": failed.count, "first": failed.first });
-        let Seconds { client, servers } = self.cpu;
+        let (client, servers) = self.cpu_seconds();
         let mut value = json!({
             "workload": plan.workload.to_string(), "object_bytes": plan.size, "concurrency": plan.concurrency,
             "rate": plan.schedule.rate, "bucket": self.bucket, "profile": self.profile, "seconds": rounded(seconds),
@@ -182,6 +214,9 @@ impl Report<'_> {
             "client_cpu_s": rounded(client), "client_cpu_s_per_gb": self.per_gb(client).map(rounded),
             "server_cpu_s": servers.map(rounded),
             "server_cpu_s_per_gb": servers.and_then(|seconds| self.per_gb(seconds)).map(rounded),
+            "client_memory_bytes": self.usage.client.memory_bytes,
+            "server_memory_bytes": self.usage.servers.map(|servers| servers.memory_bytes),
+            "per_byte": self.per_byte().map(|(name, _, bytes)| (name, rounded(bytes))).collect::<Value>(),
             "interrupted": self.is_interrupted, "objects_left": self.left.is_some(),
             "timeline": self.points().into_iter().map(Point::to_json).collect::<Value>(),
         });

@@ -17,6 +17,14 @@ pub(super) fn set_metas(home: &Path, key: &str, value: u64) -> anyhow::Result<()
     })
 }
 
+/// Sets whether metadata servers and storage nodes use TCP.
+pub(super) fn use_tcp(home: &Path, tcp: bool) -> anyhow::Result<()> {
+    let section = format!("[network]\ntcp = {tcp}\n\n[log]");
+    ["meta.toml", "node.toml"]
+        .iter()
+        .try_for_each(|file| edit_all(home, file, |line| line.replace("[log]", &section)))
+}
+
 /// Limits the capacity of each disk of the storage nodes.
 pub(super) fn limit_disks(home: &Path, mebibytes: u64) -> anyhow::Result<()> {
     edit_all(home, "node.toml", |line| {

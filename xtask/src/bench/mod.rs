@@ -1,10 +1,15 @@
 //! `cargo xtask bench` runs measurements, and prints the hardware on which they ran.
 
+mod ceph;
 mod cluster;
 mod codec;
 mod heal;
 mod home;
+mod load;
+mod network;
+mod rack;
 mod rebalance;
+mod s3;
 mod store;
 mod window;
 
@@ -12,7 +17,7 @@ use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::path::Path;
 use std::process::Command as Process;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
@@ -20,6 +25,10 @@ use clap::{Args, Subcommand};
 use crate::cluster::Cluster;
 use crate::run::Profile;
 use crate::{cpu, packages, run, tree};
+use load::Load;
+
+/// The longest wait for a daemon that starts.
+const START_WITHIN: Duration = Duration::from_mins(2);
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
@@ -32,8 +41,14 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Put and get objects of 4 KiB, 64 KiB and 4 MiB, many at a time, on a development cluster: rates, CPU seconds, memory.
-    Cluster(cluster::Arguments),
+    /// Put and get objects of 4 KiB, 64 KiB and 4 MiB, many at a time, beside Ceph and fio: rates, CPU seconds, memory.
+    Cluster(Load),
+    /// Compare TCP and QUIC between two network namespaces, with packets of 1500 and 9000 bytes. Needs root.
+    Network(Load),
+    /// Put and get objects through the S3 gateway over HTTPS, beside Ceph's gateway. Needs curl and openssl.
+    S3,
+    /// Kill the storage nodes of a rack under load, and measure the longest operations.
+    Rack,
     /// Put and get one large object on a development cluster: MB/s, CPU seconds, client memory.
     Object {
         /// Size in MiB.
@@ -62,6 +77,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     tree::clear(&dir)?;
     fs::create_dir_all(&dir)?;
     let profile = if arguments.release { Profile::Release } else { Profile::Dev };
+    let programs = || run::build(profile, &run::CLUSTER);
     match &arguments.command {
         Command::Meta { objects } => {
             let program = run::build(profile, &["bench-meta"])?.join("bench-meta");
@@ -70,11 +86,13 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
             )?;
         }
         Command::Object { mebibytes } => {
-            let bin = run::build(profile, &run::CLUSTER)?;
-            let cluster = Cluster::start(&bin, &dir.join("cluster"))?;
+            let cluster = Cluster::start(&programs()?, &dir.join("cluster"))?;
             object(&cluster, &dir, *mebibytes)?;
         }
-        Command::Cluster(arguments) => cluster::run(arguments, profile, &dir)?,
+        Command::Cluster(load) => cluster::run(*load, &programs()?, &dir)?,
+        Command::Network(load) => network::run(*load, &programs()?, &dir)?,
+        Command::S3 => s3::run(&programs()?, &dir)?,
+        Command::Rack => rack::run(&programs()?, &dir)?,
         Command::Codec(arguments) => codec::run(arguments)?,
         Command::Heal(arguments) => heal::run(arguments, profile, &dir)?,
         Command::Rebalance(arguments) => rebalance::run(arguments, profile, &dir)?,
@@ -153,6 +171,23 @@ fn random_file(path: &Path, bytes: u64) -> anyhow::Result<()> {
     let mut file = File::create(path)?;
     std::io::copy(&mut random, &mut file)?;
     Ok(file.flush()?)
+}
+
+fn is_installed(program: &str) -> bool {
+    std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
+        .any(|folder| folder.join(program).is_file())
+}
+
+/// Waits until `holds` returns true. `condition` describes it for the error.
+fn wait_until(condition: &str, holds: impl Fn() -> anyhow::Result<bool>) -> anyhow::Result<()> {
+    let began = Instant::now();
+    while !holds()? {
+        if began.elapsed() > START_WITHIN {
+            bail!("waited {} s in vain until {condition}", START_WITHIN.as_secs());
+        }
+        std::thread::sleep(Duration::from_millis(500));
+    }
+    Ok(())
 }
 
 /// Describes processor, cores, memory and kernel.
