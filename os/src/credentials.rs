@@ -255,6 +255,15 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider { cipher_suites: wanted.into_iter().filter_map(of_name).collect(), ..rest })
 }
 
+/// The cryptography of HTTPS, whose clients may need TLS 1.2.
+#[cfg(feature = "http")]
+pub(crate) fn https_provider() -> Arc<CryptoProvider> {
+    let mut provider = Arc::unwrap_or_clone(provider());
+    let older = rustls::crypto::aws_lc_rs::DEFAULT_CIPHER_SUITES.iter().filter(|suite| suite.tls13().is_none());
+    provider.cipher_suites.extend(older);
+    Arc::new(provider)
+}
+
 /// The ciphers of the library that is faster on this processor, and the provider of everything else.
 #[cfg(feature = "aws-lc")]
 fn library() -> (&'static [SupportedCipherSuite], CryptoProvider) {

@@ -19,17 +19,19 @@ use hyper_util::server::graceful::GracefulShutdown;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tracing::{debug, info, warn};
 
-use crate::text;
+use crate::{credentials, text};
 
 /// The most connections at the same time. Further clients wait until a connection has ended.
 const CONNECTIONS_MAX: usize = 10_000;
+/// The most bytes of one read from a socket. rustls by itself would read one record of 16 KiB at a time.
+const READ_BYTES: usize = 64 << 10;
 /// The time limit of a TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 /// The time limit for the head of a request, and for the pause between two requests.
@@ -142,6 +144,7 @@ where
         None => requests(stream, service, watcher).await,
         Some(certificate) => {
             let acceptor = TlsAcceptor::from(certificate.current());
+let stream = BufReader::with_capacity(READ_BYTES, stream);
             requests(timeout(HANDSHAKE, acceptor.accept(stream)).await??, service, watcher).await
         }
     }
@@ -234,7 +237,7 @@ fn configure(
     let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())
         .map_err(|error| of_file(key, &format!("it holds no private key ({error})")))?;
     let mut config =
-        ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+        ServerConfig::builder_with_provider(credentials::https_provider())
             .with_safe_default_protocol_versions()
             .map_err(io::Error::other)?
             .with_no_client_auth()
