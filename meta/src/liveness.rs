@@ -279,7 +279,7 @@ impl Liveness {
         let mut away = 0_usize;
         self.returns.retain(|node, _| map.nodes().contains_key(node));
         for (node, heard) in self.nodes.iter().filter(|(node, _)| map.nodes().contains_key(node)) {
-            let is_silent = self.by_silence(heard, now) != Health::Up;
+            let is_silent = self.by_silence(heard, now) != Health::Up || heard.contact == Contact::Gone;
             let returns = self.returns.entry(*node).or_default();
             match (returns.is_silent, is_silent) {
                 (false, true) => returns.flapping.relapse(now),

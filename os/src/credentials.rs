@@ -259,7 +259,8 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 #[cfg(feature = "http")]
 pub(crate) fn https_provider() -> Arc<CryptoProvider> {
     let mut provider = Arc::unwrap_or_clone(provider());
-    let older = rustls::crypto::aws_lc_rs::DEFAULT_CIPHER_SUITES.iter().filter(|suite| suite.tls13().is_none());
+    let older =
+        rustls::crypto::aws_lc_rs::DEFAULT_CIPHER_SUITES.iter().filter(|suite| suite.tls13().is_none());
     provider.cipher_suites.extend(older);
     Arc::new(provider)
 }

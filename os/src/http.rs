@@ -144,7 +144,7 @@ where
         None => requests(stream, service, watcher).await,
         Some(certificate) => {
             let acceptor = TlsAcceptor::from(certificate.current());
-let stream = BufReader::with_capacity(READ_BYTES, stream);
+            let stream = BufReader::with_capacity(READ_BYTES, stream);
             requests(timeout(HANDSHAKE, acceptor.accept(stream)).await??, service, watcher).await
         }
     }
@@ -236,13 +236,12 @@ fn configure(
     let pem = text::read_pem(key).map_err(|error| of_file(key, &error))?;
     let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())
         .map_err(|error| of_file(key, &format!("it holds no private key ({error})")))?;
-    let mut config =
-        ServerConfig::builder_with_provider(credentials::https_provider())
-            .with_safe_default_protocol_versions()
-            .map_err(io::Error::other)?
-            .with_no_client_auth()
-            .with_single_cert(certificates, key)
-            .map_err(|error| of_file(chain, &format!("it and its key cannot be used together ({error})")))?;
+    let mut config = ServerConfig::builder_with_provider(credentials::https_provider())
+        .with_safe_default_protocol_versions()
+        .map_err(io::Error::other)?
+        .with_no_client_auth()
+        .with_single_cert(certificates, key)
+        .map_err(|error| of_file(chain, &format!("it and its key cannot be used together ({error})")))?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(Arc::new(config))
 }

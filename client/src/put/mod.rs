@@ -256,7 +256,7 @@ impl<'a, E: Env> Put<'a, E> {
         let mut backlog = VecDeque::new();
         let mut avoid: Vec<GroupId> = Vec::new();
         let clock = self.session.env.clock();
-        let (mut fruitless, mut written_at) = (0, clock.now());
+        let (mut fruitless, mut awaits_node_until) = (0, None);
         loop {
             let offered = if is_small { grant.small_groups } else { grant.groups };
             let alike = offered.into_iter().filter(|group| group.geometry() == facts.geometry).collect();
@@ -274,9 +274,13 @@ impl<'a, E: Env> Put<'a, E> {
             let tag = TenantTag::of(self.tenant);
             let writer = ExtentWriter::new(self.session, tag, id, choice, hints, limits);
             let Written { extent, below_policy, end } = writer.run(&mut stripes, &mut backlog).await?;
-            (fruitless, written_at) =
-                if extent.is_some() { (0, clock.now()) } else { (fruitless + 1, written_at) };
-            let may_wait = clock.now().since(written_at) < NODE_RESTART.min(self.idle.limit);
+            (fruitless, awaits_node_until) =
+                if extent.is_some() { (0, None) } else { (fruitless + 1, awaits_node_until) };
+            if matches!(end, End::Broken { misses_node: true, .. }) {
+                awaits_node_until.get_or_insert(clock.now().after(NODE_RESTART.min(self.idle.limit)));
+            }
+            let gives_up =
+                fruitless >= FAILED_EXTENTS_MAX && awaits_node_until.is_none_or(|until| until <= clock.now());
             body.below_policy |= below_policy && extent.is_some();
             body.extents.extend(extent);
             match end {
@@ -285,9 +289,7 @@ impl<'a, E: Env> Put<'a, E> {
                     Some(stripe) => backlog.extend(stripe),
                     None => return Ok(()),
                 },
-                End::Broken { durable, needed, reasons, misses_node, .. }
-                    if fruitless >= FAILED_EXTENTS_MAX && !(misses_node && may_wait) =>
-                {
+                End::Broken { durable, needed, reasons, .. } if gives_up => {
                     return Err(PutError::NotDurable { durable, needed, reasons });
                 }
                 End::Broken { group, reasons, .. } => {

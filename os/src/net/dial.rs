@@ -4,19 +4,18 @@
 //! certificates, so forcing one of them gains an attacker nothing.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::time::Duration;
 
 use env::{Expect, NetError};
 use proto::Role;
 use quinn::Endpoint;
-use tokio::io::Interest;
-use tokio::net::UdpSocket;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tracing::debug;
 
+use super::closed_ports::ClosedPorts;
 use super::connection::OsConnection;
 use super::error::{self, CODE_REFUSED};
 use super::security::Security;
@@ -35,6 +34,7 @@ pub(super) struct Dial<'a> {
     pub(super) expect: &'a Expect,
     pub(super) security: Security,
     pub(super) endpoint: &'a Endpoint,
+    pub(super) closed_ports: &'a ClosedPorts,
     pub(super) stopping: watch::Receiver<bool>,
 }
 
@@ -73,8 +73,8 @@ impl Dial<'_> {
             failure.kind() == io::ErrorKind::ConnectionRefused && self.expect.role() == Role::Node;
         tokio::select! {
             biased;
+            Ok(true) = self.closed_ports.has(self.resolved), if may_be_gone => Err(self.unreachable("no process listens there")),
             connected = self.over_quic() => connected,
-            Ok(true) = is_udp_port_closed(self.resolved), if may_be_gone => Err(self.unreachable("no process listens there")),
         }
     }
 
@@ -111,18 +111,6 @@ impl Dial<'_> {
     fn unreachable(&self, reason: &str) -> NetError {
         NetError::Unreachable { address: self.address.to_owned(), reason: reason.to_owned() }
     }
-}
-
-/// Sends one byte, which a QUIC server ignores, and waits for the ICMP message that the port is closed. Only a connected socket
-/// receives this message, and the socket of quinn is not connected.
-async fn is_udp_port_closed(address: SocketAddr) -> io::Result<bool> {
-    let any =
-        if address.is_ipv4() { IpAddr::from(Ipv4Addr::UNSPECIFIED) } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0)).await?;
-    socket.connect(address).await?;
-    socket.send(&[0]).await?;
-    socket.ready(Interest::READABLE | Interest::ERROR).await?;
-    Ok(socket.take_error()?.is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused))
 }
 
 /// Adds the expected peer to the error for a wrong certificate.

@@ -8,6 +8,7 @@
 //! - A renewed certificate is used for new connections. Existing connections go on.
 //! - A stream that is dropped unfinished is reset, even where quinn would finish it.
 
+mod closed_ports;
 mod connection;
 mod dial;
 mod error;
@@ -36,6 +37,7 @@ pub use connection::{OsConnection, OsRecvStream, OsSendStream};
 pub use listener::OsListener;
 
 use crate::credentials::Credentials;
+use closed_ports::ClosedPorts;
 use dial::Dial;
 use error::CODE_CLOSED;
 use security::Security;
@@ -60,6 +62,7 @@ struct Inner {
     security: watch::Sender<Security>,
     stopping: watch::Sender<bool>,
     uses_tcp: AtomicBool,
+    closed_ports: ClosedPorts,
 }
 
 impl OsNet {
@@ -76,7 +79,8 @@ impl OsNet {
             .or_else(|_| endpoint(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)), None))
             .map_err(|error| cannot(error.to_string()))?;
         let ((security, _), (stopping, _)) = (watch::channel(security), watch::channel(false));
-        Ok(Self(Arc::new(Inner { client, security, stopping, uses_tcp: AtomicBool::new(true) })))
+        let (uses_tcp, closed_ports) = (AtomicBool::new(true), ClosedPorts::default());
+        Ok(Self(Arc::new(Inner { client, security, stopping, uses_tcp, closed_ports })))
     }
 
     /// Sets whether new listeners and connections use TCP beside QUIC, as they do at first.
@@ -143,7 +147,8 @@ impl OsNet {
     ) -> Result<OsConnection, NetError> {
         let (security, stopping) = (self.0.security.borrow().clone(), self.0.stopping.subscribe());
         let uses_tcp = self.0.uses_tcp.load(Ordering::Relaxed) && !*stopping.borrow();
-        let dial = Dial { address, resolved, expect, security, endpoint: &self.0.client, stopping };
+        let Inner { client: endpoint, closed_ports, .. } = &*self.0;
+        let dial = Dial { address, resolved, expect, security, endpoint, closed_ports, stopping };
         if uses_tcp { dial.best().await } else { dial.over_quic().await }
     }
 

@@ -22,6 +22,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the peer has to close its side. A socket that is closed while bytes arrive resets the connection, and the peer may
 /// lose the last frames.
 const LINGER: Duration = Duration::from_millis(200);
+/// After this many bytes, the reader lets other tasks run, which then find the bytes in the cache.
+const TURN_BYTES: usize = 1 << 20;
 /// Longer payloads are received into the buffers of the pool.
 const POOLED_BYTES_MIN: usize = 16 << 10;
 
@@ -107,15 +109,22 @@ impl Driver {
     }
 
     async fn receive(&self, mut input: impl AsyncRead + Unpin) -> io::Result<Infallible> {
+        let mut turn_bytes = 0;
         loop {
             let mut header = [0; HEADER_BYTES];
             self.fill(&mut input, &mut header).await?;
             let (mut frame, length) = Frame::parse(&header).map_err(io::Error::other)?;
             frame.payload = self.payload(&mut input, length).await?;
-            let is_news = matches!(frame.kind, Kind::Open | Kind::OpenCredit | Kind::Close);
+            let kind = frame.kind;
             self.streams.lock().incoming(frame).map_err(io::Error::other)?;
-            if is_news {
+            if matches!(kind, Kind::Open | Kind::OpenCredit | Kind::Close) {
                 self.changed.notify_waiters();
+            }
+            turn_bytes += length;
+            // The end of a stream follows its last bytes at once. A reader that has not seen it would send needless frames.
+            if turn_bytes >= TURN_BYTES && kind != Kind::Data {
+                turn_bytes = 0;
+                tokio::task::yield_now().await;
             }
         }
     }

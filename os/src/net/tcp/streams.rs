@@ -3,14 +3,14 @@
 //! The rules and limits are those of QUIC. A sender stays within the window of each stream and that of the connection, and opens
 //! a limited number of streams. So the receiver can always read the socket, and a stream that is not read delays no other.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::take;
 use std::task::{Poll, Waker};
 
 use bytes::{Buf, Bytes};
 use env::NetError;
 
-use super::frame::{Frame, Kind, Violation};
+use super::frame::{Frame, Kind, PAYLOAD_BYTES_MAX, Violation};
 use super::outbox::Outbox;
 use crate::net::error;
 use crate::net::transport::{RECEIVE_WINDOW_BYTES, STREAM_RECEIVE_WINDOW_BYTES, STREAMS_MAX, Side};
@@ -20,6 +20,9 @@ use crate::net::transport::{RECEIVE_WINDOW_BYTES, STREAM_RECEIVE_WINDOW_BYTES, S
 const FRAME_COST_BYTES: u32 = 128;
 /// Credit is returned once this fraction of a window is free.
 const CREDIT_FRACTION: u32 = 16;
+/// A write leaves this much of the connection's window to older streams that wait. A node reads shards in the order of their
+/// streams, as its memory allows. If later shards filled the window, the shard that it waits for would never come.
+const RESERVED_BYTES: u32 = PAYLOAD_BYTES_MAX + FRAME_COST_BYTES + RECEIVE_WINDOW_BYTES / CREDIT_FRACTION;
 
 /// The receiver's account of a limit on bytes or streams.
 struct Window {
@@ -82,6 +85,8 @@ struct Receiving {
 pub(super) struct Streams {
     sending: BTreeMap<u64, Sending>,
     receiving: BTreeMap<u64, Receiving>,
+    /// Streams with a write that waits for credit.
+    waiting: BTreeSet<u64>,
     next_own: u64,
     next_of_peer: u64,
     next_accepted: u64,
@@ -108,6 +113,7 @@ impl Streams {
         Self {
             sending: BTreeMap::new(),
             receiving: BTreeMap::new(),
+            waiting: BTreeSet::new(),
             next_own,
             next_of_peer,
             next_accepted: next_of_peer,
@@ -152,9 +158,13 @@ impl Streams {
     pub(super) fn write(&mut self, id: u64, bytes: &mut Bytes, waker: &Waker) -> Poll<Result<(), NetError>> {
         self.check()?;
         let stream = self.sending.get_mut(&id).filter(|stream| !stream.is_stopped).ok_or(NetError::Reset)?;
+        let reserved =
+            if self.waiting.first().is_some_and(|oldest| *oldest < id) { RESERVED_BYTES } else { 0 };
         while !bytes.is_empty() {
             let frame = Frame::carrying(Kind::Data, id, bytes, STREAM_RECEIVE_WINDOW_BYTES - stream.unread);
-            if frame.value == 0 || self.queued + self.unread + cost(&frame) > RECEIVE_WINDOW_BYTES {
+            if frame.value == 0 || self.queued + self.unread + cost(&frame) + reserved > RECEIVE_WINDOW_BYTES
+            {
+                self.waiting.insert(id);
                 stream.writer = Some(waker.clone());
                 return Poll::Pending;
             }
@@ -163,6 +173,9 @@ impl Streams {
             self.queued += cost(&frame);
             self.outbox.push(frame);
             wake(&mut self.driver);
+        }
+        if self.waiting.remove(&id) {
+            self.wake_writers();
         }
         Poll::Ready(Ok(()))
     }
@@ -355,6 +368,7 @@ impl Streams {
     }
 
     fn withdraw(&mut self, id: u64) {
+        self.waiting.remove(&id);
         self.queued -= self.outbox.withdraw(id).iter().map(cost).sum::<u32>();
         self.wake_writers();
     }

@@ -150,3 +150,24 @@ fn bulk_data_waits() {
     };
     assert_eq!([next(), next(), next()], [vec![6, 6, 0, 0], vec![4, 4], vec![]]);
 }
+
+/// A receiver that reads one stream after the other gets all of them, although the newest writers always run first.
+#[test]
+fn later_streams_leave_room_for_the_oldest() {
+    for length in [1 << 20, 4 << 20] {
+        let (mut client, mut server) = (Streams::new(Side::Client), Streams::new(Side::Server));
+        let mut models: Vec<_> = (0..60).map(|_| (client.open().unwrap(), Model::default())).collect();
+        for (id, model) in &mut models {
+            model.written = write(&mut client, *id, 0, length);
+        }
+        for _ in 0..2000 {
+            while deliver(&mut client, &mut server) || deliver(&mut server, &mut client) {}
+            for (id, model) in models.iter_mut().rev() {
+                model.written += write(&mut client, *id, model.written, length - model.written);
+            }
+            let Some((id, model)) = models.iter_mut().find(|(_, model)| model.read < length) else { break };
+            model.read(&mut server, *id, usize::MAX);
+        }
+        assert!(models.iter().all(|(_, model)| model.read == length), "shards of {length} bytes are stuck");
+    }
+}
