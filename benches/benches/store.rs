@@ -15,7 +15,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cadole_benches::bare::{self, Bare, Pieces};
-use cadole_benches::memory::MemoryDisk;
 use cadole_benches::shards::{GROUP, SLOT, STRIPES, extent, formatted, name, payload, shard, shuffled};
 use codec::block_checksums;
 use criterion::measurement::WallTime;
@@ -24,6 +23,7 @@ use env::{Disk, Disks, Kv, Kvs, MemoryKv, Priority};
 use futures_util::{StreamExt, stream};
 use os::disk::{EngineChoice, OsDisk, OsDisks};
 use os::kv::{OsKv, OsKvs};
+use simhost::disk::SimDisk;
 use store::superblock::Superblock;
 use store::{HEADER_BYTES, INDEX_TABLES, ShardStore};
 use tokio::runtime::Runtime;
@@ -80,8 +80,8 @@ impl Bench {
         })
     }
 
-    fn memory_log(&self) -> Log<MemoryDisk, MemoryKv> {
-        let disk = MemoryDisk::new(2 * WRITTEN_BYTES_MAX);
+    fn memory_log(&self) -> Log<SimDisk, MemoryKv> {
+        let disk = SimDisk::scratch(2 * WRITTEN_BYTES_MAX);
         self.run(Log::open(disk, MemoryKv::new(INDEX_TABLES), Removed(self.unused())))
     }
 
@@ -360,7 +360,7 @@ async fn reopen<K: Kv>(disk: &OsDisk, index: K, superblock: Superblock) -> Durat
 /// checksum of a page is the least that either can cost.
 fn records(c: &mut Criterion) {
     let bench = Bench::new();
-    let mut group = group(c, "records in memory", Throughput::Elements(IN_MEMORY));
+    let mut group = group(c, "records on a simulated disk", Throughput::Elements(IN_MEMORY));
     let payload: Arc<[u8]> = payload(LEAST).into();
     let put = |log: &mut Log<_, _>| bench.run(log.put(IN_MEMORY, &payload, WRITERS));
     on_logs(&mut group, ("put", &bench), || bench.memory_log(), put);

@@ -5,5 +5,4 @@
 
 pub mod bare;
 pub mod counted;
-pub mod memory;
 pub mod shards;

@@ -67,7 +67,7 @@ pub const DEFAULT_LOG: &str = "info,openraft=error";
 pub struct Log {
     /// `error`, `warn`, `info`, `debug`, or a filter such as `info,meta=debug`.
     pub level: String,
-    /// `text`: one line for people. `json`: one JSON object for programs.
+    /// `text`: one line for operators. `json`: one JSON object for programs.
     pub format: LogFormat,
 }
 
@@ -81,7 +81,7 @@ impl Default for Log {
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// For operators.
     Text,
     /// For programs.
     Json,

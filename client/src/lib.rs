@@ -66,6 +66,7 @@ mod bucket;
 mod cluster;
 mod error;
 mod get;
+mod grants;
 mod group;
 mod latency;
 mod listing;

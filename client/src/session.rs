@@ -9,10 +9,10 @@ use env::{Clock, Env, Lock, NetError, Rng};
 use proto::{ClusterId, CommandId, ErrorCode, ExtentId, GroupId, Request, Timestamp, limits, wire};
 
 use crate::error::Error;
+use crate::grants::Grants;
 use crate::group::{Group, SlotPlace};
 use crate::latency::Latencies;
 use crate::options::Options;
-use crate::put::Grants;
 use crate::suspects::Suspects;
 
 /// The state that all operations on a cluster share.

@@ -7,9 +7,10 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use env::Lock;
 use hyper::body::{Body, Incoming};
 use hyper::service::Service;
 use hyper::{Request, Response};
@@ -175,18 +176,18 @@ where
 struct Certificate {
     chain: PathBuf,
     key: PathBuf,
-    current: RwLock<(Vec<CertificateDer<'static>>, Arc<ServerConfig>)>,
+    current: Lock<(Vec<CertificateDer<'static>>, Arc<ServerConfig>)>,
 }
 
 impl Certificate {
     fn read(chain: PathBuf, key: PathBuf) -> io::Result<Self> {
         let certificates = read_chain(&chain)?;
         let config = configure(certificates.clone(), &chain, &key)?;
-        Ok(Self { chain, key, current: RwLock::new((certificates, config)) })
+        Ok(Self { chain, key, current: Lock::new((certificates, config)) })
     }
 
     fn current(&self) -> Arc<ServerConfig> {
-        self.current.read().unwrap_or_else(PoisonError::into_inner).1.clone()
+        self.current.lock().1.clone()
     }
 
     async fn watch(self: Arc<Self>) {
@@ -209,11 +210,11 @@ impl Certificate {
     /// Reads the files again. True when the certificate has changed.
     fn renew(&self) -> io::Result<bool> {
         let certificates = read_chain(&self.chain)?;
-        if certificates == self.current.read().unwrap_or_else(PoisonError::into_inner).0 {
+        if certificates == self.current.lock().0 {
             return Ok(false);
         }
         let config = configure(certificates.clone(), &self.chain, &self.key)?;
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = (certificates, config);
+        *self.current.lock() = (certificates, config);
         Ok(true)
     }
 }

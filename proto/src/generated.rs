@@ -402,15 +402,15 @@ pub struct ReadShardReply {
     pub block_crc32c: ::prost::alloc::vec::Vec<u32>,
     #[prost(fixed64, tag = "3")]
     pub tenant_tag: u64,
-    /// What was kept with the shard; only for storage nodes, which give it to the shards that they make again.
+    /// The hint of the shard; only for storage nodes, which copy it to the shards that they reconstruct.
     #[prost(bytes = "bytes", tag = "4")]
     pub hint: ::prost::bytes::Bytes,
     /// `codec::digest` of the blocks that were read, in place of them.
     #[prost(fixed64, optional, tag = "6")]
     pub digest: ::core::option::Option<u64>,
 }
-/// Somebody finds that this shard does not fit the others of its stripe. The node looks for itself, and if it is so
-/// gives the shard up, to be made again.
+/// A peer finds that this shard does not fit the other shards of its stripe. The node checks that itself, and then
+/// gives the shard up, so that it is reconstructed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DoubtShard {
     #[prost(message, optional, tag = "1")]
@@ -551,7 +551,7 @@ pub struct DiskReport {
     /// Groups of which the disk should make shards again that it has no room for; not all, if they are many.
     #[prost(uint32, repeated, tag = "11")]
     pub groups_without_room: ::prost::alloc::vec::Vec<u32>,
-    /// Bytes of shards that were made again or copied here, each read back, per second of the last minute.
+    /// Bytes of shards that were reconstructed or copied here, each read back, per second of the last minute.
     #[prost(uint64, tag = "12")]
     pub made_bytes_per_s: u64,
     /// Every group with a slot here was read and compared after this cluster time; 0 while one was not.
@@ -1581,7 +1581,7 @@ pub struct AccessKey {
     pub id: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub tenant: ::prost::alloc::string::String,
-    /// For people.
+    /// Free text for operators.
     #[prost(string, tag = "3")]
     pub description: ::prost::alloc::string::String,
     /// Sealed with a key that metadata servers do not have.
@@ -1689,7 +1689,7 @@ pub struct HeartbeatReply {
     pub repair_bytes_per_s: u64,
     #[prost(uint64, tag = "4")]
     pub move_bytes_per_s: u64,
-    /// Disks of this node that somebody wants read now; all others go by the node's own schedule.
+    /// Disks of this node that an operator wants scrubbed now; all others go by the node's own schedule.
     #[prost(message, repeated, tag = "5")]
     pub scrubs: ::prost::alloc::vec::Vec<ScrubOrder>,
     /// The level that the cluster has reached; absent for the first.
@@ -2099,7 +2099,7 @@ pub struct GetStatusReply {
     /// Cluster time of the answer.
     #[prost(uint64, tag = "26")]
     pub cluster_time_ms: u64,
-    /// Disks that have been down for long and are taken for part of an outage: their slots stay, unless people have the
+    /// Disks that have been down for long and are taken for part of an outage: their slots stay, unless operators have the
     /// disks emptied.
     #[prost(uint32, repeated, tag = "27")]
     pub disks_held_back: ::prost::alloc::vec::Vec<u32>,
@@ -2113,7 +2113,7 @@ pub struct GetStatusReply {
 /// Percent of a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Fullness {
-    /// People are told.
+    /// Operators are warned.
     #[prost(uint32, tag = "1")]
     pub near_full_percent: u32,
     /// No slot goes there.
@@ -2179,7 +2179,7 @@ pub struct DiskStatus {
     #[prost(uint32, tag = "3")]
     pub slots: u32,
 }
-/// What somebody began, and what takes long. What it still has to do is read off the map.
+/// Long work that an operator began. The remaining steps follow from the map.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Task {
     /// Never used again.
@@ -3240,7 +3240,7 @@ pub mod response {
 pub struct Failure {
     #[prost(uint32, tag = "1")]
     pub code: u32,
-    /// For people: what failed, where.
+    /// For users: the failure and its place.
     #[prost(string, tag = "2")]
     pub message: ::prost::alloc::string::String,
     /// With NOT_LEADER: where the leader is, if known.

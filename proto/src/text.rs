@@ -1,4 +1,4 @@
-//! Text for people: untrusted text cannot control a terminal, and an error states each cause once.
+//! Text for users: untrusted text cannot control a terminal, and an error states each cause once.
 
 use std::borrow::Cow;
 use std::error::Error;
@@ -6,7 +6,7 @@ use std::error::Error;
 /// Returns the text on one line. Control characters, newlines included, and the invisible characters that change the
 /// direction of text are escaped, because they can move, colour, hide or reorder the output of a terminal.
 ///
-/// Use this for keys, names, metadata, content types and reasons wherever people read them. Programs get the original
+/// Use this for keys, names, metadata, content types and reasons wherever users read them. Programs get the original
 /// text.
 pub fn printable(text: &str) -> Cow<'_, str> {
     if !text.contains(is_deceptive) {

@@ -98,7 +98,7 @@ codes! {
 pub struct Refusal {
     /// For programs.
     pub code: Code,
-    /// For people: the problem and its remedy.
+    /// For users: the problem and its remedy.
     pub message: String,
     /// Further headers of the answer.
     pub headers: Vec<(&'static str, String)>,

@@ -8,7 +8,6 @@
 
 mod choice;
 mod extent;
-mod grants;
 mod hint;
 mod progress;
 mod shard;
@@ -30,6 +29,7 @@ use proto::{
 };
 
 use crate::error::{Error, PutError, SourceError};
+use crate::grants::Grant;
 use crate::group::Group;
 use crate::object::Receipt;
 use crate::options::PutOptions;
@@ -37,7 +37,6 @@ use crate::session::Session;
 use crate::source::{Feed, Idle, Source};
 use choice::{Choice, choose};
 use extent::{End, ExtentWriter, Limits, Written, slots_missing};
-pub(crate) use grants::Grants;
 use hint::{Hints, ObjectFacts};
 
 /// Number of consecutive extents without any written stripe, before the put fails.
@@ -66,39 +65,6 @@ pub(crate) struct Put<'a, E: Env> {
     part: Option<(CommandId, u32)>,
     encryption: Bytes,
     idle: Idle,
-}
-
-/// A grant, and the groups to which the put may write.
-#[derive(Clone)]
-pub(crate) struct Grant {
-    granted: Timestamp,
-    small_bytes_max: usize,
-    small_groups: Vec<Group>,
-    groups: Vec<Group>,
-}
-
-impl Grant {
-    /// The groups for small objects, or the groups for larger objects.
-    fn offered(&self, is_small: bool) -> &[Group] {
-        if is_small { &self.small_groups } else { &self.groups }
-    }
-
-    /// Returns true if every object finds the groups for its size here.
-    fn offers_all_kinds(&self) -> bool {
-        !self.groups.is_empty() && (self.small_bytes_max == 0 || !self.small_groups.is_empty())
-    }
-
-    /// Bytes of the largest stripe of the offered groups.
-    fn stripe_bytes_max(&self) -> usize {
-        let groups = self.groups.iter().chain(&self.small_groups);
-        groups.map(|group| group.geometry().stripe_bytes()).max().unwrap_or(0)
-    }
-
-    /// An object size for which the next grants have groups of this kind only.
-    fn size_of_kind(&self, is_small: bool) -> u64 {
-        let small_max = self.small_bytes_max as u64;
-        if is_small { small_max } else { small_max.max(INLINE_BYTES_MAX as u64) + 1 }
-    }
 }
 
 /// The size of an object, as far as it is known when a grant is requested.

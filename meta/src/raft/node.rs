@@ -441,7 +441,7 @@ impl<E: DaemonEnv> Node<E> {
             Ok(Some(leader)) if leader == to => Ok(()),
             Ok(Some(leader)) => Err(failed(&format!("meta-{leader} leads now"))),
             Ok(None) => Err(failed("and this server is stopping")),
-            Err(Elapsed) => Err(failed("and the others are yet to elect a leader")),
+            Err(Elapsed) => Err(failed("and the other voters are yet to elect a leader")),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use env::rpc::{Answer, CallError, Caller, Handler, Incoming, Local, Payload, RecvOf, Software, Target};
@@ -28,7 +28,7 @@ const INVITATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The service, which can be stopped while connections still hold it. Clones are the same service.
 pub(super) struct Service<E: DaemonEnv> {
-    shared: Arc<RwLock<Option<Arc<ServerState<E>>>>>,
+    shared: Arc<Lock<Option<Arc<ServerState<E>>>>>,
     stopping: Arc<AtomicBool>,
 }
 
@@ -55,7 +55,7 @@ pub(super) struct ServerState<E: DaemonEnv> {
     pub(super) work_done: Arc<Notify>,
     watch: Lock<Watch>,
     /// Whether it was logged that this server has lost its data.
-    told_uninvited: AtomicBool,
+    warned_of_lost_data: AtomicBool,
 }
 
 /// The information that a leader has received in its term.
@@ -74,17 +74,17 @@ pub(super) struct Watch {
 
 impl<E: DaemonEnv> Service<E> {
     pub(super) fn new(shared: Arc<ServerState<E>>) -> Self {
-        Self { shared: Arc::new(RwLock::new(Some(shared))), stopping: Arc::default() }
+        Self { shared: Arc::new(Lock::new(Some(shared))), stopping: Arc::default() }
     }
 
     pub(super) fn shared(&self) -> Option<Arc<ServerState<E>>> {
-        self.shared.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.shared.lock().clone()
     }
 
     /// Refuses all requests from now on.
     pub(super) fn stop(&self) {
         self.stopping.store(true, Ordering::SeqCst);
-        self.shared.write().unwrap_or_else(PoisonError::into_inner).take();
+        self.shared.lock().take();
     }
 
     pub(super) fn is_stopping(&self) -> bool {
@@ -126,7 +126,7 @@ impl<E: DaemonEnv> ServerState<E> {
             proposals: Semaphore::new(options.proposals_in_flight_max),
             joining: tokio::sync::Mutex::default(),
             updating_health: tokio::sync::Mutex::default(),
-            told_uninvited: AtomicBool::new(false),
+            warned_of_lost_data: AtomicBool::new(false),
             work_done: Arc::default(),
             watch,
             env,
@@ -295,7 +295,7 @@ impl<E: DaemonEnv> ServerState<E> {
 
     fn invited(&self) -> Result<(), Failure> {
         let known = self.bootstrapped();
-        if known.is_err() && !self.told_uninvited.swap(true, Ordering::Relaxed) {
+        if known.is_err() && !self.warned_of_lost_data.swap(true, Ordering::Relaxed) {
             warn!(
                 "a cluster takes this server for a member, but its data directory is new: it has lost its data, \
                  takes no part, and must be replaced under an id that was never used (`clusterctl meta rm`, \

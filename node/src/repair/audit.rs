@@ -145,7 +145,7 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
     pub(crate) fn tell_removed(&self) {
         let Removed { shards, bytes } = self.removed;
         if shards > 0 {
-            info!(disk = %self.disk, shards, bytes, "shards that were never committed are dropped");
+            info!(disk = %self.disk, shards, bytes, "orphaned shards are dropped");
         }
     }
 
@@ -218,7 +218,7 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
         }
         for (extent, slot) in compare::orphans(&before, &answer) {
             let Removed { shards, bytes } = *self.store.delete_extent(group, extent, slot).await?.get();
-            debug!(disk = %self.disk, %group, %extent, %slot, shards, "never committed, dropped");
+            debug!(disk = %self.disk, %group, %extent, %slot, shards, "orphaned extent dropped");
             self.removed.shards += shards;
             self.removed.bytes += bytes;
         }

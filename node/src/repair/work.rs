@@ -7,7 +7,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Clock, DaemonEnv};
+use env::{BackOff, Clock, DaemonEnv};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -49,7 +49,9 @@ pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
     let mut running = Outcomes::new();
     let mut ended = Vec::new();
     let mut due = true;
-    let mut ask_again = node.options.heartbeat;
+    let back_off = BackOff::new(ASK_AGAIN, node.options.heartbeat);
+    // Requests since the last job ended.
+    let mut requests = u32::MAX;
     loop {
         if due {
             due = false;
@@ -69,12 +71,13 @@ pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
         }
         node.repair.set_without_room(board.without_room());
         if ended.is_empty() {
+            let ask_again = back_off.pause(requests);
             tokio::select! {
                 biased;
                 Some(end) = running.next(), if !running.is_empty() => ended.push(end),
                 () = node.repair.work.notified() => due = true,
                 () = node.env.clock().sleep(ask_again), if ask_again < node.options.heartbeat => {
-                    (due, ask_again) = (true, ask_again.saturating_mul(2));
+                    (due, requests) = (true, requests + 1);
                 }
             }
         }
@@ -82,7 +85,7 @@ pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
             ended.push(end);
         }
         if !ended.is_empty() {
-            ask_again = ASK_AGAIN;
+            requests = 0;
         }
         let report = settle(&node, &mut board, std::mem::take(&mut ended));
         if let Some(report) = report {

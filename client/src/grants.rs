@@ -1,12 +1,13 @@
-//! Grants that several puts use, which saves each put a question to the metadata service.
+//! Grants to write. Several short puts share a grant, which saves each of them a question to the metadata service.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::Monotonic;
-use proto::{BucketName, TenantName};
+use proto::limits::INLINE_BYTES_MAX;
+use proto::{BucketName, TenantName, Timestamp};
 
-use super::Grant;
+use crate::group::Group;
 
 /// Number of puts that use a kept grant. Then the metadata service chooses other groups, which spreads the load.
 const USES: usize = 16;
@@ -14,6 +15,39 @@ const USES: usize = 16;
 const KEPT_FOR: Duration = Duration::from_secs(1);
 /// Maximum number of buckets whose grants are kept.
 const BUCKETS_MAX: usize = 256;
+
+/// A grant, and the groups to which the put may write.
+#[derive(Clone)]
+pub(crate) struct Grant {
+    pub(crate) granted: Timestamp,
+    pub(crate) small_bytes_max: usize,
+    pub(crate) small_groups: Vec<Group>,
+    pub(crate) groups: Vec<Group>,
+}
+
+impl Grant {
+    /// The groups for small objects, or the groups for larger objects.
+    pub(crate) fn offered(&self, is_small: bool) -> &[Group] {
+        if is_small { &self.small_groups } else { &self.groups }
+    }
+
+    /// Returns true if every object finds the groups for its size here.
+    fn offers_all_kinds(&self) -> bool {
+        !self.groups.is_empty() && (self.small_bytes_max == 0 || !self.small_groups.is_empty())
+    }
+
+    /// Bytes of the largest stripe of the offered groups.
+    pub(crate) fn stripe_bytes_max(&self) -> usize {
+        let groups = self.groups.iter().chain(&self.small_groups);
+        groups.map(|group| group.geometry().stripe_bytes()).max().unwrap_or(0)
+    }
+
+    /// An object size for which the next grants have groups of this kind only.
+    pub(crate) fn size_of_kind(&self, is_small: bool) -> u64 {
+        let small_max = self.small_bytes_max as u64;
+        if is_small { small_max } else { small_max.max(INLINE_BYTES_MAX as u64) + 1 }
+    }
+}
 
 /// The latest grant of each bucket.
 #[derive(Default)]
@@ -28,7 +62,7 @@ struct Kept {
 impl Grants {
     /// Keeps a grant that offers groups for objects of all sizes. Any other grant would send objects to groups that are
     /// not the best for their size.
-    pub(super) fn keep(&mut self, tenant: &TenantName, bucket: &BucketName, grant: &Grant, now: Monotonic) {
+    pub(crate) fn keep(&mut self, tenant: &TenantName, bucket: &BucketName, grant: &Grant, now: Monotonic) {
         if !grant.offers_all_kinds() {
             return;
         }
@@ -42,7 +76,7 @@ impl Grants {
     }
 
     /// Returns the kept grant of the bucket. Each use begins with another group.
-    pub(super) fn reuse(
+    pub(crate) fn reuse(
         &mut self,
         tenant: &TenantName,
         bucket: &BucketName,
@@ -61,17 +95,16 @@ impl Grants {
     }
 
     /// Forgets the grant of the bucket, after a put that used it has failed.
-    pub(super) fn forget(&mut self, tenant: &TenantName, bucket: &BucketName) {
+    pub(crate) fn forget(&mut self, tenant: &TenantName, bucket: &BucketName) {
         self.0.remove(&(tenant.clone(), bucket.clone()));
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use proto::{GroupId, Timestamp};
+    use proto::GroupId;
 
     use super::*;
-    use crate::group::Group;
     use crate::group::tests::group;
 
     fn grant(groups: u32) -> Grant {
