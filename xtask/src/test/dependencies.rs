@@ -1,5 +1,6 @@
 //! Checks licences, sources and known vulnerabilities of the dependencies: `cargo deny` with the rules of `deny.toml`.
 
+use std::collections::BTreeSet;
 use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,6 +19,7 @@ const VERSION: &str = "0.20.2";
 ///
 /// When a dependency breaks a rule, or `cargo deny` is missing and cannot be installed.
 pub(super) fn check() -> anyhow::Result<()> {
+    check_features()?;
     let program = program()?;
     deny(&program, &["--locked", "check", "bans", "licenses", "sources"])?;
     let databases = cargo_home().map(|home| home.join("advisory-dbs"));
@@ -26,6 +28,21 @@ pub(super) fn check() -> anyhow::Result<()> {
         return deny(&program, &["--locked", "--offline", "check", "advisories"]);
     }
     eprintln!("security advisories were left out: `cargo deny fetch db` downloads them");
+    Ok(())
+}
+
+/// A feature that only tests enable makes cargo compile its library twice, together with everything that depends on it.
+fn check_features() -> anyhow::Result<()> {
+    let libraries = |edges: &str| -> anyhow::Result<BTreeSet<String>> {
+        let tree = ["tree", "--workspace", "--prefix=none", "--format={p} {f}", "--edges", edges];
+        let lines = run::output(run::cargo_command().args(tree))?;
+        Ok(lines.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
+    };
+    let twice = &libraries("normal,build")? - &libraries("normal,build,dev")?;
+    anyhow::ensure!(
+        twice.is_empty(),
+        "tests enable more features of {twice:?}: add these features to tests/Cargo.toml, too"
+    );
     Ok(())
 }
 
