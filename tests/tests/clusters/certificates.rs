@@ -19,7 +19,7 @@ fn ending(cluster: &TestCluster) -> BTreeSet<String> {
     let problems = cluster.problems();
     let ending = problems.iter().filter(|problem| problem["code"] == "CERTIFICATE_ENDS");
     let text = |problem: &serde_json::Value| problem["what"].as_str().unwrap_or_default().to_owned();
-    ending.map(|problem| text(problem).split(" ends at").next().unwrap_or_default().to_owned()).collect()
+    ending.map(|problem| text(problem).split(" expires at").next().unwrap_or_default().to_owned()).collect()
 }
 
 async fn wait_until_ending(cluster: &TestCluster, expected: &[&str]) {

@@ -233,7 +233,7 @@ async fn disks_are_rebalanced_after_nodes_join() {
         assert!(slots > 0, "node {id} has no slot");
     }
     run(&cluster, "rebalance --dry-run").ok();
-    run(&cluster, "rebalance cancel").failed_with(&["no rebalance is under way"]);
+    run(&cluster, "rebalance cancel").failed_with(&["no rebalance is running"]);
     run_beside(&cluster, "status --wait 120").await.ok();
     ledger.check(&cluster.bucket().await, "rebalanced").await;
 }

@@ -463,7 +463,7 @@ async fn odd_keys_and_deleted_trees() {
 
     for given in ["files/doomed", "files/doomed/", "files/doomed/*"] {
         let hint = ctl(&cluster, &["rm", given]).ok();
-        assert!(hint.out.contains("was not there"), "{hint:?}");
+        assert!(hint.out.contains("did not exist"), "{hint:?}");
         assert!(hint.err.contains("clusterctl object rm --recursive files/doomed\n"), "{hint:?}");
     }
     let tree = ctl(&cluster, &["get", "files/doomed", "nowhere"]);

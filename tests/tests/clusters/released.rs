@@ -102,8 +102,15 @@ async fn clusters_are_upgraded_under_load_and_taken_back() {
         let today = program::path("cadoled");
         cluster.names("all").iter().for_each(|name| cluster.spawn_as(name, &released));
         cluster.found().await;
+        let operator = cluster.operator().await;
+        // The stored map has all disks as up, also before their nodes have opened them.
+        let starting = |status: &wire::GetStatusReply| {
+            let is_unheard = status.nodes.iter().any(|node| node.heard_ms_ago.is_none());
+            is_unheard.then(|| "heartbeats".to_owned()).or_else(|| away(status))
+        };
+        cluster.wait_for(&operator, HEALING, "all disks serve", starting).await;
         let rolling = Rolling {
-            operator: cluster.operator().await,
+            operator,
             load: Load::start(&cluster, 3).await,
             clusterctl: version.program("clusterctl", cluster.path()),
             cluster,
