@@ -190,10 +190,10 @@ impl<E: Env> Bucket<E> {
         Ok(reply.object.map(|object| created(&object, facts)))
     }
 
-    /// Aborts all open uploads.
+    /// Aborts all open uploads, also the hidden ones in which gateways put long objects.
     pub(crate) async fn abort_uploads(&self) -> Result<(), Error> {
         loop {
-            let page = self.uploads(wire::ListUploads::default()).await?;
+            let page = self.uploads(wire::ListUploads { with_hidden: true, ..Default::default() }).await?;
             for upload in page.uploads {
                 let (key, id) = (ObjectKey::parse(upload.key)?, CommandId::from_wire(&upload.id)?);
                 match self.abort_upload(&key, id).await {

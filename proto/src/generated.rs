@@ -1185,6 +1185,9 @@ pub struct ListUploads {
     pub after_upload: ::prost::bytes::Bytes,
     #[prost(uint32, tag = "6")]
     pub limit: u32,
+    /// Hidden uploads are listed, too.
+    #[prost(bool, tag = "7")]
+    pub with_hidden: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListUploadsReply {

@@ -358,7 +358,7 @@ pub fn list_uploads(
     while rows.len() <= limit
         && let Some(row) = cursor.next(limit.saturating_add(1))?
     {
-        if row.1 != HIDDEN {
+        if list.with_hidden || row.1 != HIDDEN {
             rows.push(row);
         }
     }
