@@ -12,8 +12,8 @@ use crate::hours::Hours;
 
 /// The settings of a storage node.
 ///
-/// An operator sets them in a configuration file, except `heartbeat`, `disk_retry`, the bounds of work in flight, `page_max` and
-/// `knows`. `docs/configuration.md` lists the keys of the file.
+/// An operator sets them in a configuration file, except `heartbeat`, `disk_retry`, the bounds of work in flight, `page_max`,
+/// `queue_max` and `knows`. `docs/configuration.md` lists the keys of the file.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The node's id, as in its certificate.
@@ -55,6 +55,8 @@ pub struct Options {
     /// Largest number of entries in a page of work, extents or shards. Simulations set a small one, since their clusters would
     /// otherwise have a single page.
     pub page_max: usize,
+    /// Largest number of lost shards that wait for a report. Further ones are found again later. Simulations set a small one, too.
+    pub queue_max: usize,
     /// The newest level that this node knows. Only simulations of older software set an older one.
     pub knows: Level,
 }
@@ -99,6 +101,7 @@ impl Options {
             scrub_hours: Hours::default(),
             orphan_period: Duration::from_hours(1),
             page_max: usize::MAX,
+            queue_max: 4096,
             knows: Level::NEWEST,
         }
     }

@@ -297,7 +297,10 @@ impl Cluster {
         options.audit_period = tunables.audit_period;
         options.parity_period = tunables.parity_period;
         options.orphan_period = tunables.orphan_period;
-        options.scrub_hours = hours_around(host.wall_ms());
+        // Runs begin at midnight, and clocks leap by more than an hour after the storm.
+        let late = "1-24".parse().ok().filter(|_| tunables.scrubs_late);
+        options.scrub_hours = late.unwrap_or_else(|| hours_around(host.wall_ms()));
+        options.queue_max = tunables.queue_max;
         options.page_max = tunables.page_max;
         options
     }

@@ -124,6 +124,10 @@ pub struct Tunables {
     pub orphan_period: Duration,
     /// The most work items, extents or shards on a page.
     pub page_max: usize,
+    /// The most lost shards that wait for a report.
+    pub queue_max: usize,
+    /// True if the hours of scrubs begin only after the storm.
+    pub scrubs_late: bool,
     /// The limit for the bytes of shards that are written, read or reconstructed at the same time. It applies to each
     /// of the three.
     pub bytes_in_flight: u64,
@@ -262,6 +266,8 @@ impl Plan {
                 parity_period: PARITY_PERIOD,
                 orphan_period: Duration::from_hours(1),
                 page_max: usize::MAX,
+                queue_max: 4_096,
+                scrubs_late: false,
                 bytes_in_flight: 64 << 20,
                 repair_stripes: 2,
                 timeout: Duration::from_secs(10),
@@ -395,6 +401,8 @@ impl Tunables {
             shard_timeout: ms(stream, 500, 4_000),
             // With the default period, only scrubs that an operator begins read all shards.
             parity_period: if stream.chance(300_000) { ms(stream, 10_000, 60_000) } else { PARITY_PERIOD },
+            queue_max: [1, 3, 4_096, 4_096][stream.fork("queues").index(4)],
+            scrubs_late: stream.fork("hours").chance(50_000),
             page_max: [1, 2, 5, 1_000][stream.index(4)],
             extent_stripes_max: [1, 2, 5, u64::MAX][stream.fork("extents").index(4)],
         }

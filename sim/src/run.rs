@@ -114,6 +114,7 @@ async fn phases(cluster: Arc<Cluster>, options: RunOptions) {
     world.event(None, "phase", &[4], || "healing".to_owned());
     checkers::healing(&cluster, HEALING_LIMIT).await;
     checkers::scrub(&cluster).await;
+    checkers::lifetime(&cluster).await;
     checkers::status(&cluster).await;
     checkers::refusals(&cluster).await;
     checkers::wrecks(&cluster).await;

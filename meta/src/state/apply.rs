@@ -241,8 +241,8 @@ fn repeated(action: &Action, stored: wire::CommandRow) -> Result<Answer, Error> 
     }
 }
 
-/// A refusal as the log or its row has it.
-pub(crate) fn refused(failure: wire::OutcomeFailure) -> Failure {
+/// Converts a refusal from its stored form.
+pub fn refused(failure: wire::OutcomeFailure) -> Failure {
     Failure::from_wire(wire::Failure {
         code: failure.code,
         message: failure.message,

@@ -79,13 +79,13 @@ use proto::{
     Timestamp, wire,
 };
 
+pub use apply::refused;
 pub use error::Error;
 pub use invariants::Invariant;
 pub use pending::{Overlay, Pending};
 pub use profiles::SUBSTITUTES_MAX;
 pub use report::REPORT_ITEMS_MAX;
 
-pub(crate) use apply::refused;
 pub(crate) use duty::damage_is_old;
 pub(crate) use moves::{leftover_disks, to_placement_with_kept};
 pub(crate) use register::shortened;

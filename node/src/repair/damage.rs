@@ -6,9 +6,6 @@ use std::sync::MutexGuard;
 use env::Lock;
 use proto::{DiskId, ErrorCode, ExtentId, Failure, GroupId, ShardName, SlotIndex};
 
-/// Largest number of lost shards that wait for a report. Further ones are dropped, and found again later.
-const LOST_MAX: usize = 4096;
-
 /// The failure for callers that may not continue as if the loss had been recorded.
 pub(crate) fn too_many_lost() -> Failure {
     Failure::new(ErrorCode::Overloaded, "more is lost than the metadata service has heard of: the rest waits")
@@ -35,17 +32,22 @@ pub(crate) enum Loss {
 }
 
 /// A bounded set of lost shards.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct LostQueue(Lock<Queue>);
 
 #[derive(Debug, Default)]
 struct Queue {
+    waiting_max: usize,
     waiting: BTreeMap<Lost, Loss>,
     /// The shards of the report that is under way.
     in_report: Vec<(Lost, Loss)>,
 }
 
 impl LostQueue {
+    pub(crate) fn new(waiting_max: usize) -> Self {
+        Self(Lock::new(Queue { waiting_max, ..Queue::default() }))
+    }
+
     /// Records a lost shard. Returns whether there was room for it.
     pub(crate) fn push(&self, disk: DiskId, shard: &ShardName, loss: Loss) -> bool {
         let ShardName { group, extent, slot, .. } = *shard;
@@ -81,7 +83,7 @@ impl LostQueue {
 
 impl Queue {
     fn push(&mut self, lost: Lost, loss: Loss) -> bool {
-        let room = self.waiting.len() < LOST_MAX || self.waiting.contains_key(&lost);
+        let room = self.waiting.len() < self.waiting_max || self.waiting.contains_key(&lost);
         if room {
             let known = self.waiting.entry(lost).or_insert(loss);
             *known = loss.max(*known);
@@ -96,6 +98,8 @@ mod tests {
 
     use super::*;
 
+    const LOST_MAX: usize = 100;
+
     fn shard(extent: u128, stripe: u32) -> ShardName {
         ShardName {
             group: GroupId(1),
@@ -108,7 +112,7 @@ mod tests {
     /// An extent is kept once, whatever the number of its lost shards, and the queue is bounded.
     #[test]
     fn is_bounded() {
-        let queue = LostQueue::default();
+        let queue = LostQueue::new(LOST_MAX);
         let push = |extent, stripe| queue.push(DiskId(1), &shard(extent, stripe), Loss::Absent);
         for extent in 0..LOST_MAX as u128 {
             assert!(push(extent, 0) && push(extent, 1));
@@ -122,7 +126,7 @@ mod tests {
     /// A loss counts as unreported until a report of it has arrived. A report that has not arrived is repeated.
     #[test]
     fn is_kept_until_it_is_reported() {
-        let queue = LostQueue::default();
+        let queue = LostQueue::new(LOST_MAX);
         queue.push(DiskId(1), &shard(1, 0), Loss::Damaged);
         let found = |queue: &LostQueue| [1, 2].map(|disk| queue.has(DiskId(disk)));
         assert_eq!(found(&queue), [true, false]);
@@ -144,7 +148,7 @@ mod tests {
             ([Absent, Misfit], Misfit),
             ([Absent, Absent], Absent),
         ] {
-            let queue = LostQueue::default();
+            let queue = LostQueue::new(LOST_MAX);
             assert!(losses.into_iter().all(|loss| queue.push(DiskId(1), &shard(1, 0), loss)));
             assert_eq!(queue.report(2).into_iter().map(|(_, loss)| loss).collect::<Vec<_>>(), [expected]);
         }

@@ -59,7 +59,7 @@ impl Repair {
         let bytes = u32::try_from(options.repair_bytes_in_flight.0).unwrap_or(u32::MAX);
         Self {
             memory: Budget::new(bytes, WAITERS_MAX),
-            lost: LostQueue::default(),
+            lost: LostQueue::new(options.queue_max),
             reports: Coalesced::default(),
             repair_pace: Pacer::default(),
             move_pace: Pacer::default(),

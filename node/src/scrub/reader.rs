@@ -125,7 +125,8 @@ impl<E: DaemonEnv> Reader<'_, E> {
         let options = &self.node.options;
         let closed = options.scrub_hours.wait(self.node.membership.leader.cluster_now());
         if !closed.is_zero() {
-            return closed;
+            // Cluster time may jump meanwhile.
+            return closed.min(Duration::from_mins(1));
         }
         let bound = options.scrub_bytes_per_s;
         let pause = self.stride.pause(bound, now);

@@ -120,18 +120,24 @@ fn misread(rows: &ScratchKv, draws: &Stream) -> Result<(), String> {
     }
 }
 
-fn apply(machine: &mut Machine, rows: &ScratchKv, index: u64, command: wire::Command) -> Result<(), String> {
-    let told = format!("{command:.600?}");
+/// Executes a command, and checks that a refusal changes nothing.
+pub(super) fn apply(
+    machine: &mut Machine,
+    rows: &ScratchKv,
+    index: u64,
+    command: wire::Command,
+) -> Result<Option<Outcome>, String> {
     let mut pending = Pending::new();
-    let outcome = machine.apply(rows, index, command, &mut pending);
-    let outcome = outcome.map_err(|error| format!("no server could go on after {told}: {error}"))?;
+    let outcome = machine.apply(rows, index, command.clone(), &mut pending);
+    let outcome = outcome.map_err(|error| format!("no server could go on after {command:.600?}: {error}"))?;
     let batch = pending.into_batch();
-    if let Some(Outcome::Failure(failure)) = outcome.outcome
+    if let Some(Outcome::Failure(failure)) = &outcome.outcome
         && let Some(change) = batch.clone().into_changes().iter().find(|change| !is_of_time(change))
     {
-        return Err(format!("{told} was refused ({}) and changed {change:?}", failure.message));
+        return Err(format!("{command:.600?} was refused ({}) and changed {change:?}", failure.message));
     }
-    rows.write(batch).map_err(|error| error.to_string())
+    rows.write(batch).map_err(|error| error.to_string())?;
+    Ok(outcome.outcome)
 }
 
 /// Returns true for changes that any command may cause: the cluster time advances, and old outcomes are removed.

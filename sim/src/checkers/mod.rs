@@ -12,6 +12,7 @@ mod duties;
 mod epochs;
 mod evenness;
 mod levels;
+mod lifetime;
 mod linearizability;
 mod log_alone;
 mod memory;
@@ -29,6 +30,7 @@ mod space;
 mod status;
 mod stops;
 mod tasks;
+mod tenancy;
 mod told;
 mod wrecks;
 
@@ -42,6 +44,7 @@ use crate::tap::rules;
 use crate::{gateway, late};
 
 pub use convergence::healing;
+pub use lifetime::lifetime;
 pub(crate) use refusals::NAME as REFUSALS;
 pub use refusals::refusals;
 pub use scrub::scrub;
@@ -254,6 +257,18 @@ pub const TABLE: &[Checker] = &[
         "checkers/refusals.rs",
     ),
     checker(
+        lifetime::NAME,
+        "a get whose version is removed says so, a slow source does not fail its put, and open uploads do not keep a bucket",
+        "readers and writers may be much slower than the cluster",
+        "checkers/lifetime.rs",
+    ),
+    checker(
+        tenancy::NAME,
+        "listings, expiry and the deletion of a tenant cover every row across pages and commands, and limits are exact",
+        "real tenants have more rows than one step covers",
+        "checkers/tenancy.rs",
+    ),
+    checker(
         convergence::NAME,
         "after the last fault, all shards are complete, in legal places and without leftovers within a time limit, and all metadata servers agree",
         "the cluster must repair itself without an operator",
@@ -385,6 +400,7 @@ pub async fn audit(cluster: &Arc<Cluster>) {
         let disks = oracle::disks(cluster);
         promised::check(cluster, latest, &disks);
         log_alone::check_all(cluster, &disks);
+        tenancy::check(cluster, latest);
         if !cluster.plan.beyond {
             // Extents that cannot be decoded any more prevent the removal of old shards.
             space::check(cluster, latest, &disks);

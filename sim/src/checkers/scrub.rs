@@ -221,7 +221,8 @@ async fn judge(cluster: &Arc<Cluster>, misfit: &Misfit) -> Result<(), String> {
     }
     if wrong.is_empty() {
         cluster.world.probe("a shard that only looked right was made again");
-        return Ok(());
+        let Some((disk, _)) = disk_of(cluster, &misfit.shard) else { return Ok(()) };
+        return late::doubt_wrongly(cluster, disk, misfit.shard).await;
     }
     if misfit.is_told {
         return Err(format!("of {} other bytes are there than should be", wrong.join(", ")));

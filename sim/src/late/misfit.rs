@@ -71,3 +71,26 @@ pub(crate) async fn digest_of(cluster: &Cluster, disk: DiskId, shard: &ShardName
         _ => None,
     }
 }
+
+/// A node claims that a correct shard is wrong. The shard's node has to check the claim and keep the shard. It refuses a claim about
+/// a foreign disk, and agrees that an absent shard is gone.
+pub(crate) async fn doubt_wrongly(cluster: &Cluster, disk: DiskId, shard: ShardName) -> Result<(), String> {
+    let node = oracle::latest(cluster).and_then(|latest| Some(latest.machine.map().disks().get(&disk)?.node));
+    let Some(node) = node else { return Ok(()) };
+    let (ghost, absent) = (Ghost::of_node(cluster, node), ShardName { stripe: StripeIndex(999), ..shard });
+    for (shard, disk, expected) in
+        [(shard, disk.0, Some(false)), (absent, disk.0, Some(true)), (shard, u32::MAX, None)]
+    {
+        let doubt = Call::DoubtShard(wire::DoubtShard { shard: Some(shard.into()), disk });
+        if let Some(Ok(reply)) = ghost.ask_node(cluster, node, doubt, Vec::new()).await
+            && Some(&reply.result)
+                != expected.map(|given_up| Reply::DoubtShard(wire::DoubtShardReply { given_up })).as_ref()
+        {
+            return Err(format!(
+                "a wrong doubt of shard {shard} on disk {disk} was answered with {:?}",
+                reply.result
+            ));
+        }
+    }
+    Ok(())
+}

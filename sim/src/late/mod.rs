@@ -37,7 +37,7 @@ use crate::process::lock;
 use ghost::Ghost;
 use memory::Memory;
 
-pub(crate) use misfit::{Misfit, digest_of, put_misfit};
+pub(crate) use misfit::{Misfit, digest_of, doubt_wrongly, put_misfit};
 pub(crate) use nonsense::{NAME as NONSENSE, nonsense};
 pub(crate) use repeat::repeat;
 pub(crate) use rude::{BUCKET, be_rude};

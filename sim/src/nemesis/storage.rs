@@ -13,8 +13,14 @@ use crate::oracle;
 
 /// Longest duration of a fault, in milliseconds.
 const LASTING_MS_MAX: u64 = 20_000;
+/// How often a disk hangs for long, in a million, and the shortest such time.
+const LONG_PPM: u32 = 200_000;
+const LONG_MS_MIN: u64 = 17_000;
 /// How often an operator immediately restarts the node of a disk that refuses writes, in a million.
 const RESTART_PPM: u32 = 500_000;
+/// How often a strike waits for a moving slot, in a million, and the time between its checks.
+const WAITING_PPM: u32 = 300_000;
+const WAITING_STEP: Duration = Duration::from_millis(300);
 /// How often a random disk is full, rather than one that is being filled, in a million.
 const ANY_PPM: u32 = 400_000;
 
@@ -32,10 +38,14 @@ pub(super) fn slow(strike: &Strike<'_>) -> Outcome {
     Outcome::Struck
 }
 
-/// A disk does not respond.
+/// A disk does not respond. Some disks hang until their node counts them as failed, and an operator may restart the node meanwhile.
 pub(super) fn stuck(strike: &Strike<'_>) -> Outcome {
     let Some(disk) = strike.pick(&victims::disks(strike.cluster)) else { return Outcome::Nobody };
-    lasts(strike, &disk, "stuck", Ailment::DiskStuck(disk.clone()));
+    let lasting =
+        strike.lasting(if strike.draws.chance(LONG_PPM) { LONG_MS_MIN } else { 100 }, LASTING_MS_MAX);
+    strike.hits(Some(&disk.host), || format!("{} stuck, for {lasting:?}", disk.path));
+    strike.ail(vec![Ailment::DiskStuck(disk.clone())], lasting);
+    restart_after(strike, &disk, lasting / 4);
     Outcome::Struck
 }
 
@@ -56,15 +66,26 @@ pub(super) fn errors(strike: &Strike<'_>) -> Outcome {
     Outcome::Struck
 }
 
-/// A disk is full.
+/// A disk is full. Some strikes wait until a slot begins to move, and hit its new disk.
 pub(super) fn full(strike: &Strike<'_>) -> Outcome {
+    fill_up(strike, strike.draws.chance(WAITING_PPM))
+}
+
+fn fill_up(strike: &Strike<'_>, waits: bool) -> Outcome {
     // A disk that is formatted while it seems very small would remain nearly useless.
     let mut disks = victims::disks(strike.cluster);
     disks.retain(|disk| disk.device().is_some_and(|device| !device.files().is_empty()));
     let filled: Vec<DiskAt> = filled(strike.cluster, &disks);
-    let disks = if filled.is_empty() || strike.draws.chance(ANY_PPM) { disks } else { filled };
+    if waits && filled.is_empty() {
+        let (number, class, draws) = (strike.number, strike.class, strike.draws.clone());
+        strike.later(WAITING_STEP, move |cluster| {
+            drop(fill_up(&Strike { cluster, number, class, draws }, true))
+        });
+        return Outcome::Struck;
+    }
+    let disks = if !waits && (filled.is_empty() || strike.draws.chance(ANY_PPM)) { disks } else { filled };
     let Some(disk) = strike.pick(&disks) else { return Outcome::Nobody };
-    let left_bytes = strike.draws.skewed(0, 4 << 20);
+    let left_bytes = if waits { 0 } else { strike.draws.skewed(0, 4 << 20) };
     let capacity_bytes = ailments::capacity_bytes(strike.cluster, &disk);
     let ailment = Ailment::DiskFull { disk: disk.clone(), left_bytes, capacity_bytes };
     lasts(strike, &disk, &format!("full: {left_bytes} bytes are left"), ailment);
@@ -104,7 +125,7 @@ fn lasts(strike: &Strike<'_>, disk: &DiskAt, what: &str, ailment: Ailment) -> Du
     lasting
 }
 
-/// Restarts the node of a disk that refuses writes after a write error.
+/// May restart the node of a failing disk, some time after `lasting`.
 fn restart_after(strike: &Strike<'_>, disk: &DiskAt, lasting: Duration) {
     if strike.draws.chance(RESTART_PPM) {
         let (node, wait) = (disk.node, lasting + strike.lasting(100, 5_000));

@@ -122,6 +122,8 @@ pub(in super::super) fn install_everywhere(cluster: &Cluster) {
         process.install(Level::NEWEST);
         restart(cluster, process);
     }
+    // A node that was switched off for its removal may still be needed again.
+    cluster.nodes().iter().for_each(|node| node.process.install(Level::NEWEST));
 }
 
 /// Finalizes the upgrade. Only permanently lost nodes may prevent this.
