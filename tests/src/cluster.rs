@@ -122,7 +122,7 @@ impl TestCluster {
         name.rsplit('-').next().and_then(|number| number.parse().ok()).expect("a daemon's name")
     }
 
-    /// Kills all these daemons at once, as a power cut would.
+    /// Kills all these daemons at once with SIGKILL.
     pub fn kill(&self, name: &str) {
         let names = self.names(name);
         names.iter().for_each(|name| self.daemon(name).signal(Signal::KILL));

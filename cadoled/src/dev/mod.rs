@@ -68,7 +68,7 @@ struct ShapeArguments {
 enum Command {
     /// Start the cluster and keep it until Ctrl-C (this is what `cadoled dev` does by itself).
     Up,
-    /// Kill daemons as a power cut would: meta-1, node-3, s3-1, rack-2, metas, nodes, gateways, all.
+    /// Kill daemons with SIGKILL: meta-1, node-3, s3-1, rack-2, metas, nodes, gateways, all.
     Kill {
         /// Names of the daemons.
         #[arg(required = true)]

@@ -102,7 +102,7 @@ impl Daemon {
         Ok(Some(child))
     }
 
-    /// Kills the daemon, as a power cut would.
+    /// Kills the daemon with SIGKILL.
     ///
     /// # Errors
     ///
