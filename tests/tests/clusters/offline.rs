@@ -308,7 +308,7 @@ fn salvage(cluster: &TestCluster, objects: &BTreeMap<String, Content>) {
     );
     fs::write(&saved["sizes/300000"], "mine").expect("written");
     let other = ctl(cluster, &["salvage", "--to", &text, "--prefix", "sizes/3"], &left);
-    other.failed_with(&["is there already", "sizes/300000", "4 KiB"]);
+    other.failed_with(&["exists with other content", "sizes/300000", "4 KiB"]);
     assert_eq!(fs::read(&saved["sizes/300000"]).expect("read"), b"mine");
     let nothing = ctl(cluster, &["salvage", "--dry-run", "--json", "--tenant", "beaune"], &left).ok().json();
     assert_eq!(nothing["saved"].as_array().map(Vec::len), Some(0), "{nothing:#}");

@@ -6,7 +6,6 @@ use std::{fs, thread};
 
 use serde_json::Value;
 
-use super::cluster::SHAPE;
 use super::load::{number, table};
 use super::machine;
 use crate::cluster::Cluster;
@@ -17,7 +16,8 @@ const KILL_AFTER: Duration = Duration::from_secs(3);
 pub(super) fn run(bin: &Path, dir: &Path) -> anyhow::Result<()> {
     let (home, mut rows) = (dir.join("cluster"), Vec::new());
     for size in ["64KiB", "4MiB"] {
-        let cluster = Cluster::start_as(bin, &home, &SHAPE)?;
+        // Each node has two disks, because a put needs five disks outside the rack.
+        let cluster = Cluster::start(bin, &home)?;
         for kills in [false, true] {
             let mut bench = cluster.clusterctl();
             bench
