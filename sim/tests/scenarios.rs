@@ -29,6 +29,7 @@ fn run_seed(seed: u64, plant: Option<&str>) -> Report {
 #[test]
 fn seeds_that_found_bugs() {
     let seeds = [
+        1_056_212_305_866,
         2,
         44,
         61,

@@ -49,9 +49,19 @@ impl LostQueue {
     }
 
     /// Records a lost shard. Returns whether there was room for it.
+    ///
+    /// A misfit always has room: it has been deleted, so the scrub would not find it again. Misfits cannot pile up, because
+    /// scrubs make no progress without the metadata service.
     pub(crate) fn push(&self, disk: DiskId, shard: &ShardName, loss: Loss) -> bool {
         let ShardName { group, extent, slot, .. } = *shard;
-        self.queue().push(Lost { disk, group, extent, slot }, loss)
+        let (lost, mut queue) = (Lost { disk, group, extent, slot }, self.queue());
+        let has_room = queue.waiting.len() < queue.waiting_max
+            || queue.waiting.contains_key(&lost)
+            || loss == Loss::Misfit;
+        if has_room {
+            queue.add(lost, loss);
+        }
+        has_room
     }
 
     /// Returns the next shards to report, at most `limit`. The shards of the report before are repeated, unless
@@ -59,7 +69,7 @@ impl LostQueue {
     pub(crate) fn report(&self, limit: usize) -> Vec<(Lost, Loss)> {
         let mut queue = self.queue();
         for (lost, loss) in std::mem::take(&mut queue.in_report) {
-            queue.push(lost, loss);
+            queue.add(lost, loss);
         }
         queue.in_report = std::iter::from_fn(|| queue.waiting.pop_first()).take(limit).collect();
         queue.in_report.clone()
@@ -82,13 +92,9 @@ impl LostQueue {
 }
 
 impl Queue {
-    fn push(&mut self, lost: Lost, loss: Loss) -> bool {
-        let room = self.waiting.len() < self.waiting_max || self.waiting.contains_key(&lost);
-        if room {
-            let known = self.waiting.entry(lost).or_insert(loss);
-            *known = loss.max(*known);
-        }
-        room
+    fn add(&mut self, lost: Lost, loss: Loss) {
+        let known = self.waiting.entry(lost).or_insert(loss);
+        *known = loss.max(*known);
     }
 }
 
@@ -121,6 +127,17 @@ mod tests {
         assert_eq!(queue.report(10).len(), 10);
         queue.confirm();
         assert_eq!(queue.report(usize::MAX).len(), LOST_MAX - 10);
+    }
+
+    /// A full queue forgets neither the shards of a failed report nor a misfit.
+    #[test]
+    fn a_full_queue_forgets_nothing() {
+        let queue = LostQueue::new(1);
+        assert!(queue.push(DiskId(1), &shard(1, 0), Loss::Damaged));
+        assert_eq!(queue.report(9).len(), 1);
+        assert!(queue.push(DiskId(1), &shard(2, 0), Loss::Absent));
+        assert!(queue.push(DiskId(1), &shard(3, 0), Loss::Misfit));
+        assert_eq!(queue.report(9).len(), 3);
     }
 
     /// A loss counts as unreported until a report of it has arrived. A report that has not arrived is repeated.

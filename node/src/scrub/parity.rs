@@ -239,8 +239,6 @@ async fn drop_wrong_shard<E: DaemonEnv>(
     }
     warn!(%disk, shard = %name, "shard has valid checksums and wrong content: it is reconstructed");
     store.delete(name).await?;
-    if !node.repair.lost.push(disk, &name, Loss::Misfit) {
-        warn!(shard = %name, "too many lost shards wait for being reported");
-    }
+    node.repair.lost.push(disk, &name, Loss::Misfit);
     Ok(())
 }
