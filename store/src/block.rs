@@ -63,8 +63,13 @@ pub(crate) struct BlockWriter<'a> {
 impl<'a> BlockWriter<'a> {
     /// Begins a block in the first [`BLOCK_HEADER_BYTES`] bytes of `block`, which become zeros.
     pub(crate) fn new(block: &'a mut [u8], magic: [u8; 8], version: u32) -> Self {
+        Self::before(BLOCK_HEADER_BYTES, block, magic, version)
+    }
+
+    /// As [`new`](Self::new), but the bytes from `end` on stay as they are.
+    pub(crate) fn before(end: usize, block: &'a mut [u8], magic: [u8; 8], version: u32) -> Self {
         let block = &mut block[..BLOCK_HEADER_BYTES];
-        block.fill(0);
+        block[..end].fill(0);
         let mut writer = Self { block, at: 0 };
         writer.bytes(&magic);
         writer.u32(version);
@@ -146,10 +151,19 @@ impl<'a> BlockReader<'a> {
         self.version
     }
 
+    /// Bytes that have not been read.
+    pub(crate) fn left(&self) -> usize {
+        self.block.len() - self.at
+    }
+
+    pub(crate) fn bytes(&mut self, count: usize) -> &'a [u8] {
+        self.at += count;
+        &self.block[self.at - count..self.at]
+    }
+
     pub(crate) fn array<const N: usize>(&mut self) -> [u8; N] {
         let mut bytes = [0; N];
-        bytes.copy_from_slice(&self.block[self.at..self.at + N]);
-        self.at += N;
+        bytes.copy_from_slice(self.bytes(N));
         bytes
     }
 

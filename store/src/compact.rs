@@ -24,10 +24,10 @@ use proto::limits::SHARD_BYTES_MAX;
 use tokio::sync::oneshot;
 use tracing::{debug, warn};
 
-use super::index::{Changes, SegmentRow, SegmentState};
+use super::index::{Changes, Location, SegmentRow, SegmentState};
 use super::record::{
-    Body, PAGE_BYTES, Record, SegmentHeader, SegmentId, TOMBSTONES_MAX, Tombstone, decode_tombstones,
-    tombstones_bytes,
+    Body, PAGE_BYTES, Record, SegmentHeader, SegmentId, ShardMeta, TOMBSTONES_MAX, Tombstone,
+    decode_tombstones, tombstones_bytes,
 };
 use super::scan::{PageContent, Scan, newer, read_header};
 use super::writer::{Append, RecordBody, Reply, Victim, Writer, write_header};
@@ -215,7 +215,7 @@ impl<D: Disk, K: Kv> Writer<D, K> {
         for what in found.into_copies() {
             let (reply, answer) = oneshot::channel();
             answers.push(answer);
-            appends.push_back(Append { what, priority, reply: Some(Reply::new(reply, None)) });
+            appends.push_back(Append { what, priority, replies: vec![Reply::new(reply, None)] });
         }
         self.append_all(appends).await;
         self.settle_all().await;
@@ -264,7 +264,12 @@ impl<D: Disk, K: Kv> Inner<D, K> {
             victim.offset = record.end();
             found.bytes = found.bytes.saturating_add(PAGE);
             match &record.body {
-                Body::Shard(_) => self.look_at_shard(victim, record, &mut found).await?,
+                Body::Shard(_) | Body::Pack(_) => {
+                    let shards: Vec<_> = Location::all_in(&record).collect();
+                    for shard in shards {
+                        self.look_at_shard(victim, &record, shard, &mut found).await?;
+                    }
+                }
                 Body::Tombstones { count, payload_crc } => {
                     let dead = tombstones(&victim.scan, &record, *count, *payload_crc).await?;
                     let dead = dead.unwrap_or_default().into_iter();
@@ -284,21 +289,20 @@ impl<D: Disk, K: Kv> Inner<D, K> {
     async fn look_at_shard(
         &self,
         victim: &Victim<D::File>,
-        record: Record,
+        record: &Record,
+        (meta, at): (&ShardMeta, Location),
         found: &mut Found,
     ) -> Result<(), StoreError> {
-        let whole = (record.place, record.sequence);
-        let Body::Shard(meta) = &record.body else { return Ok(()) };
-        let at = self.locate(meta.name)?;
-        if at.is_none_or(|at| {
-            (at.segment, at.offset, at.sequence) != (whole.0.segment, whole.0.offset, whole.1)
-        }) {
+        let place = |at: Location| (at.segment, at.offset, at.sequence);
+        if self.locate(meta.name)?.map(place) != Some(place(at)) {
             return Ok(());
         }
-        let buf = victim.scan.whole(&record).await?;
+        // After a start, compaction may run before the node has learned the level. Unpacked copies might not fit.
+        self.packs.fetch_or(at.in_pack.is_some(), Ordering::Relaxed);
+        let buf = victim.scan.shard(record, &at).await?;
         let is_readable = buf.is_some();
-        if !buf.as_ref().is_some_and(|buf| is_whole(buf, meta.shard_bytes, &meta.block_crcs)) {
-            let (disk, segment, offset) = (self.realm.disk, victim.segment, whole.0.offset);
+        if !buf.as_ref().is_some_and(|buf| is_whole(buf, PAGE_BYTES, meta)) {
+            let (disk, segment, offset) = (self.realm.disk, victim.segment, at.offset);
             warn!(%disk, shard = %meta.name, %segment, offset, is_readable, "a shard that is to be copied is damaged");
             self.note_damaged([meta.name]);
         }
@@ -309,7 +313,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
         };
         let mut meta = meta.clone();
         meta.from = Some((victim.segment, victim.incarnation));
-        found.bytes = found.bytes.saturating_add(record.bytes());
+        found.bytes = found.bytes.saturating_add(buf.capacity() as u64);
         found.shards.push(RecordBody::Shard(Box::new(meta), buf));
         Ok(())
     }
@@ -377,10 +381,10 @@ async fn written_bytes<F: env::DiskFile>(scan: &mut Scan<F>) -> Result<Option<u6
     Ok(None)
 }
 
-/// Whether every block matches its checksum.
-pub(super) fn is_whole(record: &AlignedBuf, shard_bytes: u32, block_crcs: &[u32]) -> bool {
-    let payload = record.as_slice().get(PAGE_BYTES..).and_then(|payload| payload.get(..shard_bytes as usize));
-    payload.is_some_and(|payload| verify_blocks(payload, 0, block_crcs).is_ok())
+/// Whether every block of the shard that begins at `start` matches its checksum.
+pub(super) fn is_whole(record: &AlignedBuf, start: usize, meta: &ShardMeta) -> bool {
+    let shard = record.as_slice().get(start..start + meta.shard_bytes as usize);
+    shard.is_some_and(|shard| verify_blocks(shard, 0, &meta.block_crcs).is_ok())
 }
 
 /// The tombstones of a record; none when the record is damaged.

@@ -97,7 +97,8 @@ pub fn record(bytes: &[u8]) {
         let Ok(found) = Record::decode(&realm, &place, &page) else { continue };
         assert!(found.place == place && found.previous < found.sequence, "{found:?}");
         assert!(found.payload_bytes() <= SHARD_BYTES_MAX as u64, "{found:?}");
-        let mut again = vec![0xff; PAGE_BYTES];
+        // Encoding keeps the bytes behind the entries of a pack.
+        let mut again = vec![if matches!(found.body, Body::Pack(_)) { 0 } else { 0xff }; PAGE_BYTES];
         found.encode(&realm, &mut again);
         let mut fields = vec![(16, 104)];
         fields.extend(fields_of(&found.body));
@@ -189,7 +190,7 @@ fn seal(page: &mut [u8], magic: [u8; 8]) {
 
 /// The place that a page names, if the page is the whole page of a record.
 fn claimed(page: &[u8]) -> Option<(Realm, PageAddress)> {
-    let mut block = BlockReader::new(page, RECORD, 1).ok()?;
+    let mut block = BlockReader::new(page, RECORD, crate::record::pack::VERSION).ok()?;
     let (cluster, disk) = (ClusterId(block.u128()), DiskUuid(block.u128()));
     let realm = Realm { cluster, disk, salt: block.u64() };
     let (segment, _kind) = (SegmentId(block.u32()), block.u32());
@@ -205,6 +206,9 @@ fn fields_of(body: &Body) -> Vec<(usize, usize)> {
                 fields.extend([(2480, 2484), (2488, 2496)]);
             }
             fields
+        }
+        Body::Pack(shards) => {
+            vec![(104, 108 + shards.iter().map(|meta| 84 + meta.hint.len()).sum::<usize>())]
         }
         Body::Tombstones { .. } => vec![(104, 112)],
         Body::Seal { .. } => vec![(104, 108), (112, 120)],

@@ -1,6 +1,6 @@
 //! The state that readers and the writer of a store share.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard, OnceLock};
 
 use env::{Disk, Kv, Lock, Priority, StorageError, StorageErrorKind};
@@ -57,6 +57,8 @@ pub(crate) struct Inner<D: Disk, K: Kv> {
     pub(crate) damaged_blocks: AtomicU64,
     /// All records up to this sequence are durable.
     pub(crate) durable_to: AtomicU64,
+    /// Small shards are packed. It is set once the superblock keeps software away that does not know packs.
+    pub(crate) packs: AtomicBool,
 }
 
 impl<D: Disk, K: Kv> Inner<D, K> {

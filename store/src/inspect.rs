@@ -136,6 +136,10 @@ impl Walk {
         let place = RecordPlace::new(self.segment, record.place.offset, record.bytes());
         let what = match &record.body {
             Body::Shard(meta) => format!("shard {}", meta.name),
+            Body::Pack(shards) => {
+                let names: Vec<String> = shards.iter().map(|meta| format!("shard {}", meta.name)).collect();
+                names.join(", ")
+            }
             Body::Tombstones { .. } => "deletions".to_owned(),
             Body::Seal { .. } => "a seal".to_owned(),
         };
@@ -251,7 +255,11 @@ mod tests {
             let evidence = survey::open(disk).await.unwrap();
             let found = evidence.log_damage(|| ()).await.unwrap();
             let [torn] = &found[..] else { panic!("{found:?}") };
-            assert_eq!((&torn.place, torn.is_torn_end), (&last, true), "{torn:?}");
+            assert_eq!(
+                (&torn.place, torn.is_torn_end),
+                (&RecordPlace { shard: 0..0, ..last }, true),
+                "{torn:?}"
+            );
         });
     }
 

@@ -3,6 +3,7 @@
 //! A shard is one record in the log: a page that names the shard and its place, then the bytes of the shard. The
 //! records of all concurrent writers form one batch, which takes one write and one flush ([`writer`]). Only after the
 //! flush does the index learn of the records, and only then are they acknowledged. A deletion is a record, too.
+//! The small shards of a batch share a record, which is called a pack.
 //!
 //! The index ([`index`]) is a cache of the log in a key-value store. No write waits for a flush of the index. After a
 //! crash the index is brought up to date from the tail of the log ([`replay`]). Without the index, all shards are

@@ -16,8 +16,8 @@ use tracing::{info, warn};
 
 use super::index::Location;
 use super::inner::Inner;
-use super::record::{Body, PAGE_BYTES, PageAddress, Record, SegmentId, ShardMeta};
-use super::scan::is_there;
+use super::record::{PAGE_BYTES, PageAddress, Record, SegmentId, ShardMeta};
+use super::scan::{is_there, pages_of};
 use crate::StoreError;
 
 /// Failed reads of a place before it counts as damaged. Hard disks take seconds for each.
@@ -158,10 +158,20 @@ impl<D: Disk, K: Kv> Inner<D, K> {
         priority: Priority,
     ) -> Result<(ShardMeta, Option<(Bytes, Range<usize>)>), ReadFailure> {
         let incarnation = self.index.segment(at.segment).map_or(0, |row| row.incarnation);
-        let room = usize::try_from(at.bytes).unwrap_or(usize::MAX).saturating_sub(PAGE_BYTES);
-        let range =
-            wanted.map(|wanted| block_range(name, room, wanted)).transpose().map_err(ReadFailure::Other)?;
-        let batch = reads_of(at.offset, range.as_ref(), room);
+        let shard = at.shard();
+        let range = wanted.map(|wanted| block_range(name, shard.len(), wanted));
+        let range = range.transpose().map_err(ReadFailure::Other)?;
+        let start_of = |block: usize| shard.end.min(shard.start + block * BLOCK_BYTES);
+        let span = range.as_ref().map_or(0..PAGE_BYTES, |range| start_of(range.start)..start_of(range.end));
+        let pages = pages_of(&span);
+        let read = |bytes: Range<usize>| Read {
+            offset: at.offset + bytes.start as u64,
+            buf: AlignedBuf::uncleared(bytes.len()),
+        };
+        // One read is enough when the blocks follow the header.
+        let start = if pages.start > PAGE_BYTES { pages.start } else { 0 };
+        let header = (start > 0).then(|| read(0..PAGE_BYTES));
+        let batch = header.into_iter().chain([read(start..pages.end)]).collect();
         let file = self.file(at.segment).await;
         let file = file.map_err(|error| ReadFailure::of(&error, "its segment"))?;
         let mut answers = file.read(batch, priority).await.into_iter();
@@ -178,12 +188,11 @@ impl<D: Disk, K: Kv> Inner<D, K> {
         let page = first.get(..PAGE_BYTES).unwrap_or_default();
         let meta = self.check_record(name, at, &place, page)?;
         let Some(range) = range else { return Ok((meta, None)) };
-        let payload = if range.start == 0 { first.slice(PAGE_BYTES..) } else { next()?.freeze() };
-        let end = (meta.shard_bytes as usize).min(range.end * BLOCK_BYTES) - range.start * BLOCK_BYTES;
-        if payload.len() < end {
+        let payload = if start == 0 { first } else { next()?.freeze() };
+        if payload.len() < span.end - start {
             return Err(ReadFailure::Damaged(1, "its segment ends early".to_owned()));
         }
-        let bytes = payload.slice(..end);
+        let bytes = payload.slice(span.start - start..span.end - start);
         let crcs = meta.block_crcs.get(range.clone()).unwrap_or_default();
         let first = u32::try_from(range.start).unwrap_or(u32::MAX);
         if verify_blocks(&bytes, first, crcs).is_err() {
@@ -201,26 +210,12 @@ impl<D: Disk, K: Kv> Inner<D, K> {
     ) -> Result<ShardMeta, ReadFailure> {
         let record = Record::decode(&self.realm, place, page)
             .map_err(|problem| ReadFailure::Damaged(1, format!("its record: {problem}")))?;
-        let (sequence, bytes) = (record.sequence, record.bytes());
-        match record.body {
-            Body::Shard(meta) if meta.name == name && sequence == at.sequence && bytes == at.bytes => {
-                Ok(meta)
-            }
-            _ => Err(ReadFailure::Damaged(1, "another record lies in its place".to_owned())),
-        }
+        let place = |at: &Location| (at.sequence, at.bytes, at.shard());
+        let found =
+            Location::all_in(&record).find(|(meta, there)| meta.name == name && place(there) == place(at));
+        let other = || ReadFailure::Damaged(1, "another record lies in its place".to_owned());
+        found.map(|(meta, _)| meta.clone()).ok_or_else(other)
     }
-}
-
-/// Reads of the header and of these blocks of the payload. It is one read when the blocks follow the header.
-fn reads_of(offset: u64, range: Option<&Range<usize>>, room: usize) -> Vec<Read> {
-    let header = |more| Read { offset, buf: AlignedBuf::uncleared(PAGE_BYTES + more) };
-    let Some(range) = range else { return vec![header(0)] };
-    let (start, end) = (range.start * BLOCK_BYTES, room.min(range.end * BLOCK_BYTES));
-    if start == 0 {
-        return vec![header(end)];
-    }
-    let at = offset + (PAGE_BYTES + start) as u64;
-    vec![header(0), Read { offset: at, buf: AlignedBuf::uncleared(end - start) }]
 }
 
 fn damaged_blocks(first_block: u32, bytes: &[u8], crcs: &[u32]) -> ReadFailure {
@@ -235,10 +230,10 @@ fn damaged_blocks(first_block: u32, bytes: &[u8], crcs: &[u32]) -> ReadFailure {
 
 fn block_range(
     name: ShardName,
-    room: usize,
+    shard_bytes: usize,
     (first, count): (usize, usize),
 ) -> Result<Range<usize>, StoreError> {
-    let blocks = room.div_ceil(BLOCK_BYTES);
+    let blocks = shard_bytes.div_ceil(BLOCK_BYTES);
     let end = if count == 0 { blocks } else { first.saturating_add(count) };
     if first < end && end <= blocks {
         return Ok(first..end);

@@ -14,15 +14,15 @@ use super::compact::tombstones;
 use super::index::{Changes, Location, Position, SegmentState};
 use super::parts::{LogParts, index_failed};
 use super::record::{Body, Foreign, PAGE_BYTES, PageAddress, Record, RecordProblem, SegmentId, Tombstone};
-use super::replay::{SEQUENCES_UNSEEN, location, newest_within, write_again};
+use super::replay::{SEQUENCES_UNSEEN, newest_within, write_again};
 use super::scan::{PageContent, Scan, newer, read_header};
 use super::seen::ShardFilter;
 use super::writer::Tail;
 use crate::StoreError;
 
 const PAGE: u64 = PAGE_BYTES as u64;
-/// Bytes of the smallest record of a shard.
-const SMALLEST_BYTES: u64 = 2 * PAGE;
+/// Bytes of the smallest usual shard. More shards than the filter expects only cost look-ups.
+const SMALLEST_BYTES: u64 = PAGE;
 /// The number of records that are applied at once.
 const RECORDS_MAX: usize = 512;
 
@@ -188,16 +188,18 @@ impl<D: Disk, K: Kv> Rebuild<'_, '_, D, K> {
                 warn!(%disk, %place, sequence = record.sequence, "damaged log: records before this one are missing");
             }
             match &record.body {
-                Body::Shard(meta) => {
-                    if let Some((from, of)) = meta.from
-                        && self.incarnations.get(&from) == Some(&of)
-                    {
-                        self.leaving.insert(from, of);
+                Body::Shard(_) | Body::Pack(_) => {
+                    for (meta, location) in Location::all_in(&record) {
+                        if let Some((from, of)) = meta.from
+                            && self.incarnations.get(&from) == Some(&of)
+                        {
+                            self.leaving.insert(from, of);
+                        }
+                        if self.seen.insert(&meta.name) {
+                            self.look_up(&meta.name, &changes, &mut before)?;
+                        }
+                        changes.put(meta.name, location);
                     }
-                    if self.seen.insert(&meta.name) {
-                        self.look_up(&meta.name, &changes, &mut before)?;
-                    }
-                    changes.put(meta.name, location(&record, meta));
                 }
                 Body::Tombstones { count, payload_crc } => {
                     let at = (record.place.segment, record.place.incarnation);

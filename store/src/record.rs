@@ -43,6 +43,8 @@
 //! +--------------+                    no payload
 //! | tombstone.rs |
 //! +--------------+
+//!
+//! kind 4, a pack of small shards: pack.rs
 //! ```
 //!
 //! The page's checksum covers the place of the page: realm, segment, incarnation and offset. So neither a misdirected
@@ -53,6 +55,8 @@
 //!
 //! Both encoding and decoding check every rule of the fields. Readers of the log check whether a record fits its
 //! segment and the record before it. Readers of shards check the payload.
+
+pub(crate) mod pack;
 
 use bytes::Bytes;
 use proto::limits::{BLOCK_BYTES, SHARD_ALIGN_BYTES, SHARD_BYTES_MAX};
@@ -67,6 +71,7 @@ pub(crate) use super::tombstone::{
     TOMBSTONES_MAX, Tombstone, decode_tombstones, encode_tombstones, tombstones_bytes,
 };
 
+use self::pack::{InPack, PackSize};
 use super::problem::require;
 use super::segment::PAGE;
 use super::tombstone::{check_count, parse_slot};
@@ -82,6 +87,7 @@ const BLOCK_CRCS_AT: usize = 176;
 const KIND_SHARD: u32 = 1;
 const KIND_TOMBSTONES: u32 = 2;
 const KIND_SEAL: u32 = 3;
+const KIND_PACK: u32 = 4;
 
 // The checksums, the hint and the source of a copy fit the page.
 const _: () = assert!(BLOCK_CRCS_AT + BLOCKS_MAX * 4 + HINT_BYTES_MAX + 16 <= PAGE_BYTES);
@@ -105,6 +111,8 @@ pub(crate) struct Record {
 pub(crate) enum Body {
     /// A shard, which is the payload.
     Shard(ShardMeta),
+    /// Small shards, which follow their entries.
+    Pack(Vec<ShardMeta>),
     /// Deletions of shards. The tombstones are the payload.
     Tombstones {
         /// Number of tombstones, up to [`TOMBSTONES_MAX`].
@@ -148,11 +156,17 @@ pub(crate) struct ShardMeta {
 }
 
 impl Record {
-    /// Writes the record's page into the first [`PAGE_BYTES`] bytes of `page`.
+    /// Writes the record's page into the first [`PAGE_BYTES`] bytes of `page`. The shards of a pack must be in their
+    /// places, because they begin in the page.
     pub(crate) fn encode(&self, realm: &Realm, page: &mut [u8]) {
         let checked = self.check();
         assert!(checked.is_ok(), "record {} at {}: {checked:?}", self.sequence, self.place);
-        let mut block = BlockWriter::new(page, MAGIC, VERSION);
+        let mut block = match &self.body {
+            Body::Pack(shards) => {
+                BlockWriter::before(PackSize::of(shards).shards_at(), page, MAGIC, pack::VERSION)
+            }
+            _ => BlockWriter::new(page, MAGIC, VERSION),
+        };
         realm.write(&mut block);
         block.u32(self.place.segment.0);
         block.u32(self.body.kind());
@@ -179,7 +193,9 @@ impl Record {
         let (incarnation, offset) = (block.u64(), block.u64());
         let place = PageAddress { segment, incarnation, offset };
         expected.check(&place)?;
-        block.check_version(VERSION)?;
+        let version = if kind == KIND_PACK { pack::VERSION } else { VERSION };
+        block.check_version(version)?;
+        require(block.version() == version, "kind", u64::from(kind))?;
         let (sequence, previous, durable_to) = (block.u64(), block.u64(), block.u64());
         let body = Body::read(kind, &mut block)?;
         let record = Self { place, sequence, previous, durable_to, body };
@@ -187,10 +203,21 @@ impl Record {
         Ok(record)
     }
 
+    /// The shards of the record, each with its place if the record is a pack.
+    pub(crate) fn shards(&self) -> impl Iterator<Item = (&ShardMeta, Option<InPack>)> {
+        let (alone, packed) = match &self.body {
+            Body::Shard(shard) => (Some((shard, None)), &[][..]),
+            Body::Pack(shards) => (None, &shards[..]),
+            Body::Tombstones { .. } | Body::Seal { .. } => (None, &[][..]),
+        };
+        alone.into_iter().chain(packed.iter().zip(pack::places(packed).map(Some)))
+    }
+
     /// Bytes of the payload, rounded up to whole pages.
     pub(crate) fn payload_bytes(&self) -> u64 {
         match &self.body {
             Body::Shard(shard) => u64::from(shard.shard_bytes).next_multiple_of(PAGE),
+            Body::Pack(shards) => PackSize::of(shards).record_bytes() as u64 - PAGE,
             Body::Tombstones { count, .. } => tombstones_bytes(*count as usize) as u64,
             Body::Seal { .. } => 0,
         }
@@ -216,6 +243,7 @@ impl Record {
         require(durable_to < sequence, "durable to", *durable_to)?;
         match body {
             Body::Shard(shard) => shard.check(*sequence),
+            Body::Pack(shards) => pack::check(shards, *sequence),
             Body::Tombstones { count, .. } => check_count(*count),
             Body::Seal { next_incarnation, .. } => {
                 require(*next_incarnation > 0, "next incarnation", *next_incarnation)
@@ -228,6 +256,7 @@ impl Body {
     fn kind(&self) -> u32 {
         match self {
             Self::Shard(_) => KIND_SHARD,
+            Self::Pack(_) => KIND_PACK,
             Self::Tombstones { .. } => KIND_TOMBSTONES,
             Self::Seal { .. } => KIND_SEAL,
         }
@@ -236,6 +265,7 @@ impl Body {
     fn write(&self, block: &mut BlockWriter<'_>) {
         match self {
             Self::Shard(shard) => shard.write(block),
+            Self::Pack(shards) => pack::write(shards, block),
             Self::Tombstones { count, payload_crc } => {
                 block.u32(*count);
                 block.u32(*payload_crc);
@@ -251,6 +281,7 @@ impl Body {
     fn read(kind: u32, block: &mut BlockReader<'_>) -> Result<Self, RecordProblem> {
         match kind {
             KIND_SHARD => ShardMeta::read(block).map(Self::Shard),
+            KIND_PACK => pack::read(block).map(Self::Pack),
             KIND_TOMBSTONES => Ok(Self::Tombstones { count: block.u32(), payload_crc: block.u32() }),
             KIND_SEAL => {
                 let next = SegmentId(block.u32());
@@ -263,7 +294,8 @@ impl Body {
 }
 
 impl ShardMeta {
-    fn write(&self, block: &mut BlockWriter<'_>) {
+    /// Writes the fields with which both the body of a shard and an entry of a pack begin.
+    fn write_common(&self, block: &mut BlockWriter<'_>) {
         block.bytes(&self.name.extent.to_bytes());
         block.u32(self.name.group.0);
         block.u32(self.name.stripe.0);
@@ -274,6 +306,10 @@ impl ShardMeta {
         block.u64(self.epoch.0);
         block.u64(self.tenant_tag.0);
         block.u64(self.created);
+    }
+
+    fn write(&self, block: &mut BlockWriter<'_>) {
+        self.write_common(block);
         // Both lengths are checked, and far below `u32::MAX`.
         block.u32(u32::try_from(self.block_crcs.len()).unwrap_or(u32::MAX));
         block.u32(u32::try_from(self.hint.len()).unwrap_or(u32::MAX));
@@ -288,23 +324,29 @@ impl ShardMeta {
         block.u64(incarnation);
     }
 
-    fn read(block: &mut BlockReader<'_>) -> Result<Self, RecordProblem> {
+    /// Reads the fields of [`write_common`](Self::write_common). The other fields are empty.
+    fn read_common(block: &mut BlockReader<'_>) -> Result<Self, RecordProblem> {
         let extent = ExtentId(block.u128());
         let (group, stripe) = (GroupId(block.u32()), StripeIndex(block.u32()));
         let name = ShardName { group, extent, stripe, slot: parse_slot(block.u32())? };
         let (profile, matrix, shard_bytes) = (ProfileId(block.u32()), block.u32(), block.u32());
         let (epoch, tenant_tag, created) = (Epoch(block.u64()), TenantTag(block.u64()), block.u64());
-        let (blocks, hint_bytes) = (block.u32(), block.u32());
         check_length(shard_bytes)?;
-        require(blocks as usize == blocks_of(shard_bytes), "blocks", u64::from(blocks))?;
+        let (from, hint, block_crcs) = (None, Bytes::new(), Vec::new());
+        Ok(Self { name, epoch, tenant_tag, profile, matrix, created, shard_bytes, from, hint, block_crcs })
+    }
+
+    fn read(block: &mut BlockReader<'_>) -> Result<Self, RecordProblem> {
+        let common = Self::read_common(block)?;
+        let (blocks, hint_bytes) = (block.u32(), block.u32());
+        require(blocks as usize == blocks_of(common.shard_bytes), "blocks", u64::from(blocks))?;
         require(hint_bytes as usize <= HINT_BYTES_MAX, "hint length", u64::from(hint_bytes))?;
         let mut block_crcs: Vec<u32> = (0..BLOCKS_MAX).map(|_| block.u32()).collect();
         block_crcs.truncate(blocks as usize);
-        let hint: [u8; HINT_BYTES_MAX] = block.array();
-        let hint = Bytes::copy_from_slice(&hint[..hint_bytes as usize]);
+        let hint = Bytes::copy_from_slice(&block.bytes(HINT_BYTES_MAX)[..hint_bytes as usize]);
         let (segment, _zeros, incarnation) = (SegmentId(block.u32()), block.u32(), block.u64());
         let from = (incarnation > 0).then_some((segment, incarnation));
-        Ok(Self { name, epoch, tenant_tag, profile, matrix, created, shard_bytes, from, hint, block_crcs })
+        Ok(Self { from, hint, block_crcs, ..common })
     }
 
     fn check(&self, sequence: u64) -> Result<(), RecordProblem> {

@@ -14,7 +14,7 @@ use tracing::{info, warn};
 use super::compact::{is_whole, tombstones};
 use super::index::{Changes, Location, Position, SegmentState};
 use super::parts::{LogParts, RecoveryError};
-use super::record::{Body, PAGE_BYTES, Record, RecordProblem, SegmentId, ShardMeta, decode_tombstones};
+use super::record::{Body, PAGE_BYTES, Record, RecordProblem, SegmentId, decode_tombstones};
 use super::scan::{PageContent, Scan, newer, read_header};
 use super::writer::{Tail, UNFLUSHED_BYTES_MAX};
 use crate::StoreError;
@@ -119,7 +119,7 @@ impl<D: Disk, K: Kv> Replay<'_, '_, D, K> {
             self.durable_to = self.durable_to.max(record.durable_to);
             let next = match record.body {
                 Body::Seal { next, next_incarnation } => Some((next, next_incarnation, PAGE)),
-                Body::Shard(_) | Body::Tombstones { .. } => None,
+                Body::Shard(_) | Body::Pack(_) | Body::Tombstones { .. } => None,
             };
             self.waiting.insert(record.sequence, (record, file.clone()));
             self.apply_durable().await?;
@@ -187,14 +187,16 @@ impl<D: Disk, K: Kv> Replay<'_, '_, D, K> {
             self.changes.set_segment(segment, incarnation, SegmentState::InLog);
         }
         match &record.body {
-            Body::Shard(meta) => {
-                // The compaction of that segment may have begun after the index's position.
-                if let Some((from, of)) = meta.from
-                    && self.incarnation(from) == Some(of)
-                {
-                    self.changes.set_segment(from, of, SegmentState::Leaving);
+            Body::Shard(_) | Body::Pack(_) => {
+                for (meta, location) in Location::all_in(&record) {
+                    // The compaction of that segment may have begun after the index's position.
+                    if let Some((from, of)) = meta.from
+                        && self.incarnation(from) == Some(of)
+                    {
+                        self.changes.set_segment(from, of, SegmentState::Leaving);
+                    }
+                    self.changes.put(meta.name, location);
                 }
-                self.changes.put(meta.name, location(&record, meta));
             }
             Body::Tombstones { count, payload_crc } => {
                 let parts = self.parts;
@@ -285,19 +287,6 @@ impl<D: Disk, K: Kv> Replay<'_, '_, D, K> {
     }
 }
 
-/// The location of a shard for its row in the index.
-pub(super) fn location(record: &Record, meta: &ShardMeta) -> Location {
-    Location {
-        segment: record.place.segment,
-        offset: record.place.offset,
-        bytes: record.bytes(),
-        epoch: meta.epoch,
-        shard_bytes: meta.shard_bytes,
-        sequence: record.sequence,
-        created: meta.created,
-    }
-}
-
 /// Writes a record again if all of it is whole. After a flush that failed, the kernel may return bytes that the next
 /// flush does not make durable.
 pub(super) async fn write_again<D: Disk, K: Kv>(
@@ -309,7 +298,9 @@ pub(super) async fn write_again<D: Disk, K: Kv>(
     let scan = Scan::new(file.clone(), parts.realm, at, parts.segment_bytes, Priority::Client);
     let Some(buf) = scan.whole(record).await? else { return Ok(false) };
     let is_whole = match &record.body {
-        Body::Shard(meta) => is_whole(&buf, meta.shard_bytes, &meta.block_crcs),
+        Body::Shard(_) | Body::Pack(_) => {
+            Location::all_in(record).all(|(meta, at)| is_whole(&buf, at.shard().start, meta))
+        }
         Body::Tombstones { count, payload_crc } => {
             let payload = buf.as_slice().get(PAGE_BYTES..).unwrap_or_default();
             decode_tombstones(payload, *count, *payload_crc).is_ok()

@@ -2,11 +2,13 @@
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn, ready};
+use std::ops::Range;
 use std::pin::Pin;
 use std::task::Poll;
 
 use env::{AlignedBuf, DiskFile, Lock, Priority, Read, StorageError, StorageErrorKind};
 
+use super::index::Location;
 use super::record::{PAGE_BYTES, PageAddress, Realm, Record, RecordProblem, SegmentHeader, SegmentId};
 use crate::StoreError;
 
@@ -162,6 +164,29 @@ impl<F: DiskFile> Scan<F> {
         Ok(buf.ok().filter(|buf| buf.len() == bytes))
     }
 
+    /// A page for a record, and then the bytes of a shard; none when they cannot be read. Of a pack, only the pages of
+    /// this shard are read, so that a bad sector elsewhere does not cost it.
+    ///
+    /// # Errors
+    ///
+    /// `Busy`, `Failed`.
+    pub(super) async fn shard(
+        &self,
+        record: &Record,
+        at: &Location,
+    ) -> Result<Option<AlignedBuf>, StoreError> {
+        if at.in_pack.is_none() {
+            return self.whole(record).await;
+        }
+        let (shard, pages) = (at.shard(), pages_of(&at.shard()));
+        let Ok(read) = self.read(at.offset + pages.start as u64, pages.len()).await? else { return Ok(None) };
+        Ok(read.as_slice().get(shard.start - pages.start..shard.end - pages.start).map(|bytes| {
+            let mut buf = AlignedBuf::zeroed(PAGE_BYTES + bytes.len());
+            buf.as_mut_slice()[PAGE_BYTES..].copy_from_slice(bytes);
+            buf
+        }))
+    }
+
     async fn page(&mut self, offset: u64) -> Result<Result<&[u8], String>, StoreError> {
         let is_inside = |(start, chunk): &(u64, AlignedBuf)| {
             *start <= offset && offset + PAGE <= start + chunk.len() as u64
@@ -233,6 +258,11 @@ impl<F: DiskFile> Scan<F> {
     async fn read(&self, offset: u64, bytes: usize) -> Result<Result<AlignedBuf, String>, StoreError> {
         read_surely(&self.file, offset, bytes, self.priority).await
     }
+}
+
+/// Extends a range of bytes to whole pages.
+pub(super) fn pages_of(bytes: &Range<usize>) -> Range<usize> {
+    bytes.start - bytes.start % PAGE_BYTES..bytes.end.next_multiple_of(PAGE_BYTES)
 }
 
 /// Reads bytes that decide which records the log has. A transient error must not be taken for damage, because the

@@ -1,5 +1,7 @@
 //! A shard on its way to the disk, and the data that is read of a shard.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use codec::{BlockChecksums, copy_past_caches};
 use env::{AlignedBuf, FileName};
@@ -9,6 +11,7 @@ use proto::wire::DiskTrouble;
 use proto::{Epoch, ExtentId, ProfileId, ShardName, SlotIndex, StripeIndex, TenantTag};
 
 use super::error::StoreError;
+use super::index::Location;
 use super::record::{self, PAGE_BYTES as HEADER_BYTES, SegmentId, segment_file};
 
 // Every hint that `NewShard` accepts fits the record.
@@ -287,10 +290,17 @@ pub struct RecordPlace {
     pub offset: u64,
     /// Length of the record, header and padding included; a multiple of 4096.
     pub bytes: u64,
+    /// The bytes of the shard in the file; empty if this is not the place of a shard. Small shards share a record.
+    pub shard: Range<u64>,
 }
 
 impl RecordPlace {
+    pub(super) fn of(at: &Location) -> Self {
+        let shard = at.offset + at.shard().start as u64..at.offset + at.shard().end as u64;
+        Self { shard, ..Self::new(at.segment, at.offset, at.bytes) }
+    }
+
     pub(super) fn new(segment: SegmentId, offset: u64, bytes: u64) -> Self {
-        Self { file: segment_file(segment), offset, bytes }
+        Self { file: segment_file(segment), offset, bytes, shard: 0..0 }
     }
 }

@@ -1,7 +1,7 @@
 //! The operations on the shards of one disk.
 
 use std::future::Future;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use env::{Disk, Kv, Lock, Priority, StorageError, StorageErrorKind};
@@ -92,6 +92,7 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
             silence: Lock::default(),
             damaged_blocks: AtomicU64::new(tail.damaged_records),
             durable_to: AtomicU64::new(tail.last),
+            packs: AtomicBool::new(false),
         });
         inner.note_read_only().await;
         let (requests, queue) = mpsc::channel(QUEUE_MAX);
@@ -99,13 +100,16 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
         Ok((Self { inner, requests }, work))
     }
 
-    /// Raises the superblock to the version that belongs to the level of the cluster.
+    /// Raises the superblock to the version that belongs to the level of the cluster, and uses the formats of that
+    /// level from then on.
     ///
     /// # Errors
     ///
     /// When the disk cannot be read or written.
     pub async fn raise_format(&self, level: Level) -> Result<(), SuperblockError> {
-        superblock::raise(&self.inner.disk, &self.inner.superblock, level).await
+        superblock::raise(&self.inner.disk, &self.inner.superblock, level).await?;
+        self.inner.packs.fetch_or(level >= Level::PACKS, Ordering::Relaxed);
+        Ok(())
     }
 
     /// The superblock, which identifies the disk.
@@ -370,13 +374,13 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
         }
     }
 
-    /// Bytes that a shard takes, header and padding included, if it is there.
+    /// Bytes that a shard takes, if it is there: its record, or its share of a pack.
     ///
     /// # Errors
     ///
     /// `Failed` when the index cannot be read.
     pub fn record_bytes(&self, name: ShardName) -> Result<Option<u64>, StoreError> {
-        Ok(self.inner.locate(name)?.map(|at| at.bytes))
+        Ok(self.inner.locate(name)?.map(|at| at.used_bytes()))
     }
 
     /// Where a shard lies, if it is there.
@@ -385,7 +389,7 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
     ///
     /// `Failed` when the index cannot be read.
     pub fn place(&self, name: ShardName) -> Result<Option<RecordPlace>, StoreError> {
-        Ok(self.inner.locate(name)?.map(|at| RecordPlace::new(at.segment, at.offset, at.bytes)))
+        Ok(self.inner.locate(name)?.as_ref().map(RecordPlace::of))
     }
 
     /// Returns the damaged shards that compaction has found since the last call. Without this report, their damage
@@ -447,7 +451,7 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
             // tombstone.
             let Some(at) = inner.locate(name)? else { continue };
             removed.shards += 1;
-            removed.bytes += at.bytes;
+            removed.bytes += at.used_bytes();
             let row = inner.index.segment(at.segment).ok_or_else(|| {
                 StoreError::IndexDamaged(format!(
                     "the index has shard {name}, but not its segment {}",
@@ -467,7 +471,7 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
     /// Passes a record to the writer, and waits until the record is durable.
     async fn append(&self, what: RecordBody, priority: Priority, claim: Claim) -> Result<(), StoreError> {
         let (to, answer) = oneshot::channel();
-        self.send(Request::Append(Append { what, priority, reply: Some(Reply::new(to, Some(claim))) }))?;
+        self.send(Request::Append(Append { what, priority, replies: vec![Reply::new(to, Some(claim))] }))?;
         answer.await.map_err(|_| StoreError::closed())?
     }
 

@@ -113,7 +113,7 @@ pub fn places<K: KvRead>(
     extent: ExtentId,
 ) -> Result<Vec<(ShardName, RecordPlace)>, StoreError> {
     let all = peek_extent(index, group, extent).map_err(|problem| index_failed(&problem))?;
-    let place = |(name, at): (ShardName, Location)| (name, RecordPlace::new(at.segment, at.offset, at.bytes));
+    let place = |(name, at): (ShardName, Location)| (name, RecordPlace::of(&at));
     Ok(all.into_iter().map(place).collect())
 }
 

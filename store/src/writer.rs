@@ -4,6 +4,8 @@
 //! batch is already on its way, unless it is small. A small batch waits for the one before it, so that more records
 //! share a flush. The index learns of the batches in the order of the log. Only then are the requests answered.
 
+mod packing;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -63,8 +65,8 @@ pub(super) enum Request {
 pub(super) struct Append {
     pub(super) what: RecordBody,
     pub(super) priority: Priority,
-    /// Receives the result once the record is durable or has failed.
-    pub(super) reply: Option<Reply>,
+    /// They receive the result once the record is durable or has failed.
+    pub(super) replies: Vec<Reply>,
 }
 
 /// The caller that waits for a record.
@@ -90,6 +92,8 @@ impl Reply {
 pub(super) enum RecordBody {
     /// A shard, in a buffer with room for the record's page. `created` is 0 for a new shard.
     Shard(Box<ShardMeta>, AlignedBuf),
+    /// Small shards, each at its place in the buffer.
+    Pack(Vec<ShardMeta>, AlignedBuf),
     /// Tombstones. `sequence` is 0 for a new tombstone.
     Tombstones(Vec<Tombstone>),
 }
@@ -97,7 +101,7 @@ pub(super) enum RecordBody {
 impl Append {
     fn bytes(&self) -> u64 {
         match &self.what {
-            RecordBody::Shard(_, buf) => buf.capacity() as u64,
+            RecordBody::Shard(_, buf) | RecordBody::Pack(_, buf) => buf.capacity() as u64,
             RecordBody::Tombstones(tombstones) => PAGE + tombstones_bytes(tombstones.len()) as u64,
         }
     }
@@ -107,14 +111,15 @@ impl Append {
     fn spare(&self) -> u64 {
         match &self.what {
             RecordBody::Shard(meta, _) if meta.created == 0 => 2,
+            RecordBody::Pack(shards, _) if shards.iter().any(|meta| meta.created == 0) => 2,
             RecordBody::Tombstones(tombstones) if tombstones.iter().any(|new| new.sequence == 0) => 1,
-            RecordBody::Shard(..) | RecordBody::Tombstones(_) => 0,
+            RecordBody::Shard(..) | RecordBody::Pack(..) | RecordBody::Tombstones(_) => 0,
         }
     }
 
-    fn answer(self, result: Result<(), StoreError>) {
-        if let Some(reply) = self.reply {
-            reply.send(result);
+    fn refuse(self, error: &StoreError) {
+        for reply in self.replies {
+            reply.send(Err(error.clone()));
         }
     }
 }
@@ -136,7 +141,7 @@ pub(super) struct Tail {
 
 /// The change that the index learns once the record is durable.
 enum Effect {
-    Shard(Box<ShardMeta>, Location),
+    Shards(Box<Record>),
     Tombstones(Vec<Tombstone>),
     /// The log goes on in this segment, in this incarnation.
     Seal(SegmentId, u64),
@@ -291,15 +296,18 @@ impl<D: Disk, K: Kv> Writer<D, K> {
 
     /// Writes the records, in order, in batches of one segment each.
     pub(super) async fn append_all(&mut self, mut appends: VecDeque<Append>) {
+        if self.inner.packs.load(Ordering::Relaxed) {
+            appends = packing::pack(appends, self.inner.segment_bytes);
+        }
         while let Some(first) = appends.pop_front() {
             if let Err(error) = self.inner.check_works() {
-                first.answer(Err(error));
+                first.refuse(&error);
                 continue;
             }
             if !self.fits(self.tail.end, first.bytes())
                 && let Err(error) = self.switch(first.bytes(), first.spare()).await
             {
-                first.answer(Err(error));
+                first.refuse(&error);
                 continue;
             }
             let mut end = self.tail.end.saturating_add(first.bytes());
@@ -325,14 +333,14 @@ impl<D: Disk, K: Kv> Writer<D, K> {
         let durable_to = inner.durable_to.load(Ordering::Acquire);
         let (mut writes, mut effects, mut replies) = (Vec::new(), Vec::new(), Vec::new());
         let priority = batch.iter().map(|append| append.priority).min().unwrap_or(Priority::Client);
-        for Append { what, reply, .. } in batch {
+        for Append { what, replies: waiting, .. } in batch {
             let (buf, effect) = lay_out(&inner, &mut tail, durable_to, what);
             if let Effect::Tombstones(all) = &effect {
                 self.note_kept(tail.segment, all, tail.last);
             }
             writes.push(Write { offset: tail.end - buf.capacity() as u64, buf });
             effects.push(effect);
-            replies.extend(reply);
+            replies.extend(waiting);
         }
         let bytes = tail.end - self.tail.end;
         let writes = joined(writes);
@@ -628,22 +636,11 @@ fn lay_out<D: Disk, K: Kv>(
 ) -> (AlignedBuf, Effect) {
     let place = PageAddress { segment: tail.segment, incarnation: tail.incarnation, offset: tail.end };
     let sequence = tail.next;
-    let (body, mut buf, effect) = match what {
-        RecordBody::Shard(mut meta, buf) => {
-            if meta.created == 0 {
-                meta.created = sequence;
-            }
-            let at = Location {
-                segment: place.segment,
-                offset: place.offset,
-                bytes: buf.capacity() as u64,
-                epoch: meta.epoch,
-                shard_bytes: meta.shard_bytes,
-                sequence,
-                created: meta.created,
-            };
-            (Body::Shard(ShardMeta::clone(&meta)), buf, Effect::Shard(meta, at))
-        }
+    let created =
+        |meta: ShardMeta| if meta.created == 0 { ShardMeta { created: sequence, ..meta } } else { meta };
+    let (body, mut buf, tombstones) = match what {
+        RecordBody::Shard(meta, buf) => (Body::Shard(created(*meta)), buf, None),
+        RecordBody::Pack(shards, buf) => (Body::Pack(shards.into_iter().map(created).collect()), buf, None),
         RecordBody::Tombstones(mut tombstones) => {
             for tombstone in tombstones.iter_mut().filter(|tombstone| tombstone.sequence == 0) {
                 tombstone.sequence = sequence;
@@ -658,14 +655,14 @@ fn lay_out<D: Disk, K: Kv>(
             let payload = buf.as_mut_slice().get_mut(PAGE_BYTES..).unwrap_or_default();
             let payload_crc = encode_tombstones(&tombstones, payload);
             let count = u32::try_from(tombstones.len()).unwrap_or(u32::MAX);
-            (Body::Tombstones { count, payload_crc }, buf, Effect::Tombstones(tombstones))
+            (Body::Tombstones { count, payload_crc }, buf, Some(tombstones))
         }
     };
     let record = Record { place, sequence, previous: tail.last, durable_to, body };
     record.encode(&inner.realm, buf.as_mut_slice());
     (tail.last, tail.next) = (sequence, sequence + 1);
     tail.end += buf.capacity() as u64;
-    (buf, effect)
+    (buf, tombstones.map_or_else(|| Effect::Shards(Box::new(record)), Effect::Tombstones))
 }
 
 impl<D: Disk, K: Kv> Inner<D, K> {
@@ -675,11 +672,11 @@ impl<D: Disk, K: Kv> Inner<D, K> {
         let mut changes = Changes::new();
         for effect in effects {
             match effect {
-                Effect::Shard(meta, at) => {
-                    if meta.created != at.sequence {
-                        note_source(self, &mut changes, &meta);
+                Effect::Shards(record) => {
+                    for (meta, at) in Location::all_in(&record) {
+                        note_source(self, &mut changes, meta);
+                        changes.put(meta.name, at);
                     }
-                    changes.put(meta.name, at);
                 }
                 Effect::Tombstones(all) => {
                     for dead in all {

@@ -25,6 +25,8 @@ pub struct Shard {
     pub offset: u64,
     /// The length of the record in bytes.
     pub bytes: u64,
+    /// The offset of the shard's first byte in the record, and the shard's length.
+    pub content: (u64, u64),
     /// The name of the shard.
     pub name: ShardName,
     /// True if the bytes match their checksums.
@@ -56,8 +58,8 @@ impl Shard {
 
     /// The content of the shard, without the record's header.
     pub fn payload(&self) -> Vec<u8> {
-        let mut payload = vec![0; usize::try_from(self.bytes - HEADER_BYTES).expect("fits memory")];
-        self.file().read_exact_at(&mut payload, self.offset + HEADER_BYTES).expect("read");
+        let mut payload = vec![0; usize::try_from(self.content.1).expect("fits memory")];
+        self.file().read_exact_at(&mut payload, self.offset + self.content.0).expect("read");
         payload
     }
 
@@ -93,6 +95,7 @@ fn collect(dir: &Path, node: &str, found: &mut Vec<Shard>) {
             path: dir.join(shard.place.file.as_str()),
             offset: shard.place.offset,
             bytes: shard.place.bytes,
+            content: (shard.place.shard.start - shard.place.offset, shard.shard_bytes.into()),
             name: shard.name,
             whole: shard.whole,
         }));

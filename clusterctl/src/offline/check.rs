@@ -114,8 +114,9 @@ impl Checked<'_> {
                 while let Some((stat, read)) = reads.next().await {
                     let Some(place) = disk.store.place(stat.name)? else { continue };
                     self.shards += 1;
-                    self.bytes += place.bytes;
-                    bar.inc(place.bytes);
+                    let bytes = disk.store.record_bytes(stat.name)?.unwrap_or_default();
+                    self.bytes += bytes;
+                    bar.inc(bytes);
                     match read {
                         Ok(()) => {}
                         Err(StoreError::Damaged { name, problem }) => self.damage.push(Damage {

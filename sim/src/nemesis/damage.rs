@@ -82,7 +82,11 @@ fn damage_shard(
 pub(crate) fn rot(cluster: &Cluster, disk: DiskUuid, shard: &ShardName) -> bool {
     let Some(mut view) = View::now(cluster) else { return false };
     let Some(place) = view.place(disk, shard) else { return false };
-    let damage = Damage::Flip { offset: place.offset + HEADER_BYTES as u64, mask: 1 };
+    // Damage in the page of a pack would cost its other shards, too.
+    if place.shard.end <= place.offset + HEADER_BYTES as u64 {
+        return false;
+    }
+    let damage = Damage::Flip { offset: place.shard.end - 1, mask: 1 };
     let tell = || cluster.world.tell(None, || format!("at rest: {shard} on disk {disk}: {damage:?}"));
     view.harm(cluster, disk, (&place.file, &damage), tell) == Ok(true)
 }

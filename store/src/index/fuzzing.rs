@@ -139,6 +139,7 @@ fn stored() -> Option<MemoryKv> {
     let index = Index::create(kv.clone(), &REALM, SEGMENT_BYTES).ok()?;
     let (segment, incarnation) = (SegmentId(0), 1);
     let location = Location {
+        in_pack: None,
         segment,
         offset: 4096,
         bytes: 8192,

@@ -176,7 +176,7 @@ impl Memory {
 
 impl SegmentRow {
     fn gain(&mut self, location: &Location) -> Result<(), IndexProblem> {
-        let bytes = self.live_bytes.checked_add(location.bytes);
+        let bytes = self.live_bytes.checked_add(location.used_bytes());
         let shards = self.live_shards.checked_add(1);
         self.live_bytes = bytes.ok_or_else(|| of_segment("live_bytes", self.live_bytes))?;
         self.live_shards = shards.ok_or_else(|| of_segment("live_shards", self.live_shards))?;
@@ -184,7 +184,7 @@ impl SegmentRow {
     }
 
     fn lose(&mut self, location: &Location) -> Result<(), IndexProblem> {
-        let bytes = self.live_bytes.checked_sub(location.bytes);
+        let bytes = self.live_bytes.checked_sub(location.used_bytes());
         let shards = self.live_shards.checked_sub(1);
         self.live_bytes = bytes.ok_or_else(|| of_segment("live_bytes", self.live_bytes))?;
         self.live_shards = shards.ok_or_else(|| of_segment("live_shards", self.live_shards))?;

@@ -10,6 +10,7 @@
 //!          | segment | at page   | pages  | epoch | shard bytes | sequence | created |
 //!          | u32     | u32       | u32    | u64   | u32         | u64      | u64  |
 //!          +---------+-----------+--------+-------+-------------+----------+------+
+//!          then, for a shard in a pack: offset in the record u32 | used bytes u32
 //!
 //! table "segments"  state and content of each segment
 //!   key    segment u32, big endian
@@ -28,12 +29,15 @@
 //! Numbers in values are little endian, ids of 16 bytes big endian. A page has 4096 bytes, and the pages of a record
 //! include its header. The rows have no checksum: the key-value store has its own, and the log decides in any case.
 
+use std::ops::Range;
+
 use env::Table;
 use proto::limits::{SHARD_ALIGN_BYTES, SHARD_BYTES_MAX, SLOTS_MAX};
 use proto::{ClusterId, DiskUuid, Epoch, ExtentId, GroupId, ShardName, SlotIndex, StripeIndex};
 
 use super::problem::IndexProblem;
-use crate::record::{PAGE_BYTES, Realm, SEQUENCE_MAX, SegmentId};
+use crate::record::pack::{self, InPack};
+use crate::record::{PAGE_BYTES, Realm, Record, SEQUENCE_MAX, SegmentId, ShardMeta};
 
 pub(super) const SHARDS: Table = "shards";
 pub(super) const SEGMENTS: Table = "segments";
@@ -69,12 +73,35 @@ pub(crate) struct Location {
     pub(crate) sequence: u64,
     /// The sequence under which the shard was first written.
     pub(crate) created: u64,
+    /// The place of the shard in its record, if the record is a pack.
+    pub(crate) in_pack: Option<InPack>,
 }
 
 impl Location {
+    /// The shards of a record, each with its location.
+    pub(crate) fn all_in(record: &Record) -> impl Iterator<Item = (&ShardMeta, Self)> {
+        let (segment, offset) = (record.place.segment, record.place.offset);
+        let (bytes, sequence) = (record.bytes(), record.sequence);
+        record.shards().map(move |(meta, in_pack)| {
+            let ShardMeta { epoch, shard_bytes, created, .. } = *meta;
+            (meta, Self { segment, offset, bytes, epoch, shard_bytes, sequence, created, in_pack })
+        })
+    }
+
+    /// The range of the shard's bytes in its record.
+    pub(crate) fn shard(&self) -> Range<usize> {
+        let start = self.in_pack.map_or(PAGE_BYTES, |place| place.at as usize);
+        start..start + self.shard_bytes as usize
+    }
+
+    /// Bytes of the disk that count as used by the shard.
+    pub(crate) fn used_bytes(&self) -> u64 {
+        self.in_pack.map_or(self.bytes, |place| place.used_bytes.into())
+    }
+
     pub(super) fn encode(&self, segment_bytes: u64) -> Result<Vec<u8>, IndexProblem> {
         self.check(segment_bytes)?;
-        let mut value = Vec::with_capacity(40);
+        let mut value = Vec::with_capacity(48);
         value.extend_from_slice(&self.segment.0.to_le_bytes());
         value.extend_from_slice(&pages("offset", self.offset)?.to_le_bytes());
         value.extend_from_slice(&pages("bytes", self.bytes)?.to_le_bytes());
@@ -82,6 +109,10 @@ impl Location {
         value.extend_from_slice(&self.shard_bytes.to_le_bytes());
         value.extend_from_slice(&self.sequence.to_le_bytes());
         value.extend_from_slice(&self.created.to_le_bytes());
+        if let Some(InPack { at, used_bytes }) = self.in_pack {
+            value.extend_from_slice(&at.to_le_bytes());
+            value.extend_from_slice(&used_bytes.to_le_bytes());
+        }
         Ok(value)
     }
 
@@ -95,6 +126,10 @@ impl Location {
             shard_bytes: fields.u32()?,
             sequence: fields.u64()?,
             created: fields.u64()?,
+            in_pack: match fields.rest {
+                [] => None,
+                _ => Some(InPack { at: fields.u32()?, used_bytes: fields.u32()? }),
+            },
         };
         fields.end()?;
         location.check(segment_bytes)?;
@@ -105,14 +140,21 @@ impl Location {
     pub(super) fn check(&self, segment_bytes: u64) -> Result<(), IndexProblem> {
         let wrong = |field, found| Err(IndexProblem::row(SHARDS, field, found));
         let shard_bytes = u64::from(self.shard_bytes);
-        let record_bytes = PAGE + shard_bytes.next_multiple_of(PAGE);
+        let is_in_record = match self.in_pack {
+            None => self.bytes == PAGE + shard_bytes.next_multiple_of(PAGE),
+            Some(_) => {
+                self.shard().len() <= pack::SHARD_BYTES_MAX
+                    && self.shard().end as u64 <= self.bytes
+                    && (shard_bytes..=self.bytes).contains(&self.used_bytes())
+            }
+        };
         let end = self.offset.checked_add(self.bytes);
         if shard_bytes == 0
             || shard_bytes > SHARD_BYTES_MAX as u64
             || !shard_bytes.is_multiple_of(SHARD_ALIGN_BYTES as u64)
         {
             wrong("shard_bytes", shard_bytes)
-        } else if self.bytes != record_bytes {
+        } else if !is_in_record {
             wrong("bytes", self.bytes)
         } else if self.offset < PAGE
             || !self.offset.is_multiple_of(PAGE)
@@ -166,7 +208,7 @@ pub(crate) struct SegmentRow {
     pub(crate) incarnation: u64,
     /// The role of the segment in the log.
     pub(crate) state: SegmentState,
-    /// Bytes of the records in the segment to which rows of shards point.
+    /// The used bytes of the shards whose rows point into the segment.
     pub(crate) live_bytes: u64,
     /// Number of rows of shards that point into the segment.
     pub(crate) live_shards: u64,
@@ -196,12 +238,10 @@ impl SegmentRow {
     /// Checks that one segment can have these numbers. No shard lives in a free segment.
     pub(super) fn check(&self, segment_bytes: u64) -> Result<(), IndexProblem> {
         let wrong = |field, found| Err(IndexProblem::row(SEGMENTS, field, found));
-        // The record of a shard has a header and at least one more page.
-        let least_bytes = self.live_shards.saturating_mul(2 * PAGE);
+        let least_bytes = self.live_shards.saturating_mul(SHARD_ALIGN_BYTES as u64);
         if self.incarnation == 0 {
             wrong("incarnation", 0)
         } else if self.live_bytes > segment_bytes.saturating_sub(PAGE)
-            || !self.live_bytes.is_multiple_of(PAGE)
             || (self.live_bytes > 0 && self.state == SegmentState::Free)
         {
             wrong("live_bytes", self.live_bytes)

@@ -31,6 +31,7 @@ fn name(group: u32, extent: u128, stripe: u32, slot: u8) -> ShardName {
 /// A shard of one page in `segment`.
 fn at(segment: u32, page: u64, sequence: u64) -> Location {
     Location {
+        in_pack: None,
         segment: SegmentId(segment),
         offset: page * 4096,
         bytes: 8192,
@@ -96,6 +97,7 @@ fn assert_reloads(kv: &ScratchKv, index: &Index<ScratchKv>) {
 fn golden_rows() {
     let (kv, index) = fresh();
     let location = Location {
+        in_pack: None,
         segment: SegmentId(0x0001_0203),
         offset: 0x15 * 4096,
         bytes: 0x03 * 4096,
@@ -382,4 +384,19 @@ fn reads_are_paged() {
     let again = Index::load(kv.clone(), &REALM, 32 << 20).unwrap().index;
     assert_eq!(kv.take_scans(), BTreeMap::from([(SEGMENTS, 1024)]));
     assert_eq!((again.segments(), again.shards()), (index.segments(), 2501));
+}
+
+/// The row of a shard in a pack has eight more bytes, which must describe a part of the record.
+#[test]
+fn rows_of_packed_shards() {
+    let alone = Location { shard_bytes: 64, ..at(0, 1, 2) };
+    let packed =
+        |at, used_bytes| Location { in_pack: Some(crate::record::pack::InPack { at, used_bytes }), ..alone };
+    let row = packed(0x140, 0x94).encode(1 << 20).unwrap();
+    assert_eq!(row, [&alone.encode(1 << 20).unwrap()[..], &[0x40, 1, 0, 0, 0x94, 0, 0, 0]].concat());
+    assert_eq!(Location::decode(&row, 1 << 20).unwrap(), packed(0x140, 0x94));
+    assert!(packed(8128, 8192).check(1 << 20).is_ok());
+    for wrong in [packed(8129, 148), packed(u32::MAX, 148), packed(320, 63), packed(320, 8193)] {
+        assert!(wrong.check(1 << 20).is_err(), "{wrong:?}");
+    }
 }

@@ -105,7 +105,12 @@ impl Operation {
             }
             (Self::Delete { name: of }, Answer::Removed(Ok(removed))) => {
                 let (of, removed) = (*of, *removed);
-                Acts::from([(of, Act::deleted(what, |state| removed_of(of, state) == removed))])
+                Acts::from([(
+                    of,
+                    Act::deleted(what, |state| {
+                        super::universe::amount_to(shard(of, state).as_slice(), removed)
+                    }),
+                )])
             }
             (Self::DeleteExtent { .. } | Self::DeleteSlot { .. }, Answer::Removed(Ok(removed))) => {
                 let names = self.names();
@@ -160,11 +165,6 @@ impl Answer {
 /// The shard of a name in a state.
 fn shard(name: u8, state: State) -> Option<Shard> {
     state.map(|kind| Shard { name, kind })
-}
-
-/// The size of a deletion of a name in a state.
-fn removed_of(name: u8, state: State) -> Removed {
-    shard(name, state).map_or_else(Removed::default, |it| Removed { shards: 1, bytes: it.record_bytes() })
 }
 
 fn put_act(what: String, shard: Shard, answer: &Result<ShardStat, StoreError>) -> Option<Act> {

@@ -314,7 +314,7 @@ async fn start(env: SimEnv, plant: Plant, kv: PlantedKv) -> Result<Running, Stri
     let disk = PlantedDisk::new(disk, plant.clone());
     let opened: Result<(Store, _), StoreError> = ShardStore::open(disk, kv, SUPERBLOCK, None).await;
     let (store, work) = opened.map_err(|error| error.to_string())?;
-    plant.opened();
+    store.inner.packs.store(plant.opened(), std::sync::atomic::Ordering::Relaxed);
     Ok(Running { store, writer: env.spawn().spawn("log", work) })
 }
 

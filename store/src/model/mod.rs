@@ -153,7 +153,7 @@ impl Run {
     fn alone(&self, operation: &Operation, answer: &Answer) -> Result<(), String> {
         let Answer::Removed(Ok(removed)) = answer else { return Ok(()) };
         let expected = self.reference.removed(&operation.names());
-        if expected == *removed {
+        if universe::amount_to(&expected, *removed) {
             return Ok(());
         }
         Err(format!("{operation:?}: {expected:?} expected, {removed:?} answered"))
@@ -212,10 +212,12 @@ impl Run {
             let what = format!("what is held of group {group} up to {through}");
             same(&what, &Ok(reference.held(group, through)), &held)?;
         }
-        let shards = reference.shards().len() as u64;
-        same("used bytes", &reference.used_bytes(), &used_bytes)?;
-        same("used bytes reported", &reference.used_bytes(), &report.used_bytes)?;
-        same("shards reported", &shards, &report.shards)?;
+        let (shards, amount) =
+            (reference.shards(), crate::Removed { shards: report.shards, bytes: used_bytes });
+        if !universe::amount_to(&shards, amount) {
+            return Err(format!("used bytes: {shards:?} are reported as {amount:?}"));
+        }
+        same("used bytes reported", &used_bytes, &report.used_bytes)?;
         same("damaged blocks", &0, &report.damaged_blocks)?;
         same("failure", &None, &report.failure)
     }

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::{ExtentId, GroupId};
 
 use super::universe::{KINDS, NAMES, Shard, name};
-use crate::{Held, Removed, ShardStat};
+use crate::{Held, ShardStat};
 
 /// The state of a name: the kind of its content, or none.
 pub(super) type State = Option<u8>;
@@ -125,11 +125,6 @@ impl Reference {
         self.possible.iter().filter_map(only).collect()
     }
 
-    /// The bytes that the shards take.
-    pub(super) fn used_bytes(&self) -> u64 {
-        self.shards().into_iter().map(Shard::record_bytes).sum()
-    }
-
     /// The most bytes that the shards can take in any possible state.
     pub(super) fn used_bytes_max(&self) -> u64 {
         let bytes = |name: u8, state: &State| state.map_or(0, |kind| Shard { name, kind }.record_bytes());
@@ -138,13 +133,9 @@ impl Reference {
         self.possible.iter().filter_map(most).sum()
     }
 
-    /// The size of a deletion of these names, when no other operation runs.
-    pub(super) fn removed(&self, names: &[u8]) -> Removed {
-        let gone = self.shards().into_iter().filter(|shard| names.contains(&shard.name));
-        gone.fold(Removed::default(), |Removed { shards, bytes }, shard| Removed {
-            shards: shards + 1,
-            bytes: bytes + shard.record_bytes(),
-        })
+    /// The shards that a deletion of these names removes, when no other operation runs.
+    pub(super) fn removed(&self, names: &[u8]) -> Vec<Shard> {
+        self.shards().into_iter().filter(|shard| names.contains(&shard.name)).collect()
     }
 
     /// The groups that have shards.

@@ -7,8 +7,8 @@ use proto::limits::SLOTS_MAX;
 use proto::{Epoch, ExtentId, GroupId, ShardName, SlotIndex, StripeIndex, TenantTag};
 use simhost::Stream;
 
-use super::super::record::PAGE_BYTES;
-use crate::{CheckedShard, NewShard, ShardStat};
+use super::super::record::{PAGE_BYTES, pack};
+use crate::{CheckedShard, NewShard, Removed, ShardStat};
 
 /// Segments are small, so that they fill up and are used again.
 pub(super) const SEGMENT_BYTES: u64 = 256 << 10;
@@ -85,9 +85,15 @@ impl Shard {
         ShardStat { name: name(self.name), shard_bytes, epoch: self.epoch() }
     }
 
-    /// Bytes that the shard takes on the disk.
+    /// Bytes that the shard takes in a record of its own.
     pub(super) fn record_bytes(self) -> u64 {
         (PAGE_BYTES + SIZES[usize::from(self.kind)].next_multiple_of(PAGE_BYTES)) as u64
+    }
+
+    /// Bytes that the shard takes at least. A small shard may be packed.
+    fn bytes_min(self) -> u64 {
+        let bytes = SIZES[usize::from(self.kind)];
+        if bytes <= pack::SHARD_BYTES_MAX { bytes as u64 } else { self.record_bytes() }
     }
 
     /// The shard, ready to be put.
@@ -98,6 +104,13 @@ impl Shard {
         let shard = shard.with_hint(self.hint()).unwrap();
         shard.seal().unwrap()
     }
+}
+
+/// Whether these shards can have this number and size.
+pub(super) fn amount_to(shards: &[Shard], amount: Removed) -> bool {
+    let sum = |bytes: fn(Shard) -> u64| shards.iter().copied().map(bytes).sum::<u64>();
+    shards.len() as u64 == amount.shards
+        && (sum(Shard::bytes_min)..=sum(Shard::record_bytes)).contains(&amount.bytes)
 }
 
 /// Names are in the order of their numbers, and any two contents of a name differ.

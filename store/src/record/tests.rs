@@ -60,7 +60,8 @@ fn decode(page: &[u8]) -> Result<Record, RecordProblem> {
 fn patched(mut page: Vec<u8>, at: usize, bytes: &[u8]) -> Vec<u8> {
     page[at..at + bytes.len()].copy_from_slice(bytes);
     let fields = page[FIELDS_AT..].to_vec();
-    let mut block = BlockWriter::new(&mut page, MAGIC, VERSION);
+    let version = page[8].into();
+    let mut block = BlockWriter::new(&mut page, MAGIC, version);
     block.bytes(&fields);
     block.seal();
     page
@@ -382,4 +383,44 @@ proptest! {
             prop_assert_eq!(Record::decode(&REALM, &record.place, &again), Ok(found));
         }
     }
+}
+
+/// A pack of a copy with a hint, and of a new shard without a hint.
+fn packed() -> Record {
+    let copy = ShardMeta { shard_bytes: 4160, block_crcs: vec![0x1122_3344], ..shard_meta() };
+    record(Body::Pack(vec![copy.clone(), ShardMeta { from: None, hint: Bytes::new(), ..copy }]))
+}
+
+/// The bytes of a pack's page never change. The bytes of its first shard stay in the page.
+#[test]
+fn golden_pack() {
+    let mut common = encode(&shard())[104..168].to_vec();
+    common[36..40].copy_from_slice(&[0x40, 0x10, 0, 0]);
+    let (crc, from) = (b"\x44\x33\x22\x11", b"\x29\0\0\0\x0d\0\0\0\0\0\0\0");
+    let body: [&[u8]; 7] = [&[2, 0, 0, 0], &common, crc, from, b"\x04\0\0\0hint", &common, crc];
+    let mut expected = golden(0, 4, &body);
+    expected[320..].fill(0xff);
+    let expected = patched(expected, 8, &[2]);
+    assert_eq!(encode(&packed()), expected);
+    assert_eq!((decode(&expected), packed().bytes()), (Ok(packed()), 3 * PAGE));
+    let places: Vec<InPack> = packed().shards().filter_map(|(_, place)| place).collect();
+    assert_eq!(places, [InPack { at: 320, used_bytes: 4248 + 1898 }, InPack { at: 4480, used_bytes: 4244 }]);
+}
+
+/// Packs with impossible values are refused, and no value makes the reader leave the page.
+#[test]
+fn impossible_packs() {
+    let with = |at, value: u32| decode(&patched(encode(&packed()), at, &value.to_le_bytes()));
+    let cases = [
+        (104, 0, "count"),
+        (144, 32_832, "shard length"),
+        (188, 3905, "hint length"),
+        (264, 1, "from segment"),
+    ];
+    for (at, value, field) in cases {
+        assert_eq!(with(at, value), Err(RecordProblem::Field { field, found: value.into() }));
+    }
+    assert_eq!(with(188, 3904), Err(RecordProblem::Field { field: "count", found: 2 }));
+    assert!(with(104, u32::MAX).is_err());
+    assert!(with(8, 3).unwrap_err().is_newer());
 }

@@ -169,6 +169,7 @@ fn census(disk: &SimDisk) -> [usize; 5] {
                     counts[1] += usize::from(meta.from.is_some());
                 }
                 Body::Tombstones { .. } => counts[2] += 1,
+                Body::Pack(_) => panic!("version 1 has no packs"),
                 Body::Seal { .. } => counts[3] += 1,
             }
         }

@@ -9,6 +9,7 @@ mod fixtures;
 mod hostile;
 mod index;
 mod logs;
+mod packs;
 mod room;
 mod strangers;
 mod survey;

@@ -49,7 +49,7 @@ fn shards_are_listed_with_their_places() {
     assert_eq!(verdicts(&found), [(0, true), (1, true), (2, true)]);
     for (number, shard) in found.shards.iter().enumerate() {
         assert_eq!((shard.epoch, shard.shard_bytes), (EPOCH, 128));
-        let RecordPlace { file, offset, bytes } = &shard.place;
+        let RecordPlace { file, offset, bytes, .. } = &shard.place;
         assert_eq!((file.as_str(), *offset, *bytes), (FILE, at(number) as u64, RECORD_BYTES as u64));
         let start = at(number) + HEADER_BYTES;
         assert_eq!(disk.content(FILE)[start..start + 128], content(u32::try_from(number).unwrap(), 128));

@@ -144,7 +144,7 @@ pub(super) fn disk(disk: &DiskDevice) -> Rule {
 
 /// After a power loss, the segment exists up to the end of the record. A missing file belongs to a disk that was replaced.
 fn survives(disk: &DiskDevice, place: &RecordPlace) -> Rule {
-    let RecordPlace { file, offset, bytes } = place;
+    let RecordPlace { file, offset, bytes, .. } = place;
     if disk.is_durable_to(file, offset.saturating_add(*bytes)) || !disk.has(file) {
         return Ok(());
     }

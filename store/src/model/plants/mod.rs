@@ -115,6 +115,8 @@ struct Memory {
     is_hidden: bool,
     /// True when this process has found the end of the log.
     is_open: bool,
+    /// The number of processes that have opened the log.
+    openings: u32,
     /// The first sequence of this process, and the sequence before it in the log.
     sequences: Option<(u64, u64)>,
 }
@@ -144,10 +146,13 @@ impl Plant {
         memory.sequences = None;
     }
 
-    /// The process has found the end of the log.
-    pub(super) fn opened(&self) {
+    /// The process has found the end of the log. Returns whether it is to pack small shards: two of three processes do
+    /// so, unless a bug is planted, so that logs have records of both kinds.
+    pub(super) fn opened(&self) -> bool {
         let mut memory = self.memory();
         (memory.is_hidden, memory.is_open) = (false, true);
+        memory.openings += 1;
+        self.bug.is_none() && memory.openings % 3 != 2
     }
 
     fn has(&self, bug: Bug) -> bool {

@@ -86,7 +86,7 @@ impl Plant {
                 Some(Bug::CopiesBlank) => write.buf.as_mut_slice()[PAGE_BYTES..].fill(0),
                 _ => {}
             },
-            Body::Shard(_) => {}
+            Body::Shard(_) | Body::Pack(_) => {}
             Body::Tombstones { .. } => match self.bug {
                 Some(Bug::TombstonesLost) => return None,
                 Some(Bug::TombstonesMisplaced) => {
@@ -122,7 +122,7 @@ impl Plant {
             Body::Tombstones { .. } => {
                 rewrite_tombstones(record, write, |of, _| of.sequence = self.reused(of.sequence));
             }
-            Body::Seal { .. } => {}
+            Body::Pack(_) | Body::Seal { .. } => {}
         }
     }
 
