@@ -147,6 +147,10 @@ impl<E: Env> Fetch<E> {
             digest: false,
         };
         let left = deadline.since(self.session.env.clock().now());
+        if left.as_millis() == 0 {
+            // The fetch ends at its deadline. A node that has no time to answer must not be blamed for that.
+            return std::future::pending().await;
+        }
         let reply = self.session.leader.caller().call(target, request.into_call(), Vec::new(), left).await?;
         let (head, payload) = reply.of::<wire::ReadShard>()?;
         check(&head, payload, blocks, self.part.shard_bytes, self.tag).map_err(CallError::Failed)
