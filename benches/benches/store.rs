@@ -132,6 +132,7 @@ impl<D: Disk, K: Kv> Log<D, K> {
         let superblock = formatted(&disk).await.expect("a superblock");
         let opened = ShardStore::open(disk.clone(), index, superblock, None).await;
         let (store, writer) = opened.expect("a store");
+        store.raise_format(proto::Level::NEWEST).await.expect("the newest format");
         Self { disk, superblock, store, writer: tokio::spawn(writer), next: 0, written_bytes: 0, dir }
     }
 

@@ -1,8 +1,9 @@
-//! Criterion benches, `cargo bench --package cadole-benches`, and what they share with `bench-store`.
+//! Criterion benches, `cargo bench --package cadole-benches`, and the code that they share with `bench-store` and `bench-meta`.
 //!
 //! Times belong here and in `cargo xtask bench`, never into a test that passes or fails. Compare
 //! ratios of one run: machines are noisy.
 
 pub mod bare;
 pub mod counted;
+pub mod metadata;
 pub mod shards;

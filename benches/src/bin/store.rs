@@ -127,6 +127,7 @@ async fn open(
     let index = kvs.open("index-bench", INDEX_TABLES).await?;
     let disk = Counted::new(disk);
     let (store, writer) = ShardStore::open(disk.clone(), index, superblock, None).await?;
+    store.raise_format(proto::Level::NEWEST).await?;
     Ok((disk, store, writer))
 }
 

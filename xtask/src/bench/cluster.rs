@@ -12,7 +12,7 @@ use super::{is_installed, machine};
 use crate::cluster::Cluster;
 use crate::run;
 
-const SIZES: [u32; 3] = [4 << 10, 64 << 10, 4 << 20];
+pub(super) const SIZES: [u32; 3] = [4 << 10, 64 << 10, 4 << 20];
 /// Six nodes with one disk each, as Ceph has six OSDs.
 pub(super) const SHAPE: [&str; 2] = ["--disks", "1"];
 /// How long a cluster stays idle after its start before its memory is read.

@@ -3,6 +3,7 @@
 mod ceph;
 mod cluster;
 mod codec;
+mod costs;
 mod heal;
 mod home;
 mod load;
@@ -43,6 +44,8 @@ pub(crate) struct Arguments {
 enum Command {
     /// Put and get objects of 4 KiB, 64 KiB and 4 MiB, many at a time, beside Ceph and fio: rates, CPU seconds, memory.
     Cluster(Load),
+    /// Count the system calls, wake-ups and allocations of one put and one get. Needs perf and root.
+    Costs,
     /// Compare TCP and QUIC between two network namespaces, with packets of 1500 and 9000 bytes. Needs root.
     Network(Load),
     /// Put and get objects through the S3 gateway over HTTPS, beside Ceph's gateway. Needs curl and openssl.
@@ -91,6 +94,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         }
         Command::Cluster(load) => cluster::run(*load, &programs()?, &dir)?,
         Command::Network(load) => network::run(*load, &programs()?, &dir)?,
+        Command::Costs => costs::run(&programs()?, &dir)?,
         Command::S3 => s3::run(&programs()?, &dir)?,
         Command::Rack => rack::run(&programs()?, &dir)?,
         Command::Codec(arguments) => codec::run(arguments)?,

@@ -28,8 +28,9 @@ const LARGE: u64 = 1 << 20;
 const DEPTH: u64 = 16;
 const SMALL_WRITERS: u64 = 64;
 const SMALL_SHARDS: u64 = 100_000;
-/// Size of the shortest shard. `LEAST_RECORD` is the disk space that it uses.
+/// Size of the shortest shard.
 const LEAST: u64 = 64;
+/// The most disk space that a shard of up to 4 KiB takes.
 const LEAST_RECORD: u64 = 8192;
 /// Approximate disk space of the index for each shard, including data that is not merged yet.
 const INDEX_ROW: u64 = 200;
@@ -39,9 +40,9 @@ const KILLED_AFTER: Duration = Duration::from_secs(2);
 const KILLED_SHARDS: u64 = 120_000;
 /// Object sizes in the table of the storage overhead. Shards have the same size, but at least 64 bytes.
 const CURVE: [u64; 13] =
-    [1, 4, 16, 64, 256, 1 << 10, 4 << 10, 8 << 10, 16 << 10, 32 << 10, 64 << 10, 256 << 10, 1 << 20];
+    [1, 16, 64, 256, 1 << 10, 4 << 10, 4160, 8 << 10, 16 << 10, 32 << 10, 64 << 10, 256 << 10, 1 << 20];
 /// From this size on, the overhead has a goal.
-const CURVE_GOAL_FROM: u64 = 64 << 10;
+const CURVE_GOAL_FROM: u64 = 4 << 10;
 /// The default cache size for all indexes.
 const INDEX_CACHE_MIB: f64 = 64.0;
 
@@ -217,8 +218,8 @@ impl Bench {
                 format!("{:.3}", of("process_written_bytes")?),
             ]);
             if bytes >= CURVE_GOAL_FROM {
-                let name = format!("device bytes per byte of {} KiB", bytes >> 10);
-                self.figures.note(name, device, Goal::AtMost(1.15));
+                let name = format!("device bytes per byte of a shard of {bytes}");
+                self.figures.note(name, device, Goal::AtMost(if bytes < 64 << 10 { 1.5 } else { 1.15 }));
             }
         }
         println!("{table}");
@@ -252,7 +253,7 @@ impl Bench {
     /// Measures a store with many shards: memory, start after a kill, and rebuild of the index.
     fn scale(&mut self, shards: u64) -> anyhow::Result<()> {
         self.programs.empty()?;
-        let load = Load { shard_bytes: LEAST, shards, in_flight: SMALL_WRITERS, first: 0 };
+        let load = Load { shard_bytes: 4 << 10, shards, in_flight: SMALL_WRITERS, first: 0 };
         let wrote = self.programs.ours("scale", "write", load)?;
         self.memory(format!("while {shards} shards were written"), &wrote)?;
         let more = Load { shards: 10_000_000, first: shards, ..load };

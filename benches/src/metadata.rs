@@ -1,0 +1,228 @@
+//! The state machine of a metadata server with its store, and commands that fill it.
+
+#![allow(
+    clippy::missing_errors_doc,
+    reason = "each function fails when the store fails or a command is refused"
+)]
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use anyhow::{Context, bail};
+use bytes::Bytes;
+use codec::Crc32c;
+use env::{Kv, Kvs};
+use meta::state::open::{OpenOptions, Opened, open_put};
+use meta::state::{Machine, Pending, list, tables};
+use os::kv::{OsKv, OsKvs};
+use proto::limits::{LIST_PAGE_MAX, PARTS_MAX};
+use proto::wire::{self, command::Action, outcome::Outcome as Answer};
+use proto::{CommandId, ExtentId, Level, Timestamp};
+
+/// Commands that are written at once, as a busy server does.
+const BATCH: usize = 64;
+const TENANT: &str = "t";
+/// The buckets of the tenant. The second one keeps older versions.
+pub const BUCKETS: [&str; 2] = ["plain", "versioned"];
+/// The time of all commands, in 2027.
+const NOW_MS: u64 = 1_800_000_000_000;
+
+/// The state of a metadata server, and its store.
+#[derive(Debug)]
+pub struct State {
+    machine: Machine,
+    kv: OsKv,
+    pending: Pending,
+    commands: usize,
+    index: u64,
+}
+
+impl State {
+    /// Creates the store in `dir`, and founds a cluster in it.
+    pub async fn create(dir: PathBuf) -> anyhow::Result<Self> {
+        let kv = OsKvs::new(Some(dir)).open("state", &tables::ALL).await?;
+        let mut state =
+            Self { machine: Machine::default(), kv, pending: Pending::new(), commands: 0, index: 0 };
+        state.found()?;
+        Ok(state)
+    }
+
+    fn id(&self) -> Bytes {
+        CommandId::new(Timestamp::from_millis(NOW_MS), u128::from(self.index)).to_wire()
+    }
+
+    /// Applies a command. Its changes are written with those of the next commands.
+    pub fn apply(&mut self, action: Action) -> anyhow::Result<Answer> {
+        self.index += 1;
+        let command = wire::Command { proposed_ms: NOW_MS, action: Some(action), ..Default::default() };
+        let outcome = self.machine.apply(&self.kv, self.index, command, &mut self.pending)?;
+        self.commands += 1;
+        if self.commands >= BATCH {
+            self.write()?;
+        }
+        match outcome.outcome {
+            Some(Answer::Failure(failure)) => bail!("refused: {}", failure.message),
+            outcome => outcome.context("no outcome"),
+        }
+    }
+
+    /// Writes the changes of all commands so far.
+    pub fn write(&mut self) -> anyhow::Result<()> {
+        self.commands = 0;
+        Ok(self.kv.write(std::mem::take(&mut self.pending).into_batch())?)
+    }
+
+    /// A cluster of three racks, with two buckets.
+    fn found(&mut self) -> anyhow::Result<()> {
+        let cluster_id = Bytes::from_static(&[7; 16]);
+        self.apply(Action::FoundCluster(wire::FoundCluster { cluster_id, level: Level::NEWEST.number() }))?;
+        for node in 1..=3_u32 {
+            let disk = wire::DiskReport {
+                uuid: Bytes::copy_from_slice(&u128::from(node).to_be_bytes()),
+                name: "d0".into(),
+                capacity_bytes: 1 << 50,
+                ..Default::default()
+            };
+            self.apply(Action::RegisterNode(wire::RegisterNode {
+                node,
+                incarnation: 1,
+                site: "s".into(),
+                rack: format!("r{node}"),
+                address: format!("node{node}:7000"),
+                disks: vec![disk],
+            }))?;
+        }
+        let command_id = self.id();
+        self.apply(Action::CreateProfile(wire::CreateProfile {
+            name: "rs-2-1".into(),
+            k: 2,
+            m: 1,
+            shard_bytes: 1 << 16,
+            failure_domain: wire::Domain::Rack.into(),
+            min_durable: 2,
+            slots_per_disk: 30,
+            command_id,
+            ..Default::default()
+        }))?;
+        let command_id = self.id();
+        self.apply(Action::CreateTenant(wire::CreateTenant { tenant: TENANT.into(), command_id }))?;
+        for bucket in BUCKETS {
+            let command_id = self.id();
+            self.apply(Action::CreateBucket(wire::CreateBucket {
+                tenant: TENANT.into(),
+                bucket: bucket.into(),
+                profile: "rs-2-1".into(),
+                command_id,
+                ..Default::default()
+            }))?;
+        }
+        let command_id = self.id();
+        self.apply(Action::SetBucket(wire::SetBucket {
+            tenant: TENANT.into(),
+            bucket: "versioned".into(),
+            versioning: Some(wire::Versioning::Enabled.into()),
+            command_id,
+            ..Default::default()
+        }))?;
+        Ok(())
+    }
+
+    /// Commits an object of 100 bytes.
+    pub fn put(&mut self, bucket: &str, number: u64) -> anyhow::Result<()> {
+        let inline = Bytes::from_static(&[1; 100]);
+        let mut crc32c = Crc32c::new();
+        crc32c.update(&inline);
+        let command_id = self.id();
+        self.apply(Action::CommitObject(wire::CommitObject {
+            tenant: TENANT.into(),
+            bucket: bucket.into(),
+            key: format!("2026/{:03}/{number:010}", number % 997).into(),
+            command_id,
+            size: 100,
+            crc32c: crc32c.finish(),
+            inline,
+            ..Default::default()
+        }))?;
+        Ok(())
+    }
+
+    /// Lists all pages of a bucket, and returns the number of objects.
+    pub fn list(&self, bucket: &str) -> anyhow::Result<u64> {
+        let mut ask = wire::ListObjects {
+            tenant: TENANT.into(),
+            bucket: bucket.into(),
+            limit: u32::try_from(LIST_PAGE_MAX)?,
+            ..Default::default()
+        };
+        let mut objects = 0;
+        loop {
+            let page = list::list_objects(&self.machine, &self.kv, &ask)
+                .map_err(|error| anyhow::anyhow!("{error:?}"))?;
+            objects += page.objects.len() as u64;
+            if page.next_token.is_empty() {
+                return Ok(objects);
+            }
+            ask.token = page.next_token;
+        }
+    }
+
+    /// Sends all parts that an upload can have, and returns the command that puts them together.
+    pub fn upload(&mut self) -> anyhow::Result<Action> {
+        let key = Bytes::from_static(b"large");
+        let upload = self.id();
+        let (tenant, bucket) = (TENANT.to_owned(), "plain".to_owned());
+        self.apply(Action::CreateUpload(wire::CreateUpload {
+            tenant: tenant.clone(),
+            bucket: bucket.clone(),
+            key: key.clone(),
+            command_id: upload.clone(),
+            ..Default::default()
+        }))?;
+        let open = wire::OpenPut {
+            tenant: tenant.clone(),
+            bucket: bucket.clone(),
+            bytes_hint: 5 << 20,
+            ..Default::default()
+        };
+        let now = Timestamp::from_millis(NOW_MS);
+        let (tried, full_disks) = (BTreeSet::new(), BTreeSet::new());
+        let options = OpenOptions { spread: 0, now, tried: &tried, full_disks: &full_disks };
+        let Ok(Opened::Granted(reply)) = open_put(&self.machine, &open, options) else {
+            bail!("no group takes the parts")
+        };
+        let placement = reply.groups.first().context("no group")?;
+        let (group, epoch) = (placement.group, placement.epoch);
+        let mut parts = Vec::new();
+        for number in 1..=PARTS_MAX {
+            let id = ExtentId::new(now, u128::from(number)).to_wire();
+            let md5 = Bytes::copy_from_slice(&u128::from(number).to_be_bytes());
+            let facts = wire::S3Facts { md5: md5.clone(), ..Default::default() };
+            let command_id = self.id();
+            self.apply(Action::CommitObject(wire::CommitObject {
+                tenant: tenant.clone(),
+                bucket: bucket.clone(),
+                key: key.clone(),
+                command_id,
+                size: 5 << 20,
+                extents: vec![wire::Extent { id, group, epoch, length: 5 << 20, missing: 0 }],
+                s3: Some(facts),
+                part: Some(wire::PartOf { upload: upload.clone(), number }),
+                ..Default::default()
+            }))?;
+            parts.push(wire::NamedPart { number, md5 });
+        }
+        self.write()?;
+        let command_id = self.id();
+        let s3 = Some(wire::S3Facts { parts: PARTS_MAX, ..Default::default() });
+        Ok(Action::CompleteUpload(wire::CompleteUpload {
+            tenant,
+            bucket,
+            key,
+            upload,
+            parts,
+            command_id,
+            s3,
+            ..Default::default()
+        }))
+    }
+}
