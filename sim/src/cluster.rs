@@ -1,5 +1,6 @@
 //! The cluster of a run: its machines and daemons, and the calls of its operators.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -68,6 +69,8 @@ pub struct NodeHost {
     /// The process of the node.
     pub process: Process,
     running: Arc<Mutex<RunningNode>>,
+    /// The `capacity` of disks in the configuration, by path. The node reads it at each start.
+    pub(crate) capacities: Arc<Mutex<BTreeMap<String, ByteSize>>>,
 }
 
 /// The cluster of a run. Shared by the load, the faults and the checkers.
@@ -254,13 +257,19 @@ impl Cluster {
         let options = self.node_options(id, rack, &host, &disks);
         let (shared, machine) = (running.clone(), host.clone());
         let version = nemesis::first_version(self, &Identity::Node(id));
+        let capacities: Arc<Mutex<BTreeMap<String, ByteSize>>> = Arc::default();
+        let configured = capacities.clone();
         let process = Process::supervise(host, version, move |env, knows| {
             let (shared, machine) = (shared.clone(), machine.clone());
-            let options = node::Options { knows, ..options.clone() };
+            let mut options = node::Options { knows, ..options.clone() };
+            options
+                .disks
+                .iter_mut()
+                .for_each(|disk| disk.capacity = lock(&configured).get(&disk.path).copied());
             let main = run_node(env.clone(), machine, options, shared);
             env::Spawn::spawn(env::Env::spawn(&env), "main", main);
         });
-        let node = Arc::new(NodeHost { id, rack, disks, process, running });
+        let node = Arc::new(NodeHost { id, rack, disks, process, running, capacities });
         lock(&self.nodes).push(node.clone());
         node
     }
@@ -268,6 +277,9 @@ impl Cluster {
     /// Adds an empty disk to a machine, with the free space of the plan.
     pub(crate) fn insert_disk(&self, host: &Host, path: &str, capacity_bytes: u64) {
         let device = host.insert_disk(path, capacity_bytes);
+        if let Some(node) = self.nodes().iter().find(|node| node.process.host().id() == host.id()) {
+            lock(&node.capacities).remove(path);
+        }
         if let Some(room) = self.plan.room.filter(|_| !self.nemesis.is_calm()) {
             device.set_occupied(capacity_bytes.saturating_sub(room.of(capacity_bytes)));
         }

@@ -400,7 +400,11 @@ impl Tunables {
             timeout: ms(stream, 5_000, 20_000),
             shard_timeout: ms(stream, 500, 4_000),
             // With the default period, only scrubs that an operator begins read all shards.
-            parity_period: if stream.chance(300_000) { ms(stream, 10_000, 60_000) } else { PARITY_PERIOD },
+            parity_period: if stream.chance(300_000) {
+                ms(stream, 10_000, 60_000)
+            } else {
+                [PARITY_PERIOD, Duration::MAX][stream.fork("parity").index(2)]
+            },
             queue_max: [1, 3, 4_096, 4_096][stream.fork("queues").index(4)],
             scrubs_late: stream.fork("hours").chance(50_000),
             page_max: [1, 2, 5, 1_000][stream.index(4)],

@@ -264,7 +264,9 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
             let donors = self.gather(name, missing, wrong, shard_bytes).await?;
             match self.decode(donors)? {
                 Decoded::Right(made) => {
-                    wrong.iter().for_each(|slot| self.node.scrub.doubts.push(ShardName { slot, ..name }));
+                    wrong.iter().for_each(|slot| {
+                        self.node.scrub.doubts.push(ShardName { slot, ..name }, self.node.options.queue_max)
+                    });
                     return Ok(made);
                 }
                 Decoded::FromWrong(more) => wrong = wrong.union(more),

@@ -6,9 +6,6 @@ use env::Lock;
 use proto::ShardName;
 use tokio::sync::Notify;
 
-/// Largest number of doubted shards that wait. The next comparison finds the others.
-const WAITING_MAX: usize = 1024;
-
 /// A bounded set of doubted shards.
 #[derive(Debug, Default)]
 pub(crate) struct Doubts {
@@ -17,10 +14,10 @@ pub(crate) struct Doubts {
 }
 
 impl Doubts {
-    /// Remembers a shard, if there is room.
-    pub(crate) fn push(&self, shard: ShardName) {
+    /// Remembers a shard, if fewer than `waiting_max` wait. The next comparison finds the others.
+    pub(crate) fn push(&self, shard: ShardName, waiting_max: usize) {
         let mut waiting = self.waiting.lock();
-        if waiting.len() < WAITING_MAX {
+        if waiting.len() < waiting_max {
             waiting.insert(shard);
             self.more.notify_one();
         }

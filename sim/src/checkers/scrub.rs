@@ -140,7 +140,7 @@ fn all_was_read(
     for (uuid, before) in before {
         let Some(after) = after.get(uuid) else { continue };
         let stayed = before.shards.iter().filter(|(shard, place)| after.shards.get(shard) == Some(place));
-        let to_read: u64 = stayed.map(|(_, place)| place.bytes).sum();
+        let to_read: u64 = stayed.map(|(_, place)| place.shard.end - place.shard.start).sum();
         let read = after.bytes_read.saturating_sub(before.bytes_read);
         if read < to_read {
             return Err(format!("disk {uuid} had {to_read} bytes of shards to read, and read {read}"));
@@ -222,6 +222,7 @@ async fn judge(cluster: &Arc<Cluster>, misfit: &Misfit) -> Result<(), String> {
     if wrong.is_empty() {
         cluster.world.probe("a shard that only looked right was made again");
         let Some((disk, _)) = disk_of(cluster, &misfit.shard) else { return Ok(()) };
+        late::is_listed(cluster, disk, misfit.shard).await?;
         return late::doubt_wrongly(cluster, disk, misfit.shard).await;
     }
     if misfit.is_told {

@@ -17,7 +17,7 @@ const NOBODY: u32 = 90_000;
 /// Starts a storage node and a metadata server, each with an invalid setting.
 pub async fn settings(cluster: &Cluster) {
     let draws = cluster.world.stream(NAME);
-    for refused in [node(cluster, &draws).await, meta(cluster, &draws).await] {
+    for refused in [node(cluster, &draws).await, meta(cluster, &draws).await, hours(&draws)] {
         if let Err(text) = refused {
             cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
         }
@@ -31,6 +31,11 @@ fn refused_clearly(refusal: Option<String>, options: &impl std::fmt::Debug) -> R
         Some(text) if text.is_empty() => Err(format!("nothing says what is wrong with {options:?}")),
         Some(_) => Ok(()),
     }
+}
+
+fn hours(draws: &Stream) -> Result<(), String> {
+    let text = ["24-6", "20-25", "6-6", "20"][draws.index(4)];
+    refused_clearly(text.parse::<node::Hours>().err().map(|error| error.to_string()), &text)
 }
 
 async fn node(cluster: &Cluster, draws: &Stream) -> Result<(), String> {

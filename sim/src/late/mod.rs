@@ -17,6 +17,7 @@
 
 mod claims;
 mod ghost;
+mod listing;
 mod memory;
 mod misfit;
 mod nonsense;
@@ -37,6 +38,7 @@ use crate::process::lock;
 use ghost::Ghost;
 use memory::Memory;
 
+pub(crate) use listing::is_listed;
 pub(crate) use misfit::{Misfit, digest_of, doubt_wrongly, put_misfit};
 pub(crate) use nonsense::{NAME as NONSENSE, nonsense};
 pub(crate) use repeat::repeat;

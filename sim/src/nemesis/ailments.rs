@@ -17,6 +17,8 @@ use crate::process::lock;
 
 /// Page size of the file system, the unit of used space.
 const PAGE_BYTES: u64 = 4096;
+/// A capacity that is smaller than the spare segments of any disk.
+const LIMITED: proto::ByteSize = proto::ByteSize(512 << 10);
 
 /// The delays and error rates of a disk or store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,6 +68,8 @@ pub(super) enum Ailment {
     /// A disk has only `left_bytes` of free space, counted from the begin of the fault. Its capacity is
     /// `capacity_bytes`.
     DiskFull { disk: DiskAt, left_bytes: u64, capacity_bytes: u64 },
+    /// The configuration gives a disk less capacity than it uses.
+    DiskLimited(DiskAt),
     /// A store is slow or fails.
     Kv { host: Host, rates: FaultRates },
     /// A store does not flush.
@@ -88,6 +92,7 @@ enum Subject {
     DiskAway(HostId, String),
     DiskReadOnly(HostId, String),
     DiskFull(HostId, String),
+    DiskLimited(HostId, String),
     Kv(HostId),
     KvStuck(HostId),
     KvFull(HostId),
@@ -110,6 +115,7 @@ impl Ailment {
             Self::DiskAway(disk) => Subject::DiskAway(at(disk).0, at(disk).1),
             Self::DiskReadOnly(disk) => Subject::DiskReadOnly(at(disk).0, at(disk).1),
             Self::DiskFull { disk, .. } => Subject::DiskFull(at(disk).0, at(disk).1),
+            Self::DiskLimited(disk) => Subject::DiskLimited(at(disk).0, at(disk).1),
             Self::Kv { host, .. } => Subject::Kv(host.id()),
             Self::KvStuck(host) => Subject::KvStuck(host.id()),
             Self::KvFull(host) => Subject::KvFull(host.id()),
@@ -164,6 +170,16 @@ pub(super) fn end_all(cluster: &Cluster) {
     }
 }
 
+/// Changes the capacity of a disk in the configuration, and restarts its node.
+fn limit(cluster: &Cluster, disk: &DiskAt, is_limited: bool) {
+    let Some(node) = cluster.nodes().into_iter().find(|node| node.id == disk.node) else { return };
+    lock(&node.capacities).remove(&disk.path);
+    lock(&node.capacities).extend(is_limited.then(|| (disk.path.clone(), LIMITED)));
+    if disk.host.is_alive() {
+        disk.host.kill(simhost::Death::Process);
+    }
+}
+
 /// Applies the combined effect of all faults on the same setting.
 fn settle(cluster: &Cluster, changed: &Ailment) {
     let same = lock(&cluster.nemesis.ailments).of(&changed.subject());
@@ -171,6 +187,7 @@ fn settle(cluster: &Cluster, changed: &Ailment) {
         Ailment::Link { from, to, .. } => cluster.world.network().set_link(*from, *to, worst_link(&same)),
         Ailment::Spikes { .. } => settle_network(cluster, &same),
         Ailment::Disk { disk, .. } => settle_disk(cluster, disk),
+        Ailment::DiskLimited(disk) => limit(cluster, disk, !same.is_empty()),
         Ailment::DiskStuck(disk) => {
             if let Some(device) = disk.device() {
                 device.set_stuck(!same.is_empty());

@@ -20,7 +20,7 @@ const LONG_MS_MIN: u64 = 17_000;
 const RESTART_PPM: u32 = 500_000;
 /// How often a strike waits for a moving slot, in a million, and the time between its checks.
 const WAITING_PPM: u32 = 300_000;
-const WAITING_STEP: Duration = Duration::from_millis(300);
+const WAITING_STEP: Duration = Duration::from_millis(100);
 /// How often a random disk is full, rather than one that is being filled, in a million.
 const ANY_PPM: u32 = 400_000;
 
@@ -85,7 +85,12 @@ fn fill_up(strike: &Strike<'_>, waits: bool) -> Outcome {
     }
     let disks = if !waits && (filled.is_empty() || strike.draws.chance(ANY_PPM)) { disks } else { filled };
     let Some(disk) = strike.pick(&disks) else { return Outcome::Nobody };
-    let left_bytes = if waits { 0 } else { strike.draws.skewed(0, 4 << 20) };
+    // On a full file system, the segments of a disk still have room for a whole slot.
+    if waits {
+        lasts(strike, &disk, "full: its capacity is lowered", Ailment::DiskLimited(disk.clone()));
+        return Outcome::Struck;
+    }
+    let left_bytes = strike.draws.skewed(0, 4 << 20);
     let capacity_bytes = ailments::capacity_bytes(strike.cluster, &disk);
     let ailment = Ailment::DiskFull { disk: disk.clone(), left_bytes, capacity_bytes };
     lasts(strike, &disk, &format!("full: {left_bytes} bytes are left"), ailment);
