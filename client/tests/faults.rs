@@ -334,3 +334,78 @@ fn a_wrong_whole_is_an_error() {
         assert!(matches!(get(&bucket, None).await, Err(GetError::Damaged(_))));
     });
 }
+
+/// A get asks no disk that is known to be down while enough others are up.
+#[test]
+fn gets_avoid_disks_that_are_down() {
+    simulated(async |world| {
+        let fake = Fake::start(&world).await;
+        let bucket = fake.bucket().await;
+        put(&bucket, 5000).await.unwrap();
+        for slot in 0..2 {
+            fake.state().groups.get_mut(&9).unwrap().places[slot].health = wire::Health::Down.into();
+        }
+        fake.state().shards.retain(|(_, _, _, slot, _), _| *slot == 2);
+        assert_eq!(get(&bucket, None).await.unwrap(), object(5000));
+        assert_eq!(fake.state().reads, 1);
+    });
+}
+
+/// A get that has all its bytes does not ask the metadata again, so a concurrent deletion cannot fail it.
+#[test]
+fn a_complete_get_outlives_its_object() {
+    simulated(async |world| {
+        let fake = Fake::start(&world).await;
+        let bucket = fake.bucket().await;
+        put(&bucket, STRIPE).await.unwrap();
+        fake.state().shards.retain(|(_, _, _, slot, _), _| *slot != 0);
+        let mut stream = bucket.get(&key(), GetOptions::default()).await.unwrap();
+        fake.state().objects.clear();
+        let mut all = Vec::new();
+        while let Some(bytes) = stream.next().await.unwrap() {
+            all.extend_from_slice(&bytes);
+        }
+        assert_eq!(all, object(STRIPE));
+    });
+}
+
+/// No extent is longer than its limit.
+#[test]
+fn long_objects_are_cut_into_extents() {
+    simulated(async |world| {
+        let fake = Fake::start(&world).await;
+        put(&fake.bucket_with_extents_of(2).await, 5 * STRIPE).await.unwrap();
+        let extents = fake.state().objects[&b"k"[..]].extents.clone();
+        assert!(extents.iter().map(|extent| extent.length / STRIPE as u64).eq([2, 2, 1]), "{extents:?}");
+    });
+}
+
+/// An extent whose first stripes are written goes on without a disk that fails then.
+#[test]
+fn a_late_failure_does_not_end_an_extent() {
+    simulated(async |world| {
+        let fake = Fake::start(&world).await;
+        let (bucket, key, pause) = (fake.bucket().await, key(), Duration::from_secs(1));
+        let source = Slow { world: world.clone(), left: object(12 * STRIPE), piece: STRIPE, pause };
+        let fail = async {
+            world.sleep(9 * pause).await;
+            fake.state().faults.insert(4, Fault::Refuses(ErrorCode::DiskFailed.number()));
+        };
+        let (receipt, ()) = tokio::join!(bucket.put(&key, source, PutOptions::default()), fail);
+        assert_eq!((receipt.unwrap().slots_missing, fake.state().objects[&b"k"[..]].extents.len()), (1, 1));
+    });
+}
+
+/// Short puts share a grant, until a commit is refused.
+#[test]
+fn short_puts_share_a_grant() {
+    simulated(async |world| {
+        let fake = Fake::start(&world).await;
+        let bucket = fake.bucket().await;
+        for (refusal, opens) in [(None, 1), (None, 1), (Some(ErrorCode::NoSuchBucket), 1), (None, 2)] {
+            fake.state().refuses_commits = refusal;
+            assert_eq!(put(&bucket, 5000).await.err().and_then(|error| error.code()), refusal);
+            assert_eq!(fake.state().opens, opens);
+        }
+    });
+}

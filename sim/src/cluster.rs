@@ -70,7 +70,7 @@ pub struct NodeHost {
     pub process: Process,
     running: Arc<Mutex<RunningNode>>,
     /// The `capacity` of disks in the configuration, by path. The node reads it at each start.
-    pub(crate) capacities: Arc<Mutex<BTreeMap<String, ByteSize>>>,
+    pub capacities: Arc<Mutex<BTreeMap<String, ByteSize>>>,
 }
 
 /// The cluster of a run. Shared by the load, the faults and the checkers.

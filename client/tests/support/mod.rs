@@ -48,6 +48,8 @@ pub struct State {
     /// At so many writes, slot 0 of this group moves to that disk.
     pub move_at: Option<(usize, u32, u32)>,
     pub next_version: u64,
+    /// Commits are refused with this code.
+    pub refuses_commits: Option<ErrorCode>,
 }
 
 #[derive(Clone)]
@@ -93,9 +95,14 @@ impl Fake {
     }
 
     pub async fn bucket(&self) -> Bucket<SimEnv> {
+        self.bucket_with_extents_of(u64::MAX).await
+    }
+
+    pub async fn bucket_with_extents_of(&self, stripes: u64) -> Bucket<SimEnv> {
         let options = Options { timeout: Duration::from_secs(20), ..Options::new(vec![self.meta.clone()]) };
         let env = self.world.add_host("tenant", "tenant/dijon".parse().unwrap()).boot();
         let cluster = Cluster::connect(env, options).await.unwrap();
+        cluster.set_extent_stripes_max(stripes);
         cluster.tenant("dijon".parse().unwrap()).bucket("archive".parse().unwrap())
     }
 
@@ -257,6 +264,7 @@ impl State {
     }
 
     fn commit(&mut self, call: wire::CommitObject) -> Result<wire::CommitObjectReply, Failure> {
+        self.refuses_commits.map_or(Ok(()), refuse)?;
         let mut extents = BTreeSet::new();
         for extent in &call.extents {
             let group = &self.groups[&extent.group];

@@ -147,3 +147,28 @@ impl<E: Env> Membership<E> {
         self.incarnation.fetch_max(least_ms, Ordering::SeqCst);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use simhost::{World, WorldOptions};
+
+    use super::*;
+
+    /// A process passes its predecessor in growing steps, but no daemon that has replaced it.
+    #[test]
+    fn only_new_processes_raise_their_incarnation() {
+        let world = World::new(WorldOptions::new(1));
+        let env = world.add_host("node", "node/1".parse().unwrap()).boot();
+        let label = || "a".parse().unwrap();
+        let options = Options::new(NodeId(1), label(), label(), "a:1", vec!["b:1".into()], Vec::new());
+        let membership = Membership::new(env, &options, "a:1".into());
+        let first = membership.incarnation().0;
+        let pass = || {
+            membership.pass_predecessor();
+            membership.incarnation().0 - first
+        };
+        assert_eq!([pass(), pass()], [1000, 3000]);
+        membership.set_registered();
+        assert_eq!(pass(), 3000);
+    }
+}

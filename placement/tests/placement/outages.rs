@@ -36,3 +36,15 @@ fn dark_racks() {
     map.put_disk(Disk { duty: Duty::Retired, ..map.disks()[&DiskId(8)].clone() }).unwrap();
     assert_eq!(dark(&map), [1, 2, 3, 4]);
 }
+
+/// During a standstill, groups can be formed only from enough disks that serve and have room.
+#[test]
+fn groups_during_a_standstill() {
+    let map = map(&even(6, 1, 1), 1);
+    let profile = crate::common::profile(1, 4, 2, placement::FailureDomain::Rack);
+    for (serving, full, expected) in [(6, 0, true), (6, 1, true), (6, 2, false), (5, 0, false)] {
+        let [serving, full] = [serving, full].map(|count| (1..=count).map(DiskId).collect());
+        let then = placement::Standstill { map: &map, serving: &serving, full: &full };
+        assert_eq!(then.can_form(&profile), expected, "{serving:?} serve, {full:?} are full");
+    }
+}

@@ -18,7 +18,7 @@ use crate::process::lock;
 /// Page size of the file system, the unit of used space.
 const PAGE_BYTES: u64 = 4096;
 /// A capacity that is smaller than the spare segments of any disk.
-const LIMITED: proto::ByteSize = proto::ByteSize(512 << 10);
+const LIMITED: proto::ByteSize = proto::ByteSize(128 << 10);
 
 /// The delays and error rates of a disk or store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -262,3 +262,19 @@ fn two_stores_on_one_directory() {
         .unwrap();
     world.end_of_days();
 }
+
+/// A new segment whose header cannot be written is never used.
+#[test]
+fn a_segment_needs_its_header() {
+    let (disk, index) = (disk(), kv());
+    block_on(async {
+        let (store, writer) = open(&disk, &index).await.unwrap();
+        disk.device().fail("disk.write");
+        let work = async move {
+            settle().await;
+            assert_eq!(store.inner.index.segments().len(), 1);
+            assert!(store.report().await.failure.unwrap().contains("disk.write"));
+        };
+        join(work, writer).await;
+    });
+}

@@ -43,7 +43,7 @@ impl Check {
     pub(super) fn all(planted: &Planted, seeds: u64) -> anyhow::Result<Vec<Self>> {
         let mut checks: Vec<Self> = (1..=seeds).map(|seed| Self::Seed(Case::of_campaign(seed))).collect();
         for program in &planted.tests {
-            let listed = run::output(program.command().args(["--list", "--format=terse"]))?;
+            let listed = run::output(program.command().args(["--list", "--format=terse", "--skip=seeds::"]))?;
             let names = listed.lines().filter_map(|line| line.strip_suffix(": test"));
             checks.extend(names.map(|name| Self::Test(program.clone(), name.to_owned())));
         }

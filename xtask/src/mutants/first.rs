@@ -54,7 +54,8 @@ impl FirstPass {
         let mut pass = Running { to_do, stop: program.stop().clone(), progress, passed: Vec::new() };
         pool::run(jobs, &mut pass, &|(number, check)| marked(program, &dir.join(number.to_string()), check))?;
         let mut passed = pass.passed;
-        passed.sort_by_key(|passed| passed.ended.took);
+        // A test is aimed at the code that it reaches, so it is worth the time of several seeds.
+        passed.sort_by_key(|passed| passed.ended.took * if passed.check.is_seed() { 10 } else { 1 });
         fs::remove_dir_all(dir)?;
         Ok(Self { passed })
     }

@@ -32,6 +32,9 @@ const TESTS: [&str; 9] = [
     "--test=placement",
 ];
 
+/// Selects the stories on simulated clusters.
+const SCENARIOS: [&str; 2] = ["--workspace", "--test=scenarios"];
+
 /// The copy and its programs.
 #[derive(Debug)]
 pub(super) struct Planted {
@@ -99,8 +102,11 @@ impl Planted {
                 )?;
                 let simulator = dir.join("cadole-sim");
                 fs::copy(target.join("debug/cadole-sim"), &simulator)?;
-                let tests = [&TESTS, &place[..]].concat();
-                let tests = if with_tests { programs::build_units(&tests)? } else { Vec::new() };
+                let mut tests = Vec::new();
+                if with_tests {
+                    tests.extend(programs::build_these(&[&SCENARIOS, &place[..]].concat())?);
+                    tests.extend(programs::build_units(&[&TESTS, &place[..]].concat())?);
+                }
                 let tests = tests.into_iter().map(Arc::new).collect();
                 let places = serde_json::from_str(&fs::read_to_string(&places)?)?;
                 return Ok(Self { dir, simulator, tests, places });

@@ -2,6 +2,7 @@
 
 mod can_stop;
 mod commands;
+mod edges;
 mod levels;
 mod model;
 mod questions;

@@ -142,6 +142,7 @@ fn leaders_follow_reports() {
     };
     let mut liveness = Liveness::new(&detection);
     let (mut noted, mut second) = (Noted::default(), 0);
+    let bytes_done = std::cell::Cell::new(0);
     let mut hear = |cluster: &Cluster, task: u32, done: &dyn Fn(u32) -> bool| {
         second += 10;
         let at = Monotonic::new(std::time::Duration::from_secs(second));
@@ -150,7 +151,14 @@ fn leaders_follow_reports() {
             let report = |disk: &placement::Disk| {
                 let groups_total = u32::try_from(map.slots_on(disk.id)).unwrap();
                 let groups_done = if done(disk.id.0) { groups_total } else { 0 };
-                let scrub = wire::ScrubReport { task, groups_total, groups_done, ..Default::default() };
+                let scrub = wire::ScrubReport {
+                    task,
+                    groups_total,
+                    groups_done,
+                    bytes_done: bytes_done.get(),
+                    bytes_total: 9,
+                    ..Default::default()
+                };
                 wire::DiskReport { disk: disk.id.0, scrub: Some(scrub), ..Default::default() }
             };
             let reports = map.disks_of(node.id).map(report).collect();
@@ -165,6 +173,8 @@ fn leaders_follow_reports() {
     assert!(matches!(actions[..], [Action::NoteScrub(_)]), "{actions:?}");
     actions.into_iter().for_each(|action| drop(cluster.done(action)));
     assert_eq!(hear(&cluster, 1, &|disk| disk > 2).0, [], "no news");
+    bytes_done.set(1);
+    assert_eq!(hear(&cluster, 1, &|disk| disk > 2).0.len(), 1, "progress within a slot");
     let pause = set(&mut cluster, 1, TaskState::Paused);
     cluster.done(pause);
     assert_eq!(hear(&cluster, 1, &|_| true), (vec![], vec![]));

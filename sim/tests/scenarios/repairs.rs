@@ -1,0 +1,104 @@
+//! Slots move while single calls fail or disks are full.
+
+use placement::SlotState;
+use proto::ByteSize;
+use sim::cluster::Cluster;
+
+use crate::calls::Calls;
+use crate::scenario;
+use crate::small::*;
+
+fn is_moved(cluster: &Cluster) -> bool {
+    extent(cluster).group.slots[0].state == SlotState::Whole
+}
+
+/// A node asks for its work as soon as it has the map with its new slot, not at its next heartbeat.
+#[test]
+fn a_rebuild_begins_with_the_new_map() {
+    scenario(plan(4), async |cluster, world| {
+        put(cluster, "a", 1).await;
+        world.sleep(3 * SECOND).await;
+        let (calls, to) = (Calls::watch(world), spare_disk(cluster));
+        move_slot(cluster, to).await;
+        until(cluster, || is_moved(cluster)).await;
+        let first = |call| calls.times(call, node_of(cluster, to).process.host().id())[0];
+        assert!(first("read-shard") < first("get-node-map") + SECOND / 10);
+    });
+}
+
+/// However long its sources fail, a rebuilt slot has each shard or is known to miss it.
+#[test]
+fn a_rebuild_forgets_no_failed_extent() {
+    for outage in [SECOND / 50, SECOND, 60 * SECOND] {
+        scenario(plan(4), async |cluster, world| {
+            put(cluster, "a", 1).await;
+            let (calls, to) = (Calls::watch(world), spare_disk(cluster));
+            let host = node_of(cluster, to).process.host().id();
+            calls.break_only(Some(("read-shard", host)));
+            move_slot(cluster, to).await;
+            until(cluster, || !calls.times("read-shard", host).is_empty()).await;
+            let end = world.now() + outage;
+            until(cluster, || world.now() >= end || is_moved(cluster)).await;
+            calls.break_only(None);
+            until(cluster, || is_moved(cluster)).await;
+            let extent = extent(cluster);
+            assert!(extent.missing == 1 || has(cluster, first_shard(&extent)), "after {outage:?}");
+        });
+    }
+}
+
+/// A slot that moves to a full disk loses no shard that its former disk still has.
+#[test]
+fn a_move_to_a_full_disk_costs_no_redundancy() {
+    scenario(plan(4), async |cluster, world| {
+        put(cluster, "a", 1).await;
+        let (before, to) = (first_shard(&extent(cluster)), spare_disk(cluster));
+        let node = node_of(cluster, to);
+        node.capacities.lock().unwrap().insert(node.disks[0].clone(), ByteSize(128 << 10));
+        node.process.kill(simhost::Death::Process, SECOND / 10);
+        move_slot(cluster, to).await;
+        for _ in 0..150 {
+            world.sleep(SECOND / 5).await;
+            assert_eq!(extent(cluster).missing, 0);
+        }
+        assert_eq!((has(cluster, before), has(cluster, (before.0, to))), (true, false));
+    });
+}
+
+/// An order to drop a slot may be old, so a node follows it only after it has fetched the newest map.
+#[test]
+fn no_slot_is_dropped_without_the_newest_map() {
+    scenario(plan(4), async |cluster, world| {
+        put(cluster, "a", 1).await;
+        let (calls, before) = (Calls::watch(world), first_shard(&extent(cluster)));
+        let host = node_of(cluster, before.1).process.host().id();
+        calls.break_only(Some(("take-work", host)));
+        move_slot(cluster, spare_disk(cluster)).await;
+        until(cluster, || is_moved(cluster)).await;
+        world.sleep(3 * SECOND).await;
+        calls.break_only(Some(("get-node-map", host)));
+        world.sleep(30 * SECOND).await;
+        assert!(has(cluster, before));
+        calls.break_only(None);
+        world.sleep(90 * SECOND).await;
+        assert!(!has(cluster, before));
+    });
+}
+
+/// A damaged shard that compaction meets is repaired, although neither a client nor a scrub reads it.
+#[test]
+fn compaction_reports_damage() {
+    scenario(plan(3), async |cluster, world| {
+        world.sleep(30 * SECOND).await;
+        put(cluster, "damaged", 1).await;
+        let shard = first_shard(&extent(cluster));
+        damage(cluster, shard);
+        // The segment of the damaged shard gets the most dead space.
+        for number in 0..200 {
+            let key = if number > 2 && number % 3 > 0 { number } else { 0 };
+            put(cluster, &key.to_string(), 1).await;
+            world.sleep(SECOND / 2).await;
+        }
+        assert!(has(cluster, shard));
+    });
+}

@@ -1,0 +1,74 @@
+//! Scrubs read everything, at the right pace.
+
+use proto::DiskId;
+use proto::wire::{self, TaskKind, TaskState};
+use sim::cluster::Cluster;
+use simhost::disk::DiskFaults;
+
+use crate::scenario;
+use crate::small::*;
+
+async fn begin(cluster: &Cluster) {
+    let scrub = wire::BeginTask { kind: TaskKind::Scrub.into(), ..Default::default() };
+    cluster.admin().await.unwrap().begin_task(scrub).await.unwrap();
+}
+
+fn is_running(cluster: &Cluster) -> bool {
+    metadata(cluster).machine.tasks().active().any(|task| task.state() == TaskState::Running)
+}
+
+/// A shard that the disk is too busy to read does not count as verified.
+#[test]
+fn a_scrub_waits_for_a_busy_disk() {
+    scenario(plan(3), async |cluster, world| {
+        put(cluster, "a", 1).await;
+        let disk = device(cluster, DiskId(1));
+        disk.configure(DiskFaults { busy_ppm: 1_000_000, ..DiskFaults::default() });
+        begin(cluster).await;
+        world.sleep(30 * SECOND).await;
+        assert!(is_running(cluster));
+        disk.configure(DiskFaults::default());
+        until(cluster, || !is_running(cluster)).await;
+    });
+}
+
+/// All damaged shards are repaired after one scrub, even if they are more than a node can report at once.
+#[test]
+fn a_scrub_reports_all_damage() {
+    let mut plan = plan(3);
+    plan.tunables.queue_max = 1;
+    scenario(plan, async |cluster, world| {
+        world.sleep(30 * SECOND).await;
+        for key in ["a", "b", "c"] {
+            put(cluster, key, 1).await;
+        }
+        let shards: Vec<_> = metadata(cluster).committed().iter().map(first_shard).collect();
+        shards.iter().for_each(|shard| damage(cluster, *shard));
+        begin(cluster).await;
+        until(cluster, || !is_running(cluster)).await;
+        world.sleep(5 * SECOND).await;
+        assert!(shards.iter().all(|shard| has(cluster, *shard)));
+    });
+}
+
+/// Without an order, a disk is read within each period, and never much of it at once.
+#[test]
+fn scheduled_scrubs_are_spread_over_their_period() {
+    let (mut plan, stripes) = (plan(3), 40);
+    plan.tunables.audit_period = 100 * SECOND;
+    scenario(plan, async |cluster, world| {
+        put(cluster, "a", stripes).await;
+        world.sleep(50 * SECOND).await;
+        let (disk, stored) = (device(cluster, DiskId(1)), (stripes * SHARD_BYTES) as u64);
+        let mut reads = Vec::new();
+        for _ in 0..1000 {
+            let before = disk.counters().bytes_read;
+            world.sleep(SECOND / 5).await;
+            reads.push(disk.counters().bytes_read - before);
+        }
+        assert!(
+            reads.iter().sum::<u64>() >= stored && reads.iter().all(|read| *read < stored / 4),
+            "{reads:?}"
+        );
+    });
+}
