@@ -303,6 +303,8 @@ impl Config {
     }
 }
 
+/// The default cache of a metadata server, and of each disk of a node. The page cache of the system keeps more blocks.
+const CACHE_BYTES: usize = 64 << 20;
 /// With a smaller cache, the same blocks would be read from the disk again and again.
 const CACHE_MIN: ByteSize = ByteSize(8 << 20);
 
@@ -363,9 +365,9 @@ fn in_memory(bytes: u64) -> usize {
 }
 
 impl Meta {
-    /// Memory for the stores of the server. The default is a quarter of the machine's memory.
+    /// Memory for the stores of the server. The default is 64 MiB.
     pub fn cache_bytes(&self) -> usize {
-        in_memory(self.cache.map_or_else(|| os::memory::total_bytes() / 4, |size| size.0))
+        self.cache.map_or(CACHE_BYTES, |size| in_memory(size.0))
     }
 
     /// The settings of the server.
@@ -414,7 +416,7 @@ fn member(text: &str) -> Result<(MetaId, String), InvalidInput> {
 impl Node {
     /// Memory for the indexes of the disks. The default is 64 MiB for each disk.
     pub fn cache_bytes(&self) -> usize {
-        self.cache.map_or_else(|| (64 << 20) * self.disks.len(), |size| in_memory(size.0))
+        self.cache.map_or_else(|| CACHE_BYTES * self.disks.len(), |size| in_memory(size.0))
     }
 
     /// The settings of the node.

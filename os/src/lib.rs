@@ -48,7 +48,7 @@ mod limits;
 #[cfg(any(feature = "disks", feature = "kv"))]
 mod locked;
 #[cfg(feature = "disks")]
-pub mod memory;
+mod memory;
 #[cfg(feature = "net")]
 pub mod net;
 #[cfg(feature = "net")]

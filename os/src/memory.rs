@@ -1,4 +1,4 @@
-//! The memory of this machine, and advice to the system about it.
+//! Advice to the system about memory.
 
 use rustix::mm::{Advice, madvise};
 use tracing::debug;
@@ -12,10 +12,4 @@ pub(crate) fn prefer_huge_pages(memory: &mut [u8]) {
     if let Err(error) = advised {
         debug!(%error, "no huge pages for buffers");
     }
-}
-
-/// Memory of this machine, in bytes.
-pub fn total_bytes() -> u64 {
-    let info = rustix::system::sysinfo();
-    u64::from(info.mem_unit.max(1)).saturating_mul(info.totalram)
 }
