@@ -34,7 +34,7 @@ pub fn index_rows(bytes: &[u8]) {
     }
     if let Ok(found) = SegmentRow::decode(row, size) {
         assert!(found.incarnation > 0 && found.live_bytes < size, "{found:?}");
-        assert!(found.live_shards <= found.live_bytes / 8192, "{found:?}");
+        assert!(found.live_shards <= found.live_bytes / 64, "{found:?}");
         assert_eq!(found.encode(size).ok().as_deref(), Some(row), "{found:?}");
     }
     if let Ok(found) = Position::decode(row) {

@@ -145,7 +145,7 @@ impl Location {
             Some(_) => {
                 self.shard().len() <= pack::SHARD_BYTES_MAX
                     && self.shard().end as u64 <= self.bytes
-                    && (shard_bytes..=self.bytes).contains(&self.used_bytes())
+                    && (shard_bytes + 1..=self.bytes).contains(&self.used_bytes())
             }
         };
         let end = self.offset.checked_add(self.bytes);

@@ -396,7 +396,7 @@ fn rows_of_packed_shards() {
     assert_eq!(row, [&alone.encode(1 << 20).unwrap()[..], &[0x40, 1, 0, 0, 0x94, 0, 0, 0]].concat());
     assert_eq!(Location::decode(&row, 1 << 20).unwrap(), packed(0x140, 0x94));
     assert!(packed(8128, 8192).check(1 << 20).is_ok());
-    for wrong in [packed(8129, 148), packed(u32::MAX, 148), packed(320, 63), packed(320, 8193)] {
+    for wrong in [packed(8129, 148), packed(u32::MAX, 148), packed(320, 64), packed(320, 8193)] {
         assert!(wrong.check(1 << 20).is_err(), "{wrong:?}");
     }
 }
