@@ -102,3 +102,24 @@ fn compaction_reports_damage() {
         assert!(has(cluster, shard));
     });
 }
+
+/// A disk that returns in an older state drops the shards of slots that have left it since.
+#[test]
+fn strays_are_dropped() {
+    let mut plan = plan(4);
+    plan.tunables.orphan_period = 10 * SECOND;
+    scenario(plan, async |cluster, world| {
+        put(cluster, "a", 1).await;
+        let before = first_shard(&extent(cluster));
+        let (node, older) = (node_of(cluster, before.1), device(cluster, before.1).copy());
+        move_slot(cluster, spare_disk(cluster)).await;
+        world.sleep(30 * SECOND).await;
+        assert!(!has(cluster, before));
+        node.process.kill(simhost::Death::Process, SECOND);
+        node.process.host().insert_copy(&node.disks[0], &older);
+        node.process.host().kvs().remove_at_rest(&sim::cluster::index_of(&node.disks[0]));
+        assert!(has(cluster, before));
+        world.sleep(60 * SECOND).await;
+        assert!(!has(cluster, before) && has(cluster, first_shard(&extent(cluster))));
+    });
+}
