@@ -42,7 +42,8 @@ const ALONE_BYTES_MAX: u64 = 512 << 10;
 const BATCHES_MAX: usize = 2;
 /// The most bytes that are written and not flushed: all batches, each with one more record of the largest size.
 pub(super) const UNFLUSHED_BYTES_MAX: u64 = BATCHES_MAX as u64 * (BATCH_BYTES + (5 << 20));
-/// The index is flushed after this many bytes, or records, of the log.
+/// The index is flushed after this many segments, bytes or records of the log, whichever comes first.
+const CHECKPOINT_SEGMENTS: u64 = 8;
 const CHECKPOINT_BYTES: u64 = 64 << 20;
 const CHECKPOINT_RECORDS: u64 = 4096;
 
@@ -403,7 +404,8 @@ impl<D: Disk, K: Kv> Writer<D, K> {
         self.learned.0 = self.learned.0.saturating_add(pending.bytes);
         self.learned.1 = self.learned.1.saturating_add(effects.len() as u64);
         pending.answer(&result.and_then(|()| inner.learn(position, effects)));
-        if self.learned.0 >= CHECKPOINT_BYTES || self.learned.1 >= CHECKPOINT_RECORDS {
+        let bytes_max = CHECKPOINT_BYTES.min(CHECKPOINT_SEGMENTS * inner.segment_bytes);
+        if self.learned.0 >= bytes_max || self.learned.1 >= CHECKPOINT_RECORDS {
             self.learned = (0, 0);
             // A checkpoint that is under way, or waits, covers much of this one.
             self.checkpoint.try_send(()).ok();

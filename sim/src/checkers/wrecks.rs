@@ -56,7 +56,9 @@ pub(super) fn check(cluster: &Cluster, disks: &Disks, turn: usize) {
             strike(&copy, disk, &draws);
             survey_of(quietly(async { open_with(copy.forensic(), index).await?.survey().await })).map(drop)
         }),
-        1 => forge(&copy, disk, &draws),
+        1 => forge(&copy, disk, &draws).and_then(|()| {
+            examine(&copy, host.kvs().durable(&index_of(&disk.path)).map(|index| index.scratch()))
+        }),
         _ => lose(&copy, disk, &draws).map(|has_cost| {
             if has_cost {
                 cluster.world.probe("damage to the copy of a disk cost a shard");
@@ -147,6 +149,13 @@ fn forge(copy: &DiskDevice, disk: &Surveyed, draws: &Stream) -> Result<(), Strin
     }
     survey_of(quietly(survey(copy.forensic())))?;
     log_damage(copy).map(drop)
+}
+
+/// Opens the disk with an index, and checks its log as the tools of operators do.
+fn examine(copy: &DiskDevice, index: Option<ScratchKv>) -> Result<(), String> {
+    let examined =
+        quietly(async { open_with(copy.forensic(), index?).await.ok()?.log_damage(|| {}).await.ok() });
+    examined.map(drop).ok_or_else(|| "opening it with its index does not end".to_owned())
 }
 
 /// The log report for operators, without the index; empty if the disk cannot be opened.

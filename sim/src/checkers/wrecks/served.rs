@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use env::{Batch, DaemonEnv, Disks, Env, KeyRange, Kv, KvRead, Kvs, Order, Priority, Spawn};
-use proto::{Epoch, ExtentId, Identity, NodeId, ShardName};
+use proto::{Epoch, ExtentId, Identity, Level, NodeId, ShardName};
 use simhost::disk::SimDisk;
 use simhost::kv::{ScratchKv, SimKv};
 use simhost::{Death, Host, SimEnv, Stream};
@@ -30,6 +30,8 @@ const TURNS: u32 = 5;
 const GARBLED_PPM: u32 = 500_000;
 /// How often the log is damaged as well, in a million.
 const STRUCK_PPM: u32 = 300_000;
+/// How often a file is lost or cut short instead, in a million.
+const FILES_PPM: u32 = 300_000;
 /// How often an undamaged index is lost, in a million.
 const LOST_PPM: u32 = 500_000;
 /// The most shards that are read, written or deleted.
@@ -79,7 +81,10 @@ async fn serve(cluster: &Cluster, host: &Host, draws: &Stream) -> Result<(), Str
     if is_garbled {
         garble(&index, draws);
     }
-    if !is_garbled || draws.chance(STRUCK_PPM) {
+    if draws.fork("files").chance(FILES_PPM) {
+        maim(&env.disks().open(PATH).await.map_err(|error| error.to_string())?, draws);
+        super::examine(&copy, owner.kvs().forensic(&index_of(&disk.path)).map(|index| index.scratch()))?;
+    } else if !is_garbled || draws.chance(STRUCK_PPM) {
         strike(&copy, disk, draws);
     }
     if is_garbled || !draws.chance(LOST_PPM) {
@@ -101,6 +106,18 @@ async fn serve(cluster: &Cluster, host: &Host, draws: &Stream) -> Result<(), Str
     host.kill(Death::Process);
     host.kvs().remove_at_rest(INDEX);
     Ok(())
+}
+
+/// Removes a segment or cuts it short, as the repair of a file system may do.
+fn maim(disk: &SimDisk, draws: &Stream) {
+    let segments: Vec<String> = disk.names().into_iter().filter(|name| name.starts_with("seg-")).collect();
+    let Some(name) = draws.pick(&segments) else { return };
+    if draws.chance(600_000) {
+        return disk.lose(name);
+    }
+    let mut content = disk.content(name);
+    content.truncate(draws.index(16) * super::PAGE);
+    disk.plant(name, content);
 }
 
 /// Reads some of the intact shards of a disk.
@@ -164,6 +181,7 @@ async fn work(store: &Store, ledger: &mut Ledger, draws: &Stream) -> Result<(), 
         match draws.below(4) {
             0 if store.delete(name).await.is_ok() => ledger.gone.push(name),
             1 => put(store, ledger, name, draws).await,
+            3 => drop(store.raise_format(Level::NEWEST).await),
             2 if draws.chance(200_000) => drop(store.compact().await),
             _ => {}
         }
@@ -176,16 +194,17 @@ async fn work(store: &Store, ledger: &mut Ledger, draws: &Stream) -> Result<(), 
     Ok(())
 }
 
-/// Puts a shard with the content of `like` under a new name.
+/// Puts a shard with the content of `like`, under that name or a new one.
 async fn put(store: &Store, ledger: &mut Ledger, like: ShardName, draws: &Stream) {
     let Some(read) = ledger.right.get(&like).cloned() else { return };
-    let name = ShardName { extent: ExtentId(draws.u128()), ..like };
+    let name =
+        if draws.chance(300_000) { like } else { ShardName { extent: ExtentId(draws.u128()), ..like } };
     let sealed = NewShard::new(name, Epoch(1), read.tenant_tag, read.bytes.len()).and_then(|mut shard| {
         shard.push(&read.bytes)?;
         shard.seal()
     });
     let Ok(shard) = sealed else { return };
-    if store.put(shard, Priority::Client).await.is_ok() {
+    if store.put(shard, Priority::Client).await.is_ok() && name != like {
         ledger.kept.push(name);
     }
     ledger.right.insert(name, read);
