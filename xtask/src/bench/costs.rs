@@ -26,18 +26,28 @@ impl Probes {
         let probes = Self;
         for program in ["cadoled", "clusterctl"] {
             for function in ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"] {
-                let probe = format!("perf probe --quiet --add cadole:{program}_{function}={function} --exec");
-                run::output(run::words(&probe).arg(bin.join(program)))?;
+                let offset = offset_of(function, &bin.join(program))?;
+                let probe = format!("--add=cadole:{program}_{function}={offset}");
+                run::output(run::words("perf probe --quiet --exec").arg(bin.join(program)).arg(probe))?;
             }
         }
         Ok(probes)
     }
 }
 
+/// The offset of a function in the file of a program. `perf` does not find functions without debug information by name.
+fn offset_of(function: &str, program: &Path) -> anyhow::Result<String> {
+    let listing =
+        run::output(run::words(&format!("objdump --file-offsets --disassemble={function}")).arg(program))?;
+    let rest = listing.split_once(&format!("<{function}> (File Offset: "));
+    let offset = rest.and_then(|(_, rest)| Some(rest.split_once(')')?.0.to_owned()));
+    offset.with_context(|| format!("{} has no function {function}", program.display()))
+}
+
 impl Drop for Probes {
     fn drop(&mut self) {
         if let Err(error) = run::output(&mut run::words("perf probe --quiet --del cadole:*")) {
-            eprintln!("the probes are still there: {error}");
+            eprintln!("no probes were removed: {error}");
         }
     }
 }
