@@ -1,8 +1,9 @@
 //! Single requests to a node or a metadata server.
 
 use bytes::Bytes;
-use env::Expect;
 use env::rpc::{Caller, Leader, Local, Target};
+use env::{Expect, KeyRange, KvRead, Order};
+use proto::prost::Message;
 use proto::{ErrorCode, Identity, Level, Request, ShardName, StripeIndex, TenantTag, wire};
 use sim::cluster::{Cluster, TENANT};
 use sim::plan::Plan;
@@ -123,5 +124,26 @@ fn an_idle_leader_rests() {
         world.sleep(20 * SECOND).await;
         let polls = world.task_times()[&(Some(cluster.metas()[0].process.host().id()), "meta-lead")].polls;
         assert!((20..200).contains(&polls), "{polls}");
+    });
+}
+
+/// A command names the level that it needs, so that a server raises the format of its log before it stores the command.
+#[test]
+fn commands_name_their_level() {
+    scenario(plan(3), async |cluster, _| {
+        let last_level = || {
+            let log = cluster.metas()[0].process.host().kvs().forensic("raft").unwrap();
+            let (_, row) = log.scan("log", &KeyRange::all(), Order::Descending, 1).unwrap().remove(0);
+            let Some(wire::entry::Payload::Command(command)) = wire::Entry::decode(row).unwrap().payload
+            else {
+                return None;
+            };
+            Some(Level::from_wire(wire::CommandHead::decode(command).unwrap().level))
+        };
+        let (admin, tenant) = (cluster.admin().await.unwrap(), "other".parse().unwrap());
+        admin.create_tenant(&tenant).await.unwrap();
+        assert_eq!(last_level(), Some(Level::FIRST));
+        admin.delete_tenant(&tenant).await.unwrap();
+        assert_eq!(last_level(), Some(Level::REMOVAL));
     });
 }
