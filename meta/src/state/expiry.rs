@@ -33,6 +33,8 @@ const VERSIONS_PER_COMMAND: usize = 256;
 const UPLOADS_PER_COMMAND: usize = 16;
 /// A search takes at most one part in `REST` of the time, whatever the size of the cluster.
 const REST: u32 = 20;
+/// The most time that counts for each step of a search. A leader that stalls during a search does not rest longer for it.
+const STEP_MAX: Duration = Duration::from_secs(1);
 
 /// Checks that the rules are valid.
 pub(super) fn check(rules: &[ExpiryRule]) -> Result<(), InvalidInput> {
@@ -174,6 +176,8 @@ impl Machine {
 /// A leader's search through all buckets with rules, one step at a time. A new leader begins again.
 #[derive(Clone, Debug, Default)]
 pub struct Search {
+    /// The steps of this search so far.
+    steps: u32,
     began: Option<Monotonic>,
     due: Monotonic,
     /// The first bucket that is not searched completely.
@@ -210,9 +214,10 @@ impl Search {
             return Ok(None);
         }
         let began = *self.began.get_or_insert(clock);
+        self.steps = self.steps.saturating_add(1);
         let buckets = t::whole_table().from(&t::number_key(self.bucket));
         let Some((key, value)) = kv.scan(t::BUCKET_SETTINGS, &buckets, Order::Ascending, 1)?.pop() else {
-            let took = clock.since(began);
+            let took = clock.since(began).min(STEP_MAX.saturating_mul(self.steps));
             *self = Self { due: began.after(every.max(took.saturating_mul(REST))), ..Self::default() };
             return Ok(None);
         };

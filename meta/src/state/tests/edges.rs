@@ -55,7 +55,7 @@ fn listed_objects_are_brief() {
     assert_eq!(briefly(object(10_000)), object(0));
 }
 
-/// After a search for expired objects, the leader rests until the next one is due.
+/// After a search for expired objects, the leader rests until the next one is due, but no longer after a stall.
 #[test]
 fn searches_for_expired_objects_rest() {
     let mut cluster = Cluster::with_racks(3);
@@ -74,7 +74,7 @@ fn searches_for_expired_objects_rest() {
     }));
     cluster.flush();
     let (mut search, later) = (Search::default(), Timestamp::from_millis(100 * START_MS));
-    let finds = [0, 0, 59, 60].map(|second| {
+    let finds = [0, 30, 59, 60].map(|second| {
         let clock = Monotonic::new(Duration::from_secs(second));
         search.next(&cluster.kv, later, clock, Duration::from_secs(60)).unwrap().is_some()
     });
