@@ -18,6 +18,8 @@ pub struct Scars {
     pub endangered: BTreeMap<(DiskUuid, ShardName), RecordPlace>,
     /// Shards with valid checksums and wrong content. Nodes may drop them at any time.
     pub misfits: BTreeSet<(DiskUuid, ShardName)>,
+    /// Shards that had wrong content before a scrub. The log of a disk may still have their deleted records.
+    pub former_misfits: BTreeSet<ShardName>,
     /// Disks, by machine and path, whose log may lose reported shards, or restore dropped ones.
     pub logs: BTreeSet<(HostId, String)>,
 }
@@ -30,7 +32,7 @@ impl Scars {
 
     /// Returns true if there is no unrepaired damage.
     pub fn is_empty(&self) -> bool {
-        let Self { damaged, endangered, misfits, logs } = self;
+        let Self { damaged, endangered, misfits, logs, .. } = self;
         damaged.is_empty() && endangered.is_empty() && misfits.is_empty() && logs.is_empty()
     }
 

@@ -99,6 +99,9 @@ async fn finds_misfits(cluster: &Arc<Cluster>, draws: &Stream) -> Result<(), (Ki
         return Err(wrong(format!("a scrub had {to_find} wrong shards to find, and says: {task:?}")));
     }
     whole_again(cluster, LIMIT).await;
+    lock(&cluster.scars)
+        .former_misfits
+        .extend(misfits.iter().flat_map(Misfit::stripe).map(|(shard, _)| shard));
     for misfit in misfits {
         judge(cluster, &misfit).await.map_err(|text| wrong(format!("{text}, after {task:?}")))?;
     }

@@ -20,6 +20,7 @@ use super::{NAME, garble, strike};
 use crate::cluster::{Cluster, index_of};
 use crate::logs::quietly;
 use crate::oracle::{self, Surveyed};
+use crate::process::lock;
 use crate::verdict::Kind;
 
 /// The node id of the machine with the copies. No node of the cluster has this id.
@@ -76,6 +77,8 @@ async fn serve(cluster: &Cluster, host: &Host, draws: &Stream) -> Result<(), Str
     let Some((owner, device)) = super::device(cluster, disk) else { return Ok(()) };
     let Some(index) = owner.kvs().forensic(&index_of(&disk.path)) else { return Ok(()) };
     let mut ledger = Ledger { right: read_all(&device, disk), kept: Vec::new(), gone: Vec::new() };
+    // If the deletion and the replacement of such a shard are lost, the store has the bytes that its faulty writer sent.
+    ledger.right.retain(|name, _| !lock(&cluster.scars).former_misfits.contains(name));
     let (copy, env, index) = (host.insert_copy(PATH, &device), host.boot(), index.scratch());
     let is_garbled = draws.chance(GARBLED_PPM);
     if is_garbled {
