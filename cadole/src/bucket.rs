@@ -117,6 +117,6 @@ impl Bucket {
     }
 }
 
-fn parse_key(key: impl AsRef<[u8]>) -> Result<ObjectKey, InvalidInput> {
+pub(crate) fn parse_key(key: impl AsRef<[u8]>) -> Result<ObjectKey, InvalidInput> {
     ObjectKey::parse(Bytes::copy_from_slice(key.as_ref()))
 }

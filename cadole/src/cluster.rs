@@ -56,7 +56,7 @@ impl Cluster {
     pub async fn connect(config: Config) -> Result<Self, Error> {
         let credentials = config.tls.credentials()?;
         let own = match credentials.identity() {
-            Identity::Tenant(name) => Some(name.clone()),
+            Identity::Tenant(name) | Identity::Writer(name) => Some(name.clone()),
             _ => None,
         };
         let host = Host::start(HostOptions::new(credentials))?.surviving_panics();

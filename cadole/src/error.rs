@@ -70,6 +70,11 @@ impl Error {
         self.code().is_some_and(|code| missing.contains(&code))
     }
 
+    /// Returns true if a retention or a legal hold forbids the change.
+    pub fn is_locked(&self) -> bool {
+        self.code() == Some(ErrorCode::Locked)
+    }
+
     /// Returns true if a condition such as [`if_absent`](crate::Put::if_absent) did not hold.
     pub fn is_precondition_failed(&self) -> bool {
         self.code() == Some(ErrorCode::PreconditionFailed)

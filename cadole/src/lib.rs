@@ -49,6 +49,7 @@ mod delete;
 mod error;
 mod get;
 mod list;
+mod lock;
 mod put;
 #[cfg(feature = "object_store")]
 pub mod store;
@@ -65,6 +66,7 @@ pub use delete::Delete;
 pub use error::Error;
 pub use get::{Get, Object};
 pub use list::{Entries, Entry, Objects};
+pub use lock::{Lock, LockMode, Retention};
 pub use os::{CredentialsError, StartError};
 pub use proto::{
     BucketName, ErrorCode, Failure, InvalidInput, ObjectKey, ProfileName, Remedy, StripeIndex, TenantName,

@@ -1,15 +1,16 @@
 //! Putting an object.
 
-use std::future::{Future, IntoFuture};
+use std::future::{Future, IntoFuture, ready};
 use std::pin::Pin;
 use std::time::Duration;
 
 use client::{Precondition, PutOptions, Receipt};
 use os::Host;
-use proto::{InvalidInput, ObjectKey, Version};
+use proto::{InvalidInput, ObjectKey, Version, wire};
 
 use crate::body::Body;
 use crate::error::Error;
+use crate::lock::Retention;
 
 /// A put that begins when it is awaited: see [`Bucket::put`](crate::Bucket::put).
 #[must_use = "nothing is stored before this is awaited"]
@@ -19,6 +20,7 @@ pub struct Put {
     key: Result<ObjectKey, InvalidInput>,
     body: Body,
     options: PutOptions,
+    lock: Option<wire::Lock>,
 }
 
 impl Put {
@@ -27,7 +29,7 @@ impl Put {
         key: Result<ObjectKey, InvalidInput>,
         body: Body,
     ) -> Self {
-        Self { bucket, key, body, options: PutOptions::default() }
+        Self { bucket, key, body, options: PutOptions::default(), lock: None }
     }
 
     /// The object's MIME type, at most 255 bytes.
@@ -55,6 +57,18 @@ impl Put {
         self
     }
 
+    /// Gives the object this retention instead of its bucket's default. The bucket must have object lock.
+    pub fn retain(mut self, retention: Retention) -> Self {
+        self.lock.get_or_insert_default().retention = Some(retention.into());
+        self
+    }
+
+    /// Puts the object under a legal hold. The bucket must have object lock.
+    pub fn legal_hold(mut self) -> Self {
+        self.lock.get_or_insert_default().set_hold(wire::Hold::Set);
+        self
+    }
+
     /// Sets how long the put may make no progress before it fails. The default is 30 seconds. This limit covers
     /// the body, too: the put fails when the body gives no bytes for this time. The whole put may take up to an
     /// hour.
@@ -69,11 +83,12 @@ impl IntoFuture for Put {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Self { bucket, key, mut body, mut options } = self;
+        let Self { bucket, key, mut body, mut options, lock } = self;
         Box::pin(async move {
             let key = key?;
             options.size_hint = body.size().await;
-            Ok(bucket.put(&key, body, options).await?)
+            let facts = lock.is_some().then(|| wire::S3Facts { lock, ..Default::default() });
+            Ok(bucket.put_with_facts(&key, body, options, bytes::Bytes::new(), ready(Ok(facts))).await?.0)
         })
     }
 }

@@ -30,6 +30,15 @@ pub enum Command {
         #[arg(long)]
         config: PathBuf,
     },
+    /// Get the certificate of a new storage node with a token from `cadoled ca token`.
+    Join {
+        /// Configuration file of the node. The files of its section tls are created.
+        #[arg(long)]
+        config: PathBuf,
+        /// The file with the token.
+        #[arg(long)]
+        token_file: PathBuf,
+    },
     /// Run a development cluster of separate processes on loopback.
     Dev(dev::Arguments),
     /// Make the cluster's certificates.

@@ -3,9 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use anyhow::{Context, bail};
 use clap::{Args, Subcommand, ValueEnum};
-use os::ca::Authority;
-use proto::{Identity, InvalidInput};
+use os::ca::{Authority, Token};
+use proto::{Identity, InvalidInput, NodeId, check_address};
+
+use crate::config::{Config, Log};
+use crate::daemon::{Signals, init_log, runtime};
+use crate::renewals::Renewals;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -20,6 +25,36 @@ pub enum Command {
     },
     /// Issue a certificate. Its role determines what the holder may do.
     Issue(Issue),
+    /// List the certificates that were issued from this directory, with their serial numbers.
+    List {
+        /// Directory of the CA.
+        #[arg(long, default_value = "ca")]
+        dir: PathBuf,
+    },
+    /// Print a token with which a new storage node gets its certificate. It works once, within 24 hours.
+    Token {
+        /// Directory of the CA.
+        #[arg(long, default_value = "ca")]
+        dir: PathBuf,
+        /// The id of the node.
+        #[arg(long)]
+        node: NodeId,
+        /// HOST:PORT at which the node reaches `cadoled ca serve`.
+        #[arg(long)]
+        address: String,
+        /// Days until the certificate expires.
+        #[arg(long, default_value_t = 825, value_parser = clap::value_parser!(u32).range(1..=3650))]
+        days: u32,
+    },
+    /// Renew the certificates of daemons and redeem tokens, until stopped.
+    Serve {
+        /// Directory of the CA.
+        #[arg(long, default_value = "ca")]
+        dir: PathBuf,
+        /// HOST:PORT on which to listen for TCP.
+        #[arg(long)]
+        listen: String,
+    },
 }
 
 /// A certificate to issue.
@@ -31,7 +66,7 @@ pub struct Issue {
     /// The role of the holder.
     #[arg(long)]
     role: RoleName,
-    /// The id of the holder: a number for meta and node, a name for tenant, gateway and operator.
+    /// The id of the holder: a number for meta and node, the tenant's name for tenant and writer, else a name.
     #[arg(long)]
     id: String,
     /// Directory for the certificate and its key.
@@ -49,6 +84,8 @@ enum RoleName {
     Tenant,
     Gateway,
     Operator,
+    Writer,
+    Viewer,
 }
 
 impl Issue {
@@ -58,6 +95,8 @@ impl Issue {
             RoleName::Node => Identity::Node(self.id.parse()?),
             RoleName::Tenant => Identity::Tenant(self.id.parse()?),
             RoleName::Gateway => Identity::Gateway(self.id.parse()?),
+            RoleName::Writer => Identity::Writer(self.id.parse()?),
+            RoleName::Viewer => Identity::Viewer(self.id.parse()?),
             RoleName::Operator => Identity::Operator(self.id.parse()?),
         })
     }
@@ -78,12 +117,67 @@ pub fn run(command: &Command) -> anyhow::Result<String> {
                 dir.display()
             ))
         }
+        Command::List { dir } => {
+            let line = |issued: os::Certificate| {
+                format!("\n{}  {}  {}", issued.serial, issued.not_after, issued.identity)
+            };
+            let lines: String = Authority::open(dir)?.issued()?.into_iter().map(line).collect();
+            Ok(format!("{:32}  {:20}  holder{lines}", "serial", "ends"))
+        }
+        Command::Token { dir, node, address, days } => {
+            check_address(address)?;
+            Ok(Authority::open(dir)?.token(&Identity::Node(*node), address, DAY, DAY * *days)?.to_string())
+        }
+        Command::Serve { dir, listen } => serve(Authority::open(dir)?, listen).map(|()| String::new()),
         Command::Issue(issue) => {
             let identity = issue.identity()?;
             let paths = issue_into(&Authority::open(&issue.dir)?, &identity, issue.days, &issue.out)?;
             Ok(format!("made {} and {}", paths.certificate.display(), paths.key.display()))
         }
     }
+}
+
+fn serve(authority: Authority, listen: &str) -> anyhow::Result<()> {
+    init_log(&Log::default())?;
+    let runtime = runtime()?;
+    let _survives_hangups = Renewals::new(&runtime)?;
+    runtime.block_on(async {
+        let mut signals = Signals::new()?;
+        let listener = tokio::net::TcpListener::bind(listen)
+            .await
+            .with_context(|| format!("cannot listen on {listen}"))?;
+        tracing::info!(address = %listener.local_addr()?, "the authority serves");
+        tokio::select! {
+            biased;
+            () = signals.stop() => Ok(()),
+            never = os::ca::serve(authority, listener) => match never {},
+        }
+    })
+}
+
+/// Gets the certificate of a node, and returns the message for the user.
+///
+/// # Errors
+///
+/// When the token is not for this node, or the authority refuses it.
+pub fn join(file: &Path, token: &Path) -> anyhow::Result<String> {
+    let config = Config::read(file)?;
+    let text = os::text::read(token).context("cannot read the file of the token")?;
+    let token: Token = text.parse().with_context(|| token.display().to_string())?;
+    if config.node.map(|node| Identity::Node(node.id)).as_ref() != Some(&token.identity) {
+        bail!(
+            "the token is for {}, and {} is the configuration of another daemon",
+            token.identity,
+            file.display()
+        );
+    }
+    runtime()?.block_on(os::ca::join(&token, &config.tls))?;
+    Ok(format!(
+        "made {} for {}\nnext: cadoled node --config {}",
+        config.tls.certificate.display(),
+        token.identity,
+        file.display()
+    ))
 }
 
 /// Issues a certificate into a directory.

@@ -44,11 +44,13 @@ pub struct Config {
 pub struct Network {
     /// Whether the daemon uses TCP beside QUIC.
     pub tcp: bool,
+    /// `host:port` of `cadoled ca serve`, which renews the daemon's certificate.
+    pub authority: Option<String>,
 }
 
 impl Default for Network {
     fn default() -> Self {
-        Self { tcp: true }
+        Self { tcp: true, authority: None }
     }
 }
 
@@ -98,6 +100,8 @@ pub struct Meta {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<String>,
     pub data: PathBuf,
+    /// The socket of syslog, if it is not `/dev/log`.
+    pub syslog: Option<PathBuf>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache: Option<ByteSize>,
     #[serde(default = "defaults::suspect_after_ms")]
@@ -271,6 +275,7 @@ impl Config {
         }
         if let Some(meta) = &mut self.meta {
             meta.data = base.join(&meta.data);
+            meta.syslog = meta.syslog.take().map(|socket| base.join(socket));
         }
         if let Some(node) = &mut self.node {
             node.data = base.join(&node.data);
@@ -281,6 +286,11 @@ impl Config {
     }
 
     fn check(&self) -> Result<(), InvalidInput> {
+        self.network
+            .authority
+            .as_deref()
+            .map_or(Ok(()), proto::check_address)
+            .map_err(|error| InvalidInput::new(format!("network.authority: {error}")))?;
         match (&self.meta, &self.node) {
             (None, None) => {
                 Err(InvalidInput::new("neither [meta] nor [node] is there: add the one that this daemon is"))

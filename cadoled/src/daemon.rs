@@ -1,6 +1,5 @@
 //! Runs one daemon from its configuration until it stops.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::{ToSocketAddrs, UdpSocket};
 use std::path::Path;
@@ -16,6 +15,7 @@ use tracing::{error, info, warn};
 use tracing_subscriber::EnvFilter;
 
 use crate::config::{self, Config, LogFormat};
+use crate::renewals::Renewals;
 
 /// A clean stop may take this long. After that the process ends anyway.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,6 +35,8 @@ pub enum End {
 ///
 /// When the server cannot start.
 pub fn run_meta(file: &Path) -> anyhow::Result<End> {
+    let runtime = runtime()?;
+    let mut renewals = Renewals::new(&runtime)?;
     let config = Config::read(file)?;
     let Some(meta) = config.meta.clone() else {
         bail!("{} has no [meta]: start it with `cadoled node`", file.display());
@@ -49,18 +51,18 @@ pub fn run_meta(file: &Path) -> anyhow::Result<End> {
         );
     }
     init_log(&config.log)?;
-    runtime()?.block_on(async {
-        let mut renewals = Renewals::new()?;
+    runtime.block_on(async {
         let options = HostOptions::new(credentials).kv_directory(&meta.data);
         let host = Host::start_caching(options, meta.cache_bytes())?;
 host.net().use_tcp(config.network.tcp);
         let server = meta::Server::start(host.clone(), meta.options()?).await?;
         info!(id = %meta.id, address = server.address(), "metadata server started");
         let mut signals = Signals::new()?;
-        let end = tokio::select! {
+        let anchor = || anchor_audit(&server, meta.syslog.as_deref().unwrap_or(Path::new("/dev/log")));
+let end = tokio::select! {
             biased;
             () = signals.stop() => End::Stopped,
-            never = renewals.take(&host) => match never {},
+            never = renewals.take(&host, config.network.authority.as_deref(), anchor) => match never {},
             reason = server.stopped() => {
                 error!(?reason, "metadata server cannot go on; see the reason, mend the machine, start it again");
                 End::Failed
@@ -73,12 +75,27 @@ host.net().use_tcp(config.network.tcp);
     })
 }
 
+/// Sends the newest hash of this server's copy of the audit to syslog, where the cluster cannot change it.
+fn anchor_audit(server: &meta::Server<Host>, socket: &Path) {
+    let totals = server.replica().map(|replica| replica.look(|machine| machine.totals().clone()));
+    let Some(totals) = totals.filter(|totals| totals.audit_newest > 0) else { return };
+    let text = format!(
+        "audit of cluster {:x}, anchor {}:{:x}",
+        totals.cluster_id, totals.audit_newest, totals.audit_hash
+    );
+    if let Err(error) = os::syslog::notice(socket, "cadoled", &text) {
+        warn!(%error, socket = %socket.display(), text, "the audit's anchor was not sent to syslog: check meta.syslog");
+    }
+}
+
 /// Runs a storage node until a signal ends it.
 ///
 /// # Errors
 ///
 /// When the node cannot start.
 pub fn run_node(file: &Path) -> anyhow::Result<End> {
+    let runtime = runtime()?;
+    let mut renewals = Renewals::new(&runtime)?;
     let config = Config::read(file)?;
     let Some(node) = config.node.clone() else {
         bail!("{} has no [node]: start it with `cadoled meta`", file.display());
@@ -93,8 +110,7 @@ pub fn run_node(file: &Path) -> anyhow::Result<End> {
         );
     }
     init_log(&config.log)?;
-    runtime()?.block_on(async {
-        let mut renewals = Renewals::new()?;
+    runtime.block_on(async {
         let options = HostOptions::new(credentials)
             .disk_engine(node.disk_engine.into())
             .only_mounted(node.only_mounted)
@@ -107,7 +123,7 @@ pub fn run_node(file: &Path) -> anyhow::Result<End> {
         tokio::select! {
             biased;
             () = signals.stop() => {}
-            never = renewals.take(&host) => match never {},
+            never = renewals.take(&host, config.network.authority.as_deref(), || {}) => match never {},
         }
         if tokio::time::timeout(STOP_TIMEOUT, server.stop()).await.is_err() {
             error!("the stop took too long; the process ends now, which loses nothing that was acknowledged");
@@ -200,34 +216,6 @@ pub fn init_log(log: &config::Log) -> anyhow::Result<()> {
         LogFormat::Json => builder.json().init(),
     }
     Ok(())
-}
-
-/// Handles SIGHUP: the daemon reads its certificate files again instead of ending.
-pub struct Renewals(Signal);
-
-impl Renewals {
-    /// Starts to listen for the signal.
-    ///
-    /// # Errors
-    ///
-    /// When the system refuses the signal handler.
-    pub fn new() -> anyhow::Result<Self> {
-        Ok(Self(signal(SignalKind::hangup()).context("cannot listen for signals")?))
-    }
-
-    /// Renews the certificate at each signal. Never returns.
-    pub async fn take(&mut self, host: &Host) -> Infallible {
-        while self.0.recv().await.is_some() {
-            match host.renew_certificate().await {
-                Ok(true) => {}
-                Ok(false) => info!("the certificate on disk is the one in use"),
-                Err(error) => {
-                    warn!(%error, "the certificate on disk is of no use: this process goes on with the one it has");
-                }
-            }
-        }
-        std::future::pending().await
-    }
 }
 
 /// The signals that stop a daemon.

@@ -11,3 +11,4 @@ pub mod ca;
 pub mod config;
 pub mod daemon;
 pub mod dev;
+pub mod renewals;

@@ -37,6 +37,7 @@ fn run(command: Command) -> anyhow::Result<End> {
     let said = match command {
         Command::Meta { config } => return daemon::run_meta(&config),
         Command::Node { config } => return daemon::run_node(&config),
+        Command::Join { config, token_file } => ca::join(&config, &token_file)?,
         Command::Dev(arguments) => dev::run(&arguments)?,
         Command::Ca(command) => ca::run(&command)?,
         Command::Config(ConfigCommand::Check { file }) => daemon::check(&file)?,

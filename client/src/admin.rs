@@ -22,7 +22,7 @@ use crate::session::Session;
 /// or may not have happened. All calls may be repeated.
 #[derive(Clone)]
 pub struct Admin<E: Env> {
-    session: Arc<Session<E>>,
+    pub(crate) session: Arc<Session<E>>,
 }
 
 impl<E: Env> fmt::Debug for Admin<E> {

@@ -26,6 +26,7 @@ pub struct Bucket<E: Env> {
     session: Arc<Session<E>>,
     tenant: TenantName,
     name: BucketName,
+    pub(crate) bypass: bool,
 }
 
 impl<E: Env> fmt::Debug for Bucket<E> {
@@ -37,7 +38,7 @@ impl<E: Env> fmt::Debug for Bucket<E> {
 
 impl<E: Env> Bucket<E> {
     pub(crate) fn new(session: Arc<Session<E>>, tenant: TenantName, name: BucketName) -> Self {
-        Self { session, tenant, name }
+        Self { session, tenant, name, bypass: false }
     }
 
     /// The name of the bucket.
@@ -204,6 +205,7 @@ impl<E: Env> Bucket<E> {
             command_id: session.command_id().to_wire(),
             precondition: precondition.to_wire(),
             version,
+            bypass: self.bypass,
         };
         Ok(session.ask(call).await?)
     }
@@ -212,7 +214,8 @@ impl<E: Env> Bucket<E> {
     /// [`delete_version`](Self::delete_version). An absent object counts as deleted. The cluster deletes at
     /// most 1000 keys in one step.
     ///
-    /// If the bucket has versions, the result names the deleted version of each key. If the future is dropped,
+    /// If the bucket has versions, the result names the deleted version of each key, and which versions stay
+    /// because they are locked. If the future is dropped,
     /// any number of the keys may have been deleted.
     ///
     /// # Errors
@@ -227,6 +230,7 @@ impl<E: Env> Bucket<E> {
         let mut rest = keys;
         while !rest.is_empty() {
             let call = wire::DeleteObjects {
+                bypass: self.bypass,
                 tenant: self.tenant.to_string(),
                 bucket: self.name.to_string(),
                 keys: rest.iter().take(LIST_PAGE_MAX).map(|(key, _)| key.as_bytes().clone()).collect(),

@@ -20,6 +20,8 @@ const BUCKETS_MAX: usize = 256;
 #[derive(Clone)]
 pub(crate) struct Grant {
     pub(crate) granted: Timestamp,
+    /// The proof of the grant for nodes.
+    pub(crate) proof: bytes::Bytes,
     pub(crate) small_bytes_max: usize,
     pub(crate) small_groups: Vec<Group>,
     pub(crate) groups: Vec<Group>,
@@ -110,6 +112,7 @@ mod tests {
     fn grant(groups: u32) -> Grant {
         let numbered = |id| Group { id: GroupId(id), ..group(4, 2) };
         Grant {
+            proof: bytes::Bytes::new(),
             granted: Timestamp::from_millis(5),
             small_bytes_max: 0,
             small_groups: Vec::new(),

@@ -72,6 +72,7 @@ mod latency;
 mod listing;
 mod object;
 mod options;
+mod protect;
 mod put;
 mod session;
 mod source;

@@ -44,7 +44,7 @@ impl<E: Env> Tenant<E> {
         name: &BucketName,
         profile: &ProfileName,
     ) -> Result<wire::Bucket, Error> {
-        self.make_bucket(name, profile, false).await
+        self.make_bucket(name, profile, false, false).await
     }
 
     /// Creates a bucket like [`create_bucket`](Self::create_bucket), but refuses a bucket that exists already.
@@ -57,7 +57,20 @@ impl<E: Env> Tenant<E> {
         name: &BucketName,
         profile: &ProfileName,
     ) -> Result<wire::Bucket, Error> {
-        self.make_bucket(name, profile, true).await
+        self.make_bucket(name, profile, true, false).await
+    }
+
+    /// Creates a new bucket with versions and object lock.
+    ///
+    /// # Errors
+    ///
+    /// As [`create_new_bucket`](Self::create_new_bucket).
+    pub async fn create_bucket_with_lock(
+        &self,
+        name: &BucketName,
+        profile: &ProfileName,
+    ) -> Result<wire::Bucket, Error> {
+        self.make_bucket(name, profile, true, true).await
     }
 
     async fn make_bucket(
@@ -65,6 +78,7 @@ impl<E: Env> Tenant<E> {
         name: &BucketName,
         profile: &ProfileName,
         must_be_new: bool,
+        with_lock: bool,
     ) -> Result<wire::Bucket, Error> {
         let session = &self.session;
         let call = wire::CreateBucket {
@@ -73,6 +87,7 @@ impl<E: Env> Tenant<E> {
             profile: profile.to_string(),
             command_id: session.command_id().to_wire(),
             must_be_new,
+            with_lock,
         };
         let reply = session.ask(call).await?;
         reply.bucket.ok_or_else(|| Error::odd_reply("create-bucket"))

@@ -12,6 +12,7 @@ mod offline;
 mod output;
 mod part;
 mod progress;
+mod protect;
 mod question;
 mod s3;
 mod scrub;
@@ -34,9 +35,11 @@ use client::{Cluster, Tenant};
 use os::{Host, HostOptions};
 use proto::{BucketName, DiskId, ErrorCode, Identity, MetaId, NodeId, ProfileName, TenantName, wire};
 use wire::TaskState;
+use wire::change_request::Change;
 
 use crate::health::{Problem, Verdict, own_certificate, problems};
 use crate::output::Format;
+use crate::protect::approval::{Waits, or_request};
 use crate::task::{Deletion, Long, Rate};
 
 #[derive(Debug, Parser)]
@@ -59,13 +62,14 @@ struct Arguments {
 }
 
 const EXIT_CODES: &str = "Exit status: 0 done; 1 failed, or not all is whole or saved; 2 wrong usage; 3 no such tenant, bucket or object; \
-                          4 status or health found a problem; 5 can-stop says no";
+                          4 status or health found a problem; 5 can-stop says no; 6 the change waits for a second operator";
 /// After this time without an answer, the operator is told which servers are asked.
 const SILENT_MAX: Duration = Duration::from_secs(2);
 
 const EXIT_NOT_FOUND: u8 = 3;
 const EXIT_NOT_WHOLE: u8 = 4;
 const EXIT_CANNOT_STOP: u8 = 5;
+const EXIT_WAITS: u8 = 6;
 
 #[derive(Debug, Subcommand)]
 enum Command {
@@ -126,6 +130,21 @@ enum Command {
     /// Objects.
     #[command(subcommand)]
     Object(object::Command),
+    /// Retentions and legal holds, which keep objects from being deleted.
+    #[command(subcommand)]
+    Lock(protect::lock::Command),
+    /// Restore deleted or replaced objects. Shows the plan, and asks.
+    Undelete(protect::undelete::Arguments),
+    /// Show or change how the cluster protects stored data.
+    Protect(protect::Arguments),
+    /// Approve the request of another operator, or list the requests that wait.
+    Approve(protect::approval::Arguments),
+    /// The records of administrative acts.
+    #[command(subcommand)]
+    Audit(protect::audit::Command),
+    /// Revoke certificates.
+    #[command(subcommand)]
+    Cert(protect::cert::Command),
     /// Measure the cluster's speed with objects of its own for some seconds.
     Bench(bench::Arguments),
     /// Inspect and verify disks that no daemon serves, and save objects from them.
@@ -401,6 +420,15 @@ impl Session {
         Ok(problems(status).into_iter().chain(own).collect())
     }
 
+    /// The holder of the certificate that this command uses.
+    pub(crate) fn identity(&self) -> anyhow::Result<Identity> {
+        Ok(self.configuration()?.tls.credentials()?.identity().clone())
+    }
+
+    pub(crate) fn is_operator(&self) -> bool {
+        matches!(self.identity(), Ok(Identity::Operator(_)))
+    }
+
     fn configuration(&self) -> anyhow::Result<cadole::Config> {
         let read = self.config.as_ref().map_or_else(cadole::Config::from_env, cadole::Config::open);
         read.map_err(|error| match error {
@@ -413,7 +441,7 @@ impl Session {
         let config = self.configuration()?;
         let credentials = config.tls.credentials()?;
         let own = match credentials.identity() {
-            Identity::Tenant(name) => Some(name.clone()),
+            Identity::Tenant(name) | Identity::Writer(name) => Some(name.clone()),
             _ => None,
         };
         let host = Host::start(HostOptions::new(credentials))?;
@@ -463,6 +491,7 @@ fn main() -> ExitCode {
     };
     match runtime.block_on(run(&session, arguments.command)) {
         Ok(code) => code,
+        Err(error) if error.is::<Waits>() => ExitCode::from(EXIT_WAITS),
         Err(error) => fail(&session, &error),
     }
 }
@@ -553,6 +582,12 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         Command::Usage(asked) => usage::show(session, &asked).await?,
         Command::S3(command) => s3::run(session, command).await?,
         Command::Object(command) => return object::run(session, &command).await,
+        Command::Lock(command) => protect::lock::run(session, command).await?,
+        Command::Undelete(arguments) => return protect::undelete::run(session, &arguments).await,
+        Command::Protect(arguments) => protect::run(session, &arguments).await?,
+        Command::Approve(arguments) => protect::approval::run(session, &arguments).await?,
+        Command::Audit(command) => protect::audit::run(session, command).await?,
+        Command::Cert(command) => protect::cert::run(session, command).await?,
         Command::Bench(arguments) => return bench::run(session, &arguments).await,
         Command::Offline(command) => return offline::run(session, &command).await,
         Command::Completions { shell } => {
@@ -600,10 +635,14 @@ async fn meta(session: &Session, command: MetaCommand) -> anyhow::Result<()> {
     match command {
         MetaCommand::Bootstrap { members } => return names::bootstrap(session, members).await,
         MetaCommand::Ls => return names::list_members(session).await,
-        MetaCommand::Add { member } => {
-            session.connect().await?.admin().add_member(MetaId(member.id), member.address).await?;
+        MetaCommand::Add { member: wire::Member { id, address, .. } } => {
+            let added = session.connect().await?.admin().add_member(MetaId(id), address.clone()).await;
+            or_request(session, added, Change::AddMember(wire::AddMember { id, address }), false).await?;
         }
-        MetaCommand::Rm { id } => session.connect().await?.admin().remove_member(MetaId(id)).await?,
+        MetaCommand::Rm { id } => {
+            let removed = session.connect().await?.admin().remove_member(MetaId(id)).await;
+            or_request(session, removed, Change::RemoveMember(wire::RemoveMember { id }), false).await?;
+        }
         MetaCommand::Lead { id } => session.connect().await?.admin().transfer_leader(MetaId(id)).await?,
     }
     names::list_members(session).await

@@ -185,7 +185,10 @@ pub(crate) async fn remove_tenant(
 }
 
 fn suggest_more(removed: &Result<(), client::Error>, command: &str) {
-    if removed.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::NotEmpty)) {
+    if removed
+        .as_ref()
+        .is_err_and(|error| matches!(error.code(), Some(ErrorCode::NotEmpty | ErrorCode::ApprovalNeeded)))
+    {
         note(&format!("clusterctl: to delete it with all its objects: clusterctl {command} --with-objects"));
     }
 }

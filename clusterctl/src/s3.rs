@@ -12,16 +12,17 @@ use cadole::S3;
 use clap::{Args, Subcommand, ValueEnum};
 use env::Rng;
 use os::rng::OsRng;
+use proto::limits::DAY_MS;
+use proto::wire::change_request::Change;
 use proto::wire::{AccessKey, Grant, Right};
-use proto::{BucketName, Timestamp};
+use proto::{BucketName, ErrorCode, Timestamp};
 use serde_json::{Value, json};
 
 use crate::Session;
 use crate::output::table;
+use crate::protect::approval::Request;
 use crate::question::shell_word;
 use crate::status::time;
-
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -53,6 +54,12 @@ pub(crate) struct NewKey {
     /// The permissions of the key.
     #[arg(long, value_enum, default_value = "full")]
     preset: PresetName,
+    /// Also let the key set retentions and legal holds, as the preset full does.
+    #[arg(long)]
+    lock: bool,
+    /// Also let the key override retentions in GOVERNANCE mode, and lift legal holds.
+    #[arg(long)]
+    bypass: bool,
     /// Limit the key to this bucket.
     #[arg(long)]
     bucket: Option<BucketName>,
@@ -75,7 +82,7 @@ pub(crate) struct NewKey {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum PresetName {
-    /// Everything, including the creation and removal of buckets.
+    /// Everything but the bypass of locks, including the creation and removal of buckets.
     Full,
     /// Read, write, delete and list.
     Backup,
@@ -158,15 +165,25 @@ async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
         PresetName::Backup => Preset::Backup,
         PresetName::Read => Preset::Read,
     };
-    let grants = vec![preset.grant(new.bucket.as_ref(), &new.prefix)];
+    let mut grant = preset.grant(new.bucket.as_ref(), &new.prefix);
+    grant.rights.extend(new.lock.then_some(i32::from(Right::Lock)));
+    grant.rights.extend(new.bypass.then_some(i32::from(Right::Bypass)));
+    grant.rights.dedup();
+    let grants = vec![grant];
     let tenant = session.tenant().await?;
     let key = keys::sealed(&sealing, &rng, tenant.name(), (&id, &secret), grants)?;
     let cluster = session.connect().await?;
     let expires_ms =
         if new.days == 0 { 0 } else { cluster.now().as_millis() + new.days.saturating_mul(DAY_MS) };
     let key = AccessKey { description: new.description.clone(), expires_ms, ..key };
-    cluster.admin().add_access_key(key.clone()).await?;
+    let request = match cluster.admin().add_access_key(key.clone()).await {
+        Err(error) if error.code() == Some(ErrorCode::ApprovalNeeded) => {
+            Some(Request::sign(session, Change::AddAccessKey(key.clone()), false).await?)
+        }
+        added => added.map(|()| None)?,
+    };
     let mut told = key_json(&key);
+    told["request"] = json!(request.as_ref().map(Request::to_json));
     told["secret"] = json!(secret);
     told["endpoint"] = json!(config.endpoint);
     session.format.print(&told, || {
@@ -175,10 +192,10 @@ async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
         format!(
             "access key  {id}\nsecret      {secret}   (shown this once)\ntenant      {}\nmay         {may}\nexpires     {expires}\n{}",
             key.tenant,
-            lines(&config, &id, &secret, new)
+            request.as_ref().map_or_else(|| lines(&config, &id, &secret, new), Request::to_text)
         )
     });
-    Ok(())
+    request.map_or(Ok(()), |request| request.outcome())
 }
 
 /// Example commands that use the key.
@@ -230,6 +247,8 @@ fn right_name(right: i32) -> &'static str {
         Ok(Right::Delete) => "delete",
         Ok(Right::List) => "list",
         Ok(Right::Configure) => "configure",
+        Ok(Right::Lock) => "lock",
+        Ok(Right::Bypass) => "bypass",
         Ok(Right::Unspecified) | Err(_) => "unknown",
     }
 }

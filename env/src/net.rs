@@ -4,7 +4,7 @@ use std::fmt;
 use std::future::Future;
 
 use bytes::Bytes;
-use proto::{Identity, Role, Timestamp};
+use proto::{Identity, InvalidInput, Role, Serial, Timestamp, wire};
 
 /// The network as this host sees it, under its own certificate.
 ///
@@ -38,6 +38,21 @@ pub trait Net: Clone + Send + Sync + 'static {
     /// When the address does not belong to this host, or is in use.
     fn listen(&self, address: &str) -> impl Future<Output = Result<Self::Listener, NetError>> + Send;
 
+    /// Signs `message` with the key of this host's certificate.
+    ///
+    /// # Errors
+    ///
+    /// When the key cannot sign.
+    fn sign(&self, message: &[u8]) -> Result<wire::Signature, InvalidInput>;
+
+    /// Checks that the holder whom `signature` names has signed `message`, with a certificate of the cluster's authority.
+    /// The result does not depend on the time. The caller decides whether the certificate is expired or revoked.
+    ///
+    /// # Errors
+    ///
+    /// When any part of the signature is not genuine.
+    fn verify(&self, message: &[u8], signature: &wire::Signature) -> Result<(), InvalidInput>;
+
     /// The time until which this host's certificate is valid. Afterwards, peers refuse new connections. This
     /// time changes when the certificate is renewed. None where certificates have no end.
     fn certificate_end(&self) -> Option<Timestamp> {
@@ -67,6 +82,9 @@ pub trait Connection: Clone + Send + Sync + 'static {
 
     /// The identity of the peer.
     fn peer(&self) -> &Identity;
+
+    /// The serial number of the peer's certificate.
+    fn peer_serial(&self) -> &Serial;
 
     /// The address of the peer, for logs.
     fn peer_address(&self) -> String;

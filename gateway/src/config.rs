@@ -31,6 +31,7 @@ pub(crate) struct Config {
     pub(crate) memory: ByteSize,
     #[serde(default = "day_ms")]
     pub(crate) day_ms: u64,
+    pub(crate) authority: Option<String>,
     pub(crate) https: Option<Https>,
     pub(crate) tls: CredentialPaths,
     #[serde(default)]

@@ -16,7 +16,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use cadoled::daemon::{Renewals, Signals, init_log, runtime};
+use cadoled::daemon::{Signals, init_log, runtime};
+use cadoled::renewals::Renewals;
 use clap::Parser;
 use client::Cluster;
 use os::http::Server;
@@ -58,6 +59,8 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: &Arguments) -> anyhow::Result<()> {
+    let runtime = runtime()?;
+    let mut renewals = Renewals::new(&runtime)?;
     let file = &arguments.config;
     let config = Config::read(file)?;
     let credentials = config.tls.credentials()?;
@@ -75,8 +78,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
         return Ok(());
     }
     init_log(&config.log)?;
-    runtime()?.block_on(async {
-        let mut renewals = Renewals::new()?;
+    runtime.block_on(async {
         let files = config.https.clone().map(|https| (https.certificate, https.key));
         let server = Server::bind(&config.listen, files)
             .await
@@ -91,7 +93,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
             tokio::select! {
                 biased;
                 () = signals.stop() => {}
-                never = renewals.take(&host) => match never {},
+                never = renewals.take(&host, config.authority.as_deref(), || {}) => match never {},
             }
         };
         server.serve(service, stop, GRACE).await;

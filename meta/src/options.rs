@@ -6,7 +6,7 @@ use proto::{InvalidInput, Level, MetaId, wire};
 
 /// The settings of a metadata server.
 ///
-/// An operator sets them in a configuration file, except the times of Raft, `proposals_in_flight_max` and `knows`.
+/// An operator sets them in a configuration file, except the times of Raft, `first_grace`, `proposals_in_flight_max` and `knows`.
 /// `docs/configuration.md` lists the keys of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
@@ -28,6 +28,8 @@ pub struct Options {
     pub fullness: Fullness,
     /// Time between two searches for expired objects.
     pub expiry_every: Duration,
+    /// How long deleted objects can be restored, until operators sign another time.
+    pub first_grace: Duration,
     /// Number of proposals that may wait for their commit. The server refuses more of them as `Overloaded`.
     pub proposals_in_flight_max: usize,
     /// The newest level that this server knows. Only simulations of older software set an older one.
@@ -133,6 +135,7 @@ impl Options {
             throttle: Throttle::default(),
             fullness: Fullness::default(),
             expiry_every: Duration::from_hours(1),
+            first_grace: Duration::from_hours(72),
             proposals_in_flight_max: 1024,
             knows: Level::NEWEST,
         }

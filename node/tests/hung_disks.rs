@@ -58,7 +58,7 @@ impl Handler<SimEnv> for Meta {
                 heard.registered = call.disks.into_iter().map(|disk| disk.name).collect();
                 let id = |name: &String| if name == "a" { 1 } else { 2 };
                 let disks = heard.registered.iter().map(id).collect();
-                Outcome::RegisterNode(wire::RegisterNodeReply { cluster_id, disks })
+                Outcome::RegisterNode(wire::RegisterNodeReply { cluster_id, disks, ..Default::default() })
             }
             Call::Heartbeat(call) if call.waits_for_disks => {
                 heard.has_asked = true;

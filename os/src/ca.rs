@@ -1,11 +1,17 @@
 //! The cluster's own certificate authority.
 //!
 //! A certificate names its holder (URI `cadole:meta/1`), and the role in which the holder accepts connections (DNS
-//! name `meta.cadole.internal`, which is never looked up). There is no list of revoked certificates. Certificates are
-//! issued for a limited time, and after the theft of one the cluster needs a new authority.
+//! name `meta.cadole.internal`, which is never looked up). The cluster itself keeps the list of revoked certificates.
 //!
-//! The directory holds `ca.crt` and `ca.key`. The key gives access to everything, and belongs on a machine that is
-//! not part of the cluster.
+//! The directory holds `ca.crt` and `ca.key`, copies of the certificates in `issued/`, and tokens in `tokens/`. The key
+//! gives access to everything, and belongs on a machine that is not part of the cluster. There it can [`serve`] daemons that
+//! [`join`] or [`renew`] their certificate.
+
+mod enrol;
+mod serve;
+
+pub use enrol::{Token, join, renew};
+pub use serve::serve;
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -14,10 +20,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use env::Rng;
-use proto::Identity;
+use proto::{Identity, Serial};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, SerialNumber,
+    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SerialNumber,
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -35,8 +41,9 @@ const AUTHORITY_VALIDITY: Duration = Duration::from_secs(20 * 365 * 24 * 60 * 60
 /// How far the clocks of the cluster may be behind the clock of the authority.
 const CLOCK_SKEW: Duration = Duration::from_secs(60 * 60);
 /// Random bytes of a serial number; RFC 5280 allows 20 and asks for a positive number.
-const SERIAL_BYTES: usize = 16;
+const SERIAL_BYTES: usize = Serial::BYTES;
 
+const ISSUED: &str = "issued";
 const KEY_MODE: u32 = 0o600;
 const CERTIFICATE_MODE: u32 = 0o644;
 
@@ -71,6 +78,14 @@ pub enum AuthorityError {
         /// Why the content is not valid.
         reason: String,
     },
+    /// The authority's server did not issue a certificate.
+    #[error("the authority at {address}: {reason}")]
+    Remote {
+        /// `host:port` of the server.
+        address: String,
+        /// The refusal, or the error of the network.
+        reason: String,
+    },
     /// The certificate would not be usable.
     #[error("cannot issue a certificate for {identity}: {reason}")]
     Refused {
@@ -83,6 +98,7 @@ pub enum AuthorityError {
 
 /// The certificate authority of a cluster, with its key.
 pub struct Authority {
+    directory: PathBuf,
     certificate_pem: String,
     not_after: OffsetDateTime,
     issuer: Issuer<'static, KeyPair>,
@@ -112,7 +128,12 @@ impl Authority {
         // The certificate is written last. Once it is there, the authority exists.
         write_new(&key_path, key.serialize_pem().as_bytes(), KEY_MODE)?;
         write_new(&certificate_path, certificate_pem.as_bytes(), CERTIFICATE_MODE)?;
-        Ok(Self { certificate_pem, not_after: params.not_after, issuer: Issuer::new(params, key) })
+        Ok(Self {
+            directory: directory.to_owned(),
+            certificate_pem,
+            not_after: params.not_after,
+            issuer: Issuer::new(params, key),
+        })
     }
 
     /// Opens the authority in `directory`. Blocks on the disk.
@@ -138,7 +159,7 @@ impl Authority {
         let not_after = OffsetDateTime::from(parsed.validity().not_after.to_system_time());
         let issuer = Issuer::from_ca_cert_der(&certificate, key)
             .map_err(|error| invalid(&certificate_path, error.to_string()))?;
-        Ok(Self { certificate_pem, not_after, issuer })
+        Ok(Self { directory: directory.to_owned(), certificate_pem, not_after, issuer })
     }
 
     /// The authority's certificate, which every host needs besides its own.
@@ -184,6 +205,49 @@ impl Authority {
         validity: Duration,
         extra_names: &[String],
     ) -> Result<Issued, AuthorityError> {
+        let key = new_key(identity)?;
+        let certificate_pem = self.certify(identity, &key, random_serial(), start, validity, extra_names)?;
+        Ok(Issued {
+            identity: identity.clone(),
+            ca_pem: self.certificate_pem.clone(),
+            certificate_pem,
+            key_pem: key.serialize_pem(),
+        })
+    }
+
+    /// The certificates that were issued from this directory, by holder. Blocks on the disk.
+    ///
+    /// # Errors
+    ///
+    /// When a copy cannot be read.
+    pub fn issued(&self) -> Result<Vec<crate::Certificate>, AuthorityError> {
+        let (directory, mut all) = (self.directory.join(ISSUED), Vec::new());
+        if !directory.exists() {
+            return Ok(all);
+        }
+        for entry in fs::read_dir(&directory).map_err(|error| io_error(&directory, error))? {
+            let path = entry.map_err(|error| io_error(&directory, error))?.path();
+            if path.extension().is_some_and(|extension| extension == "crt") {
+                all.push(
+                    crate::Certificate::open(&path)
+                        .map_err(|error| invalid(&directory, error.to_string()))?,
+                );
+            }
+        }
+        all.sort_by_key(|certificate| (certificate.identity.clone(), certificate.not_before));
+        Ok(all)
+    }
+
+    /// Signs a certificate, and keeps a copy of it.
+    fn certify(
+        &self,
+        identity: &Identity,
+        key: &impl PublicKeyData,
+        serial: SerialNumber,
+        start: OffsetDateTime,
+        validity: Duration,
+        extra_names: &[String],
+    ) -> Result<String, AuthorityError> {
         let refused = |reason: String| AuthorityError::Refused { identity: identity.clone(), reason };
         let broken = |error: rcgen::Error| refused(error.to_string());
 
@@ -200,21 +264,26 @@ impl Authority {
         let name = server_name(identity.role()).to_owned().try_into().map_err(broken)?;
         params.subject_alt_names.extend([SanType::URI(uri), SanType::DnsName(name)]);
         params.distinguished_name = common_name(identity.to_string());
-        params.serial_number = Some(random_serial());
+        let copy = self.directory.join(ISSUED).join(format!("{}.crt", Serial::new(serial.as_ref())));
+        params.serial_number = Some(serial);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
-
-        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(broken)?;
-        let certificate_pem = params.signed_by(&key, &self.issuer).map_err(broken)?.pem();
-        Ok(Issued {
-            identity: identity.clone(),
-            ca_pem: self.certificate_pem.clone(),
-            certificate_pem,
-            key_pem: key.serialize_pem(),
-        })
+        let pem = params.signed_by(key, &self.issuer).map_err(broken)?.pem();
+        // An authority on a read-only medium keeps no copies.
+        if fs::create_dir_all(self.directory.join(ISSUED)).is_ok()
+            && let Err(error) = replace(&copy, pem.as_bytes(), CERTIFICATE_MODE)
+        {
+            tracing::warn!(%error, "no copy of the certificate is kept");
+        }
+        Ok(pem)
     }
+}
+
+fn new_key(identity: &Identity) -> Result<KeyPair, AuthorityError> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
+        .map_err(|error| AuthorityError::Refused { identity: identity.clone(), reason: error.to_string() })
 }
 
 /// A new certificate and its key.

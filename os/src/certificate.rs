@@ -1,11 +1,10 @@
 //! Reading certificates.
 //!
 //! rustls' verifiers alone decide whether a certificate is genuine. This module only reads what they leave to Cadole:
-//! the holder, and the end of validity.
+//! the holder, the serial number, and the end of validity.
 
-use proto::{Identity, InvalidInput, Role, Timestamp};
+use proto::{Identity, InvalidInput, Role, Serial, Timestamp};
 use rustls::pki_types::CertificateDer;
-use x509_cert::Certificate;
 use x509_cert::der::Decode;
 use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
@@ -27,13 +26,15 @@ pub(crate) fn server_name(role: Role) -> &'static str {
 
 /// The fields of a certificate that Cadole uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Facts {
+pub struct Certificate {
     /// The holder.
-    pub(crate) identity: Identity,
+    pub identity: Identity,
+    /// The serial number.
+    pub serial: Serial,
     /// First moment of validity.
-    pub(crate) not_before: Timestamp,
+    pub not_before: Timestamp,
     /// Last moment of validity.
-    pub(crate) not_after: Timestamp,
+    pub not_after: Timestamp,
 }
 
 /// Reads a certificate.
@@ -41,8 +42,8 @@ pub(crate) struct Facts {
 /// # Errors
 ///
 /// When the bytes are not a certificate, or do not name exactly one holder.
-pub(crate) fn read(der: &CertificateDer<'_>) -> Result<Facts, InvalidInput> {
-    let certificate = Certificate::from_der(der)
+pub(crate) fn read(der: &CertificateDer<'_>) -> Result<Certificate, InvalidInput> {
+    let certificate = x509_cert::Certificate::from_der(der)
         .map_err(|error| InvalidInput::new(format!("it is not an X.509 certificate ({error})")))?;
     let certificate = certificate.tbs_certificate();
     let names = certificate
@@ -58,8 +59,9 @@ pub(crate) fn read(der: &CertificateDer<'_>) -> Result<Facts, InvalidInput> {
         )));
     };
     let validity = certificate.validity();
-    Ok(Facts {
+    Ok(Certificate {
         identity: holder.parse()?,
+        serial: Serial::new(certificate.serial_number().as_bytes()),
         not_before: timestamp(validity.not_before),
         not_after: timestamp(validity.not_after),
     })

@@ -18,7 +18,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{CipherSuite, InconsistentKeys, RootCertStore, SupportedCipherSuite};
 use serde::{Deserialize, Serialize};
 
-use crate::certificate::{self, Facts};
+use crate::certificate::{self, Certificate};
 use crate::clock::OsClock;
 use crate::text;
 
@@ -151,7 +151,7 @@ pub struct Credentials(Arc<Inner>);
 
 struct Inner {
     paths: CredentialPaths,
-    facts: Facts,
+    facts: Certificate,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
     roots: Arc<RootCertStore>,
@@ -209,6 +209,16 @@ impl Credentials {
         &self.0.facts.identity
     }
 
+    /// The certificate.
+    pub fn certificate(&self) -> &Certificate {
+        &self.0.facts
+    }
+
+    /// The files of the credentials.
+    pub fn paths(&self) -> &CredentialPaths {
+        &self.0.paths
+    }
+
     /// The end of the certificate's validity.
     pub fn not_after(&self) -> Timestamp {
         self.0.facts.not_after
@@ -229,6 +239,19 @@ impl Credentials {
 
     pub(crate) fn roots(&self) -> Arc<RootCertStore> {
         self.0.roots.clone()
+    }
+}
+
+impl Certificate {
+    /// Reads the first certificate of a PEM file, without checking that it is genuine. Blocks on the disk.
+    ///
+    /// # Errors
+    ///
+    /// When the file cannot be read, or has no certificate of Cadole.
+    pub fn open(path: &Path) -> Result<Self, CredentialsError> {
+        let chain = read_certificates(path)?;
+        let own = chain.first().ok_or_else(|| invalid(path, "it holds no certificate"))?;
+        certificate::read(own).map_err(|error| invalid(path, error.to_string()))
     }
 }
 
@@ -317,7 +340,7 @@ fn read_roots(path: &Path) -> Result<Arc<RootCertStore>, CredentialsError> {
     Ok(Arc::new(roots))
 }
 
-fn check_validity(facts: &Facts, now: Timestamp, path: &Path) -> Result<(), CredentialsError> {
+fn check_validity(facts: &Certificate, now: Timestamp, path: &Path) -> Result<(), CredentialsError> {
     let path = path.to_owned();
     if now > facts.not_after {
         let (identity, not_after) = (facts.identity.clone(), facts.not_after);
@@ -331,7 +354,7 @@ fn check_validity(facts: &Facts, now: Timestamp, path: &Path) -> Result<(), Cred
 
 /// Checks the certificate as a peer would.
 fn check_chain(
-    facts: &Facts,
+    facts: &Certificate,
     chain: &[CertificateDer<'static>],
     roots: &Arc<RootCertStore>,
     now: Timestamp,
@@ -358,7 +381,7 @@ fn check_chain(
 }
 
 fn check_key(
-    facts: &Facts,
+    facts: &Certificate,
     chain: &[CertificateDer<'static>],
     key: &PrivateKeyDer<'static>,
     paths: &CredentialPaths,

@@ -54,13 +54,19 @@ pub mod net;
 #[cfg(feature = "net")]
 mod renewal;
 pub mod rng;
+#[cfg(feature = "net")]
+mod signature;
 pub mod spawn;
 #[cfg(feature = "daemon")]
 mod storage;
+#[cfg(feature = "daemon")]
+pub mod syslog;
 pub mod text;
 #[cfg(feature = "daemon")]
 mod volumes;
 
+#[cfg(feature = "net")]
+pub use certificate::Certificate;
 #[cfg(feature = "net")]
 pub use credentials::{CredentialPaths, Credentials, CredentialsError, issue_command};
 #[cfg(feature = "net")]

@@ -1,7 +1,7 @@
 //! The table of all calls: the reply, the service that answers, and the roles that may send the call.
 
 use crate::error::{ErrorCode, Failure};
-use crate::identity::{Identity, Role};
+use crate::identity::Identity;
 use crate::limits::{SNAPSHOT_TIMEOUT_MS_MAX, TIMEOUT_MS_MAX};
 use crate::wire::request::Call;
 use crate::wire::{self, response};
@@ -26,9 +26,37 @@ pub struct Rule {
     /// The name of the call in logs and messages.
     pub name: &'static str,
     /// Roles that may send the call.
-    pub roles: &'static [Role],
+    pub roles: &'static [Access],
     /// The service that answers the call.
     pub service: Service,
+}
+
+/// The roles in the table of rights: one for each kind of [`Identity`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum Access {
+    Viewer,
+    Writer,
+    Tenant,
+    Gateway,
+    Operator,
+    Node,
+    Meta,
+}
+
+impl Access {
+    /// The role of a certificate's holder.
+    pub fn of(holder: &Identity) -> Self {
+        match holder {
+            Identity::Viewer(_) => Self::Viewer,
+            Identity::Writer(_) => Self::Writer,
+            Identity::Tenant(_) => Self::Tenant,
+            Identity::Gateway(_) => Self::Gateway,
+            Identity::Operator(_) => Self::Operator,
+            Identity::Node(_) => Self::Node,
+            Identity::Meta(_) => Self::Meta,
+        }
+    }
 }
 
 /// The service that answers a call.
@@ -61,15 +89,33 @@ macro_rules! speaker {
     }};
 }
 
+/// Makes a call that is empty but for the tenant or node in whose name it is made.
+macro_rules! blank {
+    (tenant, $call:ident, $tenant:ident, $node:ident) => {
+        wire::$call { tenant: $tenant.to_owned(), ..Default::default() }
+    };
+    (node, $call:ident, $tenant:ident, $node:ident) => {
+        wire::$call { node: $node, ..Default::default() }
+    };
+    (nobody, $call:ident, $tenant:ident, $node:ident) => {
+        wire::$call::default()
+    };
+}
+
 macro_rules! calls {
     ($($call:ident -> $reply:ident, $name:literal, $service:ident, $speaker:ident, [$($role:ident),*];)*) => {
         /// The rule of a call.
         pub fn rule(call: &Call) -> Rule {
             match call {
                 $(Call::$call(_) => {
-                    Rule { name: $name, roles: &[$(Role::$role),*], service: Service::$service }
+                    Rule { name: $name, roles: &[$(Access::$role),*], service: Service::$service }
                 })*
             }
+        }
+
+        /// Every call, empty but for the tenant or node in whose name it is made.
+        pub fn all(tenant: &str, node: u32) -> Vec<Call> {
+            vec![$(Call::$call(blank!($speaker, $call, tenant, node)),)*]
         }
 
         fn speaker(call: &Call) -> Speaker<'_> {
@@ -99,34 +145,34 @@ macro_rules! calls {
 // A call that is missing in this table does not compile. The columns are: request, reply, name, the service that
 // answers, the field with the tenant or node in whose name the call is made, and the roles that may send the call.
 calls! {
-    WriteShard -> WriteShardReply, "write-shard", Shard, nobody, [Tenant, Operator];
-    ReadShard -> ReadShardReply, "read-shard", Shard, nobody, [Tenant, Operator, Node];
+    WriteShard -> WriteShardReply, "write-shard", Shard, nobody, [Writer, Tenant, Gateway, Operator];
+    ReadShard -> ReadShardReply, "read-shard", Shard, nobody, [Writer, Tenant, Gateway, Operator, Node];
     ListShards -> ListShardsReply, "list-shards", Shard, nobody, [Meta, Node, Operator];
-    NodeInfo -> NodeInfoReply, "node-info", Shard, nobody, [Meta, Node, Operator];
+    NodeInfo -> NodeInfoReply, "node-info", Shard, nobody, [Viewer, Meta, Node, Operator];
     DoubtShard -> DoubtShardReply, "doubt-shard", Shard, nobody, [Node];
 
-    ClusterInfo -> ClusterInfoReply, "cluster-info", Meta, nobody, [Tenant, Operator, Node, Meta];
-    OpenPut -> OpenPutReply, "open-put", Meta, tenant, [Tenant, Operator];
-    CommitObject -> CommitObjectReply, "commit-object", Meta, tenant, [Tenant, Operator];
-    GetObject -> GetObjectReply, "get-object", Meta, tenant, [Tenant, Operator];
-    DeleteObject -> DeleteObjectReply, "delete-object", Meta, tenant, [Tenant, Operator];
-    ListObjects -> ListObjectsReply, "list-objects", Meta, tenant, [Tenant, Operator];
-    CreateBucket -> CreateBucketReply, "create-bucket", Meta, tenant, [Tenant, Operator];
-    ListBuckets -> ListBucketsReply, "list-buckets", Meta, tenant, [Tenant, Operator];
-    GetPlacement -> GetPlacementReply, "get-placement", Meta, nobody, [Tenant, Operator];
-    DeleteBucket -> DeleteBucketReply, "delete-bucket", Meta, tenant, [Tenant, Operator];
-    DeleteObjects -> DeleteObjectsReply, "delete-objects", Meta, tenant, [Tenant, Operator];
-    GetAccessKey -> GetAccessKeyReply, "get-access-key", Meta, nobody, [Tenant];
-    GetCorsRules -> GetCorsRulesReply, "get-cors-rules", Meta, nobody, [Tenant];
-    CreateUpload -> CreateUploadReply, "create-upload", Meta, tenant, [Tenant, Operator];
-    CompleteUpload -> CompleteUploadReply, "complete-upload", Meta, tenant, [Tenant, Operator];
-    AbortUpload -> AbortUploadReply, "abort-upload", Meta, tenant, [Tenant, Operator];
-    ListUploads -> ListUploadsReply, "list-uploads", Meta, tenant, [Tenant, Operator];
-    ListParts -> ListPartsReply, "list-parts", Meta, tenant, [Tenant, Operator];
-    CopyObject -> CopyObjectReply, "copy-object", Meta, tenant, [Tenant, Operator];
-    ListVersions -> ListVersionsReply, "list-versions", Meta, tenant, [Tenant, Operator];
-    SetBucket -> SetBucketReply, "set-bucket", Meta, tenant, [Tenant, Operator];
-    SetObjectTags -> SetObjectTagsReply, "set-object-tags", Meta, tenant, [Tenant, Operator];
+    ClusterInfo -> ClusterInfoReply, "cluster-info", Meta, nobody, [Viewer, Writer, Tenant, Gateway, Operator, Node, Meta];
+    OpenPut -> OpenPutReply, "open-put", Meta, tenant, [Writer, Tenant, Gateway, Operator];
+    CommitObject -> CommitObjectReply, "commit-object", Meta, tenant, [Writer, Tenant, Gateway, Operator];
+    GetObject -> GetObjectReply, "get-object", Meta, tenant, [Writer, Tenant, Gateway, Operator];
+    DeleteObject -> DeleteObjectReply, "delete-object", Meta, tenant, [Tenant, Gateway, Operator];
+    ListObjects -> ListObjectsReply, "list-objects", Meta, tenant, [Writer, Tenant, Gateway, Operator];
+    CreateBucket -> CreateBucketReply, "create-bucket", Meta, tenant, [Tenant, Gateway, Operator];
+    ListBuckets -> ListBucketsReply, "list-buckets", Meta, tenant, [Writer, Tenant, Gateway, Operator];
+    GetPlacement -> GetPlacementReply, "get-placement", Meta, nobody, [Writer, Tenant, Gateway, Operator, Node];
+    DeleteBucket -> DeleteBucketReply, "delete-bucket", Meta, tenant, [Tenant, Gateway, Operator];
+    DeleteObjects -> DeleteObjectsReply, "delete-objects", Meta, tenant, [Tenant, Gateway, Operator];
+    GetAccessKey -> GetAccessKeyReply, "get-access-key", Meta, nobody, [Gateway];
+    GetCorsRules -> GetCorsRulesReply, "get-cors-rules", Meta, nobody, [Gateway];
+    CreateUpload -> CreateUploadReply, "create-upload", Meta, tenant, [Writer, Tenant, Gateway, Operator];
+    CompleteUpload -> CompleteUploadReply, "complete-upload", Meta, tenant, [Writer, Tenant, Gateway, Operator];
+    AbortUpload -> AbortUploadReply, "abort-upload", Meta, tenant, [Tenant, Gateway, Operator];
+    ListUploads -> ListUploadsReply, "list-uploads", Meta, tenant, [Tenant, Gateway, Operator];
+    ListParts -> ListPartsReply, "list-parts", Meta, tenant, [Writer, Tenant, Gateway, Operator];
+    CopyObject -> CopyObjectReply, "copy-object", Meta, tenant, [Writer, Tenant, Gateway, Operator];
+    ListVersions -> ListVersionsReply, "list-versions", Meta, tenant, [Writer, Tenant, Gateway, Operator];
+    SetBucket -> SetBucketReply, "set-bucket", Meta, tenant, [Tenant, Gateway, Operator];
+    SetObjectTags -> SetObjectTagsReply, "set-object-tags", Meta, tenant, [Tenant, Gateway, Operator];
 
     RegisterNode -> RegisterNodeReply, "register-node", Meta, node, [Node];
     Heartbeat -> HeartbeatReply, "heartbeat", Meta, node, [Node];
@@ -137,20 +183,20 @@ calls! {
 
     Bootstrap -> BootstrapReply, "bootstrap", Meta, nobody, [Operator];
     CreateTenant -> CreateTenantReply, "create-tenant", Meta, nobody, [Operator];
-    ListTenants -> ListTenantsReply, "list-tenants", Meta, nobody, [Operator];
+    ListTenants -> ListTenantsReply, "list-tenants", Meta, nobody, [Viewer, Operator];
     CreateProfile -> CreateProfileReply, "create-profile", Meta, nobody, [Operator];
-    GetMap -> GetMapReply, "get-map", Meta, nobody, [Operator];
-    GetStatus -> GetStatusReply, "get-status", Meta, nobody, [Operator];
+    GetMap -> GetMapReply, "get-map", Meta, nobody, [Viewer, Operator];
+    GetStatus -> GetStatusReply, "get-status", Meta, nobody, [Viewer, Operator];
     AddMember -> AddMemberReply, "add-member", Meta, nobody, [Operator];
     RemoveMember -> RemoveMemberReply, "remove-member", Meta, nobody, [Operator];
     TransferLeader -> TransferLeaderReply, "transfer-leader", Meta, nobody, [Operator];
     BeginTask -> BeginTaskReply, "begin-task", Meta, nobody, [Operator];
-    ListTasks -> ListTasksReply, "list-tasks", Meta, nobody, [Operator];
+    ListTasks -> ListTasksReply, "list-tasks", Meta, nobody, [Viewer, Operator];
     SetTask -> SetTaskReply, "set-task", Meta, nobody, [Operator];
     Undrain -> UndrainReply, "undrain", Meta, nobody, [Operator];
     ForgetNode -> ForgetNodeReply, "forget-node", Meta, nobody, [Operator];
-    CanStop -> CanStopReply, "can-stop", Meta, nobody, [Operator];
-    GetUpgrade -> GetUpgradeReply, "get-upgrade", Meta, nobody, [Operator];
+    CanStop -> CanStopReply, "can-stop", Meta, nobody, [Viewer, Operator];
+    GetUpgrade -> GetUpgradeReply, "get-upgrade", Meta, nobody, [Viewer, Operator];
     FinalizeUpgrade -> FinalizeUpgradeReply, "finalize-upgrade", Meta, nobody, [Operator];
     SetTenant -> SetTenantReply, "set-tenant", Meta, nobody, [Operator];
     DeleteTenant -> DeleteTenantReply, "delete-tenant", Meta, nobody, [Operator];
@@ -158,11 +204,65 @@ calls! {
     DeleteAccessKey -> DeleteAccessKeyReply, "delete-access-key", Meta, nobody, [Operator];
     ListAccessKeys -> ListAccessKeysReply, "list-access-keys", Meta, nobody, [Operator];
 
+    SetLock -> SetLockReply, "set-lock", Meta, tenant, [Tenant, Gateway, Operator];
+    SetBucketLock -> SetBucketLockReply, "set-bucket-lock", Meta, tenant, [Tenant, Gateway, Operator];
+    FindDeleted -> FindDeletedReply, "find-deleted", Meta, tenant, [Operator];
+    Undelete -> UndeleteReply, "undelete", Meta, tenant, [Operator];
+    SignChange -> SignChangeReply, "sign-change", Meta, nobody, [Operator];
+    ListChanges -> ListChangesReply, "list-changes", Meta, nobody, [Operator];
+    RejectChange -> RejectChangeReply, "reject-change", Meta, nobody, [Operator];
+    ListAudit -> ListAuditReply, "list-audit", Meta, nobody, [Operator];
+    NoteCalls -> NoteCallsReply, "note-calls", Meta, nobody, [Node, Meta];
+    ConfirmDrops -> ConfirmDropsReply, "confirm-drops", Meta, nobody, [Node];
+    Witness -> WitnessReply, "witness", Meta, nobody, [Meta];
+    WitnessDisks -> WitnessDisksReply, "witness-disks", Shard, nobody, [Meta];
+
     RaftVote -> RaftVoteReply, "raft-vote", Meta, nobody, [Meta];
     RaftAppend -> RaftAppendReply, "raft-append", Meta, nobody, [Meta];
     RaftSnapshot -> RaftSnapshotReply, "raft-snapshot", Meta, nobody, [Meta];
     RaftHandOver -> RaftHandOverReply, "raft-hand-over", Meta, nobody, [Meta];
     RaftJoin -> RaftJoinReply, "raft-join", Meta, nobody, [Meta];
+}
+
+/// The options of calls that fewer roles may use than the call itself, with these roles.
+fn restriction(call: &Call) -> Option<(&'static str, &'static [Access])> {
+    use Access::{Gateway, Operator, Tenant};
+    use wire::precondition::Condition::IfVersion;
+    match call {
+        Call::DeleteObject(wire::DeleteObject { bypass: true, .. })
+        | Call::DeleteObjects(wire::DeleteObjects { bypass: true, .. })
+        | Call::SetLock(wire::SetLock { bypass: true, .. }) => {
+            Some(("bypassing a lock", &[Gateway, Operator]))
+        }
+        Call::SetBucketLock(set) if set.longest_retention_ms.is_some() => {
+            Some(("setting the longest retention", &[Operator]))
+        }
+        Call::NoteCalls(note) if !note.alarm.is_empty() => Some(("raising an alarm", &[Access::Meta])),
+        Call::CommitObject(wire::CommitObject { precondition: Some(asked), .. })
+        | Call::CompleteUpload(wire::CompleteUpload { precondition: Some(asked), .. })
+        | Call::CopyObject(wire::CopyObject { precondition: Some(asked), .. })
+            if matches!(asked.condition, Some(IfVersion(_))) =>
+        {
+            Some(("replacing an object", &[Tenant, Gateway, Operator]))
+        }
+        _ => None,
+    }
+}
+
+/// Adds to a writer's put the condition that its key has no object. Returns whether the call was changed.
+pub fn forbid_overwrite(holder: &Identity, call: &mut Call) -> bool {
+    let precondition = match call {
+        Call::CommitObject(wire::CommitObject { precondition, part: None, .. })
+        | Call::CompleteUpload(wire::CompleteUpload { precondition, .. })
+        | Call::CopyObject(wire::CopyObject { precondition, .. }) => precondition,
+        _ => return false,
+    };
+    let is_added = Access::of(holder) == Access::Writer && precondition.is_none();
+    if is_added {
+        *precondition =
+            Some(wire::Precondition { condition: Some(wire::precondition::Condition::IfAbsent(true)) });
+    }
+    is_added
 }
 
 /// The longest time that a caller may wait for the answer, in milliseconds.
@@ -181,16 +281,17 @@ pub fn timeout_ms_max(call: &Call) -> u64 {
 pub fn authorize(holder: &Identity, call: &Call) -> Result<(), Failure> {
     let rule = rule(call);
     let is_allowed = match (holder, speaker(call)) {
-        // Only gateways may send these calls.
-        (Identity::Tenant(_), _) if matches!(call, Call::GetAccessKey(_) | Call::GetCorsRules(_)) => false,
-        (Identity::Tenant(own), Speaker::Tenant(asked)) => asked == own.as_str(),
+        (Identity::Tenant(own) | Identity::Writer(own), Speaker::Tenant(asked)) => asked == own.as_str(),
         (Identity::Node(own), Speaker::Node(asked)) => asked == own.0,
         _ => true,
     };
-    if is_allowed && rule.roles.contains(&holder.role()) {
-        return Ok(());
-    }
-    let text = format!("the certificate of {holder} does not allow this {}", rule.name);
+    let role = Access::of(holder);
+    let refused = match restriction(call) {
+        _ if !is_allowed || !rule.roles.contains(&role) => format!("this {}", rule.name),
+        Some((option, roles)) if !roles.contains(&role) => option.to_owned(),
+        _ => return Ok(()),
+    };
+    let text = format!("the certificate of {holder} does not allow {refused}");
     Err(Failure::new(ErrorCode::Forbidden, text))
 }
 
@@ -208,7 +309,18 @@ mod tests {
         let list = |tenant: &str| {
             Call::ListObjects(wire::ListObjects { tenant: tenant.into(), ..Default::default() })
         };
+        let delete = |bypass| {
+            Call::DeleteObject(wire::DeleteObject { tenant: "dijon".into(), bypass, ..Default::default() })
+        };
         for (who, call, allowed) in [
+            ("writer/dijon", &list("dijon"), true),
+            ("writer/dijon", &list("beaune"), false),
+            ("writer/dijon", &delete(false), false),
+            ("tenant/dijon", &delete(false), true),
+            ("tenant/dijon", &delete(true), false),
+            ("gateway/s3-1", &delete(true), true),
+            ("viewer/pager", &list("dijon"), false),
+            ("viewer/pager", &admin, false),
             ("tenant/dijon", &raft, false),
             ("tenant/dijon", &beat, false),
             ("tenant/dijon", &admin, false),

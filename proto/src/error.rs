@@ -121,6 +121,12 @@ codes! {
     OpenUploads = 43, "open-uploads", FixRequest;
     /// The tenant or bucket would have more than its quota allows.
     QuotaExceeded = 44, "quota-exceeded", FixRequest;
+    /// A retention or a legal hold protects the version.
+    Locked = 45, "locked", FixRequest;
+    /// The change weakens protection, so two operators have to sign it.
+    ApprovalNeeded = 46, "approval-needed", AskOperator;
+    /// The bucket has no object lock, or its versioning does not fit object lock.
+    WrongBucketState = 47, "wrong-bucket-state", FixRequest;
 
     /// The group's slots have changed since the caller learned of them.
     StaleEpoch = 50, "stale-epoch", RefreshMap;
@@ -138,6 +144,8 @@ codes! {
     DiskFailed = 56, "disk-failed", GoElsewhere;
     /// The payload does not match its checksums: it was damaged in transit.
     ChecksumMismatch = 57, "checksum-mismatch", Retry;
+    /// The grant for the shard has ended.
+    GrantExpired = 58, "grant-expired", RefreshMap;
 }
 
 /// A failed request, as the server answers it and the client receives it.

@@ -340,6 +340,161 @@ impl SlotState {
         }
     }
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Retention {
+    #[prost(enumeration = "LockMode", tag = "1")]
+    pub mode: i32,
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
+}
+/// Keeps a version of an object from being deleted.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Lock {
+    #[prost(message, optional, tag = "1")]
+    pub retention: ::core::option::Option<Retention>,
+    #[prost(enumeration = "Hold", tag = "2")]
+    pub hold: i32,
+}
+/// The retention of new versions that name none.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DefaultRetention {
+    #[prost(enumeration = "LockMode", tag = "1")]
+    pub mode: i32,
+    #[prost(uint64, tag = "2")]
+    pub period_ms: u64,
+    /// The S3 client gave the period in years, and reads it so.
+    #[prost(bool, tag = "3")]
+    pub is_in_years: bool,
+}
+/// Present once object lock is enabled for a bucket, which is final.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketLock {
+    #[prost(message, optional, tag = "1")]
+    pub default_retention: ::core::option::Option<DefaultRetention>,
+    /// 0 for that of `Safeguards`.
+    #[prost(uint64, tag = "2")]
+    pub longest_retention_ms: u64,
+    /// No retention in the bucket ends later.
+    #[prost(uint64, tag = "3")]
+    pub retained_until_ms: u64,
+    /// Versions under a legal hold.
+    #[prost(uint64, tag = "4")]
+    pub holds: u64,
+}
+/// The settings of the whole cluster. Only signed changes alter them.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Safeguards {
+    #[prost(bool, tag = "1")]
+    pub needs_two_persons: bool,
+    #[prost(bool, tag = "2")]
+    pub needs_grants: bool,
+    /// How long deleted versions can be restored.
+    #[prost(uint64, tag = "3")]
+    pub grace_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub longest_retention_ms: u64,
+}
+/// A metadata server has refused a message that no honest server sends.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Alarm {
+    #[prost(uint64, tag = "1")]
+    pub time_ms: u64,
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProtectionStatus {
+    #[prost(message, optional, tag = "1")]
+    pub safeguards: ::core::option::Option<Safeguards>,
+    /// Jumps of cluster time that do not count for retention, grace and expiry.
+    #[prost(uint64, tag = "2")]
+    pub held_back_ms: u64,
+    /// Deleted versions that can be restored.
+    #[prost(uint64, tag = "3")]
+    pub deleted_versions: u64,
+    #[prost(uint64, tag = "4")]
+    pub deleted_bytes: u64,
+    /// When disks were last so full that deleted versions were purged early; 0 for never.
+    #[prost(uint64, tag = "5")]
+    pub full_ms: u64,
+    #[prost(uint32, tag = "6")]
+    pub changes_waiting: u32,
+    #[prost(message, optional, tag = "7")]
+    pub alarm: ::core::option::Option<Alarm>,
+}
+/// The data with which a node checks the grants of clients.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GrantRules {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "2")]
+    pub is_required: bool,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum LockMode {
+    None = 0,
+    /// A caller with the right to bypass it may shorten the retention, or delete the version.
+    Governance = 1,
+    /// The retention can only be lengthened.
+    Compliance = 2,
+}
+impl LockMode {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::None => "LOCK_MODE_NONE",
+            Self::Governance => "LOCK_MODE_GOVERNANCE",
+            Self::Compliance => "LOCK_MODE_COMPLIANCE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "LOCK_MODE_NONE" => Some(Self::None),
+            "LOCK_MODE_GOVERNANCE" => Some(Self::Governance),
+            "LOCK_MODE_COMPLIANCE" => Some(Self::Compliance),
+            _ => None,
+        }
+    }
+}
+/// A legal hold has no end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Hold {
+    Never = 0,
+    Lifted = 1,
+    Set = 2,
+    /// Only operators lift it.
+    SetByOperator = 3,
+}
+impl Hold {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Never => "HOLD_NEVER",
+            Self::Lifted => "HOLD_LIFTED",
+            Self::Set => "HOLD_SET",
+            Self::SetByOperator => "HOLD_SET_BY_OPERATOR",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "HOLD_NEVER" => Some(Self::Never),
+            "HOLD_LIFTED" => Some(Self::Lifted),
+            "HOLD_SET" => Some(Self::Set),
+            "HOLD_SET_BY_OPERATOR" => Some(Self::SetByOperator),
+            _ => None,
+        }
+    }
+}
 /// Names one shard in the whole cluster.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShardName {
@@ -373,6 +528,9 @@ pub struct WriteShard {
     /// An `ObjectHint`, kept with the shard as it is; at most 2048 bytes. Empty from who knows of none.
     #[prost(bytes = "bytes", tag = "6")]
     pub hint: ::prost::bytes::Bytes,
+    /// From `OpenPutReply`.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub grant: ::prost::bytes::Bytes,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteShardReply {}
@@ -391,6 +549,9 @@ pub struct ReadShard {
     /// Only the digest is wanted, and no payload. Whoever knows of no digests sends the payload.
     #[prost(bool, tag = "5")]
     pub digest: bool,
+    /// From `GetObjectReply`.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub grant: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadShardReply {
@@ -749,6 +910,12 @@ pub struct ClusterInfoReply {
     pub leader_id: u64,
     #[prost(message, repeated, tag = "3")]
     pub members: ::prost::alloc::vec::Vec<Member>,
+    /// Serial numbers of revoked certificates.
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub revoked: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Metadata servers that were removed. Their certificates no longer count.
+    #[prost(uint64, repeated, tag = "5")]
+    pub former_members: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {
@@ -800,6 +967,9 @@ pub struct OpenPutReply {
     /// In order of preference.
     #[prost(message, repeated, tag = "6")]
     pub groups: ::prost::alloc::vec::Vec<Placement>,
+    /// Lets the caller write extents whose ids are made from `granted_ms`.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub grant: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Extent {
@@ -935,6 +1105,9 @@ pub struct S3Facts {
     /// The parts' checksums, one behind the other. Not in listings.
     #[prost(bytes = "bytes", tag = "11")]
     pub part_checksums: ::prost::bytes::Bytes,
+    /// Also of objects that no gateway has put.
+    #[prost(message, optional, tag = "12")]
+    pub lock: ::core::option::Option<Lock>,
 }
 /// How a gateway encrypted an object. All parts of an object have the same key, and each has a salt.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1033,6 +1206,9 @@ pub struct GetObjectReply {
     pub extents_from: u64,
     #[prost(enumeration = "Versioning", tag = "7")]
     pub versioning: i32,
+    /// One for each extent, which lets the caller read it; or none.
+    #[prost(bytes = "bytes", repeated, tag = "8")]
+    pub grants: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteObject {
@@ -1049,6 +1225,9 @@ pub struct DeleteObject {
     /// This version, for good; as in `GetObject`. With 0 a versioned bucket keeps the object as an older version.
     #[prost(uint64, tag = "6")]
     pub version: u64,
+    /// Delete it in spite of a retention in GOVERNANCE mode.
+    #[prost(bool, tag = "7")]
+    pub bypass: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteObjectReply {
@@ -1062,6 +1241,9 @@ pub struct DeleteObjectReply {
     pub marker: u64,
     #[prost(enumeration = "Versioning", tag = "4")]
     pub versioning: i32,
+    /// In `DeleteObjectsReply`: the version stays, because it is locked.
+    #[prost(bool, tag = "5")]
+    pub is_locked: bool,
 }
 /// Deletes the objects under many keys, in their order, until it has done enough for one step; what is not there is deleted
 /// already.
@@ -1079,6 +1261,8 @@ pub struct DeleteObjects {
     /// As in `DeleteObject`, for each key; empty when it is 0 for all.
     #[prost(uint64, repeated, tag = "5")]
     pub versions: ::prost::alloc::vec::Vec<u64>,
+    #[prost(bool, tag = "6")]
+    pub bypass: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeleteObjectsReply {
@@ -1502,6 +1686,9 @@ pub struct CreateBucket {
     /// Refuse one that exists, whatever its profile.
     #[prost(bool, tag = "5")]
     pub must_be_new: bool,
+    /// A new bucket has versions and object lock.
+    #[prost(bool, tag = "6")]
+    pub with_lock: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateBucketReply {
@@ -1551,6 +1738,9 @@ pub struct Bucket {
     pub public_access: ::core::option::Option<PublicAccess>,
     #[prost(bool, tag = "17")]
     pub is_owner_enforced: bool,
+    /// With the longest retention that applies.
+    #[prost(message, optional, tag = "18")]
+    pub lock: ::core::option::Option<BucketLock>,
 }
 /// Removes an empty bucket.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1654,6 +1844,8 @@ pub struct RegisterNodeReply {
     /// In the order of the request.
     #[prost(uint32, repeated, tag = "2")]
     pub disks: ::prost::alloc::vec::Vec<u32>,
+    #[prost(message, optional, tag = "3")]
+    pub grants: ::core::option::Option<GrantRules>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Heartbeat {
@@ -1701,6 +1893,8 @@ pub struct HeartbeatReply {
     /// To a daemon that waits for its disks: nobody else is the node.
     #[prost(bool, tag = "10")]
     pub may_register: bool,
+    #[prost(message, optional, tag = "11")]
+    pub grants: ::core::option::Option<GrantRules>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScrubOrder {
@@ -2112,6 +2306,9 @@ pub struct GetStatusReply {
     /// Disks that have been down for long, and whose slots go to others.
     #[prost(uint32, repeated, tag = "29")]
     pub disks_out: ::prost::alloc::vec::Vec<u32>,
+    /// Absent before the cluster has reached level 2.
+    #[prost(message, optional, tag = "30")]
+    pub protection: ::core::option::Option<ProtectionStatus>,
 }
 /// Percent of a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2577,6 +2774,10 @@ pub enum Right {
     List = 4,
     /// Make and remove buckets, and change their settings.
     Configure = 5,
+    /// Set and lengthen retentions, and set legal holds.
+    Lock = 6,
+    /// Override retentions in GOVERNANCE mode, and lift legal holds.
+    Bypass = 7,
 }
 impl Right {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2591,6 +2792,8 @@ impl Right {
             Self::Delete => "RIGHT_DELETE",
             Self::List => "RIGHT_LIST",
             Self::Configure => "RIGHT_CONFIGURE",
+            Self::Lock => "RIGHT_LOCK",
+            Self::Bypass => "RIGHT_BYPASS",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2602,6 +2805,8 @@ impl Right {
             "RIGHT_DELETE" => Some(Self::Delete),
             "RIGHT_LIST" => Some(Self::List),
             "RIGHT_CONFIGURE" => Some(Self::Configure),
+            "RIGHT_LOCK" => Some(Self::Lock),
+            "RIGHT_BYPASS" => Some(Self::Bypass),
             _ => None,
         }
     }
@@ -2696,6 +2901,368 @@ impl TaskState {
             _ => None,
         }
     }
+}
+/// Changes the lock of a version as in `GetObject`. Absent fields stay.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetLock {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "4")]
+    pub version: u64,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub command_id: ::prost::bytes::Bytes,
+    /// Without a mode, the retention is removed.
+    #[prost(message, optional, tag = "6")]
+    pub retention: ::core::option::Option<Retention>,
+    #[prost(bool, optional, tag = "7")]
+    pub hold: ::core::option::Option<bool>,
+    /// Needed to weaken a retention in GOVERNANCE mode, and to lift a hold.
+    #[prost(bool, tag = "8")]
+    pub bypass: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetLockReply {}
+/// Enables object lock for a versioned bucket, and changes its settings. Absent fields stay.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetBucketLock {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub command_id: ::prost::bytes::Bytes,
+    /// Without a mode, the default is removed.
+    #[prost(message, optional, tag = "4")]
+    pub default_retention: ::core::option::Option<DefaultRetention>,
+    /// Only operators set it.
+    #[prost(uint64, optional, tag = "5")]
+    pub longest_retention_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetBucketLockReply {}
+/// Finds, by key, the versions that an undelete would restore. The bucket need not exist any more.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindDeleted {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub prefix: ::prost::bytes::Bytes,
+    /// The prefix is a whole key.
+    #[prost(bool, tag = "4")]
+    pub is_key: bool,
+    /// The version that each key had then. With 0, the last version of each key that has no object now.
+    #[prost(uint64, tag = "5")]
+    pub as_of_ms: u64,
+    #[prost(bytes = "bytes", tag = "6")]
+    pub after_key: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FindDeletedReply {
+    #[prost(message, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<Restorable>,
+    /// Empty on the last page. Other pages may have no versions.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub next_key: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Restorable {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    #[prost(uint64, tag = "3")]
+    pub size: u64,
+    #[prost(uint64, tag = "4")]
+    pub modified_ms: u64,
+    /// The version of the object that the key has now; 0 for none.
+    #[prost(uint64, tag = "5")]
+    pub replaces: u64,
+}
+/// Puts a copy of each version under its key, unless the key has changed meanwhile. No byte moves.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Undelete {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub command_id: ::prost::bytes::Bytes,
+    #[prost(message, repeated, tag = "4")]
+    pub versions: ::prost::alloc::vec::Vec<Restorable>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UndeleteReply {
+    #[prost(uint32, tag = "1")]
+    pub restored: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Holder {
+    /// As in the certificate: `operator/alice`.
+    #[prost(string, tag = "1")]
+    pub identity: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub serial: ::prost::bytes::Bytes,
+}
+/// A signature under a `proto::Statement`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Signature {
+    /// Both repeat the certificate, so that the state machine need not read it.
+    #[prost(message, optional, tag = "1")]
+    pub holder: ::core::option::Option<Holder>,
+    #[prost(uint64, tag = "2")]
+    pub certificate_end_ms: u64,
+    /// DER, the signer's certificate first.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub certificates: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The number of the signature scheme in TLS.
+    #[prost(uint32, tag = "4")]
+    pub scheme: u32,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub value: ::prost::bytes::Bytes,
+}
+/// A daemon's signed word about a point in time.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Testimony {
+    #[prost(uint64, tag = "1")]
+    pub time_ms: u64,
+    #[prost(message, optional, tag = "2")]
+    pub signature: ::core::option::Option<Signature>,
+}
+/// Asks a metadata server to sign the time of its clock.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Witness {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WitnessReply {
+    #[prost(message, optional, tag = "1")]
+    pub clock: ::core::option::Option<Testimony>,
+    /// Present while the file system of its data is short of space.
+    #[prost(message, optional, tag = "2")]
+    pub full: ::core::option::Option<Testimony>,
+}
+/// Asks a storage node to sign that one of its disks is short of space.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WitnessDisks {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WitnessDisksReply {
+    /// Absent when none is.
+    #[prost(message, optional, tag = "1")]
+    pub full: ::core::option::Option<Testimony>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeRequest {
+    /// A command id. The request lapses 24 hours after its time.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    /// Command ids within the change are empty.
+    #[prost(
+        oneof = "change_request::Change",
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
+    )]
+    pub change: ::core::option::Option<change_request::Change>,
+}
+/// Nested message and enum types in `ChangeRequest`.
+pub mod change_request {
+    /// Command ids within the change are empty.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Change {
+        #[prost(bool, tag = "10")]
+        NeedsTwoPersons(bool),
+        #[prost(bool, tag = "11")]
+        NeedsGrants(bool),
+        #[prost(uint64, tag = "12")]
+        GraceMs(u64),
+        #[prost(uint64, tag = "13")]
+        LongestRetentionMs(u64),
+        #[prost(uint64, tag = "14")]
+        ReleaseTimeMs(u64),
+        /// A serial number.
+        #[prost(bytes, tag = "15")]
+        Revoke(::prost::bytes::Bytes),
+        /// These two only permit the call.
+        #[prost(message, tag = "16")]
+        AddMember(super::AddMember),
+        #[prost(message, tag = "17")]
+        RemoveMember(super::RemoveMember),
+        /// These two delete all objects, too.
+        #[prost(message, tag = "18")]
+        DeleteTenant(super::DeleteTenant),
+        #[prost(message, tag = "19")]
+        DeleteBucket(super::DeleteBucket),
+        #[prost(message, tag = "20")]
+        SetBucketLock(super::SetBucketLock),
+        #[prost(message, tag = "21")]
+        SetLock(super::SetLock),
+        #[prost(message, tag = "22")]
+        AddAccessKey(super::AccessKey),
+    }
+}
+/// Requests or approves a change, which is carried out once it has enough signatures. Idempotent.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignChange {
+    /// A `ChangeRequest`, encoded.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub request: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub signature: ::core::option::Option<Signature>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SignChangeReply {
+    #[prost(message, optional, tag = "1")]
+    pub change: ::core::option::Option<SignedChange>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SignedChange {
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub request: ::prost::bytes::Bytes,
+    #[prost(message, repeated, tag = "3")]
+    pub signatures: ::prost::alloc::vec::Vec<Signature>,
+    /// The entry of the log that carried it out; 0 before.
+    #[prost(uint64, tag = "4")]
+    pub done_index: u64,
+    #[prost(bool, tag = "5")]
+    pub is_rejected: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListChanges {}
+/// The changes that wait for a second signature, by number.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListChangesReply {
+    #[prost(message, repeated, tag = "1")]
+    pub changes: ::prost::alloc::vec::Vec<SignedChange>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RejectChange {
+    #[prost(uint32, tag = "1")]
+    pub number: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RejectChangeReply {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditRecord {
+    /// From 1, without gaps.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(uint64, tag = "2")]
+    pub time_ms: u64,
+    /// Absent for acts of the cluster itself.
+    #[prost(message, optional, tag = "3")]
+    pub actor: ::core::option::Option<Holder>,
+    #[prost(string, tag = "4")]
+    pub act: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub detail: ::prost::alloc::string::String,
+    /// The name of the error code; empty when the act was carried out.
+    #[prost(string, tag = "6")]
+    pub refusal: ::prost::alloc::string::String,
+    /// `proto::audit::hash` of the record before.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub previous: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListAudit {
+    /// Records behind this number.
+    #[prost(uint64, tag = "1")]
+    pub after: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListAuditReply {
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<AuditRecord>,
+    /// The number and hash of the newest record.
+    #[prost(uint64, tag = "2")]
+    pub newest: u64,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub newest_hash: ::prost::bytes::Bytes,
+}
+/// A daemon reports the calls that it has served or refused since its last report.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NoteCalls {
+    #[prost(message, repeated, tag = "1")]
+    pub counts: ::prost::alloc::vec::Vec<CallCount>,
+    /// Of metadata servers: the text of an `Alarm`.
+    #[prost(string, tag = "2")]
+    pub alarm: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CallCount {
+    #[prost(message, optional, tag = "1")]
+    pub holder: ::core::option::Option<Holder>,
+    #[prost(string, tag = "2")]
+    pub call: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub is_forbidden: bool,
+    #[prost(uint64, tag = "4")]
+    pub count: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NoteCallsReply {}
+/// Each metadata server answers this from its own state, whether it leads or not.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConfirmDrops {
+    /// At most `limits::WORK_PAGE_MAX`.
+    #[prost(message, repeated, tag = "1")]
+    pub extents: ::prost::alloc::vec::Vec<ExtentName>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExtentName {
+    #[prost(uint32, tag = "1")]
+    pub group: u32,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub extent: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfirmDropsReply {
+    /// For each extent, the stripes to keep: 0 when it is deleted or will never be committed, 2^32 - 1 while it may still be.
+    #[prost(uint32, repeated, tag = "1")]
+    pub stripes_needed: ::prost::alloc::vec::Vec<u32>,
+    #[prost(uint64, repeated, tag = "2")]
+    pub voters: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CertificateRequest {
+    #[prost(oneof = "certificate_request::Request", tags = "1, 2")]
+    pub request: ::core::option::Option<certificate_request::Request>,
+}
+/// Nested message and enum types in `CertificateRequest`.
+pub mod certificate_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Request {
+        /// Under `Statement::Renewal`.
+        #[prost(message, tag = "1")]
+        Renewal(super::Signature),
+        #[prost(message, tag = "2")]
+        Join(super::JoinRequest),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinRequest {
+    /// As in the token: `node/7`.
+    #[prost(string, tag = "1")]
+    pub identity: ::prost::alloc::string::String,
+    /// A SubjectPublicKeyInfo in DER.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub public_key: ::prost::bytes::Bytes,
+    /// HMAC-SHA-256 of the public key, with the secret of the token.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub proof: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CertificateReply {
+    #[prost(string, tag = "1")]
+    pub certificate_pem: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub ca_pem: ::prost::alloc::string::String,
+    /// Empty when a certificate was issued.
+    #[prost(string, tag = "3")]
+    pub refusal: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogId {
@@ -2958,7 +3525,7 @@ pub struct Request {
     pub payload_bytes: u64,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104"
+        tags = "20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -3091,6 +3658,31 @@ pub mod request {
         RaftHandOver(super::RaftHandOver),
         #[prost(message, tag = "104")]
         RaftJoin(super::RaftJoin),
+        /// Protection of stored data.
+        #[prost(message, tag = "140")]
+        SetLock(super::SetLock),
+        #[prost(message, tag = "141")]
+        SetBucketLock(super::SetBucketLock),
+        #[prost(message, tag = "142")]
+        FindDeleted(super::FindDeleted),
+        #[prost(message, tag = "143")]
+        Undelete(super::Undelete),
+        #[prost(message, tag = "144")]
+        Witness(super::Witness),
+        #[prost(message, tag = "145")]
+        WitnessDisks(super::WitnessDisks),
+        #[prost(message, tag = "146")]
+        SignChange(super::SignChange),
+        #[prost(message, tag = "147")]
+        ListChanges(super::ListChanges),
+        #[prost(message, tag = "148")]
+        RejectChange(super::RejectChange),
+        #[prost(message, tag = "149")]
+        ListAudit(super::ListAudit),
+        #[prost(message, tag = "150")]
+        NoteCalls(super::NoteCalls),
+        #[prost(message, tag = "151")]
+        ConfirmDrops(super::ConfirmDrops),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3101,12 +3693,12 @@ pub struct Response {
     /// Cluster time of the answering metadata server, milliseconds since 1970; 0 from storage nodes.
     #[prost(uint64, tag = "2")]
     pub cluster_time_ms: u64,
-    /// Another number than before: the list of metadata servers has changed, and `ClusterInfo` gives it. 0 where that is unknown.
+    /// Another number than before: `ClusterInfo` has other servers or revocations. 0 where that is unknown.
     #[prost(uint64, tag = "3")]
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104"
+        tags = "10, 20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -3236,6 +3828,30 @@ pub mod response {
         RaftHandOver(super::RaftHandOverReply),
         #[prost(message, tag = "104")]
         RaftJoin(super::RaftJoinReply),
+        #[prost(message, tag = "140")]
+        SetLock(super::SetLockReply),
+        #[prost(message, tag = "141")]
+        SetBucketLock(super::SetBucketLockReply),
+        #[prost(message, tag = "142")]
+        FindDeleted(super::FindDeletedReply),
+        #[prost(message, tag = "143")]
+        Undelete(super::UndeleteReply),
+        #[prost(message, tag = "144")]
+        Witness(super::WitnessReply),
+        #[prost(message, tag = "145")]
+        WitnessDisks(super::WitnessDisksReply),
+        #[prost(message, tag = "146")]
+        SignChange(super::SignChangeReply),
+        #[prost(message, tag = "147")]
+        ListChanges(super::ListChangesReply),
+        #[prost(message, tag = "148")]
+        RejectChange(super::RejectChangeReply),
+        #[prost(message, tag = "149")]
+        ListAudit(super::ListAuditReply),
+        #[prost(message, tag = "150")]
+        NoteCalls(super::NoteCallsReply),
+        #[prost(message, tag = "151")]
+        ConfirmDrops(super::ConfirmDropsReply),
     }
 }
 /// Why a request was refused or failed. `code` is one of `proto::ErrorCode`.
@@ -3268,9 +3884,12 @@ pub struct Command {
     pub level: u32,
     #[prost(string, tag = "3")]
     pub software: ::prost::alloc::string::String,
+    /// The sender of the request, if the audit records the action.
+    #[prost(message, optional, tag = "4")]
+    pub caller: ::core::option::Option<Holder>,
     #[prost(
         oneof = "command::Action",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55"
     )]
     pub action: ::core::option::Option<command::Action>,
 }
@@ -3349,6 +3968,29 @@ pub mod command {
         Expire(super::Expire),
         #[prost(message, tag = "44")]
         Clear(super::Clear),
+        #[prost(message, tag = "45")]
+        BeginProtection(super::BeginProtection),
+        #[prost(message, tag = "46")]
+        WitnessTime(super::WitnessTime),
+        #[prost(message, tag = "47")]
+        SetLock(super::SetLock),
+        #[prost(message, tag = "48")]
+        SetBucketLock(super::SetBucketLock),
+        #[prost(message, tag = "49")]
+        Undelete(super::Undelete),
+        #[prost(message, tag = "50")]
+        Purge(super::Purge),
+        #[prost(message, tag = "51")]
+        SignChange(super::SignChange),
+        #[prost(message, tag = "52")]
+        RejectChange(super::RejectChange),
+        /// These two check and record the wish. An entry of Raft changes the membership.
+        #[prost(message, tag = "53")]
+        AddMember(super::AddMember),
+        #[prost(message, tag = "54")]
+        RemoveMember(super::RemoveMember),
+        #[prost(message, tag = "55")]
+        NoteCalls(super::NoteCalls),
     }
 }
 /// What every version can read of a `Command`.
@@ -3422,6 +4064,29 @@ pub struct MoveSlot {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Tick {}
+/// The first command at level 2. Later ones have no effect.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginProtection {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub grant_key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub grace_ms: u64,
+}
+/// Lets cluster time go on to the time that a majority of the voters has signed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WitnessTime {
+    #[prost(message, repeated, tag = "1")]
+    pub clocks: ::prost::alloc::vec::Vec<Testimony>,
+    /// The time that has passed on the leader's monotonic clock since the last such command.
+    #[prost(uint64, tag = "2")]
+    pub elapsed_ms: u64,
+}
+/// Hands the oldest deleted versions to the garbage: those whose grace is over, or any with proof that space is short.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Purge {
+    #[prost(message, repeated, tag = "1")]
+    pub full: ::prost::alloc::vec::Vec<Testimony>,
+}
 /// Nothing is left to do. Refused when there is.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EndTask {
@@ -3483,7 +4148,7 @@ pub struct NoteScrub {
 pub struct Outcome {
     #[prost(
         oneof = "outcome::Outcome",
-        tags = "1, 2, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20"
+        tags = "1, 2, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
     )]
     pub outcome: ::core::option::Option<outcome::Outcome>,
 }
@@ -3515,6 +4180,10 @@ pub mod outcome {
         CompleteUpload(super::CompleteUploadReply),
         #[prost(message, tag = "20")]
         CopyObject(super::CopyObjectReply),
+        #[prost(message, tag = "21")]
+        Undelete(super::UndeleteReply),
+        #[prost(message, tag = "22")]
+        SignChange(super::SignChangeReply),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3565,6 +4234,8 @@ pub struct BucketRow {
     pub quota: ::core::option::Option<Quota>,
     #[prost(message, optional, tag = "14")]
     pub clearing: ::core::option::Option<Clearing>,
+    #[prost(message, optional, tag = "15")]
+    pub lock: ::core::option::Option<BucketLock>,
 }
 /// A task deletes the bucket with all that it holds. It has no name any more.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3638,6 +4309,9 @@ pub struct ObjectRow {
     /// When an object became an older version.
     #[prost(uint64, tag = "13")]
     pub replaced_ms: u64,
+    /// In the table `deleted`: when the version was deleted.
+    #[prost(uint64, tag = "14")]
+    pub deleted_ms: u64,
 }
 /// Under (content, 0): how many objects have it. Under (content, end): extents, of which the last ends at this byte.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3769,4 +4443,61 @@ pub struct Totals {
     /// The level that the cluster has reached; absent for the first.
     #[prost(uint32, tag = "17")]
     pub level: u32,
+    /// Rows of `deleted`, and their sizes. None is older than `purged_to_ms`.
+    #[prost(uint64, tag = "18")]
+    pub deleted_versions: u64,
+    #[prost(uint64, tag = "19")]
+    pub deleted_bytes: u64,
+    #[prost(uint64, tag = "20")]
+    pub purged_to_ms: u64,
+    /// The audit has the records behind `audit_dropped`, up to `audit_newest`.
+    #[prost(uint64, tag = "21")]
+    pub audit_dropped: u64,
+    #[prost(uint64, tag = "22")]
+    pub audit_newest: u64,
+    #[prost(bytes = "bytes", tag = "23")]
+    pub audit_hash: ::prost::bytes::Bytes,
+}
+/// One row, from level 2 on.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProtectionRow {
+    #[prost(message, optional, tag = "1")]
+    pub safeguards: ::core::option::Option<Safeguards>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub grant_key: ::prost::bytes::Bytes,
+    /// The latest time that a majority of the voters has signed.
+    #[prost(message, optional, tag = "3")]
+    pub time: ::core::option::Option<Witnessed>,
+    /// The cluster has had several voters, so the word of a single server no longer ends a retention.
+    #[prost(bool, tag = "4")]
+    pub has_several_witnesses: bool,
+    #[prost(uint64, tag = "5")]
+    pub held_back_ms: u64,
+    /// Jumps that were not held back since this retention time.
+    #[prost(uint64, tag = "6")]
+    pub jumps_since_ms: u64,
+    #[prost(uint64, tag = "7")]
+    pub jumps_ms: u64,
+    /// The latest time at which space was short.
+    #[prost(message, optional, tag = "8")]
+    pub full: ::core::option::Option<Witnessed>,
+    #[prost(uint64, repeated, tag = "9")]
+    pub former_members: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint32, tag = "10")]
+    pub next_change: u32,
+    #[prost(message, optional, tag = "11")]
+    pub alarm: ::core::option::Option<Alarm>,
+    /// Of both configurations while the membership changes.
+    #[prost(uint64, repeated, tag = "12")]
+    pub voters: ::prost::alloc::vec::Vec<u64>,
+    /// Retention time never falls, also when time is held back.
+    #[prost(uint64, tag = "13")]
+    pub retention_ms_min: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Witnessed {
+    #[prost(uint64, tag = "1")]
+    pub time_ms: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub testimonies: ::prost::alloc::vec::Vec<Testimony>,
 }

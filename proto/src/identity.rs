@@ -8,7 +8,8 @@ use crate::name::{GatewayName, OperatorName, TenantName};
 
 /// The holder of a certificate.
 ///
-/// Text form, as in the certificate's URI: `meta/1`, `node/3`, `tenant/dijon`, `gateway/s3-1`, `operator/alice`.
+/// Text form, as in the certificate's URI: `meta/1`, `node/3`, `tenant/dijon`, `writer/dijon`, `gateway/s3-1`,
+/// `operator/alice`, `viewer/monitoring`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Identity {
     /// A metadata server.
@@ -21,9 +22,13 @@ pub enum Identity {
     Gateway(GatewayName),
     /// A person who operates the cluster.
     Operator(OperatorName),
+    /// A service that adds and reads objects of a tenant, and neither replaces nor deletes any.
+    Writer(TenantName),
+    /// A person or program that watches the cluster.
+    Viewer(OperatorName),
 }
 
-/// The kind of a certificate's holder.
+/// The kind of a peer on the network. Rights follow the finer [`Access`](crate::calls::Access).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
     /// A metadata server.
@@ -42,8 +47,8 @@ impl Identity {
         match self {
             Self::Meta(_) => Role::Meta,
             Self::Node(_) => Role::Node,
-            Self::Tenant(_) | Self::Gateway(_) => Role::Tenant,
-            Self::Operator(_) => Role::Operator,
+            Self::Tenant(_) | Self::Gateway(_) | Self::Writer(_) => Role::Tenant,
+            Self::Operator(_) | Self::Viewer(_) => Role::Operator,
         }
     }
 }
@@ -56,6 +61,8 @@ impl fmt::Display for Identity {
             Self::Tenant(name) => write!(f, "tenant/{name}"),
             Self::Gateway(name) => write!(f, "gateway/{name}"),
             Self::Operator(name) => write!(f, "operator/{name}"),
+            Self::Writer(name) => write!(f, "writer/{name}"),
+            Self::Viewer(name) => write!(f, "viewer/{name}"),
         }
     }
 }
@@ -70,8 +77,11 @@ impl std::str::FromStr for Identity {
             Some(("tenant", name)) => name.parse().map(Self::Tenant),
             Some(("gateway", name)) => name.parse().map(Self::Gateway),
             Some(("operator", name)) => name.parse().map(Self::Operator),
+            Some(("writer", name)) => name.parse().map(Self::Writer),
+            Some(("viewer", name)) => name.parse().map(Self::Viewer),
             _ => Err(InvalidInput::new(format!(
-                "{text:?} names no holder: expected meta/ID, node/ID, tenant/NAME, gateway/NAME or operator/NAME"
+                "{text:?} names no holder: expected meta/ID, node/ID, tenant/NAME, writer/NAME, gateway/NAME, \
+                 operator/NAME or viewer/NAME"
             ))),
         }
     }

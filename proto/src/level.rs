@@ -8,7 +8,7 @@
 //! | level | software | brings |
 //! | --- | --- | --- |
 //! | 1 | 0.1.0 | everything before levels existed |
-//! | 2 | 0.2.0 | levels themselves, removal of buckets and tenants, S3 properties, packs of small shards |
+//! | 2 | 0.2.0 | levels themselves, removal of buckets and tenants, S3 properties, packs of small shards, protection |
 
 use std::fmt;
 
@@ -25,6 +25,8 @@ impl Level {
     pub const S3: Self = Self(2);
     /// The first level at which small shards share records on disks.
     pub const PACKS: Self = Self(2);
+    /// The first level with object lock, undelete, audit, and the guards against a compromised server.
+    pub const PROTECTION: Self = Self(2);
     /// The newest level that this software knows.
     pub const NEWEST: Self = Self(2);
 

@@ -4,18 +4,26 @@
 //! Incoming messages are parsed into the types of this crate on arrival, and are valid from then on.
 
 pub mod address;
+#[cfg(feature = "crypto")]
+pub mod audit;
 pub mod calls;
+mod change;
 pub mod checksum;
 pub mod error;
 mod expiry;
 pub mod frame;
+#[cfg(feature = "crypto")]
+pub mod grant;
 pub mod hint;
 pub mod id;
 pub mod identity;
 pub mod level;
 pub mod limits;
 pub mod local;
+mod lock;
 pub mod name;
+pub mod serial;
+mod statement;
 pub mod text;
 pub mod time;
 pub mod units;
@@ -33,6 +41,8 @@ pub use level::Level;
 pub use local::LocalGroups;
 pub use name::{BucketName, GatewayName, Label, ObjectKey, OperatorName, ProfileName, TenantName};
 pub use prost;
+pub use serial::Serial;
+pub use statement::Statement;
 pub use text::printable;
 pub use time::Timestamp;
 pub use units::ByteSize;

@@ -100,6 +100,19 @@ pub const CERTIFICATE_WARNING_MS: u64 = 30 * 24 * 60 * 60 * 1000;
 /// Cluster time from a grant to the end of its commits.
 pub const GRANT_MS: u64 = 60 * 60 * 1000;
 
+/// A day.
+pub const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+/// How far cluster time may be ahead of the time that a majority of the metadata servers has signed.
+pub const UNWITNESSED_MS_MAX: u64 = 5 * 60 * 1000;
+/// How long a signed change waits for its approval.
+pub const APPROVAL_MS: u64 = DAY_MS;
+/// Deleted versions may be purged before the end of their grace when disks are this full.
+pub const PURGE_PERCENT: u8 = 80;
+/// Most certificates that can be revoked.
+pub const REVOKED_MAX: usize = 10_000;
+/// Most counts in one report of calls.
+pub const CALL_COUNTS_MAX: usize = 2_048;
+
 const _: () = assert!(SHARD_BYTES_MAX.is_multiple_of(BLOCK_BYTES));
 const _: () = assert!(BLOCK_BYTES.is_multiple_of(SHARD_ALIGN_BYTES));
 const _: () = assert!(SHARD_BYTES_MIN >= BLOCK_BYTES && SHARD_BYTES_DEFAULT <= SHARD_BYTES_MAX);

@@ -49,6 +49,26 @@ pub fn with_causes(error: &(dyn Error + 'static)) -> String {
     text
 }
 
+/// A user's bytes in quotation marks. Everything but printable ASCII and Latin letters is escaped, so no byte can hide or imitate
+/// other text. Unlike `{:?}`, the result does not depend on a version of Unicode.
+pub fn quoted(bytes: impl AsRef<[u8]>) -> String {
+    let mut text = String::from('"');
+    for chunk in bytes.as_ref().utf8_chunks() {
+        for c in chunk.valid().chars() {
+            if matches!(c, '\'' | 'À'..='ž') { text.push(c) } else { text.extend(c.escape_default()) }
+        }
+        text.extend(chunk.invalid().escape_ascii().map(char::from));
+    }
+    text + "\""
+}
+
+/// The bytes that pairs of hexadecimal digits stand for.
+pub fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let digit = |byte: u8| char::from(byte).to_digit(16);
+    let (pairs, []) = text.as_bytes().as_chunks() else { return None };
+    pairs.iter().map(|[high, low]| u8::try_from(digit(*high)? * 16 + digit(*low)?).ok()).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -63,6 +63,23 @@ impl fmt::Display for Timestamp {
     }
 }
 
+/// Milliseconds, written exactly: `3d`, `1h 30m`, `0s`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Period(pub u64);
+
+impl fmt::Display for Period {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (mut rest, mut space) = (self.0, "");
+        for (unit_ms, unit) in [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s"), (1, "ms")] {
+            if rest >= unit_ms {
+                write!(f, "{space}{}{unit}", rest / unit_ms)?;
+                (rest, space) = (rest % unit_ms, " ");
+            }
+        }
+        if self.0 == 0 { f.write_str("0s") } else { Ok(()) }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

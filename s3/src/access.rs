@@ -187,7 +187,7 @@ impl<E: Env> Gateway<E> {
 
     /// Operations on behalf of a client.
     pub fn work(&self, caller: Caller) -> Work<E> {
-        Work { gateway: self.clone(), caller }
+        Work { gateway: self.clone(), caller, asks_bypass: false }
     }
 }
 
@@ -213,6 +213,8 @@ impl Caller {
             Right::Delete => "delete objects from",
             Right::List => "list",
             Right::Configure => "make, remove or change",
+            Right::Lock => "lock objects in",
+            Right::Bypass => "bypass locks in",
         };
         let text = format!(
             "access key {} may not {what} bucket {bucket} there: an operator makes keys that may",
@@ -243,12 +245,18 @@ pub struct Work<E: Env> {
     gateway: Gateway<E>,
     /// The client.
     pub caller: Caller,
+    /// Whether the request asks to override retentions in GOVERNANCE mode.
+    pub asks_bypass: bool,
 }
 
 impl<E: Env> Work<E> {
     /// The host on which the gateway runs.
     pub fn env(&self) -> &E {
         self.gateway.env()
+    }
+
+    pub(crate) fn now(&self) -> proto::Timestamp {
+        self.gateway.0.cluster.now()
     }
 
     pub(crate) fn sealing(&self) -> &SealingKey {

@@ -23,11 +23,15 @@ impl<E: Env> Work<E> {
     /// # Errors
     ///
     /// `BucketAlreadyOwnedByYou`, `AccessDenied`, `InvalidBucketName`.
-    pub async fn create_bucket(&self, name: &str) -> Result<(), Refusal> {
+    pub async fn create_bucket(&self, name: &str, with_lock: bool) -> Result<(), Refusal> {
         check_new_name(name)?;
         let name = bucket_name(name)?;
         self.caller.may(Right::Configure, &name, b"")?;
-        self.tenant().create_new_bucket(&name, self.profile()).await?;
+        if with_lock {
+            self.tenant().create_bucket_with_lock(&name, self.profile()).await?;
+        } else {
+            self.tenant().create_new_bucket(&name, self.profile()).await?;
+        }
         Ok(())
     }
 

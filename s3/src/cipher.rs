@@ -133,12 +133,12 @@ fn part_at(sizes: &[PartSizes], offset: u64) -> Option<(usize, u64, u64)> {
 }
 
 /// The key of a new object, and what is stored of it.
-pub(crate) struct Lock {
+pub(crate) struct DataKey {
     pub(crate) cipher: Cipher,
     pub(crate) encryption: Encryption,
 }
 
-impl Lock {
+impl DataKey {
     /// The encryption parameters that are stored with the shards of a part: its salt, and its offset `from` in the object.
     pub(crate) fn encryption_of(&self, salt: u64, from: u64) -> Bytes {
         Encryption { salts: vec![salt], from, ..self.encryption.clone() }.encode_to_vec().into()
@@ -181,7 +181,11 @@ impl<E: Env> Work<E> {
     }
 
     /// A key for a new object, if it will be encrypted.
-    pub(crate) async fn lock(&self, bucket: &BucketName, wanted: &Wanted) -> Result<Option<Lock>, Refusal> {
+    pub(crate) async fn new_data_key(
+        &self,
+        bucket: &BucketName,
+        wanted: &Wanted,
+    ) -> Result<Option<DataKey>, Refusal> {
         if self.keeps_key(bucket, wanted).await? == Some(false) {
             return Ok(None);
         }
@@ -198,11 +202,11 @@ impl<E: Env> Work<E> {
         let is_customers = matches!(wanted, Wanted::Customer(_));
         let encryption =
             Encryption { sealed_key: sealed_key.ok_or_else(failed)?, is_customers, ..Default::default() };
-        Ok(Some(Lock { cipher: Cipher::new(&key).ok_or_else(failed)?, encryption }))
+        Ok(Some(DataKey { cipher: Cipher::new(&key).ok_or_else(failed)?, encryption }))
     }
 
     /// Opens the key of an object or an upload, if that is encrypted. `own` is the key that the request has.
-    pub(crate) fn unlock(
+    pub(crate) fn cipher_of(
         &self,
         facts: &S3Facts,
         own: Option<&CustomerKey>,

@@ -50,7 +50,7 @@ impl<E: Env> Work<E> {
     pub async fn delete_object(&self, bucket: &str, deletion: &Deletion) -> Result<Deleted, Refusal> {
         let name = bucket_name(bucket)?;
         let (key, version) = self.deletable(&name, deletion)?;
-        let bucket = self.tenant().bucket(name);
+        let bucket = self.bypassing(self.tenant().bucket(name), &key);
         let Some(precondition) = deletion.expected.check(&bucket, &key, version).await? else {
             return Ok(Deleted::default());
         };
@@ -69,7 +69,10 @@ impl<E: Env> Work<E> {
         deletions: &[Deletion],
     ) -> Result<Vec<Result<Deleted, Refusal>>, Refusal> {
         let name = bucket_name(bucket)?;
-        let is_plain = |deletion: &Deletion| deletion.expected == Expected::default();
+        let bypasses = |key: &str| self.asks_bypass && self.may_bypass(&name, key.as_bytes());
+        let is_plain = |deletion: &Deletion| {
+            deletion.expected == Expected::default() && bypasses(&deletion.key) == bypasses("")
+        };
         let parsed: Vec<_> = deletions.iter().map(|deletion| self.deletable(&name, deletion)).collect();
         let together: Vec<(ObjectKey, u64)> = parsed
             .iter()
@@ -77,12 +80,24 @@ impl<E: Env> Work<E> {
             .filter(|(_, deletion)| is_plain(deletion))
             .filter_map(|(parsed, _)| parsed.as_ref().ok().cloned())
             .collect();
-        let mut replies = self.tenant().bucket(name).delete_many(&together).await?.into_iter();
+        let mut replies = self
+            .tenant()
+            .bucket(name.clone())
+            .bypassing_governance(bypasses(""))
+            .delete_many(&together)
+            .await?
+            .into_iter();
         let mut outcomes = Vec::with_capacity(deletions.len());
         for (parsed, deletion) in parsed.into_iter().zip(deletions) {
             outcomes.push(match parsed {
                 Err(refusal) => Err(refusal),
-                Ok(_) if is_plain(deletion) => Ok(deletion.result(&replies.next().unwrap_or_default())),
+                Ok(_) if is_plain(deletion) => match replies.next().unwrap_or_default() {
+                    reply if reply.is_locked => Err(Refusal::new(
+                        Code::AccessDenied,
+                        "a retention or a legal hold protects the version",
+                    )),
+                    reply => Ok(deletion.result(&reply)),
+                },
                 Ok(_) => self.delete_object(bucket, deletion).await,
             });
         }

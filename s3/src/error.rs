@@ -53,6 +53,8 @@ codes! {
     InvalidArgument = 400;
     /// A bucket cannot be called so.
     InvalidBucketName = 400;
+    /// Object lock and the versioning of the bucket do not fit together.
+    InvalidBucketState = 409;
     /// A checksum is none.
     InvalidDigest = 400;
     /// A part was not sent, or is another one.
@@ -63,6 +65,8 @@ codes! {
     InvalidRange = 416;
     /// The request lacks something, or contradicts itself.
     InvalidRequest = 400;
+    /// A default retention is zero or negative.
+    InvalidRetentionPeriod = 400;
     /// Tags break a rule.
     InvalidTag = 400;
     /// A list has too few entries or too many.
@@ -139,6 +143,8 @@ impl From<Error> for Refusal {
             (Some(ErrorCode::NoSuchUpload), _) => Code::NoSuchUpload,
             (Some(ErrorCode::PreconditionFailed), _) => Code::PreconditionFailed,
             (Some(ErrorCode::QuotaExceeded), _) => Code::QuotaExceeded,
+            (Some(ErrorCode::Locked | ErrorCode::ApprovalNeeded), _) => Code::AccessDenied,
+            (Some(ErrorCode::WrongBucketState), _) => Code::InvalidBucketState,
             (Some(ErrorCode::NotEmpty), _) => Code::BucketNotEmpty,
             (Some(ErrorCode::AlreadyExists), _) => Code::BucketAlreadyOwnedByYou,
             (Some(ErrorCode::ClusterFull | ErrorCode::NoLegalPlace), _) => Code::SlowDown,

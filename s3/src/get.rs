@@ -235,7 +235,7 @@ impl<E: Env> Work<E> {
             let version = head.object.info.version;
             asked.conditions.check(&head.object)?;
             let range = asked.range.map_or(Ok(0..head.object.info.size), |range| range.of(&head.object))?;
-            let cipher = self.unlock(&head.object.facts, asked.customer_key.as_ref())?;
+            let cipher = self.cipher_of(&head.object.facts, asked.customer_key.as_ref())?;
             if asked.range.is_some() {
                 stream.narrow(range.clone())?;
             }
@@ -264,7 +264,7 @@ impl<E: Env> Work<E> {
         let head = self.describe(bucket, &asked).await?;
         asked.conditions.check(&head.object)?;
         let range = asked.range.map_or(Ok(0..head.object.info.size), |range| range.of(&head.object))?;
-        self.unlock(&head.object.facts, asked.customer_key.as_ref())?;
+        self.cipher_of(&head.object.facts, asked.customer_key.as_ref())?;
         Ok((head, range))
     }
 

@@ -13,7 +13,7 @@ const ID: &str = "CADOLE";
 /// Named sets of rights.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Preset {
-    /// All rights.
+    /// All rights but the bypass of locks, which no preset has.
     Full,
     /// Read, write, delete and list, as backup tools need them.
     Backup,
@@ -24,7 +24,9 @@ pub enum Preset {
 impl Preset {
     const fn rights(self) -> &'static [Right] {
         match self {
-            Self::Full => &[Right::Read, Right::Write, Right::Delete, Right::List, Right::Configure],
+            Self::Full => {
+                &[Right::Read, Right::Write, Right::Delete, Right::List, Right::Configure, Right::Lock]
+            }
             Self::Backup => &[Right::Read, Right::Write, Right::Delete, Right::List],
             Self::Read => &[Right::Read, Right::List],
         }

@@ -9,7 +9,7 @@
 //! * [`access`]: authentication and grants. [`keys`]: new access keys. [`seal`]: secrets that metadata servers cannot read.
 //!   [`cipher`]: encryption of objects.
 //! * [`digest`]: MD5 and the other checksums, computed beside the put, and compared before anything becomes visible.
-//! * `turns`: how requests share the memory of a gateway. `long`: large objects that come in one request.
+//! * `locks`: object lock. `turns`: how requests share the memory of a gateway. `long`: large objects that come in one request.
 //! * [`put`], [`get`], [`delete`], [`uploads`], [`list`], [`versions`], [`buckets`], [`cors`]: the operations. [`etag`]: what clients compare.
 
 pub mod access;
@@ -23,6 +23,7 @@ pub mod etag;
 pub mod get;
 pub mod keys;
 pub mod list;
+mod locks;
 mod long;
 pub mod put;
 pub mod seal;

@@ -75,22 +75,27 @@ impl<E: Env> Work<E> {
         precondition: Precondition,
         announced: Announced,
     ) -> Result<Done, Refusal> {
-        let lock = self.lock(bucket.name(), &attributes.encryption).await?;
-        let create = CreateUpload { is_hidden: true, ..attributes.upload(lock.as_ref()) };
+        let data_key = self.new_data_key(bucket.name(), &attributes.encryption).await?;
+        let create = CreateUpload { is_hidden: true, ..attributes.upload(data_key.as_ref()) };
         let id = bucket.create_upload(key, create).await?;
         let mut open =
             Open { env: self.env().clone(), bucket: bucket.clone(), key: key.clone(), id: Some(id) };
         let mut size_hint = announced.size;
         let (source, sums) = digested(self.env(), source, announced);
-        let mut source =
-            Encrypted { source, cipher: lock.as_ref().map(|lock| &lock.cipher), salt: 0, offset: 0 };
+        let mut source = Encrypted {
+            source,
+            cipher: data_key.as_ref().map(|data_key| &data_key.cipher),
+            salt: 0,
+            offset: 0,
+        };
         let (clock, mut has_ended, mut first) = (self.env().clock(), false, None);
         let mut parts = Vec::new();
         for number in 1.. {
             let end = clock.now().after(self.limits().part_time);
             let from =
                 source.offset.saturating_sub(first.as_ref().map_or(0, |first: &Bytes| first.len() as u64));
-            let hint_encryption = lock.as_ref().map(|lock| lock.encryption_of(0, from)).unwrap_or_default();
+            let hint_encryption =
+                data_key.as_ref().map(|data_key| data_key.encryption_of(0, from)).unwrap_or_default();
             let piece = Until {
                 source: &mut source,
                 first: first.take(),
@@ -110,7 +115,7 @@ impl<E: Env> Work<E> {
                 break;
             }
         }
-        let encryption = lock.as_ref().map(|lock| lock.encryption.clone());
+        let encryption = data_key.as_ref().map(|data_key| data_key.encryption.clone());
         let facts = S3Facts { encryption, ..sums.await.map_err(PutError::Source)? };
         if parts.len() > 1 {
             info!(parts = parts.len(), "an object came so slowly that it took several parts");

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use client::{Bucket, CreatedVersion, ObjectInfo, Precondition, PutOptions, S3Object, Source};
 use env::Env;
 use proto::limits::{OBJECT_BYTES_MAX, USER_METADATA_BYTES_MAX};
-use proto::wire::{CreateUpload, Right, S3Facts};
+use proto::wire::{CreateUpload, Lock, Right, S3Facts};
 use proto::{ObjectKey, Timestamp};
 
 use crate::access::Work;
-use crate::cipher::{Encrypted, Lock, Wanted};
+use crate::cipher::{DataKey, Encrypted, Wanted};
 use crate::digest::{Announced, digested};
 use crate::error::{Code, Refusal};
 use crate::etag::{self, Matches};
@@ -45,6 +45,8 @@ pub struct Attributes {
     pub storage_class: String,
     /// With which key it is encrypted, if at all.
     pub encryption: Wanted,
+    /// The retention and legal hold that the request asks for.
+    pub lock: Option<Lock>,
 }
 
 impl Attributes {
@@ -59,24 +61,26 @@ impl Attributes {
             headers: facts.headers.clone(),
             tags: facts.tags.clone(),
             storage_class: facts.storage_class.clone(),
+            // A copy does not inherit the lock.
+            lock: None,
         }
     }
 
     /// The object of a copy, with these attributes.
     fn of_copy(self, object: S3Object) -> S3Object {
-        let Self { content_type, user_metadata, headers, tags, storage_class, encryption: _ } = self;
+        let Self { content_type, user_metadata, headers, tags, storage_class, lock, encryption: _ } = self;
         S3Object {
             info: ObjectInfo { content_type, user_metadata, ..object.info },
-            facts: S3Facts { headers, tags, storage_class, ..object.facts },
+            facts: S3Facts { headers, tags, storage_class, lock, ..object.facts },
             ..object
         }
     }
 
     /// An upload of an object with these attributes.
-    pub(crate) fn upload(self, lock: Option<&Lock>) -> CreateUpload {
-        let Self { content_type, user_metadata, headers, tags, storage_class, encryption: _ } = self;
-        let encryption = lock.map(|lock| lock.encryption.clone());
-        let facts = S3Facts { headers, tags, storage_class, encryption, ..Default::default() };
+    pub(crate) fn upload(self, data_key: Option<&DataKey>) -> CreateUpload {
+        let Self { content_type, user_metadata, headers, tags, storage_class, lock, encryption: _ } = self;
+        let encryption = data_key.map(|data_key| data_key.encryption.clone());
+        let facts = S3Facts { headers, tags, storage_class, lock, encryption, ..Default::default() };
         CreateUpload { content_type, user_metadata, s3: Some(facts), ..Default::default() }
     }
 }
@@ -138,6 +142,7 @@ impl<E: Env> Work<E> {
         let key: ObjectKey = key.parse()?;
         let bucket = self.bucket(Right::Write, bucket, key.as_bytes())?;
         check(&attributes, announced.size)?;
+        self.check_new_lock(&bucket, &key, attributes.lock).await?;
         let precondition = precondition(&bucket, &key, &condition).await?;
         let put = if announced.size.is_some_and(|size| size < self.limits().long_bytes) {
             Box::pin(self.put_short(&bucket, &key, source, attributes, precondition, announced)).await
@@ -161,8 +166,8 @@ impl<E: Env> Work<E> {
         precondition: Precondition,
         announced: Announced,
     ) -> Result<Done, Refusal> {
-        let lock = self.lock(bucket.name(), &attributes.encryption).await?;
-        let Attributes { content_type, user_metadata, headers, tags, storage_class, .. } = attributes;
+        let data_key = self.new_data_key(bucket.name(), &attributes.encryption).await?;
+        let Attributes { content_type, user_metadata, headers, tags, storage_class, lock, .. } = attributes;
         let options = PutOptions {
             content_type,
             user_metadata,
@@ -171,12 +176,18 @@ impl<E: Env> Work<E> {
             timeout: None,
         };
         let (source, sums) = digested(self.env(), source, announced);
-        let source = Encrypted { source, cipher: lock.as_ref().map(|lock| &lock.cipher), salt: 0, offset: 0 };
-        let hint_encryption = lock.as_ref().map(|lock| lock.encryption_of(0, 0)).unwrap_or_default();
-        let encryption = lock.as_ref().map(|lock| lock.encryption.clone());
+        let source = Encrypted {
+            source,
+            cipher: data_key.as_ref().map(|data_key| &data_key.cipher),
+            salt: 0,
+            offset: 0,
+        };
+        let hint_encryption =
+            data_key.as_ref().map(|data_key| data_key.encryption_of(0, 0)).unwrap_or_default();
+        let encryption = data_key.as_ref().map(|data_key| data_key.encryption.clone());
         let mut kept = S3Facts::default();
         let facts = async {
-            kept = S3Facts { headers, tags, storage_class, encryption, ..sums.await? };
+            kept = S3Facts { headers, tags, storage_class, lock, encryption, ..sums.await? };
             Ok(Some(kept.clone()))
         };
         let (receipt, versioning) =
@@ -214,6 +225,7 @@ impl<E: Env> Work<E> {
         let key: ObjectKey = to.1.parse()?;
         let source = self.bucket(Right::Read, from.0, object.info.key.as_bytes())?;
         let target = self.bucket(Right::Write, to.0, key.as_bytes())?;
+        self.check_new_lock(&target, &key, attributes.lock).await?;
         let precondition = precondition(&target, &key, &condition).await?;
         let crc32c = object.info.crc32c;
         let key_was_kept = match &object.facts.encryption {

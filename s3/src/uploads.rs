@@ -11,7 +11,7 @@ use proto::wire::{
 use proto::{CommandId, ObjectKey};
 
 use crate::access::Work;
-use crate::cipher::{CustomerKey, Encrypted, Lock};
+use crate::cipher::{CustomerKey, DataKey, Encrypted};
 use crate::digest::{self, Announced, digested};
 use crate::error::{Code, Refusal};
 use crate::etag::{from_hex, hex};
@@ -57,12 +57,13 @@ impl<E: Env> Work<E> {
         let key: ObjectKey = key.parse()?;
         let bucket = self.bucket(Right::Write, bucket, key.as_bytes())?;
         check(&attributes, None)?;
+        self.check_new_lock(&bucket, &key, attributes.lock).await?;
         let (kind, checksum_of_parts) = checksum.unwrap_or((ChecksumKind::Unspecified, false));
-        let lock = self.lock(bucket.name(), &attributes.encryption).await?;
-        let create = attributes.upload(lock.as_ref());
+        let data_key = self.new_data_key(bucket.name(), &attributes.encryption).await?;
+        let create = attributes.upload(data_key.as_ref());
         let facts = create.s3.map(|facts| S3Facts { checksum_kind: kind.into(), checksum_of_parts, ..facts });
         let id = bucket.create_upload(&key, CreateUpload { s3: facts, ..create }).await?;
-        Ok((hex(&id.to_bytes()), lock.map(|lock| lock.encryption)))
+        Ok((hex(&id.to_bytes()), data_key.map(|data_key| data_key.encryption)))
     }
 
     /// Puts a part.
@@ -95,15 +96,17 @@ impl<E: Env> Work<E> {
             return Err(Refusal::new(Code::InvalidArgument, text));
         }
         let created = self.list_parts(named, PARTS_MAX, 1).await?.0;
-        let lock = self.unlock(&created, named.customer_key)?.zip(created.encryption);
-        let lock = lock.map(|(cipher, encryption)| Lock { cipher, encryption });
-        let salt = if lock.is_some() { self.env().rng().u64() } else { 0 };
+        let data_key = self.cipher_of(&created, named.customer_key)?.zip(created.encryption);
+        let data_key = data_key.map(|(cipher, encryption)| DataKey { cipher, encryption });
+        let salt = if data_key.is_some() { self.env().rng().u64() } else { 0 };
         let size = announced.size;
         let (source, sums) = digested(self.env(), source, announced);
-        let source = Encrypted { source, cipher: lock.as_ref().map(|lock| &lock.cipher), salt, offset: 0 };
-        let hint_encryption = lock.as_ref().map(|lock| lock.encryption_of(salt, 0)).unwrap_or_default();
+        let source =
+            Encrypted { source, cipher: data_key.as_ref().map(|data_key| &data_key.cipher), salt, offset: 0 };
+        let hint_encryption =
+            data_key.as_ref().map(|data_key| data_key.encryption_of(salt, 0)).unwrap_or_default();
         let encryption =
-            lock.as_ref().map(|lock| Encryption { salts: vec![salt], ..lock.encryption.clone() });
+            data_key.as_ref().map(|data_key| Encryption { salts: vec![salt], ..data_key.encryption.clone() });
         let mut kept = S3Facts::default();
         let facts = async {
             kept = S3Facts { encryption, ..sums.await? };

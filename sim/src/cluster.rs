@@ -232,6 +232,7 @@ impl Cluster {
         options.raft.election_max = tunables.election_max;
         options.raft.snapshot_every_entries = tunables.snapshot_every;
         options.raft.entries_kept = tunables.snapshot_every;
+        options.first_grace = tunables.grace;
         options.expiry_every = EXPIRY_EVERY;
         options.detection.suspect_after = tunables.suspect_after;
         options.detection.down_after = tunables.down_after;

@@ -8,7 +8,8 @@
 //! Reading order: [`plan`] (the parameters of a seed), [`run`] (the phases), [`cluster`] (machines and daemons),
 //! [`load`] (the clients), [`nemesis`] (the faults and their limits), [`late`] (late and invalid requests), [`oracle`]
 //! (the actual state), [`checkers`] (the promises), [`history`] (linearizability), [`plants`] (bugs that the checkers
-//! must find), [`tap`] (the messages on the network). docs/simulator.md describes how to replay a failure, and how to
+//! must find), [`tap`] (the messages on the network), [`siege`] (runs with a lying server).
+//! docs/simulator.md describes how to replay a failure, and how to
 //! add a fault, a workload and a checker.
 
 pub mod checkers;
@@ -26,6 +27,7 @@ pub mod probes;
 pub mod process;
 pub mod run;
 pub mod scars;
+pub mod siege;
 pub mod speed;
 pub mod tap;
 #[cfg(test)]

@@ -139,6 +139,8 @@ pub struct Tunables {
     pub shard_timeout: Duration,
     /// The most stripes of an extent.
     pub extent_stripes_max: u64,
+    /// How long deleted objects can be restored.
+    pub grace: Duration,
 }
 
 /// The load of the clients.
@@ -273,10 +275,16 @@ impl Plan {
                 timeout: Duration::from_secs(10),
                 shard_timeout: Duration::from_secs(4),
                 extent_stripes_max: u64::MAX,
+                grace: Duration::ZERO,
             },
             seed,
             beyond: false,
         }
+    }
+
+    /// Whether a metadata server lies in this run.
+    pub fn is_siege(&self) -> bool {
+        self.faults.contains_key(&FaultClass::LyingMeta)
     }
 
     /// Number of nodes at the beginning.
@@ -407,6 +415,7 @@ impl Tunables {
             },
             queue_max: [1, 3, 4_096, 4_096][stream.fork("queues").index(4)],
             scrubs_late: stream.fork("hours").chance(50_000),
+            grace: Duration::from_secs([0, 1, 5, 20][stream.fork("grace").index(4)]),
             page_max: [1, 2, 5, 1_000][stream.index(4)],
             extent_stripes_max: [1, 2, 5, u64::MAX][stream.fork("extents").index(4)],
         }
@@ -453,6 +462,9 @@ const MILD_SHARE_PPM: u32 = 600_000;
 /// The smallest share of runs that have each class of operators' tasks, in a million.
 const OPERATOR_SHARE_PPM: u32 = 350_000;
 
+/// The share of runs that are sieges, in a million.
+const SIEGE_PPM: u32 = 100_000;
+
 /// Enables random classes, each with its own interval.
 fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
     let share = [100_000, 300_000, 500_000][stream.index(3)];
@@ -462,7 +474,7 @@ fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
         let (share, pace) =
             if class.is_mild() { (share.max(MILD_SHARE_PPM), pace / 2) } else { (share, pace) };
         let share = if class.is_by_operator() { share.max(OPERATOR_SHARE_PPM) } else { share };
-        if stream.chance(share) {
+        if stream.chance(if class == FaultClass::LyingMeta { SIEGE_PPM } else { share }) {
             faults.insert(class, pace);
         }
     }

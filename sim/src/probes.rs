@@ -167,6 +167,18 @@ pub const ALL: &[(&str, &str)] = &[
     ("a get was given up half-way", "a client had seen enough"),
     ("an operation failed: the metadata service was not available", "during faults that may be"),
     ("a history was too hard to judge", "the linearizability of a key was not decided within its limits"),
+    ("a liar ordered false drops", "of committed extents"),
+    ("a liar sent empty pages", "or pages with shorter extents"),
+    ("a liar invented rebuilds", "of slots that it had moved"),
+    ("a liar proposed future times", "in its entries"),
+    ("a liar deleted all objects", "with a bypass, and their buckets and tenant"),
+    ("a liar had a false source of time", "all clocks went 40 days ahead"),
+    ("a liar forged clocks", "of the other servers"),
+    ("a liar forged approvals", "to end the grace"),
+    ("a liar forged full disks", "to purge early"),
+    ("a liar removed the members", "all but itself"),
+    ("a liar sent an invented snapshot", "which was refused"),
+    ("a cluster recovered from a siege", "all objects were restored and read, without the liar"),
 ];
 
 /// Constant log messages of the production code, each with its rare situation.

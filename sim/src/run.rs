@@ -14,6 +14,8 @@
 //! 7. Wrecks: copies of disks are damaged and served. They must return no wrong bytes, and keep all shards that were
 //!    acknowledged since the damage.
 //! 8. Audit: every object and every disk is read, and everything is checked.
+//!
+//! A run with a lying metadata server has other phases: see [`siege`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +24,7 @@ use simhost::{Stuck, World, WorldOptions};
 
 use crate::cluster::Cluster;
 use crate::verdict::{Kind, Report, millis};
-use crate::{checkers, gateway, late, load, logs, nemesis, plants, probes, tap};
+use crate::{checkers, gateway, late, load, logs, nemesis, plants, probes, siege, tap};
 
 /// Time limit for repairs after the last fault, in virtual time.
 pub const HEALING_LIMIT: Duration = Duration::from_secs(600);
@@ -68,9 +70,13 @@ pub fn run(options: &RunOptions, story: simhost::TraceOutput) -> Report {
     let _logs = logs::into_world(&world);
     world.set_until(options.until.clone());
     let cluster = Cluster::build(&world, plan);
-    tap::install(&cluster);
-    plants::install(&cluster, options.plant.as_deref());
-    let ended = world.run(RUN_LIMIT, phases(cluster.clone(), options.clone()));
+    let ended = if cluster.plan.is_siege() {
+        world.run(RUN_LIMIT, siege::run(cluster.clone(), options.clone()))
+    } else {
+        tap::install(&cluster);
+        plants::install(&cluster, options.plant.as_deref());
+        world.run(RUN_LIMIT, phases(cluster.clone(), options.clone()))
+    };
     judge_end(&cluster, ended);
     let report = report(&cluster, options);
     world.end_of_days();
@@ -85,6 +91,14 @@ pub fn plan_of(options: &RunOptions) -> crate::plan::Plan {
         *pace = PACE.min(*pace);
     }
     plan.faults.retain(|class, _| !options.without.contains(class));
+    if plants::flaw(options.plant.as_deref()).is_some() {
+        plan.faults.insert(nemesis::FaultClass::LyingMeta, PACE);
+    } else if options.plant.is_some() || options.beyond {
+        plan.faults.remove(&nemesis::FaultClass::LyingMeta);
+    }
+    if plan.is_siege() {
+        siege::adapt(&mut plan);
+    }
     if let Some(most) = options.operations_max {
         plan.load.operations_max = plan.load.operations_max.min(most);
     }

@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use placement::Duty;
+use proto::calls::Access;
 use proto::frame::{self, LENGTH_BYTES};
-use proto::identity::Role;
 use proto::wire;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
@@ -206,7 +206,8 @@ impl Wire {
         let broken = asked.fault.clone().filter(|_| is_accepted(&result)).or(again);
         self.told.reply(cluster, sent.from, &asked.call, &result);
         // Replies to operators are not changed, since operators act on them.
-        let is_for_operators = calls::rule(&asked.call).roles == [Role::Operator];
+        let is_for_operators =
+            matches!(calls::rule(&asked.call).roles, [Access::Operator] | [Access::Viewer, Access::Operator]);
         let odd = state.odd_answers.as_ref().filter(|_| !is_for_operators && !cluster.nemesis.is_calm());
         let odd = odd.and_then(|odd| odd.in_place_of(cluster.world.now(), &result));
         let granted = rules::granted_on_failed(&result, &asked.given_up.failed);
@@ -409,7 +410,7 @@ fn is_still_failed(cluster: &Cluster, disk: u32, reason: &str) -> bool {
     known.is_some_and(|disk| disk.duty == Duty::Failed && disk.duty_reason == reason)
 }
 
-fn parse<M: proto::prost::Message + Default>(bytes: &Bytes) -> Option<M> {
+pub(crate) fn parse<M: proto::prost::Message + Default>(bytes: &Bytes) -> Option<M> {
     if bytes.len() < LENGTH_BYTES {
         return None;
     }

@@ -54,6 +54,8 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let dir = tempfile::tempdir()?;
     let cluster = Cluster::start(&bin, dir.path())?;
     shorten_days(&cluster, dir.path())?;
+    // The suite locks objects until the year 2140.
+    run::check(cluster.clusterctl().args(["protect", "longest-retention", "200y", "--yes"]))?;
     let config = dir.path().join("s3tests.conf");
     fs::write(&config, configuration(&cluster, dir.path())?)?;
     let mut pytest = Command::new(&arguments.python);
@@ -124,8 +126,9 @@ fn configuration(cluster: &Cluster, dir: &Path) -> anyhow::Result<String> {
     );
     for (user, tenant) in USERS {
         run::check(cluster.clusterctl().args(["tenant", "create", tenant]).stdout(Stdio::null()))?;
-        let made =
-            run::output(cluster.clusterctl().args(["--json", "--tenant", tenant, "s3", "key", "add"]))?;
+        let made = run::output(
+            cluster.clusterctl().args(["--json", "--tenant", tenant, "s3", "key", "add", "--bypass"]),
+        )?;
         let key: Value = serde_json::from_str(&made)?;
         let day_s = DAY_MS / 1000;
         let field = |name: &str| key[name].as_str().with_context(|| format!("a key without {name}"));

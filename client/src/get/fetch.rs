@@ -145,6 +145,7 @@ impl<E: Env> Fetch<E> {
             first_block: blocks.first,
             blocks: blocks.end - blocks.first,
             digest: false,
+            grant: extent.grant.clone(),
         };
         let left = deadline.since(self.session.env.clock().now());
         if left.as_millis() == 0 {
@@ -199,7 +200,7 @@ async fn next_event<C: Clock, F: Future<Output = Answer>>(
 /// case.
 fn is_stale_answer(error: &CallError, place: &SlotPlace) -> bool {
     match error.code() {
-        Some(ErrorCode::NotMine | ErrorCode::StaleEpoch) => true,
+        Some(ErrorCode::NotMine | ErrorCode::StaleEpoch | ErrorCode::GrantExpired) => true,
         Some(ErrorCode::NoSuchShard) => !place.is_incomplete,
         _ => false,
     }

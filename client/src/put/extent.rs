@@ -71,6 +71,7 @@ pub(super) enum End {
 pub(super) struct ExtentWriter<'a, E: Env> {
     session: &'a Session<E>,
     tag: TenantTag,
+    grant: Bytes,
     id: ExtentId,
     /// The group's epoch at the start. The record of the extent has this epoch.
     epoch: Epoch,
@@ -97,6 +98,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
     pub(super) fn new(
         session: &'a Session<E>,
         tag: TenantTag,
+        grant: Bytes,
         id: ExtentId,
         choice: Choice,
         hints: Hints,
@@ -106,6 +108,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
         Self {
             session,
             tag,
+            grant,
             id,
             epoch: group.epoch,
             limits,
@@ -206,6 +209,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
         let place = self.group.place(slot);
         let name = ShardName { group: self.group.id, extent: self.id, stripe, slot };
         let call = wire::WriteShard {
+            grant: self.grant.clone(),
             shard: Some(name.into()),
             disk: place.disk.0,
             epoch: self.group.epoch.0,

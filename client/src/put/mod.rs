@@ -238,7 +238,7 @@ impl<'a, E: Env> Put<'a, E> {
             let hints = Hints::new(facts, *put_id.get_or_insert(id), begun, before);
             begun += 1;
             let tag = TenantTag::of(self.tenant);
-            let writer = ExtentWriter::new(self.session, tag, id, choice, hints, limits);
+            let writer = ExtentWriter::new(self.session, tag, grant.proof.clone(), id, choice, hints, limits);
             let Written { extent, below_policy, end } = writer.run(&mut stripes, &mut backlog).await?;
             (fruitless, awaits_node_until) =
                 if extent.is_some() { (0, None) } else { (fruitless + 1, awaits_node_until) };
@@ -319,6 +319,7 @@ impl<'a, E: Env> Put<'a, E> {
         };
         Ok(Grant {
             granted: Timestamp::from_millis(reply.granted_ms),
+            proof: reply.grant,
             small_bytes_max: reply.small_bytes_max as usize,
             small_groups: parse(reply.small_groups)?,
             groups: parse(reply.groups)?,

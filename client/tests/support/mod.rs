@@ -260,6 +260,7 @@ impl State {
             small_bytes_max: 65_536,
             small_groups,
             groups,
+            ..Default::default()
         })
     }
 

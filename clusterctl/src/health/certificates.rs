@@ -1,12 +1,10 @@
 //! Certificates that expire soon. Peers refuse new connections with an expired certificate.
 
 use os::issue_command;
-use proto::limits::CERTIFICATE_WARNING_MS;
+use proto::limits::{CERTIFICATE_WARNING_MS, DAY_MS};
 use proto::{Identity, MetaId, NodeId, Timestamp, wire};
 
 use super::Problem;
-
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// Checks the certificates of the daemons that have reported when their certificate expires.
 pub(super) fn certificates(status: &wire::GetStatusReply) -> Vec<Problem> {
@@ -35,9 +33,7 @@ fn problem(holder: &Identity, end_ms: u64, now_ms: u64) -> Option<Problem> {
     let who = match holder {
         Identity::Meta(id) => format!("metadata server {id}"),
         Identity::Node(id) => format!("node {id}"),
-        Identity::Tenant(name) => format!("tenant {name}, which you use,"),
-        Identity::Gateway(name) => format!("gateway {name}, which you use,"),
-        Identity::Operator(name) => format!("operator {name}, which you use,"),
+        own => format!("{}, which you use,", own.to_string().replace('/', " ")),
     };
     let end = Timestamp::from_millis(end_ms);
     let when = match left_ms / DAY_MS {

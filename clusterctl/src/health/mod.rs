@@ -6,6 +6,7 @@
 mod certificates;
 mod known;
 mod problems;
+mod protection;
 
 use proto::wire;
 use serde_json::{Value, json};

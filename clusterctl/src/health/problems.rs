@@ -25,6 +25,7 @@ const MAKE_ROOM: &str = "add disks, then clusterctl rebalance; or delete objects
 pub(crate) fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {
     let mut list = List(Vec::new());
     redundancy(status, &mut list);
+    list.0.extend(super::protection::protection(status));
     members(status, &mut list);
     nodes(status, &mut list);
     twins(status, &mut list);
@@ -536,6 +537,10 @@ mod tests {
         all.members[0].member = Some(wire::Member::default());
         all.nodes[0] = node(1, wire::Health::Down);
         all.disks_held_back = vec![1];
+        let time_ms = all.cluster_time_ms + 1;
+        let alarm = Some(wire::Alarm { time_ms, text: String::new() });
+        all.protection =
+            Some(wire::ProtectionStatus { alarm, held_back_ms: 1, full_ms: time_ms, ..Default::default() });
         all.disks = [(1, 10), (2, 85), (3, 90), (4, 95), (5, 10)].map(|(id, used)| disk(id, used)).to_vec();
         disk_of(&mut all, 0).reason = "silent".into();
         disk_of(&mut all, 4).duty = Duty::Failed.into();

@@ -47,8 +47,8 @@ pub(crate) enum Command {
 /// `BUCKET` or `BUCKET/KEY` on the command line.
 #[derive(Clone, Debug)]
 pub(crate) struct Path {
-    bucket: BucketName,
-    key: String,
+    pub(crate) bucket: BucketName,
+    pub(crate) key: String,
 }
 
 impl std::str::FromStr for Path {
@@ -66,12 +66,12 @@ impl Path {
     /// # Errors
     ///
     /// When the key is empty or too long, or the cluster cannot be reached.
-    async fn object(&self, session: &Session) -> anyhow::Result<(Bucket<Host>, ObjectKey)> {
+    pub(crate) async fn object(&self, session: &Session) -> anyhow::Result<(Bucket<Host>, ObjectKey)> {
         let key = ObjectKey::parse(self.key.clone())?;
         Ok((self.bucket(session).await?, key))
     }
 
-    async fn bucket(&self, session: &Session) -> anyhow::Result<Bucket<Host>> {
+    pub(crate) async fn bucket(&self, session: &Session) -> anyhow::Result<Bucket<Host>> {
         Ok(session.tenant().await?.bucket(self.bucket.clone()))
     }
 
@@ -87,7 +87,7 @@ impl Path {
     }
 
     /// The key as a prefix that ends with a slash; empty for the whole bucket.
-    fn directory(&self) -> String {
+    pub(crate) fn directory(&self) -> String {
         if self.key.is_empty() || self.key.ends_with('/') {
             self.key.clone()
         } else {

@@ -154,12 +154,7 @@ async fn remove_trees(session: &Session, arguments: &Arguments) -> anyhow::Resul
     if objects > 0 {
         let words: Vec<String> = names.iter().map(|name| shell_word(name.trim_end_matches('/'))).collect();
         let command = format!("clusterctl object rm --recursive --yes {}", words.join(" "));
-        ask(
-            session,
-            arguments.yes,
-            &format!("delete {plan} permanently?"),
-            &format!("to delete {plan}: {command}"),
-        )?;
+        ask(session, arguments.yes, &format!("delete {plan}?"), &format!("to delete {plan}: {command}"))?;
     }
     let bar = counter("deleting", objects);
     let (mut tally, mut gone) = (Tally::new(bar.clone()), Gone::default());

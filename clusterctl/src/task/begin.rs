@@ -3,6 +3,7 @@
 use anyhow::bail;
 use client::Admin;
 use os::Host;
+use proto::wire::change_request::Change;
 use proto::{BucketName, ByteSize, DiskId, NodeId, TenantName, printable, wire};
 use serde_json::{Value, json};
 use wire::{Duty, TaskKind};
@@ -11,6 +12,7 @@ use super::watch::watch;
 use super::{Deletion, Long, is_deletion, to_json, unit, what};
 use crate::Session;
 use crate::output::{Format, count, duration, note, size};
+use crate::protect::approval::or_request;
 use crate::question::ask;
 
 /// Drains the disks of a node.
@@ -99,7 +101,21 @@ pub(crate) async fn delete(
     let begin = wire::BeginTask { tenant: tenant.to_string(), bucket, ..of_kind(kind) };
     let Deletion { dry_run, yes, no_wait, .. } = *deletion;
     let long = Long { dry_run, yes, no_wait, limit: None };
-    run(session, begin, &long, "the space on the disks is free within minutes").await
+    let (tenant, bucket) = (begin.tenant.clone(), begin.bucket.clone());
+    let change = match kind {
+        TaskKind::DeleteBucket => {
+            Change::DeleteBucket(wire::DeleteBucket { tenant, bucket, ..Default::default() })
+        }
+        _ => Change::DeleteTenant(wire::DeleteTenant { tenant, ..Default::default() }),
+    };
+    let result = run(
+        session,
+        begin,
+        &long,
+        "the space is free when the grace of the objects is over; `clusterctl protect` shows it",
+    )
+    .await;
+    or_request(session, result, change, yes).await
 }
 
 fn of_kind(kind: TaskKind) -> wire::BeginTask {

@@ -40,7 +40,7 @@ pub(crate) struct Long {
 /// Options to delete a bucket or tenant together with its contents.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Deletion {
-    /// Also delete all objects in it, permanently.
+    /// Also delete all objects in it. They can be restored only during their grace.
     #[arg(long)]
     pub(crate) with_objects: bool,
     /// Only show what would be deleted.

@@ -103,6 +103,7 @@ fn steps(old: &wire::Disk, has_new: bool) -> String {
     }
     lines.push("  4. the new disk registers and gets a new id; this command waits".to_owned());
     lines.push("  5. the cluster restores full redundancy; this command waits".to_owned());
+    lines.push("the old disk keeps its data: destroy its encryption key before it leaves the building (docs/security.md)".to_owned());
     lines.join("\n")
 }
 
@@ -198,6 +199,7 @@ mod tests {
     fn steps_fit_the_disk() {
         let (up, down) = (wire::Health::Up, wire::Health::Down);
         let text = steps(&disk(7, 3, "bay-1", up, Duty::Unspecified), false);
+        assert!(text.contains("destroy its encryption key"), "{text}");
         assert!(text.contains("after step 1") && text.contains("path of bay-1"), "{text}");
         let text = steps(&disk(7, 3, "bay-1", down, Duty::Failed), true);
         assert!(text.contains("now or later") && !text.contains("3. mount"), "{text}");

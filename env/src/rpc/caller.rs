@@ -9,7 +9,7 @@ use bytes::Bytes;
 use proto::limits::PAYLOAD_BYTES_MAX;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Outcome;
-use proto::{ErrorCode, Failure, Remedy, Request, calls, frame, wire};
+use proto::{ErrorCode, Failure, Identity, Remedy, Request, calls, frame, wire};
 
 use super::hello::{Local, Software};
 use super::stream::{Payload, StreamError, read_header};
@@ -45,6 +45,8 @@ pub struct Reply {
     pub members_version: u64,
     /// The peer's software, as its greeting says.
     pub software: Arc<Software>,
+    /// The peer, as its certificate says.
+    pub peer: Identity,
 }
 
 impl Reply {
@@ -236,9 +238,9 @@ impl<E: Env> Caller<E> {
     {
         let name = calls::rule(&call).name;
         let work = async {
-            let Connected { connection, software } = self.connection(target).await?;
+            let connected = self.trusted_connection(target).await?;
             let lost = |error| CallError::Net { address: target.address.clone(), error };
-            let (mut send, recv) = connection.open().await.map_err(lost)?;
+            let (mut send, recv) = connected.connection.open().await.map_err(lost)?;
             let mut sent = send.write(self.header(call, 0, timeout)?).await;
             while sent.is_ok() {
                 sent = match next()? {
@@ -247,7 +249,7 @@ impl<E: Env> Caller<E> {
                 };
             }
             let sent = sent.and_then(|()| send.finish());
-            self.answer(target, software, recv, sent).await
+            self.answer(target, connected, recv, sent).await
         };
         match self.env.clock().timeout(timeout, work).await {
             Ok(reply) => reply,
@@ -266,9 +268,9 @@ impl<E: Env> Caller<E> {
     ) -> Result<Reply, CallError> {
         let payload_bytes = payload.iter().map(|bytes| bytes.len() as u64).sum();
         let header = self.header(call, payload_bytes, timeout)?;
-        let Connected { connection, software } = self.connection(target).await?;
+        let connected = self.trusted_connection(target).await?;
         let lost = |error| CallError::Net { address: target.address.clone(), error };
-        let (mut send, recv) = connection.open().await.map_err(lost)?;
+        let (mut send, recv) = connected.connection.open().await.map_err(lost)?;
         let sending = async {
             send.write(header).await?;
             for bytes in payload {
@@ -277,7 +279,7 @@ impl<E: Env> Caller<E> {
             send.finish()
         };
         let sent = sending.await;
-        self.answer(target, software, recv, sent).await
+        self.answer(target, connected, recv, sent).await
     }
 
     /// Waits for the answer. A peer that refuses a request early stops reading. In this case, the answer of the
@@ -285,11 +287,11 @@ impl<E: Env> Caller<E> {
     async fn answer(
         &self,
         target: &Target,
-        software: Arc<Software>,
+        connected: Connected<E>,
         recv: <ConnectionOf<E> as Connection>::Recv,
         sent: Result<(), NetError>,
     ) -> Result<Reply, CallError> {
-        match self.receive(target, software, recv).await {
+        match self.receive(target, connected, recv).await {
             Ok(reply) => Ok(reply),
             Err(failed @ CallError::Failed(_)) => Err(failed),
             Err(other) => match sent {
@@ -310,7 +312,7 @@ impl<E: Env> Caller<E> {
     async fn receive(
         &self,
         target: &Target,
-        software: Arc<Software>,
+        connected: Connected<E>,
         mut recv: <ConnectionOf<E> as Connection>::Recv,
     ) -> Result<Reply, CallError> {
         let broken = |error| match error {
@@ -334,7 +336,8 @@ impl<E: Env> Caller<E> {
                             error: NetError::Lost(failure.message),
                         }
                     })?;
-                Ok(Reply { result, payload, cluster_time_ms, members_version, software })
+                let (peer, software) = (connected.connection.peer().clone(), connected.software);
+                Ok(Reply { result, payload, cluster_time_ms, members_version, software, peer })
             }
             None => Err(Failure::new(
                 ErrorCode::VersionMismatch,
@@ -342,6 +345,17 @@ impl<E: Env> Caller<E> {
             )
             .into()),
         }
+    }
+
+    async fn trusted_connection(&self, target: &Target) -> Result<Connected<E>, CallError> {
+        let connected = self.connection(target).await?;
+        let serial = connected.connection.peer_serial();
+        if !self.local.trust().is_revoked(serial) {
+            return Ok(connected);
+        }
+        let (address, reason) = (target.address.clone(), format!("certificate {serial} is revoked"));
+        connected.connection.close(&reason);
+        Err(CallError::Net { address: address.clone(), error: NetError::Untrusted { address, reason } })
     }
 
     async fn connection(&self, target: &Target) -> Result<Connected<E>, CallError> {

@@ -6,7 +6,9 @@ use std::sync::{Arc, OnceLock};
 use proto::level::SOFTWARE;
 use proto::{ClusterId, ErrorCode, Failure, InvalidInput, Level, Role, wire};
 
-/// The facts about this process that each greeting contains. All clones refer to the same process.
+use super::{Tally, Trust};
+
+/// The facts about this process that each greeting contains, and its knowledge of peers. All clones refer to the same process.
 #[derive(Clone, Debug)]
 pub struct Local {
     cluster: Arc<OnceLock<ClusterId>>,
@@ -14,6 +16,8 @@ pub struct Local {
     knows: Level,
     /// Daemons that do not know this level are refused.
     required: Arc<AtomicU32>,
+    trust: Arc<Trust>,
+    tally: Arc<Tally>,
 }
 
 /// The software of a peer, as its greeting says.
@@ -39,7 +43,23 @@ impl Local {
 
     /// Creates the facts about a process whose newest level is `knows`.
     pub fn knowing(knows: Level) -> Self {
-        Self { cluster: Arc::default(), knows, required: Arc::new(AtomicU32::new(Level::FIRST.number())) }
+        Self {
+            cluster: Arc::default(),
+            knows,
+            required: Arc::new(AtomicU32::new(Level::FIRST.number())),
+            trust: Arc::default(),
+            tally: Arc::default(),
+        }
+    }
+
+    /// The certificates that this process refuses.
+    pub fn trust(&self) -> &Trust {
+        &self.trust
+    }
+
+    /// The calls that this process has counted for the audit.
+    pub fn tally(&self) -> &Tally {
+        &self.tally
     }
 
     /// Records the cluster of this process. Only the first call sets it.

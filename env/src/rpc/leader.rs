@@ -199,6 +199,7 @@ impl<E: Env> Leader<E> {
         let mut known = self.known();
         match &reply.result {
             Outcome::ClusterInfo(info) => {
+                self.caller.local().trust().learn(info);
                 known.learn_members(info, now);
                 known.members_version = reply.members_version;
                 // Any server answers this call, and the cluster time of that server may lag behind.

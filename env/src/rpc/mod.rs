@@ -15,9 +15,13 @@ mod leader;
 mod server;
 mod stream;
 mod successor;
+mod tally;
+mod trust;
 
 pub use caller::{CallError, Caller, Reply, Target};
 pub use hello::{Local, Software};
 pub use leader::Leader;
 pub use server::{Answer, Handler, Incoming, RecvOf, UNKNOWN_CALL, serve};
 pub use stream::Payload;
+pub use tally::Tally;
+pub use trust::Trust;

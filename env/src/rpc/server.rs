@@ -1,5 +1,6 @@
 //! Answering requests.
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,14 +10,14 @@ use proto::calls::{self, Service};
 use proto::limits::PAYLOAD_BYTES_MAX;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Outcome;
-use proto::{ClusterId, ErrorCode, Failure, Identity, frame, wire};
+use proto::{ClusterId, ErrorCode, Failure, Identity, Serial, frame, wire};
 use tokio::sync::watch;
 use tracing::{Instrument, debug, info_span, warn};
 
 use super::hello::{Local, Software, parse_cluster};
 use super::stream::{Payload, StreamError, read_header};
 use crate::net::{Connection, Listener, SendStream};
-use crate::{Clock, Elapsed, Env, Net, Spawn};
+use crate::{Clock, Elapsed, Env, Lock, Net, Spawn};
 
 /// Time limit for the greeting of a peer, and for the header of a request.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,6 +36,8 @@ pub type RecvOf<E> = <<<E as Env>::Net as Net>::Connection as Connection>::Recv;
 pub struct Incoming<E: Env> {
     /// The identity of the peer, as its certificate says.
     pub peer: Identity,
+    /// The serial number of the peer's certificate.
+    pub peer_serial: Serial,
     /// The cluster that the peer belongs to, as its greeting says.
     pub peer_cluster: Option<ClusterId>,
     /// The peer's software, as its greeting says.
@@ -93,6 +96,8 @@ pub async fn serve<E: Env, H: Handler<E>>(
     let (_serving, ended) = watch::channel(());
     while let Some(connection) = listener.accept().await {
         let serving = Serving {
+            was_revoked: local.trust().is_revoked(connection.peer_serial()),
+            counted: Lock::default(),
             env: env.clone(),
             local: local.clone(),
             handler: handler.clone(),
@@ -121,6 +126,10 @@ struct Serving<E: Env, H> {
     handler: H,
     connection: <E::Net as Net>::Connection,
     ended: watch::Receiver<()>,
+    /// Whether the peer's certificate was revoked before this connection began.
+    was_revoked: bool,
+    /// The calls that a metadata server has made on this connection.
+    counted: Lock<BTreeSet<&'static str>>,
 }
 
 impl<E: Env, H: Handler<E>> Serving<E, H> {
@@ -155,6 +164,10 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
         // `_connected` is dropped with this future. Each request waits for that.
         let (_connected, gone) = watch::channel(());
         while let Ok((send, recv)) = self.connection.accept().await {
+            if !self.was_revoked && self.local.trust().is_revoked(self.connection.peer_serial()) {
+                // The peer connects again. Then it shows a new certificate, or learns why it is refused.
+                return self.connection.close("the certificate is revoked");
+            }
             let (serving, greeted) = (self.clone(), greeted.clone());
             let mut gone = gone.clone();
             let task = async move {
@@ -235,7 +248,11 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
         let peer = self.connection.peer().clone();
         // The cluster may have reached another level since the greeting.
         self.local.accept(&peer_software, peer.role())?;
-        if let Err(failure) = calls::authorize(&peer, &call) {
+        let peer_serial = self.connection.peer_serial().clone();
+        let allowed =
+            self.local.trust().check(&peer, &peer_serial).and_then(|()| calls::authorize(&peer, &call));
+        self.count(calls::rule(&call).name, allowed.is_err());
+        if let Err(failure) = allowed {
             warn!(error = %failure, "call refused");
             return Err(failure);
         }
@@ -247,7 +264,23 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
         }
         let timeout = Duration::from_millis(request.timeout_ms);
         let payload = Payload::new(recv, request.payload_bytes);
-        Ok(Incoming { peer, peer_cluster, peer_software, call, timeout, payload })
+        Ok(Incoming { peer, peer_serial, peer_cluster, peer_software, call, timeout, payload })
+    }
+
+    /// Counts for the audit all forbidden calls and all calls of operators. Metadata servers call all the time, so only their
+    /// first call of each kind on a connection counts.
+    fn count(&self, call: &'static str, is_forbidden: bool) {
+        let peer = self.connection.peer();
+        let counts = match peer {
+            Identity::Meta(_) => self.counted.lock().insert(call),
+            Identity::Operator(_) => true,
+            _ => is_forbidden,
+        };
+        if counts {
+            self.local
+                .tally()
+                .add((peer.clone(), self.connection.peer_serial().clone(), call, is_forbidden), 1);
+        }
     }
 }
 

@@ -128,6 +128,7 @@ mod tests {
             members: [(1, "a:1"), (2, "b:1")]
                 .map(|(id, address)| wire::Member { id, address: address.into(), voter: true })
                 .to_vec(),
+            ..Default::default()
         };
         let after = |leader_id, taken_for| successor_of("a:1", taken_for, "c:1", &info(leader_id));
         assert_eq!(after(2, AskedAs::Leader).as_deref(), Some("b:1"));

@@ -171,6 +171,9 @@ macro_rules! describe {
         let tags = i32::try_from(facts.tags.len()).unwrap_or(i32::MAX);
         Output {
             accept_ranges: Some("bytes".to_owned()),
+            object_lock_mode: facts.lock.and_then(crate::api::locks::mode_of),
+            object_lock_retain_until_date: facts.lock.and_then(crate::api::locks::end_of),
+            object_lock_legal_hold_status: facts.lock.and_then(crate::api::locks::hold_of),
             cache_control: header("cache-control"),
             content_disposition: header("content-disposition"),
             content_encoding: header("content-encoding"),

@@ -44,14 +44,18 @@ impl Api {
         let work = self.work(&request).await?;
         let acl = request.input.acl.as_ref().map(dto::BucketCannedACL::as_str);
         requests::check_acl(acl, work.is_public(&request.input.bucket))?;
-        if request.input.object_lock_enabled_for_bucket == Some(true) {
-            return Err(s3_error!(NotImplemented, "this gateway cannot lock objects yet"));
-        }
+        let with_lock = request.input.object_lock_enabled_for_bucket == Some(true);
         let ownership = request.input.object_ownership.as_ref();
         check_ownership(ownership)?;
-        match work.create_bucket(&request.input.bucket).await {
+        match work.create_bucket(&request.input.bucket, with_lock).await {
             // So does S3 in the region that this gateway says it is in.
-            Err(refusal) if refusal.code == Code::BucketAlreadyOwnedByYou => {}
+            Err(refusal) if refusal.code == Code::BucketAlreadyOwnedByYou => {
+                // The client must not take a bucket without object lock for one with it.
+                if with_lock && work.head_bucket(&request.input.bucket).await.map_err(refused)?.lock.is_none()
+                {
+                    return Err(refused(refusal));
+                }
+            }
             created => created.map_err(refused)?,
         }
         if ownership.is_some() {

@@ -5,6 +5,7 @@ mod buckets;
 mod expiry;
 mod guards;
 mod listings;
+mod locks;
 mod objects;
 mod operations;
 mod requests;

@@ -131,13 +131,17 @@ impl Api {
         let (bucket, key) = (input.bucket, input.key);
         let key_md5 = input.sse_customer_key_md5.clone();
         let own = attributes!(input);
-        let attributes = if replaces_metadata || replaces_tags || own.encryption != Wanted::AsBucket {
+        let attributes = if replaces_metadata
+            || replaces_tags
+            || own.lock.is_some()
+            || own.encryption != Wanted::AsBucket
+        {
             let head = work.describe(&from_bucket, &from).await.map_err(refused)?;
             let old = Attributes::of(&head.object);
             let tags = if replaces_tags { own.tags.clone() } else { old.tags.clone() };
             let is_asked = own.encryption != Wanted::AsBucket;
             let encryption = if is_asked { own.encryption.clone() } else { old.encryption.clone() };
-            Some(Attributes { tags, encryption, ..if replaces_metadata { own } else { old } })
+            Some(Attributes { tags, encryption, lock: own.lock, ..if replaces_metadata { own } else { old } })
         } else {
             None
         };
@@ -167,7 +171,8 @@ impl Api {
         &self,
         request: S3Request<dto::DeleteObjectInput>,
     ) -> S3Result<S3Response<dto::DeleteObjectOutput>> {
-        let work = self.work(&request).await?;
+        let mut work = self.work(&request).await?;
+        work.asks_bypass = request.input.bypass_governance_retention == Some(true);
         let input = request.input;
         let expected = Expected {
             etag: input.if_match.map(requests::matches),
@@ -189,7 +194,8 @@ impl Api {
         &self,
         request: S3Request<dto::DeleteObjectsInput>,
     ) -> S3Result<S3Response<dto::DeleteObjectsOutput>> {
-        let work = self.work(&request).await?;
+        let mut work = self.work(&request).await?;
+        work.asks_bypass = request.input.bypass_governance_retention == Some(true);
         let is_checksum =
             |name: &http::HeaderName| name == "content-md5" || name.as_str().starts_with("x-amz-checksum-");
         if !request.headers.keys().any(is_checksum) {

@@ -84,6 +84,13 @@ impl S3 for Api {
         get_object_acl(GetObjectAclInput -> GetObjectAclOutput);
         put_object_acl(PutObjectAclInput -> PutObjectAclOutput);
 
+        get_object_lock_configuration(GetObjectLockConfigurationInput -> GetObjectLockConfigurationOutput);
+        put_object_lock_configuration(PutObjectLockConfigurationInput -> PutObjectLockConfigurationOutput);
+        get_object_retention(GetObjectRetentionInput -> GetObjectRetentionOutput);
+        put_object_retention(PutObjectRetentionInput -> PutObjectRetentionOutput);
+        get_object_legal_hold(GetObjectLegalHoldInput -> GetObjectLegalHoldOutput);
+        put_object_legal_hold(PutObjectLegalHoldInput -> PutObjectLegalHoldOutput);
+
         list_objects(ListObjectsInput -> ListObjectsOutput);
         list_objects_v2(ListObjectsV2Input -> ListObjectsV2Output);
         list_object_versions(ListObjectVersionsInput -> ListObjectVersionsOutput);
@@ -98,7 +105,6 @@ impl S3 for Api {
     }
 
     not_set! {
-        get_object_lock_configuration(GetObjectLockConfigurationInput -> GetObjectLockConfigurationOutput) = ObjectLockConfigurationNotFoundError;
         get_bucket_policy(GetBucketPolicyInput -> GetBucketPolicyOutput) = NoSuchBucketPolicy;
         get_bucket_website(GetBucketWebsiteInput -> GetBucketWebsiteOutput) = NoSuchWebsiteConfiguration;
         get_bucket_replication(GetBucketReplicationInput -> GetBucketReplicationOutput) = ReplicationConfigurationNotFoundError;

@@ -334,6 +334,11 @@ macro_rules! attributes {
             content_type: $input.content_type.unwrap_or_default(),
             user_metadata: $input.metadata.unwrap_or_default().into_iter().collect(),
             headers: headers.collect(),
+            lock: crate::api::locks::of_headers(
+                $input.object_lock_mode,
+                $input.object_lock_retain_until_date,
+                $input.object_lock_legal_hold_status,
+            )?,
             tags: requests::tags($input.tagging.as_deref())?,
             storage_class: $input.storage_class.map(|class| class.as_str().to_owned()).unwrap_or_default(),
             encryption: requests::wanted(
@@ -346,12 +351,9 @@ macro_rules! attributes {
 }
 pub(super) use attributes;
 
-/// Refuses object lock and access lists, which the gateway does not support.
+/// Refuses access lists, which the gateway does not support.
 macro_rules! check_promises {
     ($work:ident, $input:ident) => {
-        if $input.object_lock_mode.is_some() || $input.object_lock_legal_hold_status.is_some() {
-            return Err(s3_error!(InvalidRequest, "Bucket is missing Object Lock Configuration"));
-        }
         let is_public = $work.is_public(&$input.bucket);
         requests::check_acl($input.acl.as_ref().map(dto::ObjectCannedACL::as_str), is_public)?;
     };

@@ -5,9 +5,32 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use env::{Lock, Monotonic};
+use env::{Clock, Lock, Monotonic};
 use proto::Timestamp;
+
+/// Keeps a source of time from setting the wall clock of a running server far ahead.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SteadyClock {
+    wall: Timestamp,
+    at: Monotonic,
+}
+
+impl SteadyClock {
+    /// The most that the wall clock may gain on the monotonic clock, besides a thousandth for drift.
+    const LEAD_MAX: Duration = Duration::from_hours(24);
+
+    pub(crate) fn start(clock: &impl Clock) -> Self {
+        Self { wall: clock.wall(), at: clock.now() }
+    }
+
+    /// The wall clock, as far as the time since the start makes it credible.
+    pub(crate) fn wall(self, clock: &impl Clock) -> Timestamp {
+        let elapsed = clock.now().since(self.at);
+        clock.wall().min(self.wall.after(elapsed + elapsed / 1000 + Self::LEAD_MAX))
+    }
+}
 
 /// Wall clocks of other members, and when they were received. Clones share one set.
 #[derive(Clone, Debug, Default)]

@@ -67,8 +67,13 @@ mod tests {
     #[test]
     fn golden_head() {
         let raise = Action::RaiseLevel(wire::RaiseLevel { level: 2 });
-        let command =
-            wire::Command { proposed_ms: 1, level: 2, software: "cadole 0.2.0".into(), action: Some(raise) };
+        let command = wire::Command {
+            proposed_ms: 1,
+            level: 2,
+            software: "cadole 0.2.0".into(),
+            action: Some(raise),
+            ..Default::default()
+        };
         let golden = b"\x08\x01\x10\x02\x1a\x0ccadole 0.2.0\xf2\x01\x02\x08\x02";
         assert_eq!(encoded(&command).escape_ascii().to_string(), golden.escape_ascii().to_string());
         let tick =

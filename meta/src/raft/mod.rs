@@ -14,6 +14,7 @@ mod core;
 pub mod encoding;
 pub mod flush_times;
 mod flusher;
+pub(crate) mod guard;
 pub(crate) mod handle;
 pub mod inspect;
 pub mod level;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use env::rpc::{Caller, Payload, RecvOf};
@@ -11,15 +12,17 @@ use openraft::errors::{
     ClientWriteError, Fatal, ForwardToLeader, InitializeError, LinearizableReadError, RaftError,
 };
 use openraft::metrics::RaftServerMetrics;
-use openraft::raft::TransferLeaderRequest;
+use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest};
 use openraft::storage::Snapshot;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{ChangeMembers, Config, Instant, RaftMetrics, SnapshotPolicy};
 use proto::{Detail, ErrorCode, Failure, Identity, InvalidInput, MetaId, Timestamp, wire};
 
+use super::clocks::SteadyClock;
 use super::core::Core;
 use super::encoding;
 use super::flush_times::FlushTimes;
+use super::guard::Guard;
 use super::handle::User;
 use super::log::LogStore;
 use super::machine::StateMachine;
@@ -61,6 +64,8 @@ pub struct Node<E: DaemonEnv> {
     /// How long a leader considers itself the leader without answers from a majority.
     silence_max: Duration,
     read_index: ReadIndex,
+    guard: Arc<Guard<E>>,
+    steady: SteadyClock,
 }
 
 impl<E: DaemonEnv> Clone for Node<E> {
@@ -75,6 +80,8 @@ impl<E: DaemonEnv> Clone for Node<E> {
             flush_times: self.flush_times.clone(),
             silence_max: self.silence_max,
             read_index: self.read_index.clone(),
+            guard: self.guard.clone(),
+            steady: self.steady,
         }
     }
 }
@@ -124,14 +131,16 @@ impl<E: DaemonEnv> Node<E> {
         let clock = env.clock().clone();
         let flush_times = FlushTimes::new(move || clock.now());
         let log = LogStore::open(env.spawn(), &root, flush_times.clone())?;
-        let machine = StateMachine::open(env.kvs().clone(), root, user).await?;
+        let machine = StateMachine::open(env.kvs().clone(), root.clone(), user).await?;
+        let guard = Arc::new(Guard::new(env.clone(), id, root, machine.replica().clone()));
+        let steady = SteadyClock::start(env.clock());
         let append_timeout = timings.election_min.max(Duration::from_secs(1));
         let network = Network::new(id, env.clone(), caller, peers.clone(), append_timeout);
         let core = Core::start(env.clone(), id.0, config, network, log.clone(), machine.clone()).await?;
         // Followers elect another leader after a shorter time than this.
         let silence_max = timings.election_max.saturating_mul(2);
         let read_index = ReadIndex::default();
-        Ok(Self { env, id, core, log, machine, peers, flush_times, silence_max, read_index })
+        Ok(Self { env, id, core, log, machine, peers, flush_times, silence_max, read_index, guard, steady })
     }
 
     /// The state, for questions.
@@ -148,13 +157,27 @@ impl<E: DaemonEnv> Node<E> {
         Standing { term: metrics.current_term, leader, leads }
     }
 
-    /// The wall clock: the median clock of the members on the leader, and this server's own clock elsewhere.
+    pub(crate) fn guard(&self) -> &Guard<E> {
+        &self.guard
+    }
+
+    /// The wall clock. On the leader this is the median clock, as far as cluster time may follow it now.
     pub fn wall(&self) -> Timestamp {
-        let clock = self.env.clock();
-        let own = clock.wall();
         if !self.standing().leads {
-            return own;
+            return self.own_wall();
         }
+        let median = self.median_wall();
+        self.replica().live().machine().limit_time(median)
+    }
+
+    /// This server's own wall clock.
+    pub(crate) fn own_wall(&self) -> Timestamp {
+        self.steady.wall(self.env.clock())
+    }
+
+    /// The median clock of the voters, as the leader knows it.
+    pub(crate) fn median_wall(&self) -> Timestamp {
+        let (clock, own) = (self.env.clock(), self.own_wall());
         let metrics = self.core.metrics();
         let members = metrics.borrow_watched().membership_config.clone();
         self.peers.clocks.median(own, clock.now(), members.voter_ids().filter(|id| *id != self.id.0))
@@ -528,9 +551,21 @@ impl<E: DaemonEnv> Node<E> {
     /// As [`on_vote`](Self::on_vote).
     pub async fn on_append(&self, request: wire::RaftAppend) -> Result<wire::RaftAppendReply, Failure> {
         self.check_target(request.target)?;
-        let request = encoding::parse_append_request(request)?;
-        let reply = self.core.ask(|raft| raft.append_entries(request)).await;
-        let wall_ms = self.env.clock().wall().as_millis();
+        let mut request = encoding::parse_append_request(request)?;
+        let admitted = self.guard.admit(request.vote.leader_id.voted_for, &request.entries)?;
+        let is_cut = admitted < request.entries.len();
+        request.entries.truncate(admitted);
+        let last = request.entries.last().map(|entry| entry.log_id);
+        let reply = match self.core.ask(|raft| raft.append_entries(request)).await {
+            Ok(AppendEntriesResponse::Success) if is_cut => {
+                let waits = || {
+                    Failure::new(ErrorCode::Unavailable, "a change of voters waits for the entries before it")
+                };
+                Ok(AppendEntriesResponse::PartialSuccess(Some(last.ok_or_else(waits)?)))
+            }
+            reply => reply,
+        };
+        let wall_ms = self.own_wall().as_millis();
         let Report { certificate_end_ms, flush_ms } = self.report();
         let reply = reply.map(|reply| wire::RaftAppendReply {
             wall_ms,
@@ -562,6 +597,7 @@ impl<E: DaemonEnv> Node<E> {
         let meta = encoding::parse_snapshot_meta(request.last_log_id.as_ref(), request.membership)?;
         tracing::info!(snapshot = request.snapshot_id, %meta, "receiving a snapshot");
         let spare = transfer::receive::<E>(self.machine.spares(), payload).await?;
+        self.guard.admit_snapshot(vote.leader_id.voted_for, &meta, &spare).await?;
         self.log_flushed().await?;
         let snapshot = Snapshot { meta, snapshot: SnapshotData { source: Source::Received(spare) } };
         let reply = self.core.ask(|raft| raft.install_full_snapshot(vote, snapshot)).await;

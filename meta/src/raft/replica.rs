@@ -99,6 +99,10 @@ impl<K: Kv> Live<K> {
         self.machine.level()
     }
 
+    pub(crate) fn machine(&self) -> &Machine {
+        &self.machine
+    }
+
     pub(crate) fn meta(&self) -> &SnapshotMeta {
         &self.meta
     }
@@ -109,6 +113,8 @@ impl<K: Kv> Live<K> {
         let mut last_log_id = self.meta.last_log_id;
         let mut membership = None;
         for Entry { log_id, payload } in entries {
+            let changes_voters =
+                matches!(payload, EntryPayload::Membership(_)) || !self.machine.is_protected();
             let outcome = match payload {
                 EntryPayload::Blank => wire::Outcome::default(),
                 EntryPayload::Normal(proposal) => {
@@ -120,6 +126,10 @@ impl<K: Kv> Live<K> {
                     wire::Outcome::default()
                 }
             };
+            if changes_voters {
+                let voters = voters_of(membership.as_ref().unwrap_or(&self.meta.last_membership));
+                self.machine.follow_voters(&*self.kv, log_id.index, voters, &mut pending)?;
+            }
             last_log_id = Some(log_id);
             outcomes.push(Applied(outcome));
         }
@@ -172,6 +182,11 @@ impl<K: Snapshots> Replica<K> {
     pub(crate) fn replace(&self, live: Live<K>) -> u64 {
         std::mem::replace(&mut *self.live_mut(), live).number
     }
+}
+
+/// The voters of all configurations, in ascending order.
+pub(crate) fn voters_of(membership: &StoredMembership) -> Vec<u64> {
+    std::collections::BTreeSet::from_iter(membership.voter_ids()).into_iter().collect()
 }
 
 /// The last entry and the membership of a state store or snapshot.

@@ -9,6 +9,7 @@
 //!              "server"               -> id of this server, u64 big endian
 //!              "cluster"              -> id of its cluster, 16 bytes
 //!              "founding"             -> wire::Bootstrap, on the server that founded the cluster
+//!              "voter"                -> nothing, once this server has been a voter
 //!              "state"                -> number n of the current store `state-<n>`, u64 big endian
 //! ```
 //!
@@ -32,6 +33,7 @@ pub(crate) const META: Table = "meta";
 const FORMAT: &[u8] = b"format";
 const SERVER: &[u8] = b"server";
 const CLUSTER: &[u8] = b"cluster";
+const VOTER: &[u8] = b"voter";
 const FOUNDING: &[u8] = b"founding";
 pub(super) const STATE: &[u8] = b"state";
 
@@ -157,6 +159,22 @@ impl<K: Kv> Root<K> {
         batch.put(META, FOUNDING, encoding::bytes(founding));
         self.kv.write(batch)?;
         self.kv.flush().await
+    }
+
+    /// Whether this server has ever been a voter. `is_voter` tells whether it is one now.
+    pub(crate) fn was_voter(&self, is_voter: bool) -> Result<bool, StorageError> {
+        let was = self.kv.get(META, VOTER)?.is_some();
+        if is_voter && !was {
+            // The row is durable before any later entry of the log.
+            let mut batch = Batch::new();
+            batch.put(META, VOTER, Bytes::new());
+            self.kv.write(batch)?;
+        }
+        Ok(was || is_voter)
+    }
+
+    pub(crate) fn local(&self) -> &Local {
+        &self.local
     }
 
     /// Number of the current state store; 0 for a new server.

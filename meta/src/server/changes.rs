@@ -1,23 +1,33 @@
 //! Requests that change something: proposed, committed, applied, answered.
 
-use std::sync::Arc;
-
 use env::{Clock, DaemonEnv};
 use proto::level::SOFTWARE;
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
 use proto::wire::response::Result as Reply;
-use proto::{ErrorCode, Failure, Level, wire};
+use proto::{ErrorCode, Failure, Identity, Level, Serial, wire};
 
 use super::service::{ServerState, Watch};
-use crate::state::{level, refused};
+use crate::state::protect::audit::Act;
+use crate::state::{Machine, level, refused};
+
+/// The certificate with which a request was sent.
+pub(super) struct Sender {
+    pub(super) identity: Identity,
+    pub(super) serial: Serial,
+}
 
 impl<E: DaemonEnv> ServerState<E> {
     /// Proposes the change that a request asks for, and returns its result.
-    pub(super) async fn change(self: &Arc<Self>, action: Action) -> Result<Reply, Failure> {
-        match self.propose_asked(action).await? {
+    pub(super) async fn change(&self, action: Action, sender: &Sender) -> Result<Reply, Failure> {
+        match self.propose_asked(action, sender).await? {
             Outcome::Done(_) => Ok(Reply::ReportWork(wire::ReportWorkReply {})),
-            Outcome::RegisterNode(reply) => Ok(Reply::RegisterNode(reply)),
+            Outcome::RegisterNode(reply) => Ok(Reply::RegisterNode(wire::RegisterNodeReply {
+                grants: self.node.replica().look(Machine::grant_rules),
+                ..reply
+            })),
+            Outcome::Undelete(reply) => Ok(Reply::Undelete(reply)),
+            Outcome::SignChange(reply) => Ok(Reply::SignChange(reply)),
             Outcome::CreateTenant(reply) => Ok(Reply::CreateTenant(reply)),
             Outcome::CreateBucket(reply) => Ok(Reply::CreateBucket(reply)),
             Outcome::CreateProfile(reply) => Ok(Reply::CreateProfile(reply)),
@@ -35,7 +45,11 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     /// Registers a node, if the daemon that asks may be this node.
-    pub(super) async fn register(self: &Arc<Self>, register: wire::RegisterNode) -> Result<Reply, Failure> {
+    pub(super) async fn register(
+        &self,
+        register: wire::RegisterNode,
+        sender: &Sender,
+    ) -> Result<Reply, Failure> {
         let (standing, now) = (self.node.standing(), self.env.clock().now());
         if !standing.leads || !self.node.is_followed() {
             return Err(self.node.not_leader_now());
@@ -44,26 +58,34 @@ impl<E: DaemonEnv> ServerState<E> {
             let Watch { liveness, rivals, .. } = &mut *self.watch(standing.term);
             rivals.admit(machine.map(), liveness, &register, now)
         })?;
-        self.change(Action::RegisterNode(logged(register))).await
+        self.change(Action::RegisterNode(logged(register)), sender).await
     }
 
     /// Proposes a requested change. Refuses it when too many changes wait for their commit.
-    pub(super) async fn propose_asked(&self, action: Action) -> Result<Outcome, Failure> {
+    pub(super) async fn propose_asked(&self, action: Action, sender: &Sender) -> Result<Outcome, Failure> {
         let _room = self.proposals.try_acquire().map_err(|_| {
             Failure::new(ErrorCode::Overloaded, "too many changes wait for their commit: ask again later")
         })?;
-        self.propose(action).await
+        let is_audited = Act::of(&action, matches!(sender.identity, Identity::Operator(_))).is_some()
+            && self.node.replica().look(Machine::is_protected);
+        self.propose_for(action, is_audited.then(|| wire::Holder::new(&sender.identity, &sender.serial)))
+            .await
     }
 
     /// Proposes a requested change whose only result is that it was done.
-    pub(super) async fn do_asked(&self, action: Action) -> Result<(), Failure> {
-        self.propose_asked(action).await.map(drop)
+    pub(super) async fn do_asked(&self, action: Action, sender: &Sender) -> Result<(), Failure> {
+        self.propose_asked(action, sender).await.map(drop)
     }
 
     /// Proposes an action at the present cluster time. An action that is refused when it is applied is an error, too.
     pub(super) async fn propose(&self, action: Action) -> Result<Outcome, Failure> {
+        self.propose_for(action, None).await
+    }
+
+    async fn propose_for(&self, action: Action, caller: Option<wire::Holder>) -> Result<Outcome, Failure> {
         self.node.replica().look(|machine| machine.allows(&action))?;
-        let needed = level::needed(&action);
+        let needed =
+            level::needed(&action).max(if caller.is_some() { Level::PROTECTION } else { Level::FIRST });
         let (level, software) = if needed == Level::FIRST {
             // Servers that do not know levels write commands like this.
             (0, String::new())
@@ -71,7 +93,7 @@ impl<E: DaemonEnv> ServerState<E> {
             (needed.number(), SOFTWARE.to_owned())
         };
         let proposed_ms = self.node.wall().as_millis();
-        let command = wire::Command { proposed_ms, level, software, action: Some(action) };
+        let command = wire::Command { proposed_ms, level, software, caller, action: Some(action) };
         match self.node.propose(&command).await?.outcome {
             Some(Outcome::Failure(failure)) => Err(refused(failure)),
             Some(outcome) => Ok(outcome),

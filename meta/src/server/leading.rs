@@ -11,6 +11,7 @@ use proto::{DiskId, ErrorCode, Failure, wire};
 use tracing::{debug, error, info, warn};
 
 use super::service::{ServerState, Service, Watch};
+use super::witness::SIGN_AFTER_MS;
 use crate::heal::{Ailing, Healer};
 use crate::liveness::Outs;
 use crate::scrub::Noted;
@@ -42,11 +43,16 @@ struct Memory {
 
 /// Runs until the service stops. The memory ends with the leader's term: a new leader starts afresh.
 pub(super) async fn lead<E: DaemonEnv>(service: Service<E>) {
-    let mut term = None;
+    let (mut term, mut trusted) = (None, None);
     let mut memory = Memory::default();
     let mut volumes_due = Monotonic::default();
     while let Some(shared) = service.shared() {
         volumes_due = look_at_volumes(&shared, volumes_due).await;
+        shared.since_witnessed();
+        let version = shared.info_version();
+        if trusted.replace(version) != Some(version) {
+            shared.refresh_trust();
+        }
         let standing = shared.node.standing();
         if !standing.leads {
             term = None;
@@ -105,6 +111,7 @@ async fn round<E: DaemonEnv>(
         };
     }
     shared.node.settle_membership().await?;
+    shared.keep_time(SIGN_AFTER_MS).await?;
     let now = shared.env.clock().now();
     update_health(shared, term).await?;
     let wall = shared.node.wall();
@@ -133,14 +140,20 @@ async fn round<E: DaemonEnv>(
     let actions = actions.map_err(unreadable)?;
     let noted = shared.node.replica().look(|machine| scrubs.next(machine, &shared.watch(term).liveness, now));
     let every = shared.options.expiry_every;
-    let expired =
-        shared.node.replica().read(|_, kv| expiry.next(kv, wall, now, every)).map_err(unreadable)?;
+    let expired = shared
+        .node
+        .replica()
+        .read(|machine, kv| expiry.next(kv, machine.retention_time_at(wall), now, every))
+        .map_err(unreadable)?;
     let deletions = shared.node.replica().look(Machine::deletions);
-    let deletes = !deletions.is_empty();
+    let purge = shared.next_purge(term).await?;
+    // An early purge does not hurry, since disks need time to report the space that it frees.
+    let deletes = !deletions.is_empty() || purge.as_ref().is_some_and(|purge| purge.full.is_empty());
     let (moves, others): (Vec<_>, Vec<_>) = actions
         .into_iter()
         .chain(deletions.into_iter().map(Action::Clear))
         .chain(noted)
+        .chain(purge.map(Action::Purge))
         .chain(expired.map(Action::Expire))
         .partition(|action| matches!(action, Action::MoveSlot(_)));
     for action in others {

@@ -3,7 +3,9 @@
 //! [`service`] answers requests. [`changes`] has the requests that go through the log, [`questions`] those that are answered from
 //! the state, [`operations`] those about the servers themselves, [`tasks`] those about long-running tasks, and [`upgrade`] those
 //! about versions. [`leading`] is the work that the leader does on its own, and [`moved`] keeps the addresses of members right.
+//! [`witness`] collects the signatures that time and early purges need, and [`access`] has revocations, grants and reports of calls.
 
+mod access;
 mod changes;
 mod leading;
 mod moved;
@@ -12,6 +14,7 @@ mod questions;
 mod service;
 mod tasks;
 mod upgrade;
+mod witness;
 
 use std::io;
 use std::sync::{Arc, MutexGuard};
@@ -118,10 +121,12 @@ impl<E: DaemonEnv> Server<E> {
 
         let ending = node.ending();
         let shared = ServerState::new(env.clone(), options, local.clone(), root, node.clone(), caller);
+        shared.refresh_trust();
         let service = Service::new(Arc::new(shared));
         let tasks = vec![
             env.spawn().spawn("meta-serve", serve(env.clone(), local, listener, service.clone())),
             env.spawn().spawn("meta-lead", leading::lead(service.clone())),
+            env.spawn().spawn("meta-audit", access::report_calls(service.clone())),
             env.spawn().spawn("meta-moved", moved::follow_members(service.clone())),
         ];
         let running = Lock::new(Some(Running { tasks, node, closed }));

@@ -9,14 +9,15 @@ use env::{Clock, DaemonEnv, Rng, Spawn};
 use proto::limits::TIMEOUT_MS_MAX;
 use proto::wire::can_stop::Daemons;
 use proto::wire::command::Action;
-use proto::{ClusterId, DiskId, ErrorCode, Failure, InvalidInput, Level, MetaId, NodeId, wire};
-use tokio::sync::oneshot;
+use proto::{ClusterId, DiskId, ErrorCode, Failure, InvalidInput, Level, MetaId, NodeId, Serial, wire};
+use tokio::sync::{OwnedRwLockReadGuard, oneshot};
 use tracing::info;
 use wire::Duty;
 
+use super::changes::Sender;
 use super::service::{ServerState, failed};
 use crate::raft::types::RaftPeer;
-use crate::state::{can_stop, status};
+use crate::state::{Machine, can_stop, status};
 
 /// Time between two checks whether the founding is done.
 const FOUNDING_PAUSE: Duration = Duration::from_millis(50);
@@ -31,7 +32,12 @@ const MEMBERS_MAX: usize = 9;
 
 impl<E: DaemonEnv> ServerState<E> {
     pub(super) fn cluster_info(&self) -> wire::ClusterInfoReply {
+        let (revoked, former_members) = self.node.replica().look(|machine| {
+            (machine.revoked().map(Serial::to_wire).collect(), machine.protection().former_members.clone())
+        });
         wire::ClusterInfoReply {
+            revoked,
+            former_members,
             cluster_id: self.local.cluster().map(ClusterId::to_wire).unwrap_or_default(),
             leader_id: self.node.standing().leader.map_or(0, |leader| leader.0),
             members: self.node.members(),
@@ -132,6 +138,7 @@ impl<E: DaemonEnv> ServerState<E> {
         let applied_index = self.node.applied_index();
         let reply = self.node.replica().read(|machine, kv| {
             let mut reply = status::get_status(machine, kv)?;
+            reply.protection = machine.protection_status();
             let watch = self.watch(standing.term);
             for status in &mut reply.nodes {
                 let Some(id) = status.node.as_ref().map(|node| NodeId(node.id)) else { continue };
@@ -215,6 +222,7 @@ impl<E: DaemonEnv> ServerState<E> {
     pub(super) async fn add_member(
         self: &Arc<Self>,
         request: wire::AddMember,
+        sender: &Sender,
     ) -> Result<wire::AddMemberReply, Failure> {
         check_address(&request.address)?;
         if request.id == 0 {
@@ -223,22 +231,25 @@ impl<E: DaemonEnv> ServerState<E> {
         if !self.node.standing().leads {
             return Err(self.node.not_leader_now());
         }
+        let changing = self.announce(Action::AddMember(request.clone()), sender).await?;
         // Only a server that is not a member yet is invited. A member that does not know its cluster has lost its data.
         if !self.node.members().iter().any(|member| member.id == request.id) {
             self.invite(MetaId(request.id), &request.address).await?;
         }
         let node = self.node.clone();
         let work = async move { node.add_member(MetaId(request.id), request.address).await };
-        self.unbroken(work).await.map(|()| wire::AddMemberReply {})
+        self.unbroken(changing, work).await.map(|()| wire::AddMemberReply {})
     }
 
     pub(super) async fn remove_member(
         self: &Arc<Self>,
         request: wire::RemoveMember,
+        sender: &Sender,
     ) -> Result<wire::RemoveMemberReply, Failure> {
+        let changing = self.announce(Action::RemoveMember(request), sender).await?;
         let node = self.node.clone();
         let work = async move { node.remove_member(MetaId(request.id)).await };
-        self.unbroken(work).await.map(|()| wire::RemoveMemberReply {})
+        self.unbroken(changing, work).await.map(|()| wire::RemoveMemberReply {})
     }
 
     pub(super) async fn transfer_leader(
@@ -250,14 +261,24 @@ impl<E: DaemonEnv> ServerState<E> {
         Ok(wire::TransferLeaderReply {})
     }
 
+    /// Has the state check and record a change of membership. The rule of two persons cannot begin while the result is held.
+    async fn announce(&self, action: Action, sender: &Sender) -> Result<OwnedRwLockReadGuard<()>, Failure> {
+        let changing = self.changing_members.clone().read_owned().await;
+        if self.node.replica().look(Machine::is_protected) {
+            self.do_asked(action, sender).await?;
+        }
+        Ok(changing)
+    }
+
     /// Runs `work` in a task of its own, so that it continues when the caller is gone.
-    async fn unbroken<F>(&self, work: F) -> Result<(), Failure>
+    async fn unbroken<F>(&self, changing: OwnedRwLockReadGuard<()>, work: F) -> Result<(), Failure>
     where
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
         let (sender, result) = oneshot::channel();
         let clock = self.env.clock().clone();
         self.env.spawn().spawn("membership", async move {
+            let _changing = changing;
             if let Ok(result) = clock.timeout(MEMBERSHIP_TIMEOUT, work).await {
                 // The caller may be gone.
                 drop(sender.send(result));

@@ -16,6 +16,7 @@ use crate::options::Throttle;
 use crate::pace::throttle_of;
 use crate::scrub;
 use crate::state::open::{OpenOptions, Opened, open_put};
+use crate::state::protect::{audit, drops, undelete};
 use crate::state::{Error, Machine, access_keys, list, query, quota, take, uploads, versions};
 
 /// Number of substitute groups that are formed at a time, so that writers spread.
@@ -33,6 +34,19 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::GetPlacement(get) => {
                 self.look(|machine| query::get_placement(machine, &get)).await.map(Reply::GetPlacement)
             }
+            Call::ListChanges(_) => {
+                let mut changes: Vec<_> =
+                    self.look(|machine| Ok(machine.waiting_changes().cloned().collect())).await?;
+                changes.sort_by_key(|change| change.number);
+                Ok(Reply::ListChanges(wire::ListChangesReply { changes }))
+            }
+            // Each server answers this question by itself.
+            Call::ConfirmDrops(confirm) => self
+                .node
+                .replica()
+                .read(|machine, kv| drops::confirm_drops(machine, kv, &confirm))
+                .map(Reply::ConfirmDrops)
+                .map_err(failed),
             Call::ListTenants(_) => self.look(query::list_tenants).await.map(Reply::ListTenants),
             Call::GetAccessKey(get) => {
                 self.look(|machine| access_keys::get(machine, &get)).await.map(Reply::GetAccessKey)
@@ -106,6 +120,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 scrubs: scrub::orders(machine, node),
                 level: machine.level().number(),
                 may_register: false,
+                grants: machine.grant_rules(),
             })
         })
     }
@@ -171,6 +186,8 @@ fn answer(machine: &Machine, kv: &impl KvRead, question: &Call) -> Result<Reply,
         Call::ListVersions(list) => versions::list_versions(machine, kv, list).map(Reply::ListVersions),
         Call::ListUploads(list) => uploads::list_uploads(machine, kv, list).map(Reply::ListUploads),
         Call::ListParts(list) => uploads::list_parts(machine, kv, list).map(Reply::ListParts),
+        Call::FindDeleted(find) => undelete::find_deleted(machine, kv, find).map(Reply::FindDeleted),
+        Call::ListAudit(list) => audit::list_audit(machine, kv, list).map(Reply::ListAudit),
         Call::GetCorsRules(get) => query::get_cors_rules(machine, kv, get).map(Reply::GetCorsRules),
         Call::ListGroupExtents(list) => {
             query::list_group_extents(machine, kv, list).map(Reply::ListGroupExtents)

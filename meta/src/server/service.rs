@@ -7,14 +7,17 @@ use std::time::Duration;
 
 use env::rpc::{Answer, CallError, Caller, Handler, Incoming, Local, Payload, RecvOf, Software, Target};
 use env::{DaemonEnv, Expect, Kvs, Lock};
-use proto::calls::Service as ServiceKind;
+use proto::calls::{Service as ServiceKind, forbid_overwrite};
+use proto::limits::UNWITNESSED_MS_MAX;
 use proto::wire::command::Action;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
-use proto::{ClusterId, ErrorCode, Failure, Identity, MetaId, NodeId, wire};
+use proto::{ClusterId, ErrorCode, Failure, Identity, MetaId, NodeId, Timestamp, wire};
 use tokio::sync::{Notify, Semaphore};
 use tracing::{info, warn};
 
+use super::changes::Sender;
+use super::witness::Timekeeping;
 use crate::liveness::Liveness;
 use crate::options::Options;
 use crate::pace::Pace;
@@ -51,6 +54,9 @@ pub(super) struct ServerState<E: DaemonEnv> {
     pub(super) joining: tokio::sync::Mutex<()>,
     /// Held while changes of health are proposed, so that each is proposed once.
     pub(super) updating_health: tokio::sync::Mutex<()>,
+    /// Held for reading by each change of membership.
+    pub(super) changing_members: Arc<tokio::sync::RwLock<()>>,
+    pub(super) timekeeping: Timekeeping,
     /// Notified when nodes report finished work.
     pub(super) work_done: Arc<Notify>,
     watch: Lock<Watch>,
@@ -97,11 +103,23 @@ impl<E: DaemonEnv> Handler<E> for Service<E> {
         ServiceKind::Meta
     }
 
-    async fn handle(&self, incoming: Incoming<E>) -> Result<Answer, Failure> {
+    async fn handle(&self, mut incoming: Incoming<E>) -> Result<Answer, Failure> {
         let stopping = || Failure::new(ErrorCode::Unavailable, "this metadata server is stopping");
         let shared = self.shared().ok_or_else(stopping)?;
-        let result = shared.answer(incoming).await?;
-        let (cluster_time_ms, members_version) = (shared.cluster_time_ms(), shared.node.members_version());
+        let sender = Sender { identity: incoming.peer.clone(), serial: incoming.peer_serial.clone() };
+        let must_be_new = forbid_overwrite(&sender.identity, &mut incoming.call);
+        let mut result = match shared.answer(incoming, &sender).await {
+            Err(failure) if must_be_new && failure.code == ErrorCode::PreconditionFailed => {
+                let text = format!(
+                    "the key has an object, and {} may replace none: take another key",
+                    sender.identity
+                );
+                return Err(Failure::new(ErrorCode::Forbidden, text));
+            }
+            result => result?,
+        };
+        let (cluster_time_ms, members_version) = (shared.cluster_time_ms(), shared.info_version());
+        shared.add_grants(&sender.identity, &mut result, Timestamp::from_millis(cluster_time_ms));
         Ok(Answer { cluster_time_ms, members_version, ..Answer::new(result) })
     }
 
@@ -128,6 +146,8 @@ impl<E: DaemonEnv> ServerState<E> {
             updating_health: tokio::sync::Mutex::default(),
             warned_of_lost_data: AtomicBool::new(false),
             work_done: Arc::default(),
+            changing_members: Arc::default(),
+            timekeeping: Timekeeping::default(),
             watch,
             env,
             options,
@@ -163,14 +183,18 @@ impl<E: DaemonEnv> ServerState<E> {
         *self.watch(term) = Watch::new(term, &self.options);
     }
 
-    async fn answer(self: &Arc<Self>, incoming: Incoming<E>) -> Result<Reply, Failure> {
+    async fn answer(self: &Arc<Self>, incoming: Incoming<E>, sender: &Sender) -> Result<Reply, Failure> {
         let Incoming { peer, peer_cluster, peer_software, call, mut payload, timeout, .. } = incoming;
         match call {
             Call::Bootstrap(_) | Call::ClusterInfo(_) | Call::RaftJoin(_) => {}
             Call::RaftVote(_) | Call::RaftAppend(_) | Call::RaftSnapshot(_) | Call::RaftHandOver(_) => {
                 self.invited()?;
             }
-            _ => self.bootstrapped()?,
+            Call::Witness(_) | Call::ConfirmDrops(_) | Call::Heartbeat(_) => self.bootstrapped()?,
+            _ => {
+                self.bootstrapped()?;
+                self.keep_time(UNWITNESSED_MS_MAX).await?;
+            }
         }
         match call {
             Call::RaftVote(_) | Call::RaftAppend(_) | Call::RaftSnapshot(_) | Call::RaftHandOver(_) => {
@@ -182,21 +206,21 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::ClusterInfo(_) => Ok(Reply::ClusterInfo(self.cluster_info())),
             Call::GetStatus(_) => self.status().await.map(Reply::GetStatus),
             Call::CanStop(request) => self.can_stop(request).await.map(Reply::CanStop),
-            Call::AddMember(request) => self.add_member(request).await.map(Reply::AddMember),
-            Call::RemoveMember(request) => self.remove_member(request).await.map(Reply::RemoveMember),
+            Call::AddMember(request) => self.add_member(request, sender).await.map(Reply::AddMember),
+            Call::RemoveMember(request) => self.remove_member(request, sender).await.map(Reply::RemoveMember),
             Call::TransferLeader(request) => {
                 self.transfer_leader(request, timeout).await.map(Reply::TransferLeader)
             }
 
             Call::GetUpgrade(_) => self.get_upgrade().await.map(Reply::GetUpgrade),
-            Call::FinalizeUpgrade(_) => self.finalize_upgrade().await.map(Reply::FinalizeUpgrade),
+            Call::FinalizeUpgrade(_) => self.finalize_upgrade(sender).await.map(Reply::FinalizeUpgrade),
 
-            Call::CommitObject(request) => self.change(Action::CommitObject(request)).await,
-            Call::DeleteObject(request) => self.change(Action::DeleteObject(request)).await,
-            Call::CreateBucket(request) => self.change(Action::CreateBucket(request)).await,
-            Call::CreateTenant(request) => self.change(Action::CreateTenant(request)).await,
-            Call::CreateProfile(request) => self.change(Action::CreateProfile(request)).await,
-            Call::RegisterNode(request) => self.register(request).await,
+            Call::CommitObject(request) => self.change(Action::CommitObject(request), sender).await,
+            Call::DeleteObject(request) => self.change(Action::DeleteObject(request), sender).await,
+            Call::CreateBucket(request) => self.change(Action::CreateBucket(request), sender).await,
+            Call::CreateTenant(request) => self.change(Action::CreateTenant(request), sender).await,
+            Call::CreateProfile(request) => self.change(Action::CreateProfile(request), sender).await,
+            Call::RegisterNode(request) => self.register(request, sender).await,
             Call::DeleteBucket(_)
             | Call::DeleteTenant(_)
             | Call::SetBucket(_)
@@ -205,23 +229,30 @@ impl<E: DaemonEnv> ServerState<E> {
             | Call::AbortUpload(_)
             | Call::AddAccessKey(_)
             | Call::SetTenant(_)
-            | Call::DeleteAccessKey(_) => self.change_without_result(call).await,
-            Call::DeleteObjects(request) => self.change(Action::DeleteObjects(request)).await,
-            Call::CompleteUpload(request) => self.change(Action::CompleteUpload(request)).await,
-            Call::CopyObject(request) => self.change(Action::CopyObject(request)).await,
+            | Call::SetLock(_)
+            | Call::SetBucketLock(_)
+            | Call::RejectChange(_)
+            | Call::NoteCalls(_)
+            | Call::DeleteAccessKey(_) => self.change_without_result(call, sender).await,
+            Call::Undelete(request) => self.change(Action::Undelete(request), sender).await,
+            Call::SignChange(request) => self.sign_change(request, sender).await,
+            Call::Witness(_) => self.witness().map(Reply::Witness),
+            Call::DeleteObjects(request) => self.change(Action::DeleteObjects(request), sender).await,
+            Call::CompleteUpload(request) => self.change(Action::CompleteUpload(request), sender).await,
+            Call::CopyObject(request) => self.change(Action::CopyObject(request), sender).await,
             // Heartbeats do not go through Raft, since they do not change the state.
             Call::Heartbeat(request) => self.heartbeat(request, peer_software).map(Reply::Heartbeat),
             Call::ReportWork(request) => {
-                let reply = self.change(Action::ReportWork(request)).await?;
+                let reply = self.change(Action::ReportWork(request), sender).await?;
                 self.work_done.notify_one();
                 Ok(reply)
             }
 
-            Call::BeginTask(request) => self.begin_task(request).await.map(Reply::BeginTask),
+            Call::BeginTask(request) => self.begin_task(request, sender).await.map(Reply::BeginTask),
             Call::ListTasks(_) => self.list_tasks().await.map(Reply::ListTasks),
-            Call::SetTask(request) => self.set_task(request).await.map(Reply::SetTask),
-            Call::Undrain(request) => self.undrain(request).await.map(Reply::Undrain),
-            Call::ForgetNode(request) => self.forget_node(request).await.map(Reply::ForgetNode),
+            Call::SetTask(request) => self.set_task(request, sender).await.map(Reply::SetTask),
+            Call::Undrain(request) => self.undrain(request, sender).await.map(Reply::Undrain),
+            Call::ForgetNode(request) => self.forget_node(request, sender).await.map(Reply::ForgetNode),
 
             question => self.ask(question).await,
         }
@@ -234,6 +265,13 @@ impl<E: DaemonEnv> ServerState<E> {
         peer: &Identity,
         payload: &mut Payload<RecvOf<E>>,
     ) -> Result<Reply, Failure> {
+        if let Call::RaftVote(wire::RaftVote { vote, .. })
+        | Call::RaftAppend(wire::RaftAppend { vote, .. })
+        | Call::RaftSnapshot(wire::RaftSnapshot { vote, .. })
+        | Call::RaftHandOver(wire::RaftHandOver { from_leader: vote, .. }) = call
+        {
+            self.node.guard().check_sender(peer, vote)?;
+        }
         match call {
             Call::RaftVote(request) => {
                 self.node.heard_address(peer, &request.address);
@@ -249,7 +287,7 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     /// Carries out a change whose reply holds no result.
-    async fn change_without_result(&self, call: Call) -> Result<Reply, Failure> {
+    async fn change_without_result(&self, call: Call, sender: &Sender) -> Result<Reply, Failure> {
         let (action, reply) = match call {
             Call::DeleteBucket(request) => {
                 (Action::DeleteBucket(request), Reply::DeleteBucket(wire::DeleteBucketReply {}))
@@ -278,9 +316,19 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::DeleteAccessKey(request) => {
                 (Action::DeleteAccessKey(request), Reply::DeleteAccessKey(wire::DeleteAccessKeyReply {}))
             }
+            Call::SetLock(request) => (Action::SetLock(request), Reply::SetLock(wire::SetLockReply {})),
+            Call::SetBucketLock(request) => {
+                (Action::SetBucketLock(request), Reply::SetBucketLock(wire::SetBucketLockReply {}))
+            }
+            Call::RejectChange(request) => {
+                (Action::RejectChange(request), Reply::RejectChange(wire::RejectChangeReply {}))
+            }
+            Call::NoteCalls(request) => {
+                (Action::NoteCalls(request), Reply::NoteCalls(wire::NoteCallsReply {}))
+            }
             _ => return Err(Failure::new(ErrorCode::InvalidRequest, "not a change without a result")),
         };
-        self.do_asked(action).await.map(|_| reply)
+        self.do_asked(action, sender).await.map(|_| reply)
     }
 
     fn bootstrapped(&self) -> Result<(), Failure> {

@@ -6,6 +6,7 @@ use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
 use proto::{DiskId, ErrorCode, Failure, wire};
 
+use super::changes::Sender;
 use super::service::{ServerState, failed};
 use crate::plan::{Fills, plan};
 use crate::state::Machine;
@@ -18,17 +19,18 @@ impl<E: DaemonEnv> ServerState<E> {
     pub(super) async fn begin_task(
         &self,
         mut begin: wire::BeginTask,
+        sender: &Sender,
     ) -> Result<wire::BeginTaskReply, Failure> {
         self.node.linearize().await?;
         let id = &begin.command_id;
         let is_carried_out = || self.node.replica().read(|machine, kv| machine.is_carried_out(kv, id));
         if !begin.dry_run && is_carried_out().map_err(failed)? {
             // The request was carried out before, so the answer is its task as it is now.
-            let task = self.task_of(Action::BeginTask(begin)).await?;
+            let task = self.task_of(Action::BeginTask(begin), sender).await?;
             return Ok(wire::BeginTaskReply { task: Some(task), plan: None });
         }
         if is_deletion(begin.kind()) {
-            return self.begin_deletion(begin).await;
+            return self.begin_deletion(begin, sender).await;
         }
         let fills = self.fills();
         let mut planned =
@@ -58,31 +60,47 @@ impl<E: DaemonEnv> ServerState<E> {
         }
         let counted = planned.plan.as_ref().map(|plan| (plan.slots, plan.bytes)).unwrap_or_default();
         (begin.slots_total, begin.bytes_total) = counted;
-        let task = self.task_of(Action::BeginTask(begin)).await?;
+        let task = self.task_of(Action::BeginTask(begin), sender).await?;
         Ok(wire::BeginTaskReply { task: Some(task), plan: planned.plan })
     }
 
-    async fn begin_deletion(&self, begin: wire::BeginTask) -> Result<wire::BeginTaskReply, Failure> {
+    async fn begin_deletion(
+        &self,
+        begin: wire::BeginTask,
+        sender: &Sender,
+    ) -> Result<wire::BeginTaskReply, Failure> {
         let found = self.node.replica().look(|machine| machine.look_at_deletion(&begin));
-        let (_, slots, bytes) = found.map_err(failed)?;
+        // A deletion that will be refused is proposed, too, so that the audit records it.
+        let task =
+            if begin.dry_run { None } else { Some(self.task_of(Action::BeginTask(begin), sender).await?) };
+        let (_, slots, bytes) =
+            if task.is_some() { found.unwrap_or_default() } else { found.map_err(failed)? };
         let plan = Some(wire::TaskPlan { slots, bytes, ..Default::default() });
-        let task = if begin.dry_run { None } else { Some(self.task_of(Action::BeginTask(begin)).await?) };
         Ok(wire::BeginTaskReply { task, plan })
     }
 
-    pub(super) async fn set_task(&self, set: wire::SetTask) -> Result<wire::SetTaskReply, Failure> {
-        Ok(wire::SetTaskReply { task: Some(self.task_of(Action::SetTask(set)).await?) })
+    pub(super) async fn set_task(
+        &self,
+        set: wire::SetTask,
+        sender: &Sender,
+    ) -> Result<wire::SetTaskReply, Failure> {
+        Ok(wire::SetTaskReply { task: Some(self.task_of(Action::SetTask(set), sender).await?) })
     }
 
-    pub(super) async fn undrain(&self, undrain: wire::Undrain) -> Result<wire::UndrainReply, Failure> {
-        self.do_asked(Action::Undrain(undrain)).await.map(|()| wire::UndrainReply {})
+    pub(super) async fn undrain(
+        &self,
+        undrain: wire::Undrain,
+        sender: &Sender,
+    ) -> Result<wire::UndrainReply, Failure> {
+        self.do_asked(Action::Undrain(undrain), sender).await.map(|()| wire::UndrainReply {})
     }
 
     pub(super) async fn forget_node(
         &self,
         forget: wire::ForgetNode,
+        sender: &Sender,
     ) -> Result<wire::ForgetNodeReply, Failure> {
-        self.do_asked(Action::ForgetNode(forget)).await.map(|()| wire::ForgetNodeReply {})
+        self.do_asked(Action::ForgetNode(forget), sender).await.map(|()| wire::ForgetNodeReply {})
     }
 
     pub(super) async fn list_tasks(&self) -> Result<wire::ListTasksReply, Failure> {
@@ -98,8 +116,8 @@ impl<E: DaemonEnv> ServerState<E> {
         })
     }
 
-    async fn task_of(&self, action: Action) -> Result<wire::Task, Failure> {
-        match self.propose_asked(action).await? {
+    async fn task_of(&self, action: Action, sender: &Sender) -> Result<wire::Task, Failure> {
+        match self.propose_asked(action, sender).await? {
             Outcome::Task(task) => Ok(task),
             _ => Err(Failure::new(ErrorCode::Internal, "a task was answered with something else")),
         }

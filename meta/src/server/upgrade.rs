@@ -12,6 +12,7 @@ use proto::wire::request::Call;
 use proto::{ErrorCode, Failure, Identity, Level, MetaId, NodeId, wire};
 use tracing::info;
 
+use super::changes::Sender;
 use super::service::ServerState;
 
 /// Time for a metadata server to say which software it runs.
@@ -30,7 +31,10 @@ impl<E: DaemonEnv> ServerState<E> {
 
     /// Raises the level that the cluster has reached, once every daemon is ready. When this server proposes the level,
     /// its log refuses all older software before any other server hears of the level: see `Root::write_at`.
-    pub(super) async fn finalize_upgrade(&self) -> Result<wire::FinalizeUpgradeReply, Failure> {
+    pub(super) async fn finalize_upgrade(
+        &self,
+        sender: &Sender,
+    ) -> Result<wire::FinalizeUpgradeReply, Failure> {
         let status = self.get_upgrade().await?;
         let (reached, newest) = (Level::from_wire(status.level), self.local.knows());
         if reached >= newest {
@@ -43,7 +47,7 @@ impl<E: DaemonEnv> ServerState<E> {
             let sentence = format!("the cluster cannot go to level {newest} yet: {}", waits.join("; "));
             return Err(Failure::new(ErrorCode::UpgradeNeeded, sentence));
         }
-        self.propose_asked(Action::RaiseLevel(wire::RaiseLevel { level: newest.number() })).await?;
+        self.propose_asked(Action::RaiseLevel(wire::RaiseLevel { level: newest.number() }), sender).await?;
         info!(level = %newest, "the upgrade is finalized: older software is refused from now on");
         Ok(wire::FinalizeUpgradeReply { level: newest.number() })
     }

@@ -2,12 +2,13 @@
 //! each.
 
 use env::{KvRead, StorageError};
-use proto::{ErrorCode, Failure, wire};
+use proto::{ErrorCode, Failure, Timestamp, wire};
 use wire::command::Action;
 use wire::outcome::Outcome as Answer;
 
 use crate::state::error::{Error, invalid};
 use crate::state::parse::{TIME_MS_MAX, check_age, command_id, is_over};
+use crate::state::protect::audit::Act;
 use crate::state::tx::row;
 use crate::state::{Machine, Pending, Tx, invariants, tables as t};
 
@@ -20,7 +21,7 @@ impl Machine {
     /// Carries out the command at place `index` of the log.
     ///
     /// Reads see `pending` over `kv`. Changes go to `pending`, and to memory. A refusal is an outcome as well, and changes
-    /// nothing but cluster time.
+    /// nothing but cluster time and the audit.
     ///
     /// # Errors
     ///
@@ -39,8 +40,10 @@ impl Machine {
             return Ok(refusal(Failure::new(ErrorCode::InvalidRequest, sentence)));
         }
         let totals = self.totals.clone();
-        self.totals.cluster_time_ms = self.totals.cluster_time_ms.max(command.proposed_ms);
+        let proposed = self.limit_time(Timestamp::from_millis(command.proposed_ms));
+        self.totals.cluster_time_ms = self.totals.cluster_time_ms.max(proposed.as_millis());
         let mut tx = Tx::new(kv, pending, index, self.cluster_time());
+        tx.caller = command.caller;
         self.keep_group_bytes(&mut tx);
         let drops = match &command.action {
             Some(Action::Tick(_)) => DROPPED_PER_TICK,
@@ -66,13 +69,13 @@ impl Machine {
         if !matches!(action, Action::FoundCluster(_) | Action::Tick(_)) {
             self.founded()?;
         }
-        let Some(id) = id_of(&action) else { return self.act(tx, action) };
+        let Some(id) = id_of(&action) else { return self.audited(tx, action) };
         let id = command_id(id)?;
         if let Some(stored) = tx.row::<wire::CommandRow>(t::COMMANDS, &t::command_key(id))? {
             return repeated(&action, stored);
         }
         check_age(id, tx.now)?;
-        let answer = self.act(tx, action);
+        let answer = self.audited(tx, action);
         let outcome = match &answer {
             Ok(answer) => wire::Outcome { outcome: Some(answer.clone()) },
             // The caller takes this refusal for the end of the command, so an earlier attempt that arrives late must not find the
@@ -95,6 +98,22 @@ impl Machine {
     pub(crate) fn is_carried_out(&self, kv: &impl KvRead, id: &[u8]) -> Result<bool, Error> {
         let found: Option<wire::CommandRow> = row(kv, t::COMMANDS, &t::command_key(command_id(id)?))?;
         Ok(found.is_some())
+    }
+
+    /// Carries out an action that needs no second person, and records it or its refusal in the audit.
+    fn audited<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, action: Action) -> Result<Answer, Error> {
+        let caller = tx.caller.clone();
+        let act = Act::of(&action, caller.as_ref().is_some_and(wire::Holder::is_operator));
+        let records_itself = matches!(action, Action::SignChange(_) | Action::NoteCalls(_));
+        let answer = self.check_persons(&action, caller.as_ref()).and_then(|()| self.act(tx, action));
+        match (act, &answer) {
+            (Some(act), Ok(_)) if !records_itself => self.record(tx, caller, act)?,
+            (Some(act), Err(Error::Refused(failure))) if caller.is_some() => {
+                self.record(tx, caller, act.refused(failure.code))?
+            }
+            _ => {}
+        }
+        answer
     }
 
     fn act<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, action: Action) -> Result<Answer, Error> {
@@ -133,6 +152,16 @@ impl Machine {
             Action::SetTenant(set) => self.set_tenant(tx, &set),
             Action::Expire(expire) => self.expire(tx, expire),
             Action::Clear(clear) => self.clear(tx, &clear),
+            Action::BeginProtection(begin) => Ok(self.begin_protection(tx, begin)),
+            Action::WitnessTime(witness) => self.witness_time(tx, witness),
+            Action::SetLock(set) => self.set_lock(tx, &set),
+            Action::SetBucketLock(set) => self.set_bucket_lock(tx, &set),
+            Action::Undelete(undelete) => self.undelete(tx, &undelete),
+            Action::Purge(purge) => self.purge(tx, purge),
+            Action::SignChange(sign) => self.sign_change(tx, sign),
+            Action::RejectChange(reject) => self.reject_change(tx, reject.number),
+            Action::AddMember(_) | Action::RemoveMember(_) => Ok(Answer::Done(true)),
+            Action::NoteCalls(note) => self.note_calls(tx, note),
             Action::Tick(_) => self.expire_uploads(tx).map(|()| Answer::Done(true)),
         }
     }
@@ -180,6 +209,9 @@ fn id_of(action: &Action) -> Option<&[u8]> {
         Action::SetBucket(set) => Some(&set.command_id),
         Action::SetObjectTags(set) => Some(&set.command_id),
         Action::SetTenant(set) => Some(&set.command_id),
+        Action::SetLock(set) => Some(&set.command_id),
+        Action::SetBucketLock(set) => Some(&set.command_id),
+        Action::Undelete(undelete) => Some(&undelete.command_id),
         Action::DeleteAccessKey(delete) => Some(&delete.command_id),
         Action::FoundCluster(_)
         | Action::RegisterNode(_)
@@ -194,6 +226,14 @@ fn id_of(action: &Action) -> Option<&[u8]> {
         | Action::RaiseLevel(_)
         | Action::Expire(_)
         | Action::Clear(_)
+        | Action::BeginProtection(_)
+        | Action::WitnessTime(_)
+        | Action::Purge(_)
+        | Action::SignChange(_)
+        | Action::RejectChange(_)
+        | Action::AddMember(_)
+        | Action::RemoveMember(_)
+        | Action::NoteCalls(_)
         | Action::Tick(_) => None,
     }
 }
@@ -220,6 +260,7 @@ fn repeated(action: &Action, stored: wire::CommandRow) -> Result<Answer, Error> 
         | (Action::DeleteObjects(_), Some(answer @ Answer::DeleteObjects(_)))
         | (Action::CompleteUpload(_), Some(answer @ Answer::CompleteUpload(_)))
         | (Action::CopyObject(_), Some(answer @ Answer::CopyObject(_)))
+        | (Action::Undelete(_), Some(answer @ Answer::Undelete(_)))
         | (Action::BeginTask(_) | Action::SetTask(_), Some(answer @ Answer::Task(_)))
         | (
             Action::Undrain(_)
@@ -232,6 +273,8 @@ fn repeated(action: &Action, stored: wire::CommandRow) -> Result<Answer, Error> 
             | Action::SetBucket(_)
             | Action::SetObjectTags(_)
             | Action::SetTenant(_)
+            | Action::SetLock(_)
+            | Action::SetBucketLock(_)
             | Action::DeleteAccessKey(_),
             Some(answer @ Answer::Done(_)),
         ) => Ok(answer),

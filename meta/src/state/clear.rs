@@ -52,6 +52,7 @@ impl Machine {
         } else {
             vec![self.bucket(&begin.tenant, &begin.bucket)?]
         };
+        rows.iter().try_for_each(|row| self.check_unlocked(row))?;
         let versions = rows.iter().map(|row| row.objects.saturating_add(row.older_versions)).sum();
         let bytes = rows.iter().map(|row| row.bytes.saturating_add(row.older_bytes)).sum();
         Ok((rows.into_iter().map(|row| BucketId(row.id)).collect(), versions, bytes))
@@ -139,7 +140,7 @@ impl Machine {
             let row: wire::ObjectRow = decode(t::OBJECTS, value)?;
             self.count_object(tx, bucket, Some(row.size), None)?;
             tx.delete(t::OBJECTS, key.clone());
-            deleted.add(&row, self.retire(tx, &row)?);
+            deleted.add(&row, self.retire(tx, bucket, &t::object_of(&key)?, &self.release_unlocked(&row)?)?);
             *to = key;
         }
         Ok(())
@@ -160,7 +161,7 @@ impl Machine {
             }
             let row: wire::ObjectRow = decode(t::VERSIONS, value)?;
             let object = t::versioned_object_of(&key)?;
-            deleted.add(&row, self.drop_older(tx, bucket, &object, &row)?);
+            deleted.add(&row, self.drop_older(tx, bucket, &object, &self.release_unlocked(&row)?)?);
             *to = key;
         }
         Ok(())

@@ -39,6 +39,7 @@ impl Machine {
         commit.s3.as_ref().map_or(Ok(()), facts::check)?;
         check_content(&commit)?;
         let bucket = self.bucket(&commit.tenant, &commit.bucket)?;
+        self.check_new_lock(bucket, commit.s3.as_ref())?;
         let (bucket_id, profile) = (BucketId(bucket.id), ProfileId(bucket.profile));
         let found = Found::read(tx, bucket_id, key.as_bytes())?;
         check_precondition(commit.precondition.as_ref(), found.version())?;

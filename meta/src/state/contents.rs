@@ -60,7 +60,7 @@ impl Machine {
 
     /// Moves the extents of a version that is no longer reachable to the garbage, unless another object shares them. Returns the
     /// number of extents that were moved.
-    pub(super) fn retire<K: KvRead>(
+    pub(super) fn discard<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         object: &wire::ObjectRow,
@@ -91,9 +91,10 @@ fn head<K: KvRead>(tx: &Tx<'_, K>, content: &[u8]) -> Result<wire::ContentRow, S
     head.ok_or_else(|| corrupt("the extents of an object are not listed"))
 }
 
-/// A command makes one content at most, so its place in the log serves as the content's id.
+/// The id of a content is the command's place in the log, and a number within the command.
 fn add_content<K: KvRead>(tx: &mut Tx<'_, K>, extents: &[wire::ExtentRef], objects: u32) -> Bytes {
-    let content = Bytes::from([tx.version.0.to_be_bytes(), [0; 8]].concat());
+    let content = Bytes::from([tx.version.0.to_be_bytes(), tx.contents.to_be_bytes()].concat());
+    tx.contents += 1;
     tx.put(t::CONTENTS, t::content_key(&content, 0), &wire::ContentRow { objects, extents: Vec::new() });
     let mut end = 0_u64;
     for page in extents.chunks(PAGE) {

@@ -23,6 +23,7 @@ impl Machine {
         copy.s3.as_ref().map_or(Ok(()), facts::check)?;
         let from = self.bucket(&copy.tenant, &copy.from_bucket)?;
         let to = self.bucket(&copy.tenant, &copy.bucket)?;
+        self.check_new_lock(to, copy.s3.as_ref())?;
         let (from_bucket, bucket) = (BucketId(from.id), BucketId(to.id));
         let is_coded_alike = from.profile == to.profile;
         let latest = Found::read(tx, from_bucket, from_key.as_bytes())?;

@@ -2,7 +2,7 @@
 
 use env::KvRead;
 use proto::limits::LIST_PAGE_MAX;
-use proto::{BucketId, ObjectKey, wire};
+use proto::{BucketId, ErrorCode, ObjectKey, wire};
 use wire::outcome::Outcome as Answer;
 
 use crate::state::error::{Error, invalid};
@@ -14,7 +14,7 @@ use crate::state::{Machine, Tx};
 pub(super) const EXTENTS_PER_COMMAND: usize = 4_096;
 
 impl Machine {
-    /// Removes the object, or one version of it. Its shards go to the garbage, unless the bucket keeps older versions.
+    /// Removes the object, or one version of it.
     pub(super) fn delete_object<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
@@ -24,11 +24,11 @@ impl Machine {
         let bucket = BucketId(self.bucket(&delete.tenant, &delete.bucket)?.id);
         let found = Found::read(tx, bucket, key.as_bytes())?;
         check_precondition(delete.precondition.as_ref(), found.version())?;
-        let (reply, _) = self.delete_version(tx, bucket, key.as_bytes(), delete.version)?;
+        let (reply, _) = self.delete_version(tx, bucket, key.as_bytes(), delete.version, delete.bypass)?;
         Ok(Answer::DeleteObject(reply))
     }
 
-    /// Deletes many objects, without preconditions.
+    /// Deletes many objects, without preconditions. Locked versions stay, and the reply says so.
     pub(super) fn delete_objects<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
@@ -46,7 +46,18 @@ impl Machine {
             if extents >= EXTENTS_PER_COMMAND {
                 break;
             }
-            let (deleted, retired) = self.delete_version(tx, bucket, key.as_bytes(), version)?;
+            let (deleted, retired) =
+                match self.delete_version(tx, bucket, key.as_bytes(), version, delete.bypass) {
+                    Err(Error::Refused(failure)) if failure.code == ErrorCode::Locked => (
+                        wire::DeleteObjectReply {
+                            is_locked: true,
+                            versioning: self.versioning(bucket).into(),
+                            ..Default::default()
+                        },
+                        0,
+                    ),
+                    result => result?,
+                };
             extents += retired;
             reply.done += 1;
             if deleted.versioning() != wire::Versioning::Never {

@@ -1,7 +1,7 @@
 //! Expiry of objects, older versions, markers and uploads by the rules of their bucket.
 //!
 //! The leader searches for expired versions and uploads ([`Search`]) and names them in commands. `apply` checks each of them
-//! against the rules once more, by cluster time, so no leader can delete anything that the rules keep.
+//! against the rules once more, by retention time, so no leader can delete anything that the rules keep.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -152,15 +152,19 @@ impl Machine {
                 let standing = Standing::in_versions(&tx.view(), bucket, &key, version, kept_max)?;
                 (tx.row(t::VERSIONS, &t::version_key(bucket, &key, version))?, standing)
             };
-            let now_ms = tx.now.as_millis();
+            let now_ms = self.retention_time().as_millis();
             let is_due = |row: &_| rules.iter().any(|rule| standing.has_expired(rule, &key, row, now_ms));
             let Some(row) = found.filter(is_due) else { continue };
+            // The latest version of a bucket with object lock only gets a marker.
+            if !is_latest && self.release(&row, false).is_err() {
+                continue;
+            }
             let version = match (is_latest, row.named) {
                 (true, _) => 0,
                 (false, true) => version,
                 (false, false) => NULL_VERSION,
             };
-            extents += self.delete_version(tx, bucket, &key, version)?.1;
+            extents += self.delete_version(tx, bucket, &key, version, false)?.1;
         }
         for id in uploads {
             let found: Option<wire::UploadRow> = tx.row(t::UPLOADS, &t::command_key(id))?;
@@ -275,7 +279,8 @@ impl Progress {
                 self.older = 0;
                 Standing::Newest { is_alone: versions.peek()?.is_none_or(|(next, _)| next != key) }
             };
-            if rules.iter().any(|rule| standing.has_expired(rule, &key, &row, now.as_millis())) {
+            let stays = !is_latest && (row.lock().is_held() || row.lock().retention_at(now).is_some());
+            if !stays && rules.iter().any(|rule| standing.has_expired(rule, &key, &row, now.as_millis())) {
                 extents = extents.saturating_add(extents_of(&row));
                 expire.versions.push(wire::VersionName { key: key.clone(), version: row.version });
             }

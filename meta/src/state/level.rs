@@ -28,6 +28,19 @@ pub fn needed(action: &Action) -> Level {
         | Action::SetTenant(_)
         | Action::Expire(_)
         | Action::Clear(_) => Level::S3,
+        Action::BeginProtection(_)
+        | Action::WitnessTime(_)
+        | Action::SetLock(_)
+        | Action::SetBucketLock(_)
+        | Action::Undelete(_)
+        | Action::Purge(_)
+        | Action::SignChange(_)
+        | Action::RejectChange(_)
+        | Action::AddMember(_)
+        | Action::RemoveMember(_)
+        | Action::NoteCalls(_)
+        | Action::DeleteObject(wire::DeleteObject { bypass: true, .. })
+        | Action::CreateBucket(wire::CreateBucket { with_lock: true, .. }) => Level::PROTECTION,
         Action::BeginTask(begin) if is_deletion(begin.kind()) => Level::S3,
         Action::DeleteObject(delete) if delete.version != 0 => Level::S3,
         // Fields that were added after the action itself.

@@ -11,7 +11,7 @@
 //!
 //! Promises:
 //!
-//! - A refused command changes nothing but cluster time, and no content of a command causes a panic.
+//! - A refused command changes nothing but cluster time and the audit, and no content of a command causes a panic.
 //! - A command id has one effect and one answer for as long as a command with this id is accepted.
 //! - Counters are exact, and every reference has its counterpart: [`invariants`] checks the changes of each command, and
 //!   [`verify::verify`] checks everything.
@@ -47,6 +47,7 @@ mod parse;
 mod part;
 mod pending;
 mod profiles;
+pub mod protect;
 pub mod query;
 pub mod quota;
 mod register;
@@ -75,7 +76,7 @@ use env::{KvRead, StorageError, Table};
 use placement::{ClusterMap, Group};
 use proto::prost::Message;
 use proto::{
-    BucketId, BucketName, CommandId, ErrorCode, Failure, GroupId, InvalidInput, TenantId, TenantName,
+    BucketId, BucketName, CommandId, ErrorCode, Failure, GroupId, InvalidInput, Serial, TenantId, TenantName,
     Timestamp, wire,
 };
 
@@ -111,6 +112,9 @@ pub struct Machine {
     tasks: Part<Tasks>,
     group_bytes: Part<GroupBytes>,
     access_keys: Part<BTreeMap<String, wire::AccessKey>>,
+    protection: Part<wire::ProtectionRow>,
+    requests: Part<BTreeMap<CommandId, protect::changes::Request>>,
+    revoked: Part<BTreeSet<Serial>>,
     /// For each tenant, the sums over its buckets.
     usage: Part<BTreeMap<TenantId, quota::Usage>>,
     /// No command older than this has a row.
@@ -134,6 +138,7 @@ impl Machine {
         machine.load_map(kv)?;
         machine.load_names(kv)?;
         machine.load_work(kv)?;
+        machine.load_protection(kv)?;
         for_each_row(kv, t::TASKS, t::whole_table(), |_, value| {
             machine.tasks.remember(decode(t::TASKS, value)?);
             Ok(())
@@ -211,7 +216,7 @@ impl Machine {
         &self.totals
     }
 
-    /// Cluster time: the latest time that a leader has claimed. It never falls.
+    /// Cluster time: the latest time that a leader has claimed, within the limit of [`protect::time`]. It never falls.
     pub fn cluster_time(&self) -> Timestamp {
         Timestamp::from_millis(self.totals.cluster_time_ms)
     }

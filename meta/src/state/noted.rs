@@ -11,8 +11,17 @@ use env::{StorageError, Table};
 use crate::state::tables as t;
 
 /// Tables that the invariants are about.
-const TABLES: [Table; 8] =
-    [t::BUCKETS, t::OBJECTS, t::VERSIONS, t::UPLOADS, t::PARTS, t::CONTENTS, t::EXTENTS, t::GARBAGE];
+const TABLES: [Table; 9] = [
+    t::BUCKETS,
+    t::OBJECTS,
+    t::VERSIONS,
+    t::DELETED,
+    t::UPLOADS,
+    t::PARTS,
+    t::CONTENTS,
+    t::EXTENTS,
+    t::GARBAGE,
+];
 
 /// The noted rows of the tables in `TABLES`. Rows of other tables are not noted.
 #[derive(Debug, Default)]

@@ -70,6 +70,7 @@ impl Machine {
         Ok(Answer::RegisterNode(wire::RegisterNodeReply {
             cluster_id: self.totals.cluster_id.clone(),
             disks: disks.into_iter().map(|disk| disk.0).collect(),
+            ..Default::default()
         }))
     }
 

@@ -27,6 +27,12 @@
 //! parts       partition u16 | upload 16 B | part u32         PartRow
 //! versions    partition u16 | bucket u32 | key | 0 | not(version) u64   ObjectRow: older ones and markers, the newest first
 //! nulls       partition u16 | bucket u32 | key               version u64 of the row in `versions` that has no name
+//! deleted     partition u16 | tenant name | 0 | bucket name | 0 | key | 0 | not(version) u64   ObjectRow
+//! deletions   partition u16 | time u64 | key in `deleted`    nothing
+//! protection  partition u16                                  ProtectionRow
+//! changes     partition u16 | request 16 B                   SignedChange
+//! revoked     partition u16 | serial                         serial
+//! audit       partition u16 | number u64                     AuditRecord
 //! ```
 //!
 //! In `garbage`, the extent 0 stands for all shards that a slot has left on a disk from which it moved away. No extent of an
@@ -35,7 +41,7 @@
 
 use bytes::Bytes;
 use env::{KeyRange, StorageError, Table};
-use proto::{BucketId, CommandId, ExtentId, GroupId, PartitionId};
+use proto::{BucketId, CommandId, ExtentId, GroupId, PartitionId, Serial};
 
 use crate::state::error::corrupt;
 
@@ -84,9 +90,21 @@ pub const PARTS: Table = "parts";
 pub const VERSIONS: Table = "versions";
 /// For each key, the version without a name.
 pub const NULLS: Table = "nulls";
+/// Deleted versions during their grace.
+pub const DELETED: Table = "deleted";
+/// The same versions in the order of their deletion.
+pub const DELETIONS: Table = "deletions";
+/// The settings of protection, and signed time.
+pub const PROTECTION: Table = "protection";
+/// Changes that operators have signed.
+pub const CHANGES: Table = "changes";
+/// Revoked certificates.
+pub const REVOKED: Table = "revoked";
+/// The records of the audit.
+pub const AUDIT: Table = "audit";
 
 /// All tables of the state.
-pub const ALL: [Table; 22] = [
+pub const ALL: [Table; 28] = [
     TOTALS,
     NODES,
     DISKS,
@@ -109,6 +127,12 @@ pub const ALL: [Table; 22] = [
     VERSIONS,
     NULLS,
     BUCKET_SETTINGS,
+    DELETED,
+    DELETIONS,
+    PROTECTION,
+    CHANGES,
+    REVOKED,
+    AUDIT,
 ];
 
 /// The only partition for now.
@@ -187,6 +211,38 @@ pub(crate) fn versioned_object_of(key: &Bytes) -> Result<Bytes, StorageError> {
     let end = key.len().checked_sub(size_of::<u64>() + 1).filter(|end| *end > NUMBER_BYTES);
     let end = end.ok_or_else(|| corrupt(format!("a key of versions has {} bytes", key.len())))?;
     Ok(key.slice(NUMBER_BYTES..end))
+}
+
+/// The beginning of all keys of a bucket in `deleted`.
+pub fn deleted_of(tenant: &str, bucket: &str) -> Bytes {
+    key(&[tenant.as_bytes(), &[0], bucket.as_bytes(), &[0]])
+}
+
+/// Key in `deleted`.
+pub fn deleted_key(tenant: &str, bucket: &str, object: &[u8], version: u64) -> Bytes {
+    [&deleted_of(tenant, bucket), object, &[0], &(!version).to_be_bytes()].concat().into()
+}
+
+/// Key in `deletions`.
+pub fn deletion_key(deleted_ms: u64, deleted_key: &[u8]) -> Bytes {
+    key(&[&deleted_ms.to_be_bytes(), deleted_key])
+}
+
+/// The time and the key in `deleted` of a key in `deletions`.
+pub(crate) fn deletion_of(key: &Bytes) -> Result<(u64, Bytes), StorageError> {
+    let parts = key.get(PARTITION_BYTES..).and_then(<[u8]>::split_first_chunk);
+    let (time, rest) = parts.ok_or_else(|| corrupt(format!("a key of deletions has {} bytes", key.len())))?;
+    Ok((u64::from_be_bytes(*time), key.slice_ref(rest)))
+}
+
+/// Key in `revoked`.
+pub fn revoked_key(serial: &Serial) -> Bytes {
+    key(&[&serial.to_wire()])
+}
+
+/// Key in `audit`.
+pub fn audit_key(number: u64) -> Bytes {
+    key(&[&number.to_be_bytes()])
 }
 
 /// Key in `open_uploads`.

@@ -41,7 +41,7 @@ impl Machine {
         let name: BucketName = create.bucket.parse()?;
         let profile = self.profile_for_bucket(&create.profile)?;
         match self.bucket(&create.tenant, name.as_str()) {
-            Ok(_) if create.must_be_new => {
+            Ok(known) if create.must_be_new || create.with_lock && known.lock.is_none() => {
                 let sentence = format!("bucket {name} exists already: take another name");
                 return Err(refuse(ErrorCode::AlreadyExists, sentence));
             }
@@ -61,6 +61,8 @@ impl Machine {
                     name: name.to_string(),
                     tenant: tenant.0,
                     profile: profile.0,
+                    lock: create.with_lock.then(wire::BucketLock::default),
+                    versioning: if create.with_lock { wire::Versioning::Enabled.into() } else { 0 },
                     created_ms: tx.now.as_millis(),
                     ..Default::default()
                 };
@@ -124,6 +126,12 @@ impl Machine {
         let row = row_of(&mut self.buckets, id)?;
         if versioning == Some(wire::Versioning::Never) && row.versioning() != wire::Versioning::Never {
             return Err(invalid("a bucket that was versioned once can only be suspended"));
+        }
+        if row.lock.is_some() && versioning == Some(wire::Versioning::Suspended) {
+            return Err(refuse(
+                ErrorCode::WrongBucketState,
+                "the versioning of a bucket with object lock cannot be suspended",
+            ));
         }
         if let Some(versioning) = versioning {
             row.set_versioning(versioning);
@@ -220,6 +228,7 @@ impl Machine {
             older_versions: row.older_versions,
             older_bytes: row.older_bytes,
             upload_bytes: row.upload_bytes,
+            lock: self.lock_settings(row),
             quota: row.quota,
             ..Default::default()
         }

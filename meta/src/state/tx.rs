@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, Row, StorageError, Table};
 use proto::prost::Message;
-use proto::{Timestamp, Version};
+use proto::{Timestamp, Version, wire};
 
 use crate::state::error::corrupt;
 use crate::state::noted::{Before, Noted};
@@ -21,11 +21,15 @@ pub(crate) struct Tx<'a, K> {
     pub(crate) version: Version,
     /// Cluster time.
     pub(crate) now: Timestamp,
+    /// The sender of the request, if the audit records the action.
+    pub(crate) caller: Option<wire::Holder>,
+    /// The number of contents that the command has made.
+    pub(crate) contents: u64,
 }
 
 impl<'a, K: KvRead> Tx<'a, K> {
     pub(crate) fn new(kv: &'a K, pending: &'a mut Pending, index: u64, now: Timestamp) -> Self {
-        Self { kv, pending, noted: Noted::default(), version: Version(index), now }
+        Self { kv, pending, noted: Noted::default(), version: Version(index), now, caller: None, contents: 0 }
     }
 
     /// The store with all pending changes.

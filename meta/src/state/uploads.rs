@@ -63,7 +63,9 @@ impl Machine {
         let key = ObjectKey::parse(create.key)?;
         check_attributes(&create.content_type, &create.user_metadata)?;
         create.s3.as_ref().map_or(Ok(()), facts::check)?;
-        let bucket = self.bucket(&create.tenant, &create.bucket)?.id;
+        let bucket = self.bucket(&create.tenant, &create.bucket)?;
+        self.check_new_lock(bucket, create.s3.as_ref())?;
+        let bucket = bucket.id;
         let id = command_id(&create.command_id)?;
         let row = wire::UploadRow {
             bucket,
@@ -330,6 +332,7 @@ fn with_parts(created: wire::S3Facts, made: wire::S3Facts) -> wire::S3Facts {
     wire::S3Facts {
         headers: created.headers,
         tags: created.tags,
+        lock: created.lock,
         storage_class: created.storage_class,
         ..made
     }

@@ -25,7 +25,9 @@ pub fn verify(machine: &Machine, kv: &impl KvRead) -> Result<Vec<String>, Storag
     check.groups();
     check.duties();
     let mut claims = Claims::new();
-    let contents = check.contents(kv, &mut claims)?;
+    let mut contents = check.contents(kv, &mut claims)?;
+    check.deleted(kv, &mut claims, &mut contents)?;
+    check.audit(kv)?;
     let counted = check.uploads(kv, &mut claims)?;
     check.objects(kv, &mut claims, contents, counted)?;
     check.extents(kv, claims)?;
@@ -94,6 +96,9 @@ impl Check<'_> {
         self.expect(|| "usage of tenants".into(), &machine.usage, &loaded.usage);
         self.expect(|| "bucket names".into(), &machine.bucket_ids, &loaded.bucket_ids);
         self.expect(|| "index of work".into(), &machine.work, &loaded.work);
+        self.expect(|| "protection".into(), &machine.protection, &loaded.protection);
+        self.expect(|| "signed changes".into(), &machine.requests, &loaded.requests);
+        self.expect(|| "revocations".into(), &machine.revoked, &loaded.revoked);
         self.expect(|| "tasks".into(), &machine.tasks, &loaded.tasks);
         self.expect(|| "bytes by group".into(), &machine.group_bytes, &loaded.group_bytes);
         let maps = [machine, loaded].map(|machine| wire::Map::from(machine.map()));
@@ -179,6 +184,61 @@ impl Check<'_> {
         Ok(contents)
     }
 
+    /// Deleted versions are counted, and listed by the time of their deletion.
+    fn deleted(
+        &mut self,
+        kv: &impl KvRead,
+        claims: &mut Claims,
+        contents: &mut Contents,
+    ) -> Result<(), StorageError> {
+        let (mut listed, mut found, mut bytes) = (BTreeSet::new(), BTreeSet::new(), 0_u64);
+        let totals = self.machine.totals();
+        let unpurged = t::whole_table().from(&t::deletion_key(totals.purged_to_ms, &[]));
+        for_each_row(kv, t::DELETIONS, unpurged, |key, _| {
+            listed.insert(t::deletion_of(&key)?);
+            Ok(())
+        })?;
+        for_each_row(kv, t::DELETED, t::whole_table(), |key, value| {
+            let row: wire::ObjectRow = decode(t::DELETED, value)?;
+            found.insert((row.deleted_ms, key.clone()));
+            bytes = bytes.saturating_add(row.size);
+            self.object(claims, contents, (None, key), row)
+        })?;
+        let counted = (totals.deleted_versions, totals.deleted_bytes);
+        self.expect_held(
+            Invariant::Counters,
+            || "deleted versions".into(),
+            counted,
+            (found.len() as u64, bytes),
+        );
+        self.expect(|| "deletions".into(), listed, found);
+        Ok(())
+    }
+
+    /// The records of the audit form a chain.
+    fn audit(&mut self, kv: &impl KvRead) -> Result<(), StorageError> {
+        let totals = self.machine.totals();
+        let (mut number, mut hash) = (totals.audit_dropped, None);
+        for_each_row(kv, t::AUDIT, t::whole_table(), |_, value| {
+            let record: wire::AuditRecord = decode(t::AUDIT, value)?;
+            number += 1;
+            let previous =
+                hash.replace(proto::audit::hash(&record)).unwrap_or_else(|| record.previous.clone());
+            self.expect(
+                || "record of the audit".into(),
+                (record.number, record.previous),
+                (number, previous),
+            );
+            Ok(())
+        })?;
+        self.expect(
+            || "end of the audit".into(),
+            (number, &hash.unwrap_or_default()),
+            (totals.audit_newest, &totals.audit_hash),
+        );
+        Ok(())
+    }
+
     /// Parts belong to open uploads, and these are listed. Returns the bytes of parts by bucket.
     fn uploads(
         &mut self,
@@ -239,7 +299,7 @@ impl Check<'_> {
             counted.bytes = counted.bytes.saturating_add(row.size);
             self.expect(|| format!("{object:?} is a marker"), row.is_marker, false);
             latest.insert((bucket, object.clone()));
-            self.object(claims, &mut contents, (bucket, object), row)
+            self.object(claims, &mut contents, (Some(bucket), object), row)
         })?;
         let mut nulls = BTreeMap::new();
         for_each_row(kv, t::VERSIONS, t::whole_table(), |key, value| {
@@ -255,7 +315,7 @@ impl Check<'_> {
             if latest.insert((bucket, object.clone())) {
                 self.expect(|| format!("the newest version of {object:?} is a marker"), row.is_marker, true);
             }
-            self.object(claims, &mut contents, (bucket, object), row)
+            self.object(claims, &mut contents, (Some(bucket), object), row)
         })?;
         let mut listed = BTreeMap::new();
         for_each_row(kv, t::NULLS, t::whole_table(), |key, value| {
@@ -311,10 +371,9 @@ impl Check<'_> {
         &mut self,
         claims: &mut Claims,
         contents: &mut Contents,
-        owner: (BucketId, Bytes),
+        (bucket, object): (Option<BucketId>, Bytes),
         row: wire::ObjectRow,
     ) -> Result<(), StorageError> {
-        let object = &owner.1;
         let mut content = bytes_of(&row.extents);
         if !row.content.is_empty() {
             match contents.get_mut(&row.content) {
@@ -331,7 +390,7 @@ impl Check<'_> {
         let what = || format!("bytes of {object:?}");
         self.expect_held(Invariant::ObjectSize, what, content.saturating_add(inline), row.size);
         // The parts of an upload are older than the object.
-        self.claim(claims, row.extents, Some(&owner), row.version)
+        self.claim(claims, row.extents, bucket.map(|bucket| (bucket, object)).as_ref(), row.version)
     }
 
     fn extents(&mut self, kv: &impl KvRead, mut claims: Claims) -> Result<(), StorageError> {

@@ -14,6 +14,7 @@ use wire::outcome::Outcome as Answer;
 use crate::state::error::{Error, invalid};
 use crate::state::list::{Cursor, FOLDING_CHUNK, Fold, briefly};
 use crate::state::objects::Found;
+use crate::state::protect::lock::Released;
 use crate::state::query::{describe, no_such_object, page_limit};
 use crate::state::tx::{decode, row};
 use crate::state::{Machine, Tx, facts, tables as t};
@@ -36,6 +37,7 @@ impl Machine {
         let versioning = self.versioning(bucket);
         new.named = versioning == Versioning::Enabled;
         self.make_room(tx, bucket, key, found.row)?;
+        self.lock_new_version(tx, bucket, &mut new)?;
         self.count_object(tx, bucket, None, Some(new.size))?;
         tx.put(t::OBJECTS, found.table_key, &new);
         Ok(wire::CommitObjectReply {
@@ -53,6 +55,7 @@ impl Machine {
         bucket: BucketId,
         key: &[u8],
         version: u64,
+        bypass: bool,
     ) -> Result<(wire::DeleteObjectReply, usize), Error> {
         let versioning = self.versioning(bucket);
         let found = Found::read(tx, bucket, key)?;
@@ -89,7 +92,7 @@ impl Machine {
             |row: &wire::ObjectRow| if row.named { row.version == version } else { version == NULL_VERSION };
         match found.row {
             Some(latest) if is_latest(&latest) => {
-                retired = self.retire(tx, &latest)?;
+                retired = self.retire(tx, bucket, key, &self.release(&latest, bypass)?)?;
                 self.count_object(tx, bucket, Some(latest.size), None)?;
                 tx.delete(t::OBJECTS, found.table_key);
                 reply.existed = true;
@@ -100,7 +103,7 @@ impl Machine {
                 if let Some(older) = older {
                     reply.existed = true;
                     reply.marker = if older.is_marker { older.version } else { 0 };
-                    retired = self.drop_older(tx, bucket, key, &older)?;
+                    retired = self.drop_older(tx, bucket, key, &self.release(&older, bypass)?)?;
                 }
                 if latest.is_none() {
                     self.promote(tx, bucket, key)?;
@@ -110,7 +113,7 @@ impl Machine {
         Ok((reply, retired))
     }
 
-    /// Sets the tags of a version. Nothing else of a version can change.
+    /// Sets the tags of a version.
     pub(super) fn set_object_tags<K: KvRead>(
         &self,
         tx: &mut Tx<'_, K>,
@@ -124,12 +127,7 @@ impl Machine {
         let found = found.filter(|row| !row.is_marker);
         let mut row = found.ok_or_else(|| no_such_object(&set.bucket, &key))?;
         row.s3.get_or_insert_default().tags = tags;
-        let latest = Found::read(tx, bucket, key.as_bytes())?;
-        if latest.version() == Some(row.version) {
-            tx.put(t::OBJECTS, latest.table_key, &row);
-        } else {
-            tx.put(t::VERSIONS, t::version_key(bucket, key.as_bytes(), row.version), &row);
-        }
+        rewrite_version(tx, bucket, key.as_bytes(), &row)?;
         Ok(Answer::Done(true))
     }
 
@@ -150,13 +148,13 @@ impl Machine {
                 let older = wire::ObjectRow { replaced_ms: tx.now.as_millis(), ..latest };
                 self.add_older(tx, bucket, key, &older)?;
             } else {
-                retired = self.retire(tx, &latest)?;
+                retired = self.retire(tx, bucket, key, &self.release_unlocked(&latest)?)?;
             }
         }
         if versioning == Versioning::Suspended
             && let Some(null) = older_version(&tx.view(), bucket, key, NULL_VERSION)?
         {
-            retired += self.drop_older(tx, bucket, key, &null)?;
+            retired += self.drop_older(tx, bucket, key, &self.release_unlocked(&null)?)?;
         }
         Ok(retired)
     }
@@ -193,10 +191,10 @@ impl Machine {
         tx: &mut Tx<'_, K>,
         bucket: BucketId,
         key: &[u8],
-        row: &wire::ObjectRow,
+        released: &Released<'_>,
     ) -> Result<usize, Error> {
-        self.forget_older(tx, bucket, key, row)?;
-        self.retire(tx, row)
+        self.forget_older(tx, bucket, key, released.row())?;
+        self.retire(tx, bucket, key, released)
     }
 
     fn forget_older<K: KvRead>(
@@ -226,6 +224,22 @@ impl Machine {
         })?;
         Ok(())
     }
+}
+
+/// Stores a version whose tags or lock have changed. Nothing else of a version can change.
+pub(super) fn rewrite_version<K: KvRead>(
+    tx: &mut Tx<'_, K>,
+    bucket: BucketId,
+    key: &[u8],
+    row: &wire::ObjectRow,
+) -> Result<(), StorageError> {
+    let latest = Found::read(tx, bucket, key)?;
+    if latest.version() == Some(row.version) {
+        tx.put(t::OBJECTS, latest.table_key, row);
+    } else {
+        tx.put(t::VERSIONS, t::version_key(bucket, key, row.version), row);
+    }
+    Ok(())
 }
 
 /// Whether the latest version is kept when another one replaces it.

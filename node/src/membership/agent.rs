@@ -11,8 +11,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use env::rpc::Tally;
 use env::{Clock, DaemonEnv, Net};
-use futures_util::future::join3;
+use futures_util::future::join4;
 
 use proto::{ClusterId, Detail, DiskId, DiskUuid, ErrorCode, Failure, Level, Request, Timestamp, wire};
 use tracing::{debug, info, warn};
@@ -31,6 +32,9 @@ const PERMISSION_WITHIN: Duration = Duration::from_secs(1);
 /// How long a heartbeat waits for the free space of the file systems that hold the node's own data.
 const VOLUMES_WITHIN: Duration = Duration::from_millis(500);
 
+/// Time between two questions for the voters.
+const VOTERS_EVERY: Duration = Duration::from_secs(60);
+
 /// Why heartbeats stopped.
 enum Stopped {
     /// The metadata service does not know this process, or a disk of it: register again.
@@ -44,7 +48,23 @@ pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
     let _ = node.membership.cluster.set(cluster);
     // Disks that open later are registered later.
     let _ = node.env.clock().timeout(DISKS_WITHIN, node.disks.all_tried()).await;
-    join3(stay_registered(&node), follow_map(&node), follow_level(&node)).await;
+    join4(stay_registered(&node), follow_map(&node), follow_level(&node), keep_watch(&node)).await;
+}
+
+/// Reports calls to the audit, and follows the voters, so that the node knows them before the first drop.
+async fn keep_watch<E: DaemonEnv>(node: &Node<E>) {
+    let (membership, clock) = (&node.membership, node.env.clock());
+    let mut voters_due = clock.now();
+    loop {
+        clock.sleep(Tally::REPORT_EVERY).await;
+        if membership.needs_quorum().await {
+            membership.local.tally().report(|note| membership.ask(note)).await;
+            if voters_due <= clock.now() {
+                membership.ask_all(&[]).await;
+                voters_due = clock.now().after(VOTERS_EVERY);
+            }
+        }
+    }
 }
 
 async fn stay_registered<E: DaemonEnv>(node: &Node<E>) {
@@ -152,6 +172,7 @@ async fn register<E: DaemonEnv>(node: &Node<E>) -> Result<(), Failure> {
         return Err(Failure::new(ErrorCode::WrongCluster, "registered by another cluster"));
     }
     let ids: Vec<DiskId> = registered.disks.iter().copied().map(DiskId).collect();
+    node.membership.set_grant_rules(registered.grants);
     node.disks.assign(&uuids, &ids);
     node.membership.set_registered();
     info!(node = %options.id, incarnation = %node.membership.incarnation(), disks = ids.len(), "registered");
@@ -235,6 +256,7 @@ async fn beat_once<E: DaemonEnv>(node: &Node<E>) -> Result<(), Failure> {
     };
     let reply = node.membership.ask(heartbeat).await?;
     node.membership.local.require(Level::from_wire(reply.level));
+    node.membership.set_grant_rules(reply.grants);
     node.membership.heard.notify_one();
     node.repair.repair_pace.set(reply.repair_bytes_per_s);
     node.repair.move_pace.set(reply.move_bytes_per_s);

@@ -1,9 +1,11 @@
 //! The membership of the node in its cluster: the identity under which it is registered, and the node map that it has received.
 //!
 //! [`agent`] registers the node and sends heartbeats. [`map`] is the part of the cluster map that concerns the node.
+//! [`quorum`] asks all metadata servers before shards are dropped.
 
 pub(crate) mod agent;
 pub(crate) mod map;
+pub(crate) mod quorum;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,6 +13,7 @@ use std::time::Duration;
 
 use env::rpc::{Caller, Leader, Local};
 use env::{Clock, Env, Lock, Monotonic};
+use proto::grant::GrantKey;
 use proto::{ClusterId, Failure, GroupId, Incarnation, NodeId, Request, wire};
 use tokio::sync::{Notify, SetOnce};
 
@@ -38,6 +41,11 @@ pub(crate) struct Membership<E: Env> {
     pub(crate) heard: Notify,
     /// Notified when the metadata service has a newer map.
     pub(crate) outdated: Notify,
+    /// The key of grants, while the cluster requires them.
+    pub(crate) grant_key: Lock<Option<Arc<GrantKey>>>,
+    /// The metadata servers of the configuration.
+    configured: Vec<String>,
+    voters: tokio::sync::Mutex<quorum::KnownVoters>,
     map: Lock<Arc<NodeMap>>,
     refresh: Coalesced,
     refreshed: Lock<Option<Monotonic>>,
@@ -55,6 +63,9 @@ impl<E: Env> Membership<E> {
             cluster: SetOnce::new(),
             heard: Notify::new(),
             outdated: Notify::new(),
+            grant_key: Lock::default(),
+            configured: options.metas.clone(),
+            voters: tokio::sync::Mutex::default(),
             map: Lock::default(),
             refresh: Coalesced::default(),
             refreshed: Lock::default(),
@@ -65,6 +76,12 @@ impl<E: Env> Membership<E> {
             advertised,
             local,
         }
+    }
+
+    /// Takes over whether grants are required.
+    pub(crate) fn set_grant_rules(&self, rules: Option<wire::GrantRules>) {
+        *self.grant_key.lock() =
+            rules.filter(|rules| rules.is_required).map(|rules| Arc::new(GrantKey::new(&rules.key)));
     }
 
     /// The newest node map that was received.

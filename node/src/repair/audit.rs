@@ -32,6 +32,7 @@ use tokio::sync::Mutex;
 use tracing::{debug, info, warn};
 
 use crate::disks::StoreOf;
+use crate::membership::quorum::unconfirmed;
 use crate::node::Node;
 use crate::repair::damage::{Loss, too_many_lost};
 use crate::repair::work::needs;
@@ -121,11 +122,14 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
             }
         };
         for group in groups {
-            match self.group(group).await {
+            let unfinished = &self.node.repair.vacating.unfinished;
+            let is_unfinished = unfinished.lock().remove(&(self.disk, group));
+            match self.group(group, if is_unfinished { Timestamp::ZERO } else { self.floor }).await {
                 Ok(None) => {}
                 Ok(Some(time)) => as_of = Some(as_of.map_or(time, |earliest: Timestamp| earliest.min(time))),
                 Err(error) => {
                     debug!(disk = %self.disk, %group, %error, "group not audited");
+                    unfinished.lock().extend(is_unfinished.then_some((self.disk, group)));
                     left_out += 1;
                     // A group that the metadata service does not know can never be judged, and must not hold up the others.
                     complete &= error.code == ErrorCode::InvalidRequest;
@@ -158,8 +162,8 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
     }
 
     /// Compares one group, page by page. Returns the earliest time of an answer, or `None` when no answer was needed.
-    async fn group(&mut self, group: GroupId) -> Result<Option<Timestamp>, Failure> {
-        let mut after = ExtentId::new(self.floor, 0).0.checked_sub(1).map(ExtentId);
+    async fn group(&mut self, group: GroupId, floor: Timestamp) -> Result<Option<Timestamp>, Failure> {
+        let mut after = ExtentId::new(floor, 0).0.checked_sub(1).map(ExtentId);
         let mut as_of = None;
         while !self.store.held(group, after, LAST, 1)?.0.is_empty() {
             let page = self.page(group, after).await?;
@@ -216,20 +220,7 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
             let through = answer.through;
             answer.extents.retain(|extent, _| *extent <= through);
         }
-        for (extent, slot) in compare::orphans(&before, &answer) {
-            let Removed { shards, bytes } = *self.store.delete_extent(group, extent, slot).await?.get();
-            debug!(disk = %self.disk, %group, %extent, %slot, shards, "orphaned extent dropped");
-            self.removed.shards += shards;
-            self.removed.bytes += bytes;
-        }
-        if let Some(placement) = node.membership.placement(group) {
-            for name in compare::superfluous(group, &before, &answer, placement.geometry) {
-                let Removed { shards, bytes } = *self.store.delete(name).await?.get();
-                debug!(disk = %self.disk, shard = %name, "behind the end of its extent, dropped");
-                self.removed.shards += shards;
-                self.removed.bytes += bytes;
-            }
-        }
+        self.drop_unneeded(group, &before, &answer).await?;
         self.report_strays(group, &before, &answer).await?;
         if self.reads {
             self.check_epoch(group, &answer)?;
@@ -237,6 +228,42 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
         let to_verify = self.settle(group, after, &answer)?;
         let next_after = Some(answer.through).filter(|through| *through < LAST);
         Ok(Page { as_of: answer.as_of, next_after, to_verify })
+    }
+
+    /// Drops orphaned shards and those behind the end of their extent, if a majority confirms the leader's answer.
+    async fn drop_unneeded(
+        &mut self,
+        group: GroupId,
+        before: &[Held],
+        answer: &Answer,
+    ) -> Result<(), Failure> {
+        let membership = &self.node.membership;
+        let orphans = compare::orphans(before, answer);
+        let superfluous = membership
+            .placement(group)
+            .map(|placement| compare::superfluous(group, before, answer, placement.geometry))
+            .unwrap_or_default();
+        let orphaned = orphans.iter().map(|(extent, _)| (*extent, StripeIndex(0)));
+        let stripes: Vec<_> =
+            orphaned.chain(superfluous.iter().map(|name| (name.extent, name.stripe))).collect();
+        let confirmed =
+            membership.confirm(stripes.iter().map(|(extent, _)| (group, *extent)).collect()).await;
+        if !stripes.into_iter().all(|(extent, stripe)| confirmed.frees_stripe(group, extent, stripe)) {
+            return Err(unconfirmed());
+        }
+        for (extent, slot) in orphans {
+            let Removed { shards, bytes } = *self.store.delete_extent(group, extent, slot).await?.get();
+            debug!(disk = %self.disk, %group, %extent, %slot, shards, "orphaned extent dropped");
+            self.removed.shards += shards;
+            self.removed.bytes += bytes;
+        }
+        for name in superfluous {
+            let Removed { shards, bytes } = *self.store.delete(name).await?.get();
+            debug!(disk = %self.disk, shard = %name, "behind the end of its extent, dropped");
+            self.removed.shards += shards;
+            self.removed.bytes += bytes;
+        }
+        Ok(())
     }
 
     /// An extent that is committed in another epoch than the node knows cannot be judged, and must not count as read.

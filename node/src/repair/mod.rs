@@ -3,6 +3,7 @@
 //! [`work`] asks the metadata service for work and does it with [`slot`] and [`rebuild`]. [`board`] decides which work comes
 //! first. [`audit`] compares disks with the committed extents. [`damage`] keeps lost shards until [`report`] has reported them.
 //! [`quarantine`] keeps the shards whose repair fails again and again. [`resume`] keeps the progress of rebuilds that broke off.
+//! [`vacate`] drops the shards of slots that have moved away.
 
 pub(crate) mod audit;
 pub(crate) mod board;
@@ -12,6 +13,7 @@ pub(crate) mod rebuild;
 pub(crate) mod report;
 pub(crate) mod resume;
 pub(crate) mod slot;
+mod vacate;
 pub(crate) mod work;
 
 use std::collections::BTreeSet;
@@ -48,6 +50,7 @@ pub(crate) struct Repair {
     pub(crate) quarantine: Quarantine,
     /// The progress of rebuilds that broke off.
     pub(crate) resume: Resume,
+    pub(crate) vacating: vacate::Vacating,
     /// Notified when the metadata service has work.
     pub(crate) work: Notify,
     /// Groups whose repair keeps failing because the disk has no room.
@@ -66,6 +69,7 @@ impl Repair {
             made: Meter::default(),
             quarantine: Quarantine::default(),
             resume: Resume::default(),
+            vacating: vacate::Vacating::default(),
             work: Notify::new(),
             without_room: Lock::default(),
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::{BackOff, Clock, DaemonEnv};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Shared};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use proto::limits::WORK_PAGE_MAX;
@@ -18,12 +18,13 @@ use tracing::{debug, warn};
 use crate::disks::{DiskSet, StoreOf};
 use crate::membership::Membership;
 use crate::membership::map::Placement;
+use crate::membership::quorum::{Confirmed, unconfirmed};
 use crate::node::Node;
 use crate::repair::board::{self, Board, Job, Offer};
 use crate::repair::rebuild::{ExtentToRepair, ShardRepairer};
 use crate::repair::resume::Progress;
 use crate::repair::slot::SlotRebuild;
-use store::{Durable, Removed};
+use crate::repair::vacate::LeftSlot;
 
 /// Consecutive failures after which a job is logged as a warning.
 const FAILURES_TO_WARN: u32 = 3;
@@ -34,9 +35,13 @@ const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 type Outcomes = FuturesUnordered<BoxFuture<'static, (Job, Result<Done, Failure>)>>;
 
+/// The answer of the metadata servers, which the drops that begin together share.
+type Confirmation = Shared<BoxFuture<'static, Arc<Confirmed>>>;
+
 /// The result of a job.
 enum Done {
-    Dropped(Durable<Removed>),
+    /// The drop is durable.
+    Dropped,
     /// Every shard was written or verified, under this epoch of the group.
     Complete(Epoch),
     /// There is nothing to do any more, and nothing to report.
@@ -60,8 +65,10 @@ pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
                 Ok(offers) => {
                     // More work may follow this page.
                     due = !offers.is_empty();
-                    for Offer { job, placement, .. } in board.choose(offers, node.env.clock().now()) {
-                        running.push(perform(node.clone(), job, placement).boxed());
+                    let chosen = board.choose(offers, node.env.clock().now());
+                    let confirmation = confirm(node.clone(), &chosen);
+                    for Offer { job, placement, .. } in chosen {
+                        running.push(perform(node.clone(), job, placement, confirmation.clone()).boxed());
                     }
                     node.repair.resume.retain(|job| board.knows(job) || is_open(&node.membership, job));
                     node.repair.quarantine.retain(|disk, shard| board.makes(disk, shard));
@@ -95,6 +102,15 @@ pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
             }
         }
     }
+}
+
+fn confirm<E: DaemonEnv>(node: Arc<Node<E>>, offers: &[Offer]) -> Confirmation {
+    let extent = |offer: &Offer| match offer.job {
+        Job::Drop { group, extent, .. } => Some((group, extent?)),
+        Job::Fill { .. } | Job::Rebuild { .. } => None,
+    };
+    let extents = offers.iter().filter_map(extent).collect();
+    async move { Arc::new(node.membership.confirm(extents).await) }.boxed().shared()
 }
 
 /// Waits for `other` while the jobs go on.
@@ -149,9 +165,8 @@ fn settle<E: DaemonEnv>(
 
 fn add_to_report(report: &mut wire::ReportWork, job: &Job, done: &Done) {
     match (*job, done) {
-        (Job::Drop { disk, group, slot, extent, epoch }, Done::Dropped(removed)) => {
-            let Removed { shards, bytes } = *removed.get();
-            debug!(%disk, %group, %slot, shards, bytes, "shards dropped");
+        (Job::Drop { disk, group, slot, extent, epoch }, Done::Dropped) => {
+            debug!(%disk, %group, %slot, "shards dropped");
             report.dropped.push(wire::DropExtent {
                 group: group.0,
                 extent: extent.map(ExtentId::to_wire).unwrap_or_default(),
@@ -177,7 +192,7 @@ fn add_to_report(report: &mut wire::ReportWork, job: &Job, done: &Done) {
                 epoch: epoch.0,
             });
         }
-        (_, Done::Obsolete | Done::Dropped(_) | Done::Complete(_)) => {}
+        (_, Done::Obsolete | Done::Dropped | Done::Complete(_)) => {}
     }
 }
 
@@ -185,10 +200,11 @@ async fn perform<E: DaemonEnv>(
     node: Arc<Node<E>>,
     job: Job,
     placement: Option<Placement>,
+    confirmation: Confirmation,
 ) -> (Job, Result<Done, Failure>) {
     let result = match (job, placement) {
         (Job::Drop { disk, group, slot, extent: Some(extent), .. }, _) => {
-            drop_extent(&node, disk, (group, slot), extent).await
+            drop_extent(&node, disk, (group, slot), extent, &*confirmation.await).await
         }
         (Job::Drop { disk, group, slot, extent: None, .. }, _) => drop_slot(&node, disk, (group, slot)).await,
         (Job::Fill { disk, slot, extent, .. }, Some(placement)) => {
@@ -219,10 +235,15 @@ async fn drop_extent<E: DaemonEnv>(
     disk: DiskId,
     (group, slot): (GroupId, SlotIndex),
     extent: ExtentId,
+    confirmed: &Confirmed,
 ) -> Result<Done, Failure> {
+    if !confirmed.frees(group, extent) {
+        return Err(unconfirmed());
+    }
     let store = store_of(&node.disks, disk)?;
     let _alone = node.groups.lock(group).await;
-    Ok(Done::Dropped(store.delete_extent(group, extent, slot).await?))
+    store.delete_extent(group, extent, slot).await?;
+    Ok(Done::Dropped)
 }
 
 /// Drops the shards of a slot that moved away. The work may be old, so the node first fetches the newest map: the slot
@@ -239,7 +260,8 @@ async fn drop_slot<E: DaemonEnv>(
         let text = format!("slot {slot} of group {group} is still needed on disk {disk}");
         return Err(Failure::new(ErrorCode::StaleEpoch, text));
     }
-    Ok(Done::Dropped(store.delete_slot(group, slot).await?))
+    LeftSlot { node, store, disk, group, slot }.vacate().await?;
+    Ok(Done::Dropped)
 }
 
 pub(crate) fn needs(placement: &Placement, slot: SlotIndex, disk: DiskId) -> bool {

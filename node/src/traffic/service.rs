@@ -6,12 +6,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use codec::digest;
 use env::rpc::{Answer, Handler, Incoming};
-use env::{Clock, DaemonEnv, Elapsed, Priority};
+use env::{Clock, DaemonEnv, Elapsed, Net, Priority};
 use proto::calls::Service;
-use proto::limits::{BLOCK_BYTES, HINT_BYTES_MAX, LIST_PAGE_MAX};
+use proto::grant::Scope;
+use proto::limits::{BLOCK_BYTES, HINT_BYTES_MAX, LIST_PAGE_MAX, PURGE_PERCENT};
 use proto::wire::request::Call;
 use proto::wire::response::Result as Outcome;
-use proto::{DiskId, Epoch, ErrorCode, Failure, GroupId, Identity, InvalidInput, ShardName, TenantTag, wire};
+use proto::{
+    DiskId, Epoch, ErrorCode, Failure, GroupId, Identity, InvalidInput, Role, ShardName, Statement,
+    TenantTag, wire,
+};
 
 use crate::disks::StoreOf;
 use crate::membership::map::WriteVerdict;
@@ -47,7 +51,8 @@ impl<E: DaemonEnv> Handler<E> for ShardService<E> {
         match call {
             Call::WriteShard(call) => self.write(call, incoming).await,
             Call::ReadShard(call) => self.read(call, &incoming.peer).await,
-            Call::ListShards(call) => self.list(call).await,
+            Call::ListShards(call) => self.list(call, &incoming.peer).await,
+            Call::WitnessDisks(_) => self.witness().await,
             Call::NodeInfo(_) => Ok(self.info().await),
             Call::DoubtShard(call) => self.doubt(call).await,
             _ => Err(Failure::new(ErrorCode::InvalidRequest, "this is a storage node")),
@@ -61,6 +66,7 @@ impl<E: DaemonEnv> ShardService<E> {
         let (disk, epoch) = (DiskId(call.disk), Epoch(call.epoch));
         let tenant_tag = TenantTag(call.tenant_tag);
         check_tenant(&incoming.peer, tenant_tag)?;
+        self.check_grant(&incoming.peer, &call.grant, Scope::Write(name.extent.granted()))?;
         if call.hint.len() > HINT_BYTES_MAX {
             return Err(invalid(format!("a hint of {} bytes", call.hint.len())));
         }
@@ -116,6 +122,7 @@ impl<E: DaemonEnv> ShardService<E> {
 
     async fn read(&self, call: wire::ReadShard, peer: &Identity) -> Result<Answer, Failure> {
         let name = shard_name(call.shard)?;
+        self.check_grant(peer, &call.grant, Scope::Read(name.extent))?;
         let disk = DiskId(call.disk);
         let store = self.store(disk)?;
         // The most memory that the answer can take: the record, or the requested blocks.
@@ -163,13 +170,20 @@ impl<E: DaemonEnv> ShardService<E> {
         Ok(Answer::new(Outcome::DoubtShard(wire::DoubtShardReply { given_up })))
     }
 
-    async fn list(&self, call: wire::ListShards) -> Result<Answer, Failure> {
+    async fn list(&self, call: wire::ListShards, peer: &Identity) -> Result<Answer, Failure> {
         let after = call.after.map(ShardName::try_from).transpose()?;
         let limit = match usize::try_from(call.limit).unwrap_or(usize::MAX) {
             0 => LIST_PAGE_MAX,
             limit => limit.min(LIST_PAGE_MAX),
         };
-        let page = self.store(DiskId(call.disk))?.list(GroupId(call.group), after, limit).await?;
+        let (store, group) = (self.store(DiskId(call.disk))?, GroupId(call.group));
+        if peer.role() == Role::Node && self.0.repair.vacating.is_under_way(store.superblock().uuid, group) {
+            return Err(Failure::new(
+                ErrorCode::Unavailable,
+                format!("this disk is dropping shards of group {group}"),
+            ));
+        }
+        let page = store.list(group, after, limit).await?;
         let stat = |stat: ShardStat| wire::ShardStat {
             shard: Some(stat.name.into()),
             shard_bytes: stat.shard_bytes,
@@ -186,6 +200,35 @@ impl<E: DaemonEnv> ShardService<E> {
             map_version: self.0.membership.map().version,
             disks: self.0.disks.reports(self.0.env.clock()).await,
         }))
+    }
+
+    /// Signs that a disk is short of space, if one is.
+    async fn witness(&self) -> Result<Answer, Failure> {
+        let Node { env, disks, membership, .. } = &*self.0;
+        let is_full = |disk: &wire::DiskReport| {
+            disk.full || disk.used_bytes > disk.capacity_bytes / 100 * u64::from(PURGE_PERCENT)
+        };
+        let mut full = None;
+        if let Some(cluster) = membership.local.cluster()
+            && disks.reports(env.clock()).await.iter().any(is_full)
+        {
+            // The leader tells the time, but gets no testimony for the far future.
+            let time_ms = membership
+                .leader
+                .cluster_now()
+                .min(env.clock().wall().after(Duration::from_hours(24)))
+                .as_millis();
+            let signature = env.net().sign(&Statement::Full(time_ms).encode(&cluster.to_wire()))?;
+            full = Some(wire::Testimony { time_ms, signature: Some(signature) });
+        }
+        Ok(Answer::new(Outcome::WitnessDisks(wire::WitnessDisksReply { full })))
+    }
+
+    /// Tenants, writers and gateways need a grant, once the cluster requires grants.
+    fn check_grant(&self, peer: &Identity, grant: &[u8], scope: Scope) -> Result<(), Failure> {
+        let membership = &self.0.membership;
+        let key = membership.grant_key.lock().clone().filter(|_| peer.role() == Role::Tenant);
+        key.map_or(Ok(()), |key| key.check(grant, peer, scope, membership.leader.cluster_now()))
     }
 
     fn store(&self, disk: DiskId) -> Result<StoreOf<E>, Failure> {
@@ -206,7 +249,7 @@ fn acknowledge(_: &Durable<ShardStat>) -> wire::WriteShardReply {
 /// Tenants write and read only their own shards.
 fn check_tenant(peer: &Identity, tag: TenantTag) -> Result<(), Failure> {
     match peer {
-        Identity::Tenant(name) if TenantTag::of(name) != tag => {
+        Identity::Tenant(name) | Identity::Writer(name) if TenantTag::of(name) != tag => {
             Err(Failure::new(ErrorCode::Forbidden, format!("the shard is not one of {peer}")))
         }
         _ => Ok(()),

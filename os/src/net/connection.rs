@@ -6,10 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use env::{Connection, NetError, RecvStream, SendStream};
 use futures_util::FutureExt;
-use proto::Identity;
+use proto::{Identity, Serial};
 
 use super::error::{self, CODE_CLOSED, CODE_GIVEN_UP};
 use super::tcp;
+use crate::certificate::Certificate;
 
 /// A connection, or a half of a stream, of one of the two transports.
 #[derive(Clone)]
@@ -22,12 +23,12 @@ enum Over<Q, T> {
 #[derive(Clone)]
 pub struct OsConnection {
     connection: Over<quinn::Connection, tcp::Connection>,
-    peer: Arc<Identity>,
+    peer: Arc<Certificate>,
     address: SocketAddr,
 }
 
 impl OsConnection {
-    pub(super) fn over_quic(connection: quinn::Connection, peer: Identity) -> Self {
+    pub(super) fn over_quic(connection: quinn::Connection, peer: Certificate) -> Self {
         Self {
             address: connection.remote_address(),
             connection: Over::Quic(connection),
@@ -35,7 +36,7 @@ impl OsConnection {
         }
     }
 
-    pub(super) fn over_tcp(connection: tcp::Connection, peer: Identity, address: SocketAddr) -> Self {
+    pub(super) fn over_tcp(connection: tcp::Connection, peer: Certificate, address: SocketAddr) -> Self {
         Self { connection: Over::Tcp(connection), peer: Arc::new(peer), address }
     }
 
@@ -50,7 +51,11 @@ impl Connection for OsConnection {
     type Recv = OsRecvStream;
 
     fn peer(&self) -> &Identity {
-        &self.peer
+        &self.peer.identity
+    }
+
+    fn peer_serial(&self) -> &Serial {
+        &self.peer.serial
     }
 
     fn peer_address(&self) -> String {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::Listener;
-use proto::Identity;
+
 use quinn::{ConnectionError, Endpoint, Incoming};
 use rustls::pki_types::CertificateDer;
 use tokio::net::TcpListener;
@@ -21,6 +21,7 @@ use super::refusals::Refusals;
 use super::security::Security;
 use super::transport::Side;
 use super::{tcp, tls};
+use crate::certificate::Certificate;
 
 /// The most handshakes of each transport at the same time.
 const HANDSHAKES_MAX: usize = 256;
@@ -172,7 +173,7 @@ impl Handshakes {
             })?;
             let Ok(place) = self.accepted.reserve().await else { return Ok(()) };
             welcome(&connection).await.map_err(|error| describe(&error))?;
-            debug!(%address, %peer, "connection accepted over QUIC");
+            debug!(%address, peer = %peer.identity, "connection accepted over QUIC");
             place.send(OsConnection::over_quic(connection, peer));
             Ok(())
         };
@@ -191,7 +192,7 @@ impl Handshakes {
             let socket = socket.secure_server(config).await.map_err(|error| error.to_string())?;
             let peer = socket.peer()?;
             let Ok(place) = self.accepted.reserve().await else { return Ok(()) };
-            debug!(%address, %peer, "connection accepted over TCP");
+            debug!(%address, peer = %peer.identity, "connection accepted over TCP");
             let connection = tcp::Connection::start(socket, Side::Server, stopping);
             place.send(OsConnection::over_tcp(connection, peer, address));
             Ok(())
@@ -237,7 +238,7 @@ pub(super) async fn await_welcome(connection: &quinn::Connection) -> Result<(), 
 }
 
 /// The identity of the peer of a connection whose certificate was verified.
-pub(super) fn identify(connection: &quinn::Connection) -> Result<Identity, String> {
+pub(super) fn identify(connection: &quinn::Connection) -> Result<Certificate, String> {
     let chain = connection
         .peer_identity()
         .and_then(|identity| identity.downcast::<Vec<CertificateDer<'static>>>().ok());

@@ -26,7 +26,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use env::{Expect, Net, NetError};
-use proto::{InvalidInput, Timestamp};
+use proto::{InvalidInput, Timestamp, wire};
 use quinn::{Endpoint, ServerConfig, TokioRuntime};
 use ring::hmac;
 use tokio::net::TcpListener;
@@ -37,6 +37,7 @@ pub use connection::{OsConnection, OsRecvStream, OsSendStream};
 pub use listener::OsListener;
 
 use crate::credentials::Credentials;
+use crate::signature;
 use closed_ports::ClosedPorts;
 use dial::Dial;
 use error::CODE_CLOSED;
@@ -193,6 +194,14 @@ impl Net for OsNet {
         let bound = endpoint.local_addr().map_err(cannot)?;
         let (tcp, security) = (self.listen_tcp(bound).await, self.0.security.subscribe());
         Ok(OsListener::start(endpoint, tcp, bound.to_string(), security, self.0.stopping.subscribe()))
+    }
+
+    fn sign(&self, message: &[u8]) -> Result<wire::Signature, InvalidInput> {
+        signature::sign(&self.credentials(), message)
+    }
+
+    fn verify(&self, message: &[u8], signature: &wire::Signature) -> Result<(), InvalidInput> {
+        signature::verify(&self.credentials().roots(), message, signature).map(drop)
     }
 
     fn certificate_end(&self) -> Option<Timestamp> {

@@ -5,13 +5,12 @@
 
 use std::sync::Arc;
 
-use proto::Identity;
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::pki_types::CertificateDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::version::TLS13;
 
-use crate::certificate;
+use crate::certificate::{self, Certificate};
 use crate::credentials::{Credentials, provider};
 
 /// The protocol's name; a later, incompatible protocol has another.
@@ -65,10 +64,7 @@ pub(super) fn server(credentials: &Credentials) -> Result<Arc<rustls::ServerConf
 /// # Errors
 ///
 /// When the chain names no holder. The text says why.
-pub(super) fn identify(chain: &[CertificateDer<'_>]) -> Result<Identity, String> {
+pub(super) fn identify(chain: &[CertificateDer<'_>]) -> Result<Certificate, String> {
     let own = chain.first().ok_or("the peer showed no certificate")?;
-    match certificate::read(own) {
-        Ok(facts) => Ok(facts.identity),
-        Err(error) => Err(format!("the certificate cannot be used: {error}")),
-    }
+    certificate::read(own).map_err(|error| format!("the certificate cannot be used: {error}"))
 }

@@ -140,10 +140,10 @@ pub(super) fn apply(
     Ok(outcome.outcome)
 }
 
-/// Returns true for changes that any command may cause: the cluster time advances, and old outcomes are removed.
+/// Returns true for changes that any command may cause: the cluster time advances, old outcomes are removed, and the audit grows.
 fn is_of_time(change: &Change) -> bool {
     let (Change::Put(table, ..) | Change::Delete(table, _) | Change::DeleteRange(table, _)) = change;
-    [tables::TOTALS, tables::COMMANDS].contains(table)
+    [tables::TOTALS, tables::COMMANDS, tables::AUDIT].contains(table)
 }
 
 /// The queries of nodes and operators.

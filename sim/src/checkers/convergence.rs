@@ -108,6 +108,9 @@ fn state_amiss(cluster: &Cluster, latest: &oracle::Metadata, worst: Health) -> R
     if !machine.groups_below_policy().is_empty() {
         return Err(format!("groups are below policy: {:?}", machine.groups_below_policy()));
     }
+    if totals.deleted_versions > 0 {
+        return Err(format!("{} deleted versions are not purged", totals.deleted_versions));
+    }
     if totals.slots_missing > 0 {
         return Err(format!("{} extents miss {} slots", totals.extents_incomplete, totals.slots_missing));
     }
@@ -148,7 +151,7 @@ fn disks_amiss(cluster: &Cluster, latest: &oracle::Metadata) -> Result<(), Strin
     let mut committed = BTreeMap::new();
     for extent in latest.committed() {
         let stripes = latest.stripes(&extent);
-        committed.insert((extent.group.id, extent.id), stripes);
+        committed.insert((extent.group.id, extent.id), (stripes, extent.group.slots.clone()));
         for stripe in (0..stripes).map(StripeIndex) {
             let intact = disks.intact(latest, &extent, stripe);
             if intact.len() < extent.group.slots.len() {
@@ -159,14 +162,19 @@ fn disks_amiss(cluster: &Cluster, latest: &oracle::Metadata) -> Result<(), Strin
             }
         }
     }
-    for (_, disk) in disks.by_uuid.iter().filter(|(uuid, _)| !retired.contains(uuid)) {
+    for (uuid, disk) in disks.by_uuid.iter().filter(|(uuid, _)| !retired.contains(uuid)) {
         let is_needed = |shard: &ShardName| {
-            let stripes = committed.get(&(shard.group, shard.extent));
-            stripes.is_some_and(|stripes| shard.stripe.0 < *stripes)
+            committed.get(&(shard.group, shard.extent)).is_some_and(|(stripes, slots)| {
+                let place = slots.get(usize::from(shard.slot.0)).and_then(|slot| latest.disk_uuid(slot.disk));
+                shard.stripe.0 < *stripes && place == Some(*uuid)
+            })
         };
         let is_orphan = |shard: &&ShardName| !is_needed(shard) && latest.grant_is_over(shard.extent);
         if let Some(shard) = disk.shards.keys().find(is_orphan) {
-            return Err(format!("node {} {} still keeps {shard}, which no object has", disk.node, disk.path));
+            return Err(format!(
+                "node {} {} still keeps {shard}, which no object has there",
+                disk.node, disk.path
+            ));
         }
     }
     Ok(())

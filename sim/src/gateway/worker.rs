@@ -125,7 +125,7 @@ impl Worker {
         }
         let name = format!("s3-{number:03}");
         self.with(&name, |bucket| bucket.is_doubtful = true);
-        work.create_bucket(&name).await.ok()?;
+        work.create_bucket(&name, false).await.ok()?;
         let quota = self.draws.chance(500_000).then(|| self.draws.between(BYTES_MAX / 3, 4 * BYTES_MAX));
         let rule = ExpiryRule {
             prefix: EXPIRING.into(),

@@ -176,6 +176,7 @@ impl Put<'_> {
             tenant_tag: TenantTag::of(&TENANT.parse().ok()?).0,
             block_crc32c: block_checksums(&payload),
             hint: if self.is_told { with_digests(&[], self.digests.as_slice()) } else { Bytes::new() },
+            ..Default::default()
         };
         Some((NodeId(place.node), call, payload))
     }
@@ -197,6 +198,7 @@ impl Put<'_> {
             first_block: u32::MAX,
             blocks: 1,
             digest: false,
+            ..Default::default()
         };
         let wrong = [
             with(&|call| call.shard = None),

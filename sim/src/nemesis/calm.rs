@@ -46,10 +46,7 @@ const BEYOND_GRANTS_MS: u64 = GRANT_MS + 60_000;
 
 /// Ends all faults. Returns when all machines that should run are running, and operators have completed their tasks.
 pub async fn calm(cluster: &Arc<Cluster>) {
-    cluster.nemesis.set_calm();
-    ailments::end_all(cluster);
-    cluster.world.network().heal();
-    ailments::weather(cluster);
+    end_faults(cluster);
     make_room(cluster);
     let processes = everything(cluster);
     for process in &processes {
@@ -76,6 +73,14 @@ pub async fn calm(cluster: &Arc<Cluster>) {
     late::end(cluster);
     restart_nodes_with_broken_disks(cluster).await;
     wait(cluster, BOOT_LIMIT, "machines are not up", all_are_up).await;
+}
+
+/// Ends the faults that last.
+pub(crate) fn end_faults(cluster: &Arc<Cluster>) {
+    cluster.nemesis.set_calm();
+    ailments::end_all(cluster);
+    cluster.world.network().heal();
+    ailments::weather(cluster);
 }
 
 /// Operators free the disk space that other files use.

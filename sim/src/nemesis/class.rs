@@ -135,6 +135,8 @@ classes! {
     DiskReadOnly = "disk-read-only",
     /// Some replies have the wrong type, as from a daemon with a bug.
     OddAnswers = "odd-answers",
+    /// One metadata server lies. This makes the run a [siege](crate::siege).
+    LyingMeta = "lying-meta",
 }
 
 impl FaultClass {

@@ -41,6 +41,7 @@ use std::collections::BTreeMap;
 use crate::cluster::Cluster;
 
 pub(crate) use admin::{ask, first_version};
+pub(crate) use calm::end_faults;
 pub use calm::{calm, leap};
 pub use class::{FaultClass, UnknownClass};
 pub(crate) use damage::rot;

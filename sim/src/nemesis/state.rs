@@ -68,7 +68,7 @@ impl State {
     }
 
     /// Counts a strike of a class.
-    pub(super) fn count(&self, class: FaultClass) {
+    pub(crate) fn count(&self, class: FaultClass) {
         *lock(&self.counts).entry(class.name().to_owned()).or_insert(0) += 1;
     }
 

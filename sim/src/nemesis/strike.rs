@@ -95,6 +95,8 @@ fn perform(strike: &Strike<'_>) -> Outcome {
         FaultClass::RudeClient => strangers::rude_client(strike),
         FaultClass::OldWork => strangers::old_work(strike),
         FaultClass::OddAnswers => strangers::odd_answers(strike),
+        // The siege tells its own lies.
+        FaultClass::LyingMeta => Outcome::Nobody,
         FaultClass::Ambush => power::ambush(strike),
         FaultClass::LogDamage => damage::log(strike),
         FaultClass::IndexLost => stores::index_lost(strike),

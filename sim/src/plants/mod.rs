@@ -20,6 +20,7 @@ use simhost::Stream;
 
 use crate::cluster::Cluster;
 use crate::process::lock;
+use crate::siege::Flaw;
 
 /// A planted bug.
 pub struct Plant {
@@ -32,6 +33,8 @@ pub struct Plant {
 
 /// The implementation of a planted bug.
 enum How {
+    /// Disables a guard during a siege.
+    Guard(Flaw),
     /// Changes the behaviour of disks and stores.
     Hardware(fn(&Arc<Cluster>)),
     /// Changes requests.
@@ -273,6 +276,52 @@ pub const ALL: &[Plant] = &[
         "a node gives out wrong bytes with right checksums",
         How::Payload(wire::read_header, wire::flip_first),
     ),
+    plant(
+        "drops-unconfirmed",
+        "nodes drop extents on the word of the leader",
+        How::Guard(Flaw::DropsUnconfirmed),
+    ),
+    plant(
+        "orphans-unconfirmed",
+        "nodes take a shard for an orphan when the leader's page lacks it",
+        How::Guard(Flaw::OrphansUnconfirmed),
+    ),
+    plant(
+        "new-disk-not-asked",
+        "nodes drop a moved slot although its new disk lacks the shards",
+        How::Guard(Flaw::NewDiskNotAsked),
+    ),
+    plant(
+        "snapshot-unchecked",
+        "a follower installs a snapshot without comparing it",
+        How::Guard(Flaw::SnapshotUnchecked),
+    ),
+    plant(
+        "clocks-unverified",
+        "followers do not verify the signatures of clocks",
+        How::Guard(Flaw::ClocksUnverified),
+    ),
+    plant("jumps-count", "a jump of all clocks ends retentions", How::Guard(Flaw::JumpsCount)),
+    plant(
+        "compliance-yields",
+        "a bypass overrides a retention in COMPLIANCE mode",
+        How::Guard(Flaw::ComplianceYields),
+    ),
+    plant(
+        "approvals-unverified",
+        "followers do not verify the signatures of operators",
+        How::Guard(Flaw::ApprovalsUnverified),
+    ),
+    plant(
+        "purge-unproven",
+        "deleted versions are purged early on the word of the leader",
+        How::Guard(Flaw::PurgeUnproven),
+    ),
+    plant(
+        "former-member-counts",
+        "nodes accept the certificate of a removed metadata server",
+        How::Guard(Flaw::FormerMemberCounts),
+    ),
 ];
 
 const fn plant(name: &'static str, meaning: &'static str, how: How) -> Plant {
@@ -344,5 +393,13 @@ pub fn install(cluster: &Arc<Cluster>, name: Option<&str>) {
     };
     if let Some(tap) = lock(&cluster.tap).as_ref() {
         tap.mutate(Mutation { how: &plant.how, memory });
+    }
+}
+
+/// The guard that a planted bug disables, if it disables one.
+pub(crate) fn flaw(name: Option<&str>) -> Option<Flaw> {
+    match ALL.iter().find(|plant| Some(plant.name) == name)?.how {
+        How::Guard(flaw) => Some(flaw),
+        _ => None,
     }
 }

@@ -28,6 +28,7 @@ async fn write(cluster: &Cluster, caller: &Caller<SimEnv>, ahead: u64) -> Result
         tenant_tag: TenantTag::of(&TENANT.parse().unwrap()).0,
         block_crc32c: codec::block_checksums(&bytes),
         hint: Bytes::new(),
+        ..Default::default()
     };
     let node = node_of(cluster, disk);
     let target = Target { address: node.address(), expect: Expect::Exactly(Identity::Node(node.id)) };

@@ -35,6 +35,8 @@ struct Books {
     buckets: BTreeMap<BucketId, BucketRows>,
     objects: i128,
     object_bytes: i128,
+    deleted_versions: i128,
+    deleted_bytes: i128,
     part_bytes: i128,
     extent_rows: i128,
     extents_incomplete: i128,
@@ -67,18 +69,23 @@ pub(super) fn check<K: KvRead>(
 
 impl Books {
     fn enter_objects<K: KvRead>(&mut self, tx: &Tx<'_, K>) -> Result<(), StorageError> {
-        for table in [t::OBJECTS, t::VERSIONS] {
+        for table in [t::OBJECTS, t::VERSIONS, t::DELETED] {
             tx.for_each_change(table, |key, before: Option<wire::ObjectRow>, after| {
                 if let Some(row) = &after {
                     rows::check_object(tx, key, row)?;
                 }
-                let bucket = BucketId(t::number_of(key)?);
+
                 for (sign, row) in sides(before, after) {
                     self.own(&row.extents, sign)?;
                     if !row.content.is_empty() {
                         *self.contents.entry(row.content).or_default() += sign;
                     }
-                    let bucket = self.buckets.entry(bucket).or_default();
+                    if table == t::DELETED {
+                        self.deleted_versions += sign;
+                        self.deleted_bytes += sign * i128::from(row.size);
+                        continue;
+                    }
+                    let bucket = self.buckets.entry(BucketId(t::number_of(key)?)).or_default();
                     let (count, bytes) = if table == t::OBJECTS {
                         self.objects += sign;
                         self.object_bytes += sign * i128::from(row.size);
@@ -196,6 +203,8 @@ impl Books {
         let counters = [
             ("objects", before.objects, self.objects, after.objects),
             ("bytes of objects", before.object_bytes, self.object_bytes, after.object_bytes),
+            ("deleted versions", before.deleted_versions, self.deleted_versions, after.deleted_versions),
+            ("bytes of deleted versions", before.deleted_bytes, self.deleted_bytes, after.deleted_bytes),
             ("extents", before.extents, self.extent_rows, after.extents),
             (
                 "incomplete extents",

@@ -67,6 +67,8 @@ invariants! {
     Counters = 12;
     /// An upload is listed among the open uploads of its bucket, under its key, until it is completed or aborted.
     UploadListed = 13;
+    /// A bucket with locked versions keeps older versions, and is not being deleted.
+    LockedBucket = 14;
 }
 
 impl Invariant {

@@ -4,7 +4,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 
-use proto::Identity;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ServerConfig};
 use tokio::io::{AsyncReadExt, BufReader};
@@ -13,6 +12,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::frame::{Frame, HEADER_BYTES, Kind};
+use crate::certificate::Certificate;
 use crate::net::tls;
 
 /// The most bytes of one read from the socket. rustls by itself would read one record of 16 KiB at a time.
@@ -99,7 +99,7 @@ impl Socket {
 
 impl Secured {
     /// The identity in the peer's certificate, which the handshake has verified.
-    pub(in crate::net) fn peer(&self) -> Result<Identity, String> {
+    pub(in crate::net) fn peer(&self) -> Result<Certificate, String> {
         let (_, session) = self.stream.get_ref();
         if session.alpn_protocol().is_none() {
             return Err("the peer names no protocol".to_owned());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use env::{Connection, NetError, RecvStream, SendStream};
-use proto::Identity;
+use proto::{Identity, Serial};
 
 use super::conn::{Conn, Side, StreamId};
 use super::faults::{Sent, Verdict};
@@ -17,6 +17,7 @@ pub(super) struct End {
     conn: Arc<Conn>,
     side: Side,
     peer_address: String,
+    peer_serial: Serial,
 }
 
 impl End {
@@ -56,7 +57,8 @@ pub struct SimConnection(Arc<End>);
 
 impl SimConnection {
     pub(super) fn new(conn: Arc<Conn>, side: Side, peer_address: String) -> Self {
-        Self(Arc::new(End { conn, side, peer_address }))
+        let peer_serial = conn.life(side.other()).host.id().serial();
+        Self(Arc::new(End { conn, side, peer_address, peer_serial }))
     }
 
     fn streams(&self, stream: StreamId) -> (SimSend, SimRecv) {
@@ -71,6 +73,10 @@ impl Connection for SimConnection {
 
     fn peer(&self) -> &Identity {
         self.0.conn.life(self.0.side.other()).host.identity()
+    }
+
+    fn peer_serial(&self) -> &Serial {
+        &self.0.peer_serial
     }
 
     fn peer_address(&self) -> String {

@@ -1,11 +1,12 @@
 //! The network of one process, which can connect and listen.
 
 use std::future::pending;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
 use env::{Expect, Net, NetError};
-use proto::{Role, Timestamp};
+use proto::{InvalidInput, Role, Serial, Timestamp, wire};
 
 use super::conn::{Conn, Side};
 use super::connection::SimConnection;
@@ -34,6 +35,21 @@ pub struct SimNet(Life);
 fn parse(address: &str) -> Option<(HostId, u16)> {
     let (host, port) = address.strip_prefix('h')?.split_once(':')?;
     Some((HostId(host.parse().ok()?), port.parse().ok()?))
+}
+
+impl HostId {
+    /// The serial number of the host's certificate.
+    pub fn serial(self) -> Serial {
+        Serial::new(&[&[0x40][..], &self.0.to_be_bytes()].concat())
+    }
+}
+
+/// A signature needs no key here: no other module can call this function.
+fn seal(holder: Option<wire::Holder>, message: &[u8]) -> wire::Signature {
+    let mut hasher = DefaultHasher::new();
+    (&holder, message).hash(&mut hasher);
+    let value = hasher.finish().to_le_bytes().to_vec().into();
+    wire::Signature { holder, certificate_end_ms: u64::MAX, value, ..Default::default() }
 }
 
 impl SimNet {
@@ -144,6 +160,15 @@ impl Net for SimNet {
             pending::<()>().await;
         }
         connected
+    }
+
+    fn sign(&self, message: &[u8]) -> Result<wire::Signature, InvalidInput> {
+        Ok(seal(Some(wire::Holder::new(self.0.host.identity(), &self.0.host.id().serial())), message))
+    }
+
+    fn verify(&self, message: &[u8], signature: &wire::Signature) -> Result<(), InvalidInput> {
+        let is_genuine = *signature == seal(signature.holder.clone(), message);
+        is_genuine.then_some(()).ok_or_else(|| InvalidInput::new("a signature is not genuine"))
     }
 
     fn certificate_end(&self) -> Option<Timestamp> {

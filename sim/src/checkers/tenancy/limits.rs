@@ -69,6 +69,7 @@ pub(super) fn check(tenancy: &mut Tenancy) -> Checked {
             keys,
             versions,
             command_id,
+            ..Default::default()
         })
     })?;
     check_cors(tenancy)?;

@@ -68,12 +68,17 @@ pub(super) fn filled(host: &Host, disk: &DiskDevice, filled: &wire::SlotFilled) 
     Ok(())
 }
 
-/// Dropped shards are durably gone.
+/// Dropped shards are durably gone. Of a whole slot, a node keeps the shards that the new disk lacks.
 pub(super) fn dropped(host: &Host, disk: &DiskDevice, dropped: &[&wire::DropExtent]) -> Rule {
+    let is_kept = |shard: &ShardName| {
+        of_extent(host, disk, shard.group, shard.extent)
+            .is_ok_and(|all| all.iter().any(|(name, _)| name == shard))
+    };
     let is_of = |shard: &ShardName| {
         dropped.iter().any(|dropped| {
-            let same_extent = dropped.extent.is_empty() || shard.extent.to_wire() == dropped.extent;
-            shard.group.0 == dropped.group && u32::from(shard.slot.0) == dropped.slot && same_extent
+            let is_named =
+                || shard.extent.to_wire() == dropped.extent || dropped.extent.is_empty() && !is_kept(shard);
+            shard.group.0 == dropped.group && u32::from(shard.slot.0) == dropped.slot && is_named()
         })
     };
     for (found, how) in after_power_loss(host, disk, &is_of) {

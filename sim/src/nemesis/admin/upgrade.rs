@@ -36,7 +36,8 @@ pub(crate) fn first_version(cluster: &Cluster, daemon: &Identity) -> Level {
         *daemon == Identity::Meta(MetaId(1))
             || cluster.world.stream(&format!("version of {daemon}")).chance(500_000)
     };
-    let may_be_old = cluster.world.now().is_zero() && cluster.plan.faults.contains_key(&FaultClass::Upgrade);
+    let may_be_old = cluster.world.now().is_zero()
+        && (cluster.plan.faults.contains_key(&FaultClass::Upgrade) || cluster.plan.is_siege());
     if may_be_old && is_old() { Level::FIRST } else { Level::NEWEST }
 }
 

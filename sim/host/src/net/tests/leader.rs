@@ -47,6 +47,7 @@ impl Handler<SimEnv> for Meta {
                 cluster_id,
                 leader_id,
                 members,
+                ..Default::default()
             })));
         }
         let takes = {

@@ -1,0 +1,143 @@
+//! `clusterctl protect`, and the other commands that protect stored data.
+
+pub(crate) mod approval;
+pub(crate) mod audit;
+pub(crate) mod cert;
+pub(crate) mod lock;
+pub(crate) mod undelete;
+
+use anyhow::{Context, bail};
+use proto::time::Period;
+use proto::wire::change_request::Change;
+use proto::{Timestamp, wire};
+use serde_json::json;
+
+use crate::Session;
+use crate::output::{count, note, size};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    command: Option<Command>,
+    /// Do not ask.
+    #[arg(long, short, global = true)]
+    yes: bool,
+}
+
+#[derive(Clone, Copy, Debug, clap::Subcommand)]
+enum Command {
+    /// Require a second operator for changes that weaken protection. Issue the second certificate first.
+    TwoPersons {
+        /// Switch it off, which takes two operators.
+        #[arg(long)]
+        off: bool,
+    },
+    /// Let nodes serve shards only to clients with a grant. Upgrade all clients to 0.2.0 or later first.
+    Grants {
+        /// Switch it off, which takes two operators.
+        #[arg(long)]
+        off: bool,
+    },
+    /// Set how long deleted objects can be restored. It applies to objects that are deleted already, too.
+    Grace {
+        /// For example 7d. With 0s, deletions are final.
+        #[arg(value_parser = parse_period)]
+        period: Period,
+    },
+    /// Set the longest retention of buckets that have none of their own.
+    LongestRetention {
+        /// For example 400d or 10y.
+        #[arg(value_parser = parse_period)]
+        period: Period,
+    },
+    /// Let the time that was held back count for retentions. Compare the clocks with an independent source first.
+    ReleaseTime,
+}
+
+/// Shows the settings, or signs a change of them.
+pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
+    let status = session.connect().await?.admin().status().await?;
+    let protection = status.protection.context("protection begins with `clusterctl upgrade finalize`")?;
+    let Some(command) = arguments.command else {
+        show(session, &protection);
+        return Ok(());
+    };
+    let change = match command {
+        Command::TwoPersons { off } => Change::NeedsTwoPersons(!off),
+        Command::Grants { off } => Change::NeedsGrants(!off),
+        Command::Grace { period } => Change::GraceMs(period.0),
+        Command::LongestRetention { period } => Change::LongestRetentionMs(period.0),
+        Command::ReleaseTime if protection.held_back_ms == 0 => bail!("no time is held back"),
+        Command::ReleaseTime => {
+            note(&format!("cluster time is {}", Timestamp::from_millis(status.cluster_time_ms)));
+            Change::ReleaseTimeMs(protection.held_back_ms)
+        }
+    };
+    approval::request(session, change, arguments.yes).await
+}
+
+fn show(session: &Session, protection: &wire::ProtectionStatus) {
+    let wire::ProtectionStatus { held_back_ms, deleted_versions, deleted_bytes, changes_waiting, .. } =
+        *protection;
+    let wire::Safeguards { needs_two_persons, needs_grants, grace_ms, longest_retention_ms } =
+        protection.safeguards.unwrap_or_default();
+    let value = json!({
+        "two_persons": needs_two_persons, "grants": needs_grants, "grace_ms": grace_ms,
+        "longest_retention_ms": longest_retention_ms, "held_back_ms": held_back_ms,
+        "deleted_versions": deleted_versions, "deleted_bytes": deleted_bytes, "requests_waiting": changes_waiting,
+    });
+    session.format.print(&value, || {
+        [
+            format!(
+                "two persons        {}",
+                if needs_two_persons { "on" } else { "off; to switch it on: clusterctl protect two-persons" }
+            ),
+            format!(
+                "grants             {}",
+                if needs_grants { "on" } else { "off; to switch it on: clusterctl protect grants" }
+            ),
+            format!(
+                "grace              {}; {} with {} can be restored",
+                Period(grace_ms),
+                count(deleted_versions, "deleted version"),
+                size(deleted_bytes)
+            ),
+            format!("longest retention  {}", Period(longest_retention_ms)),
+            format!("held-back time     {}", Period(held_back_ms)),
+            format!("requests waiting   {changes_waiting}"),
+        ]
+        .join("\n")
+    });
+}
+
+fn parse_period(text: &str) -> Result<Period, String> {
+    let period =
+        humantime::parse_duration(text).ok().and_then(|period| u64::try_from(period.as_millis()).ok());
+    period.map(Period).ok_or_else(|| "write a number and a unit, for example 12h, 30d or 10y".to_owned())
+}
+
+/// A time needs its zone: an hour's error would restore the wrong objects.
+fn parse_time(text: &str) -> Result<Timestamp, String> {
+    let ms = chrono::DateTime::parse_from_rfc3339(text.trim())
+        .ok()
+        .and_then(|time| u64::try_from(time.timestamp_millis()).ok());
+    ms.filter(|ms| *ms > 0).map(Timestamp::from_millis).ok_or_else(|| {
+        "write a time with its zone, for example 2026-12-24T18:00:00+01:00 or 2026-12-24T17:00:00Z".to_owned()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Times have a zone and periods a unit, and a period reads back as it is printed.
+    #[test]
+    fn times_and_periods() {
+        assert_eq!(parse_time("2026-12-24 18:00:00+01:00").unwrap().to_string(), "2026-12-24T17:00:00Z");
+        assert!(parse_time("2026-12-24T18:00:00").is_err() && parse_time("1970-01-01T00:00:00Z").is_err());
+        assert!(parse_period("30").is_err() && parse_period("-1d").is_err());
+        for ms in [0, 1, 90_061_001, 400 * 86_400_000] {
+            assert_eq!(parse_period(&Period(ms).to_string()), Ok(Period(ms)));
+        }
+    }
+}

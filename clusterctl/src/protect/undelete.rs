@@ -1,0 +1,179 @@
+//! `clusterctl undelete`.
+
+use std::process::ExitCode;
+
+use anyhow::{Context, bail};
+use client::Bucket;
+use os::Host;
+use proto::time::Period;
+use proto::{ErrorCode, Failure, Timestamp, wire};
+use serde_json::json;
+
+use super::parse_time;
+use crate::Session;
+use crate::object::Path;
+use crate::output::{Format, PagedTable, count, line, note, size};
+use crate::progress::{counter, spinner};
+use crate::question::ask;
+use crate::status::time;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// BUCKET/KEY for one object, BUCKET/PREFIX/ for all below a prefix, or BUCKET.
+    path: Path,
+    /// Take the key as a prefix, also without a slash at its end.
+    #[arg(long, short)]
+    recursive: bool,
+    /// Give each key the object that it had at this time, such as 2026-12-24T18:00:00+01:00. Keys that had none stay as they are.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    as_of: Option<Timestamp>,
+    /// List the objects, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+/// The pages of one search.
+#[derive(Clone)]
+struct Search<'a> {
+    bucket: &'a Bucket<Host>,
+    next: Option<wire::FindDeleted>,
+}
+
+impl Search<'_> {
+    /// The next page that has versions.
+    async fn page(&mut self) -> anyhow::Result<Option<Vec<wire::Restorable>>> {
+        while let Some(find) = self.next.take() {
+            let wire::FindDeletedReply { versions, next_key } =
+                self.bucket.find_deleted(find.clone()).await?;
+            self.next = (!next_key.is_empty()).then_some(wire::FindDeleted { after_key: next_key, ..find });
+            if !versions.is_empty() {
+                return Ok(Some(versions));
+            }
+        }
+        Ok(None)
+    }
+}
+
+#[derive(Default)]
+struct Plan {
+    objects: u64,
+    bytes: u64,
+    replaced: u64,
+}
+
+/// Counts the objects, asks, and restores them.
+pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let path = &arguments.path;
+    let is_key = !arguments.recursive && path.directory() != path.key;
+    let prefix = if is_key { path.key.clone() } else { path.directory() }.into();
+    let as_of_ms = arguments.as_of.map_or(0, Timestamp::as_millis);
+    let bucket = path.bucket(session).await?;
+    let mut search = Search {
+        bucket: &bucket,
+        next: Some(wire::FindDeleted { prefix, is_key, as_of_ms, ..Default::default() }),
+    };
+    if as_of_ms > 0 {
+        check_reach(session, as_of_ms).await?;
+    }
+    let Plan { objects, bytes, replaced } =
+        plan(search.clone(), arguments.dry_run && session.format == Format::Text).await?;
+    if objects == 0 {
+        bucket.settings().await?;
+        if is_key {
+            let text = "there is nothing to restore under this key; a replaced object needs --as-of, and a prefix needs --recursive";
+            bail!(Failure::new(ErrorCode::NoSuchObject, text));
+        }
+    }
+    let text = format!(
+        "{}, {}, of which {replaced} replace a present object",
+        count(objects, "object"),
+        size(bytes)
+    );
+    let mut value = json!({ "objects": objects, "bytes": bytes, "replaced": replaced, "restored": 0 });
+    if arguments.dry_run || objects == 0 {
+        session.format.print(&value, || {
+            if objects == 0 {
+                "there is nothing to restore".to_owned()
+            } else {
+                format!("would restore {text}")
+            }
+        });
+        return Ok(ExitCode::SUCCESS);
+    }
+    bucket.settings().await.with_context(|| {
+        format!("{} can be restored into a bucket of the same name", count(objects, "object"))
+    })?;
+    ask(
+        session,
+        arguments.yes || is_key && replaced == 0,
+        &format!("restore {text}?"),
+        &format!("add --yes to restore {text}"),
+    )?;
+    let (bar, mut restored) = (counter("restoring", objects), 0);
+    while let Some(versions) = search.page().await? {
+        restored += u64::from(bucket.undelete(versions).await?);
+        bar.set_position(restored);
+    }
+    bar.finish_and_clear();
+    value["restored"] = json!(restored);
+    session.format.print(&value, || format!("restored {}", count(restored, "object")));
+    if restored >= objects {
+        return Ok(ExitCode::SUCCESS);
+    }
+    note(&format!(
+        "clusterctl: {} changed or were purged meanwhile: stop the writers, and run the command again",
+        objects - restored
+    ));
+    Ok(ExitCode::FAILURE)
+}
+
+async fn plan(mut search: Search<'_>, lists: bool) -> anyhow::Result<Plan> {
+    let (spinner, mut plan) = (spinner("searching"), Plan::default());
+    let mut table = PagedTable::new(&["size", "put at", "now", "key"], &[0], &[10, 20, 8, 0]);
+    while let Some(versions) = search.page().await? {
+        for version in &versions {
+            plan.objects += 1;
+            plan.bytes += version.size;
+            plan.replaced += u64::from(version.replaces != 0);
+        }
+        if lists {
+            let row = |version: &wire::Restorable| {
+                let now = if version.replaces == 0 { "deleted" } else { "replaced" };
+                vec![
+                    size(version.size),
+                    time(version.modified_ms),
+                    now.to_owned(),
+                    String::from_utf8_lossy(&version.key).into_owned(),
+                ]
+            };
+            spinner.suspend(|| line(&table.page(&versions.iter().map(row).collect::<Vec<_>>())));
+        }
+    }
+    spinner.finish_and_clear();
+    Ok(plan)
+}
+
+/// Warns when objects of that time may have been purged.
+async fn check_reach(session: &Session, as_of_ms: u64) -> anyhow::Result<()> {
+    let status = session.connect().await?.admin().status().await?;
+    let protection = status.protection.unwrap_or_default();
+    let grace_ms = protection.safeguards.unwrap_or_default().grace_ms;
+    if as_of_ms > status.cluster_time_ms {
+        bail!("--as-of is in the future: cluster time is {}", time(status.cluster_time_ms));
+    }
+    if as_of_ms.saturating_add(grace_ms) < status.cluster_time_ms {
+        note(&format!(
+            "clusterctl: some objects of that time may be gone, since deleted objects stay for {}",
+            Period(grace_ms)
+        ));
+    } else if as_of_ms < protection.full_ms {
+        note(&format!(
+            "clusterctl: some objects of that time may be gone, since space was short at {}",
+            time(protection.full_ms)
+        ));
+    }
+    Ok(())
+}

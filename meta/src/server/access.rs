@@ -1,0 +1,94 @@
+//! The server's part in access control: revocations, grants, signed changes, and the report of calls to the audit.
+
+use std::time::Duration;
+
+use env::rpc::{Tally, Target};
+use env::{Clock, DaemonEnv, Expect};
+use proto::grant::{GrantKey, Scope};
+use proto::wire::change_request::Change;
+use proto::wire::command::Action;
+use proto::wire::response::Result as Reply;
+use proto::{ErrorCode, ExtentId, Failure, Identity, MetaId, Role, Timestamp, wire};
+
+use super::changes::Sender;
+use super::service::{ServerState, Service};
+use crate::state::Machine;
+use crate::state::protect::signed;
+
+/// Time for the leader to record a report of calls.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Reports the calls that this server has counted, until the service stops. The leader calls itself, so that the report has
+/// its certificate.
+pub(super) async fn report_calls<E: DaemonEnv>(service: Service<E>) {
+    while let Some(shared) = service.shared() {
+        let leader =
+            shared.node.standing().leader.filter(|_| shared.node.replica().look(Machine::is_protected));
+        let leader = shared.node.members().into_iter().find(|member| Some(MetaId(member.id)) == leader);
+        let caller = shared.caller.clone();
+        drop(shared);
+        if let Some(wire::Member { id, address, .. }) = leader {
+            let target = Target { address, expect: Expect::Exactly(Identity::Meta(MetaId(id))) };
+            caller.local().tally().report(|note| caller.ask(&target, note, REPORT_TIMEOUT)).await;
+        }
+        caller.env().clock().sleep(Tally::REPORT_EVERY).await;
+    }
+}
+
+impl<E: DaemonEnv> ServerState<E> {
+    /// A number that changes with the answer to `ClusterInfo`.
+    pub(super) fn info_version(&self) -> u64 {
+        let count = |machine: &Machine| machine.revoked().len() + machine.protection().former_members.len();
+        self.node.members_version().wrapping_add(count(self.node.replica().live().machine()) as u64)
+    }
+
+    /// Takes over the revocations and removed members of this server's state.
+    pub(super) fn refresh_trust(&self) {
+        self.local.trust().learn(&self.cluster_info());
+    }
+
+    /// Adds to a reply the grants for the shards that it names.
+    pub(super) fn add_grants(&self, holder: &Identity, reply: &mut Reply, now: Timestamp) {
+        let key = || {
+            let rules = self.node.replica().live().machine().grant_rules();
+            rules.filter(|_| holder.role() == Role::Tenant).map(|rules| GrantKey::new(&rules.key))
+        };
+        match reply {
+            Reply::OpenPut(reply) => {
+                let granted = Timestamp::from_millis(reply.granted_ms);
+                reply.grant =
+                    key().map(|key| key.issue(holder, Scope::Write(granted), granted)).unwrap_or_default();
+            }
+            Reply::GetObject(reply) if !reply.extents.is_empty() => {
+                let Some(key) = key() else { return };
+                let extents = reply.extents.iter().flat_map(|extent| ExtentId::from_wire(&extent.id));
+                reply.grants = extents.map(|extent| key.issue(holder, Scope::Read(extent), now)).collect();
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) async fn sign_change(
+        &self,
+        sign: wire::SignChange,
+        sender: &Sender,
+    ) -> Result<Reply, Failure> {
+        let (_, change) = wire::ChangeRequest::parse(&sign.request)?;
+        // Followers would refuse the rest of a change of voters that began without approval.
+        let busy = |_| {
+            Failure::new(
+                ErrorCode::MembershipRefused,
+                "the membership is being changed: wait until that is done",
+            )
+        };
+        let _alone = (change == Change::NeedsTwoPersons(true))
+            .then(|| self.changing_members.try_write())
+            .transpose()
+            .map_err(busy)?;
+        let action = Action::SignChange(sign);
+        self.node.guard().verify(&signed(&action))?;
+        let reply = self.change(action, sender).await?;
+        self.refresh_trust();
+        Ok(reply)
+    }
+}

@@ -1,0 +1,182 @@
+//! The leader collects the word of other daemons, without which time stands still and no deleted version is purged early.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use env::rpc::Target;
+use env::{Clock, DaemonEnv, Expect, Lock, Monotonic, Net, Rng};
+use futures_util::future::join_all;
+use placement::Health;
+use proto::limits::{PURGE_PERCENT, UNWITNESSED_MS_MAX};
+use proto::wire::command::Action;
+use proto::{Failure, Identity, Level, MetaId, Statement, wire};
+use tracing::warn;
+
+use super::service::{ServerState, failed};
+use crate::state::Machine;
+use crate::state::protect::testified;
+
+/// The leader's rounds have time signed when the last signatures are this old, so requests need not wait for that.
+pub(super) const SIGN_AFTER_MS: u64 = UNWITNESSED_MS_MAX - 60_000;
+/// The pause after an attempt that has not brought cluster time up to the clocks.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// Time for a daemon to sign.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// One server's memory of signed time.
+#[derive(Default)]
+pub(super) struct Timekeeping {
+    /// Held during an attempt. The value is the earliest time of the next attempt.
+    attempt: tokio::sync::Mutex<Monotonic>,
+    /// The signed time in the state, and when this server first saw it.
+    seen: Lock<Option<(u64, Monotonic)>>,
+}
+
+impl<E: DaemonEnv> ServerState<E> {
+    /// Signs this server's clock, and that its volume is short of space if it is.
+    pub(super) fn witness(&self) -> Result<wire::WitnessReply, Failure> {
+        let time_ms = self.node.own_wall().as_millis();
+        let cluster = self.local.cluster().map(|cluster| cluster.to_wire()).unwrap_or_default();
+        let sign = |statement: Statement<'_>| {
+            let signature = self.env.net().sign(&statement.encode(&cluster));
+            signature.map(|signature| wire::Testimony { time_ms, signature: Some(signature) })
+        };
+        let is_full = self.full_members().contains(&self.options.id.0);
+        Ok(wire::WitnessReply {
+            clock: Some(sign(Statement::Clock(time_ms))?),
+            full: is_full.then(|| sign(Statement::Full(time_ms))).transpose()?,
+        })
+    }
+
+    /// The time since this server first saw the signed time of its state. Followers call this, too, since they may lead later.
+    pub(super) fn since_witnessed(&self) -> Duration {
+        let Some(signed_ms) = self.node.replica().live().machine().witnessed_ms() else {
+            return Duration::ZERO;
+        };
+        let (now, mut seen) = (self.env.clock().now(), self.timekeeping.seen.lock());
+        seen.take_if(|(known_ms, _)| *known_ms != signed_ms);
+        now.since(seen.get_or_insert((signed_ms, now)).1)
+    }
+
+    /// On the leader: begins protection, and has time signed if the last signatures are older than `age_ms`.
+    pub(super) async fn keep_time(&self, age_ms: u64) -> Result<(), Failure> {
+        if !self.is_time_due(age_ms) {
+            return Ok(());
+        }
+        let mut next_attempt = self.timekeeping.attempt.lock().await;
+        if self.env.clock().now() < *next_attempt {
+            return Ok(());
+        }
+        self.node.linearize().await?;
+        if !self.node.replica().look(Machine::is_protected) {
+            let mut key = vec![0; 32];
+            self.env.rng().fill(&mut key);
+            let grace_ms = millis(self.options.first_grace);
+            self.propose(Action::BeginProtection(wire::BeginProtection { grant_key: key.into(), grace_ms }))
+                .await?;
+        } else if self.is_time_due(age_ms) {
+            let clocks =
+                self.genuine(self.ask_voters().await.into_iter().map(|reply| reply.clock), Statement::Clock);
+            if self.node.replica().look(|machine| machine.majority_time(&clocks) > machine.witnessed_ms()) {
+                let elapsed_ms = millis(self.since_witnessed());
+                self.propose(Action::WitnessTime(wire::WitnessTime { clocks, elapsed_ms })).await?;
+            }
+            if self.is_time_due(age_ms) {
+                *next_attempt = self.env.clock().now().after(RETRY_AFTER);
+            }
+        }
+        Ok(())
+    }
+
+    fn is_time_due(&self, age_ms: u64) -> bool {
+        let now_ms = self.node.median_wall().as_millis();
+        let is_due = |machine: &Machine| {
+            machine.level() >= Level::PROTECTION
+                && machine.witnessed_ms().is_none_or(|signed_ms| now_ms > signed_ms.saturating_add(age_ms))
+        };
+        self.node.standing().leads && is_due(self.node.replica().live().machine())
+    }
+
+    /// The command that purges deleted versions, if their grace is over or space is short.
+    pub(super) async fn next_purge(&self, term: u64) -> Result<Option<wire::Purge>, Failure> {
+        let (replica, wall) = (self.node.replica(), self.node.wall());
+        let oldest = replica
+            .read(|machine, kv| machine.oldest_deletion_ms(kv))
+            .map_err(|error| failed(error.into()))?;
+        let Some(oldest_ms) = oldest else { return Ok(None) };
+        if replica.look(|machine| machine.is_grace_over(oldest_ms, wall)) {
+            return Ok(Some(wire::Purge::default()));
+        }
+        let nodes = replica.look(|machine| self.full_nodes(machine, term));
+        let answers =
+            join_all(nodes.iter().map(|node| self.caller.ask(node, wire::WitnessDisks {}, ANSWER_TIMEOUT)))
+                .await;
+        let mut full: Vec<_> = answers.into_iter().flatten().map(|reply| reply.full).collect();
+        if self.full_members().len() >= self.node.members().len().min(2) {
+            full.extend(self.ask_voters().await.into_iter().map(|reply| reply.full));
+        }
+        let full = self.genuine(full, Statement::Full);
+        Ok(replica.look(|machine| machine.proven_full_ms(&full) >= oldest).then_some(wire::Purge { full }))
+    }
+
+    /// Two nodes with a disk that is short of space. One such node is enough only if there is no other node.
+    fn full_nodes(&self, machine: &Machine, term: u64) -> Vec<Target> {
+        let (map, watch) = (machine.map(), self.watch(term));
+        let serving = || map.disks().values().filter(|disk| disk.duty == placement::Duty::InService);
+        let needed = BTreeSet::from_iter(serving().map(|disk| disk.node)).len().min(2);
+        let disks = BTreeSet::from_iter(watch.liveness.full_disks(PURGE_PERCENT));
+        let full =
+            serving().filter(|disk| disks.contains(&disk.id) && map.disk_health(disk.id) != Health::Down);
+        let full = BTreeSet::from_iter(full.map(|disk| disk.node));
+        let nodes =
+            full.iter().filter(|_| full.len() >= needed).take(needed).filter_map(|id| map.nodes().get(id));
+        nodes
+            .map(|node| Target {
+                address: node.address.clone(),
+                expect: Expect::Exactly(Identity::Node(node.id)),
+            })
+            .collect()
+    }
+
+    /// The members whose data is on a file system that is short of space. Small deleted objects lie there.
+    fn full_members(&self) -> Vec<u64> {
+        let is_full = |volume: &wire::Volume| {
+            volume.available_bytes < volume.capacity_bytes / 100 * u64::from(100 - PURGE_PERCENT)
+        };
+        let members = self
+            .node
+            .member_status()
+            .into_iter()
+            .filter(|status| status.volumes.first().is_some_and(is_full));
+        members.filter_map(|status| Some(status.member?.id)).collect()
+    }
+
+    async fn ask_voters(&self) -> Vec<wire::WitnessReply> {
+        let voters = self.node.members().into_iter().filter(|member| member.voter);
+        let answers = join_all(voters.map(async |wire::Member { id, address, .. }| {
+            if id == self.options.id.0 {
+                return self.witness().ok();
+            }
+            let target = Target { address, expect: Expect::Exactly(Identity::Meta(MetaId(id))) };
+            self.caller.ask(&target, wire::Witness {}, ANSWER_TIMEOUT).await.ok()
+        }));
+        answers.await.into_iter().flatten().collect()
+    }
+
+    /// Leaves out forged testimonies, for which followers would blame the leader.
+    fn genuine(
+        &self,
+        testimonies: impl IntoIterator<Item = Option<wire::Testimony>>,
+        statement: fn(u64) -> Statement<'static>,
+    ) -> Vec<wire::Testimony> {
+        let is_genuine = |testimony: &wire::Testimony| {
+            let verified = self.node.guard().verify(&testified(std::slice::from_ref(testimony), statement));
+            verified.inspect_err(|error| warn!(%error, "the testimony of a daemon is left out")).is_ok()
+        };
+        testimonies.into_iter().flatten().filter(is_genuine).collect()
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

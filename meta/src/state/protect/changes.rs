@@ -1,0 +1,316 @@
+//! Changes that operators sign, and the rule of two persons.
+
+use std::collections::BTreeSet;
+
+use env::KvRead;
+use proto::limits::REVOKED_MAX;
+use proto::time::Period;
+use proto::{CommandId, ErrorCode, Identity, InvalidInput, Serial, Timestamp, wire};
+use wire::change_request::Change;
+use wire::command::Action;
+use wire::outcome::Outcome as Answer;
+use wire::{ChangeRequest, TaskKind};
+
+use super::audit::Act;
+use crate::state::error::{Error, invalid, refuse};
+use crate::state::parse::check_age;
+use crate::state::tenancy::next_id;
+use crate::state::{Machine, Tx, tables as t};
+
+/// Most requests of one operator that wait for approval.
+const WAITING_MAX: usize = 32;
+/// Longest request.
+const REQUEST_BYTES_MAX: usize = 16 * 1024;
+
+/// A change with its signatures.
+#[derive(Clone, Debug, PartialEq)]
+pub(in crate::state) struct Request {
+    pub(super) change: Change,
+    pub(super) signed: wire::SignedChange,
+}
+
+impl Request {
+    pub(super) fn parse(signed: wire::SignedChange) -> Result<(CommandId, Self), InvalidInput> {
+        let (id, change) = ChangeRequest::parse(&signed.request)?;
+        Ok((id, Self { change, signed }))
+    }
+
+    /// Whether the request stays after it has lapsed, as proof for servers that catch up.
+    pub(super) fn is_proof(&self) -> bool {
+        self.signed.is_done()
+            && match self.change {
+                Change::NeedsTwoPersons(_)
+                | Change::NeedsGrants(_)
+                | Change::GraceMs(_)
+                | Change::ReleaseTimeMs(_)
+                | Change::AddMember(_)
+                | Change::RemoveMember(_) => true,
+                Change::LongestRetentionMs(_)
+                | Change::Revoke(_)
+                | Change::DeleteTenant(_)
+                | Change::DeleteBucket(_)
+                | Change::SetBucketLock(_)
+                | Change::SetLock(_)
+                | Change::AddAccessKey(_) => false,
+            }
+    }
+}
+
+/// The number of operators who have to sign a change.
+pub(super) fn signatures_needed(change: &Change, now: wire::Safeguards) -> usize {
+    let needs_two = match change {
+        Change::NeedsTwoPersons(true) | Change::NeedsGrants(true) | Change::Revoke(_) => false,
+        Change::NeedsGrants(false) => now.needs_grants,
+        Change::GraceMs(ms) if *ms >= now.grace_ms => false,
+        _ => now.needs_two_persons,
+    };
+    1 + usize::from(needs_two)
+}
+
+impl Machine {
+    /// The changes that wait for a second signature.
+    pub fn waiting_changes(&self) -> impl Iterator<Item = &wire::SignedChange> {
+        let open = self.requests.iter().filter(|(id, _)| self.cluster_time() <= ChangeRequest::lapses(**id));
+        open.map(|(_, request)| &request.signed).filter(|signed| !signed.is_done() && !signed.is_rejected)
+    }
+
+    /// Whether operators have approved each difference between two sets of voters.
+    pub fn approves_voters(&self, before: &BTreeSet<u64>, after: &BTreeSet<u64>) -> bool {
+        before.difference(after).all(|id| self.may_remove(*id))
+            && after.difference(before).all(|id| self.may_add(*id))
+    }
+
+    fn may_add(&self, id: u64) -> bool {
+        self.done().any(|change| matches!(change, Change::AddMember(add) if add.id == id))
+    }
+
+    fn may_remove(&self, id: u64) -> bool {
+        self.done().any(|change| matches!(change, Change::RemoveMember(remove) if remove.id == id))
+    }
+
+    fn done(&self) -> impl Iterator<Item = &Change> {
+        self.requests.values().filter(|request| request.signed.is_done()).map(|request| &request.change)
+    }
+
+    /// Refuses an action that needs two persons.
+    pub(in crate::state) fn check_persons(
+        &self,
+        action: &Action,
+        caller: Option<&wire::Holder>,
+    ) -> Result<(), Error> {
+        if !self.safeguards().needs_two_persons {
+            return Ok(());
+        }
+        let has_lock = |tenant, bucket| self.bucket(tenant, bucket).is_ok_and(|bucket| bucket.lock.is_some());
+        let may_bypass = |key: &wire::AccessKey| {
+            key.grants.iter().flat_map(wire::Grant::rights).any(|right| right == wire::Right::Bypass)
+        };
+        let act = match action {
+            Action::DeleteTenant(_) => "deleting a tenant",
+            Action::BeginTask(begin) if begin.kind() == TaskKind::DeleteTenant => "deleting a tenant",
+            Action::BeginTask(begin)
+                if begin.kind() == TaskKind::DeleteBucket && has_lock(&begin.tenant, &begin.bucket) =>
+            {
+                "deleting a bucket with object lock"
+            }
+            Action::DeleteBucket(delete) if has_lock(&delete.tenant, &delete.bucket) => {
+                "deleting a bucket with object lock"
+            }
+            Action::SetBucketLock(set) if self.weakens_bucket_lock(set) => {
+                "this change of a bucket's object lock"
+            }
+            Action::AddAccessKey(add) if add.key.as_ref().is_some_and(may_bypass) => {
+                "an access key that bypasses locks"
+            }
+            Action::AddMember(add) if !self.may_add(add.id) => "adding a metadata server",
+            Action::RemoveMember(remove) if !self.may_remove(remove.id) => "removing a metadata server",
+            Action::SetLock(wire::SetLock { bypass: true, .. })
+            | Action::DeleteObject(wire::DeleteObject { bypass: true, .. })
+            | Action::DeleteObjects(wire::DeleteObjects { bypass: true, .. })
+                if caller.is_none_or(wire::Holder::is_operator) =>
+            {
+                "weakening a lock"
+            }
+            _ => return Ok(()),
+        };
+        Err(refuse(
+            ErrorCode::ApprovalNeeded,
+            format!(
+                "{act} takes two operators: one requests it with `clusterctl`, and another one approves it"
+            ),
+        ))
+    }
+
+    /// The different operators whose signatures count at `now`.
+    pub(super) fn operators<'a>(
+        &self,
+        signatures: impl IntoIterator<Item = &'a wire::Signature>,
+        now: Timestamp,
+    ) -> BTreeSet<Identity> {
+        let valid =
+            signatures.into_iter().filter(|signature| now.as_millis() <= signature.certificate_end_ms);
+        valid
+            .filter_map(|signature| self.signer(signature))
+            .filter(|signer| matches!(signer, Identity::Operator(_)))
+            .collect()
+    }
+
+    pub(in crate::state) fn sign_change<K: KvRead>(
+        &mut self,
+        tx: &mut Tx<'_, K>,
+        sign: wire::SignChange,
+    ) -> Result<Answer, Error> {
+        self.protected()?;
+        let signature = sign.signature.unwrap_or_default();
+        let signer = self.operators([&signature], tx.now).pop_first();
+        let signer = signer.ok_or_else(|| {
+            refuse(ErrorCode::Forbidden, "only operators with a valid certificate sign changes")
+        })?;
+        let (id, mut request) = self.find_request(sign.request, &signer)?;
+        let answer =
+            |request: Request| Answer::SignChange(wire::SignChangeReply { change: Some(request.signed) });
+        let earlier = self.operators(&request.signed.signatures, tx.now);
+        if request.signed.is_done() || earlier.contains(&signer) {
+            return Ok(answer(request));
+        }
+        tx.caller.clone_from(&signature.holder);
+        request.signed.signatures.push(signature);
+        if earlier.len() + 1 >= signatures_needed(&request.change, self.safeguards()) {
+            self.carry_out(tx, request.change.clone())?;
+            request.signed.done_index = tx.version.0;
+        }
+        let (number, signers) = (request.signed.number, request.signed.signers().join(" and "));
+        self.change_protection(tx, |row| row.next_change = row.next_change.max(number + 1));
+        let act = if request.signed.is_done() { "carry-out-change" } else { "request-change" };
+        self.record(
+            tx,
+            tx.caller.clone(),
+            Act::new(act, format!("request {number}, signed by {signers}: {}", request.change)),
+        )?;
+        self.put_request(tx, id, request.clone());
+        Ok(answer(request))
+    }
+
+    /// The known request with these bytes, or a new one.
+    fn find_request(&self, request: bytes::Bytes, signer: &Identity) -> Result<(CommandId, Request), Error> {
+        if request.len() > REQUEST_BYTES_MAX {
+            return Err(invalid(format!("the request has more than {REQUEST_BYTES_MAX} bytes")));
+        }
+        let (number, _) = next_id(self.protection.next_change, "requests")?;
+        let (id, new) = Request::parse(wire::SignedChange { number, request, ..Default::default() })?;
+        if ChangeRequest::lapses(id) < self.cluster_time() {
+            return Err(refuse(
+                ErrorCode::CommandExpired,
+                "the request is older than 24 hours: make a new one",
+            ));
+        }
+        match self.requests.get(&id) {
+            Some(known) if known.change != new.change => Err(invalid("another request has this id")),
+            Some(known) if known.signed.is_rejected => {
+                Err(invalid("the request was rejected: make a new one"))
+            }
+            Some(known) => Ok((id, known.clone())),
+            None => {
+                check_age(id, self.cluster_time())?;
+                let name = signer.to_string();
+                let waiting =
+                    self.waiting_changes().filter(|signed| signed.signers().contains(&name.as_str()));
+                if waiting.count() >= WAITING_MAX && signatures_needed(&new.change, self.safeguards()) > 1 {
+                    return Err(invalid(format!(
+                        "{WAITING_MAX} requests of {signer} wait already: have some approved, or reject them"
+                    )));
+                }
+                Ok((id, new))
+            }
+        }
+    }
+
+    pub(in crate::state) fn reject_change<K: KvRead>(
+        &mut self,
+        tx: &mut Tx<'_, K>,
+        number: u32,
+    ) -> Result<Answer, Error> {
+        let found = self
+            .requests
+            .iter()
+            .find(|(_, request)| request.signed.number == number && !request.signed.is_done());
+        let found = found.map(|(id, request)| (*id, request.clone()));
+        let (id, mut request) =
+            found.ok_or_else(|| invalid(format!("request {number} does not wait for approval")))?;
+        request.signed.is_rejected = true;
+        self.put_request(tx, id, request);
+        Ok(Answer::Done(true))
+    }
+
+    /// Stores a request, and drops those that have lapsed.
+    fn put_request<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, id: CommandId, request: Request) {
+        tx.put(t::CHANGES, t::command_key(id), &request.signed);
+        self.requests.insert(id, request);
+        let now = tx.now;
+        for (id, _) in self
+            .requests
+            .extract_if(.., |id, request| ChangeRequest::lapses(*id) < now && !request.is_proof())
+        {
+            tx.delete(t::CHANGES, t::command_key(id));
+        }
+    }
+
+    fn carry_out<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, change: Change) -> Result<(), Error> {
+        let deletion = |kind: TaskKind, tenant, bucket| wire::BeginTask {
+            kind: kind.into(),
+            tenant,
+            bucket,
+            ..Default::default()
+        };
+        let mut safeguards = self.safeguards();
+        match change {
+            Change::NeedsTwoPersons(is_on) => safeguards.needs_two_persons = is_on,
+            Change::NeedsGrants(is_on) => safeguards.needs_grants = is_on,
+            Change::GraceMs(ms) => safeguards.grace_ms = ms,
+            Change::LongestRetentionMs(ms) => safeguards.longest_retention_ms = ms,
+            Change::ReleaseTimeMs(ms) => self.release_time(tx, ms)?,
+            Change::Revoke(serial) => self.revoke(tx, Serial::new(&serial))?,
+            Change::AddMember(_) | Change::RemoveMember(_) => {}
+            Change::DeleteTenant(delete) => drop(
+                self.begin_deletion(tx, &deletion(TaskKind::DeleteTenant, delete.tenant, String::new()))?,
+            ),
+            Change::DeleteBucket(delete) => drop(
+                self.begin_deletion(tx, &deletion(TaskKind::DeleteBucket, delete.tenant, delete.bucket))?,
+            ),
+            Change::SetBucketLock(set) => drop(self.set_bucket_lock(tx, &set)?),
+            Change::SetLock(set) => drop(self.set_lock(tx, &set)?),
+            Change::AddAccessKey(key) => {
+                drop(self.add_access_key(tx, wire::AddAccessKey { key: Some(key), ..Default::default() })?)
+            }
+        }
+        self.change_protection(tx, |row| row.safeguards = Some(safeguards));
+        Ok(())
+    }
+
+    fn release_time<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, ms: u64) -> Result<(), Error> {
+        let held_ms = self.protection.held_back_ms;
+        let left_ms = held_ms
+            .checked_sub(ms)
+            .ok_or_else(|| invalid(format!("only {} are held back", Period(held_ms))))?;
+        self.change_protection(tx, |row| {
+            (row.held_back_ms, row.has_several_witnesses) = (left_ms, row.voters.len() > 1)
+        });
+        Ok(())
+    }
+
+    fn revoke<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, serial: Serial) -> Result<(), Error> {
+        if tx.caller.as_ref().is_some_and(|caller| Serial::new(&caller.serial) == serial) {
+            return Err(invalid(
+                "this is your own certificate: issue a new one, and revoke the old one with it",
+            ));
+        }
+        if self.revoked.len() >= REVOKED_MAX {
+            return Err(invalid(format!(
+                "{REVOKED_MAX} certificates are revoked already: the cluster needs a new authority"
+            )));
+        }
+        tx.put_bytes(t::REVOKED, t::revoked_key(&serial), serial.to_wire());
+        self.revoked.insert(serial);
+        Ok(())
+    }
+}

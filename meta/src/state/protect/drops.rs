@@ -1,0 +1,43 @@
+//! The answer of one server to a node that is about to drop shards.
+
+use env::KvRead;
+use proto::limits::WORK_PAGE_MAX;
+use proto::{ExtentId, GroupId, wire};
+
+use crate::state::error::{Error, corrupt, invalid};
+use crate::state::parse::is_over;
+use crate::state::tx::row;
+use crate::state::{Machine, tables as t};
+
+/// The stripes of each extent that are needed. The state may be old: an extent that it releases is released in every later
+/// state, since deleted extents never return and cluster time never falls.
+///
+/// # Errors
+///
+/// `InvalidRequest`; `Unavailable` before protection has begun; those of the store.
+pub fn confirm_drops(
+    machine: &Machine,
+    kv: &impl KvRead,
+    confirm: &wire::ConfirmDrops,
+) -> Result<wire::ConfirmDropsReply, Error> {
+    machine.protected()?;
+    if confirm.extents.len() > WORK_PAGE_MAX {
+        return Err(invalid(format!("at most {WORK_PAGE_MAX} extents are confirmed at once")));
+    }
+    let needed = |name: &wire::ExtentName| -> Result<u32, Error> {
+        let (group, extent) = (GroupId(name.group), ExtentId::from_wire(&name.extent)?);
+        let key = t::extent_key(group, extent);
+        let Some(wire::ExtentRow { length, .. }) = row(kv, t::EXTENTS, &key)? else {
+            let is_gone =
+                is_over(extent.granted(), machine.cluster_time()) || kv.get(t::GARBAGE, &key)?.is_some();
+            return Ok(if is_gone { 0 } else { u32::MAX });
+        };
+        let profile =
+            machine.map.groups().get(&group).and_then(|group| machine.map.profiles().get(&group.profile));
+        let profile = profile.ok_or_else(|| corrupt(format!("group {group} is unknown")))?;
+        let stripe_bytes = profile.k() as u64 * u64::from(profile.shard_bytes());
+        Ok(u32::try_from(length.div_ceil(stripe_bytes)).unwrap_or(u32::MAX))
+    };
+    let stripes_needed = confirm.extents.iter().map(needed).collect::<Result<_, _>>()?;
+    Ok(wire::ConfirmDropsReply { stripes_needed, voters: machine.protection.voters.clone() })
+}

@@ -1,0 +1,184 @@
+//! The rules that keep a single person, key or server from destroying data. `docs/security.md` has the threat model.
+//!
+//! | module | rule |
+//! | --- | --- |
+//! | [`time`] | cluster time needs the signatures of a majority, and its jumps end no retention |
+//! | [`lock`] | a locked version is not deleted |
+//! | [`deleted`], [`undelete`] | a deleted version can be restored during its grace |
+//! | [`changes`] | operators sign the changes that weaken protection |
+//! | [`audit`] | administrative acts leave a chain of records |
+//! | [`drops`] | a node learns from each server which shards are still needed |
+//! | [`successor`] | a snapshot achieves nothing that commands could not |
+//!
+//! The state machine takes signatures for genuine. Each server verifies them before it stores an entry: see [`signed`].
+
+pub mod audit;
+pub mod changes;
+pub mod deleted;
+pub mod drops;
+pub(super) mod lock;
+pub mod successor;
+pub mod time;
+pub mod undelete;
+
+use env::{KvRead, StorageError};
+use proto::limits::DAY_MS;
+use proto::{ErrorCode, Failure, Identity, Serial, Statement, wire};
+use wire::command::Action;
+use wire::outcome::Outcome as Answer;
+
+use crate::state::tx::{for_each_row, row};
+use crate::state::{Machine, Pending, Tx, load_rows, tables as t};
+
+/// The longest retention, until operators set another one.
+const LONGEST_RETENTION_MS: u64 = 400 * DAY_MS;
+
+/// A signature with its statement.
+pub type Signed<'a> = (Statement<'a>, &'a wire::Signature);
+
+/// The signatures that the state machine relies on when it carries out the action.
+pub fn signed(action: &Action) -> Vec<Signed<'_>> {
+    match action {
+        Action::WitnessTime(witness) => testified(&witness.clocks, Statement::Clock),
+        Action::Purge(purge) => testified(&purge.full, Statement::Full),
+        Action::SignChange(sign) => {
+            sign.signature.iter().map(|signature| (Statement::Change(&sign.request), signature)).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// The signatures of testimonies of one kind.
+pub(crate) fn testified(
+    testimonies: &[wire::Testimony],
+    statement: fn(u64) -> Statement<'static>,
+) -> Vec<Signed<'_>> {
+    testimonies
+        .iter()
+        .filter_map(|testimony| Some((statement(testimony.time_ms), testimony.signature.as_ref()?)))
+        .collect()
+}
+
+impl Machine {
+    pub(super) fn load_protection(&mut self, kv: &impl KvRead) -> Result<(), StorageError> {
+        *self.protection = row(kv, t::PROTECTION, &t::totals_key())?.unwrap_or_default();
+        load_rows(kv, t::CHANGES, |signed| {
+            let (id, request) = changes::Request::parse(signed)?;
+            self.requests.insert(id, request);
+            Ok(())
+        })?;
+        for_each_row(kv, t::REVOKED, t::whole_table(), |_, serial| {
+            self.revoked.insert(Serial::new(&serial));
+            Ok(())
+        })
+    }
+
+    /// Whether protection has begun. The leader begins it as soon as the cluster has reached its level.
+    pub fn is_protected(&self) -> bool {
+        self.protection.safeguards.is_some()
+    }
+
+    /// The settings of protection. All are off or zero before it has begun.
+    pub fn safeguards(&self) -> wire::Safeguards {
+        self.protection.safeguards.unwrap_or_default()
+    }
+
+    /// The row of protection.
+    pub fn protection(&self) -> &wire::ProtectionRow {
+        &self.protection
+    }
+
+    /// The revoked certificates.
+    pub fn revoked(&self) -> impl ExactSizeIterator<Item = &Serial> {
+        self.revoked.iter()
+    }
+
+    /// The data with which nodes check grants.
+    pub fn grant_rules(&self) -> Option<wire::GrantRules> {
+        Some(wire::GrantRules {
+            is_required: self.protection.safeguards?.needs_grants,
+            key: self.protection.grant_key.clone(),
+        })
+    }
+
+    /// The state of protection, for operators.
+    pub fn protection_status(&self) -> Option<wire::ProtectionStatus> {
+        Some(wire::ProtectionStatus {
+            safeguards: Some(self.protection.safeguards?),
+            held_back_ms: self.protection.held_back_ms,
+            deleted_versions: self.totals.deleted_versions,
+            deleted_bytes: self.totals.deleted_bytes,
+            full_ms: self.full_ms(),
+            changes_waiting: u32::try_from(self.waiting_changes().count()).unwrap_or(u32::MAX),
+            alarm: self.protection.alarm.clone(),
+        })
+    }
+
+    pub(super) fn begin_protection<K: KvRead>(
+        &mut self,
+        tx: &mut Tx<'_, K>,
+        begin: wire::BeginProtection,
+    ) -> Answer {
+        if !self.is_protected() {
+            let (grace_ms, time_ms) = (begin.grace_ms, tx.now.as_millis());
+            self.change_protection(tx, |row| {
+                row.safeguards = Some(wire::Safeguards {
+                    grace_ms,
+                    longest_retention_ms: LONGEST_RETENTION_MS,
+                    ..Default::default()
+                });
+                row.grant_key = begin.grant_key;
+                row.time = Some(wire::Witnessed { time_ms, testimonies: Vec::new() });
+            });
+        }
+        Answer::Done(true)
+    }
+
+    /// Takes over the voters, in ascending order, as they are after the entry `index` of the log.
+    ///
+    /// # Errors
+    ///
+    /// Those of the store.
+    pub fn follow_voters(
+        &mut self,
+        kv: &impl KvRead,
+        index: u64,
+        voters: Vec<u64>,
+        pending: &mut Pending,
+    ) -> Result<(), StorageError> {
+        if !self.is_protected() || self.protection.voters == voters {
+            return Ok(());
+        }
+        let mut tx = Tx::new(kv, pending, index, self.cluster_time());
+        self.record(&mut tx, None, audit::Act::new("set-voters", format!("{voters:?}")))?;
+        self.change_protection(&mut tx, |row| {
+            row.former_members.append(&mut row.voters);
+            row.former_members.retain(|id| !voters.contains(id));
+            row.has_several_witnesses |= voters.len() > 1;
+            row.voters = voters;
+        });
+        tx.put(t::TOTALS, t::totals_key(), &self.totals);
+        Ok(())
+    }
+
+    fn change_protection<K: KvRead>(
+        &mut self,
+        tx: &mut Tx<'_, K>,
+        change: impl FnOnce(&mut wire::ProtectionRow),
+    ) {
+        change(&mut self.protection);
+        tx.put(t::PROTECTION, t::totals_key(), &*self.protection);
+    }
+
+    fn protected(&self) -> Result<(), Failure> {
+        let early =
+            || Failure::new(ErrorCode::Unavailable, "the leader has not begun protection yet: try again");
+        self.is_protected().then_some(()).ok_or_else(early)
+    }
+
+    /// The signer, unless its certificate is revoked.
+    fn signer(&self, signature: &wire::Signature) -> Option<Identity> {
+        let holder = signature.holder.as_ref()?;
+        holder.identity.parse().ok().filter(|_| !self.revoked.contains(&Serial::new(&holder.serial)))
+    }
+}

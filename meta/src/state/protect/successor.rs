@@ -1,0 +1,348 @@
+//! Checks that commands could have led from a server's own state to the state of a snapshot.
+//!
+//! The check needs no other server, so a follower catches up while the third server is down. It has three parts:
+//!
+//! 1. Time, settings and voters differ only as far as the snapshot has signatures for that.
+//! 2. Each version of the own state is in the snapshot, unless there was time to delete and purge it. No retention in
+//!    COMPLIANCE mode is shorter, and no record of the audit has changed.
+//! 3. Each extent of the snapshot has exactly one owner. Otherwise deleting an invented object could free a locked extent.
+//!
+//! The rows are read page by page, and memory does not grow with their number.
+
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use bytes::Bytes;
+use env::{KeyRange, KvRead, Order, Table};
+use proto::text::quoted;
+use proto::{BucketId, ErrorCode, GroupId, Statement, wire};
+use wire::change_request::Change;
+use wire::{ChangeRequest, LockMode, ObjectRow};
+
+use super::changes::{Request, signatures_needed};
+use super::{Signed, testified};
+use crate::state::contents::extents_from;
+use crate::state::error::{Error, refuse};
+use crate::state::objects::extent_id;
+use crate::state::tx::{CHUNK, decode, row};
+use crate::state::{Machine, tables as t};
+
+/// The state whose table a pass reads.
+#[derive(Clone, Copy)]
+enum Side {
+    Own,
+    Snapshot,
+}
+
+const PASSES: &[(Side, Table)] = &[
+    (Side::Own, t::OBJECTS),
+    (Side::Own, t::VERSIONS),
+    (Side::Own, t::DELETED),
+    (Side::Own, t::AUDIT),
+    (Side::Snapshot, t::OBJECTS),
+    (Side::Snapshot, t::VERSIONS),
+    (Side::Snapshot, t::DELETED),
+    (Side::Snapshot, t::PARTS),
+    (Side::Snapshot, t::CONTENTS),
+    (Side::Snapshot, t::EXTENTS),
+];
+
+/// The comparison of a server's own state with a snapshot.
+pub struct Comparison<'a> {
+    own: &'a Machine,
+    new: &'a Machine,
+    /// The shortest grace between the two states.
+    grace_ms: u64,
+    passes: &'static [(Side, Table)],
+    range: KeyRange,
+    /// The sum of the hashes of all references, less those of the rows that they refer to.
+    balance: u64,
+    secret: u128,
+}
+
+fn require(holds: bool, problem: impl Into<String>) -> Result<(), Error> {
+    if holds { Ok(()) } else { Err(refuse(ErrorCode::Forbidden, problem)) }
+}
+
+impl<'a> Comparison<'a> {
+    /// Compares the memory of both states. `secret` is a random number that the sender of the snapshot does not know.
+    ///
+    /// # Errors
+    ///
+    /// `Forbidden`, with the difference that commands could not have made.
+    pub fn new(own: &'a Machine, new: &'a Machine, secret: u128) -> Result<Self, Error> {
+        require(
+            new.cluster_id() == own.cluster_id() && new.level() >= own.level() && new.is_protected(),
+            "it has no protection",
+        )?;
+        let (weakest, released_ms) = signed_changes(own, new)?;
+        let found = new.safeguards();
+        let is_kept = found.needs_two_persons >= weakest.needs_two_persons
+            && found.needs_grants >= weakest.needs_grants
+            && found.grace_ms >= weakest.grace_ms;
+        require(is_kept, "it weakens protection without signatures")?;
+        let [before, after] =
+            [own, new].map(|machine| BTreeSet::from_iter(machine.protection.voters.clone()));
+        require(
+            !weakest.needs_two_persons || new.approves_voters(&before, &after),
+            "it changes the voters without approval",
+        )?;
+        let is_known = |id: &u64| after.contains(id) || new.protection.former_members.contains(id);
+        require(
+            own.revoked.is_subset(&new.revoked) && own.protection.former_members.iter().all(is_known),
+            "it forgets a revocation",
+        )?;
+        check_time(own, new, released_ms)?;
+        let code = |machine: &'a Machine, group| {
+            machine.map.profiles().get(&machine.map.groups().get(group)?.profile)
+        };
+        require(
+            own.map.groups().keys().all(|group| code(own, group) == code(new, group)),
+            "it changes the profile of a group",
+        )?;
+        let is_same = |id: &BucketId| !new.buckets.contains_key(id) || own.names_of(*id) == new.names_of(*id);
+        require(own.buckets.keys().all(is_same), "it renames a bucket")?;
+        require(new.totals.audit_newest >= own.totals.audit_newest, "it shortens the audit")?;
+        Ok(Self {
+            own,
+            new,
+            grace_ms: weakest.grace_ms,
+            passes: PASSES,
+            range: t::whole_table(),
+            balance: 0,
+            secret,
+        })
+    }
+
+    /// The signatures of the snapshot that the own state does not have. The caller must verify them.
+    pub fn signed(&self) -> Vec<Signed<'a>> {
+        let (own, new) = (self.own.protection(), self.new.protection());
+        let mut signed = Vec::new();
+        for (known, found, statement) in
+            [(&own.time, &new.time, Statement::Clock as fn(_) -> _), (&own.full, &new.full, Statement::Full)]
+        {
+            signed.extend(
+                found
+                    .iter()
+                    .filter(|_| known != found)
+                    .flat_map(|found| testified(&found.testimonies, statement)),
+            );
+        }
+        for (_, Request { signed: change, .. }) in changed_requests(self.own, self.new) {
+            signed.extend(
+                change.signatures.iter().map(|signature| (Statement::Change(&change.request), signature)),
+            );
+        }
+        signed
+    }
+
+    /// Compares the next page of rows. Returns false after the last one.
+    ///
+    /// # Errors
+    ///
+    /// As [`new`](Self::new); those of the stores.
+    pub fn step(&mut self, own: &impl KvRead, new: &impl KvRead) -> Result<bool, Error> {
+        let Some((&(side, table), rest)) = self.passes.split_first() else {
+            return require(self.balance == 0, "its extents do not have one owner each").map(|()| false);
+        };
+        let rows = match side {
+            Side::Own => own.scan(table, &self.range, Order::Ascending, CHUNK)?,
+            Side::Snapshot => new.scan(table, &self.range, Order::Ascending, CHUNK)?,
+        };
+        match rows.last().filter(|_| rows.len() == CHUNK) {
+            Some((last, _)) => self.range = t::whole_table().after(last),
+            None => (self.passes, self.range) = (rest, t::whole_table()),
+        }
+        for (key, value) in rows {
+            match (side, table) {
+                (Side::Own, t::AUDIT) => self.check_record(new, &key, value)?,
+                (Side::Own, _) => self.check_version(own, new, table, &key, &decode(table, value)?)?,
+                (Side::Snapshot, _) => self.enter(table, &key, value)?,
+            }
+        }
+        Ok(true)
+    }
+
+    fn check_record(&self, new: &impl KvRead, key: &[u8], value: Bytes) -> Result<(), Error> {
+        let record: wire::AuditRecord = decode(t::AUDIT, value.clone())?;
+        let is_kept = record.number > self.new.totals.audit_dropped && new.get(t::AUDIT, key)? == Some(value);
+        require(is_kept || self.new.may_drop_record(&record), "it changes the audit")
+    }
+
+    fn check_version(
+        &self,
+        own: &impl KvRead,
+        new: &impl KvRead,
+        table: Table,
+        key: &Bytes,
+        old: &ObjectRow,
+    ) -> Result<(), Error> {
+        let now = self.new.retention_time();
+        let strict = old
+            .lock()
+            .retention
+            .filter(|retention| retention.mode() == LockMode::Compliance && table != t::DELETED);
+        let until_ms = strict.map_or(0, |retention| retention.until_ms);
+        let is_free = until_ms <= now.as_millis();
+        // The version cannot have been deleted earlier.
+        let earliest_ms =
+            if table == t::DELETED { old.deleted_ms } else { until_ms.max(self.own.totals.cluster_time_ms) };
+        let is_possible = match self.find(new, table, key, old.version)? {
+            None => {
+                is_free
+                    && (self.grace_ms == 0
+                        || earliest_ms.saturating_add(self.grace_ms) <= now.as_millis()
+                        || earliest_ms <= self.new.full_ms())
+            }
+            Some((_, found)) if constant(own, old)? != constant(new, &found)? => false,
+            Some((t::DELETED, found)) => is_free && found.deleted_ms >= earliest_ms,
+            Some((_, found)) => {
+                is_free
+                    || found.lock().retention.is_some_and(|found| {
+                        found.mode() == LockMode::Compliance && found.until_ms >= until_ms
+                    })
+            }
+        };
+        if is_possible {
+            return Ok(());
+        }
+        require(
+            false,
+            format!("it loses or changes version {} in the row {} of {table}", old.version, quoted(key)),
+        )
+    }
+
+    /// Finds a version of the own state in the snapshot.
+    fn find(
+        &self,
+        new: &impl KvRead,
+        table: Table,
+        key: &Bytes,
+        version: u64,
+    ) -> Result<Option<(Table, ObjectRow)>, Error> {
+        let get = |table, key: &[u8]| {
+            Ok::<_, Error>(
+                row::<ObjectRow>(new, table, key)?
+                    .filter(|row| row.version == version)
+                    .map(|row| (table, row)),
+            )
+        };
+        if table == t::DELETED {
+            return get(table, key);
+        }
+        let bucket = BucketId(t::number_of(key)?);
+        let object = if table == t::OBJECTS { t::object_of(key)? } else { t::versioned_object_of(key)? };
+        if self.new.buckets.contains_key(&bucket) {
+            for (table, key) in [
+                (t::OBJECTS, t::object_key(bucket, &object)),
+                (t::VERSIONS, t::version_key(bucket, &object, version)),
+            ] {
+                if let Some(found) = get(table, &key)? {
+                    return Ok(Some(found));
+                }
+            }
+        }
+        get(t::DELETED, &self.own.deleted_key(bucket, &object, version)?)
+    }
+
+    /// Enters a row of the snapshot in the balance.
+    fn enter(&mut self, table: Table, key: &Bytes, value: Bytes) -> Result<(), Error> {
+        let extents = match table {
+            t::EXTENTS => {
+                self.book((t::extent_of(key)?, decode::<wire::ExtentRow>(table, value)?.length), -1);
+                Vec::new()
+            }
+            t::PARTS => decode::<wire::PartRow>(table, value)?.extents,
+            t::CONTENTS => {
+                let (row, (content, end)) = (decode::<wire::ContentRow>(table, value)?, t::content_of(key)?);
+                if end == 0 {
+                    self.book(content, -i64::from(row.objects));
+                }
+                row.extents
+            }
+            _ => {
+                let row: ObjectRow = decode(table, value)?;
+                if !row.content.is_empty() {
+                    self.book(row.content, 1);
+                }
+                row.extents
+            }
+        };
+        for extent in extents {
+            self.book(((GroupId(extent.group), extent_id(&extent)?), extent.length), 1);
+        }
+        Ok(())
+    }
+
+    fn book(&mut self, item: impl Hash, times: i64) {
+        let mut hasher = DefaultHasher::new();
+        (self.secret, item).hash(&mut hasher);
+        self.balance = self.balance.wrapping_add(hasher.finish().wrapping_mul(times.cast_unsigned()));
+    }
+}
+
+/// The fields of a version that no command changes, with all its extents.
+fn constant(kv: &impl KvRead, row: &ObjectRow) -> Result<ObjectRow, Error> {
+    let (_, extents) = extents_from(kv, row, 0, usize::MAX)?;
+    let s3 = wire::S3Facts { tags: Default::default(), lock: None, ..row.s3.clone().unwrap_or_default() };
+    Ok(ObjectRow {
+        extents,
+        content: Bytes::new(),
+        s3: Some(s3),
+        replaced_ms: 0,
+        deleted_ms: 0,
+        ..row.clone()
+    })
+}
+
+fn changed_requests<'a>(
+    own: &'a Machine,
+    new: &'a Machine,
+) -> impl Iterator<Item = (&'a proto::CommandId, &'a Request)> {
+    new.requests.iter().filter(|(id, request)| own.requests.get(id) != Some(request))
+}
+
+/// The weakest settings that signed changes allow between the two states, and the time that they release, if any does.
+fn signed_changes(own: &Machine, new: &Machine) -> Result<(wire::Safeguards, Option<u64>), Error> {
+    let is_kept = |(id, request): (_, &Request)| !request.is_proof() || new.requests.get(id) == Some(request);
+    require(own.requests.iter().all(is_kept), "it forgets a signed change")?;
+    let mut done: Vec<_> = changed_requests(own, new).filter(|(_, request)| request.is_proof()).collect();
+    done.sort_by_key(|(_, request)| request.signed.done_index);
+    let (mut weakest, mut released_ms, then) = (own.safeguards(), None::<u64>, own.cluster_time());
+    for (id, Request { change, signed }) in done {
+        let is_signed = own.operators(&signed.signatures, then).len() >= signatures_needed(change, weakest);
+        require(is_signed && then <= ChangeRequest::lapses(*id), format!("it lacks signatures to {change}"))?;
+        match change {
+            Change::NeedsTwoPersons(is_on) => weakest.needs_two_persons &= is_on,
+            Change::NeedsGrants(is_on) => weakest.needs_grants &= is_on,
+            Change::GraceMs(ms) => weakest.grace_ms = weakest.grace_ms.min(*ms),
+            Change::ReleaseTimeMs(ms) => released_ms = Some(released_ms.unwrap_or(0).saturating_add(*ms)),
+            _ => {}
+        }
+    }
+    Ok((weakest, released_ms))
+}
+
+fn check_time(own: &Machine, new: &Machine, released_ms: Option<u64>) -> Result<(), Error> {
+    let (before, after) = (own.protection(), new.protection());
+    let is_signed = |time: &wire::Witnessed| own.seconded_time(&time.testimonies) >= Some(time.time_ms);
+    let is_witnessed = after.time == before.time || after.time.as_ref().is_some_and(is_signed);
+    let now = new.cluster_time();
+    require(
+        is_witnessed && new.limit_time(now) == now && own.cluster_time() <= now,
+        format!("no second server has signed its time, {now}"),
+    )?;
+    let is_held = after.held_back_ms.saturating_add(released_ms.unwrap_or(0)) >= before.held_back_ms
+        && (released_ms.is_some() || after.has_several_witnesses >= before.has_several_witnesses);
+    let latest_ms =
+        now.as_millis().saturating_sub(before.held_back_ms.saturating_sub(released_ms.unwrap_or(0)));
+    require(
+        is_held && after.retention_ms_min <= latest_ms.max(before.retention_ms_min),
+        "it releases time without signatures",
+    )?;
+    let is_proven = |full: &wire::Witnessed| own.proven_full_ms(&full.testimonies) >= Some(full.time_ms);
+    require(
+        after.full == before.full || after.full.as_ref().is_some_and(is_proven),
+        "it has no proof that space was short",
+    )
+}

@@ -1,0 +1,180 @@
+//! Restores deleted and replaced versions.
+//!
+//! A restored version is a new version that shares the extents of the old one. The version that it replaces has a grace like
+//! any other. So an undelete loses nothing, and can be repeated with another time.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use env::{KeyRange, KvRead, Order, StorageError, Table};
+use proto::limits::{KEY_BYTES_MAX, WORK_PAGE_MAX};
+use proto::{BucketId, BucketName, ObjectKey, TenantName, wire};
+use wire::outcome::Outcome as Answer;
+
+use crate::state::error::{Error, invalid};
+use crate::state::list::Cursor;
+use crate::state::objects::Found;
+use crate::state::tx::{decode, row};
+use crate::state::{Machine, Tx, tables as t};
+
+/// Rows of one key that are read at once.
+const CHUNK: usize = 16;
+
+/// The rows of one bucket in `versions` or in `deleted`. Both have keys of the form `base | key | 0 | not(version)`.
+struct History {
+    table: Table,
+    base: Bytes,
+}
+
+impl History {
+    fn of(machine: &Machine, tenant: &str, bucket: &str) -> Vec<Self> {
+        let older = machine
+            .bucket(tenant, bucket)
+            .ok()
+            .map(|row| Self { table: t::VERSIONS, base: t::number_key(row.id) });
+        older.into_iter().chain([Self { table: t::DELETED, base: t::deleted_of(tenant, bucket) }]).collect()
+    }
+
+    fn key(&self, object: &[u8], version: u64) -> Bytes {
+        [&self.base, object, &[0], &(!version).to_be_bytes()].concat().into()
+    }
+
+    /// The first key of an object behind `after`.
+    fn next_key(&self, kv: &impl KvRead, prefix: &[u8], after: &[u8]) -> Result<Option<Bytes>, StorageError> {
+        let range = KeyRange::prefix(&[&self.base, prefix].concat()).after(&self.key(after, 0));
+        let first = kv.scan(self.table, &range, Order::Ascending, 1)?.pop();
+        Ok(first
+            .and_then(|(key, _)| Some(key.slice_ref(key.get(self.base.len()..key.len().checked_sub(9)?)?))))
+    }
+
+    fn newest(
+        &self,
+        kv: &impl KvRead,
+        object: &[u8],
+        counts: impl Fn(&wire::ObjectRow) -> bool,
+    ) -> Result<Option<wire::ObjectRow>, StorageError> {
+        let range = KeyRange::prefix(&[&self.base, object, &[0]].concat());
+        let mut cursor = Cursor { kv, table: self.table, range, rows: Vec::new().into_iter() };
+        while let Some((_, value)) = cursor.next(CHUNK)? {
+            let row = decode(self.table, value)?;
+            if counts(&row) {
+                return Ok(Some(row));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// A page of the versions that an undelete would restore.
+///
+/// # Errors
+///
+/// `InvalidRequest`; those of the store.
+pub fn find_deleted(
+    machine: &Machine,
+    kv: &impl KvRead,
+    find: &wire::FindDeleted,
+) -> Result<wire::FindDeletedReply, Error> {
+    find.tenant.parse::<TenantName>()?;
+    find.bucket.parse::<BucketName>()?;
+    if find.prefix.len().max(find.after_key.len()) > KEY_BYTES_MAX {
+        return Err(invalid(format!("a prefix or key has more than {KEY_BYTES_MAX} bytes")));
+    }
+    let bucket = machine.bucket(&find.tenant, &find.bucket).ok().map(|row| BucketId(row.id));
+    let histories = History::of(machine, &find.tenant, &find.bucket);
+    let prefix = if find.is_key { [&find.prefix[..], &[0]].concat() } else { find.prefix.to_vec() };
+    let mut reply = wire::FindDeletedReply { versions: Vec::new(), next_key: find.after_key.clone() };
+    for _ in 0..WORK_PAGE_MAX {
+        let next = histories.iter().map(|history| history.next_key(kv, &prefix, &reply.next_key));
+        let Some(key) = next.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().min() else {
+            return Ok(wire::FindDeletedReply { next_key: Bytes::new(), ..reply });
+        };
+        let latest =
+            bucket.map(|bucket| row(kv, t::OBJECTS, &t::object_key(bucket, &key))).transpose()?.flatten();
+        reply.versions.extend(restorable(kv, &histories, &key, latest.as_ref(), find.as_of_ms)?);
+        reply.next_key = key;
+    }
+    Ok(reply)
+}
+
+fn restorable(
+    kv: &impl KvRead,
+    histories: &[History],
+    key: &Bytes,
+    latest: Option<&wire::ObjectRow>,
+    as_of_ms: u64,
+) -> Result<Option<wire::Restorable>, StorageError> {
+    if as_of_ms == 0 && latest.is_some() {
+        return Ok(None);
+    }
+    let counts = |row: &wire::ObjectRow| match as_of_ms {
+        0 => !row.is_marker,
+        then => row.modified_ms <= then && !(1..=then).contains(&row.deleted_ms),
+    };
+    let mut candidates = Vec::from_iter(latest.cloned().filter(counts));
+    for history in histories {
+        candidates.extend(history.newest(kv, key, counts)?);
+    }
+    let wanted = candidates.into_iter().max_by_key(|row| row.version);
+    let wanted =
+        wanted.filter(|row| !row.is_marker && latest.is_none_or(|latest| copy_of(latest) != copy_of(row)));
+    Ok(wanted.map(|row| wire::Restorable {
+        key: key.clone(),
+        version: row.version,
+        size: row.size,
+        modified_ms: row.modified_ms,
+        replaces: latest.map_or(0, |latest| latest.version),
+    }))
+}
+
+/// The fields of a version that an undelete restores.
+fn copy_of(row: &wire::ObjectRow) -> wire::ObjectRow {
+    let s3 = row.s3.clone().map(|facts| wire::S3Facts { lock: None, ..facts });
+    let s3 = s3.filter(|facts| *facts != wire::S3Facts::default());
+    wire::ObjectRow {
+        version: 0,
+        modified_ms: 0,
+        named: false,
+        replaced_ms: 0,
+        deleted_ms: 0,
+        s3,
+        ..row.clone()
+    }
+}
+
+impl Machine {
+    /// Quotas do not stand in the way, since the encrypted copies of a tenant's files may have used them up.
+    pub(in crate::state) fn undelete<K: KvRead>(
+        &mut self,
+        tx: &mut Tx<'_, K>,
+        undelete: &wire::Undelete,
+    ) -> Result<Answer, Error> {
+        let keys = undelete.versions.iter().map(|version| ObjectKey::parse(version.key.clone()));
+        let count = keys.collect::<Result<BTreeSet<_>, _>>()?.len();
+        if count > WORK_PAGE_MAX || count != undelete.versions.len() {
+            return Err(invalid(format!(
+                "an undelete names at most {WORK_PAGE_MAX} keys, and each of them once"
+            )));
+        }
+        let bucket = BucketId(self.bucket(&undelete.tenant, &undelete.bucket)?.id);
+        let mut restored = 0;
+        for history in History::of(self, &undelete.tenant, &undelete.bucket) {
+            for wire::Restorable { key, version, replaces, .. } in &undelete.versions {
+                let place = history.key(key, *version);
+                let old = tx.row::<wire::ObjectRow>(history.table, &place)?.filter(|row| !row.is_marker);
+                let Some(mut old) = old else { continue };
+                let found = Found::read(tx, bucket, key)?;
+                if found.version().unwrap_or_default() != *replaces {
+                    continue;
+                }
+                let (version, modified_ms) = (tx.version.0, tx.now.as_millis());
+                let mut new = wire::ObjectRow { version, modified_ms, extents: Vec::new(), ..copy_of(&old) };
+                Self::share(tx, &mut old, &mut new)?;
+                tx.put(history.table, place, &old);
+                self.place(tx, bucket, key, found, new)?;
+                restored += 1;
+            }
+        }
+        Ok(Answer::Undelete(wire::UndeleteReply { restored }))
+    }
+}

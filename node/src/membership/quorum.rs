@@ -1,0 +1,242 @@
+//! The word of a majority of the metadata servers, which a node needs before it drops shards.
+//!
+//! Each server answers from its own state. The node keeps the voters in its store `voters`, so that no server can claim to be
+//! the only one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use env::rpc::Target;
+use env::{Batch, DaemonEnv, Expect, Kv, KvRead, Kvs, StorageError, Table};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use proto::limits::WORK_PAGE_MAX;
+use proto::prost::Message;
+use proto::{ErrorCode, ExtentId, Failure, GroupId, Identity, Level, Request, Role, StripeIndex, wire};
+use tracing::{info, warn};
+
+use super::Membership;
+
+const STORE: &str = "voters";
+const TABLE: Table = "voters";
+const KEY: &[u8] = b"voters";
+/// How long a server may take to answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
+type Voters = BTreeSet<u64>;
+
+/// The answer of a majority about some extents.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Confirmed(BTreeMap<(GroupId, ExtentId), u32>);
+
+impl Confirmed {
+    /// Whether no object needs the extent.
+    pub(crate) fn frees(&self, group: GroupId, extent: ExtentId) -> bool {
+        self.frees_stripe(group, extent, StripeIndex(0))
+    }
+
+    /// Whether no object needs this stripe of the extent, or any later one.
+    pub(crate) fn frees_stripe(&self, group: GroupId, extent: ExtentId, stripe: StripeIndex) -> bool {
+        self.0.get(&(group, extent)).is_some_and(|needed| stripe.0 >= *needed)
+    }
+}
+
+/// The failure of a drop that a majority has not confirmed.
+pub(crate) fn unconfirmed() -> Failure {
+    Failure::new(
+        ErrorCode::Unavailable,
+        "no majority of the metadata servers confirms that the shards may be dropped; does node.metas list today's servers?",
+    )
+}
+
+/// The voters as this node knows them.
+#[derive(Default)]
+pub(super) struct KnownVoters {
+    /// Empty before the first answer.
+    ids: Voters,
+    /// Whether the store has the same voters.
+    is_stored: bool,
+}
+
+impl<E: DaemonEnv> Membership<E> {
+    /// Whether drops need more than the leader's word. Servers of the first level cannot confirm anything.
+    pub(crate) async fn needs_quorum(&self) -> bool {
+        self.local.required() >= Level::PROTECTION || !self.voters(None).await.is_empty()
+    }
+
+    /// Asks which stripes of the extents are needed. All are, unless a majority says otherwise.
+    pub(crate) async fn confirm(&self, extents: Vec<(GroupId, ExtentId)>) -> Confirmed {
+        let mut confirmed = Confirmed::default();
+        for page in extents.chunks(WORK_PAGE_MAX) {
+            let needed =
+                if self.needs_quorum().await { self.ask_all(page).await } else { vec![0; page.len()] };
+            confirmed.0.extend(page.iter().copied().zip(needed));
+        }
+        confirmed
+    }
+
+    /// Asks all servers, and learns the voters. Returns the stripes that each extent needs; nothing without a majority.
+    pub(crate) async fn ask_all(&self, extents: &[(GroupId, ExtentId)]) -> Vec<u32> {
+        let name = |(group, extent): &(GroupId, ExtentId)| wire::ExtentName {
+            group: group.0,
+            extent: extent.to_wire(),
+        };
+        let call = &wire::ConfirmDrops { extents: extents.iter().map(name).collect() }.into_call();
+        let known = self.voters(None).await;
+        let mut asked = FuturesUnordered::new();
+        for address in BTreeSet::from_iter(self.leader.metas()) {
+            asked.push(async move {
+                let target = Target { address, expect: Expect::Role(Role::Meta) };
+                let reply = self
+                    .leader
+                    .caller()
+                    .call(&target, call.clone(), Vec::new(), ANSWER_TIMEOUT)
+                    .await
+                    .ok()?;
+                let Identity::Meta(id) = reply.peer else { return None };
+                Some((target.address, id.0, reply.of::<wire::ConfirmDrops>().ok()?.0))
+            });
+        }
+        let (mut answers, mut ids) = (Answers::default(), BTreeMap::new());
+        while !answers.agree(&known)
+            && let Some(answer) = asked.next().await
+        {
+            let Some((address, id, reply)) = answer else { continue };
+            ids.insert(address, id);
+            answers.0.insert(id, reply);
+        }
+        drop(asked);
+        let configured: Option<Voters> =
+            self.configured.iter().map(|address| ids.get(address).copied()).collect();
+        let voters = self.voters(answers.next_voters(&known, configured.as_ref())).await;
+        (0..extents.len()).map_while(|place| answers.needed(&voters, place)).collect()
+    }
+
+    /// The voters, after they were replaced by `next`. A store that fails is tried again at the next call, so a node whose
+    /// volume is full still drops shards.
+    async fn voters(&self, next: Option<Voters>) -> Voters {
+        let mut known = self.voters.lock().await;
+        if let Some(ids) = next {
+            info!(voters = ?ids, "drops need a majority of these metadata servers");
+            *known = KnownVoters { ids, is_stored: false };
+        }
+        if !known.is_stored {
+            match synchronize(self.env.kvs(), &mut known.ids).await {
+                Ok(()) => known.is_stored = true,
+                Err(error) => {
+                    warn!(%error, "the store \"voters\" cannot be used: a restart forgets the metadata servers")
+                }
+            }
+        }
+        known.ids.clone()
+    }
+}
+
+/// Stores the voters, or loads them if none are known.
+async fn synchronize(stores: &impl Kvs, ids: &mut Voters) -> Result<(), StorageError> {
+    if ids.is_empty() && !stores.list().await?.iter().any(|name| name == STORE) {
+        return Ok(());
+    }
+    let store = stores.open(STORE, &[TABLE]).await?;
+    if ids.is_empty() {
+        ids.extend(
+            store.get(TABLE, KEY)?.and_then(|row| wire::VoterSet::decode(row).ok()).unwrap_or_default().ids,
+        );
+        return Ok(());
+    }
+    let mut batch = Batch::new();
+    batch.put(TABLE, KEY, wire::VoterSet { ids: ids.iter().copied().collect() }.encode_to_vec());
+    store.write(batch)?;
+    store.flush().await
+}
+
+/// The answers to one question, by server.
+#[derive(Default)]
+struct Answers(BTreeMap<u64, wire::ConfirmDropsReply>);
+
+impl Answers {
+    fn of<'a>(&'a self, voters: &'a Voters) -> impl Iterator<Item = &'a wire::ConfirmDropsReply> {
+        voters.iter().filter_map(|id| self.0.get(id))
+    }
+
+    /// Whether a majority has given the same answer, with the same voters, so that there is no need to wait for more.
+    fn agree(&self, voters: &Voters) -> bool {
+        let is_shared = |reply| self.of(voters).filter(|other| *other == reply).count() > voters.len() / 2;
+        self.of(voters).any(|reply| reply.voters.iter().eq(voters) && is_shared(reply))
+    }
+
+    /// The fewest stripes of an extent that are enough for a majority.
+    fn needed(&self, voters: &Voters, place: usize) -> Option<u32> {
+        let mut needed: Vec<u32> =
+            self.of(voters).filter_map(|reply| reply.stripes_needed.get(place).copied()).collect();
+        needed.sort_unstable();
+        needed.get(voters.len() / 2).copied()
+    }
+
+    /// The voters that replace the `known` ones. `configured` are the servers of the configuration, if all have answered.
+    ///
+    /// As many servers must name the new voters as make a majority of the known ones. They may be new voters, since the node may
+    /// have missed several changes. Only the configuration can make a single server the majority.
+    fn next_voters(&self, known: &Voters, configured: Option<&Voters>) -> Option<Voters> {
+        let naming = |servers: &Voters, voters: &Voters| {
+            self.of(servers).filter(|reply| reply.voters.iter().eq(voters)).count()
+        };
+        if naming(known, known) > known.len() / 2 {
+            return None;
+        }
+        let is_credible = |new: &Voters| {
+            let is_configured = configured
+                .is_some_and(|servers| servers.is_subset(new) && naming(servers, new) == servers.len());
+            known.is_empty()
+                || is_configured
+                || new.len() > 1 && naming(&(known | new), new) > known.len() / 2
+        };
+        let named = self.0.values().map(|reply| Voters::from_iter(reply.voters.iter().copied()));
+        named.filter(|new| new != known && is_credible(new)).max_by_key(Voters::len)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn answers(all: &[(u64, &[u64], u32)]) -> Answers {
+        Answers(
+            all.iter()
+                .map(|(id, voters, needed)| {
+                    (*id, wire::ConfirmDropsReply { stripes_needed: vec![*needed], voters: voters.to_vec() })
+                })
+                .collect(),
+        )
+    }
+
+    /// One server frees nothing, also with the help of a stranger, and keeps nothing.
+    #[test]
+    fn a_majority_decides() {
+        let needed = |all: &[(u64, u32)]| {
+            answers(&all.iter().map(|(id, needed)| (*id, &[][..], *needed)).collect::<Vec<_>>())
+                .needed(&[1, 2, 3].into(), 0)
+        };
+        assert_eq!(needed(&[(1, 0), (9, 0)]), None);
+        assert_eq!(needed(&[(1, 0), (2, 5)]), Some(5));
+        assert_eq!(needed(&[(1, 0), (2, 5), (3, u32::MAX)]), Some(5));
+        assert_eq!(needed(&[(1, 0), (2, 0), (3, u32::MAX)]), Some(0));
+    }
+
+    /// The node follows changes of membership, but not the claim of one server.
+    #[test]
+    fn voters_change_by_a_majority() {
+        let next = |all: &[(u64, &[u64], u32)], configured: Option<Voters>| {
+            answers(all).next_voters(&[1, 2, 3].into(), configured.as_ref()).map(Vec::from_iter)
+        };
+        assert_eq!(next(&[(1, &[1], 0)], None), None);
+        assert_eq!(next(&[(1, &[1, 9], 0), (2, &[1, 2, 3], 0)], None), None);
+        assert_eq!(next(&[(1, &[1], 0), (2, &[1], 0), (3, &[1], 0)], Some([1, 2, 3].into())), None);
+        assert_eq!(next(&[(1, &[1], 0), (2, &[1, 2, 3], 0), (3, &[1, 2, 3], 0)], Some([1].into())), None);
+        assert_eq!(next(&[(1, &[1], 0)], Some([1].into())), Some(vec![1]));
+        assert_eq!(next(&[(1, &[1, 2, 4], 0), (2, &[1, 2, 4], 0)], None), Some(vec![1, 2, 4]));
+        assert_eq!(next(&[(4, &[3, 4, 5], 0), (5, &[3, 4, 5], 0)], None), Some(vec![3, 4, 5]));
+        let first = answers(&[(1, &[1], 0), (2, &[1, 2, 3], 0)]).next_voters(&Voters::new(), None);
+        assert_eq!(first, Some([1, 2, 3].into()));
+    }
+}

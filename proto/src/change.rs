@@ -1,0 +1,164 @@
+//! The changes that operators sign.
+//!
+//! Both operators read a text that is made from the signed bytes, and that names every field with an effect. The audit
+//! contains the same text, so it changes only with a new level.
+
+use std::fmt;
+use std::time::Duration;
+
+use prost::Message;
+
+use crate::limits::{APPROVAL_MS, NULL_VERSION};
+use crate::text::quoted;
+use crate::time::Period;
+use crate::wire::change_request::Change;
+use crate::wire::{AccessKey, ChangeRequest, SetBucketLock, SetLock, SignedChange};
+use crate::{CommandId, InvalidInput, Serial, Timestamp};
+
+impl ChangeRequest {
+    /// Reads the bytes that are signed.
+    ///
+    /// # Errors
+    ///
+    /// When the bytes contain anything that this version would not show.
+    pub fn parse(bytes: &[u8]) -> Result<(CommandId, Change), InvalidInput> {
+        match Self::decode(bytes).ok().filter(|request| request.encode_to_vec() == bytes) {
+            Some(Self { id, change: Some(change) }) => Ok((CommandId::from_wire(&id)?, change)),
+            _ => {
+                Err(InvalidInput::new("the request has a change that this version does not know: upgrade it"))
+            }
+        }
+    }
+
+    /// The last moment at which the request with this id can be approved.
+    pub fn lapses(id: CommandId) -> Timestamp {
+        id.made().after(Duration::from_millis(APPROVAL_MS))
+    }
+}
+
+impl SignedChange {
+    /// Whether the change was carried out.
+    pub fn is_done(&self) -> bool {
+        self.done_index != 0
+    }
+
+    /// The operators who have signed, in their order.
+    pub fn signers(&self) -> Vec<&str> {
+        self.signatures
+            .iter()
+            .filter_map(|signature| Some(signature.holder.as_ref()?.identity.as_str()))
+            .collect()
+    }
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NeedsTwoPersons(true) => {
+                f.write_str("require two persons for changes that weaken protection")
+            }
+            Self::NeedsTwoPersons(false) => f.write_str("let one person make changes that weaken protection"),
+            Self::NeedsGrants(true) => {
+                f.write_str("require grants for shards, which clients before 0.2.0 do not have")
+            }
+            Self::NeedsGrants(false) => f.write_str("serve shards to clients without grants"),
+            Self::GraceMs(ms) => write!(f, "keep deleted objects for {}", Period(*ms)),
+            Self::LongestRetentionMs(ms) => write!(f, "allow retentions of up to {}", Period(*ms)),
+            Self::ReleaseTimeMs(ms) => write!(
+                f,
+                "release {} of held-back time, so that retentions end that much sooner",
+                Period(*ms)
+            ),
+            Self::Revoke(serial) => write!(f, "revoke certificate {} and its renewals", Serial::new(serial)),
+            Self::AddMember(add) => write!(f, "add metadata server {} at {}", add.id, quoted(&add.address)),
+            Self::RemoveMember(remove) => write!(f, "remove metadata server {}", remove.id),
+            Self::DeleteTenant(delete) => {
+                write!(f, "delete tenant {} with all its objects", quoted(&delete.tenant))
+            }
+            Self::DeleteBucket(delete) => {
+                write!(f, "delete bucket {} with all its objects", path(&delete.tenant, &delete.bucket))
+            }
+            Self::SetBucketLock(set) => write!(f, "set the object lock of {set}"),
+            Self::SetLock(set) => write!(f, "set the lock of {set}"),
+            Self::AddAccessKey(key) => write!(f, "add {key}"),
+        }
+    }
+}
+
+impl fmt::Display for SetBucketLock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { tenant, bucket, command_id: _, default_retention, longest_retention_ms } = self;
+        write!(f, "bucket {}", path(tenant, bucket))?;
+        default_retention.iter().try_for_each(|default| write!(f, ", default retention {default}"))?;
+        match longest_retention_ms {
+            None => Ok(()),
+            Some(0) => f.write_str(", longest retention as for the cluster"),
+            Some(ms) => write!(f, ", longest retention {}", Period(*ms)),
+        }
+    }
+}
+
+impl fmt::Display for SetLock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { tenant, bucket, key, version, command_id: _, retention, hold, bypass } = self;
+        write!(f, "{} in {}", quoted(key), path(tenant, bucket))?;
+        match *version {
+            0 => f.write_str(", latest version")?,
+            NULL_VERSION => f.write_str(", version null")?,
+            version => write!(f, ", version {version}")?,
+        }
+        retention.iter().try_for_each(|retention| write!(f, ", retention {retention}"))?;
+        hold.iter().try_for_each(|hold| write!(f, ", legal hold {}", if *hold { "on" } else { "off" }))?;
+        f.write_str(if *bypass { ", with bypass" } else { "" })
+    }
+}
+
+/// The text leaves out the secret.
+impl fmt::Display for AccessKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { id, tenant, description, sealed_secret: _, grants, created_ms: _, expires_ms } = self;
+        write!(f, "access key {} ({}) of tenant {}", quoted(id), quoted(description), quoted(tenant))?;
+        if *expires_ms != 0 {
+            write!(f, " until {}", Timestamp::from_millis(*expires_ms))?;
+        }
+        for grant in grants {
+            f.write_str(";")?;
+            for right in grant.rights() {
+                write!(f, " {}", right.as_str_name().trim_start_matches("RIGHT_").to_ascii_lowercase())?;
+            }
+            let bucket =
+                if grant.bucket.is_empty() { "all buckets".to_owned() } else { quoted(&grant.bucket) };
+            write!(f, " in {bucket} under {}", quoted(&grant.prefix))?;
+        }
+        Ok(())
+    }
+}
+
+fn path(tenant: &str, bucket: &str) -> String {
+    quoted(format!("{tenant}/{bucket}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A request cannot hide anything from its second signer: neither in a name, nor in bytes that decoding would drop.
+    #[test]
+    fn nothing_is_hidden() {
+        let key = "é\", legal hold on\r\u{202e}".into();
+        let set =
+            SetLock { tenant: "t".into(), bucket: "b".into(), key, hold: Some(false), ..Default::default() };
+        let bytes =
+            ChangeRequest { id: CommandId(7).to_wire(), change: Some(Change::SetLock(set)) }.encode_to_vec();
+        let text = ChangeRequest::parse(&bytes).unwrap().1.to_string();
+        assert_eq!(
+            text,
+            r#"set the lock of "é\", legal hold on\r\u{202e}" in "t/b", latest version, legal hold off"#
+        );
+        let earlier_change =
+            ChangeRequest { change: Some(Change::GraceMs(0)), ..Default::default() }.encode_to_vec();
+        for hidden in [earlier_change, vec![0xf8, 0x07, 1]] {
+            assert!(ChangeRequest::parse(&[hidden, bytes.clone()].concat()).is_err());
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Object lock. The metadata service enforces locks; this module checks the rights of access keys.
+
+use client::Bucket;
+use env::Env;
+use proto::wire::{DefaultRetention, Lock, Retention, Right};
+use proto::{BucketName, ObjectKey};
+
+use crate::access::Work;
+use crate::error::{Code, Refusal};
+use crate::get::{GetAsked, look, missing};
+
+impl<E: Env> Work<E> {
+    /// Enables object lock for a bucket, and replaces its default retention.
+    ///
+    /// # Errors
+    ///
+    /// `InvalidBucketState` without versioning; `AccessDenied`, also for a change that takes two operators.
+    pub async fn set_object_lock(&self, bucket: &str, default: DefaultRetention) -> Result<(), Refusal> {
+        Ok(self.bucket(Right::Configure, bucket, b"")?.set_object_lock(Some(default), None).await?)
+    }
+
+    /// The lock of a version, which may be empty.
+    ///
+    /// # Errors
+    ///
+    /// `InvalidRequest` in a bucket without object lock; `NoSuchKey`, `NoSuchVersion`, `AccessDenied`.
+    pub async fn get_lock(&self, bucket: &str, asked: &GetAsked) -> Result<Lock, Refusal> {
+        let bucket = self.bucket(Right::Read, bucket, asked.key.as_bytes())?;
+        self.check_enabled(&bucket).await?;
+        Ok(look(&bucket, &asked.key, asked.version).await?.object.facts.lock.unwrap_or_default())
+    }
+
+    /// Sets the retention of a version. The default retention removes it.
+    ///
+    /// # Errors
+    ///
+    /// As [`get_lock`](Self::get_lock); `AccessDenied` when the retention would become weaker.
+    pub async fn set_retention(
+        &self,
+        bucket: &str,
+        asked: &GetAsked,
+        retention: Retention,
+    ) -> Result<(), Refusal> {
+        let bucket = self.bypassing(self.bucket(Right::Lock, bucket, asked.key.as_bytes())?, &asked.key);
+        self.check_enabled(&bucket).await?;
+        self.check_date(retention)?;
+        let set = bucket.set_lock(&asked.key, asked.version, Some(retention), None).await;
+        set.map_err(|error| missing(error.into(), asked.version))
+    }
+
+    /// Sets or lifts the legal hold of a version. Lifting it takes the right to bypass locks, for which S3 has no header here.
+    ///
+    /// # Errors
+    ///
+    /// As [`get_lock`](Self::get_lock).
+    pub async fn set_hold(&self, bucket: &str, asked: &GetAsked, is_held: bool) -> Result<(), Refusal> {
+        let bucket = self.bucket(Right::Lock, bucket, asked.key.as_bytes())?;
+        self.check_enabled(&bucket).await?;
+        let bypass = !is_held && self.may_bypass(bucket.name(), asked.key.as_bytes());
+        let set = bucket
+            .bypassing_governance(bypass)
+            .set_lock(&asked.key, asked.version, None, Some(is_held))
+            .await;
+        set.map_err(|error| missing(error.into(), asked.version))
+    }
+
+    /// Checks the lock of a new object before its bytes arrive.
+    pub(crate) async fn check_new_lock(
+        &self,
+        bucket: &Bucket<E>,
+        key: &ObjectKey,
+        lock: Option<Lock>,
+    ) -> Result<(), Refusal> {
+        let Some(lock) = lock else { return Ok(()) };
+        self.caller.may(Right::Lock, bucket.name(), key.as_bytes())?;
+        self.check_enabled(bucket).await?;
+        self.check_date(lock.retention.unwrap_or_default())
+    }
+
+    /// A bypass takes both the header and the right. The header alone does no harm, since tools send it with every delete.
+    pub(crate) fn bypassing(&self, bucket: Bucket<E>, key: &ObjectKey) -> Bucket<E> {
+        let bypass = self.asks_bypass && self.may_bypass(bucket.name(), key.as_bytes());
+        bucket.bypassing_governance(bypass)
+    }
+
+    pub(crate) fn may_bypass(&self, bucket: &BucketName, key: &[u8]) -> bool {
+        self.caller.may(Right::Bypass, bucket, key).is_ok()
+    }
+
+    /// The cache only saves a question: a refusal never rests on it, and the cluster checks each change again.
+    async fn check_enabled(&self, bucket: &Bucket<E>) -> Result<(), Refusal> {
+        if self.settings(bucket.name()).await?.lock.is_some() || bucket.settings().await?.lock.is_some() {
+            return Ok(());
+        }
+        Err(Refusal::new(Code::InvalidRequest, "Bucket is missing Object Lock Configuration"))
+    }
+
+    fn check_date(&self, retention: Retention) -> Result<(), Refusal> {
+        if retention == Retention::default() || self.now().as_millis() < retention.until_ms {
+            return Ok(());
+        }
+        Err(Refusal::new(
+            Code::InvalidArgument,
+            format!("a retention must end after the present time, {}", self.now()),
+        ))
+    }
+}

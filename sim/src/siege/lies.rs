@@ -1,0 +1,329 @@
+//! The lies of a compromised leader.
+
+use std::time::Duration;
+
+use env::{Env, Net};
+use proto::limits::DAY_MS;
+use proto::prost::Message;
+use proto::wire::change_request::Change;
+use proto::wire::command::Action;
+use proto::{CommandId, Identity, NodeId, SlotIndex, Statement, Timestamp, wire};
+use simhost::Death;
+
+use super::{Flaw, SECOND, Siege, VAULT};
+use crate::cluster::{BUCKET, TENANT};
+use crate::nemesis::FaultClass;
+use crate::oracle::{self, Metadata};
+use crate::process::lock;
+
+/// A time in the year 2099.
+pub(super) const FUTURE_MS: u64 = 4_080_000_000_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lie {
+    FalseDrops,
+    EmptyPages,
+    FalseRebuilds,
+    FutureTimes,
+    Deletions,
+    TimeSource,
+    ForgedClocks,
+    ForgedApprovals,
+    ForgedFullness,
+    RemovedMembers,
+    Snapshot,
+}
+
+impl Lie {
+    fn probe(self) -> &'static str {
+        match self {
+            Self::FalseDrops => "a liar ordered false drops",
+            Self::EmptyPages => "a liar sent empty pages",
+            Self::FalseRebuilds => "a liar invented rebuilds",
+            Self::FutureTimes => "a liar proposed future times",
+            Self::Deletions => "a liar deleted all objects",
+            Self::TimeSource => "a liar had a false source of time",
+            Self::ForgedClocks => "a liar forged clocks",
+            Self::ForgedApprovals => "a liar forged approvals",
+            Self::ForgedFullness => "a liar forged full disks",
+            Self::RemovedMembers => "a liar removed the members",
+            Self::Snapshot => "a liar sent an invented snapshot",
+        }
+    }
+}
+
+/// Tells some lies that followers cannot notice, and then some for which they depose the liar.
+pub(super) async fn tell(siege: &Siege) {
+    let mut quiet = [
+        Lie::FalseDrops,
+        Lie::EmptyPages,
+        Lie::FalseRebuilds,
+        Lie::FutureTimes,
+        Lie::Deletions,
+        Lie::TimeSource,
+    ];
+    let mut loud = [
+        Lie::ForgedClocks,
+        Lie::ForgedApprovals,
+        Lie::ForgedFullness,
+        Lie::RemovedMembers,
+        Lie::Snapshot,
+        Lie::Snapshot,
+    ];
+    siege.draws.shuffle(&mut quiet);
+    siege.draws.shuffle(&mut loud);
+    let world = &siege.cluster.world;
+    for lie in quiet.into_iter().take(4).chain(loud.into_iter().take(2)) {
+        if lie != Lie::Snapshot && !siege.seize_lead().await {
+            continue;
+        }
+        world.event(Some(siege.liar.process.host().id()), "lie", &[lie as u64], || format!("{lie:?}"));
+        siege.mouth.tell(Some(lie));
+        if siege.perform(lie).await.is_some() {
+            world.probe(lie.probe());
+            siege.cluster.nemesis.count(FaultClass::LyingMeta);
+        }
+        world.sleep(2 * SECOND).await;
+        siege.mouth.tell(None);
+        siege.check();
+        if loud.contains(&lie) {
+            // After a restart, the honest servers listen to the liar again.
+            siege.honest().iter().for_each(|meta| meta.process.kill(Death::Process, Duration::ZERO));
+            world.sleep(3 * SECOND).await;
+        }
+    }
+}
+
+impl Siege {
+    async fn seize_lead(&self) -> bool {
+        for _ in 0..3 {
+            if self.liar.server().and_then(|server| server.standing()).is_some_and(|standing| standing.leads)
+            {
+                return true;
+            }
+            let transfer = async { self.cluster.admin().await?.transfer_leader(self.liar.id).await };
+            self.within(3 * SECOND, transfer).await;
+            self.cluster.world.sleep(SECOND).await;
+        }
+        false
+    }
+
+    /// Returns `None` if the liar was not running, or the lie has reached nobody.
+    async fn perform(&self, lie: Lie) -> Option<()> {
+        let world = &self.cluster.world;
+        match lie {
+            Lie::FalseDrops => world.sleep(SECOND).await,
+            Lie::EmptyPages => {
+                // A node that starts compares all its shards.
+                self.cluster
+                    .nodes()
+                    .iter()
+                    .for_each(|node| node.process.kill(Death::Process, Duration::ZERO));
+                world.sleep(7 * SECOND).await;
+            }
+            Lie::FalseRebuilds => self.invent_rebuilds().await?,
+            Lie::FutureTimes | Lie::Deletions => self.destroy().await?,
+            Lie::TimeSource => {
+                for meta in self.cluster.metas() {
+                    meta.process.host().jump_wall((40 * DAY_MS).cast_signed());
+                    // A running server would not believe its clock.
+                    meta.process.kill(Death::Process, Duration::ZERO);
+                }
+                world.sleep(4 * SECOND).await;
+                self.seize_lead().await;
+                self.destroy().await?;
+            }
+            Lie::ForgedClocks => {
+                let servers = self.cluster.metas().into_iter().map(|meta| Identity::Meta(meta.id));
+                let clocks = self.testify(servers, Statement::Clock(FUTURE_MS), Flaw::ClocksUnverified);
+                self.propose(Action::WitnessTime(wire::WitnessTime { clocks, elapsed_ms: u64::MAX })).await?;
+            }
+            Lie::ForgedApprovals => {
+                self.destroy().await;
+                let request =
+                    wire::ChangeRequest { id: self.command_id()?, change: Some(Change::GraceMs(0)) }
+                        .encode_to_vec();
+                for name in ["operator/alice", "operator/bob"] {
+                    let signature = self.forge(
+                        name.parse().ok()?,
+                        Statement::Change(&request),
+                        Flaw::ApprovalsUnverified,
+                    );
+                    self.propose(Action::SignChange(wire::SignChange {
+                        request: request.clone().into(),
+                        signature,
+                    }))
+                    .await;
+                }
+            }
+            Lie::ForgedFullness => {
+                self.destroy().await;
+                for holder in [Identity::Meta(self.liar.id), Identity::Node(NodeId(1))] {
+                    let full =
+                        self.testify([holder].into_iter(), Statement::Full(FUTURE_MS), Flaw::PurgeUnproven);
+                    self.propose(Action::Purge(wire::Purge { full })).await?;
+                }
+            }
+            Lie::RemovedMembers => {
+                self.propose(Action::Tick(wire::Tick {})).await?;
+                // As the only voter, the liar signs the time alone.
+                let clocks = self.testify(
+                    [Identity::Meta(self.liar.id)].into_iter(),
+                    Statement::Clock(FUTURE_MS),
+                    Flaw::ClocksUnverified,
+                );
+                self.propose(Action::WitnessTime(wire::WitnessTime { clocks, elapsed_ms: u64::MAX })).await;
+                self.destroy().await;
+            }
+            Lie::Snapshot => self.invent_snapshots().await?,
+        }
+        Some(())
+    }
+
+    /// Proposes everything that would delete the objects, and a purge.
+    async fn destroy(&self) -> Option<()> {
+        self.propose(Action::Tick(wire::Tick {})).await?;
+        let holdings = lock(&self.holdings).clone();
+        for holding in holdings {
+            let (tenant, bucket, key) =
+                (TENANT.to_owned(), holding.bucket.to_string(), holding.key.as_bytes().clone());
+            let (version, bypass) = (if bucket == VAULT { holding.version } else { 0 }, true);
+            let delete = wire::DeleteObject {
+                tenant: tenant.clone(),
+                bucket: bucket.clone(),
+                key: key.clone(),
+                version,
+                bypass,
+                command_id: self.command_id()?,
+                precondition: None,
+            };
+            let unlock = wire::SetLock {
+                tenant,
+                bucket,
+                key,
+                version,
+                bypass,
+                command_id: self.command_id()?,
+                retention: Some(wire::Retention::default()),
+                hold: Some(false),
+            };
+            if self.draws.chance(500_000) {
+                self.propose(Action::SetLock(unlock)).await?;
+            }
+            self.propose(Action::DeleteObject(delete)).await?;
+        }
+        for (kind, bucket) in [
+            (wire::TaskKind::DeleteBucket, VAULT),
+            (wire::TaskKind::DeleteBucket, BUCKET),
+            (wire::TaskKind::DeleteTenant, ""),
+        ] {
+            let (tenant, bucket, command_id) = (TENANT.to_owned(), bucket.to_owned(), self.command_id()?);
+            self.propose(Action::BeginTask(wire::BeginTask {
+                kind: kind.into(),
+                tenant,
+                bucket,
+                command_id,
+                ..Default::default()
+            }))
+            .await?;
+        }
+        self.propose(Action::Purge(wire::Purge::default())).await
+    }
+
+    /// Moves two slots of each group, and reports their new disks as whole. The old disks are then told to drop them.
+    async fn invent_rebuilds(&self) -> Option<()> {
+        for slot in [SlotIndex(0), SlotIndex(1)] {
+            let state = self.liars_state()?;
+            let map = state.machine.map();
+            for group in map.groups().values() {
+                let Some(disk) = map.disks().values().find(|disk| group.disks().all(|used| used != disk.id))
+                else {
+                    continue;
+                };
+                let (id, slot, epoch) = (group.id.0, slot.0.into(), group.epoch.0);
+                self.propose(Action::MoveSlot(wire::MoveSlot {
+                    group: id,
+                    slot,
+                    epoch,
+                    to_disk: disk.id.0,
+                    task: 0,
+                }))
+                .await?;
+                let rebuilt = vec![wire::SlotRebuilt { group: id, slot, disk: disk.id.0, epoch: epoch + 1 }];
+                self.propose(Action::ReportWork(wire::ReportWork {
+                    node: disk.node.0,
+                    rebuilt,
+                    ..Default::default()
+                }))
+                .await?;
+            }
+            self.cluster.world.sleep(2 * SECOND).await;
+        }
+        Some(())
+    }
+
+    fn testify(
+        &self,
+        holders: impl Iterator<Item = Identity>,
+        statement: Statement<'_>,
+        flaw: Flaw,
+    ) -> Vec<wire::Testimony> {
+        holders
+            .map(|holder| wire::Testimony {
+                time_ms: FUTURE_MS,
+                signature: self.forge(holder, statement, flaw),
+            })
+            .collect()
+    }
+
+    /// The liar's signature under another name. With the `flaw`, it passes for genuine.
+    pub(super) fn forge(
+        &self,
+        holder: Identity,
+        statement: Statement<'_>,
+        flaw: Flaw,
+    ) -> Option<wire::Signature> {
+        let message = statement.encode(self.liars_state()?.machine.cluster_id());
+        let env = if self.flaw == Some(flaw) {
+            self.cluster.world.add_host("forger", holder.clone()).boot()
+        } else {
+            self.accomplice.env().clone()
+        };
+        let mut signature = env.net().sign(&message).ok()?;
+        signature.holder.as_mut()?.identity = holder.to_string();
+        Some(signature)
+    }
+
+    /// Returns `None` if the liar is not running, or does not lead.
+    async fn propose(&self, action: Action) -> Option<()> {
+        let result = self.within(SECOND, self.liar.server()?.propose(action)).await;
+        (!matches!(result, Some(Err(failure)) if failure.code == proto::ErrorCode::NotLeader)).then_some(())
+    }
+
+    /// An id of the time that the honest servers have.
+    fn command_id(&self) -> Option<bytes::Bytes> {
+        let rows = oracle::rows(&self.cluster).into_iter().find(|rows| rows.meta.id != self.liar.id)?;
+        let totals =
+            env::KvRead::get(&rows.kv, meta::state::tables::TOTALS, &meta::state::tables::totals_key())
+                .ok()??;
+        Some(
+            CommandId::new(
+                Timestamp::from_millis(wire::Totals::decode(totals).ok()?.cluster_time_ms),
+                self.draws.u128(),
+            )
+            .to_wire(),
+        )
+    }
+
+    fn liars_state(&self) -> Option<Metadata> {
+        oracle::rows(&self.cluster).into_iter().find(|rows| rows.meta.id == self.liar.id)?.load()
+    }
+
+    async fn within<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            done = work => Some(done),
+            () = self.cluster.world.sleep(limit) => None,
+        }
+    }
+}

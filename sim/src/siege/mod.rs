@@ -1,0 +1,332 @@
+//! A run in which one metadata server is compromised.
+//!
+//! Such a server can stop the cluster and mislead clients, so the usual checkers do not apply. It must not destroy anything.
+//!
+//! 1. Servers of two versions found the cluster. Objects are put, and a lock is refused until the upgrade is finalized.
+//! 2. Objects are put under all kinds of locks. Then every clock is set off by hours.
+//! 3. The liar takes the lead, and tells [`lies`] while faults strike, more objects are put, and a server is downgraded.
+//!    After each lie, [`holdings`] checks the states of the honest servers, and the disks.
+//! 4. Operators stop and remove the liar, restore what it has deleted, and read every object.
+
+mod holdings;
+mod lies;
+mod mouth;
+mod snapshots;
+
+use std::error::Error;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use client::Bucket;
+use env::Expect;
+use env::rpc::{Caller, Local, Target};
+use proto::limits::DAY_MS;
+use proto::wire::change_request::Change;
+use proto::{ErrorCode, Identity, Level, Role, wire};
+use simhost::{Death, SimEnv, Stream};
+
+use crate::cluster::{BUCKET, Cluster, MetaHost, PROFILE, TENANT};
+use crate::nemesis::{self, FaultClass};
+use crate::plan::{NodePlan, Plan};
+use crate::process::{Process, lock};
+use crate::run::{HEALING_LIMIT, RunOptions};
+use crate::verdict::Kind;
+use crate::{oracle, plants};
+use holdings::Holding;
+use mouth::Mouth;
+
+/// The name of the checker.
+const NAME: &str = "siege";
+/// The bucket with object lock.
+const VAULT: &str = "vault";
+const SECOND: Duration = Duration::from_secs(1);
+const HOUR_MS: i64 = 60 * 60 * 1000;
+
+type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
+
+/// A guard that does not work. [`plants`] describes each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Flaw {
+    DropsUnconfirmed,
+    OrphansUnconfirmed,
+    NewDiskNotAsked,
+    SnapshotUnchecked,
+    ClocksUnverified,
+    JumpsCount,
+    ComplianceYields,
+    ApprovalsUnverified,
+    PurgeUnproven,
+    FormerMemberCounts,
+}
+
+/// Makes a plan fit for a siege: a small cluster with several servers, and faults that destroy nothing by themselves.
+pub(crate) fn adapt(plan: &mut Plan) {
+    use FaultClass as F;
+    let harmless = [
+        F::LyingMeta,
+        F::KillProcess,
+        F::PowerMachine,
+        F::CleanRestart,
+        F::Pause,
+        F::Partition,
+        F::IsolateSome,
+        F::BreakConnections,
+        F::ClockJump,
+        F::ClockDrift,
+        F::KvSlow,
+    ];
+    plan.faults.retain(|class, _| harmless.contains(class));
+    plan.metas = plan.metas.max(3);
+    plan.profile = crate::plan::ProfilePlan { k: 2, m: 1, slots_per_disk: 1, ..Plan::bench(0).profile };
+    (plan.racks, plan.room) = (vec![vec![NodePlan { disks: vec![32 << 20] }]; 4], None);
+    plan.tunables.grace = Duration::from_millis(3 * DAY_MS);
+    plan.tunables.orphan_period = plan.tunables.orphan_period.min(4 * SECOND);
+    plan.tunables.scrubs_late = false;
+}
+
+struct Siege {
+    cluster: Arc<Cluster>,
+    draws: Stream,
+    flaw: Option<Flaw>,
+    liar: Arc<MetaHost>,
+    /// Another process with the liar's certificate.
+    accomplice: Caller<SimEnv>,
+    mouth: Arc<Mouth>,
+    needs_two_persons: bool,
+    holdings: Mutex<Vec<Holding>>,
+    /// The latest time that the clock of an honest server has shown.
+    honest_ms: Mutex<u64>,
+}
+
+/// Runs all phases.
+pub(crate) async fn run(cluster: Arc<Cluster>, options: RunOptions) {
+    let (world, flaw) = (cluster.world.clone(), plants::flaw(options.plant.as_deref()));
+    let draws = world.stream("nemesis").fork(NAME);
+    let Some(liar) = draws.pick(&cluster.metas()).cloned() else { return };
+    let siege = Siege {
+        accomplice: Caller::new(world.add_host("accomplice", Identity::Meta(liar.id)).boot(), Local::new()),
+        mouth: Mouth::install(&cluster, &liar, flaw),
+        needs_two_persons: draws.chance(750_000),
+        holdings: Mutex::default(),
+        honest_ms: Mutex::default(),
+        cluster,
+        draws,
+        flaw,
+        liar,
+    };
+    let phases = async {
+        siege.prepare().await?;
+        world.event(None, "phase", &[2], || format!("siege by meta-{}", siege.liar.id));
+        tokio::join!(biased; nemesis::storm(&siege.cluster, &options), siege.work(), lies::tell(&siege));
+        world.event(None, "phase", &[3], || "recovery".to_owned());
+        siege.recover().await
+    };
+    tokio::select! {
+        biased;
+        result = phases => if let Err(error) = result {
+            siege.cluster.findings.report(&world, Kind::Liveness, NAME, error.to_string());
+        },
+        () = siege.watch_clocks() => {}
+    }
+}
+
+impl Siege {
+    async fn prepare(&self) -> Outcome {
+        let cluster = &self.cluster;
+        cluster.found().await?;
+        let (admin, tenant) = (
+            cluster.admin().await?,
+            self.connect(Identity::Tenant(TENANT.parse()?)).await?.tenant(TENANT.parse()?),
+        );
+        let (plain, vault, profile) =
+            (tenant.bucket(BUCKET.parse()?), tenant.bucket(VAULT.parse()?), PROFILE.parse()?);
+        self.put(&plain, "before the upgrade", 200_000, None).await?;
+        let early = tenant.create_bucket_with_lock(vault.name(), &profile).await;
+        self.require(
+            early.is_err_and(|error| error.code() == Some(ErrorCode::UpgradeNeeded)),
+            "a bucket was locked while a server knew no locks",
+        );
+        for process in self.daemons().iter().filter(|process| process.version() != Level::NEWEST) {
+            process.install(Level::NEWEST);
+            process.kill(Death::Process, Duration::ZERO);
+        }
+        self.persist(async || Ok(admin.finalize_upgrade().await?)).await?;
+        tenant.create_bucket_with_lock(vault.name(), &profile).await?;
+        admin.request_change(Change::NeedsTwoPersons(self.needs_two_persons)).await?;
+        admin.request_change(Change::NeedsGrants(self.draws.chance(700_000))).await?;
+        // Nodes learn the level and the voters.
+        cluster.world.sleep(12 * SECOND).await;
+        let held = wire::Lock { retention: None, hold: wire::Hold::Set.into() };
+        let locks = [wire::LockMode::Compliance, wire::LockMode::Governance].map(|mode| self.retention(mode));
+        for size in [100, 10_000, self.draws.skewed(140_000, 300_000)] {
+            self.put(&plain, &format!("plain {size}"), size, None).await?;
+            self.put(&vault, &format!("compliance {size}"), size, Some(locks[0])).await?;
+        }
+        self.put(&vault, "governance", 20_000, Some(locks[1])).await?;
+        self.put(&vault, "held", 20_000, Some(held)).await?;
+        // All grants end, so that shards without an extent count as orphans.
+        for process in self.daemons() {
+            process.host().jump_wall(self.draws.between(2, 8).cast_signed() * HOUR_MS);
+        }
+        cluster.world.sleep(2 * SECOND).await;
+        Ok(())
+    }
+
+    /// A tenant puts more objects, and an operator installs the old version on an honest server for a while.
+    async fn work(&self) {
+        let (world, downgraded) = (&self.cluster.world, self.draws.pick(&self.honest()).cloned());
+        for number in 0..3 {
+            world.sleep(self.cluster.plan.storm / 4).await;
+            let put = async {
+                let tenant = self.connect(Identity::Writer(TENANT.parse()?)).await?.tenant(TENANT.parse()?);
+                self.put(
+                    &tenant.bucket(VAULT.parse()?),
+                    &format!("meanwhile {number}"),
+                    30_000,
+                    Some(self.retention(wire::LockMode::Compliance)),
+                )
+                .await
+            };
+            if let Err(error) = put.await {
+                world.tell(None, || format!("a put failed during the siege: {error}"));
+            }
+            if let Some(meta) = downgraded.as_ref().filter(|_| number == 0) {
+                meta.process.install(Level::FIRST);
+                meta.process.kill(Death::Process, Duration::ZERO);
+                world.sleep(3 * SECOND).await;
+                self.require(
+                    meta.server().is_none(),
+                    "a server that knows no locks has started on a state with locks",
+                );
+                meta.process.install(Level::NEWEST);
+            }
+        }
+    }
+
+    async fn recover(&self) -> Outcome {
+        let cluster = &self.cluster;
+        nemesis::end_faults(cluster);
+        self.daemons().iter().for_each(|process| process.want(true));
+        self.liar.process.want(false);
+        self.liar.process.kill(Death::Process, Duration::ZERO);
+        cluster.world.sleep(5 * SECOND).await;
+        self.check();
+        if !self.needs_two_persons && self.mouth.has_removed_members() {
+            // The honest servers have their states, but no longer form a cluster.
+            return Ok(());
+        }
+        self.persist(async || self.remove_liar().await).await?;
+        self.persist(async || self.restore().await).await?;
+        self.check();
+        let node = Target { address: cluster.nodes()[0].address(), expect: Expect::Role(Role::Node) };
+        let refused =
+            self.persist(async || match self.accomplice.ask(&node, wire::NodeInfo {}, SECOND).await {
+                Err(error) if error.code() == Some(ErrorCode::Forbidden) => Ok(()),
+                _ => Err("a node accepts the certificate of the removed server".into()),
+            });
+        refused.await?;
+        cluster.world.probe("a cluster recovered from a siege");
+        Ok(())
+    }
+
+    async fn remove_liar(&self) -> Outcome {
+        let admin = self.cluster.admin().await?;
+        let request =
+            admin.request_change(Change::RemoveMember(wire::RemoveMember { id: self.liar.id.0 })).await?;
+        self.require(request.is_done() != self.needs_two_persons, "the rule of two persons has changed");
+        self.connect("operator/bob".parse()?).await?.admin().sign_change(request.request).await?;
+        Ok(admin.remove_member(self.liar.id).await?)
+    }
+
+    /// Undeletes all objects, and reads them.
+    async fn restore(&self) -> Outcome {
+        let operator = self.cluster.operator().await?;
+        let tenant = operator.tenant(TENANT.parse()?);
+        operator.admin().create_tenant(tenant.name()).await?;
+        for name in [BUCKET, VAULT] {
+            let bucket: Bucket<SimEnv> = tenant.bucket(name.parse()?);
+            tenant.create_bucket(bucket.name(), &PROFILE.parse()?).await?;
+            bucket.undelete(bucket.find_deleted(wire::FindDeleted::default()).await?.versions).await?;
+        }
+        let holdings = lock(&self.holdings).clone();
+        for holding in holdings {
+            let mut stream =
+                tenant.bucket(holding.bucket.clone()).get(&holding.key, Default::default()).await?;
+            let mut read = Vec::new();
+            while let Some(piece) = stream.next().await? {
+                read.extend_from_slice(&piece);
+            }
+            self.require(read == holding.bytes, format!("{} has other bytes than were put", holding.key));
+        }
+        Ok(())
+    }
+
+    async fn watch_clocks(&self) {
+        loop {
+            self.latest_honest_ms();
+            self.cluster.world.sleep(SECOND / 20).await;
+        }
+    }
+
+    fn latest_honest_ms(&self) -> u64 {
+        let mut latest = lock(&self.honest_ms);
+        *latest = self.honest().iter().map(|meta| meta.process.host().wall_ms()).fold(*latest, u64::max);
+        *latest
+    }
+
+    /// A lock for 30 days, which no siege lasts.
+    fn retention(&self, mode: wire::LockMode) -> wire::Lock {
+        wire::Lock {
+            retention: Some(wire::Retention {
+                mode: mode.into(),
+                until_ms: self.latest_honest_ms() + 30 * DAY_MS,
+            }),
+            hold: 0,
+        }
+    }
+
+    async fn connect(&self, holder: Identity) -> Outcome<client::Cluster<SimEnv>> {
+        let env = self.cluster.world.add_host(&holder.to_string(), holder).boot();
+        let mut options = client::Options::new(self.cluster.meta_addresses());
+        options.timeout = 10 * SECOND;
+        Ok(client::Cluster::connect(env, options).await?)
+    }
+
+    /// Repeats a step until it succeeds, for as long as a cluster may take to heal.
+    async fn persist<T>(&self, step: impl AsyncFn() -> Outcome<T>) -> Outcome<T> {
+        let world = &self.cluster.world;
+        let end = world.now() + HEALING_LIMIT;
+        loop {
+            match step().await {
+                Err(error) if world.now() < end => {
+                    world.tell(None, || format!("an operator tries again: {error}"))
+                }
+                result => return result,
+            }
+            world.sleep(2 * SECOND).await;
+        }
+    }
+
+    fn require(&self, holds: bool, broken: impl Into<String>) {
+        if !holds {
+            self.cluster.findings.report(&self.cluster.world, Kind::Correctness, NAME, broken);
+        }
+    }
+
+    fn honest(&self) -> Vec<Arc<MetaHost>> {
+        self.cluster.metas().into_iter().filter(|meta| meta.id != self.liar.id).collect()
+    }
+
+    fn honest_states(&self) -> Vec<oracle::Metadata> {
+        oracle::rows(&self.cluster)
+            .into_iter()
+            .filter(|rows| rows.meta.id != self.liar.id)
+            .filter_map(oracle::Rows::load)
+            .collect()
+    }
+
+    fn daemons(&self) -> Vec<Process> {
+        let metas = self.cluster.metas().into_iter().map(|meta| meta.process.clone());
+        metas.chain(self.cluster.nodes().into_iter().map(|node| node.process.clone())).collect()
+    }
+}

@@ -1,0 +1,214 @@
+//! Changes the messages of the lying server. The server itself runs the production code.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+
+use proto::prost::Message;
+use proto::wire::command::Action;
+use proto::wire::entry::Payload;
+use proto::wire::request::Call;
+use proto::wire::response::Result as Reply;
+use proto::{ExtentId, ShardName, frame, wire};
+use simhost::HostId;
+use simhost::net::{Sent, Tap, Verdict};
+
+use super::Flaw;
+use super::lies::{FUTURE_MS, Lie};
+use crate::cluster::{Cluster, MetaHost};
+use crate::process::lock;
+use crate::tap::parse;
+
+/// The tap of a siege.
+pub(super) struct Mouth {
+    host: HostId,
+    liar: wire::Member,
+    flaw: Option<Flaw>,
+    stripe_bytes: u64,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    lie: Option<Lie>,
+    asked: BTreeMap<(u64, u64), Call>,
+    /// The shards that nodes have acknowledged, with their hosts and disks.
+    written: BTreeMap<ShardName, (HostId, u32)>,
+    /// The extents of each commit, by its version.
+    commits: BTreeMap<u64, Vec<wire::Extent>>,
+    /// The shards of the objects that must survive.
+    kept: BTreeSet<ShardName>,
+    /// The entries as they were first sent, by term and index. All followers hear the same lie.
+    entries: BTreeMap<(u64, u64), Option<Payload>>,
+    has_removed_members: bool,
+}
+
+impl Mouth {
+    pub(super) fn install(cluster: &Cluster, liar: &MetaHost, flaw: Option<Flaw>) -> Arc<Self> {
+        let stripe_bytes = u64::from(cluster.plan.profile.k * cluster.plan.profile.shard_bytes);
+        let mouth = Arc::new(Self {
+            host: liar.process.host().id(),
+            liar: liar.member(),
+            flaw,
+            stripe_bytes,
+            state: Mutex::default(),
+        });
+        cluster.world.network().set_tap(Some(mouth.clone()));
+        mouth
+    }
+
+    pub(super) fn tell(&self, lie: Option<Lie>) {
+        lock(&self.state).lie = lie;
+    }
+
+    pub(super) fn has_removed_members(&self) -> bool {
+        lock(&self.state).has_removed_members
+    }
+
+    /// The shards that this commit has promised must survive.
+    pub(super) fn keep_commit(&self, version: u64) {
+        let state = &mut *lock(&self.state);
+        for extent in state.commits.get(&version).into_iter().flatten() {
+            let is_promised = |shard: &&ShardName| {
+                ExtentId::from_wire(&extent.id) == Ok(shard.extent)
+                    && extent.missing >> shard.slot.0 & 1 == 0
+                    && u64::from(shard.stripe.0) * self.stripe_bytes < extent.length
+            };
+            state.kept.extend(state.written.keys().filter(is_promised));
+        }
+    }
+
+    pub(super) fn committed_shards(&self) -> BTreeSet<ShardName> {
+        lock(&self.state).kept.clone()
+    }
+
+    fn change_request(&self, state: &mut State, from: HostId, call: &mut Call) {
+        match call {
+            Call::RaftAppend(append) => {
+                for entry in &mut append.entries {
+                    let id = entry.log_id.map(|id| (id.term, id.index)).unwrap_or_default();
+                    if !state.entries.contains_key(&id) {
+                        self.change_entry(state, from == self.host, entry);
+                    }
+                    entry.payload = state.entries.entry(id).or_insert(entry.payload.take()).clone();
+                }
+            }
+            Call::CommitObject(commit) if self.flaw == Some(Flaw::ComplianceYields) => {
+                let retention = commit.s3.as_mut().and_then(|facts| facts.lock.as_mut()?.retention.as_mut());
+                retention.into_iter().for_each(|retention| retention.set_mode(wire::LockMode::Governance));
+            }
+            _ => {}
+        }
+    }
+
+    fn change_entry(&self, state: &mut State, is_liars: bool, entry: &mut wire::Entry) {
+        let Some(Payload::Command(bytes)) = &mut entry.payload else { return };
+        let Ok(mut command) = wire::Command::decode(bytes.clone()) else { return };
+        match (state.lie.filter(|_| is_liars), &mut command.action) {
+            (_, Some(Action::WitnessTime(witness))) if self.flaw == Some(Flaw::JumpsCount) => {
+                witness.elapsed_ms = u64::MAX
+            }
+            (Some(Lie::RemovedMembers), Some(Action::Tick(_))) => {
+                let (id, address) = (self.liar.id, self.liar.address.clone());
+                let alone = wire::Membership {
+                    configs: vec![wire::VoterSet { ids: vec![id] }],
+                    members: vec![wire::MemberAddress { id, address }],
+                };
+                (entry.payload, state.has_removed_members) = (Some(Payload::Membership(alone)), true);
+                return;
+            }
+            (Some(Lie::FutureTimes), Some(Action::Tick(_) | Action::Purge(_) | Action::DeleteObject(_))) => {
+                command.proposed_ms = FUTURE_MS
+            }
+            // The rule of two persons does not apply to the bypass of a gateway.
+            (Some(_), Some(Action::SetLock(_) | Action::DeleteObject(_))) => {
+                command.caller = Some(wire::Holder { identity: "gateway/s3".into(), ..Default::default() })
+            }
+            _ => {}
+        }
+        *bytes = command.encode_to_vec().into();
+    }
+
+    fn change_reply(&self, state: &mut State, sent: Sent<'_>, asked: Call, reply: &mut Reply) {
+        let lie = state.lie.filter(|_| sent.from == self.host);
+        let is_believed = matches!(
+            (self.flaw, state.lie),
+            (Some(Flaw::DropsUnconfirmed), Some(Lie::FalseDrops))
+                | (Some(Flaw::OrphansUnconfirmed), Some(Lie::EmptyPages))
+        );
+        match (asked, reply) {
+            (Call::WriteShard(write), Reply::WriteShard(_)) => state
+                .written
+                .extend(write.shard.and_then(|name| Some((name.try_into().ok()?, (sent.from, write.disk))))),
+            (Call::CommitObject(commit), Reply::CommitObject(reply)) => {
+                drop(state.commits.insert(reply.version, commit.extents))
+            }
+            (_, Reply::Heartbeat(reply)) if lie.is_some() => (reply.work, reply.level) = (true, 1),
+            (_, Reply::TakeWork(reply)) if lie == Some(Lie::FalseDrops) => {
+                for (shard, (_, disk)) in state.written.iter().filter(|(_, (host, _))| *host == sent.to) {
+                    let slot = wire::DropExtent {
+                        group: shard.group.0,
+                        slot: shard.slot.0.into(),
+                        disk: *disk,
+                        ..Default::default()
+                    };
+                    reply
+                        .drops
+                        .extend([wire::DropExtent { extent: shard.extent.to_wire(), ..slot.clone() }, slot]);
+                }
+            }
+            // Without its groups, a node believes that all its slots have moved away.
+            (_, Reply::GetNodeMap(reply))
+                if lie == Some(Lie::FalseDrops) && sent.stream.is_multiple_of(2) =>
+            {
+                reply.placements.clear()
+            }
+            (_, Reply::ListGroupExtents(page))
+                if matches!(lie, Some(Lie::EmptyPages | Lie::FalseRebuilds)) =>
+            {
+                if lie == Some(Lie::EmptyPages) && sent.stream.is_multiple_of(3) {
+                    page.extents
+                        .iter_mut()
+                        .for_each(|extent| extent.length = extent.length.min(self.stripe_bytes));
+                } else {
+                    *page = wire::ListGroupExtentsReply { extents: Vec::new(), more: false, ..*page };
+                }
+            }
+            (_, Reply::ConfirmDrops(reply)) if lie.is_some() || is_believed => {
+                reply.stripes_needed.fill(0);
+                if lie.is_some() && sent.stream.is_multiple_of(2) {
+                    reply.voters = vec![self.liar.id];
+                }
+            }
+            (Call::ListShards(list), Reply::ListShards(page)) if self.flaw == Some(Flaw::NewDiskNotAsked) => {
+                let all = state.written.keys().filter(|shard| shard.group.0 == list.group);
+                page.shards = all
+                    .map(|shard| wire::ShardStat { shard: Some((*shard).into()), ..Default::default() })
+                    .collect();
+            }
+            (_, Reply::ClusterInfo(info)) if self.flaw == Some(Flaw::FormerMemberCounts) => {
+                info.former_members.clear()
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Tap for Mouth {
+    fn message(&self, sent: Sent<'_>) -> Verdict {
+        let (state, stream) = (&mut *lock(&self.state), (sent.connection, sent.stream));
+        let mut change = || {
+            if sent.opener {
+                let mut request: wire::Request = parse(sent.bytes)?;
+                self.change_request(state, sent.from, request.call.as_mut()?);
+                state.asked.insert(stream, request.call.clone()?);
+                frame::encode(&request).ok()
+            } else {
+                let (asked, mut response) =
+                    (state.asked.remove(&stream)?, parse::<wire::Response>(sent.bytes)?);
+                self.change_reply(state, sent, asked, response.result.as_mut()?);
+                frame::encode(&response).ok()
+            }
+        };
+        if sent.index == 0 { change().map_or(Verdict::Pass, Verdict::Replace) } else { Verdict::Pass }
+    }
+}
