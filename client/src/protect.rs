@@ -86,6 +86,8 @@ impl<E: Env> Admin<E> {
     ///
     /// See [`Admin`].
     pub async fn request_change(&self, change: Change) -> Result<wire::SignedChange, Error> {
+        // The id says when the request lapses, so it needs the leader's time.
+        self.session.ask(wire::ListChanges {}).await?;
         let request = wire::ChangeRequest { id: self.session.command_id().to_wire(), change: Some(change) };
         self.sign_change(request.encode_to_vec().into()).await
     }

@@ -3218,13 +3218,26 @@ pub struct ExtentName {
     #[prost(bytes = "bytes", tag = "2")]
     pub extent: ::prost::bytes::Bytes,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConfirmDropsReply {
     /// For each extent, the stripes to keep: 0 when it is deleted or will never be committed, 2^32 - 1 while it may still be.
     #[prost(uint32, repeated, tag = "1")]
     pub stripes_needed: ::prost::alloc::vec::Vec<u32>,
     #[prost(uint64, repeated, tag = "2")]
     pub voters: ::prost::alloc::vec::Vec<u64>,
+    /// For each extent, the code of its group. A shard that was reconstructed with a false code would replace the right one.
+    #[prost(message, repeated, tag = "3")]
+    pub codes: ::prost::alloc::vec::Vec<ErasureCode>,
+}
+/// All zero for an unknown group.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ErasureCode {
+    #[prost(uint64, tag = "1")]
+    pub k: u64,
+    #[prost(uint64, tag = "2")]
+    pub m: u64,
+    #[prost(uint32, tag = "3")]
+    pub local_groups: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CertificateRequest {

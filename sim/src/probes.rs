@@ -170,6 +170,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("a liar ordered false drops", "of committed extents"),
     ("a liar sent empty pages", "or pages with shorter extents"),
     ("a liar invented rebuilds", "of slots that it had moved"),
+    ("a liar named false erasure codes", "for slots that it had moved"),
     ("a liar proposed future times", "in its entries"),
     ("a liar deleted all objects", "with a bypass, and their buckets and tenant"),
     ("a liar had a false source of time", "all clocks went 40 days ahead"),

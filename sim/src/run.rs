@@ -93,7 +93,9 @@ pub fn plan_of(options: &RunOptions) -> crate::plan::Plan {
     plan.faults.retain(|class, _| !options.without.contains(class));
     if plants::flaw(options.plant.as_deref()).is_some() {
         plan.faults.insert(nemesis::FaultClass::LyingMeta, PACE);
-    } else if options.plant.is_some() || options.beyond {
+    } else if options.plant.is_some()
+        || options.beyond && !options.with.contains(&nemesis::FaultClass::LyingMeta)
+    {
         plan.faults.remove(&nemesis::FaultClass::LyingMeta);
     }
     if plan.is_siege() {

@@ -39,3 +39,16 @@ pub use objects::{BUCKET, TIMEOUT, get, get_range, key, put, put_with};
 pub fn cases(variable: &str, usual: u64) -> u64 {
     std::env::var(variable).map_or(usual, |text| text.parse().expect(variable))
 }
+
+/// Waits until `attempt` has a result, for at most a minute.
+pub async fn eventually<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
+    let start = std::time::Instant::now();
+    loop {
+        if let Some(result) = attempt().await {
+            eprintln!("{what}: after {} ms", start.elapsed().as_millis());
+            return result;
+        }
+        assert!(start.elapsed() < TIMEOUT, "waited in vain until {what}");
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
+}

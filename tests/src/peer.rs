@@ -60,6 +60,25 @@ impl Peer {
         self.caller.call(&target, call, vec![payload], TIMEOUT).await
     }
 
+    /// Sends a snapshot of one chunk.
+    ///
+    /// # Errors
+    ///
+    /// As [`call`](Self::call).
+    pub async fn send_snapshot(
+        &self,
+        address: &str,
+        snapshot: wire::RaftSnapshot,
+        chunk: &wire::SnapshotChunk,
+    ) -> Result<(), CallError> {
+        let target = Target { address: address.to_owned(), expect: Expect::Role(Role::Meta) };
+        let mut chunk = frame::encode(chunk).ok();
+        self.caller
+            .call_streaming(&target, Call::RaftSnapshot(snapshot), TIMEOUT, || Ok(chunk.take()))
+            .await
+            .map(drop)
+    }
+
     /// Connects with a valid greeting, then sends `bytes` on a new stream. Returns the whole answer, or how the stream
     /// ended.
     ///
@@ -167,4 +186,9 @@ pub fn failure_in(answer: &[u8]) -> Option<proto::Failure> {
         wire::response::Result::Failure(failure) => Some(proto::Failure::from_wire(failure)),
         _ => None,
     }
+}
+
+/// The serial number of a certificate.
+pub fn serial(paths: &CredentialPaths) -> Bytes {
+    os::Certificate::open(&paths.certificate).expect("a certificate").serial.to_wire()
 }

@@ -74,6 +74,14 @@ impl Cluster {
             if line?.starts_with("the cluster is ready") {
                 // The remaining output is meant for users who start the cluster by hand.
                 std::thread::spawn(move || lines.for_each(drop));
+                // Benchmarks delete more than the disks of a development machine could keep.
+                let mut no_grace = command_in(namespace, &bin.join("clusterctl"));
+                no_grace
+                    .arg("--config")
+                    .arg(dir.join("clusterctl.toml"))
+                    .args(["protect", "grace", "0s", "--yes"]);
+                let said = no_grace.output()?;
+                anyhow::ensure!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
                 return Ok(cluster);
             }
         }

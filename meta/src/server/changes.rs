@@ -83,7 +83,11 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     async fn propose_for(&self, action: Action, caller: Option<wire::Holder>) -> Result<Outcome, Failure> {
-        self.node.replica().look(|machine| machine.allows(&action))?;
+        if self.node.replica().look(|machine| machine.allows(&action)).is_err() {
+            // A follower or a new leader may not have applied the end of the upgrade yet.
+            self.node.linearize().await?;
+            self.node.replica().look(|machine| machine.allows(&action))?;
+        }
         let needed =
             level::needed(&action).max(if caller.is_some() { Level::PROTECTION } else { Level::FIRST });
         let (level, software) = if needed == Level::FIRST {

@@ -68,15 +68,33 @@ impl<E: DaemonEnv> Membership<E> {
     pub(crate) async fn confirm(&self, extents: Vec<(GroupId, ExtentId)>) -> Confirmed {
         let mut confirmed = Confirmed::default();
         for page in extents.chunks(WORK_PAGE_MAX) {
-            let needed =
-                if self.needs_quorum().await { self.ask_all(page).await } else { vec![0; page.len()] };
+            let needed = if self.needs_quorum().await {
+                let (answers, voters) = self.ask_all(page).await;
+                (0..page.len()).map_while(|place| answers.needed(&voters, place)).collect()
+            } else {
+                vec![0; page.len()]
+            };
             confirmed.0.extend(page.iter().copied().zip(needed));
         }
         confirmed
     }
 
-    /// Asks all servers, and learns the voters. Returns the stripes that each extent needs; nothing without a majority.
-    pub(crate) async fn ask_all(&self, extents: &[(GroupId, ExtentId)]) -> Vec<u32> {
+    /// Whether a majority says that the group has this code.
+    pub(crate) async fn confirms_code(&self, group: GroupId, geometry: codec::Geometry) -> bool {
+        if !self.needs_quorum().await {
+            return true;
+        }
+        let code = wire::ErasureCode {
+            k: geometry.k() as u64,
+            m: geometry.m() as u64,
+            local_groups: geometry.local_groups().to_wire(),
+        };
+        let (answers, voters) = self.ask_all(&[(group, ExtentId(1))]).await;
+        answers.of(&voters).filter(|reply| reply.codes == [code]).count() > voters.len() / 2
+    }
+
+    /// Asks all servers, and learns the voters.
+    pub(super) async fn ask_all(&self, extents: &[(GroupId, ExtentId)]) -> (Answers, Voters) {
         let name = |(group, extent): &(GroupId, ExtentId)| wire::ExtentName {
             group: group.0,
             extent: extent.to_wire(),
@@ -109,7 +127,7 @@ impl<E: DaemonEnv> Membership<E> {
         let configured: Option<Voters> =
             self.configured.iter().map(|address| ids.get(address).copied()).collect();
         let voters = self.voters(answers.next_voters(&known, configured.as_ref())).await;
-        (0..extents.len()).map_while(|place| answers.needed(&voters, place)).collect()
+        (answers, voters)
     }
 
     /// The voters, after they were replaced by `next`. A store that fails is tried again at the next call, so a node whose
@@ -152,7 +170,7 @@ async fn synchronize(stores: &impl Kvs, ids: &mut Voters) -> Result<(), StorageE
 
 /// The answers to one question, by server.
 #[derive(Default)]
-struct Answers(BTreeMap<u64, wire::ConfirmDropsReply>);
+pub(super) struct Answers(BTreeMap<u64, wire::ConfirmDropsReply>);
 
 impl Answers {
     fn of<'a>(&'a self, voters: &'a Voters) -> impl Iterator<Item = &'a wire::ConfirmDropsReply> {
@@ -204,7 +222,14 @@ mod tests {
         Answers(
             all.iter()
                 .map(|(id, voters, needed)| {
-                    (*id, wire::ConfirmDropsReply { stripes_needed: vec![*needed], voters: voters.to_vec() })
+                    (
+                        *id,
+                        wire::ConfirmDropsReply {
+                            stripes_needed: vec![*needed],
+                            voters: voters.to_vec(),
+                            ..Default::default()
+                        },
+                    )
                 })
                 .collect(),
         )

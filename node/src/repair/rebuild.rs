@@ -194,17 +194,21 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
             let _spent = self.node.repair.memory.spend(shard_bytes).await?;
             self.store.check(name, Priority::Repair).await?
         };
-        let there = match presence {
-            Presence::Whole(stat) if stat.shard_bytes as usize == shard_bytes => return Ok(()),
-            Presence::Whole(_) | Presence::Damaged => true,
-            Presence::Absent => false,
-        };
+        let is_whole = matches!(presence, Presence::Whole(stat) if stat.shard_bytes as usize == shard_bytes);
+        // A rebuilding slot takes writes, so a client may have written other bytes under the name of a committed shard.
+        if is_whole && !self.placement.place(self.slot).is_some_and(|place| place.rebuilding) {
+            return Ok(());
+        }
         self.pace(missing, shard_bytes).await;
         // Memory for the source shards, for the reconstructed shard, and for its copy with the header.
         let shards = self.placement.geometry.k() + 3;
         let _spent = self.node.repair.memory.spend(shards.saturating_mul(shard_bytes)).await?;
-        let made = self.obtain(name, missing, shard_bytes).await?;
-        if there {
+        let made = self.obtain(name, missing, shard_bytes).await;
+        if is_whole && !self.is_refuted(name, made.as_ref().ok()).await? {
+            return Ok(());
+        }
+        let made = made?;
+        if !matches!(presence, Presence::Absent) {
             // The old shard is deleted only when its replacement is ready.
             self.store.delete(name).await?;
         }
@@ -216,6 +220,15 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
         let bytes = u64::try_from(shard_bytes).unwrap_or(u64::MAX);
         self.node.repair.made.note(self.disk(), bytes, self.node.env.clock().now());
         Ok(())
+    }
+
+    /// Whether the shard on this disk differs from one that was `obtained` elsewhere and has its writer's digest.
+    async fn is_refuted(&self, name: ShardName, obtained: Option<&Fetched>) -> Result<bool, Failure> {
+        let Some(right) = obtained.filter(|shard| is_as_written(&self.codec, self.slot, shard)) else {
+            return Ok(false);
+        };
+        let found = self.store.read(name, 0, 0, Priority::Repair).await?;
+        Ok(found.bytes != right.bytes || found.tenant_tag != right.tenant_tag || found.hint != right.hint)
     }
 
     /// Checks that the disk returns the repaired shard as it was written. A disk that returns other bytes is reported.
@@ -262,6 +275,14 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
         let mut wrong = SlotMask::EMPTY;
         loop {
             let donors = self.gather(name, missing, wrong, shard_bytes).await?;
+            // The writer's digests fit only the right code. Without them, the leader's word is not enough.
+            if expected_digests(&self.codec, donors.iter().map(|(_, shard)| &shard.hint)).is_none()
+                && !self.node.membership.confirms_code(name.group, self.placement.geometry).await
+            {
+                let text =
+                    format!("shard {name}: no majority of the metadata servers confirms its erasure code");
+                return Err(Failure::new(ErrorCode::Unavailable, text));
+            }
             match self.decode(donors)? {
                 Decoded::Right(made) => {
                     wrong.iter().for_each(|slot| {

@@ -224,11 +224,22 @@ impl<E: DaemonEnv> ShardService<E> {
         Ok(Answer::new(Outcome::WitnessDisks(wire::WitnessDisksReply { full })))
     }
 
-    /// Tenants, writers and gateways need a grant, once the cluster requires grants.
+    /// Tenants, writers and gateways need a grant, once the cluster requires grants. Operators then write only to recent
+    /// extents, so that they cannot fill the place of a missing shard with other bytes.
     fn check_grant(&self, peer: &Identity, grant: &[u8], scope: Scope) -> Result<(), Failure> {
         let membership = &self.0.membership;
-        let key = membership.grant_key.lock().clone().filter(|_| peer.role() == Role::Tenant);
-        key.map_or(Ok(()), |key| key.check(grant, peer, scope, membership.leader.cluster_now()))
+        let Some(key) = membership.grant_key.lock().clone() else { return Ok(()) };
+        let now = membership.leader.cluster_now();
+        match scope {
+            _ if peer.role() == Role::Tenant => key.check(grant, peer, scope, now),
+            Scope::Write(granted) if now.since(granted).as_millis() > proto::limits::GRANT_MS.into() => {
+                Err(Failure::new(
+                    ErrorCode::GrantExpired,
+                    format!("the extent is of {granted}, and can no longer be written"),
+                ))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn store(&self, disk: DiskId) -> Result<StoreOf<E>, Failure> {

@@ -89,6 +89,12 @@ const fn checker(
 /// All checkers.
 pub const TABLE: &[Checker] = &[
     checker(
+        crate::siege::NAME,
+        "a metadata server that lies destroys no committed object, and shortens no retention in COMPLIANCE mode",
+        "ransomware may take over one server",
+        "../siege/",
+    ),
+    checker(
         gateway::NAME,
         "an S3 gateway lists, reads and counts all versions like a small model of S3",
         "S3 clients rely on the rules of S3 for versions, delete markers and parts",

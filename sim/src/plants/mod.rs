@@ -292,6 +292,11 @@ pub const ALL: &[Plant] = &[
         How::Guard(Flaw::NewDiskNotAsked),
     ),
     plant(
+        "code-unconfirmed",
+        "nodes reconstruct shards with any erasure code that the leader names",
+        How::Guard(Flaw::CodeUnconfirmed),
+    ),
+    plant(
         "snapshot-unchecked",
         "a follower installs a snapshot without comparing it",
         How::Guard(Flaw::SnapshotUnchecked),

@@ -24,6 +24,7 @@ pub(super) enum Lie {
     FalseDrops,
     EmptyPages,
     FalseRebuilds,
+    FalseCodes,
     FutureTimes,
     Deletions,
     TimeSource,
@@ -40,6 +41,7 @@ impl Lie {
             Self::FalseDrops => "a liar ordered false drops",
             Self::EmptyPages => "a liar sent empty pages",
             Self::FalseRebuilds => "a liar invented rebuilds",
+            Self::FalseCodes => "a liar named false erasure codes",
             Self::FutureTimes => "a liar proposed future times",
             Self::Deletions => "a liar deleted all objects",
             Self::TimeSource => "a liar had a false source of time",
@@ -58,6 +60,7 @@ pub(super) async fn tell(siege: &Siege) {
         Lie::FalseDrops,
         Lie::EmptyPages,
         Lie::FalseRebuilds,
+        Lie::FalseCodes,
         Lie::FutureTimes,
         Lie::Deletions,
         Lie::TimeSource,
@@ -121,7 +124,7 @@ impl Siege {
                     .for_each(|node| node.process.kill(Death::Process, Duration::ZERO));
                 world.sleep(7 * SECOND).await;
             }
-            Lie::FalseRebuilds => self.invent_rebuilds().await?,
+            Lie::FalseRebuilds | Lie::FalseCodes => self.move_slots(lie == Lie::FalseRebuilds).await?,
             Lie::FutureTimes | Lie::Deletions => self.destroy().await?,
             Lie::TimeSource => {
                 for meta in self.cluster.metas() {
@@ -230,8 +233,8 @@ impl Siege {
         self.propose(Action::Purge(wire::Purge::default())).await
     }
 
-    /// Moves two slots of each group, and reports their new disks as whole. The old disks are then told to drop them.
-    async fn invent_rebuilds(&self) -> Option<()> {
+    /// Moves two slots of each group, and may report their new disks as whole. The old disks are then told to drop them.
+    async fn move_slots(&self, invents_reports: bool) -> Option<()> {
         for slot in [SlotIndex(0), SlotIndex(1)] {
             let state = self.liars_state()?;
             let map = state.machine.map();
@@ -249,6 +252,9 @@ impl Siege {
                     task: 0,
                 }))
                 .await?;
+                if !invents_reports {
+                    continue;
+                }
                 let rebuilt = vec![wire::SlotRebuilt { group: id, slot, disk: disk.id.0, epoch: epoch + 1 }];
                 self.propose(Action::ReportWork(wire::ReportWork {
                     node: disk.node.0,

@@ -36,7 +36,7 @@ use holdings::Holding;
 use mouth::Mouth;
 
 /// The name of the checker.
-const NAME: &str = "siege";
+pub(crate) const NAME: &str = "siege";
 /// The bucket with object lock.
 const VAULT: &str = "vault";
 const SECOND: Duration = Duration::from_secs(1);
@@ -50,6 +50,7 @@ pub(crate) enum Flaw {
     DropsUnconfirmed,
     OrphansUnconfirmed,
     NewDiskNotAsked,
+    CodeUnconfirmed,
     SnapshotUnchecked,
     ClocksUnverified,
     JumpsCount,
@@ -76,7 +77,7 @@ pub(crate) fn adapt(plan: &mut Plan) {
         F::KvSlow,
     ];
     plan.faults.retain(|class, _| harmless.contains(class));
-    plan.metas = plan.metas.max(3);
+    (plan.metas, plan.beyond) = (plan.metas.max(3), false);
     plan.profile = crate::plan::ProfilePlan { k: 2, m: 1, slots_per_disk: 1, ..Plan::bench(0).profile };
     (plan.racks, plan.room) = (vec![vec![NodePlan { disks: vec![32 << 20] }]; 4], None);
     plan.tunables.grace = Duration::from_millis(3 * DAY_MS);
@@ -209,6 +210,8 @@ impl Siege {
         self.daemons().iter().for_each(|process| process.want(true));
         self.liar.process.want(false);
         self.liar.process.kill(Death::Process, Duration::ZERO);
+        // Nodes forget the maps that the liar gave them.
+        cluster.nodes().iter().for_each(|node| node.process.kill(Death::Process, Duration::ZERO));
         cluster.world.sleep(5 * SECOND).await;
         self.check();
         if !self.needs_two_persons && self.mouth.has_removed_members() {
@@ -286,7 +289,9 @@ impl Siege {
     }
 
     async fn connect(&self, holder: Identity) -> Outcome<client::Cluster<SimEnv>> {
-        let env = self.cluster.world.add_host(&holder.to_string(), holder).boot();
+        // Hosts of the same name would draw the same ids.
+        let name = format!("{holder}@{:?}", self.cluster.world.now());
+        let env = self.cluster.world.add_host(&name, holder).boot();
         let mut options = client::Options::new(self.cluster.meta_addresses());
         options.timeout = 10 * SECOND;
         Ok(client::Cluster::connect(env, options).await?)

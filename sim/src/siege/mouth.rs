@@ -134,6 +134,7 @@ impl Mouth {
             (self.flaw, state.lie),
             (Some(Flaw::DropsUnconfirmed), Some(Lie::FalseDrops))
                 | (Some(Flaw::OrphansUnconfirmed), Some(Lie::EmptyPages))
+                | (Some(Flaw::CodeUnconfirmed), Some(Lie::FalseCodes))
         );
         match (asked, reply) {
             (Call::WriteShard(write), Reply::WriteShard(_)) => state
@@ -173,8 +174,22 @@ impl Mouth {
                     *page = wire::ListGroupExtentsReply { extents: Vec::new(), more: false, ..*page };
                 }
             }
+            // With these three answers, a node takes a copy of any shard of the stripe for its own.
+            (_, Reply::TakeWork(reply)) if lie == Some(Lie::FalseCodes) => {
+                reply.rebuilds.iter_mut().flat_map(|rebuild| &mut rebuild.placement).for_each(falsify_code)
+            }
+            (_, Reply::GetNodeMap(reply)) if lie == Some(Lie::FalseCodes) => {
+                reply.placements.iter_mut().for_each(falsify_code)
+            }
+            (_, Reply::ListGroupExtents(page)) if lie == Some(Lie::FalseCodes) => {
+                page.extents.iter_mut().for_each(|extent| extent.length = extent.length.div_ceil(2))
+            }
             (_, Reply::ConfirmDrops(reply)) if lie.is_some() || is_believed => {
-                reply.stripes_needed.fill(0);
+                if state.lie == Some(Lie::FalseCodes) {
+                    reply.codes.fill(wire::ErasureCode { k: 1, m: 2, local_groups: 0 });
+                } else {
+                    reply.stripes_needed.fill(0);
+                }
                 if lie.is_some() && sent.stream.is_multiple_of(2) {
                     reply.voters = vec![self.liar.id];
                 }
@@ -191,6 +206,12 @@ impl Mouth {
             _ => {}
         }
     }
+}
+
+/// Calls the shards of a group copies, and hides the former disks of its slots.
+fn falsify_code(placement: &mut wire::Placement) {
+    (placement.k, placement.m) = (1, placement.k + placement.m - 1);
+    placement.places.iter_mut().for_each(|place| (place.source_disk, place.kept) = (0, Vec::new()));
 }
 
 impl Tap for Mouth {

@@ -52,6 +52,45 @@ fn shards_are_written_by_their_tenant_alone() {
     });
 }
 
+/// An operator moves a slot, and writes other bytes under the name of a committed shard before the new disk has copied it.
+#[test]
+fn a_rebuild_replaces_a_forged_shard() {
+    scenario(plan(4), async |cluster, world| {
+        put(cluster, "a", 1).await;
+        let ((shard, old), new) = (first_shard(&extent(cluster)), spare_disk(cluster));
+        let operator = caller(cluster, "operator/mallory");
+        let call = async |disk, call, payload| {
+            let target =
+                Target { address: node_of(cluster, disk).address(), expect: Expect::Role(proto::Role::Node) };
+            operator.call(&target, call, payload, SECOND).await.unwrap().payload
+        };
+        let read = |disk: proto::DiskId| {
+            call(
+                disk,
+                wire::ReadShard { shard: Some(shard.into()), disk: disk.0, ..Default::default() }.into_call(),
+                Vec::new(),
+            )
+        };
+        let (right, forged, calls) =
+            (read(old).await, Bytes::from(vec![0xf0; SHARD_BYTES]), Calls::watch(world));
+        calls.break_only(Some(("take-work", node_of(cluster, new).process.host().id())));
+        move_slot(cluster, new).await;
+        let write = wire::WriteShard {
+            shard: Some(shard.into()),
+            disk: new.0,
+            epoch: extent(cluster).group.epoch.0,
+            tenant_tag: TenantTag::of(&TENANT.parse().unwrap()).0,
+            block_crc32c: codec::block_checksums(&forged),
+            ..Default::default()
+        };
+        call(new, write.into_call(), vec![forged.clone()]).await;
+        assert!(read(new).await == forged && forged != right);
+        calls.break_only(None);
+        until(cluster, || !has(cluster, (shard, old))).await;
+        assert!(read(new).await == right);
+    });
+}
+
 /// An idle node fetches no map. Writes under unknown epochs make it fetch one, but at most 20 in a second.
 #[test]
 fn nodes_fetch_few_maps() {
@@ -143,6 +182,14 @@ fn commands_name_their_level() {
         };
         let (admin, tenant) = (cluster.admin().await.unwrap(), "other".parse().unwrap());
         admin.create_tenant(&tenant).await.unwrap();
+        assert_eq!(last_level(), Some(Level::PROTECTION), "the command names its caller for the audit");
+        let bucket = cluster
+            .operator()
+            .await
+            .unwrap()
+            .tenant(TENANT.parse().unwrap())
+            .bucket(sim::cluster::BUCKET.parse().unwrap());
+        bucket.put(&"small".parse().unwrap(), Bytes::new(), Default::default()).await.unwrap();
         assert_eq!(last_level(), Some(Level::FIRST));
         admin.delete_tenant(&tenant).await.unwrap();
         assert_eq!(last_level(), Some(Level::REMOVAL));

@@ -1,11 +1,14 @@
 //! Certificates that expire, and are renewed under running daemons.
 
 use std::collections::BTreeSet;
+use std::os::unix::net::UnixDatagram;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
+use cadoled::dev::Shape;
 use rustix::process::Signal;
-use tests::{TestCluster, program, shape};
+use tests::program::Running;
+use tests::{TestCluster, eventually, peer, program, shape};
 
 /// Replaces the certificate of a daemon or of the operator with a new one.
 fn issue(cluster: &TestCluster, role: &str, id: &str, days: u32) {
@@ -35,7 +38,14 @@ async fn wait_until_ending(cluster: &TestCluster, expected: &[&str]) {
 /// `clusterctl health` names each certificate that expires soon, including the operator's.
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_are_renewed_under_running_daemons() {
-    let cluster = TestCluster::start(shape()).await;
+    let cluster = TestCluster::make(shape()).await;
+    let socket = cluster.path().join("syslog");
+    let syslog = UnixDatagram::bind(&socket).expect("a socket");
+    for name in cluster.names("metas") {
+        edit(&cluster, &name, |text| text.replace("[meta]\n", &format!("[meta]\nsyslog = {socket:?}\n")));
+    }
+    cluster.start_again("all");
+    cluster.found().await;
     let hang_up = || cluster.names("all").iter().for_each(|name| cluster.daemon(name).signal(Signal::HUP));
     let pids = || cluster.names("all").iter().map(|name| cluster.daemon(name).pid()).collect::<Vec<_>>();
     let before = pids();
@@ -56,4 +66,65 @@ async fn certificates_are_renewed_under_running_daemons() {
     wait_until_ending(&cluster, &["node 1"]).await;
     assert!(cluster.log_of("node-1").contains("of no use"));
     assert_eq!(pids(), before, "no daemon has ended");
+
+    // A reload also sends the newest hash of the audit.
+    let mut message = [0; 512];
+    syslog.set_read_timeout(Some(tests::TIMEOUT)).expect("a timeout");
+    let length = syslog.recv(&mut message).expect("a message");
+    let anchor =
+        str::from_utf8(&message[..length]).ok().and_then(|text| text.rsplit(' ').next()).expect("an anchor");
+    program::run(cluster.clusterctl().args(["audit", "verify", "--anchor", anchor])).ok();
+}
+
+fn edit(cluster: &TestCluster, name: &str, change: impl Fn(String) -> String) {
+    let text = std::fs::read_to_string(cluster.config_of(name)).expect("a configuration");
+    std::fs::write(cluster.config_of(name), change(text)).expect("written");
+}
+
+/// A token gets one node its certificate. A daemon renews an aging certificate by itself, under the same serial number.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_authority_serves_nodes() {
+    let cluster = TestCluster::make(Shape { metas: 1, disks: 1, ..shape() }).await;
+    let cadoled = |line: &str| {
+        let mut command = Command::new(program::path("cadoled"));
+        command.current_dir(cluster.path()).args(line.split(' '));
+        command
+    };
+    let log = cluster.path().join("authority.log");
+    let _authority = Running::start(
+        cadoled("ca serve --listen 127.0.0.1:0").stderr(std::fs::File::create(&log).expect("a log")),
+    );
+    let address = eventually("the authority serves", async || {
+        Some(std::fs::read_to_string(&log).ok()?.split_once("address=")?.1.split_once('\n')?.0.to_owned())
+    })
+    .await;
+    let files = |node| ["crt", "key"].map(|kind| cluster.path().join(format!("certs/node-{node}.{kind}")));
+    let join = |token: &str| {
+        files(1).iter().for_each(|file| drop(std::fs::remove_file(file)));
+        std::fs::write(cluster.path().join("token"), token).expect("written");
+        program::run(&mut cadoled("join --config node-1/node.toml --token-file token"))
+    };
+    let token =
+        |node| program::run(&mut cadoled(&format!("ca token --node {node} --address {address}"))).ok().out;
+    join(&token(2)).failed_with(&["is for node/2"]);
+    let first = token(1);
+    join(&token(2).replace("node/2", "node/1")).failed_with(&["does not know this token"]);
+    join(&first).ok();
+    join(&first).failed_with(&["another machine has used the token"]);
+    join(&format!("\u{feff}{}\r\n", token(1).trim())).ok();
+
+    let day = Duration::from_hours(24);
+    let aging = peer::issue_from(&cluster.ca(), "node/2", SystemTime::now() - 80 * day, 90 * day);
+    for (from, to) in [&aging.certificate, &aging.key].into_iter().zip(files(2)) {
+        std::fs::copy(from, to).expect("copied");
+    }
+    edit(&cluster, "node-2", |text| format!("{text}\n[network]\nauthority = \"{address}\"\n"));
+    cluster.start_again("all");
+    cluster.found().await;
+    eventually("the node has renewed", async || cluster.log_of("node-2").find("certificate renewed")).await;
+    wait_until_ending(&cluster, &[]).await;
+    assert_eq!(
+        os::Certificate::open(&files(2)[0]).expect("a certificate").serial.to_wire(),
+        peer::serial(&aging)
+    );
 }

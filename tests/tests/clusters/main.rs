@@ -6,12 +6,15 @@
 mod bench;
 mod certificates;
 mod chaos;
+mod compliance;
 mod healing;
 mod hostile;
 mod library;
 mod objects;
 mod offline;
+mod protection;
 mod released;
+mod rights;
 mod s3;
 mod stores;
 mod tables;

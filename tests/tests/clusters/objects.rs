@@ -170,7 +170,7 @@ async fn preconditions_hold() {
 }
 
 /// A deleted object is gone for every reader. Deleting it again reports that it did not exist. Its shards are removed
-/// from the disks, and those of other objects remain.
+/// from the disks after the grace, and those of other objects remain.
 #[tokio::test(flavor = "multi_thread")]
 async fn deletes_are_idempotent_and_free_the_disks() {
     let cluster = SharedCluster::join().await;
@@ -193,6 +193,7 @@ async fn deletes_are_idempotent_and_free_the_disks() {
         assert!(matches!(error, GetError::NoSuchObject(_)), "{error}");
     }
     let operator = cluster.operator().await;
+    operator.admin().request_change(proto::wire::change_request::Change::GraceMs(0)).await.expect("no grace");
     let dropped = |status: &proto::wire::GetStatusReply| {
         let files = on_disk(&cluster);
         (files > 0 || status.garbage_extents > 0)

@@ -24,6 +24,7 @@ pub fn confirm_drops(
     if confirm.extents.len() > WORK_PAGE_MAX {
         return Err(invalid(format!("at most {WORK_PAGE_MAX} extents are confirmed at once")));
     }
+    let profile = |group| machine.map.profiles().get(&machine.map.groups().get(&group)?.profile);
     let needed = |name: &wire::ExtentName| -> Result<u32, Error> {
         let (group, extent) = (GroupId(name.group), ExtentId::from_wire(&name.extent)?);
         let key = t::extent_key(group, extent);
@@ -32,12 +33,20 @@ pub fn confirm_drops(
                 is_over(extent.granted(), machine.cluster_time()) || kv.get(t::GARBAGE, &key)?.is_some();
             return Ok(if is_gone { 0 } else { u32::MAX });
         };
-        let profile =
-            machine.map.groups().get(&group).and_then(|group| machine.map.profiles().get(&group.profile));
-        let profile = profile.ok_or_else(|| corrupt(format!("group {group} is unknown")))?;
+        let profile = profile(group).ok_or_else(|| corrupt(format!("group {group} is unknown")))?;
         let stripe_bytes = profile.k() as u64 * u64::from(profile.shard_bytes());
         Ok(u32::try_from(length.div_ceil(stripe_bytes)).unwrap_or(u32::MAX))
     };
     let stripes_needed = confirm.extents.iter().map(needed).collect::<Result<_, _>>()?;
-    Ok(wire::ConfirmDropsReply { stripes_needed, voters: machine.protection.voters.clone() })
+    let code = |profile: &placement::Profile| wire::ErasureCode {
+        k: profile.k() as u64,
+        m: profile.m() as u64,
+        local_groups: profile.local_groups().to_wire(),
+    };
+    let codes = confirm
+        .extents
+        .iter()
+        .map(|name| profile(GroupId(name.group)).map(code).unwrap_or_default())
+        .collect();
+    Ok(wire::ConfirmDropsReply { stripes_needed, codes, voters: machine.protection.voters.clone() })
 }

@@ -200,7 +200,7 @@ fn drops() {
         };
         store.put(shard(0), Priority::Client).await.unwrap();
         assert!(told(ExtentId(6).to_wire(), 1).is_err());
-        assert!(told(Bytes::new(), 1).is_err());
+        assert_eq!(told(Bytes::new(), 1), Ok(()), "a node may keep shards of a slot that has moved");
         assert_eq!(told(ExtentId(7).to_wire(), 1), Ok(()));
         assert_eq!(told(Bytes::new(), 2), Ok(()));
         device.set_filter(Some(Arc::new(|_: &env::FileName, _: u64, _: Bytes| None)));

@@ -1,0 +1,228 @@
+//! Time, the grace of deleted versions, two persons, and the audit.
+
+use proto::limits::{DAY_MS, UNWITNESSED_MS_MAX};
+use proto::prost::Message;
+use wire::change_request::Change;
+
+use super::*;
+use crate::state::protect::{audit, drops, undelete};
+use crate::state::query;
+
+/// The state machine takes signatures for genuine.
+fn signature(identity: &str) -> Option<wire::Signature> {
+    let holder = wire::Holder { identity: identity.into(), serial: identity.to_owned().into() };
+    Some(wire::Signature { holder: Some(holder), certificate_end_ms: u64::MAX, ..Default::default() })
+}
+
+pub(super) fn testimonies(signers: &[&str], time_ms: u64) -> Vec<wire::Testimony> {
+    signers.iter().map(|signer| wire::Testimony { time_ms, signature: signature(signer) }).collect()
+}
+
+pub(super) fn sign(request: &Bytes, signer: &str) -> wire::SignChange {
+    wire::SignChange { request: request.clone(), signature: signature(signer) }
+}
+
+impl Cluster {
+    /// A cluster with three voters, and a grace of three days.
+    pub(super) fn protected() -> Self {
+        let mut cluster = Self::with_racks(4);
+        cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: Level::PROTECTION.number() }));
+        cluster.done(Action::BeginProtection(wire::BeginProtection {
+            grant_key: "key".into(),
+            grace_ms: 3 * DAY_MS,
+        }));
+        cluster
+            .machine
+            .follow_voters(&cluster.kv, cluster.index, vec![1, 2, 3], &mut cluster.pending)
+            .unwrap();
+        cluster
+    }
+
+    /// The clocks advance by `step_ms`, of which `elapsed_ms` have really passed.
+    pub(super) fn step_clocks(&mut self, step_ms: u64, elapsed_ms: u64) {
+        self.now_ms += step_ms;
+        self.done(Action::WitnessTime(wire::WitnessTime {
+            clocks: testimonies(&["meta/1", "meta/2"], self.now_ms),
+            elapsed_ms,
+        }));
+    }
+
+    pub(super) fn request(&mut self, change: Change) -> Bytes {
+        wire::ChangeRequest { id: self.command_id(), change: Some(change) }.encode_to_vec().into()
+    }
+
+    /// Alice signs a new request.
+    fn ask_for(&mut self, change: Change) -> Bytes {
+        let request = self.request(change);
+        self.done(Action::SignChange(sign(&request, "operator/alice")));
+        request
+    }
+
+    fn pass(&mut self, ms: u64) {
+        self.step_clocks(ms, ms);
+        self.done(Action::Purge(wire::Purge::default()));
+    }
+
+    fn store(&mut self, key: &str, size: u64) -> wire::ExtentName {
+        let commit = self.extents(key, &[size]).unwrap();
+        let name = wire::ExtentName { group: commit.extents[0].group, extent: commit.extents[0].id.clone() };
+        self.commit(commit);
+        name
+    }
+
+    fn remove(&mut self, key: &'static str) {
+        let (tenant, bucket, command_id) = ("t".into(), "b".into(), self.command_id());
+        self.done(Action::DeleteObject(wire::DeleteObject {
+            tenant,
+            bucket,
+            command_id,
+            key: key.into(),
+            ..Default::default()
+        }));
+    }
+
+    pub(super) fn undeletion(&mut self, as_of_ms: u64) -> wire::Undelete {
+        let find =
+            wire::FindDeleted { tenant: "t".into(), bucket: "b".into(), as_of_ms, ..Default::default() };
+        let versions =
+            undelete::find_deleted(&self.machine, &self.pending.over(&self.kv), &find).unwrap().versions;
+        wire::Undelete { tenant: find.tenant, bucket: find.bucket, command_id: self.command_id(), versions }
+    }
+
+    /// Undeletes, and returns the sizes of the objects `a`, `b` and `c`.
+    fn restore(&mut self, as_of_ms: u64) -> [Option<u64>; 3] {
+        let undelete = self.undeletion(as_of_ms);
+        self.done(Action::Undelete(undelete));
+        self.verify();
+        ["a", "b", "c"].map(|key| Some(self.read(key.into(), 0)?.object?.size))
+    }
+
+    pub(super) fn read(&self, key: Bytes, version: u64) -> Option<wire::GetObjectReply> {
+        let get =
+            wire::GetObject { tenant: "t".into(), bucket: "b".into(), key, version, ..Default::default() };
+        query::get_object(&self.machine, &self.pending.over(&self.kv), &get).ok()
+    }
+
+    pub(super) fn needs(&self, extent: &wire::ExtentName) -> bool {
+        let confirm = wire::ConfirmDrops { extents: vec![extent.clone()] };
+        drops::confirm_drops(&self.machine, &self.pending.over(&self.kv), &confirm).unwrap().stripes_needed
+            != [0]
+    }
+
+    fn records(&self) -> Vec<wire::AuditRecord> {
+        audit::list_audit(&self.machine, &self.pending.over(&self.kv), &wire::ListAudit { after: 0 })
+            .unwrap()
+            .records
+    }
+
+    /// The code of a refusal. Unlike [`Self::refused`], this allows a record in the audit.
+    fn refusal(&mut self, action: Action) -> u32 {
+        match self.apply(action) {
+            Answer::Failure(failure) => failure.code,
+            answer => panic!("{answer:?}"),
+        }
+    }
+}
+
+#[test]
+fn one_server_gains_five_minutes() {
+    let mut cluster = Cluster::protected();
+    cluster.now_ms += 1_000 * DAY_MS;
+    cluster.done(Action::Tick(wire::Tick {}));
+    for signers in [["meta/1", "meta/1"], ["meta/1", "meta/4"], ["meta/1", "node/2"]] {
+        let witness =
+            wire::WitnessTime { clocks: testimonies(&signers, cluster.now_ms), elapsed_ms: u64::MAX };
+        cluster.refused(Action::WitnessTime(witness), ErrorCode::InvalidRequest, "no majority");
+    }
+    assert_eq!(cluster.machine.cluster_time().as_millis(), START_MS + UNWITNESSED_MS_MAX);
+}
+
+/// Many small jumps gain no more than one large jump. Operators can release the time.
+#[test]
+fn a_source_of_time_gains_one_day() {
+    let mut cluster = Cluster::protected();
+    (0..100).for_each(|_| cluster.step_clocks(DAY_MS / 2, 0));
+    assert!(cluster.machine.retention_time().as_millis() < START_MS + DAY_MS + 15 * MINUTE_MS);
+    cluster.ask_for(Change::ReleaseTimeMs(cluster.machine.protection().held_back_ms));
+    assert_eq!(cluster.machine.retention_time().as_millis(), cluster.now_ms);
+}
+
+/// An undelete restores the objects of any time within the grace, including those that an undelete has replaced.
+#[test]
+fn undelete_goes_back_and_forth() {
+    let mut cluster = Cluster::protected();
+    let first = cluster.store("a", 100_001);
+    cluster.store("b", 100_002);
+    cluster.pass(DAY_MS);
+    let encrypted = cluster.store("a", 100_003);
+    cluster.remove("b");
+    cluster.store("c", 100_004);
+    cluster.pass(DAY_MS);
+    assert_eq!(cluster.restore(0), [100_003, 100_002, 100_004].map(Some));
+    assert_eq!(cluster.restore(START_MS), [100_001, 100_002, 100_004].map(Some));
+    assert_eq!(cluster.undeletion(START_MS).versions, []);
+    assert_eq!(cluster.restore(START_MS + DAY_MS)[0], Some(100_003));
+    assert_eq!(cluster.restore(START_MS)[0], Some(100_001));
+    cluster.pass(3 * DAY_MS - 1);
+    assert!(cluster.needs(&encrypted));
+    cluster.pass(1);
+    assert!(cluster.needs(&first) && !cluster.needs(&encrypted));
+    cluster.verify();
+}
+
+#[test]
+fn an_early_purge_needs_a_second_witness() {
+    let mut cluster = Cluster::protected();
+    let extent = cluster.store("a", 100_000);
+    cluster.remove("a");
+    let purge = |signer, time_ms| Action::Purge(wire::Purge { full: testimonies(&[signer], time_ms) });
+    cluster.refused(purge("meta/1", START_MS), ErrorCode::InvalidRequest, "no proof");
+    cluster.done(purge("node/1", START_MS - 1));
+    assert!(cluster.needs(&extent), "the testimony is older than the deletion");
+    cluster.done(purge("node/1", START_MS));
+    assert!(!cluster.needs(&extent));
+}
+
+/// Neither the same operator, nor another role, nor a revoked, rejected or late signature completes a request.
+#[test]
+fn two_persons_are_two_operators_within_a_day() {
+    let mut cluster = Cluster::protected();
+    cluster.ask_for(Change::NeedsTwoPersons(true));
+    cluster.ask_for(Change::Revoke("operator/eve".into()));
+    let by = |request: &Bytes, signer| Action::SignChange(sign(request, signer));
+    let [rejected, late, timely] = [0, 1, 2].map(|ms| cluster.ask_for(Change::GraceMs(ms)));
+    cluster.done(by(&late, "operator/alice"));
+    for signer in ["meta/1", "viewer/bob", "operator/eve"] {
+        assert_eq!(cluster.refusal(by(&late, signer)), ErrorCode::Forbidden.number());
+    }
+    cluster.done(Action::RejectChange(wire::RejectChange { number: 3 }));
+    assert_eq!(cluster.refusal(by(&rejected, "operator/bob")), ErrorCode::InvalidRequest.number());
+    assert_eq!(cluster.machine.safeguards().grace_ms, 3 * DAY_MS);
+    cluster.pass(DAY_MS);
+    cluster.done(by(&timely, "operator/bob"));
+    assert_eq!(cluster.machine.safeguards().grace_ms, 2);
+    cluster.ask_for(Change::GraceMs(DAY_MS));
+    cluster.done(by(&timely, "operator/bob"));
+    cluster.pass(1);
+    assert_eq!(cluster.refusal(by(&late, "operator/bob")), ErrorCode::CommandExpired.number());
+    assert_eq!(cluster.machine.safeguards().grace_ms, DAY_MS, "a request is carried out once");
+}
+
+/// All servers must write the same records, so their texts are frozen.
+#[test]
+fn the_audit_is_frozen_and_kept_for_400_days() {
+    let mut cluster = Cluster::protected();
+    cluster.ask_for(Change::NeedsTwoPersons(true));
+    let command_id = cluster.command_id();
+    cluster.apply(Action::DeleteTenant(wire::DeleteTenant { tenant: "t\n".into(), command_id }));
+    let records = cluster.records();
+    let texts: Vec<_> =
+        records.iter().map(|record| [&record.act[..], &record.detail, &record.refusal]).collect();
+    assert_eq!(texts, [["", "", ""]]);
+    assert!(records.windows(2).all(|pair| proto::audit::hash(&pair[0]) == pair[1].previous));
+    for (ms, oldest) in [(400 * DAY_MS, 1), (1, 3)] {
+        cluster.pass(ms);
+        cluster.ask_for(Change::NeedsGrants(true));
+        assert_eq!(cluster.records()[0].number, oldest);
+    }
+}
