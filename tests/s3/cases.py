@@ -7,7 +7,6 @@ The tenant has a bucket `full` with a quota of 1 MB, and its bucket `website` is
 
 import base64
 import concurrent.futures
-import datetime
 import hashlib
 import http.client
 import urllib.parse
@@ -164,24 +163,6 @@ class Cases(Case):
             self.assertEqual(send("PUT", f"/{self.bucket}/k", headers, b"x")[0], 200, headers)
         for headers in [{"x-amz-server-side-encryption": "aws:kms"}, {"x-amz-object-lock-mode": "GOVERNANCE"}]:
             self.assertIn(send("PUT", f"/{self.bucket}/k", headers, b"x")[0], [400, 501], headers)
-
-    def test_a_full_key_ends_no_lock(self):
-        self.bucket += "-locked"
-        self.s3.create_bucket(Bucket=self.bucket, ObjectLockEnabledForBucket=True)
-        day = datetime.timedelta(days=1)
-        until = datetime.datetime.now(datetime.timezone.utc).replace(microsecond=0) + 2 * day
-        for mode in ["GOVERNANCE", "COMPLIANCE"]:
-            version = {"VersionId": self.put(ObjectLockMode=mode, ObjectLockRetainUntilDate=until)["VersionId"]}
-            self.s3.delete_object(Bucket=self.bucket, Key="k")
-            for bypass in [False, True]:
-                named = {"Key": "k", "BypassGovernanceRetention": bypass, **version}
-                self.refused("AccessDenied", 403, self.s3.delete_object, **named)
-                self.refused("AccessDenied", 403, self.s3.put_object_retention, Retention={"Mode": mode, "RetainUntilDate": until - day}, **named)
-            found = self.s3.get_object(Bucket=self.bucket, Key="k", **version)
-            self.assertEqual((found["Body"].read(), found["ObjectLockMode"], found["ObjectLockRetainUntilDate"]), (b"bytes", mode, until))
-        self.put(ObjectLockLegalHoldStatus="ON")
-        self.refused("AccessDenied", 403, self.s3.put_object_legal_hold, Key="k", LegalHold={"Status": "OFF"})
-        self.refused("InvalidBucketState", 409, self.s3.put_bucket_versioning, VersioningConfiguration={"Status": "Suspended"})
 
     def test_etags_are_md5s(self):
         digest = f'"{hashlib.md5(b"bytes").hexdigest()}"'

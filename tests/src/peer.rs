@@ -60,6 +60,13 @@ impl Peer {
         self.caller.call(&target, call, vec![payload], TIMEOUT).await
     }
 
+    /// Names this cluster in its greetings, as daemons do.
+    #[must_use]
+    pub fn in_cluster(self, cluster: Option<proto::ClusterId>) -> Self {
+        self.caller.local().join(cluster.expect("a founded cluster")).expect("the first cluster");
+        self
+    }
+
     /// Sends a snapshot of one chunk.
     ///
     /// # Errors

@@ -32,7 +32,12 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
                 note(&format!("this is a certificate of {}", found.identity));
                 found.serial
             } else {
-                certificate.parse()?
+                let serial: Serial = certificate.parse()?;
+                anyhow::ensure!(
+                    serial.to_wire().len() == Serial::BYTES,
+                    "a serial number has 32 digits: copy all of them, or name the file of the certificate"
+                );
+                serial
             };
             approval::request(session, Change::Revoke(serial.to_wire()), yes).await
         }

@@ -67,6 +67,16 @@ fn to_text(status: &wire::GetStatusReply, tasks: &wire::ListTasksReply, problems
     );
     rows.extend(healing(status).map(|line| ("healing", line)));
     rows.extend(tasks.tasks.iter().map(|task| ("task", task::line(task, task::pace(tasks, task.id)))));
+    rows.extend(status.protection.iter().filter(|kept| kept.deleted_versions > 0).map(|kept| {
+        (
+            "deleted",
+            format!(
+                "{}, {}, kept for `clusterctl undelete`",
+                count(kept.deleted_versions, "version"),
+                size(kept.deleted_bytes)
+            ),
+        )
+    }));
     rows.push(("to drop", count(status.garbage_extents, "deleted extent")));
     let mut text: Vec<String> = rows.iter().map(|(key, value)| format!("{key:<9}{value}")).collect();
     text.push(String::new());

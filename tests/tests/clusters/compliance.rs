@@ -279,7 +279,8 @@ async fn no_call_harms_a_bucket_under_compliance() {
         [&format!("meta/{LIAR}"), "operator/mallory"].map(|holder| peer::issue(&cluster.ca(), holder));
     let mut attack = Attack { cluster, operator, versions, stat, ids: 1.. };
 
-    let (thief, mut terms) = (Peer::with(&of_server), (1_000..).step_by(1_000));
+    let (thief, mut terms) =
+        (Peer::with(&of_server).in_cluster(attack.operator.id()), (1_000..).step_by(1_000));
     attack.call_all(&thief, Access::Meta).await;
     eventually("forged entries meet the lock", async || attack.forge_entries(&thief, terms.next()?).await)
         .await;

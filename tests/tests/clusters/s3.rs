@@ -75,20 +75,35 @@ fn same(one: &Path, other: &Path) {
     program::run(Command::new("diff").arg("-r").args([one, other])).ok();
 }
 
-/// Requests that other stores answered incorrectly get the answers that clients expect.
-#[tokio::test(flavor = "multi_thread")]
-async fn requests_are_answered_as_clients_expect() {
-    let s3 = S3::start().await;
-    let operator = |line: &str| program::run(s3.cluster.clusterctl().args(line.split(' '))).ok();
-    operator("bucket create full --profile rs-4-2");
-    operator("bucket quota full --bytes 1MB");
+/// Runs modules of `tests/s3`.
+fn unit_tests(s3: &S3, modules: &[&str]) {
     let mut python = s3.command("python3");
-    python.args(["-B", "-W", "ignore::ResourceWarning", "-m", "unittest", "cases", "programs"]);
+    python.args(["-B", "-W", "ignore::ResourceWarning", "-m", "unittest"]).args(modules);
     python.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("s3"));
     python.env("ENDPOINT", s3.variable("AWS_ENDPOINT_URL"));
     python.env("ACCESS_KEY", s3.variable("AWS_ACCESS_KEY_ID"));
     python.env("SECRET_KEY", s3.variable("AWS_SECRET_ACCESS_KEY"));
     program::run(&mut python).ok();
+}
+
+/// A lock that was set through S3 holds against S3 clients and operators.
+#[tokio::test(flavor = "multi_thread")]
+async fn locks_hold() {
+    let s3 = S3::start().await;
+    unit_tests(&s3, &["locks"]);
+    program::run(s3.cluster.clusterctl().args("tenant rm demo --with-objects --yes".split(' ')))
+        .failed_with(&["(locked)"]);
+}
+
+/// Requests that other stores answered incorrectly get the answers that clients expect.
+#[tokio::test(flavor = "multi_thread")]
+async fn requests_are_answered_as_clients_expect() {
+    let s3 = S3::start().await;
+    let operator = |line: &str| program::run(s3.cluster.clusterctl().args(line.split(' '))).ok();
+    operator("protect grants");
+    operator("bucket create full --profile rs-4-2");
+    operator("bucket quota full --bytes 1MB");
+    unit_tests(&s3, &["cases", "programs"]);
     let usage = operator("--json usage demo").json();
     let full = usage.as_array().expect("buckets").iter().find(|bucket| bucket["bucket"] == "full");
     assert_eq!(full.expect("listed")["total_bytes"], 0);

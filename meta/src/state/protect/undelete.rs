@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, StorageError, Table};
 use proto::limits::{KEY_BYTES_MAX, WORK_PAGE_MAX};
-use proto::{BucketId, BucketName, ObjectKey, TenantName, wire};
+use proto::{BucketId, BucketName, ErrorCode, ObjectKey, TenantName, wire};
 use wire::outcome::Outcome as Answer;
 
-use crate::state::error::{Error, invalid};
+use crate::state::error::{Error, invalid, refuse};
 use crate::state::list::Cursor;
 use crate::state::objects::Found;
 use crate::state::tx::{decode, row};
@@ -69,7 +69,7 @@ impl History {
 ///
 /// # Errors
 ///
-/// `InvalidRequest`; those of the store.
+/// `InvalidRequest`; `WrongBucketState` while the bucket is being deleted; those of the store.
 pub fn find_deleted(
     machine: &Machine,
     kv: &impl KvRead,
@@ -79,6 +79,17 @@ pub fn find_deleted(
     find.bucket.parse::<BucketName>()?;
     if find.prefix.len().max(find.after_key.len()) > KEY_BYTES_MAX {
         return Err(invalid(format!("a prefix or key has more than {KEY_BYTES_MAX} bytes")));
+    }
+    // Until then, older versions would be found in place of the latest ones.
+    let is_named = |id: &BucketId| machine.names_of(*id) == Some((&find.tenant, &find.bucket));
+    if let Some(clearing) =
+        machine.buckets.iter().find_map(|(id, row)| row.clearing.as_ref().filter(|_| is_named(id)))
+    {
+        let sentence = format!(
+            "task {} is still deleting bucket {}: let it end, then undelete",
+            clearing.task, find.bucket
+        );
+        return Err(refuse(ErrorCode::WrongBucketState, sentence));
     }
     let bucket = machine.bucket(&find.tenant, &find.bucket).ok().map(|row| BucketId(row.id));
     let histories = History::of(machine, &find.tenant, &find.bucket);

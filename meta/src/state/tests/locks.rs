@@ -211,7 +211,9 @@ message!($kind, tenant: "t", bucket: "b", command_id: id $(, $field: $value)*)
         let held_ms = self.cluster.machine.protection().held_back_ms;
         let caller = self.pick(&["operator/alice", "gateway/s3", "tenant/t"]);
         let proposed_ms = self.pick(&[self.cluster.now_ms, FUTURE_MS]);
-        let answer = self.cluster.apply_command(message!(Command, proposed_ms: proposed_ms, action: action, caller: message!(Holder, identity: caller)));
+        let caller = message!(Holder, identity: caller);
+        let command = message!(Command, proposed_ms: proposed_ms, action: action, caller: caller);
+        let answer = self.cluster.apply_command(command);
         let bypass = match action {
             Action::SetLock(wire::SetLock { bypass, .. })
             | Action::DeleteObject(wire::DeleteObject { bypass, .. })

@@ -84,8 +84,9 @@ impl Cluster {
     pub(super) fn undeletion(&mut self, as_of_ms: u64) -> wire::Undelete {
         let find =
             wire::FindDeleted { tenant: "t".into(), bucket: "b".into(), as_of_ms, ..Default::default() };
-        let versions =
-            undelete::find_deleted(&self.machine, &self.pending.over(&self.kv), &find).unwrap().versions;
+        let versions = undelete::find_deleted(&self.machine, &self.pending.over(&self.kv), &find)
+            .unwrap_or_default()
+            .versions;
         wire::Undelete { tenant: find.tenant, bucket: find.bucket, command_id: self.command_id(), versions }
     }
 
@@ -170,6 +171,24 @@ fn undelete_goes_back_and_forth() {
     cluster.verify();
 }
 
+/// A bucket that is being deleted still has the latest versions, so an undelete would restore older ones.
+#[test]
+fn undelete_waits_for_the_deletion_of_its_bucket() {
+    let mut cluster = Cluster::protected();
+    cluster.store("a", 100_001);
+    cluster.store("a", 100_002);
+    cluster.ask_for(Change::DeleteBucket(wire::DeleteBucket {
+        tenant: "t".into(),
+        bucket: "b".into(),
+        ..Default::default()
+    }));
+    let again = cluster.bucket("b", "rs-2-1");
+    cluster.done(again);
+    assert_eq!(cluster.restore(0)[0], None);
+    (0..5).for_each(|_| drop(cluster.apply(Action::Clear(wire::Clear { task: 1 }))));
+    assert_eq!(cluster.restore(0)[0], Some(100_002));
+}
+
 #[test]
 fn an_early_purge_needs_a_second_witness() {
     let mut cluster = Cluster::protected();
@@ -214,11 +233,26 @@ fn the_audit_is_frozen_and_kept_for_400_days() {
     let mut cluster = Cluster::protected();
     cluster.ask_for(Change::NeedsTwoPersons(true));
     let command_id = cluster.command_id();
-    cluster.apply(Action::DeleteTenant(wire::DeleteTenant { tenant: "t\n".into(), command_id }));
+    let action = Some(Action::DeleteTenant(wire::DeleteTenant { tenant: "t\n".into(), command_id }));
+    cluster.apply_command(wire::Command {
+        action,
+        caller: signature("operator/alice").unwrap().holder,
+        ..Default::default()
+    });
     let records = cluster.records();
     let texts: Vec<_> =
         records.iter().map(|record| [&record.act[..], &record.detail, &record.refusal]).collect();
-    assert_eq!(texts, [["", "", ""]]);
+    let change =
+        "request 1, signed by operator/alice: require two persons for changes that weaken protection";
+    assert_eq!(
+        texts,
+        [
+            ["begin-protection", "grace 3d", ""],
+            ["set-voters", "[1, 2, 3]", ""],
+            ["carry-out-change", change, ""],
+            ["delete-tenant", r#""t\n""#, "approval-needed"]
+        ]
+    );
     assert!(records.windows(2).all(|pair| proto::audit::hash(&pair[0]) == pair[1].previous));
     for (ms, oldest) in [(400 * DAY_MS, 1), (1, 3)] {
         cluster.pass(ms);
