@@ -179,6 +179,7 @@ call!($kind, tenant: "demo", bucket: "files", command_id: self.command_id() $(, 
             let command = wire::Command {
                 proposed_ms: 4_080_000_000_000,
                 level: 2,
+                caller: Some(wire::Holder { identity: "gateway/s3".into(), serial: Bytes::new() }),
                 action: Some(Action::DeleteObject(delete)),
                 ..Default::default()
             };

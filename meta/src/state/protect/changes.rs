@@ -175,7 +175,7 @@ impl Machine {
         }
         tx.caller.clone_from(&signature.holder);
         request.signed.signatures.push(signature);
-        if earlier.len() + 1 >= signatures_needed(&request.change, self.safeguards()) {
+        if earlier.len() + 1 >= self.persons_needed(&request.change) {
             self.carry_out(tx, request.change.clone())?;
             request.signed.done_index = tx.version.0;
         }
@@ -189,6 +189,15 @@ impl Machine {
         )?;
         self.put_request(tx, id, request.clone());
         Ok(answer(request))
+    }
+
+    /// The second half of the list of revocations takes two persons. Otherwise a stolen certificate could fill the list, and
+    /// could then not be revoked itself.
+    fn persons_needed(&self, change: &Change) -> usize {
+        match change {
+            Change::Revoke(_) if self.revoked.len() >= REVOKED_MAX / 2 => 2,
+            _ => signatures_needed(change, self.safeguards()),
+        }
     }
 
     /// The known request with these bytes, or a new one.
@@ -215,7 +224,7 @@ impl Machine {
                 let name = signer.to_string();
                 let waiting =
                     self.waiting_changes().filter(|signed| signed.signers().contains(&name.as_str()));
-                if waiting.count() >= WAITING_MAX && signatures_needed(&new.change, self.safeguards()) > 1 {
+                if waiting.count() >= WAITING_MAX && self.persons_needed(&new.change) > 1 {
                     return Err(invalid(format!(
                         "{WAITING_MAX} requests of {signer} wait already: have some approved, or reject them"
                     )));

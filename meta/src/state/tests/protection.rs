@@ -227,6 +227,18 @@ fn two_persons_are_two_operators_within_a_day() {
     assert_eq!(cluster.machine.safeguards().grace_ms, DAY_MS, "a request is carried out once");
 }
 
+#[test]
+fn one_operator_cannot_fill_the_list_of_revocations() {
+    let (mut cluster, half) = (Cluster::protected(), proto::limits::REVOKED_MAX / 2);
+    (0..=half).for_each(|number| drop(cluster.ask_for(Change::Revoke(number.to_string().into()))));
+    assert_eq!(cluster.machine.revoked().len(), half);
+    let request = cluster.request(Change::Revoke("operator/alice".into()));
+    for signer in ["operator/bob", "operator/carol"] {
+        cluster.done(Action::SignChange(sign(&request, signer)));
+    }
+    assert_eq!(cluster.machine.revoked().len(), half + 1);
+}
+
 /// All servers must write the same records, so their texts are frozen.
 #[test]
 fn the_audit_is_frozen_and_kept_for_400_days() {
