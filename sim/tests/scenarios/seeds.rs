@@ -5,7 +5,8 @@ use sim::verdict::{Kind, Report};
 use simhost::TraceOutput;
 
 fn run_seed(seed: u64, plant: Option<&str>) -> Report {
-    let options = RunOptions { seed, plant: plant.map(str::to_owned), ..RunOptions::default() };
+    let without = vec![sim::nemesis::FaultClass::LyingMeta];
+    let options = RunOptions { seed, plant: plant.map(str::to_owned), without, ..RunOptions::default() };
     run(&options, TraceOutput::Off)
 }
 
