@@ -71,6 +71,10 @@ async fn finds_misfits(cluster: &Arc<Cluster>, draws: &Stream) -> Result<(), (Ki
     for _ in 0..MISFITS {
         misfits.extend(late::put_misfit(cluster, draws).await);
     }
+    // One of these objects may have replaced another one, which must not vanish in the middle of the scrub.
+    if oracle::latest(cluster).is_some_and(|latest| latest.machine.totals().deleted_versions > 0) {
+        whole_again(cluster, LIMIT).await;
+    }
     if draws.fork("moves").chance(MOVES_PPM) {
         for misfit in &misfits {
             nemesis::move_off(cluster, misfit.shard.group, misfit.shard.slot).await;
