@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 
-use crate::{ca, dev};
+use crate::{ca, dev, init};
 
 /// The arguments of `cadoled`.
 #[derive(Debug, Parser)]
@@ -18,6 +18,8 @@ pub struct Arguments {
 /// The subcommands of `cadoled`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Set up this machine as part of a new cluster: certificates, configuration and services.
+    Init(Box<init::Arguments>),
     /// Run a metadata server.
     Meta {
         /// Configuration file of the server.
@@ -47,6 +49,17 @@ pub enum Command {
     /// Work with configuration files.
     #[command(subcommand)]
     Config(ConfigCommand),
+    /// Print the completions for a shell.
+    Completions {
+        /// The shell.
+        shell: clap_complete::Shell,
+    },
+    /// Write the man pages.
+    #[command(hide = true)]
+    Manual {
+        /// An existing directory.
+        directory: PathBuf,
+    },
 }
 
 /// The subcommands of `cadoled config`.

@@ -9,10 +9,14 @@ use os::ca::{Authority, Token};
 use proto::{Identity, InvalidInput, NodeId, check_address};
 
 use crate::config::{Config, Log};
-use crate::daemon::{Signals, init_log, runtime};
+use crate::daemon::runtime;
+use crate::logging::init_log;
 use crate::renewals::Renewals;
+use crate::signals::Signals;
 
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+pub(crate) const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// The validity of a certificate, unless the operator chooses another.
+pub(crate) const CERTIFICATE_DAYS: u32 = 825;
 
 /// The subcommands of `cadoled ca`.
 #[derive(Debug, Subcommand)]
@@ -43,7 +47,7 @@ pub enum Command {
         #[arg(long)]
         address: String,
         /// Days until the certificate expires.
-        #[arg(long, default_value_t = 825, value_parser = clap::value_parser!(u32).range(1..=3650))]
+        #[arg(long, default_value_t = CERTIFICATE_DAYS, value_parser = clap::value_parser!(u32).range(1..=3650))]
         days: u32,
     },
     /// Renew the certificates of daemons and redeem tokens, until stopped.
@@ -73,7 +77,7 @@ pub struct Issue {
     #[arg(long, default_value = ".")]
     out: PathBuf,
     /// Days until the certificate expires.
-    #[arg(long, default_value_t = 825, value_parser = clap::value_parser!(u32).range(1..=3650))]
+    #[arg(long, default_value_t = CERTIFICATE_DAYS, value_parser = clap::value_parser!(u32).range(1..=3650))]
     days: u32,
 }
 
@@ -142,10 +146,10 @@ fn serve(authority: Authority, listen: &str) -> anyhow::Result<()> {
     let runtime = runtime()?;
     let _survives_hangups = Renewals::new(&runtime)?;
     runtime.block_on(async {
-        let mut signals = Signals::new()?;
         let listener = tokio::net::TcpListener::bind(listen)
             .await
             .with_context(|| format!("cannot listen on {listen}"))?;
+        let mut signals = Signals::ready()?;
         tracing::info!(address = %listener.local_addr()?, "the authority serves");
         tokio::select! {
             biased;

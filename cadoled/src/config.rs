@@ -17,8 +17,11 @@ use os::disk::EngineChoice;
 use proto::{ByteSize, InvalidInput, Label, MetaId, NodeId};
 use serde::{Deserialize, Serialize};
 
+mod monitor;
 #[cfg(test)]
 mod page;
+
+pub use monitor::{Monitor, Power};
 
 /// A daemon is either a metadata server or a storage node.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -30,8 +33,14 @@ pub struct Config {
     #[serde(default)]
     pub log: Log,
     /// The network settings. Version 0.1.0 refuses the section, so it is written only where it matters.
-    #[serde(default, skip_serializing_if = "Network::is_default")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub network: Network,
+    /// The metrics and the status page.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub monitor: Monitor,
+    /// The power of a storage node.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub power: Power,
     /// A metadata server.
     pub meta: Option<Meta>,
     /// A storage node.
@@ -54,10 +63,8 @@ impl Default for Network {
     }
 }
 
-impl Network {
-    fn is_default(&self) -> bool {
-        *self == Self::default()
-    }
+fn is_default<T: Default + PartialEq>(section: &T) -> bool {
+    *section == T::default()
 }
 
 /// openraft warns at each heartbeat to an unreachable peer. The daemon itself reports such peers more clearly.
@@ -273,6 +280,8 @@ impl Config {
         for path in [&mut self.tls.ca, &mut self.tls.certificate, &mut self.tls.key] {
             *path = base.join(&*path);
         }
+        self.monitor.resolve(base);
+        self.power.sysfs = base.join(&self.power.sysfs);
         if let Some(meta) = &mut self.meta {
             meta.data = base.join(&meta.data);
             meta.syslog = meta.syslog.take().map(|socket| base.join(socket));
@@ -291,6 +300,12 @@ impl Config {
             .as_deref()
             .map_or(Ok(()), proto::check_address)
             .map_err(|error| InvalidInput::new(format!("network.authority: {error}")))?;
+        self.monitor.check(self.meta.is_some())?;
+        if self.meta.is_some() && !is_default(&self.power) {
+            return Err(InvalidInput::new(
+                "[power] has no effect on a metadata server: move it to the file of a node",
+            ));
+        }
         match (&self.meta, &self.node) {
             (None, None) => {
                 Err(InvalidInput::new("neither [meta] nor [node] is there: add the one that this daemon is"))
@@ -556,7 +571,8 @@ mod tests {
     #[test]
     fn page_is_right() {
         // A new section needs a table here and on the page.
-        let Config { tls: _, log: _, network: _, meta: _, node: _ } = check(NODE).expect("valid");
+        let Config { tls: _, log: _, network: _, monitor: _, power: _, meta: _, node: _ } =
+            check(NODE).expect("valid");
         let tls = "tls = { ca = 'ca', certificate = 'c', key = 'k' }\n";
         let meta = "meta = { id = 1, listen = 'a:1', data = 'd' }\n";
         let node = "[node]\nid = 1\nrack = 'r'\nlisten = 'a:1'\nmetas = ['a:2']\ndata = 'd'\n";
@@ -564,6 +580,8 @@ mod tests {
             ("[tls]", format!("{meta}[tls]\nca = 'ca'\ncertificate = 'c'\nkey = 'k'\n")),
             ("[log]", format!("{tls}{meta}[log]\n")),
             ("[network]", format!("{tls}{meta}[network]\n")),
+            ("[monitor]", format!("{tls}{meta}[monitor]\n")),
+            ("[power]", format!("{tls}{node}disk = [{{ name = 'd', path = 'd' }}]\n[power]\n")),
             ("[meta]", format!("{tls}[meta]\nid = 1\nlisten = 'a:1'\ndata = 'd'\n")),
             ("[node]", format!("{tls}{node}disk = [{{ name = 'd', path = 'd' }}]\n")),
             ("[[node.disk]]", format!("{tls}{node}[[node.disk]]\nname = 'd'\npath = 'd'\n")),

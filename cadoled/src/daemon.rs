@@ -10,12 +10,14 @@ use env::Env;
 use os::{Host, HostOptions};
 use proto::Identity;
 use rustix::fs::{Access, access};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
-use tracing_subscriber::EnvFilter;
 
-use crate::config::{self, Config, LogFormat};
+use crate::config::Config;
+use crate::logging::{filter, init_log};
+use crate::monitoring::{Daemon, Monitoring};
+use crate::power;
 use crate::renewals::Renewals;
+use crate::signals::Signals;
 
 /// A clean stop may take this long. After that the process ends anyway.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -54,12 +56,14 @@ pub fn run_meta(file: &Path) -> anyhow::Result<End> {
     runtime.block_on(async {
         let options = HostOptions::new(credentials).kv_directory(&meta.data);
         let host = Host::start_caching(options, meta.cache_bytes())?;
-host.net().use_tcp(config.network.tcp);
+        host.net().use_tcp(config.network.tcp);
+        let monitoring = Monitoring::bind(&config.monitor, &host).await?;
         let server = meta::Server::start(host.clone(), meta.options()?).await?;
+        monitoring.serve(&host, server.observer().local(), Daemon::Meta(server.observer()));
         info!(id = %meta.id, address = server.address(), "metadata server started");
-        let mut signals = Signals::new()?;
+        let mut signals = Signals::ready()?;
         let anchor = || anchor_audit(&server, meta.syslog.as_deref().unwrap_or(Path::new("/dev/log")));
-let end = tokio::select! {
+        let end = tokio::select! {
             biased;
             () = signals.stop() => End::Stopped,
             never = renewals.take(&host, config.network.authority.as_deref(), anchor) => match never {},
@@ -117,13 +121,16 @@ pub fn run_node(file: &Path) -> anyhow::Result<End> {
             .kv_directory(&node.data);
         let host = Host::start_caching(options, node.cache_bytes())?;
         host.net().use_tcp(config.network.tcp);
+        let monitoring = Monitoring::bind(&config.monitor, &host).await?;
         let server = node::Server::start(host.clone(), node.options()?).await?;
+        monitoring.serve(&host, server.local(), Daemon::Node);
         info!(id = %node.id, address = server.address(), "storage node started");
-        let mut signals = Signals::new()?;
+        let mut signals = Signals::ready()?;
         tokio::select! {
             biased;
             () = signals.stop() => {}
             never = renewals.take(&host, config.network.authority.as_deref(), || {}) => match never {},
+            never = power::follow(&config.power, node.disks.len(), |power| server.set_power(power)) => match never {},
         }
         if tokio::time::timeout(STOP_TIMEOUT, server.stop()).await.is_err() {
             error!("the stop took too long; the process ends now, which loses nothing that was acknowledged");
@@ -155,6 +162,10 @@ pub fn check(file: &Path) -> anyhow::Result<String> {
         check_listen(listen)?;
         check_data(data)?;
     }
+    [&config.monitor.metrics, &config.monitor.page]
+        .into_iter()
+        .flatten()
+        .try_for_each(|listen| check_listen(listen))?;
     for (node, disk) in config.node.iter().flat_map(|node| node.disks.iter().map(move |disk| (node, disk))) {
         let problem = if !disk.path.is_dir() {
             "is not a directory: mount the disk, or correct its path"
@@ -170,7 +181,7 @@ pub fn check(file: &Path) -> anyhow::Result<String> {
 
 /// Checks that a daemon on this machine can listen on the address. A port in use is accepted, because the daemon may be
 /// running.
-fn check_listen(listen: &str) -> anyhow::Result<()> {
+pub(crate) fn check_listen(listen: &str) -> anyhow::Result<()> {
     let addresses = listen.to_socket_addrs().with_context(|| format!("cannot listen on {listen}"))?;
     let mut outcome = Err(io::Error::other("the name has no address"));
     for mut address in addresses {
@@ -197,53 +208,6 @@ fn check_data(data: &Path) -> anyhow::Result<()> {
 /// When the system refuses to create threads.
 pub fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")
-}
-
-fn filter(log: &config::Log) -> anyhow::Result<EnvFilter> {
-    EnvFilter::try_new(&log.level)
-        .with_context(|| format!("log.level {:?} is no filter: write for example \"info\"", log.level))
-}
-
-/// Starts the log with the configured level and format.
-///
-/// # Errors
-///
-/// When the filter is invalid.
-pub fn init_log(log: &config::Log) -> anyhow::Result<()> {
-    let builder = tracing_subscriber::fmt().with_env_filter(filter(log)?).with_writer(std::io::stderr);
-    match log.format {
-        LogFormat::Text => builder.with_ansi(false).init(),
-        LogFormat::Json => builder.json().init(),
-    }
-    Ok(())
-}
-
-/// The signals that stop a daemon.
-pub struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-}
-
-impl Signals {
-    /// Starts to listen for the signals.
-    ///
-    /// # Errors
-    ///
-    /// When the system refuses a signal handler.
-    pub fn new() -> anyhow::Result<Self> {
-        let of = |kind| signal(kind).context("cannot listen for signals");
-        Ok(Self { interrupt: of(SignalKind::interrupt())?, terminate: of(SignalKind::terminate())? })
-    }
-
-    /// Waits for one of the signals.
-    pub async fn stop(&mut self) {
-        tokio::select! {
-            biased;
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-        }
-        info!("told to stop");
-    }
 }
 
 #[cfg(test)]

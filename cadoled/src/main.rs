@@ -9,8 +9,8 @@ use std::process::ExitCode;
 use anyhow::Context;
 use cadoled::arguments::{Arguments, Command, ConfigCommand};
 use cadoled::daemon::{self, End};
-use cadoled::{ca, dev};
-use clap::Parser;
+use cadoled::{ca, dev, init, logging};
+use clap::{CommandFactory, Parser};
 use proto::text::with_causes;
 
 /// The daemon allocates several times for each packet. With the system's allocator, allocation took 5 % of the
@@ -26,8 +26,7 @@ fn main() -> ExitCode {
         Ok(End::Stopped) => ExitCode::SUCCESS,
         Ok(End::Failed) => ExitCode::from(EXIT_FAILED),
         Err(error) => {
-            // A failed write to stderr cannot be reported anywhere.
-            let _ = writeln!(io::stderr(), "cadoled: {}", with_causes(error.as_ref()));
+            logging::complain(&format!("cadoled: {}", with_causes(error.as_ref())));
             ExitCode::FAILURE
         }
     }
@@ -37,10 +36,19 @@ fn run(command: Command) -> anyhow::Result<End> {
     let said = match command {
         Command::Meta { config } => return daemon::run_meta(&config),
         Command::Node { config } => return daemon::run_node(&config),
+        Command::Init(arguments) => init::run(&arguments)?,
         Command::Join { config, token_file } => ca::join(&config, &token_file)?,
         Command::Dev(arguments) => dev::run(&arguments)?,
         Command::Ca(command) => ca::run(&command)?,
         Command::Config(ConfigCommand::Check { file }) => daemon::check(&file)?,
+        Command::Completions { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Arguments::command(), "cadoled", &mut script);
+            String::from_utf8(script)?
+        }
+        Command::Manual { directory } => {
+            clap_mangen::generate_to(Arguments::command(), directory).map(|()| String::new())?
+        }
     };
     if !said.is_empty() {
         match writeln!(io::stdout(), "{said}") {

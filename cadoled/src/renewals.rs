@@ -7,9 +7,12 @@ use anyhow::Context;
 use env::{Clock, Env};
 use os::{Certificate, Host};
 use proto::Timestamp;
+use sd_notify::NotifyState;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{info, warn};
+
+use crate::signals::notify;
 
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -43,7 +46,11 @@ impl Renewals {
                 }
             }
             if tokio::time::timeout(HOUR, self.0.recv()).await.is_ok() {
+                notify(&Vec::from_iter(
+                    [NotifyState::Reloading].into_iter().chain(NotifyState::monotonic_usec_now()),
+                ));
                 reload(host).await;
+                notify(&[NotifyState::Ready]);
             }
             hourly();
         }

@@ -61,6 +61,12 @@ impl<E: Env> Cluster<E> {
         self.session.leader.cluster_now()
     }
 
+    /// The revocations that this client knows. Gateways count their requests there, too.
+    #[doc(hidden)]
+    pub fn local(&self) -> &env::rpc::Local {
+        &self.session.local
+    }
+
     /// Limits the extents of later puts to `stripes` stripes. Simulated objects are far smaller than a full
     /// extent of 1 GiB.
     #[doc(hidden)]

@@ -78,6 +78,7 @@ mod session;
 mod source;
 mod suspects;
 mod tenant;
+mod upkeep;
 mod upload;
 
 pub use admin::Admin;

@@ -3,8 +3,10 @@
 // A tool for operators: it reads files and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod backup;
 mod bench;
 mod can_stop;
+mod energy;
 mod health;
 mod names;
 mod object;
@@ -16,6 +18,7 @@ mod protect;
 mod question;
 mod s3;
 mod scrub;
+mod secret;
 mod status;
 mod task;
 mod topology;
@@ -23,6 +26,7 @@ mod topology;
 mod typed;
 mod upgrade;
 mod usage;
+mod whatif;
 
 use std::path::PathBuf;
 use std::pin::pin;
@@ -32,12 +36,13 @@ use std::time::Duration;
 use cadole::ConfigError;
 use clap::{CommandFactory, Parser, Subcommand};
 use client::{Cluster, Tenant};
+use monitor::health::{Problem, certificate_problem, problems};
 use os::{Host, HostOptions};
 use proto::{BucketName, DiskId, ErrorCode, Identity, MetaId, NodeId, ProfileName, TenantName, wire};
 use wire::TaskState;
 use wire::change_request::Change;
 
-use crate::health::{Problem, Verdict, own_certificate, problems};
+use crate::health::Verdict;
 use crate::output::Format;
 use crate::protect::approval::{Waits, or_request};
 use crate::task::{Deletion, Long, Rate};
@@ -84,6 +89,10 @@ enum Command {
     /// Check whether these daemons can stop now while all objects stay readable and writable. Exit status 5 if not.
     #[command(subcommand)]
     CanStop(can_stop::Command),
+    /// Show what failures or new nodes would do: what is unreadable, how long the repair takes, when the disks are full.
+    Whatif(whatif::Arguments),
+    /// Show the power of each storage node, and the energy for a TB and month.
+    Energy,
     /// Storage nodes.
     #[command(subcommand)]
     Node(NodeCommand),
@@ -107,7 +116,7 @@ enum Command {
     /// Placement groups.
     #[command(subcommand)]
     Group(GroupCommand),
-    /// Metadata servers.
+    /// Metadata servers, and backups of the metadata.
     #[command(subcommand)]
     Meta(MetaCommand),
     /// Show the versions of the daemons, and finalize an upgrade.
@@ -154,6 +163,12 @@ enum Command {
     Completions {
         /// The shell.
         shell: clap_complete::Shell,
+    },
+    /// Write the man pages.
+    #[command(hide = true)]
+    Manual {
+        /// An existing directory.
+        directory: PathBuf,
     },
 }
 
@@ -302,6 +317,8 @@ enum MetaCommand {
         /// Id of the metadata server.
         id: u64,
     },
+    #[command(flatten)]
+    Backups(backup::Command),
 }
 
 #[derive(Debug, Subcommand)]
@@ -416,7 +433,7 @@ impl Session {
     /// When the configuration or certificates cannot be used.
     pub(crate) fn problems(&self, status: &wire::GetStatusReply) -> anyhow::Result<Vec<Problem>> {
         let own = self.configuration()?.tls.credentials()?;
-        let own = own_certificate(own.identity(), own.not_after().as_millis(), status.cluster_time_ms);
+        let own = certificate_problem(own.identity(), own.not_after().as_millis(), status.cluster_time_ms);
         Ok(problems(status).into_iter().chain(own).collect())
     }
 
@@ -557,7 +574,9 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
             TaskCommand::Limit { id, rate } => task::set_limit(session, id, rate).await?,
         },
         Command::Group(GroupCommand::Ls { problems }) => topology::groups(session, problems).await?,
-        Command::Meta(command) => meta(session, command).await?,
+        Command::Meta(command) => return meta(session, command).await,
+        Command::Whatif(arguments) => whatif::run(session, &arguments).await?,
+        Command::Energy => energy::run(session).await?,
         Command::Upgrade(command) => upgrade::run(session, command).await?,
         Command::Profile(ProfileCommand::Create(new)) => names::create_profile(session, &new).await?,
         Command::Profile(ProfileCommand::Ls) => names::list_profiles(session).await?,
@@ -590,6 +609,7 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         Command::Cert(command) => protect::cert::run(session, command).await?,
         Command::Bench(arguments) => return bench::run(session, &arguments).await,
         Command::Offline(command) => return offline::run(session, &command).await,
+        Command::Manual { directory } => clap_mangen::generate_to(Arguments::command(), directory)?,
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Arguments::command(), "clusterctl", &mut script);
@@ -631,10 +651,13 @@ async fn disk(session: &Session, command: DiskCommand) -> anyhow::Result<()> {
     }
 }
 
-async fn meta(session: &Session, command: MetaCommand) -> anyhow::Result<()> {
+async fn meta(session: &Session, command: MetaCommand) -> anyhow::Result<ExitCode> {
     match command {
-        MetaCommand::Bootstrap { members } => return names::bootstrap(session, members).await,
-        MetaCommand::Ls => return names::list_members(session).await,
+        MetaCommand::Backups(command) => return backup::run(session, command).await,
+        MetaCommand::Bootstrap { members } => {
+            return names::bootstrap(session, members).await.map(|()| ExitCode::SUCCESS);
+        }
+        MetaCommand::Ls => {}
         MetaCommand::Add { member: wire::Member { id, address, .. } } => {
             let added = session.connect().await?.admin().add_member(MetaId(id), address.clone()).await;
             or_request(session, added, Change::AddMember(wire::AddMember { id, address }), false).await?;
@@ -645,7 +668,7 @@ async fn meta(session: &Session, command: MetaCommand) -> anyhow::Result<()> {
         }
         MetaCommand::Lead { id } => session.connect().await?.admin().transfer_leader(MetaId(id)).await?,
     }
-    names::list_members(session).await
+    names::list_members(session).await.map(|()| ExitCode::SUCCESS)
 }
 
 #[cfg(test)]

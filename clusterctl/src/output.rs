@@ -4,8 +4,9 @@ use std::borrow::Cow;
 use std::io::{self, Write};
 
 use comfy_table::{CellAlignment, Table};
+pub(crate) use monitor::text::{count, duration, health, size};
 use proto::text::with_causes;
-use proto::{ByteSize, printable, wire};
+use proto::{printable, wire};
 use serde_json::{Value, json};
 
 /// The format of the output.
@@ -114,22 +115,6 @@ impl PagedTable {
     }
 }
 
-/// A size as text: `1.5 GiB`.
-pub(crate) fn size(bytes: u64) -> String {
-    ByteSize(bytes).to_string()
-}
-
-/// A time span as text: `45 s`, `2 min 16 s`, `3 h 5 min`, `2 d 4 h`.
-pub(crate) fn duration(seconds: u64) -> String {
-    let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
-    match (days, hours, minutes) {
-        (0, 0, 0) => format!("{seconds} s"),
-        (0, 0, _) => format!("{minutes} min {} s", seconds % 60),
-        (0, _, _) => format!("{hours} h {} min", minutes % 60),
-        _ => format!("{days} d {} h", hours % 24),
-    }
-}
-
 /// The name of a disk's duty, in text and in JSON.
 pub(crate) fn duty(duty: i32) -> &'static str {
     match wire::Duty::try_from(duty) {
@@ -138,16 +123,6 @@ pub(crate) fn duty(duty: i32) -> &'static str {
         Ok(wire::Duty::Failed) => "failed",
         Ok(wire::Duty::Retired) => "retired",
         Err(_) => "unknown",
-    }
-}
-
-/// The name of a state of health, in text and in JSON.
-pub(crate) fn health(health: i32) -> &'static str {
-    match wire::Health::try_from(health) {
-        Ok(wire::Health::Up) => "up",
-        Ok(wire::Health::Suspect) => "suspect",
-        Ok(wire::Health::Down) => "down",
-        Ok(wire::Health::Unspecified) | Err(_) => "unknown",
     }
 }
 
@@ -177,11 +152,6 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// `1 disk`, `2 disks`.
-pub(crate) fn count(number: u64, noun: &str) -> String {
-    if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -202,14 +172,5 @@ mod tests {
     fn cells_are_escaped() {
         let text = table(&["reason"], &[], vec![vec!["\u{1b}[2Jgone\nnew line".to_owned()]]);
         assert_eq!(text, " reason\n \\u{1b}[2Jgone\\nnew line");
-    }
-
-    /// A time span has at most two units, the larger one first.
-    #[test]
-    fn durations() {
-        for (seconds, text) in [(0, "0 s"), (136, "2 min 16 s"), (11_100, "3 h 5 min"), (187_200, "2 d 4 h")]
-        {
-            assert_eq!(duration(seconds), text);
-        }
     }
 }

@@ -27,6 +27,11 @@ pub(crate) fn spinner(what: &str) -> ProgressBar {
     spinner
 }
 
+/// A spinner for a transfer of unknown length.
+pub(crate) fn transfer(what: &str) -> ProgressBar {
+    styled(what, u64::MAX, "{spinner} {msg} {decimal_bytes}, {decimal_bytes_per_sec}")
+}
+
 fn styled(what: &str, length: u64, template: &str) -> ProgressBar {
     let bar = ProgressBar::new(length).with_message(printable(what).into_owned());
     if let Ok(style) = ProgressStyle::with_template(template) {

@@ -1,16 +1,12 @@
 //! Access keys of S3 clients.
 
-use std::fs::OpenOptions;
-use std::io::{ErrorKind, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use ::s3::SealingKey;
 use ::s3::keys::{self, Preset};
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, bail};
 use cadole::S3;
 use clap::{Args, Subcommand, ValueEnum};
-use env::Rng;
 use os::rng::OsRng;
 use proto::limits::DAY_MS;
 use proto::wire::change_request::Change;
@@ -111,19 +107,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
 }
 
 fn make_sealing_key(session: &Session, file: &Path) -> anyhow::Result<()> {
-    let mut random = [0; 32];
-    OsRng::new().fill(&mut random);
-    let made = OpenOptions::new().write(true).create_new(true).mode(0o600).open(file);
-    let mut made = made.map_err(|error| match error.kind() {
-        ErrorKind::AlreadyExists => {
-            anyhow!(
-                "{} exists, and is not overwritten, because secrets may be encrypted with it",
-                file.display()
-            )
-        }
-        _ => anyhow::Error::new(error).context(format!("cannot write {}", file.display())),
-    })?;
-    made.write_all(SealingKey::text(random).as_bytes()).and_then(|()| made.sync_all())?;
+    crate::secret::create(file)?;
     session.format.print(&json!({ "file": file }), || {
         format!(
             "created {}: back it up, copy it to each S3 gateway, and add it to clusterctl.toml:\n[s3]\nsealing_key = {:?}",

@@ -1,10 +1,10 @@
 //! `clusterctl scrub`: begins scrubs, and shows their progress on each disk.
 
+use monitor::summary::served_disks;
 use proto::{DiskId, NodeId, wire};
 use serde_json::{Value, json};
 
 use crate::Session;
-use crate::health::served_disks;
 use crate::output::{duration, size, table};
 use crate::status::time;
 use crate::task::{self, Long};

@@ -9,8 +9,20 @@ use clap::error::ErrorKind;
 
 const PROGRAMS: [&str; 2] = ["cadoled", "clusterctl"];
 /// The crates whose messages operators see.
-const CRATES: [&str; 10] =
-    ["cadoled", "client", "clusterctl", "env", "gateway", "meta", "node", "os", "proto", "s3"];
+const CRATES: [&str; 12] = [
+    "backup",
+    "monitor",
+    "cadoled",
+    "client",
+    "clusterctl",
+    "env",
+    "gateway",
+    "meta",
+    "node",
+    "os",
+    "proto",
+    "s3",
+];
 /// Placeholders in messages and pages, each with a valid value.
 const PLACEHOLDERS: [(&str, &str); 6] = [
     ("ID", "1"),
@@ -143,7 +155,7 @@ fn messages_and_pages_name_real_commands() {
 #[test]
 fn certificates_are_issued_as_told() {
     for holder in ["meta/1", "node/3", "tenant/dijon", "gateway/s3-1", "operator/alice"] {
-        let command = os::issue_command(&holder.parse().expect("an identity"));
+        let command = holder.parse::<proto::Identity>().expect("an identity").issue_command();
         let words: Vec<&str> = command.split_whitespace().collect();
         assert!(cadoled::arguments::Arguments::try_parse_from(&words).is_ok(), "{command}");
     }

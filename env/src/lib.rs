@@ -20,6 +20,7 @@ pub mod clock;
 #[cfg(feature = "conformance")]
 pub mod conformance;
 pub mod disk;
+pub mod histogram;
 pub mod kv;
 pub mod lock;
 pub mod net;
@@ -33,6 +34,7 @@ pub use back_off::BackOff;
 pub use buf::AlignedBuf;
 pub use clock::{Clock, Elapsed, Monotonic};
 pub use disk::{Disk, DiskFile, Disks, FileName, Priority, Read, Space, Write};
+pub use histogram::Histogram;
 pub use kv::{Batch, KeyRange, Kv, KvRead, Kvs, MemoryKv, Order, Purpose, Row, Snapshots, Table};
 pub use lock::Lock;
 pub use net::{Connection, Expect, Listener, Net, NetError, RecvStream, SendStream};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail};
-use cadoled::config::{DEFAULT_LOG, Log, parse};
+use cadoled::config::{DEFAULT_LOG, Log, Monitor, parse};
 use os::CredentialPaths;
 use proto::{BucketName, ByteSize, ProfileName, check_address};
 use s3::{Limits, Settings};
@@ -36,6 +36,8 @@ pub(crate) struct Config {
     pub(crate) tls: CredentialPaths,
     #[serde(default)]
     pub(crate) log: Log,
+    #[serde(default)]
+    pub(crate) monitor: Monitor,
 }
 
 fn signature_v2() -> bool {
@@ -112,6 +114,7 @@ impl Config {
             bail!("day_ms is 0: leave it out");
         }
         self.settings()?;
+        self.monitor.check(false)?;
         check_address(&self.listen).context("listen")?;
         if self.metas.is_empty() {
             return Err(anyhow!("metas is empty: name at least one metadata server, host:port"));

@@ -16,9 +16,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use cadoled::daemon::{Signals, init_log, runtime};
+use cadoled::daemon::runtime;
+use cadoled::logging::{complain, init_log};
+use cadoled::monitoring::{Daemon, Monitoring};
 use cadoled::renewals::Renewals;
-use clap::Parser;
+use cadoled::signals::Signals;
+use clap::{CommandFactory, Parser};
 use client::Cluster;
 use os::http::Server;
 use os::{Host, HostOptions};
@@ -39,11 +42,14 @@ const GRACE: Duration = Duration::from_secs(30);
 #[command(name = "cadole-s3", version, about = "Serves the objects of a Cadole cluster over S3.")]
 struct Arguments {
     /// Its configuration file.
-    #[arg(long)]
-    config: PathBuf,
+    #[arg(long, required_unless_present = "manual")]
+    config: Option<PathBuf>,
     /// Check the configuration without starting anything.
     #[arg(long)]
     check: bool,
+    /// Write the man page into this directory.
+    #[arg(long, hide = true, exclusive = true)]
+    manual: Option<PathBuf>,
 }
 
 fn main() -> ExitCode {
@@ -51,17 +57,21 @@ fn main() -> ExitCode {
     match run(&arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // Nothing more can be done when nobody reads it.
-            let _ = writeln!(io::stderr(), "cadole-s3: {}", with_causes(error.as_ref()));
+            complain(&format!("cadole-s3: {}", with_causes(error.as_ref())));
             ExitCode::FAILURE
         }
     }
 }
 
 fn run(arguments: &Arguments) -> anyhow::Result<()> {
+    let Some(file) = &arguments.config else {
+        return Ok(clap_mangen::generate_to(
+            Arguments::command(),
+            arguments.manual.clone().unwrap_or_default(),
+        )?);
+    };
     let runtime = runtime()?;
     let mut renewals = Renewals::new(&runtime)?;
-    let file = &arguments.config;
     let config = Config::read(file)?;
     let credentials = config.tls.credentials()?;
     let Identity::Gateway(name) = credentials.identity().clone() else {
@@ -84,11 +94,14 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
             .await
             .with_context(|| format!("cannot serve {}", config.listen))?;
         let host = Host::start(HostOptions::new(credentials))?;
+        let monitoring = Monitoring::bind(&config.monitor, &host).await?;
         let cluster = Cluster::connect(host.clone(), client::Options::new(config.metas.clone())).await?;
+        let local = cluster.local().clone();
+        monitoring.serve(&host, &local, Daemon::Gateway);
         let gateway = Gateway::new(host.clone(), cluster, sealing, config.settings()?);
-        let service = api::service(gateway, &config)?;
+        let service = api::service(gateway, &config, local)?;
         info!(%name, address = %server.address(), https = config.https.is_some(), "S3 gateway started");
-        let mut signals = Signals::new()?;
+        let mut signals = Signals::ready()?;
         let stop = async {
             tokio::select! {
                 biased;

@@ -5,7 +5,7 @@
 //!
 //! Reading order: [`state`] (the data), [`raft`] (how the servers agree on it), [`server`] (the service for clients and nodes),
 //! [`liveness`], [`rivals`] and [`heal`] (the leader's own decisions), [`plan`], [`pace`] and [`scrub`] (plans and progress of
-//! tasks).
+//! tasks), [`whatif`] (failures that have not happened).
 //!
 //! *Deciding* and *waiting* live apart: [`state`], [`liveness`], [`rivals`], [`heal`], [`plan`], [`pace`] and [`scrub`] neither
 //! wait nor read a clock. [`raft`] and [`server`] make no decisions of their own.
@@ -22,6 +22,7 @@ pub mod scrub;
 pub mod server;
 mod slowness;
 pub mod state;
+pub mod whatif;
 
 pub use options::{Detection, Fullness, Options, RaftTimings, Throttle};
-pub use server::{Server, StartError, Stopped};
+pub use server::{Observer, Server, StartError, Stopped};

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use env::Monotonic;
-use placement::{ClusterMap, Disk, Duty, Health, Node, REASON_BYTES_MAX, disks_in_dark_racks};
+use placement::{ClusterMap, Disk, Duty, Health, Node, REASON_BYTES_MAX, disks_in_outage};
 use proto::limits::NAME_BYTES_MAX;
 use proto::{DiskId, ErrorCode, Failure, GroupId, Incarnation, NodeId, Timestamp, wire};
 use wire::DiskTrouble;
@@ -323,7 +323,7 @@ impl Liveness {
     /// disks that were replaced would add up over the years.
     pub fn outs(&mut self, now: Monotonic, map: &ClusterMap, cluster_time: Timestamp) -> Outs {
         let is_down = |disk: DiskId| map.disk_health(disk) == Health::Down;
-        let (down, up): (Vec<DiskId>, Vec<DiskId>) = map.disks().keys().partition(|disk| is_down(**disk));
+        let down: Vec<DiskId> = map.disks().keys().copied().filter(|disk| is_down(*disk)).collect();
         self.down_since.retain(|disk, _| is_down(*disk));
         for disk in &down {
             self.down_since.entry(*disk).or_insert(now);
@@ -332,7 +332,6 @@ impl Liveness {
         let is_served = |disk: &DiskId| map.disk_duty(*disk) == Duty::InService;
         let (missed, left): (Vec<DiskId>, Vec<DiskId>) =
             down.into_iter().filter(is_used).partition(is_served);
-        let share = (missed.len(), missed.len().saturating_add(up.len()));
         let Detection { out_after, down_after, .. } = self.detection;
         let known_down = |disk: &DiskId| {
             let since =
@@ -346,30 +345,14 @@ impl Liveness {
             seen >= out_after || (seen >= down_after && known_down(disk) >= out_after)
         };
         let out: BTreeSet<DiskId> = missed.into_iter().filter(is_out).collect();
-        let held_back = if out.is_empty() { BTreeSet::new() } else { self.outage(map, share, &out) };
+        let held_back = if out.is_empty() {
+            BTreeSet::new()
+        } else {
+            &out & &disks_in_outage(map, self.detection.out_share_max_percent)
+        };
         let disks = out.difference(&held_back).copied().chain(left.into_iter().filter(is_out)).collect();
         self.outs = Outs { disks, held_back };
         self.outs.clone()
-    }
-
-    /// The disks of `out` that are probably not lost. `down` is the number of disks that are missed now, and `disks` the number
-    /// of all.
-    fn outage(
-        &self,
-        map: &ClusterMap,
-        (down, disks): (usize, usize),
-        out: &BTreeSet<DiskId>,
-    ) -> BTreeSet<DiskId> {
-        let share_max = usize::from(self.detection.out_share_max_percent);
-        if down.saturating_mul(100) > disks.saturating_mul(share_max) {
-            return out.clone();
-        }
-        if share_max >= 100 {
-            return BTreeSet::new();
-        }
-        // A disk that is being emptied does not count as missed, even while slots that came from it wait for a disk next to it.
-        let is_missed = |disk: &Disk| disk.duty == Duty::InService && map.groups_on(disk.id).next().is_some();
-        out.intersection(&disks_in_dark_racks(map, is_missed)).copied().collect()
     }
 
     /// The last result of [`outs`](Self::outs).

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use env::Monotonic;
+use placement::Health;
 use proto::{DiskId, NodeId, TaskId, wire};
 use tracing::warn;
 
@@ -25,6 +26,7 @@ const SLOTS_MIN: u64 = 16;
 #[derive(Clone, Debug, Default)]
 pub struct Pace {
     seen: BTreeMap<u32, Seen>,
+    made_bytes_per_s_max: u64,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -48,6 +50,11 @@ struct Look {
 impl Pace {
     /// Measures the progress of all tasks. `full` disks take no slots.
     pub fn note(&mut self, now: Monotonic, machine: &Machine, reports: &Liveness, full: &BTreeSet<DiskId>) {
+        let map = machine.map();
+        let serving = map.disks().keys().filter(|disk| map.disk_health(**disk) == Health::Up);
+        let made =
+            serving.filter_map(|disk| reports.report(map, *disk)).map(|report| report.made_bytes_per_s);
+        self.made_bytes_per_s_max = self.made_bytes_per_s_max.max(made.fold(0, u64::saturating_add));
         let tasks = machine.tasks();
         self.seen.retain(|task, _| tasks.get(TaskId(*task)).is_some_and(is_active));
         for task in tasks.active() {
@@ -62,6 +69,11 @@ impl Pace {
             }
             seen.stuck = stuck;
         }
+    }
+
+    /// The highest rate at which all disks together have made shards.
+    pub fn made_bytes_per_s_max(&self) -> u64 {
+        self.made_bytes_per_s_max
     }
 
     /// The pace of each task that has been measured for some time.

@@ -64,6 +64,16 @@ impl<E: DaemonEnv> Server<E> {
         self.address.clone()
     }
 
+    /// The revocations that this node knows, and the requests that it has answered.
+    pub fn local(&self) -> &rpc::Local {
+        &self.node.membership.local
+    }
+
+    /// Sets the power that the machine draws. The next heartbeat reports it.
+    pub fn set_power(&self, power: proto::wire::Power) {
+        *self.node.membership.power.lock() = Some(power);
+    }
+
     /// Stops the node: it refuses new requests, lets writes under way end, and closes the disks. Dropping this future
     /// leaves the node half stopped, but no data is lost.
     pub async fn stop(self) {

@@ -380,7 +380,11 @@ fn write_new(path: &Path, bytes: &[u8], mode: u32) -> Result<(), AuthorityError>
 }
 
 /// Writes a file, or replaces it as a whole.
-fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<(), AuthorityError> {
+///
+/// # Errors
+///
+/// When the file cannot be written.
+pub fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<(), AuthorityError> {
     let temporary = write_temporary(path, bytes, mode)?;
     fs::rename(&temporary, path).map_err(|error| io_error(path, error))?;
     sync_directory(path)

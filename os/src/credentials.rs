@@ -77,7 +77,7 @@ pub enum CredentialsError {
     /// The certificate has expired.
     #[error(
         "certificate {path} of {identity} expired on {not_after}; issue a new one with `{}`",
-        issue_command(identity)
+        .identity.issue_command()
     )]
     Expired {
         /// The file of the certificate.
@@ -112,7 +112,7 @@ pub enum CredentialsError {
     /// The key belongs to another certificate.
     #[error(
         "key {key} does not belong to certificate {certificate}; issue both anew with `{}`",
-        issue_command(identity)
+        .identity.issue_command()
     )]
     KeyMismatch {
         /// The key.
@@ -125,7 +125,7 @@ pub enum CredentialsError {
     /// The renewed credentials belong to another holder.
     #[error(
         "certificate {path} is of {found}, and this process is {own}: put the one of {own} there, from `{}`",
-        issue_command(own)
+        .own.issue_command()
     )]
     OtherHolder {
         /// The file of the certificate.
@@ -135,13 +135,6 @@ pub enum CredentialsError {
         /// The identity of this process.
         own: Identity,
     },
-}
-
-/// The command that issues a certificate for `identity`, to be typed on the machine of the authority.
-pub fn issue_command(identity: &Identity) -> String {
-    let identity = identity.to_string();
-    let (role, id) = identity.split_once('/').unwrap_or((&identity, ""));
-    format!("cadoled ca issue --role {role} --id {id}")
 }
 
 /// A certificate with its key, and the authority against which this certificate and those of all peers are checked.

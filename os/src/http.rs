@@ -1,7 +1,7 @@
-//! HTTP on TCP, for gateways: with TLS, or without it on loopback.
+//! HTTP on TCP: with TLS, or without it on loopback.
 //!
-//! The certificate is one that clients trust, and does not belong to the cluster's authority. Its files are checked
-//! each minute, and read again when they have changed, because public certificates are valid for weeks only.
+//! The files of the server's certificate are checked each minute, and read again when they have changed, because public
+//! certificates are valid for weeks only.
 
 use std::future::Future;
 use std::io;
@@ -12,14 +12,15 @@ use std::time::Duration;
 
 use env::Lock;
 use hyper::body::{Body, Incoming};
-use hyper::service::Service;
+use hyper::service::{Service, service_fn};
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::GracefulShutdown;
-use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::WebPkiClientVerifier;
+use rustls::{RootCertStore, ServerConfig};
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -27,7 +28,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tracing::{debug, info, warn};
 
-use crate::{credentials, text};
+use crate::{Credentials, certificate, credentials, text};
 
 /// The most connections at the same time. Further clients wait until a connection has ended.
 const CONNECTIONS_MAX: usize = 10_000;
@@ -56,7 +57,8 @@ impl Server {
     ///
     /// When the address cannot be used, or other machines could reach it without TLS; when the files cannot be used.
     pub async fn bind(address: &str, files: Option<(PathBuf, PathBuf)>) -> io::Result<Self> {
-        let certificate = files.map(|(chain, key)| Certificate::read(chain, key)).transpose()?.map(Arc::new);
+        let certificate =
+            files.map(|(chain, key)| Certificate::read(chain, key, None)).transpose()?.map(Arc::new);
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
         if certificate.is_none() && !address.ip().is_loopback() {
@@ -65,6 +67,33 @@ impl Server {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
         Ok(Self { listener, address, certificate })
+    }
+
+    /// Listens on `address` for holders of the cluster's certificates. Each request of a client that has shown a valid one has it
+    /// as the extension [`crate::Certificate`]; the service must refuse other requests.
+    ///
+    /// Without `files`, the server shows the certificate of the `credentials`, or speaks plain HTTP if the address is on loopback.
+    ///
+    /// # Errors
+    ///
+    /// When the address or the files cannot be used.
+    pub async fn bind_for_members(
+        address: &str,
+        files: Option<(PathBuf, PathBuf)>,
+        credentials: &Credentials,
+    ) -> io::Result<Self> {
+        let listener = TcpListener::bind(address).await?;
+        let (address, own) = (listener.local_addr()?, credentials.paths());
+        let files = files
+            .or_else(|| (!address.ip().is_loopback()).then(|| (own.certificate.clone(), own.key.clone())));
+        let certificate =
+            files.map(|(chain, key)| Certificate::read(chain, key, Some(credentials.roots()))).transpose()?;
+        Ok(Self { listener, address, certificate: certificate.map(Arc::new) })
+    }
+
+    /// Whether the server speaks TLS.
+    pub fn is_https(&self) -> bool {
+        self.certificate.is_some()
     }
 
     /// The address on which the server listens.
@@ -146,7 +175,21 @@ where
         Some(certificate) => {
             let acceptor = TlsAcceptor::from(certificate.current());
             let stream = BufReader::with_capacity(READ_BYTES, stream);
-            requests(timeout(HANDSHAKE, acceptor.accept(stream)).await??, service, watcher).await
+            let stream = timeout(HANDSHAKE, acceptor.accept(stream)).await??;
+            let shown = stream
+                .get_ref()
+                .1
+                .peer_certificates()
+                .and_then(<[_]>::first)
+                .map(certificate::read)
+                .transpose()?;
+            let service = service_fn(move |mut request: Request<Incoming>| {
+                if let Some(shown) = &shown {
+                    request.extensions_mut().insert(shown.clone());
+                }
+                service.call(request)
+            });
+            requests(stream, service, watcher).await
         }
     }
 }
@@ -176,14 +219,16 @@ where
 struct Certificate {
     chain: PathBuf,
     key: PathBuf,
+    /// The authority whose certificates clients may show.
+    clients: Option<Arc<RootCertStore>>,
     current: Lock<(Vec<CertificateDer<'static>>, Arc<ServerConfig>)>,
 }
 
 impl Certificate {
-    fn read(chain: PathBuf, key: PathBuf) -> io::Result<Self> {
+    fn read(chain: PathBuf, key: PathBuf, clients: Option<Arc<RootCertStore>>) -> io::Result<Self> {
         let certificates = read_chain(&chain)?;
-        let config = configure(certificates.clone(), &chain, &key)?;
-        Ok(Self { chain, key, current: Lock::new((certificates, config)) })
+        let config = configure(certificates.clone(), &chain, &key, clients.clone())?;
+        Ok(Self { chain, key, clients, current: Lock::new((certificates, config)) })
     }
 
     fn current(&self) -> Arc<ServerConfig> {
@@ -213,7 +258,7 @@ impl Certificate {
         if certificates == self.current.lock().0 {
             return Ok(false);
         }
-        let config = configure(certificates.clone(), &self.chain, &self.key)?;
+        let config = configure(certificates.clone(), &self.chain, &self.key, self.clients.clone())?;
         *self.current.lock() = (certificates, config);
         Ok(true)
     }
@@ -233,14 +278,24 @@ fn configure(
     certificates: Vec<CertificateDer<'static>>,
     chain: &Path,
     key: &Path,
+    clients: Option<Arc<RootCertStore>>,
 ) -> io::Result<Arc<ServerConfig>> {
     let pem = text::read_pem(key).map_err(|error| of_file(key, &error))?;
     let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())
         .map_err(|error| of_file(key, &format!("it holds no private key ({error})")))?;
-    let mut config = ServerConfig::builder_with_provider(credentials::https_provider())
+    let provider = credentials::https_provider();
+    let verifier = match clients {
+        // A client without a certificate gets a sentence from the service, which says more than an alert of TLS.
+        Some(roots) => WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
+            .allow_unauthenticated()
+            .build()
+            .map_err(io::Error::other)?,
+        None => WebPkiClientVerifier::no_client_auth(),
+    };
+    let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
-        .with_no_client_auth()
+        .with_client_cert_verifier(verifier)
         .with_single_cert(certificates, key)
         .map_err(|error| of_file(chain, &format!("it and its key cannot be used together ({error})")))?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];

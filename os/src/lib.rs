@@ -18,7 +18,7 @@
 //! | `aws-lc` | a second cryptographic library: faster on some processors |
 //! | `disks`, `kv`, `daemon` | disks for shards; key-value stores; a `Host` that has both |
 //! | `authority` | the cluster's certificate authority |
-//! | `http` | HTTP for gateways |
+//! | `http` | HTTP for gateways, metrics and the status page |
 
 // Only this crate touches the machine: the bans of clippy.toml refer all other crates to it.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -37,6 +37,8 @@ pub mod disk;
 mod fatal;
 #[cfg(any(feature = "disks", feature = "kv"))]
 mod flush;
+#[cfg(any(feature = "disks", feature = "kv"))]
+pub mod flush_times;
 #[cfg(feature = "net")]
 mod host;
 #[cfg(feature = "http")]
@@ -51,6 +53,8 @@ mod locked;
 mod memory;
 #[cfg(feature = "net")]
 pub mod net;
+#[cfg(feature = "daemon")]
+pub mod power;
 #[cfg(feature = "net")]
 mod renewal;
 pub mod rng;
@@ -68,6 +72,6 @@ mod volumes;
 #[cfg(feature = "net")]
 pub use certificate::Certificate;
 #[cfg(feature = "net")]
-pub use credentials::{CredentialPaths, Credentials, CredentialsError, issue_command};
+pub use credentials::{CredentialPaths, Credentials, CredentialsError};
 #[cfg(feature = "net")]
 pub use host::{Host, HostOptions, StartError};

@@ -7,7 +7,7 @@ use proto::Timestamp;
 use proto::limits::CERTIFICATE_WARNING_MS;
 use tracing::{error, info, warn};
 
-use crate::credentials::{Credentials, CredentialsError, issue_command};
+use crate::credentials::{Credentials, CredentialsError};
 use crate::net::{OsNet, WeakNet};
 
 /// Time between two checks of the files and of the certificate's remaining validity.
@@ -58,7 +58,7 @@ fn remind(reminder: &mut Reminder, now: Timestamp, credentials: &Credentials) {
     if !reminder.is_due(now, not_after) {
         return;
     }
-    let issue = issue_command(identity);
+    let issue = identity.issue_command();
     if now > not_after {
         error!(%identity, %not_after, issue, "the certificate has ended: peers refuse new connections; put a new one in its place");
     } else {

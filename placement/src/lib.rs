@@ -80,7 +80,7 @@ pub use map::ClusterMap;
 pub use moves::{
     Legalize, Move, RelocateError, apply_move, legalize, legalize_except, relocate, relocate_except,
 };
-pub use outage::disks_in_dark_racks;
+pub use outage::{disks_in_dark_racks, disks_in_outage};
 pub use profile::{Profile, ProfileSettings, SmallObjects};
 pub use reach::to_placement;
 pub use rebalance::{Goal, PerDisk, Plan, PlannedMove, Rebalance, Room, Stuck, StuckBy};

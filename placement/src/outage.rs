@@ -17,6 +17,27 @@ struct Rack {
     disks: BTreeSet<DiskId>,
 }
 
+/// The disks that are down, and probably not lost. These are all missed disks while they are more than `share_max_percent` of
+/// the disks, and otherwise those of dark racks. With 100 percent there are none.
+///
+/// A disk is missed if it is down, in service, and has slots.
+pub fn disks_in_outage(map: &ClusterMap, share_max_percent: u8) -> BTreeSet<DiskId> {
+    let is_missed = |disk: &Disk| disk.duty == Duty::InService && map.groups_on(disk.id).next().is_some();
+    let (down, up): (Vec<&Disk>, Vec<&Disk>) =
+        map.disks().values().partition(|disk| map.disk_health(disk.id) == Health::Down);
+    let missed: BTreeSet<DiskId> =
+        down.into_iter().filter(|disk| is_missed(disk)).map(|disk| disk.id).collect();
+    if missed.len().saturating_mul(100)
+        > missed.len().saturating_add(up.len()).saturating_mul(share_max_percent.into())
+    {
+        missed
+    } else if share_max_percent >= 100 {
+        BTreeSet::new()
+    } else {
+        disks_in_dark_racks(map, is_missed)
+    }
+}
+
 /// The disks that are down together with their whole rack. No disk of such a rack is up, and its missed disks are on at least two
 /// nodes. If only one node is missed, that node has failed, and not the rack.
 pub fn disks_in_dark_racks(map: &ClusterMap, is_missed: impl Fn(&Disk) -> bool) -> BTreeSet<DiskId> {

@@ -183,10 +183,10 @@ calls! {
 
     Bootstrap -> BootstrapReply, "bootstrap", Meta, nobody, [Operator];
     CreateTenant -> CreateTenantReply, "create-tenant", Meta, nobody, [Operator];
-    ListTenants -> ListTenantsReply, "list-tenants", Meta, nobody, [Viewer, Operator];
+    ListTenants -> ListTenantsReply, "list-tenants", Meta, nobody, [Viewer, Operator, Meta];
     CreateProfile -> CreateProfileReply, "create-profile", Meta, nobody, [Operator];
     GetMap -> GetMapReply, "get-map", Meta, nobody, [Viewer, Operator];
-    GetStatus -> GetStatusReply, "get-status", Meta, nobody, [Viewer, Operator];
+    GetStatus -> GetStatusReply, "get-status", Meta, nobody, [Viewer, Operator, Meta];
     AddMember -> AddMemberReply, "add-member", Meta, nobody, [Operator];
     RemoveMember -> RemoveMemberReply, "remove-member", Meta, nobody, [Operator];
     TransferLeader -> TransferLeaderReply, "transfer-leader", Meta, nobody, [Operator];
@@ -216,6 +216,12 @@ calls! {
     ConfirmDrops -> ConfirmDropsReply, "confirm-drops", Meta, nobody, [Node];
     Witness -> WitnessReply, "witness", Meta, nobody, [Meta];
     WitnessDisks -> WitnessDisksReply, "witness-disks", Shard, nobody, [Meta];
+
+    // A metadata server has all these data itself, so the timer of backups needs no operator's certificate.
+    BeginBackup -> BeginBackupReply, "begin-backup", Meta, nobody, [Operator, Meta];
+    ReadBackup -> ReadBackupReply, "read-backup", Meta, nobody, [Operator, Meta];
+    NoteBackup -> NoteBackupReply, "note-backup", Meta, nobody, [Operator, Meta];
+    WhatIf -> WhatIfReply, "what-if", Meta, nobody, [Viewer, Operator];
 
     RaftVote -> RaftVoteReply, "raft-vote", Meta, nobody, [Meta];
     RaftAppend -> RaftAppendReply, "raft-append", Meta, nobody, [Meta];

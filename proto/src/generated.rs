@@ -898,6 +898,87 @@ impl DiskTrouble {
         }
     }
 }
+/// One row of the state, from level 2 on. The status has it, too.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Upkeep {
+    /// Cluster time at which the newest backup was complete; 0 for never.
+    #[prost(uint64, tag = "1")]
+    pub backup_ms: u64,
+    /// Cluster time at which a drill last proved a restore; 0 for never.
+    #[prost(uint64, tag = "2")]
+    pub drill_ms: u64,
+    /// One sample a day, the oldest first.
+    #[prost(message, repeated, tag = "3")]
+    pub usage: ::prost::alloc::vec::Vec<UsageSample>,
+    /// The last restore or recovery.
+    #[prost(message, optional, tag = "4")]
+    pub restoration: ::core::option::Option<Restoration>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UsageSample {
+    #[prost(uint64, tag = "1")]
+    pub time_ms: u64,
+    /// Bytes of all slots, parity included.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Restoration {
+    /// Cluster time of the restored state. Changes after it were lost.
+    #[prost(uint64, tag = "1")]
+    pub state_ms: u64,
+    /// Until this time, shards that were written after `state_ms` are not dropped as orphans.
+    #[prost(uint64, tag = "2")]
+    pub orphans_kept_until_ms: u64,
+}
+/// Records that a backup is stored, or that a drill has passed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NoteBackup {
+    #[prost(bool, tag = "1")]
+    pub is_drill: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NoteBackupReply {}
+/// The electrical power that the machine of a storage node draws.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Power {
+    #[prost(uint32, tag = "1")]
+    pub milliwatts: u32,
+    #[prost(enumeration = "PowerSource", tag = "2")]
+    pub source: i32,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum PowerSource {
+    /// Computed from the node's configuration.
+    Model = 0,
+    /// Processors and memory are measured, and the rest is modelled.
+    Rapl = 1,
+    /// A meter measures the whole machine.
+    Meter = 2,
+}
+impl PowerSource {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Model => "POWER_SOURCE_MODEL",
+            Self::Rapl => "POWER_SOURCE_RAPL",
+            Self::Meter => "POWER_SOURCE_METER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "POWER_SOURCE_MODEL" => Some(Self::Model),
+            "POWER_SOURCE_RAPL" => Some(Self::Rapl),
+            "POWER_SOURCE_METER" => Some(Self::Meter),
+            _ => None,
+        }
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterInfo {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1870,6 +1951,8 @@ pub struct Heartbeat {
     pub waits_for_disks: bool,
     #[prost(message, repeated, tag = "8")]
     pub volumes: ::prost::alloc::vec::Vec<Volume>,
+    #[prost(message, optional, tag = "9")]
+    pub power: ::core::option::Option<Power>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HeartbeatReply {
@@ -2077,7 +2160,7 @@ pub struct ListGroupExtentsReply {
     #[prost(bool, tag = "2")]
     pub more: bool,
     /// Cluster time of the state that answered: whatever is committed later is committed at this time or after. Unlike the
-    /// time in the frame, no clock of a server is part of it.
+    /// time in the frame, no clock of a server is part of it. For some days after a restore, it is the time of the restored state.
     #[prost(uint64, tag = "3")]
     pub cluster_time_ms: u64,
 }
@@ -2309,6 +2392,14 @@ pub struct GetStatusReply {
     /// Absent before the cluster has reached level 2.
     #[prost(message, optional, tag = "30")]
     pub protection: ::core::option::Option<ProtectionStatus>,
+    #[prost(message, optional, tag = "31")]
+    pub upkeep: ::core::option::Option<Upkeep>,
+    /// The highest rate at which all disks together have made shards since this leader was elected.
+    #[prost(uint64, tag = "32")]
+    pub made_bytes_per_s_max: u64,
+    /// Bytes of slots on disks that are down, and that no other disk has taken yet.
+    #[prost(uint64, tag = "33")]
+    pub bytes_away: u64,
 }
 /// Percent of a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2359,6 +2450,9 @@ pub struct NodeStatus {
     /// Another daemon speaks for this node, and is not let in.
     #[prost(message, optional, tag = "5")]
     pub rival: ::core::option::Option<Rival>,
+    /// Absent when the node does not tell.
+    #[prost(message, optional, tag = "6")]
+    pub power: ::core::option::Option<Power>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Rival {
@@ -3509,382 +3603,6 @@ pub struct RaftHandOverReply {}
 pub struct RaftJoin {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaftJoinReply {}
-/// First frame each way on the first stream of a connection: who speaks which versions.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Hello {
-    /// Levels that the sender knows, from the oldest peer that it accepts; both inclusive. A daemon of a cluster accepts no
-    /// daemon below the cluster's level, and every client.
-    #[prost(uint32, tag = "1")]
-    pub version_min: u32,
-    #[prost(uint32, tag = "2")]
-    pub version_max: u32,
-    /// Name and version of the software, for logs.
-    #[prost(string, tag = "3")]
-    pub software: ::prost::alloc::string::String,
-    /// 16 bytes, or empty when the sender does not know its cluster yet.
-    #[prost(bytes = "bytes", tag = "4")]
-    pub cluster_id: ::prost::bytes::Bytes,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Request {
-    /// How long the caller waits, from now. 0 is refused.
-    #[prost(uint64, tag = "1")]
-    pub timeout_ms: u64,
-    /// Chosen by the caller; the same in the logs of both sides.
-    #[prost(fixed64, tag = "2")]
-    pub trace_id: u64,
-    /// Raw bytes that follow this header.
-    #[prost(uint64, tag = "3")]
-    pub payload_bytes: u64,
-    #[prost(
-        oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151"
-    )]
-    pub call: ::core::option::Option<request::Call>,
-}
-/// Nested message and enum types in `Request`.
-pub mod request {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Call {
-        /// Shard service: served by storage nodes.
-        #[prost(message, tag = "20")]
-        WriteShard(super::WriteShard),
-        #[prost(message, tag = "21")]
-        ReadShard(super::ReadShard),
-        #[prost(message, tag = "23")]
-        ListShards(super::ListShards),
-        #[prost(message, tag = "24")]
-        NodeInfo(super::NodeInfo),
-        #[prost(message, tag = "25")]
-        DoubtShard(super::DoubtShard),
-        /// Metadata service, for tenants and S3 gateways.
-        #[prost(message, tag = "40")]
-        ClusterInfo(super::ClusterInfo),
-        #[prost(message, tag = "41")]
-        OpenPut(super::OpenPut),
-        #[prost(message, tag = "42")]
-        CommitObject(super::CommitObject),
-        #[prost(message, tag = "43")]
-        GetObject(super::GetObject),
-        #[prost(message, tag = "44")]
-        DeleteObject(super::DeleteObject),
-        #[prost(message, tag = "45")]
-        ListObjects(super::ListObjects),
-        #[prost(message, tag = "46")]
-        CreateBucket(super::CreateBucket),
-        #[prost(message, tag = "47")]
-        ListBuckets(super::ListBuckets),
-        #[prost(message, tag = "48")]
-        GetPlacement(super::GetPlacement),
-        #[prost(message, tag = "49")]
-        DeleteBucket(super::DeleteBucket),
-        #[prost(message, tag = "50")]
-        DeleteObjects(super::DeleteObjects),
-        #[prost(message, tag = "51")]
-        GetAccessKey(super::GetAccessKey),
-        #[prost(message, tag = "52")]
-        CreateUpload(super::CreateUpload),
-        #[prost(message, tag = "53")]
-        CompleteUpload(super::CompleteUpload),
-        #[prost(message, tag = "54")]
-        AbortUpload(super::AbortUpload),
-        #[prost(message, tag = "55")]
-        ListUploads(super::ListUploads),
-        #[prost(message, tag = "56")]
-        ListParts(super::ListParts),
-        #[prost(message, tag = "57")]
-        CopyObject(super::CopyObject),
-        #[prost(message, tag = "58")]
-        ListVersions(super::ListVersions),
-        #[prost(message, tag = "59")]
-        SetBucket(super::SetBucket),
-        #[prost(message, tag = "121")]
-        SetObjectTags(super::SetObjectTags),
-        /// Metadata service, for storage nodes.
-        #[prost(message, tag = "60")]
-        RegisterNode(super::RegisterNode),
-        #[prost(message, tag = "61")]
-        Heartbeat(super::Heartbeat),
-        #[prost(message, tag = "62")]
-        GetNodeMap(super::GetNodeMap),
-        #[prost(message, tag = "63")]
-        TakeWork(super::TakeWork),
-        #[prost(message, tag = "64")]
-        ReportWork(super::ReportWork),
-        #[prost(message, tag = "65")]
-        ListGroupExtents(super::ListGroupExtents),
-        /// Metadata service, for operators.
-        #[prost(message, tag = "80")]
-        Bootstrap(super::Bootstrap),
-        #[prost(message, tag = "81")]
-        CreateTenant(super::CreateTenant),
-        #[prost(message, tag = "82")]
-        ListTenants(super::ListTenants),
-        #[prost(message, tag = "83")]
-        CreateProfile(super::CreateProfile),
-        #[prost(message, tag = "84")]
-        GetMap(super::GetMap),
-        #[prost(message, tag = "85")]
-        GetStatus(super::GetStatus),
-        #[prost(message, tag = "86")]
-        AddMember(super::AddMember),
-        #[prost(message, tag = "87")]
-        RemoveMember(super::RemoveMember),
-        #[prost(message, tag = "88")]
-        TransferLeader(super::TransferLeader),
-        #[prost(message, tag = "89")]
-        BeginTask(super::BeginTask),
-        #[prost(message, tag = "90")]
-        ListTasks(super::ListTasks),
-        #[prost(message, tag = "91")]
-        SetTask(super::SetTask),
-        #[prost(message, tag = "92")]
-        Undrain(super::Undrain),
-        #[prost(message, tag = "93")]
-        ForgetNode(super::ForgetNode),
-        #[prost(message, tag = "94")]
-        CanStop(super::CanStop),
-        #[prost(message, tag = "95")]
-        GetUpgrade(super::GetUpgrade),
-        #[prost(message, tag = "96")]
-        FinalizeUpgrade(super::FinalizeUpgrade),
-        #[prost(message, tag = "97")]
-        DeleteTenant(super::DeleteTenant),
-        #[prost(message, tag = "98")]
-        AddAccessKey(super::AddAccessKey),
-        #[prost(message, tag = "99")]
-        DeleteAccessKey(super::DeleteAccessKey),
-        #[prost(message, tag = "120")]
-        ListAccessKeys(super::ListAccessKeys),
-        #[prost(message, tag = "122")]
-        SetTenant(super::SetTenant),
-        #[prost(message, tag = "123")]
-        GetCorsRules(super::GetCorsRules),
-        /// Among metadata servers.
-        #[prost(message, tag = "100")]
-        RaftVote(super::RaftVote),
-        #[prost(message, tag = "101")]
-        RaftAppend(super::RaftAppend),
-        #[prost(message, tag = "102")]
-        RaftSnapshot(super::RaftSnapshot),
-        #[prost(message, tag = "103")]
-        RaftHandOver(super::RaftHandOver),
-        #[prost(message, tag = "104")]
-        RaftJoin(super::RaftJoin),
-        /// Protection of stored data.
-        #[prost(message, tag = "140")]
-        SetLock(super::SetLock),
-        #[prost(message, tag = "141")]
-        SetBucketLock(super::SetBucketLock),
-        #[prost(message, tag = "142")]
-        FindDeleted(super::FindDeleted),
-        #[prost(message, tag = "143")]
-        Undelete(super::Undelete),
-        #[prost(message, tag = "144")]
-        Witness(super::Witness),
-        #[prost(message, tag = "145")]
-        WitnessDisks(super::WitnessDisks),
-        #[prost(message, tag = "146")]
-        SignChange(super::SignChange),
-        #[prost(message, tag = "147")]
-        ListChanges(super::ListChanges),
-        #[prost(message, tag = "148")]
-        RejectChange(super::RejectChange),
-        #[prost(message, tag = "149")]
-        ListAudit(super::ListAudit),
-        #[prost(message, tag = "150")]
-        NoteCalls(super::NoteCalls),
-        #[prost(message, tag = "151")]
-        ConfirmDrops(super::ConfirmDrops),
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Response {
-    /// Raw bytes that follow this header.
-    #[prost(uint64, tag = "1")]
-    pub payload_bytes: u64,
-    /// Cluster time of the answering metadata server, milliseconds since 1970; 0 from storage nodes.
-    #[prost(uint64, tag = "2")]
-    pub cluster_time_ms: u64,
-    /// Another number than before: `ClusterInfo` has other servers or revocations. 0 where that is unknown.
-    #[prost(uint64, tag = "3")]
-    pub members_version: u64,
-    #[prost(
-        oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151"
-    )]
-    pub result: ::core::option::Option<response::Result>,
-}
-/// Nested message and enum types in `Response`.
-pub mod response {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Result {
-        #[prost(message, tag = "10")]
-        Failure(super::Failure),
-        #[prost(message, tag = "20")]
-        WriteShard(super::WriteShardReply),
-        #[prost(message, tag = "21")]
-        ReadShard(super::ReadShardReply),
-        #[prost(message, tag = "23")]
-        ListShards(super::ListShardsReply),
-        #[prost(message, tag = "24")]
-        NodeInfo(super::NodeInfoReply),
-        #[prost(message, tag = "25")]
-        DoubtShard(super::DoubtShardReply),
-        #[prost(message, tag = "40")]
-        ClusterInfo(super::ClusterInfoReply),
-        #[prost(message, tag = "41")]
-        OpenPut(super::OpenPutReply),
-        #[prost(message, tag = "42")]
-        CommitObject(super::CommitObjectReply),
-        #[prost(message, tag = "43")]
-        GetObject(super::GetObjectReply),
-        #[prost(message, tag = "44")]
-        DeleteObject(super::DeleteObjectReply),
-        #[prost(message, tag = "45")]
-        ListObjects(super::ListObjectsReply),
-        #[prost(message, tag = "46")]
-        CreateBucket(super::CreateBucketReply),
-        #[prost(message, tag = "47")]
-        ListBuckets(super::ListBucketsReply),
-        #[prost(message, tag = "48")]
-        GetPlacement(super::GetPlacementReply),
-        #[prost(message, tag = "49")]
-        DeleteBucket(super::DeleteBucketReply),
-        #[prost(message, tag = "50")]
-        DeleteObjects(super::DeleteObjectsReply),
-        #[prost(message, tag = "51")]
-        GetAccessKey(super::GetAccessKeyReply),
-        #[prost(message, tag = "52")]
-        CreateUpload(super::CreateUploadReply),
-        #[prost(message, tag = "53")]
-        CompleteUpload(super::CompleteUploadReply),
-        #[prost(message, tag = "54")]
-        AbortUpload(super::AbortUploadReply),
-        #[prost(message, tag = "55")]
-        ListUploads(super::ListUploadsReply),
-        #[prost(message, tag = "56")]
-        ListParts(super::ListPartsReply),
-        #[prost(message, tag = "57")]
-        CopyObject(super::CopyObjectReply),
-        #[prost(message, tag = "58")]
-        ListVersions(super::ListVersionsReply),
-        #[prost(message, tag = "59")]
-        SetBucket(super::SetBucketReply),
-        #[prost(message, tag = "121")]
-        SetObjectTags(super::SetObjectTagsReply),
-        #[prost(message, tag = "60")]
-        RegisterNode(super::RegisterNodeReply),
-        #[prost(message, tag = "61")]
-        Heartbeat(super::HeartbeatReply),
-        #[prost(message, tag = "62")]
-        GetNodeMap(super::GetNodeMapReply),
-        #[prost(message, tag = "63")]
-        TakeWork(super::TakeWorkReply),
-        #[prost(message, tag = "64")]
-        ReportWork(super::ReportWorkReply),
-        #[prost(message, tag = "65")]
-        ListGroupExtents(super::ListGroupExtentsReply),
-        #[prost(message, tag = "80")]
-        Bootstrap(super::BootstrapReply),
-        #[prost(message, tag = "81")]
-        CreateTenant(super::CreateTenantReply),
-        #[prost(message, tag = "82")]
-        ListTenants(super::ListTenantsReply),
-        #[prost(message, tag = "83")]
-        CreateProfile(super::CreateProfileReply),
-        #[prost(message, tag = "84")]
-        GetMap(super::GetMapReply),
-        #[prost(message, tag = "85")]
-        GetStatus(super::GetStatusReply),
-        #[prost(message, tag = "86")]
-        AddMember(super::AddMemberReply),
-        #[prost(message, tag = "87")]
-        RemoveMember(super::RemoveMemberReply),
-        #[prost(message, tag = "88")]
-        TransferLeader(super::TransferLeaderReply),
-        #[prost(message, tag = "89")]
-        BeginTask(super::BeginTaskReply),
-        #[prost(message, tag = "90")]
-        ListTasks(super::ListTasksReply),
-        #[prost(message, tag = "91")]
-        SetTask(super::SetTaskReply),
-        #[prost(message, tag = "92")]
-        Undrain(super::UndrainReply),
-        #[prost(message, tag = "93")]
-        ForgetNode(super::ForgetNodeReply),
-        #[prost(message, tag = "94")]
-        CanStop(super::CanStopReply),
-        #[prost(message, tag = "95")]
-        GetUpgrade(super::GetUpgradeReply),
-        #[prost(message, tag = "96")]
-        FinalizeUpgrade(super::FinalizeUpgradeReply),
-        #[prost(message, tag = "97")]
-        DeleteTenant(super::DeleteTenantReply),
-        #[prost(message, tag = "98")]
-        AddAccessKey(super::AddAccessKeyReply),
-        #[prost(message, tag = "99")]
-        DeleteAccessKey(super::DeleteAccessKeyReply),
-        #[prost(message, tag = "120")]
-        ListAccessKeys(super::ListAccessKeysReply),
-        #[prost(message, tag = "122")]
-        SetTenant(super::SetTenantReply),
-        #[prost(message, tag = "123")]
-        GetCorsRules(super::GetCorsRulesReply),
-        #[prost(message, tag = "100")]
-        RaftVote(super::RaftVoteReply),
-        #[prost(message, tag = "101")]
-        RaftAppend(super::RaftAppendReply),
-        #[prost(message, tag = "102")]
-        RaftSnapshot(super::RaftSnapshotReply),
-        #[prost(message, tag = "103")]
-        RaftHandOver(super::RaftHandOverReply),
-        #[prost(message, tag = "104")]
-        RaftJoin(super::RaftJoinReply),
-        #[prost(message, tag = "140")]
-        SetLock(super::SetLockReply),
-        #[prost(message, tag = "141")]
-        SetBucketLock(super::SetBucketLockReply),
-        #[prost(message, tag = "142")]
-        FindDeleted(super::FindDeletedReply),
-        #[prost(message, tag = "143")]
-        Undelete(super::UndeleteReply),
-        #[prost(message, tag = "144")]
-        Witness(super::WitnessReply),
-        #[prost(message, tag = "145")]
-        WitnessDisks(super::WitnessDisksReply),
-        #[prost(message, tag = "146")]
-        SignChange(super::SignChangeReply),
-        #[prost(message, tag = "147")]
-        ListChanges(super::ListChangesReply),
-        #[prost(message, tag = "148")]
-        RejectChange(super::RejectChangeReply),
-        #[prost(message, tag = "149")]
-        ListAudit(super::ListAuditReply),
-        #[prost(message, tag = "150")]
-        NoteCalls(super::NoteCallsReply),
-        #[prost(message, tag = "151")]
-        ConfirmDrops(super::ConfirmDropsReply),
-    }
-}
-/// Why a request was refused or failed. `code` is one of `proto::ErrorCode`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Failure {
-    #[prost(uint32, tag = "1")]
-    pub code: u32,
-    /// For users: the failure and its place.
-    #[prost(string, tag = "2")]
-    pub message: ::prost::alloc::string::String,
-    /// With NOT_LEADER: where the leader is, if known.
-    #[prost(uint64, tag = "3")]
-    pub leader_id: u64,
-    #[prost(string, tag = "4")]
-    pub leader_address: ::prost::alloc::string::String,
-    /// With STALE_EPOCH: the epoch that the answering side knows. With STALE_NODE: the incarnation that is registered, when the
-    /// caller may take its place with a later one; else 0.
-    #[prost(uint64, tag = "5")]
-    pub epoch: u64,
-}
 /// One entry of the Raft log.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Command {
@@ -3902,7 +3620,7 @@ pub struct Command {
     pub caller: ::core::option::Option<Holder>,
     #[prost(
         oneof = "command::Action",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56"
     )]
     pub action: ::core::option::Option<command::Action>,
 }
@@ -4004,6 +3722,8 @@ pub mod command {
         RemoveMember(super::RemoveMember),
         #[prost(message, tag = "55")]
         NoteCalls(super::NoteCalls),
+        #[prost(message, tag = "56")]
+        NoteBackup(super::NoteBackup),
     }
 }
 /// What every version can read of a `Command`.
@@ -4513,4 +4233,553 @@ pub struct Witnessed {
     pub time_ms: u64,
     #[prost(message, repeated, tag = "2")]
     pub testimonies: ::prost::alloc::vec::Vec<Testimony>,
+}
+/// Fixes the state that a backup will have. A full backup that is still being read from this server ends.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginBackup {
+    /// The last entry of the previous backup. The new backup is incremental if the log still has all later entries. 0 asks for a
+    /// full backup.
+    #[prost(uint64, tag = "1")]
+    pub after_index: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginBackupReply {
+    #[prost(message, optional, tag = "1")]
+    pub head: ::core::option::Option<BackupHead>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupHead {
+    /// The backup has the entries of the log behind this one; with 0 it has all rows of the state instead.
+    #[prost(uint64, tag = "1")]
+    pub after_index: u64,
+    /// The last entry that the backup covers.
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    /// Cluster time at which the backup began.
+    #[prost(uint64, tag = "3")]
+    pub time_ms: u64,
+    /// The counters after the entry `index`. A restore must arrive at the same ones.
+    #[prost(message, optional, tag = "4")]
+    pub totals: ::core::option::Option<Totals>,
+}
+/// Asks for the next page, at the server that has answered `BeginBackup`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadBackup {
+    /// As in `BackupHead`.
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// Of an incremental backup: the page begins behind this entry.
+    #[prost(uint64, tag = "2")]
+    pub after_index: u64,
+    /// Of a full backup: the page begins behind this row, or with the first row if the table is empty.
+    #[prost(string, tag = "3")]
+    pub after_table: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub after_key: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadBackupReply {
+    /// Empty behind the last page.
+    #[prost(message, optional, tag = "1")]
+    pub page: ::core::option::Option<BackupPage>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupPage {
+    #[prost(message, repeated, tag = "1")]
+    pub rows: ::prost::alloc::vec::Vec<SnapshotRow>,
+    #[prost(message, repeated, tag = "2")]
+    pub entries: ::prost::alloc::vec::Vec<Entry>,
+}
+/// A file has a head, pages and an end, in this order.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupFrame {
+    #[prost(oneof = "backup_frame::Content", tags = "1, 2, 3")]
+    pub content: ::core::option::Option<backup_frame::Content>,
+}
+/// Nested message and enum types in `BackupFrame`.
+pub mod backup_frame {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Content {
+        #[prost(message, tag = "1")]
+        Head(super::BackupHead),
+        #[prost(message, tag = "2")]
+        Page(super::BackupPage),
+        /// Zeros that make the file too long to be stored in the metadata.
+        #[prost(bytes, tag = "3")]
+        End(::prost::bytes::Bytes),
+    }
+}
+/// The new nodes come first, without data. Then the failures strike, all at once. Changes nothing.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WhatIf {
+    #[prost(uint32, repeated, tag = "1")]
+    pub failed_disks: ::prost::alloc::vec::Vec<u32>,
+    #[prost(uint32, repeated, tag = "2")]
+    pub failed_nodes: ::prost::alloc::vec::Vec<u32>,
+    /// RACK, or SITE/RACK where several sites have a rack of this name.
+    #[prost(string, repeated, tag = "3")]
+    pub failed_racks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub failed_sites: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "5")]
+    pub new_nodes: ::prost::alloc::vec::Vec<NewNode>,
+}
+/// Empty fields are those of the newest node; the rack is then the one with the least capacity.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NewNode {
+    #[prost(string, tag = "1")]
+    pub rack: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub disks: u32,
+    #[prost(uint64, tag = "3")]
+    pub disk_bytes: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WhatIfReply {
+    /// The disks that would fail, by id.
+    #[prost(uint32, repeated, tag = "1")]
+    pub failed_disks: ::prost::alloc::vec::Vec<u32>,
+    /// With all fields filled in.
+    #[prost(message, repeated, tag = "2")]
+    pub new_nodes: ::prost::alloc::vec::Vec<NewNode>,
+    /// Groups with data that could not be read, and the bytes of their objects.
+    #[prost(message, optional, tag = "3")]
+    pub unreadable: ::core::option::Option<Amount>,
+    /// Readable groups with data that would miss shards.
+    #[prost(message, optional, tag = "4")]
+    pub degraded: ::core::option::Option<Amount>,
+    /// Those of them for which the other disks have no legal place.
+    #[prost(message, optional, tag = "5")]
+    pub below_policy: ::core::option::Option<Amount>,
+    /// The further failures that all readable data would tolerate; absent without such data.
+    #[prost(message, optional, tag = "6")]
+    pub tolerance: ::core::option::Option<Tolerance>,
+    /// Profiles under which nothing could be written.
+    #[prost(string, repeated, tag = "7")]
+    pub unwritable_profiles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Bytes of the shards that would be reconstructed.
+    #[prost(uint64, tag = "8")]
+    pub repair_bytes: u64,
+    /// Why the repair could not end; empty if it could.
+    #[prost(string, tag = "9")]
+    pub shortage: ::prost::alloc::string::String,
+    /// The cluster would take the failures for an outage, and repair only what an operator drains.
+    #[prost(bool, tag = "10")]
+    pub is_outage: bool,
+    /// Bytes that a rebalance would move onto the new nodes.
+    #[prost(uint64, tag = "11")]
+    pub rebalance_bytes: u64,
+    /// The fullest disk after the repair, in thousandths of its size; 0 if the repair could not end.
+    #[prost(uint32, tag = "12")]
+    pub fullest_permille: u32,
+    /// The disks that would be left: their size, and the bytes on them after the repair.
+    #[prost(uint64, tag = "13")]
+    pub capacity_bytes: u64,
+    #[prost(uint64, tag = "14")]
+    pub used_bytes: u64,
+    /// The limits for all nodes that would be left, and for all new nodes; 0 for none.
+    #[prost(uint64, tag = "15")]
+    pub repair_limit_bytes_per_s: u64,
+    #[prost(uint64, tag = "16")]
+    pub rebalance_limit_bytes_per_s: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Amount {
+    #[prost(uint64, tag = "1")]
+    pub groups: u64,
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
+}
+/// First frame each way on the first stream of a connection: who speaks which versions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Hello {
+    /// Levels that the sender knows, from the oldest peer that it accepts; both inclusive. A daemon of a cluster accepts no
+    /// daemon below the cluster's level, and every client.
+    #[prost(uint32, tag = "1")]
+    pub version_min: u32,
+    #[prost(uint32, tag = "2")]
+    pub version_max: u32,
+    /// Name and version of the software, for logs.
+    #[prost(string, tag = "3")]
+    pub software: ::prost::alloc::string::String,
+    /// 16 bytes, or empty when the sender does not know its cluster yet.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub cluster_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Request {
+    /// How long the caller waits, from now. 0 is refused.
+    #[prost(uint64, tag = "1")]
+    pub timeout_ms: u64,
+    /// Chosen by the caller; the same in the logs of both sides.
+    #[prost(fixed64, tag = "2")]
+    pub trace_id: u64,
+    /// Raw bytes that follow this header.
+    #[prost(uint64, tag = "3")]
+    pub payload_bytes: u64,
+    #[prost(
+        oneof = "request::Call",
+        tags = "20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 160, 161, 162, 163"
+    )]
+    pub call: ::core::option::Option<request::Call>,
+}
+/// Nested message and enum types in `Request`.
+pub mod request {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Call {
+        /// Shard service: served by storage nodes.
+        #[prost(message, tag = "20")]
+        WriteShard(super::WriteShard),
+        #[prost(message, tag = "21")]
+        ReadShard(super::ReadShard),
+        #[prost(message, tag = "23")]
+        ListShards(super::ListShards),
+        #[prost(message, tag = "24")]
+        NodeInfo(super::NodeInfo),
+        #[prost(message, tag = "25")]
+        DoubtShard(super::DoubtShard),
+        /// Metadata service, for tenants and S3 gateways.
+        #[prost(message, tag = "40")]
+        ClusterInfo(super::ClusterInfo),
+        #[prost(message, tag = "41")]
+        OpenPut(super::OpenPut),
+        #[prost(message, tag = "42")]
+        CommitObject(super::CommitObject),
+        #[prost(message, tag = "43")]
+        GetObject(super::GetObject),
+        #[prost(message, tag = "44")]
+        DeleteObject(super::DeleteObject),
+        #[prost(message, tag = "45")]
+        ListObjects(super::ListObjects),
+        #[prost(message, tag = "46")]
+        CreateBucket(super::CreateBucket),
+        #[prost(message, tag = "47")]
+        ListBuckets(super::ListBuckets),
+        #[prost(message, tag = "48")]
+        GetPlacement(super::GetPlacement),
+        #[prost(message, tag = "49")]
+        DeleteBucket(super::DeleteBucket),
+        #[prost(message, tag = "50")]
+        DeleteObjects(super::DeleteObjects),
+        #[prost(message, tag = "51")]
+        GetAccessKey(super::GetAccessKey),
+        #[prost(message, tag = "52")]
+        CreateUpload(super::CreateUpload),
+        #[prost(message, tag = "53")]
+        CompleteUpload(super::CompleteUpload),
+        #[prost(message, tag = "54")]
+        AbortUpload(super::AbortUpload),
+        #[prost(message, tag = "55")]
+        ListUploads(super::ListUploads),
+        #[prost(message, tag = "56")]
+        ListParts(super::ListParts),
+        #[prost(message, tag = "57")]
+        CopyObject(super::CopyObject),
+        #[prost(message, tag = "58")]
+        ListVersions(super::ListVersions),
+        #[prost(message, tag = "59")]
+        SetBucket(super::SetBucket),
+        #[prost(message, tag = "121")]
+        SetObjectTags(super::SetObjectTags),
+        /// Metadata service, for storage nodes.
+        #[prost(message, tag = "60")]
+        RegisterNode(super::RegisterNode),
+        #[prost(message, tag = "61")]
+        Heartbeat(super::Heartbeat),
+        #[prost(message, tag = "62")]
+        GetNodeMap(super::GetNodeMap),
+        #[prost(message, tag = "63")]
+        TakeWork(super::TakeWork),
+        #[prost(message, tag = "64")]
+        ReportWork(super::ReportWork),
+        #[prost(message, tag = "65")]
+        ListGroupExtents(super::ListGroupExtents),
+        /// Metadata service, for operators.
+        #[prost(message, tag = "80")]
+        Bootstrap(super::Bootstrap),
+        #[prost(message, tag = "81")]
+        CreateTenant(super::CreateTenant),
+        #[prost(message, tag = "82")]
+        ListTenants(super::ListTenants),
+        #[prost(message, tag = "83")]
+        CreateProfile(super::CreateProfile),
+        #[prost(message, tag = "84")]
+        GetMap(super::GetMap),
+        #[prost(message, tag = "85")]
+        GetStatus(super::GetStatus),
+        #[prost(message, tag = "86")]
+        AddMember(super::AddMember),
+        #[prost(message, tag = "87")]
+        RemoveMember(super::RemoveMember),
+        #[prost(message, tag = "88")]
+        TransferLeader(super::TransferLeader),
+        #[prost(message, tag = "89")]
+        BeginTask(super::BeginTask),
+        #[prost(message, tag = "90")]
+        ListTasks(super::ListTasks),
+        #[prost(message, tag = "91")]
+        SetTask(super::SetTask),
+        #[prost(message, tag = "92")]
+        Undrain(super::Undrain),
+        #[prost(message, tag = "93")]
+        ForgetNode(super::ForgetNode),
+        #[prost(message, tag = "94")]
+        CanStop(super::CanStop),
+        #[prost(message, tag = "95")]
+        GetUpgrade(super::GetUpgrade),
+        #[prost(message, tag = "96")]
+        FinalizeUpgrade(super::FinalizeUpgrade),
+        #[prost(message, tag = "97")]
+        DeleteTenant(super::DeleteTenant),
+        #[prost(message, tag = "98")]
+        AddAccessKey(super::AddAccessKey),
+        #[prost(message, tag = "99")]
+        DeleteAccessKey(super::DeleteAccessKey),
+        #[prost(message, tag = "120")]
+        ListAccessKeys(super::ListAccessKeys),
+        #[prost(message, tag = "122")]
+        SetTenant(super::SetTenant),
+        #[prost(message, tag = "123")]
+        GetCorsRules(super::GetCorsRules),
+        /// Among metadata servers.
+        #[prost(message, tag = "100")]
+        RaftVote(super::RaftVote),
+        #[prost(message, tag = "101")]
+        RaftAppend(super::RaftAppend),
+        #[prost(message, tag = "102")]
+        RaftSnapshot(super::RaftSnapshot),
+        #[prost(message, tag = "103")]
+        RaftHandOver(super::RaftHandOver),
+        #[prost(message, tag = "104")]
+        RaftJoin(super::RaftJoin),
+        /// Protection of stored data.
+        #[prost(message, tag = "140")]
+        SetLock(super::SetLock),
+        #[prost(message, tag = "141")]
+        SetBucketLock(super::SetBucketLock),
+        #[prost(message, tag = "142")]
+        FindDeleted(super::FindDeleted),
+        #[prost(message, tag = "143")]
+        Undelete(super::Undelete),
+        #[prost(message, tag = "144")]
+        Witness(super::Witness),
+        #[prost(message, tag = "145")]
+        WitnessDisks(super::WitnessDisks),
+        #[prost(message, tag = "146")]
+        SignChange(super::SignChange),
+        #[prost(message, tag = "147")]
+        ListChanges(super::ListChanges),
+        #[prost(message, tag = "148")]
+        RejectChange(super::RejectChange),
+        #[prost(message, tag = "149")]
+        ListAudit(super::ListAudit),
+        #[prost(message, tag = "150")]
+        NoteCalls(super::NoteCalls),
+        #[prost(message, tag = "151")]
+        ConfirmDrops(super::ConfirmDrops),
+        /// Backups, and questions about the future.
+        #[prost(message, tag = "160")]
+        BeginBackup(super::BeginBackup),
+        #[prost(message, tag = "161")]
+        ReadBackup(super::ReadBackup),
+        #[prost(message, tag = "162")]
+        NoteBackup(super::NoteBackup),
+        #[prost(message, tag = "163")]
+        WhatIf(super::WhatIf),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Response {
+    /// Raw bytes that follow this header.
+    #[prost(uint64, tag = "1")]
+    pub payload_bytes: u64,
+    /// Cluster time of the answering metadata server, milliseconds since 1970; 0 from storage nodes.
+    #[prost(uint64, tag = "2")]
+    pub cluster_time_ms: u64,
+    /// Another number than before: `ClusterInfo` has other servers or revocations. 0 where that is unknown.
+    #[prost(uint64, tag = "3")]
+    pub members_version: u64,
+    #[prost(
+        oneof = "response::Result",
+        tags = "10, 20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 160, 161, 162, 163"
+    )]
+    pub result: ::core::option::Option<response::Result>,
+}
+/// Nested message and enum types in `Response`.
+pub mod response {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Result {
+        #[prost(message, tag = "10")]
+        Failure(super::Failure),
+        #[prost(message, tag = "20")]
+        WriteShard(super::WriteShardReply),
+        #[prost(message, tag = "21")]
+        ReadShard(super::ReadShardReply),
+        #[prost(message, tag = "23")]
+        ListShards(super::ListShardsReply),
+        #[prost(message, tag = "24")]
+        NodeInfo(super::NodeInfoReply),
+        #[prost(message, tag = "25")]
+        DoubtShard(super::DoubtShardReply),
+        #[prost(message, tag = "40")]
+        ClusterInfo(super::ClusterInfoReply),
+        #[prost(message, tag = "41")]
+        OpenPut(super::OpenPutReply),
+        #[prost(message, tag = "42")]
+        CommitObject(super::CommitObjectReply),
+        #[prost(message, tag = "43")]
+        GetObject(super::GetObjectReply),
+        #[prost(message, tag = "44")]
+        DeleteObject(super::DeleteObjectReply),
+        #[prost(message, tag = "45")]
+        ListObjects(super::ListObjectsReply),
+        #[prost(message, tag = "46")]
+        CreateBucket(super::CreateBucketReply),
+        #[prost(message, tag = "47")]
+        ListBuckets(super::ListBucketsReply),
+        #[prost(message, tag = "48")]
+        GetPlacement(super::GetPlacementReply),
+        #[prost(message, tag = "49")]
+        DeleteBucket(super::DeleteBucketReply),
+        #[prost(message, tag = "50")]
+        DeleteObjects(super::DeleteObjectsReply),
+        #[prost(message, tag = "51")]
+        GetAccessKey(super::GetAccessKeyReply),
+        #[prost(message, tag = "52")]
+        CreateUpload(super::CreateUploadReply),
+        #[prost(message, tag = "53")]
+        CompleteUpload(super::CompleteUploadReply),
+        #[prost(message, tag = "54")]
+        AbortUpload(super::AbortUploadReply),
+        #[prost(message, tag = "55")]
+        ListUploads(super::ListUploadsReply),
+        #[prost(message, tag = "56")]
+        ListParts(super::ListPartsReply),
+        #[prost(message, tag = "57")]
+        CopyObject(super::CopyObjectReply),
+        #[prost(message, tag = "58")]
+        ListVersions(super::ListVersionsReply),
+        #[prost(message, tag = "59")]
+        SetBucket(super::SetBucketReply),
+        #[prost(message, tag = "121")]
+        SetObjectTags(super::SetObjectTagsReply),
+        #[prost(message, tag = "60")]
+        RegisterNode(super::RegisterNodeReply),
+        #[prost(message, tag = "61")]
+        Heartbeat(super::HeartbeatReply),
+        #[prost(message, tag = "62")]
+        GetNodeMap(super::GetNodeMapReply),
+        #[prost(message, tag = "63")]
+        TakeWork(super::TakeWorkReply),
+        #[prost(message, tag = "64")]
+        ReportWork(super::ReportWorkReply),
+        #[prost(message, tag = "65")]
+        ListGroupExtents(super::ListGroupExtentsReply),
+        #[prost(message, tag = "80")]
+        Bootstrap(super::BootstrapReply),
+        #[prost(message, tag = "81")]
+        CreateTenant(super::CreateTenantReply),
+        #[prost(message, tag = "82")]
+        ListTenants(super::ListTenantsReply),
+        #[prost(message, tag = "83")]
+        CreateProfile(super::CreateProfileReply),
+        #[prost(message, tag = "84")]
+        GetMap(super::GetMapReply),
+        #[prost(message, tag = "85")]
+        GetStatus(super::GetStatusReply),
+        #[prost(message, tag = "86")]
+        AddMember(super::AddMemberReply),
+        #[prost(message, tag = "87")]
+        RemoveMember(super::RemoveMemberReply),
+        #[prost(message, tag = "88")]
+        TransferLeader(super::TransferLeaderReply),
+        #[prost(message, tag = "89")]
+        BeginTask(super::BeginTaskReply),
+        #[prost(message, tag = "90")]
+        ListTasks(super::ListTasksReply),
+        #[prost(message, tag = "91")]
+        SetTask(super::SetTaskReply),
+        #[prost(message, tag = "92")]
+        Undrain(super::UndrainReply),
+        #[prost(message, tag = "93")]
+        ForgetNode(super::ForgetNodeReply),
+        #[prost(message, tag = "94")]
+        CanStop(super::CanStopReply),
+        #[prost(message, tag = "95")]
+        GetUpgrade(super::GetUpgradeReply),
+        #[prost(message, tag = "96")]
+        FinalizeUpgrade(super::FinalizeUpgradeReply),
+        #[prost(message, tag = "97")]
+        DeleteTenant(super::DeleteTenantReply),
+        #[prost(message, tag = "98")]
+        AddAccessKey(super::AddAccessKeyReply),
+        #[prost(message, tag = "99")]
+        DeleteAccessKey(super::DeleteAccessKeyReply),
+        #[prost(message, tag = "120")]
+        ListAccessKeys(super::ListAccessKeysReply),
+        #[prost(message, tag = "122")]
+        SetTenant(super::SetTenantReply),
+        #[prost(message, tag = "123")]
+        GetCorsRules(super::GetCorsRulesReply),
+        #[prost(message, tag = "100")]
+        RaftVote(super::RaftVoteReply),
+        #[prost(message, tag = "101")]
+        RaftAppend(super::RaftAppendReply),
+        #[prost(message, tag = "102")]
+        RaftSnapshot(super::RaftSnapshotReply),
+        #[prost(message, tag = "103")]
+        RaftHandOver(super::RaftHandOverReply),
+        #[prost(message, tag = "104")]
+        RaftJoin(super::RaftJoinReply),
+        #[prost(message, tag = "140")]
+        SetLock(super::SetLockReply),
+        #[prost(message, tag = "141")]
+        SetBucketLock(super::SetBucketLockReply),
+        #[prost(message, tag = "142")]
+        FindDeleted(super::FindDeletedReply),
+        #[prost(message, tag = "143")]
+        Undelete(super::UndeleteReply),
+        #[prost(message, tag = "144")]
+        Witness(super::WitnessReply),
+        #[prost(message, tag = "145")]
+        WitnessDisks(super::WitnessDisksReply),
+        #[prost(message, tag = "146")]
+        SignChange(super::SignChangeReply),
+        #[prost(message, tag = "147")]
+        ListChanges(super::ListChangesReply),
+        #[prost(message, tag = "148")]
+        RejectChange(super::RejectChangeReply),
+        #[prost(message, tag = "149")]
+        ListAudit(super::ListAuditReply),
+        #[prost(message, tag = "150")]
+        NoteCalls(super::NoteCallsReply),
+        #[prost(message, tag = "151")]
+        ConfirmDrops(super::ConfirmDropsReply),
+        #[prost(message, tag = "160")]
+        BeginBackup(super::BeginBackupReply),
+        #[prost(message, tag = "161")]
+        ReadBackup(super::ReadBackupReply),
+        #[prost(message, tag = "162")]
+        NoteBackup(super::NoteBackupReply),
+        #[prost(message, tag = "163")]
+        WhatIf(super::WhatIfReply),
+    }
+}
+/// Why a request was refused or failed. `code` is one of `proto::ErrorCode`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Failure {
+    #[prost(uint32, tag = "1")]
+    pub code: u32,
+    /// For users: the failure and its place.
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+    /// With NOT_LEADER: where the leader is, if known.
+    #[prost(uint64, tag = "3")]
+    pub leader_id: u64,
+    #[prost(string, tag = "4")]
+    pub leader_address: ::prost::alloc::string::String,
+    /// With STALE_EPOCH: the epoch that the answering side knows. With STALE_NODE: the incarnation that is registered, when the
+    /// caller may take its place with a later one; else 0.
+    #[prost(uint64, tag = "5")]
+    pub epoch: u64,
 }

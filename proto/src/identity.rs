@@ -42,6 +42,11 @@ pub enum Role {
 }
 
 impl Identity {
+    /// The command that issues a certificate for this holder, to be typed on the machine of the authority.
+    pub fn issue_command(&self) -> String {
+        format!("cadoled ca issue --role {}", self.to_string().replacen('/', " --id ", 1))
+    }
+
     /// The kind of holder.
     pub fn role(&self) -> Role {
         match self {

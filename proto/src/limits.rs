@@ -108,6 +108,8 @@ pub const UNWITNESSED_MS_MAX: u64 = 5 * 60 * 1000;
 pub const APPROVAL_MS: u64 = DAY_MS;
 /// Deleted versions may be purged before the end of their grace when disks are this full.
 pub const PURGE_PERCENT: u8 = 80;
+/// After a restore of the metadata, orphaned shards stay this long.
+pub const ORPHANS_KEPT_MS: u64 = 7 * DAY_MS;
 /// Most certificates that can be revoked.
 pub const REVOKED_MAX: usize = 10_000;
 /// Most counts in one report of calls.

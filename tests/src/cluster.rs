@@ -283,6 +283,17 @@ impl TestCluster {
         std::fs::write(self.config_of(&name), text).expect("written");
     }
 
+    /// Changes the configuration file of a daemon.
+    pub fn configure(&self, name: &str, change: impl FnOnce(String) -> String) {
+        let text = std::fs::read_to_string(self.config_of(name)).expect("a configuration");
+        std::fs::write(self.config_of(name), change(text)).expect("written");
+    }
+
+    /// Runs `clusterctl` with the words of this line, in the cluster's directory.
+    pub fn run(&self, line: &str) -> program::Said {
+        program::run(self.clusterctl().current_dir(self.path()).args(line.split(' ')))
+    }
+
     /// Limits the capacity of each disk. Call this before the nodes start.
     pub fn limit_disks(&self, capacity: &str) {
         for node in self.names("nodes") {
@@ -354,7 +365,7 @@ fn directory() -> TempDir {
 }
 
 /// Returns an address with a port that is currently free.
-fn free_address() -> String {
+pub fn free_address() -> String {
     let ports = dev::ports::free(0, 1).expect("a free port");
     format!("127.0.0.1:{}", ports.first().expect("one"))
 }

@@ -29,7 +29,7 @@ pub mod released;
 pub mod shards;
 mod watchdog;
 
-pub use cluster::{SharedCluster, TestCluster, shape};
+pub use cluster::{SharedCluster, TestCluster, free_address, shape};
 pub use content::{Content, ContentSource, Random};
 pub use ledger::{Ledger, Verdict};
 pub use load::Load;

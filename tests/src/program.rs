@@ -1,7 +1,9 @@
 //! Runs the binaries under test as users and scripts do.
 
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, Command, ExitStatus, Output, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
 
 /// The path of the binary `name` from the same build as this test.
 pub fn path(name: &str) -> PathBuf {
@@ -104,6 +106,16 @@ impl Running {
     /// Starts the program.
     pub fn start(command: &mut Command) -> Self {
         Self(command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}")))
+    }
+
+    /// Sends a signal to the program.
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.0), signal).expect("the program exists");
+    }
+
+    /// The exit status, once the program has ended.
+    pub fn ended(&mut self) -> Option<ExitStatus> {
+        self.0.try_wait().expect("a child")
     }
 }
 

@@ -1,4 +1,4 @@
-//! Developer commands: `cargo xtask demo`, `dev`, `build`, `test`, `sim`, `bench`.
+//! Developer commands: `cargo xtask demo`, `dev`, `build`, `deb`, `test`, `sim`, `bench`.
 
 // A command-line tool: it runs processes and reads files and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -7,6 +7,7 @@ mod bench;
 mod cache;
 mod cluster;
 mod cpu;
+mod deb;
 mod demo;
 mod messages;
 mod mutants;
@@ -16,6 +17,7 @@ mod run;
 mod s3_tests;
 mod sim;
 mod test;
+mod tools;
 mod tree;
 
 use std::process::ExitCode;
@@ -40,6 +42,12 @@ enum Command {
         /// Compile the programs as operators install them. They are faster, but building takes much longer.
         #[arg(long)]
         release: bool,
+    },
+    /// Build the Debian packages `cadole` and `cadole-client`.
+    Deb {
+        /// Package the programs as the tests compile them. They are slower, but building takes much less time.
+        #[arg(long)]
+        quick: bool,
     },
     /// Run all checks for a change: format, dependencies, clippy, tests, documentation, simulator.
     Test,
@@ -67,6 +75,8 @@ fn main() -> ExitCode {
         Command::Demo(arguments) => demo::run(&arguments).map(|()| ExitCode::SUCCESS),
         Command::Dev => dev().map(|()| ExitCode::SUCCESS),
         Command::Build { release } => build(release).map(|()| ExitCode::SUCCESS),
+        Command::Deb { quick } => deb::build(if quick { run::Profile::Dev } else { run::Profile::Release })
+            .map(|()| ExitCode::SUCCESS),
         Command::Test => test::run(),
         Command::Nightly(arguments) => test::nightly(&arguments),
         Command::Sim(arguments) => sim::run(&arguments),

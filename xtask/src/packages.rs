@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use anyhow::bail;
+use anyhow::Context;
 use rustix::process::geteuid;
 
 use crate::run;
@@ -16,7 +16,7 @@ struct Need {
     packages: &'static [&'static str],
 }
 
-const NEEDS: [Need; 5] = [
+const NEEDS: [Need; 8] = [
     Need { what: "a C compiler", present: || runs("cc"), packages: &["gcc", "libc6-dev"] },
     Need { what: "a C++ compiler", present: || runs("g++"), packages: &["g++"] },
     Need {
@@ -33,6 +33,21 @@ const NEEDS: [Need; 5] = [
         what: "programs that speak S3, which tests run",
         present: || ["aws", "boto3", "rclone", "restic", "s3cmd"].into_iter().all(speaks_s3),
         packages: &["awscli", "python3-boto3", "rclone", "restic", "s3cmd"],
+    },
+    Need {
+        what: "a browser and curl, with which tests read the status page",
+        present: || runs("chromium") && runs("curl"),
+        packages: &["chromium", "curl", "fonts-dejavu-core"],
+    },
+    Need {
+        what: "systemd-analyze, which checks the units",
+        present: || runs("systemd-analyze"),
+        packages: &["systemd"],
+    },
+    Need {
+        what: "dpkg-shlibdeps, which finds the dependencies of a package",
+        present: || runs("dpkg-shlibdeps"),
+        packages: &["dpkg-dev"],
     },
 ];
 
@@ -54,22 +69,18 @@ pub(crate) fn ensure() -> anyhow::Result<()> {
         packages.join(" ")
     );
     let by_hand = format!("missing: {}\ntype: sudo apt-get update && sudo {install}", what.join("; "));
-    let prefix: &[&str] = if geteuid().is_root() {
-        &[]
-    } else if succeeds(Command::new("sudo").args(["-n", "true"])) {
-        &["sudo", "-n"]
-    } else {
-        bail!("{by_hand}");
-    };
     eprintln!("installing {}", packages.join(" "));
-    for line in ["apt-get update", &install] {
-        let words: Vec<&str> = prefix.iter().copied().chain(line.split(' ')).collect();
-        let command = &mut Command::new(words[0]);
-        if run::check(command.args(&words[1..]).env("DEBIAN_FRONTEND", "noninteractive")).is_err() {
-            bail!("the packages could not be installed\n{by_hand}");
-        }
-    }
-    Ok(())
+    as_root("apt-get update").and_then(|()| as_root(&install)).context(by_hand)
+}
+
+/// Runs a line of words as root, with sudo if that needs no password.
+///
+/// # Errors
+///
+/// When the command fails.
+pub(crate) fn as_root(line: &str) -> anyhow::Result<()> {
+    let prefix = if geteuid().is_root() { "" } else { "sudo -n " };
+    run::check(run::words(&format!("{prefix}{line}")).env("DEBIAN_FRONTEND", "noninteractive"))
 }
 
 fn runs(program: &str) -> bool {

@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::ca::issue_into;
-use crate::config::{Config, Disk, Log, Meta, Network, Node, parse};
+use crate::config::{Config, Disk, Log, Meta, Monitor, Network, Node, Power, parse};
 use crate::dev::ports;
 
 /// The name in the operator certificate of the development cluster.
@@ -242,6 +242,8 @@ impl Layout {
             tls: paths("..", &format!("node-{}", node.id)),
             log: Log { level: shape.log.clone(), ..Log::default() },
             network: Network::default(),
+            monitor: Monitor::default(),
+            power: Power::default(),
             meta: None,
             node: Some(Node {
                 site: "loopback".parse()?,
@@ -272,6 +274,8 @@ fn meta_config(meta: &MetaServer, shape: &Shape) -> anyhow::Result<Config> {
         tls: paths("..", &format!("meta-{}", meta.id)),
         log: Log { level: shape.log.clone(), ..Log::default() },
         network: Network::default(),
+        monitor: Monitor::default(),
+        power: Power::default(),
         meta: Some(Meta {
             suspect_after_ms: shape.suspect_after_ms,
             down_after_ms: shape.down_after_ms,

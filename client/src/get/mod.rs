@@ -124,13 +124,34 @@ impl<E: Env> ObjectStream<E> {
             extents_max: u32::try_from(EXTENTS_ASKED).unwrap_or(u32::MAX),
             ..Default::default()
         };
+        let plan = ask_plan(&session, call.clone(), session.limit(options.timeout)).await?;
+        Self::planned(session, TenantTag::of(tenant), call, plan, options)
+    }
+
+    /// Opens the object that `reply` describes. The metadata service is asked only when its places fail.
+    pub(crate) fn described(
+        session: Arc<Session<E>>,
+        call: wire::GetObject,
+        reply: wire::GetObjectReply,
+        options: GetOptions,
+    ) -> Result<Self, GetError> {
+        let tag = TenantTag::of(&call.tenant.parse().map_err(Error::from)?);
+        Self::planned(session, tag, call, Plan::parse(reply).map_err(Error::from)?, options)
+    }
+
+    fn planned(
+        session: Arc<Session<E>>,
+        tag: TenantTag,
+        call: wire::GetObject,
+        plan: Plan,
+        options: GetOptions,
+    ) -> Result<Self, GetError> {
         let timeout = session.limit(options.timeout);
-        let plan = ask_plan(&session, call.clone(), timeout).await?;
         let range = plan.range(options.range.as_ref())?;
         Ok(Self {
             session,
             call,
-            tag: TenantTag::of(tenant),
+            tag,
             options,
             timeout,
             fetched_to: range.start,

@@ -1,12 +1,12 @@
 //! Checks that the cluster has enough space for a measurement, and that the client's memory stays below a limit.
 
 use anyhow::bail;
+use monitor::space::Space;
 use proto::limits::{INLINE_BYTES_MAX, SHARD_BYTES_DEFAULT};
 use proto::wire;
 
 use super::arguments::Plan;
 use crate::output::{count, size};
-use crate::status::space::Space;
 
 /// Maximum memory for all operations in flight together. The client holds at most [`STRIPES`] stripes of each.
 const MEMORY_BYTES_MAX: u64 = 4 << 30;

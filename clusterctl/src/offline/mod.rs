@@ -7,7 +7,7 @@ mod check;
 mod disks;
 mod extract;
 mod list;
-mod new_file;
+pub(crate) mod new_file;
 mod salvage;
 
 use std::process::ExitCode;

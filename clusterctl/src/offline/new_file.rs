@@ -9,14 +9,14 @@ use anyhow::Context;
 use crate::part::{self, Part};
 
 /// A file under a temporary name.
-pub(super) struct NewFile {
+pub(crate) struct NewFile {
     file: File,
     part: Part,
 }
 
 /// The result of giving a file its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Finished {
+pub(crate) enum Finished {
     /// The file has its name, and is durable.
     Done,
     /// The name is taken. The existing entry was not changed.
@@ -29,7 +29,7 @@ impl NewFile {
     /// # Errors
     ///
     /// When it cannot be created.
-    pub(super) fn create(directory: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn create(directory: &Path) -> anyhow::Result<Self> {
         let made = fs::create_dir_all(directory).and_then(|()| part::create(directory, 0o666));
         let (file, part) =
             made.with_context(|| format!("cannot create a file in {}", directory.display()))?;
@@ -41,7 +41,7 @@ impl NewFile {
     /// # Errors
     ///
     /// When they cannot be written.
-    pub(super) fn write(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
         self.file.write_all(bytes).context("cannot write the file")
     }
 
@@ -51,7 +51,7 @@ impl NewFile {
     /// # Errors
     ///
     /// When the file system refuses.
-    pub(super) fn finish(self, path: &Path) -> anyhow::Result<Finished> {
+    pub(crate) fn finish(self, path: &Path) -> anyhow::Result<Finished> {
         let directory = parent(path);
         let cannot = || format!("cannot write {}", path.display());
         self.file.sync_all().with_context(cannot)?;
@@ -67,7 +67,7 @@ impl NewFile {
 }
 
 /// The directory that a file is in.
-pub(super) fn parent(path: &Path) -> &Path {
+pub(crate) fn parent(path: &Path) -> &Path {
     path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 

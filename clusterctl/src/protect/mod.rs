@@ -110,7 +110,7 @@ fn show(session: &Session, protection: &wire::ProtectionStatus) {
     });
 }
 
-fn parse_period(text: &str) -> Result<Period, String> {
+pub(crate) fn parse_period(text: &str) -> Result<Period, String> {
     let period =
         humantime::parse_duration(text).ok().and_then(|period| u64::try_from(period.as_millis()).ok());
     period.map(Period).ok_or_else(|| "write a number and a unit, for example 12h, 30d or 10y".to_owned())

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use proto::level::SOFTWARE;
 use proto::{ClusterId, ErrorCode, Failure, InvalidInput, Level, Role, wire};
 
-use super::{Tally, Trust};
+use super::{Requests, Tally, Trust};
 
 /// The facts about this process that each greeting contains, and its knowledge of peers. All clones refer to the same process.
 #[derive(Clone, Debug)]
@@ -18,6 +18,7 @@ pub struct Local {
     required: Arc<AtomicU32>,
     trust: Arc<Trust>,
     tally: Arc<Tally>,
+    requests: Arc<Requests>,
 }
 
 /// The software of a peer, as its greeting says.
@@ -49,6 +50,7 @@ impl Local {
             required: Arc::new(AtomicU32::new(Level::FIRST.number())),
             trust: Arc::default(),
             tally: Arc::default(),
+            requests: Arc::default(),
         }
     }
 
@@ -60,6 +62,11 @@ impl Local {
     /// The calls that this process has counted for the audit.
     pub fn tally(&self) -> &Tally {
         &self.tally
+    }
+
+    /// The requests that this process has answered.
+    pub fn requests(&self) -> &Requests {
+        &self.requests
     }
 
     /// Records the cluster of this process. Only the first call sets it.

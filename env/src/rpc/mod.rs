@@ -12,6 +12,7 @@
 mod caller;
 mod hello;
 mod leader;
+mod requests;
 mod server;
 mod stream;
 mod successor;
@@ -21,6 +22,7 @@ mod trust;
 pub use caller::{CallError, Caller, Reply, Target};
 pub use hello::{Local, Software};
 pub use leader::Leader;
+pub use requests::{Answered, Requests};
 pub use server::{Answer, Handler, Incoming, RecvOf, UNKNOWN_CALL, serve};
 pub use stream::Payload;
 pub use tally::Tally;

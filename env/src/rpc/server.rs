@@ -220,13 +220,22 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
             }
         };
         let trace = info_span!("request", trace = format_args!("{:016x}", request.trace_id));
-        let incoming = self.parse(request, recv, greeted).map_err(StreamError::Invalid)?;
-        let timeout = incoming.timeout;
-        let work = Box::pin(self.handler.handle(incoming)).instrument(trace);
-        match self.env.clock().timeout(timeout, work).await {
-            Ok(result) => result.map_err(StreamError::Invalid),
-            Err(Elapsed) => Err(invalid(ErrorCode::DeadlineExceeded, "the request's time is over")),
-        }
+        let (clock, name) =
+            (self.env.clock(), request.call.as_ref().map_or("unknown", |call| calls::rule(call).name));
+        let began = clock.now();
+        let result = match self.parse(request, recv, greeted) {
+            Ok(incoming) => {
+                let timeout = incoming.timeout;
+                let work = Box::pin(self.handler.handle(incoming)).instrument(trace);
+                let late =
+                    |Elapsed| Err(Failure::new(ErrorCode::DeadlineExceeded, "the request's time is over"));
+                clock.timeout(timeout, work).await.unwrap_or_else(late)
+            }
+            Err(failure) => Err(failure),
+        };
+        let failure = result.as_ref().err().map(|failure| failure.code.name());
+        self.local.requests().record(name, clock.now().since(began), failure);
+        result.map_err(StreamError::Invalid)
     }
 
     fn parse(

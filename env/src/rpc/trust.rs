@@ -29,7 +29,11 @@ impl Trust {
     }
 
     /// Checks the certificate of a peer that sends a request.
-    pub(super) fn check(&self, peer: &Identity, serial: &Serial) -> Result<(), Failure> {
+    ///
+    /// # Errors
+    ///
+    /// `Forbidden`, with the reason.
+    pub fn check(&self, peer: &Identity, serial: &Serial) -> Result<(), Failure> {
         let text = match peer {
             _ if self.is_revoked(serial) => {
                 format!("certificate {serial} of {peer} is revoked: ask an operator for a new one")

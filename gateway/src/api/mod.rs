@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::Context;
+use env::rpc::Local;
 use env::{Env, Rng};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -43,6 +44,8 @@ const SIGNED_CHUNK_BYTES_MAX: usize = 16 << 20;
 const XML_BYTES_MAX: usize = 8 << 20;
 /// Answers whether this gateway runs: no bucket can be called so.
 const HEALTH: &str = "/-/health";
+/// The methods that the metrics name. A client can invent others.
+const METHODS: [&str; 6] = ["GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS"];
 
 /// All that S3 requests are answered with.
 struct Api {
@@ -114,7 +117,7 @@ impl NameValidation for Names {
 /// # Errors
 ///
 /// When the domain is none.
-pub(crate) fn service(gateway: Gateway<Host>, from: &Config) -> anyhow::Result<Front> {
+pub(crate) fn service(gateway: Gateway<Host>, from: &Config, local: Local) -> anyhow::Result<Front> {
     let mut config = S3Config::default();
     config.enable_sig_v2 = from.signature_v2;
     config.aws_chunked_stream_max_chunk_size = SIGNED_CHUNK_BYTES_MAX;
@@ -133,15 +136,16 @@ pub(crate) fn service(gateway: Gateway<Host>, from: &Config) -> anyhow::Result<F
     builder.set_access(Access);
     let env = gateway.env().clone();
     let cors = Cors { gateway, domain: from.domain.clone() };
-    Ok(Front { service: builder.build(), env, cors })
+    Ok(Front { service: builder.build(), env, cors, local })
 }
 
-/// Gives each request an id, logs it, and answers health checks.
+/// Gives each request an id, logs and counts it, and answers health checks.
 #[derive(Clone)]
 pub(crate) struct Front {
     service: S3Service,
     env: Host,
     cors: Cors,
+    local: Local,
 }
 
 /// Says in an error which request it is about: many clients show no more than that. When a form breaks its policy, `s3s` says that the
@@ -196,6 +200,9 @@ impl hyper::service::Service<Request<Incoming>> for Front {
                 }
             };
             let status = answered.as_ref().map_or(StatusCode::INTERNAL_SERVER_ERROR, Response::status);
+            let kind = METHODS.into_iter().find(|known| *known == method).unwrap_or("other");
+            let failure = (status.as_u16() >= 400).then(|| status.canonical_reason().unwrap_or("other"));
+            front.local.requests().record(kind, began.elapsed(), failure);
             let ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
             info!(target: "requests", id, %method, host, path, status = status.as_u16(), ms);
             let mut response = answered?;

@@ -25,8 +25,8 @@ use super::level;
 use super::root::{LOG, META, Root};
 use super::types::{Entry, LogId, TypeConfig, Vote};
 
-const VOTE: &[u8] = b"vote";
-const COMMITTED: &[u8] = b"committed";
+pub(super) const VOTE: &[u8] = b"vote";
+pub(super) const COMMITTED: &[u8] = b"committed";
 pub(super) const PURGED: &[u8] = b"purged";
 
 /// Entries that one read takes from the store.

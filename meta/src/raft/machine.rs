@@ -10,6 +10,7 @@ use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tokio::sync::Mutex;
 
+use super::backup;
 use super::handle::{Handle, User, io_error};
 use super::replica::{Live, Replica, TABLES, number_of, store_name};
 use super::root::Root;
@@ -34,14 +35,16 @@ pub struct StateMachine<S: Kvs> {
 }
 
 impl<S: Kvs> StateMachine<S> {
-    /// Opens the current state store and the newest snapshot, and removes the remains of an interrupted transfer.
+    /// Opens the current state store and the newest snapshot, and removes the remains of an interrupted transfer or backup.
     pub(crate) async fn open(stores: S, root: Root<S::Kv>, user: &User) -> io::Result<Self> {
         let number = root.state_number().map_err(|error| io_error(error.into()))?;
         let mut highest = number;
         for name in stores.list().await.map_err(io_error)? {
-            let Some(other) = number_of(&name).filter(|other| *other != number) else { continue };
-            highest = highest.max(other);
-            stores.remove(&name).await.map_err(io_error)?;
+            let other = number_of(&name).filter(|other| *other != number);
+            if other.is_some() || name.starts_with(backup::PREFIX) {
+                highest = highest.max(other.unwrap_or(0));
+                stores.remove(&name).await.map_err(io_error)?;
+            }
         }
         let live = Live::open(&stores, user, number, root.knows()).await?;
         let shelf = Shelf::open(stores.clone(), user.clone()).await?;

@@ -7,8 +7,11 @@
 //! There are two stores: `raft` for the log, the vote and the identity of this server ([`root`]), and `state-<n>` for the state.
 //! A snapshot is a checkpoint of the state store. A snapshot from a leader goes into a fresh `state-<n+1>`, which replaces the
 //! state store when it is complete, checked and durable.
+//!
+//! [`backup`] serves copies of the state and the log, and [`restore`] makes a server from them.
 
 pub mod addresses;
+mod backup;
 pub mod clocks;
 mod core;
 pub mod encoding;
@@ -26,6 +29,7 @@ pub mod peers;
 mod read_index;
 pub mod replica;
 pub mod reports;
+mod restore;
 pub(crate) mod root;
 pub mod runtime;
 pub mod snapshot;
@@ -40,3 +44,4 @@ pub mod volumes;
 
 pub use node::{Node, Standing};
 pub use replica::Replica;
+pub use restore::Restore;

@@ -18,6 +18,7 @@ use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{ChangeMembers, Config, Instant, RaftMetrics, SnapshotPolicy};
 use proto::{Detail, ErrorCode, Failure, Identity, InvalidInput, MetaId, Timestamp, wire};
 
+use super::backup::Backups;
 use super::clocks::SteadyClock;
 use super::core::Core;
 use super::encoding;
@@ -65,6 +66,7 @@ pub struct Node<E: DaemonEnv> {
     silence_max: Duration,
     read_index: ReadIndex,
     guard: Arc<Guard<E>>,
+    backups: Arc<Backups<E::Kvs>>,
     steady: SteadyClock,
 }
 
@@ -81,6 +83,7 @@ impl<E: DaemonEnv> Clone for Node<E> {
             silence_max: self.silence_max,
             read_index: self.read_index.clone(),
             guard: self.guard.clone(),
+            backups: self.backups.clone(),
             steady: self.steady,
         }
     }
@@ -132,6 +135,8 @@ impl<E: DaemonEnv> Node<E> {
         let flush_times = FlushTimes::new(move || clock.now());
         let log = LogStore::open(env.spawn(), &root, flush_times.clone())?;
         let machine = StateMachine::open(env.kvs().clone(), root.clone(), user).await?;
+        let backups =
+            Arc::new(Backups::new(env.kvs().clone(), user.clone(), root.clone(), machine.replica().clone()));
         let guard = Arc::new(Guard::new(env.clone(), id, root, machine.replica().clone()));
         let steady = SteadyClock::start(env.clock());
         let append_timeout = timings.election_min.max(Duration::from_secs(1));
@@ -140,7 +145,20 @@ impl<E: DaemonEnv> Node<E> {
         // Followers elect another leader after a shorter time than this.
         let silence_max = timings.election_max.saturating_mul(2);
         let read_index = ReadIndex::default();
-        Ok(Self { env, id, core, log, machine, peers, flush_times, silence_max, read_index, guard, steady })
+        Ok(Self {
+            env,
+            id,
+            core,
+            log,
+            machine,
+            peers,
+            flush_times,
+            silence_max,
+            read_index,
+            guard,
+            backups,
+            steady,
+        })
     }
 
     /// The state, for questions.
@@ -159,6 +177,10 @@ impl<E: DaemonEnv> Node<E> {
 
     pub(crate) fn guard(&self) -> &Guard<E> {
         &self.guard
+    }
+
+    pub(crate) fn backups(&self) -> &Backups<E::Kvs> {
+        &self.backups
     }
 
     /// The wall clock. On the leader this is the median clock, as far as cluster time may follow it now.

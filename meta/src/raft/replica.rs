@@ -204,7 +204,7 @@ pub(crate) fn read_meta(kv: &impl KvRead) -> io::Result<SnapshotMeta> {
 }
 
 /// Most entries do not change the membership, so its row is written only when it changes.
-fn put_meta(batch: &mut Batch, applied: Option<&LogId>, membership: Option<&StoredMembership>) {
+pub(super) fn put_meta(batch: &mut Batch, applied: Option<&LogId>, membership: Option<&StoredMembership>) {
     if let Some(applied) = applied {
         batch.put(RAFT, Bytes::from_static(APPLIED), encoding::bytes(&encoding::log_id(applied)));
     }

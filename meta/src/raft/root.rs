@@ -9,6 +9,7 @@
 //!              "server"               -> id of this server, u64 big endian
 //!              "cluster"              -> id of its cluster, 16 bytes
 //!              "founding"             -> wire::Bootstrap, on the server that founded the cluster
+//!              "invited"              -> wire::Bootstrap, after a restore: the members that have not joined yet
 //!              "voter"                -> nothing, once this server has been a voter
 //!              "state"                -> number n of the current store `state-<n>`, u64 big endian
 //! ```
@@ -32,9 +33,10 @@ pub(crate) const META: Table = "meta";
 
 const FORMAT: &[u8] = b"format";
 const SERVER: &[u8] = b"server";
-const CLUSTER: &[u8] = b"cluster";
+pub(super) const CLUSTER: &[u8] = b"cluster";
 const VOTER: &[u8] = b"voter";
 const FOUNDING: &[u8] = b"founding";
+pub(super) const INVITED: &[u8] = b"invited";
 pub(super) const STATE: &[u8] = b"state";
 
 /// The store `raft`. Clones are the same store.
@@ -159,6 +161,19 @@ impl<K: Kv> Root<K> {
         batch.put(META, FOUNDING, encoding::bytes(founding));
         self.kv.write(batch)?;
         self.kv.flush().await
+    }
+
+    /// The members that this server has to invite, since it was restored.
+    pub(crate) fn invited(&self) -> Result<Vec<wire::Member>, RootError> {
+        let stored = self.kv.get(META, INVITED)?.unwrap_or_default();
+        Ok(encoding::message::<wire::Bootstrap>("the invited members", stored)
+            .map_err(RootError::Damaged)?
+            .members)
+    }
+
+    /// Stores durably which members are still to be invited.
+    pub(crate) async fn set_invited(&self, members: &[wire::Member]) -> Result<(), StorageError> {
+        self.put_durably(INVITED, encoding::bytes(&wire::Bootstrap { members: members.to_vec() })).await
     }
 
     /// Whether this server has ever been a voter. `is_voter` tells whether it is one now.

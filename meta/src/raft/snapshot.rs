@@ -80,7 +80,7 @@ pub(crate) struct Shelf<S: Kvs> {
 /// Order of the snapshots of a server: by index, then by sequence.
 type SnapshotId = (u64, u64);
 
-fn place_of(name: &str) -> Option<SnapshotId> {
+pub(super) fn place_of(name: &str) -> Option<SnapshotId> {
     let (index, sequence) = name.strip_prefix("snapshot-")?.split_once('-')?;
     Some((index.parse().ok()?, sequence.parse().ok()?))
 }

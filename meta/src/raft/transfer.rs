@@ -144,7 +144,7 @@ pub(crate) async fn receive<E: DaemonEnv>(
     receiver.finish().await
 }
 
-fn known_table(name: &str) -> Result<Table, InvalidInput> {
+pub(super) fn known_table(name: &str) -> Result<Table, InvalidInput> {
     TABLES.into_iter().find(|table| *table == name).ok_or_else(|| {
         InvalidInput::new(format!("a snapshot has a table {name:?} that this version does not know"))
     })

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use env::rpc::{Tally, Target};
-use env::{Clock, DaemonEnv, Expect};
+use env::rpc::Tally;
+use env::{Clock, DaemonEnv};
 use proto::grant::{GrantKey, Scope};
 use proto::wire::change_request::Change;
 use proto::wire::command::Action;
 use proto::wire::response::Result as Reply;
-use proto::{ErrorCode, ExtentId, Failure, Identity, MetaId, Role, Timestamp, wire};
+use proto::{ErrorCode, ExtentId, Failure, Identity, Role, Timestamp, wire};
 
 use super::changes::Sender;
 use super::service::{ServerState, Service};
@@ -22,13 +22,10 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// its certificate.
 pub(super) async fn report_calls<E: DaemonEnv>(service: Service<E>) {
     while let Some(shared) = service.shared() {
-        let leader =
-            shared.node.standing().leader.filter(|_| shared.node.replica().look(Machine::is_protected));
-        let leader = shared.node.members().into_iter().find(|member| Some(MetaId(member.id)) == leader);
+        let leader = shared.leader().filter(|_| shared.node.replica().look(Machine::is_protected));
         let caller = shared.caller.clone();
         drop(shared);
-        if let Some(wire::Member { id, address, .. }) = leader {
-            let target = Target { address, expect: Expect::Exactly(Identity::Meta(MetaId(id))) };
+        if let Some(target) = leader {
             caller.local().tally().report(|note| caller.ask(&target, note, REPORT_TIMEOUT)).await;
         }
         caller.env().clock().sleep(Tally::REPORT_EVERY).await;

@@ -49,6 +49,7 @@ pub(super) async fn lead<E: DaemonEnv>(service: Service<E>) {
     while let Some(shared) = service.shared() {
         volumes_due = look_at_volumes(&shared, volumes_due).await;
         shared.since_witnessed();
+        shared.node.backups().remove_idle(shared.env.clock().now()).await;
         let version = shared.info_version();
         if trusted.replace(version) != Some(version) {
             shared.refresh_trust();

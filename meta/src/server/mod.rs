@@ -4,11 +4,14 @@
 //! the state, [`operations`] those about the servers themselves, [`tasks`] those about long-running tasks, and [`upgrade`] those
 //! about versions. [`leading`] is the work that the leader does on its own, and [`moved`] keeps the addresses of members right.
 //! [`witness`] collects the signatures that time and early purges need, and [`access`] has revocations, grants and reports of calls.
+//! [`backups`] serves backups, and [`observer`] the metrics and the status page.
 
 mod access;
+mod backups;
 mod changes;
 mod leading;
 mod moved;
+mod observer;
 mod operations;
 mod questions;
 mod service;
@@ -35,6 +38,7 @@ use crate::raft::peers::Peers;
 use crate::raft::root::Root;
 pub use crate::raft::root::RootError;
 use crate::raft::{Node, Replica, Standing};
+pub use observer::Observer;
 use service::{ServerState, Service};
 
 /// How long a stopping leader waits for its successor.
@@ -49,6 +53,7 @@ pub struct Server<E: DaemonEnv> {
     env: E,
     address: String,
     service: Service<E>,
+    observer: Observer<E>,
     ending: Ending,
     running: Lock<Option<Running<E>>>,
 }
@@ -106,6 +111,7 @@ impl<E: DaemonEnv> Server<E> {
         if let Some(cluster) = root.cluster()? {
             local.join(cluster).map_err(StartError::Cluster)?;
         }
+        let invited = root.invited()?;
         let listener = env.net().listen(&options.listen).await?;
         let address = listener.address();
         let caller = Caller::new(env.clone(), local.clone());
@@ -123,19 +129,28 @@ impl<E: DaemonEnv> Server<E> {
         let shared = ServerState::new(env.clone(), options, local.clone(), root, node.clone(), caller);
         shared.refresh_trust();
         let service = Service::new(Arc::new(shared));
-        let tasks = vec![
+        let observer = Observer::new(service.clone(), local.clone());
+        let mut tasks = vec![
             env.spawn().spawn("meta-serve", serve(env.clone(), local, listener, service.clone())),
             env.spawn().spawn("meta-lead", leading::lead(service.clone())),
             env.spawn().spawn("meta-audit", access::report_calls(service.clone())),
             env.spawn().spawn("meta-moved", moved::follow_members(service.clone())),
         ];
+        if !invited.is_empty() {
+            tasks.push(env.spawn().spawn("meta-invite", backups::invite_members(service.clone(), invited)));
+        }
         let running = Lock::new(Some(Running { tasks, node, closed }));
-        Ok(Self { env, address, service, ending, running })
+        Ok(Self { env, address, service, observer, ending, running })
     }
 
     /// `host:port` that the server listens on.
     pub fn address(&self) -> String {
         self.address.clone()
+    }
+
+    /// A handle for the metrics and the status page. It keeps no store open.
+    pub fn observer(&self) -> Observer<E> {
+        self.observer.clone()
     }
 
     /// This server's copy of the state, for tests and for the simulator; `None` once the server has been stopped. The

@@ -147,6 +147,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 status.volumes = watch.liveness.volumes(id).to_vec();
                 status.rival = watch.rivals.of(id, &watch.liveness, now);
                 status.certificate_end_ms = watch.certificate_ends.get(&id).copied().unwrap_or_default();
+                status.power = watch.power.get(&id).copied().flatten();
             }
             for status in &mut reply.disks {
                 let Some(disk) = &mut status.disk else { continue };
@@ -168,6 +169,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 }
                 status.report = Some(report);
             }
+            reply.made_bytes_per_s_max = watch.pace.made_bytes_per_s_max();
             let outs = watch.liveness.last_outs();
             reply.disks_held_back = outs.held_back.iter().map(|disk| disk.0).collect();
             reply.disks_out = outs.disks.iter().map(|disk| disk.0).collect();

@@ -100,7 +100,7 @@ impl<E: DaemonEnv> ServerState<E> {
         let (node, incarnation) = (NodeId(beat.node), Incarnation(beat.incarnation));
         let now = self.env.clock().now();
         self.node.replica().look(|machine| {
-            let Watch { liveness, rivals, software: known, certificate_ends, .. } =
+            let Watch { liveness, rivals, software: known, certificate_ends, power, .. } =
                 &mut *self.watch(standing.term);
             if beat.waits_for_disks {
                 let may_register = rivals.may_register(machine.map(), liveness, &beat, now);
@@ -110,6 +110,7 @@ impl<E: DaemonEnv> ServerState<E> {
             liveness.set_volumes(node, beat.volumes);
             known.insert(node, software);
             certificate_ends.insert(node, beat.certificate_end_ms);
+            power.insert(node, beat.power);
             let Throttle { repair_bytes_per_s, move_bytes_per_s } =
                 throttle_of(machine, node, &self.options.throttle);
             Ok(wire::HeartbeatReply {

@@ -76,6 +76,8 @@ pub(super) struct Watch {
     pub(super) searches: BTreeMap<NodeId, Cursors>,
     /// Until when the certificates of nodes are valid, in milliseconds since 1970.
     pub(super) certificate_ends: BTreeMap<NodeId, u64>,
+    /// The power that the machines of nodes draw.
+    pub(super) power: BTreeMap<NodeId, Option<wire::Power>>,
 }
 
 impl<E: DaemonEnv> Service<E> {
@@ -206,6 +208,9 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::ClusterInfo(_) => Ok(Reply::ClusterInfo(self.cluster_info())),
             Call::GetStatus(_) => self.status().await.map(Reply::GetStatus),
             Call::CanStop(request) => self.can_stop(request).await.map(Reply::CanStop),
+            Call::WhatIf(request) => self.what_if(&request).await.map(Reply::WhatIf),
+            Call::BeginBackup(request) => self.begin_backup(request).await.map(Reply::BeginBackup),
+            Call::ReadBackup(request) => self.read_backup(&request).await.map(Reply::ReadBackup),
             Call::AddMember(request) => self.add_member(request, sender).await.map(Reply::AddMember),
             Call::RemoveMember(request) => self.remove_member(request, sender).await.map(Reply::RemoveMember),
             Call::TransferLeader(request) => {
@@ -233,6 +238,7 @@ impl<E: DaemonEnv> ServerState<E> {
             | Call::SetBucketLock(_)
             | Call::RejectChange(_)
             | Call::NoteCalls(_)
+            | Call::NoteBackup(_)
             | Call::DeleteAccessKey(_) => self.change_without_result(call, sender).await,
             Call::Undelete(request) => self.change(Action::Undelete(request), sender).await,
             Call::SignChange(request) => self.sign_change(request, sender).await,
@@ -326,12 +332,15 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::NoteCalls(request) => {
                 (Action::NoteCalls(request), Reply::NoteCalls(wire::NoteCallsReply {}))
             }
+            Call::NoteBackup(request) => {
+                (Action::NoteBackup(request), Reply::NoteBackup(wire::NoteBackupReply {}))
+            }
             _ => return Err(Failure::new(ErrorCode::InvalidRequest, "not a change without a result")),
         };
         self.do_asked(action, sender).await.map(|_| reply)
     }
 
-    fn bootstrapped(&self) -> Result<(), Failure> {
+    pub(super) fn bootstrapped(&self) -> Result<(), Failure> {
         if self.local.cluster().is_some() {
             return Ok(());
         }
@@ -398,6 +407,7 @@ impl Watch {
             software: BTreeMap::new(),
             searches: BTreeMap::new(),
             certificate_ends: BTreeMap::new(),
+            power: BTreeMap::new(),
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::plan::{Fills, plan};
 use crate::state::Machine;
 use crate::state::begin::Found;
 use crate::state::clear::is_deletion;
+use crate::whatif::what_if;
 
 impl<E: DaemonEnv> ServerState<E> {
     /// Begins a task, or returns the running task that does the same. A drain that could not end is refused, and the
@@ -114,6 +115,15 @@ impl<E: DaemonEnv> ServerState<E> {
                 paces: self.watch(term).pace.all(),
             })
         })
+    }
+
+    pub(super) async fn what_if(&self, question: &wire::WhatIf) -> Result<wire::WhatIfReply, Failure> {
+        self.node.linearize().await?;
+        let fills = self.fills();
+        self.node
+            .replica()
+            .read(|machine, kv| what_if(machine, kv, question, &fills, &self.options))
+            .map_err(failed)
     }
 
     async fn task_of(&self, action: Action, sender: &Sender) -> Result<wire::Task, Failure> {

@@ -162,6 +162,7 @@ impl Machine {
             Action::RejectChange(reject) => self.reject_change(tx, reject.number),
             Action::AddMember(_) | Action::RemoveMember(_) => Ok(Answer::Done(true)),
             Action::NoteCalls(note) => self.note_calls(tx, note),
+            Action::NoteBackup(note) => Ok(self.note_backup(tx, note)),
             Action::Tick(_) => self.expire_uploads(tx).map(|()| Answer::Done(true)),
         }
     }
@@ -234,6 +235,7 @@ fn id_of(action: &Action) -> Option<&[u8]> {
         | Action::AddMember(_)
         | Action::RemoveMember(_)
         | Action::NoteCalls(_)
+        | Action::NoteBackup(_)
         | Action::Tick(_) => None,
     }
 }

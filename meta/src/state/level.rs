@@ -39,6 +39,7 @@ pub fn needed(action: &Action) -> Level {
         | Action::AddMember(_)
         | Action::RemoveMember(_)
         | Action::NoteCalls(_)
+        | Action::NoteBackup(_)
         | Action::DeleteObject(wire::DeleteObject { bypass: true, .. })
         | Action::CreateBucket(wire::CreateBucket { with_lock: true, .. }) => Level::PROTECTION,
         Action::BeginTask(begin) if is_deletion(begin.kind()) => Level::S3,

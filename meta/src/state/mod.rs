@@ -52,6 +52,7 @@ pub mod query;
 pub mod quota;
 mod register;
 mod report;
+pub mod restore;
 pub mod scrub;
 pub mod status;
 pub mod tables;
@@ -60,6 +61,7 @@ pub mod tasks;
 mod tenancy;
 mod topology;
 mod tx;
+mod upkeep;
 pub mod uploads;
 pub mod verify;
 pub mod versions;
@@ -115,6 +117,7 @@ pub struct Machine {
     protection: Part<wire::ProtectionRow>,
     requests: Part<BTreeMap<CommandId, protect::changes::Request>>,
     revoked: Part<BTreeSet<Serial>>,
+    upkeep: Part<wire::Upkeep>,
     /// For each tenant, the sums over its buckets.
     usage: Part<BTreeMap<TenantId, quota::Usage>>,
     /// No command older than this has a row.
@@ -139,6 +142,7 @@ impl Machine {
         machine.load_names(kv)?;
         machine.load_work(kv)?;
         machine.load_protection(kv)?;
+        *machine.upkeep = row(kv, t::UPKEEP, &t::totals_key())?.unwrap_or_default();
         for_each_row(kv, t::TASKS, t::whole_table(), |_, value| {
             machine.tasks.remember(decode(t::TASKS, value)?);
             Ok(())

@@ -183,7 +183,7 @@ fn choose<'a>(
 /// Whether any client will find a place for a new object under the profile for as long as only the disks of `then` serve.
 ///
 /// Returns false when [`open_put`] might find a place, but need not.
-pub(super) fn stays_open(then: &Standstill<'_>, profile: &Profile) -> bool {
+pub(crate) fn stays_open(then: &Standstill<'_>, profile: &Profile) -> bool {
     let groups = || then.map.groups().values().filter(|group| group.profile == profile.id());
     if groups().any(|group| then.is_writable(profile, group)) {
         return true;

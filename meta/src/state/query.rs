@@ -277,7 +277,7 @@ pub fn list_group_extents(
         .into_iter()
         .map(|(key, value)| Ok(to_extent(t::extent_of(&key)?.1, group, &decode(t::EXTENTS, value)?)))
         .collect();
-    let cluster_time_ms = machine.totals().cluster_time_ms;
+    let cluster_time_ms = machine.orphan_time().as_millis();
     Ok(wire::ListGroupExtentsReply { extents: extents?, more, cluster_time_ms })
 }
 

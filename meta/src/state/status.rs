@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use env::{KvRead, Order, StorageError};
-use placement::{Group, Profile, SlotState, Tolerance, slot_bit, tolerance};
+use placement::{ClusterMap, Group, Health, Profile, SlotState, Tolerance, slot_bit, tolerance};
 use proto::{BucketId, ExtentId, GroupId, wire};
 
 use crate::state::error::Error;
@@ -37,6 +37,8 @@ pub fn get_status(machine: &Machine, kv: &impl KvRead) -> Result<wire::GetStatus
         }),
         slots: u32::try_from(map.slots_on(disk.id)).unwrap_or(u32::MAX),
     });
+    let down: Vec<_> =
+        map.disks().keys().copied().filter(|disk| map.disk_health(*disk) == Health::Down).collect();
     let left = Redundancy::of(machine, kv)?;
     Ok(wire::GetStatusReply {
         cluster_id: totals.cluster_id.clone(),
@@ -59,6 +61,8 @@ pub fn get_status(machine: &Machine, kv: &impl KvRead) -> Result<wire::GetStatus
         bytes_by_disks_tolerated: left.bytes,
         bytes_unreadable: left.bytes_unreadable,
         bytes_rebuilding: bytes_rebuilding(machine),
+        bytes_away: machine.slots_and_bytes(&down).1,
+        upkeep: Some(machine.upkeep().clone()),
         ..Default::default()
     })
 }
@@ -98,7 +102,7 @@ impl Redundancy {
         let mut all = Self::default();
         for group in machine.map().groups().values() {
             let Some(profile) = machine.map().profiles().get(&group.profile) else { continue };
-            let left = left_of(machine, kv, profile, group)?;
+            let left = left_of(machine, kv, machine.map(), profile, group)?;
             all.add(left, machine.group_bytes(group.id));
         }
         Ok(all)
@@ -121,15 +125,16 @@ impl Redundancy {
     }
 }
 
-/// The tolerance of the group's least safe extent.
-fn left_of(
+/// The tolerance of the group's least safe extent, with the disks as they are in `map`.
+pub(crate) fn left_of(
     machine: &Machine,
     kv: &impl KvRead,
+    map: &ClusterMap,
     profile: &Profile,
     group: &Group,
 ) -> Result<Tolerance, StorageError> {
-    let of = |missing: u32| tolerance(machine.map(), profile, &group.slots, missing);
-    Ok(missing_of(machine, kv, group)?.into_iter().map(of).fold(of(0), Tolerance::min_of))
+    let of = |missing: u32| tolerance(map, profile, &group.slots, missing);
+    Ok(missing_of(machine, kv, group)?.into_iter().map(of).reduce(Tolerance::min_of).unwrap_or_else(|| of(0)))
 }
 
 /// The slots that single extents of the group miss, as bits. Each combination is in the result once.

@@ -33,6 +33,7 @@
 //! changes     partition u16 | request 16 B                   SignedChange
 //! revoked     partition u16 | serial                         serial
 //! audit       partition u16 | number u64                     AuditRecord
+//! upkeep      partition u16                                  Upkeep
 //! ```
 //!
 //! In `garbage`, the extent 0 stands for all shards that a slot has left on a disk from which it moved away. No extent of an
@@ -102,9 +103,11 @@ pub const CHANGES: Table = "changes";
 pub const REVOKED: Table = "revoked";
 /// The records of the audit.
 pub const AUDIT: Table = "audit";
+/// Backups, growth and the last restore.
+pub const UPKEEP: Table = "upkeep";
 
 /// All tables of the state.
-pub const ALL: [Table; 28] = [
+pub const ALL: [Table; 29] = [
     TOTALS,
     NODES,
     DISKS,
@@ -133,6 +136,7 @@ pub const ALL: [Table; 28] = [
     CHANGES,
     REVOKED,
     AUDIT,
+    UPKEEP,
 ];
 
 /// The only partition for now.

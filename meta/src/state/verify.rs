@@ -98,6 +98,7 @@ impl Check<'_> {
         self.expect(|| "index of work".into(), &machine.work, &loaded.work);
         self.expect(|| "protection".into(), &machine.protection, &loaded.protection);
         self.expect(|| "signed changes".into(), &machine.requests, &loaded.requests);
+        self.expect(|| "upkeep".into(), &machine.upkeep, &loaded.upkeep);
         self.expect(|| "revocations".into(), &machine.revoked, &loaded.revoked);
         self.expect(|| "tasks".into(), &machine.tasks, &loaded.tasks);
         self.expect(|| "bytes by group".into(), &machine.group_bytes, &loaded.group_bytes);

@@ -253,6 +253,7 @@ async fn beat_once<E: DaemonEnv>(node: &Node<E>) -> Result<(), Failure> {
         address: node.membership.advertised.clone(),
         waits_for_disks: false,
         volumes: volumes.into_iter().map(wire::Volume::from).collect(),
+        power: *node.membership.power.lock(),
     };
     let reply = node.membership.ask(heartbeat).await?;
     node.membership.local.require(Level::from_wire(reply.level));

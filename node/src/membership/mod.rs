@@ -43,6 +43,8 @@ pub(crate) struct Membership<E: Env> {
     pub(crate) outdated: Notify,
     /// The key of grants, while the cluster requires them.
     pub(crate) grant_key: Lock<Option<Arc<GrantKey>>>,
+    /// The power that the machine draws, for heartbeats.
+    pub(crate) power: Lock<Option<wire::Power>>,
     /// The metadata servers of the configuration.
     configured: Vec<String>,
     voters: tokio::sync::Mutex<quorum::KnownVoters>,
@@ -64,6 +66,7 @@ impl<E: Env> Membership<E> {
             heard: Notify::new(),
             outdated: Notify::new(),
             grant_key: Lock::default(),
+            power: Lock::default(),
             configured: options.metas.clone(),
             voters: tokio::sync::Mutex::default(),
             map: Lock::default(),

@@ -164,7 +164,7 @@ impl Authority {
         {
             return Err(format!(
                 "it renews only valid certificates of daemons: issue a new one with `{}`",
-                crate::issue_command(&old.identity)
+                old.identity.issue_command()
             )
             .into());
         }

@@ -15,6 +15,7 @@ use super::ring::Ring;
 use super::transfer::{Direction, Transfer, retried};
 use super::{OsDisk, errors};
 use crate::flush::GroupFlush;
+use crate::flush_times;
 
 /// An open file. The transfers of a batch run at the same time, as far as the disk has free places.
 #[derive(Clone, Debug)]
@@ -175,11 +176,15 @@ impl DiskFile for OsFile {
             let flush = move || {
                 retried(|| fs::fdatasync(&file.0.fd)).map_err(|e| errors::from(e, file.what("flush")))
             };
-            let flushed = self.0.disk.0.lanes.flush(&self.0.content, broken, flush).await;
+            let flushed =
+                flush_times::DISKS.time(self.0.disk.0.lanes.flush(&self.0.content, broken, flush)).await;
             return flushed.unwrap_or_else(|failure| Err(failure.error(|| self.what("flush"))));
         };
         broken.check()?;
-        ring.flush(self).await.map_err(|failure| failure.error(|| self.what("flush")))?;
+        flush_times::DISKS
+            .time(ring.flush(self))
+            .await
+            .map_err(|failure| failure.error(|| self.what("flush")))?;
         // Another flush may have received the error that concerned this one.
         broken.check()
     }

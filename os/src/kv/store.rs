@@ -15,6 +15,7 @@ use super::errors;
 use super::names::{self, Directory, NameLock};
 use super::threads::Counted;
 use crate::flush::{self, Broken, GroupFlush};
+use crate::flush_times;
 
 /// The column family that RocksDB always has. It is not used as a table.
 const DEFAULT_TABLE: &str = "default";
@@ -318,7 +319,7 @@ impl Kv for OsKv {
             let what = || format!("cannot flush the store {}", shared.name);
             shared.db.flush_wal(true).map_err(|e| errors::from(e, what()))
         };
-        self.0.flush.flush(&self.0.broken, flush).await
+        flush_times::STORES.time(self.0.flush.flush(&self.0.broken, flush)).await
     }
 
     /// When this future is dropped, the checkpoint may or may not be created.

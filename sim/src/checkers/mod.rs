@@ -17,6 +17,7 @@ mod linearizability;
 mod log_alone;
 mod memory;
 mod metadata;
+pub mod metrics;
 mod placement;
 mod planners;
 mod plans;
@@ -252,7 +253,7 @@ pub const TABLE: &[Checker] = &[
     ),
     checker(
         status::NAME,
-        "the status shows the running daemons, the stored data, and a second daemon that uses a node's id",
+        "the status and the metrics show the running daemons, the stored data, and a second daemon that uses a node's id",
         "operators repair only problems that the status shows",
         "checkers/status.rs",
     ),

@@ -11,6 +11,7 @@ use proto::wire::response::Result as Reply;
 use proto::{DiskId, GroupId, NodeId, ShardName, TaskId, wire};
 use simhost::SimEnv;
 
+use super::metrics::Scrape;
 use crate::cluster::{Cluster, SECOND_PORT, TENANT, certificate_end};
 use crate::nemesis::{FaultClass, ask};
 use crate::oracle;
@@ -108,7 +109,7 @@ fn at_rest(cluster: &Cluster, status: &wire::GetStatusReply) -> Result<(), Strin
             return Err(format!("node {} runs alone, and the status tells of {told:?}", node.id));
         }
     }
-    Ok(())
+    Scrape::of(status).check(cluster, &latest)
 }
 
 /// Compares the listed tenants, buckets, tasks, the map and the shards of a group with the stores.

@@ -3,8 +3,10 @@
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod calls;
+mod outlook;
 mod repairs;
 mod requests;
+mod restores;
 mod scrubs;
 mod seeds;
 mod small;

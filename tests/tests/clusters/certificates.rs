@@ -42,7 +42,7 @@ async fn certificates_are_renewed_under_running_daemons() {
     let socket = cluster.path().join("syslog");
     let syslog = UnixDatagram::bind(&socket).expect("a socket");
     for name in cluster.names("metas") {
-        edit(&cluster, &name, |text| text.replace("[meta]\n", &format!("[meta]\nsyslog = {socket:?}\n")));
+        cluster.configure(&name, |text| text.replace("[meta]\n", &format!("[meta]\nsyslog = {socket:?}\n")));
     }
     cluster.start_again("all");
     cluster.found().await;
@@ -74,11 +74,6 @@ async fn certificates_are_renewed_under_running_daemons() {
     let anchor =
         str::from_utf8(&message[..length]).ok().and_then(|text| text.rsplit(' ').next()).expect("an anchor");
     program::run(cluster.clusterctl().args(["audit", "verify", "--anchor", anchor])).ok();
-}
-
-fn edit(cluster: &TestCluster, name: &str, change: impl Fn(String) -> String) {
-    let text = std::fs::read_to_string(cluster.config_of(name)).expect("a configuration");
-    std::fs::write(cluster.config_of(name), change(text)).expect("written");
 }
 
 /// A token gets one node its certificate. A daemon renews an aging certificate by itself, under the same serial number.
@@ -118,7 +113,7 @@ async fn the_authority_serves_nodes() {
     for (from, to) in [&aging.certificate, &aging.key].into_iter().zip(files(2)) {
         std::fs::copy(from, to).expect("copied");
     }
-    edit(&cluster, "node-2", |text| format!("{text}\n[network]\nauthority = \"{address}\"\n"));
+    cluster.configure("node-2", |text| format!("{text}\n[network]\nauthority = \"{address}\"\n"));
     cluster.start_again("all");
     cluster.found().await;
     eventually("the node has renewed", async || cluster.log_of("node-2").find("certificate renewed")).await;

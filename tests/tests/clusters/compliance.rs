@@ -43,16 +43,16 @@ impl Attack {
     /// The most harmful forms of a call against one version. A call that cannot name the version or its shards stays empty.
     fn aim(&mut self, call: Call, key: &Bytes, version: u64) -> Vec<Call> {
         macro_rules! call {
-($kind:ident $(, $field:ident: $value:expr)*) => {{
-#[allow(clippy::needless_update, clippy::useless_conversion)]
-wire::$kind { $($field: $value.clone().into(),)* ..Default::default() }.into_call()
-}};
-}
+            ($kind:ident $(, $field:ident: $value:expr)*) => {{
+                #[allow(clippy::needless_update, clippy::useless_conversion)]
+                wire::$kind { $($field: $value.clone().into(),)* ..Default::default() }.into_call()
+            }};
+        }
         macro_rules! command {
-($kind:ident $(, $field:ident: $value:expr)*) => {
-call!($kind, tenant: "demo", bucket: "files", command_id: self.command_id() $(, $field: $value)*)
-};
-}
+            ($kind:ident $(, $field:ident: $value:expr)*) => {
+                call!($kind, tenant: "demo", bucket: "files", command_id: self.command_id() $(, $field: $value)*)
+            };
+        }
         let (extent, place) = (self.stat.extents[0].clone(), self.stat.placements[0].places[0].clone());
         let shard = wire::ShardName { group: extent.group, extent: extent.id.clone(), stripe: 0, slot: 0 };
         let rule =

@@ -3,13 +3,16 @@
 // Tests fail by panicking, and use real processes, files and clocks.
 #![allow(clippy::expect_used, clippy::panic, clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod backups;
 mod bench;
 mod certificates;
 mod chaos;
 mod compliance;
 mod healing;
 mod hostile;
+mod init;
 mod library;
+mod monitoring;
 mod objects;
 mod offline;
 mod protection;
@@ -17,4 +20,5 @@ mod released;
 mod rights;
 mod s3;
 mod stores;
+mod systemd;
 mod tables;

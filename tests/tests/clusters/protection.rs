@@ -11,10 +11,6 @@ use tests::{Content, TestCluster, eventually, get, peer, put, shape};
 /// The exit code of a change that waits for a second operator.
 const WAITS: Option<i32> = Some(6);
 
-fn run(cluster: &TestCluster, line: &str) -> Said {
-    program::run(cluster.clusterctl().args(line.split(' ')))
-}
-
 /// The configuration of a client with a new certificate.
 fn config_of(cluster: &TestCluster, holder: &str) -> std::path::PathBuf {
     let (paths, file) = (peer::issue(&cluster.ca(), holder), cluster.path().join("other.toml"));
@@ -36,7 +32,7 @@ fn run_as(cluster: &TestCluster, holder: &str, line: &str) -> Said {
 
 /// One operator requests a change and cannot approve it. Another one sees the same text, and approves it.
 fn together(cluster: &TestCluster, line: &str) {
-    let asked = run(cluster, &format!("--json {line}"));
+    let asked = cluster.run(&format!("--json {line}"));
     assert_eq!(asked.code, WAITS, "{line}: {asked:?}");
     let (approve, change) =
         (format!("approve {} --yes", asked.json()["request"]), asked.json()["change"].take());
@@ -48,9 +44,9 @@ fn together(cluster: &TestCluster, line: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn operators_protect_and_restore() {
     let cluster = TestCluster::start(Shape { disks: 1, ..shape() }).await;
-    run(&cluster, "protect two-persons").ok();
-    run(&cluster, "protect grants").ok();
-    run(&cluster, "cert revoke 5fb0180405eb").failed_with(&["32 digits"]);
+    cluster.run("protect two-persons").ok();
+    cluster.run("protect grants").ok();
+    cluster.run("cert revoke 5fb0180405eb").failed_with(&["32 digits"]);
     run_as(&cluster, "viewer/monitor", "status").ok();
     run_as(&cluster, "viewer/monitor", "object ls files").failed_with(&["does not allow"]);
     recover_from_ransomware(&cluster).await;
@@ -66,7 +62,7 @@ async fn operators_protect_and_restore() {
     ] {
         together(&cluster, line);
     }
-    let audit = run(&cluster, "audit export").ok().out;
+    let audit = cluster.run("audit export").ok().out;
     assert!(audit.contains("[2, 3, 4]") && audit.contains("operator/developer and operator/bob"), "{audit}");
     let file = cluster.path().join("audit.jsonl");
     let verify = |text: &str| {
@@ -96,25 +92,25 @@ async fn recover_from_ransomware(cluster: &TestCluster) {
     for (name, size) in files {
         put(&bucket, name, Content::new(2, size)).await.expect("overwritten");
     }
-    run(cluster, "object rm files/other").ok();
-    run(cluster, &format!("undelete files --as-of {before}")).failed_with(&["--yes", "3 objects"]);
+    cluster.run("object rm files/other").ok();
+    cluster.run(&format!("undelete files --as-of {before}")).failed_with(&["--yes", "3 objects"]);
     for (path, restored) in [("files/share/", 2), ("files", 1), ("files", 0)] {
         assert_eq!(
-            run(cluster, &format!("--json undelete {path} --as-of {before} --yes")).ok().json()["restored"],
+            cluster.run(&format!("--json undelete {path} --as-of {before} --yes")).ok().json()["restored"],
             restored
         );
     }
-    run(cluster, "object rm files/other").ok();
-    run(cluster, "undelete files/other").ok();
+    cluster.run("object rm files/other").ok();
+    cluster.run("undelete files/other").ok();
     are_whole().await;
 
     together(cluster, "tenant rm demo --with-objects --yes");
     eventually("the tenant's objects are deleted", async || {
-        (run(cluster, "undelete files --dry-run").code == Some(0)).then_some(())
+        (cluster.run("undelete files --dry-run").code == Some(0)).then_some(())
     })
     .await;
     for line in ["tenant create demo", "bucket create files --profile rs-4-2", "undelete files --yes"] {
-        run(cluster, line).ok();
+        cluster.run(line).ok();
     }
     are_whole().await;
 }

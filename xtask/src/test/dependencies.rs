@@ -4,11 +4,9 @@ use std::collections::BTreeSet;
 use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
-use anyhow::Context;
-
-use crate::{cache, run};
+use crate::{run, tools};
 
 /// The newest version of `cargo deny` that supports the workspace's oldest compiler.
 const VERSION: &str = "0.20.2";
@@ -20,7 +18,7 @@ const VERSION: &str = "0.20.2";
 /// When a dependency breaks a rule, or `cargo deny` is missing and cannot be installed.
 pub(super) fn check() -> anyhow::Result<()> {
     check_features()?;
-    let program = program()?;
+    let program = tools::of_cargo("cargo-deny", VERSION)?;
     deny(&program, &["--locked", "check", "bans", "licenses", "sources"])?;
     let databases = cargo_home().map(|home| home.join("advisory-dbs"));
     if databases.is_some_and(|dir| fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some())) {
@@ -49,31 +47,6 @@ fn check_features() -> anyhow::Result<()> {
 fn deny(program: &Path, arguments: &[&str]) -> anyhow::Result<()> {
     eprintln!("+ cargo deny {}", arguments.join(" "));
     run::check(Command::new(program).args(arguments))
-}
-
-/// The user's `cargo deny`, or a separate installation.
-fn program() -> anyhow::Result<PathBuf> {
-    let name = "cargo-deny";
-    let version = Command::new(name).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
-    if version.is_ok_and(|status| status.success()) {
-        return Ok(name.into());
-    }
-    let tools = cache::dir("tools").context("there is no directory for tools: set HOME or XDG_CACHE_HOME")?;
-    let root = tools.join(format!("{name}-{VERSION}"));
-    let program = root.join("bin").join(name);
-    if !program.exists() {
-        install(name, &root)?;
-    }
-    Ok(program)
-}
-
-/// Compiles the tool without optimisation, since it runs only for seconds.
-fn install(name: &str, root: &Path) -> anyhow::Result<()> {
-    eprintln!("compiling {name}, once: about two minutes of processor time");
-    let mut cargo = run::cargo_command();
-    cargo.args(["install", name, "--version", VERSION, "--locked", "--debug", "--quiet", "--root"]).arg(root);
-    // This uses a separate build directory, which cargo removes afterwards.
-    run::check(cargo.env_remove("CARGO_TARGET_DIR").env("CARGO_PROFILE_DEV_DEBUG", "0"))
 }
 
 fn cargo_home() -> Option<PathBuf> {

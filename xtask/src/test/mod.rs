@@ -13,7 +13,7 @@ use std::process::{Command, ExitCode};
 
 use clap::Args;
 
-use crate::{packages, run, sim};
+use crate::{deb, packages, run, sim, tools};
 use jobs::Job;
 use times::Times;
 
@@ -42,6 +42,7 @@ pub(crate) fn run() -> anyhow::Result<ExitCode> {
     ];
     times.step("clippy", || run::cargo(&clippy, &[]))?;
     let bin = times.step("build the programs", || run::build(run::Profile::Dev, &STARTED))?;
+    tools::link_prometheus(&bin)?;
     times.step("package the library and build services", || services::build(&bin))?;
     let programs = times.step("build the tests", programs::build)?;
     let mut jobs = programs::jobs(&programs, &[], &[]);
@@ -83,7 +84,10 @@ pub(crate) struct Nightly {
 /// The error of the failed step.
 pub(crate) fn nightly(arguments: &Nightly) -> anyhow::Result<ExitCode> {
     packages::ensure()?;
-    services::build(&run::build(run::Profile::Dev, &STARTED)?)?;
+    let bin = run::build(run::Profile::Dev, &STARTED)?;
+    services::build(&bin)?;
+    tools::link_prometheus(&bin)?;
+    deb::build(run::Profile::Dev)?;
     let programs = programs::build()?;
     // Each night uses another seed, which repeats the run.
     let seed = sim::fresh_seed()?.to_string();
@@ -95,6 +99,7 @@ pub(crate) fn nightly(arguments: &Nightly) -> anyhow::Result<ExitCode> {
         ("CADOLE_POWER_CUTS", "50"),
         ("CADOLE_DISK_KILLS", "30"),
         ("CADOLE_CLUSTER_KILLS", "20"),
+        ("CADOLE_RESTORES", "100"),
         ("CADOLE_NODE_PAIRS", "15"),
     ];
     eprintln!("more cases: {}", more.map(|(name, value)| format!("{name}={value}")).join(" "));

@@ -36,7 +36,7 @@ pub struct Act {
 }
 
 impl Act {
-    pub(super) fn new(name: &'static str, detail: impl Display) -> Self {
+    pub(in crate::state) fn new(name: &'static str, detail: impl Display) -> Self {
         Self { name, detail: cut(detail.to_string()), refusal: "" }
     }
 
@@ -108,6 +108,7 @@ impl Act {
                     .unwrap_or_default(),
             ),
             Action::NoteCalls(_) => ("note-calls", String::new()),
+            Action::NoteBackup(wire::NoteBackup { is_drill: true }) => ("pass-drill", String::new()),
             Action::FoundCluster(_)
             | Action::RegisterNode(_)
             | Action::CommitObject(_)
@@ -129,6 +130,7 @@ impl Act {
             | Action::Clear(_)
             | Action::Tick(_)
             | Action::WitnessTime(_)
+            | Action::NoteBackup(_)
             | Action::Purge(_) => return None,
         };
         Some(Self::new(name, detail))

@@ -52,7 +52,7 @@ impl Machine {
     }
 
     /// The names of a bucket's tenant and of the bucket.
-    pub(super) fn names_of(&self, bucket: BucketId) -> Option<(&str, &str)> {
+    pub(in crate::state) fn names_of(&self, bucket: BucketId) -> Option<(&str, &str)> {
         let row = self.buckets.get(&bucket)?;
         let tenant = match &row.clearing {
             Some(clearing) => &self.tasks.get(TaskId(clearing.task))?.tenant,

@@ -30,7 +30,7 @@ pub fn confirm_drops(
         let key = t::extent_key(group, extent);
         let Some(wire::ExtentRow { length, .. }) = row(kv, t::EXTENTS, &key)? else {
             let is_gone =
-                is_over(extent.granted(), machine.cluster_time()) || kv.get(t::GARBAGE, &key)?.is_some();
+                is_over(extent.granted(), machine.orphan_time()) || kv.get(t::GARBAGE, &key)?.is_some();
             return Ok(if is_gone { 0 } else { u32::MAX });
         };
         let profile = profile(group).ok_or_else(|| corrupt(format!("group {group} is unknown")))?;

@@ -109,6 +109,7 @@ impl Machine {
             row.retention_ms_min = retention_ms;
             row.held_back_ms = row.held_back_ms.saturating_add(held_ms);
         });
+        self.sample_usage(tx);
         if is_seconded && held_ms > 0 {
             self.record(tx, None, Act::new("hold-back-time", Period(held_ms)))?;
         }

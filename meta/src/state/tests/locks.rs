@@ -13,18 +13,18 @@ use crate::state::protect::successor::Comparison;
 
 /// A list of all actions, with their names. It does not compile while an action is missing.
 macro_rules! every_action {
-($($action:ident => $value:expr,)*) => {{
-let _is_complete = |action: Action| match action { $(Action::$action(_) => (),)* };
-vec![$((stringify!($action), Action::$action($value)),)*]
-}};
+    ($($action:ident => $value:expr,)*) => {{
+        let _is_complete = |action: Action| match action { $(Action::$action(_) => (),)* };
+        vec![$((stringify!($action), Action::$action($value)),)*]
+    }};
 }
 
 /// A message with these fields, and defaults for the others.
 macro_rules! message {
-($kind:ident $(, $field:ident: $value:expr)*) => {{
-#[allow(clippy::needless_update, clippy::useless_conversion)]
-wire::$kind { $($field: $value.clone().into(),)* ..Default::default() }
-}};
+    ($kind:ident $(, $field:ident: $value:expr)*) => {{
+        #[allow(clippy::needless_update, clippy::useless_conversion)]
+        wire::$kind { $($field: $value.clone().into(),)* ..Default::default() }
+    }};
 }
 
 const KEYS: [&str; 3] = ["a", "b", "c"];
@@ -145,6 +145,7 @@ message!($kind, tenant: "t", bucket: "b", command_id: id $(, $field: $value)*)
             CommitObject => self.pick(&[put.clone(), put, part, twin]),
             DeleteObject => aimed!(DeleteObject, key: key, version: self.pick(&[0, version]), bypass: bypass),
             SetLock => self.set_lock(&id),
+            NoteBackup => message!(NoteBackup, is_drill: bypass),
             SignChange => self.sign_change(&id),
             DeleteObjects => aimed!(DeleteObjects, keys: [key.clone()], versions: [version], bypass: bypass),
             Expire => message!(Expire, bucket: 1_u32, versions: [name]),

@@ -2,13 +2,13 @@
 
 use proto::wire;
 
-use crate::output::{count, duration};
+use crate::text::{count, duration};
 
-use super::served_disks;
+use crate::summary::served_disks;
 
 /// Lists disks that are not known to be whole: some group on the disk was not read within the period of an audit. An audit
 /// may be late by a quarter of its period.
-pub(crate) fn not_known(status: &wire::GetStatusReply) -> Vec<String> {
+pub fn not_known(status: &wire::GetStatusReply) -> Vec<String> {
     let (mut unread, mut groups) = (Vec::new(), 0u64);
     let (mut late, mut oldest_s) = (Vec::new(), 0);
     for (disk, status_of) in served_disks(status).filter(|(_, status)| status.slots > 0) {

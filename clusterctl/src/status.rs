@@ -1,17 +1,18 @@
 //! `clusterctl status`: the state of the cluster, its problems, and what to do.
 
-pub(crate) mod space;
-
 use std::time::Duration;
 
+use monitor::energy::Energy;
+use monitor::health::{Problem, not_known};
+use monitor::space::{Space, days_until_full, growth_bytes_per_day};
+use monitor::summary::{disks_up, made_bytes_per_s, nodes_up};
 use proto::{Timestamp, wire};
 use serde_json::{Value, json};
 
 use crate::Session;
-use crate::health::{Problem, Verdict, not_known, served_disks, verdict};
-use crate::output::{count, duration, health, hex, size, volumes};
+use crate::health::{Verdict, verdict};
+use crate::output::{count, duration, hex, size, volumes};
 use crate::task;
-use space::Space;
 
 /// The interval at which `--wait` checks the cluster.
 const POLL: Duration = Duration::from_millis(500);
@@ -78,6 +79,7 @@ fn to_text(status: &wire::GetStatusReply, tasks: &wire::ListTasksReply, problems
         )
     }));
     rows.push(("to drop", count(status.garbage_extents, "deleted extent")));
+    rows.extend(upkeep(status));
     let mut text: Vec<String> = rows.iter().map(|(key, value)| format!("{key:<9}{value}")).collect();
     text.push(String::new());
     text.push(verdict(problems, &not_known(status)));
@@ -130,28 +132,24 @@ fn healing(status: &wire::GetStatusReply) -> Option<String> {
     ))
 }
 
-/// The rate at which all disks reconstruct or copy shards.
-fn made_bytes_per_s(status: &wire::GetStatusReply) -> u64 {
-    let reports = served_disks(status).filter_map(|(_, status)| status.report.as_ref());
-    reports.map(|report| report.made_bytes_per_s).fold(0, u64::saturating_add)
-}
-
-/// The number of nodes that are up, and of all nodes. A node that is down counts only if it has disks.
-fn nodes_up(status: &wire::GetStatusReply) -> (usize, usize) {
-    let is_up = |node: &&wire::Node| health(node.health) == "up";
-    let keeps = |id: u32| served_disks(status).any(|(disk, _)| disk.node == id);
-    let nodes = status.nodes.iter().filter_map(|status| status.node.as_ref());
-    let nodes: Vec<&wire::Node> = nodes.filter(|node| is_up(node) || keeps(node.id)).collect();
-    (nodes.iter().copied().filter(|node| is_up(node)).count(), nodes.len())
-}
-
-/// The number of disks that are up on nodes that are up, and of all disks that are not retired.
-fn disks_up(status: &wire::GetStatusReply) -> (usize, usize) {
-    let nodes = || status.nodes.iter().filter_map(|status| status.node.as_ref());
-    let is_up = |id: u32| nodes().any(|node| node.id == id && health(node.health) == "up");
-    let disks = || served_disks(status).map(|(disk, _)| disk);
-    let up = disks().filter(|disk| health(disk.health) == "up" && is_up(disk.node)).count();
-    (up, disks().count())
+/// The growth, the backup and the power, as far as they are known.
+fn upkeep(status: &wire::GetStatusReply) -> impl Iterator<Item = (&'static str, String)> {
+    let free_bytes = Space::of(status).free_bytes(status.fullness.unwrap_or_default().full_percent);
+    let growth = growth_bytes_per_day(status).map(|growth| match days_until_full(free_bytes, Some(growth)) {
+        Some(days) => format!("{} a day; full in {}", size(growth), count(days, "day")),
+        None => "none lately".to_owned(),
+    });
+    let ago = |time_ms: u64| match time_ms {
+        0 => "never".to_owned(),
+        _ => format!("{} ago", duration(status.cluster_time_ms.saturating_sub(time_ms) / 1000)),
+    };
+    let backup =
+        status.upkeep.as_ref().map(|row| format!("{}; drill: {}", ago(row.backup_ms), ago(row.drill_ms)));
+    let power =
+        Energy::total(status).map(|energy| format!("{:.0} W ({})", energy.watts, energy.source_name()));
+    [("growth", growth), ("backup", backup), ("power", power)]
+        .into_iter()
+        .filter_map(|(key, line)| Some((key, line?)))
 }
 
 fn to_json(status: &wire::GetStatusReply, tasks: &wire::ListTasksReply, problems: &[Problem]) -> Value {
@@ -186,6 +184,9 @@ fn to_json(status: &wire::GetStatusReply, tasks: &wire::ListTasksReply, problems
         "objects": status.objects,
         "object_bytes": status.object_bytes,
         "redundancy": redundancy_json(status),
+        "growth_bytes_per_day": growth_bytes_per_day(status),
+        "backup_ms": status.upkeep.as_ref().map(|row| row.backup_ms).filter(|ms| *ms > 0),
+        "drill_ms": status.upkeep.as_ref().map(|row| row.drill_ms).filter(|ms| *ms > 0),
         "tasks": tasks.tasks.iter().map(|t| task::to_json(t, task::pace(tasks, t.id))).collect::<Value>(),
     })
 }

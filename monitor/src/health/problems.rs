@@ -6,10 +6,11 @@ use proto::limits::{DAMAGE_MS, DAMAGED_EXTENTS_MAX, SLOW_FLUSH_MS};
 use proto::{ShardName, wire};
 use wire::{DiskTrouble, Duty};
 
-use super::Problem;
 use super::certificates::certificates;
-use crate::output::{count, health, size};
-use crate::status::space::Space;
+use super::{Problem, Subject};
+use crate::space::Space;
+use crate::summary::served_disks;
+use crate::text::{count, health, size};
 
 /// A metadata server that has not answered for this many milliseconds is unresponsive.
 const ANSWER_MS_MAX: u64 = 5_000;
@@ -22,7 +23,7 @@ const HEALS: &str =
 const MAKE_ROOM: &str = "add disks, then clusterctl rebalance; or delete objects";
 
 /// Returns the problems, the worst first.
-pub(crate) fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {
+pub fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {
     let mut list = List(Vec::new());
     redundancy(status, &mut list);
     list.0.extend(super::protection::protection(status));
@@ -32,6 +33,7 @@ pub(crate) fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {
     volumes(status, &mut list);
     outage(status, &mut list);
     list.0.extend(certificates(status));
+    list.0.extend(super::protection::backup(status));
     for (disk, status_of) in served_disks(status) {
         let report = status_of.report.clone().unwrap_or_default();
         disk_problems(status, disk, &report, status_of.slots, &mut list);
@@ -41,19 +43,11 @@ pub(crate) fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {
     list.0
 }
 
-/// Disks that are not retired, with their status.
-pub(crate) fn served_disks(
-    status: &wire::GetStatusReply,
-) -> impl Iterator<Item = (&wire::Disk, &wire::DiskStatus)> {
-    let disks = status.disks.iter().filter_map(|status| Some((status.disk.as_ref()?, status)));
-    disks.filter(|(disk, _)| disk.duty() != Duty::Retired)
-}
-
 struct List(Vec<Problem>);
 
 impl List {
-    fn add(&mut self, code: &'static str, text: String, next: &str) {
-        self.0.push(Problem { code, text, next: next.to_owned() });
+    fn add(&mut self, code: &'static str, subject: Subject, text: String, next: &str) {
+        self.0.push(Problem { code, subject, text, next: next.to_owned() });
     }
 }
 
@@ -63,6 +57,7 @@ fn redundancy(status: &wire::GetStatusReply, list: &mut List) {
         let text = format!("{groups} with {} cannot be read whole", size(status.bytes_unreadable));
         list.add(
             "UNREADABLE",
+            Subject::Cluster,
             text,
             "start the unresponsive nodes and disks again: the data cannot be reconstructed without them",
         );
@@ -76,6 +71,7 @@ fn members(status: &wire::GetStatusReply, list: &mut List) {
             let text = format!("metadata server {id} does not answer the leader");
             list.add(
                 "META_SILENT",
+                Subject::Meta(id),
                 text,
                 "start it again; if it runs, its log says why the leader cannot reach it",
             );
@@ -87,7 +83,7 @@ fn members(status: &wire::GetStatusReply, list: &mut List) {
             "metadata server {id} takes {} ms to flush its log: this delays all changes, and may cause elections",
             member.flush_ms
         );
-        list.add("META_SLOW", text, "put its data directory on an SSD of its own");
+        list.add("META_SLOW", Subject::Meta(id), text, "put its data directory on an SSD of its own");
     }
 }
 
@@ -106,6 +102,7 @@ fn nodes(status: &wire::GetStatusReply, list: &mut List) {
             );
             list.add(
                 "NODE_UNSTEADY",
+                Subject::Node(node.id),
                 text,
                 "if it goes on, check the log, the power supply and the network of the node",
             );
@@ -120,7 +117,7 @@ fn nodes(status: &wire::GetStatusReply, list: &mut List) {
                 "start it again; if it is lost permanently, {empty}, then clusterctl node rm {}",
                 node.id
             );
-            list.add("NODE_SILENT", text, &next);
+            list.add("NODE_SILENT", Subject::Node(node.id), text, &next);
         }
     }
 }
@@ -135,7 +132,12 @@ fn twins(status: &wire::GetStatusReply, list: &mut List) {
                 "two daemons use the id of node {}: the cluster uses the daemon at {}, and refuses the daemon at {}",
                 node.id, node.address, rival.address
             );
-            list.add("NODE_TWICE", text, "stop the wrong daemon, or give it its own id and disks");
+            list.add(
+                "NODE_TWICE",
+                Subject::Node(node.id),
+                text,
+                "stop the wrong daemon, or give it its own id and disks",
+            );
         }
     }
 }
@@ -143,7 +145,7 @@ fn twins(status: &wire::GetStatusReply, list: &mut List) {
 /// File systems that the daemons themselves need.
 fn volumes(status: &wire::GetStatusReply, list: &mut List) {
     let near_full_percent = u128::from(status.fullness.unwrap_or_default().near_full_percent);
-    let mut look = |volumes: &[wire::Volume], whose: &dyn Fn() -> String, without: &str| {
+    let mut look = |volumes: &[wire::Volume], subject: Subject, whose: String, without: &str| {
         for volume in volumes {
             let capacity = u128::from(volume.capacity_bytes);
             let used = capacity.saturating_sub(volume.available_bytes.into());
@@ -152,9 +154,14 @@ fn volumes(status: &wire::GetStatusReply, list: &mut List) {
                     "the file system of {} is {} % full, and {} needs it: {without}",
                     volume.path,
                     used * 100 / capacity,
-                    whose()
+                    whose
                 );
-                list.add("DATA_NEAR_FULL", text, "delete other files there, or enlarge the file system");
+                list.add(
+                    "DATA_NEAR_FULL",
+                    subject,
+                    text,
+                    "delete other files there, or enlarge the file system",
+                );
             }
         }
     };
@@ -162,13 +169,19 @@ fn volumes(status: &wire::GetStatusReply, list: &mut List) {
         let id = member.member.as_ref().map_or(0, |member| member.id);
         look(
             &member.volumes,
-            &|| format!("metadata server {id}"),
+            Subject::Meta(id),
+            format!("metadata server {id}"),
             "the server stops when the file system is full",
         );
     }
     for node in &status.nodes {
         let id = node.node.as_ref().map_or(0, |node| node.id);
-        look(&node.volumes, &|| format!("node {id}"), "its disks refuse writes when the file system is full");
+        look(
+            &node.volumes,
+            Subject::Node(id),
+            format!("node {id}"),
+            "its disks refuse writes when the file system is full",
+        );
     }
 }
 
@@ -198,7 +211,7 @@ fn outage(status: &wire::GetStatusReply, list: &mut List) {
         "start them again; for each node that is lost permanently, of {}, run clusterctl node drain",
         ids.join(", ")
     );
-    list.add("OUTAGE", text, &next);
+    list.add("OUTAGE", Subject::Cluster, text, &next);
 }
 
 fn disk_problems(
@@ -216,16 +229,21 @@ fn disk_problems(
             format!(", {} still to move", count(slots.into(), "slot"))
         };
         let text = format!("{place} is marked as failed{left}: {}", disk.duty_reason);
-        list.add("DISK_GIVEN_UP", text, &format!("clusterctl disk replace {}", disk.id));
+        list.add(
+            "DISK_GIVEN_UP",
+            Subject::Disk(disk.id),
+            text,
+            &format!("clusterctl disk replace {}", disk.id),
+        );
     } else if health(disk.health) == "suspect" {
         let text = format!("{place} is slow, and clients avoid it: {}", disk.reason);
         let next = "wait; if it stays slow, clusterctl disk replace ".to_owned() + &disk.id.to_string();
-        list.add("DISK_SLOW", text, &next);
+        list.add("DISK_SLOW", Subject::Disk(disk.id), text, &next);
     } else if !disk.reason.is_empty() {
         let (code, next) = advice(disk, report.trouble());
-        list.add(code, format!("{place}: {}", disk.reason), &next);
+        list.add(code, Subject::Disk(disk.id), format!("{place}: {}", disk.reason), &next);
     } else {
-        fullness(status, report, &place, list);
+        fullness(status, disk, report, &place, list);
         damaging(status, disk, &place, list);
     }
     if let Some(aside) = report.set_aside.first() {
@@ -238,7 +256,7 @@ fn disk_problems(
         );
         let next = "start unresponsive nodes and disks again; the cluster then tries again. If all nodes and disks answer, the object \
                     is lost: delete it, or put it again. To list all: clusterctl disk ls --json";
-        list.add("SET_ASIDE", text, next);
+        list.add("SET_ASIDE", Subject::Disk(disk.id), text, next);
     }
     contradictions(disk, &place, report, list);
 }
@@ -286,7 +304,7 @@ fn damaging(status: &wire::GetStatusReply, disk: &wire::Disk, place: &str, list:
             count(disk.damaged_shards.into(), "extent")
         );
         let next = format!("start the other disks again, then clusterctl disk replace {}", disk.id);
-        list.add("DISK_DAMAGING", text, &next);
+        list.add("DISK_DAMAGING", Subject::Disk(disk.id), text, &next);
     }
 }
 
@@ -300,10 +318,16 @@ fn contradictions(disk: &wire::Disk, place: &str, report: &wire::DiskReport, lis
     );
     let next =
         format!("verify the contents of the objects, then clusterctl scrub start --deep --disk {}", disk.id);
-    list.add("CONTRADICTION", text, &next);
+    list.add("CONTRADICTION", Subject::Disk(disk.id), text, &next);
 }
 
-fn fullness(status: &wire::GetStatusReply, report: &wire::DiskReport, place: &str, list: &mut List) {
+fn fullness(
+    status: &wire::GetStatusReply,
+    disk: &wire::Disk,
+    report: &wire::DiskReport,
+    place: &str,
+    list: &mut List,
+) {
     let fullness = status.fullness.unwrap_or_default();
     let (used, capacity) = (u128::from(report.used_bytes), u128::from(report.capacity_bytes));
     let filled = |percent: u32| percent > 0 && capacity > 0 && used * 100 >= capacity * u128::from(percent);
@@ -314,15 +338,16 @@ fn fullness(status: &wire::GetStatusReply, report: &wire::DiskReport, place: &st
     };
     if report.full || filled(fullness.full_percent) {
         let text = format!("{place} is full ({percent} %){without_room}");
-        list.add("DISK_FULL", text, MAKE_ROOM);
+        list.add("DISK_FULL", Subject::Disk(disk.id), text, MAKE_ROOM);
     } else if filled(fullness.backfill_full_percent) {
         list.add(
             "DISK_BACKFILL_FULL",
+            Subject::Disk(disk.id),
             format!("{place} accepts no more slots ({percent} % full)"),
             MAKE_ROOM,
         );
     } else if filled(fullness.near_full_percent) {
-        list.add("DISK_NEAR_FULL", format!("{place} is {percent} % full"), MAKE_ROOM);
+        list.add("DISK_NEAR_FULL", Subject::Disk(disk.id), format!("{place} is {percent} % full"), MAKE_ROOM);
     }
 }
 
@@ -337,7 +362,7 @@ fn room(status: &wire::GetStatusReply, list: &mut List) {
             size(space.used_bytes.saturating_sub(near)),
             fullness.near_full_percent
         );
-        list.add("SPACE_SHORT", text, MAKE_ROOM);
+        list.add("SPACE_SHORT", Subject::Cluster, text, MAKE_ROOM);
     }
 }
 
@@ -348,15 +373,21 @@ fn healing(status: &wire::GetStatusReply, list: &mut List) {
             slots => format!("miss {slots} slots"),
         };
         let text = format!("{} in total {slots}", count(status.extents_incomplete, "extent"));
-        list.add("SHARDS_MISSING", text, HEALS);
+        list.add("SHARDS_MISSING", Subject::Cluster, text, HEALS);
     }
     if status.slots_rebuilding > 0 {
-        list.add("REBUILDING", format!("{} being rebuilt", count(status.slots_rebuilding, "slot")), HEALS);
+        list.add(
+            "REBUILDING",
+            Subject::Cluster,
+            format!("{} being rebuilt", count(status.slots_rebuilding, "slot")),
+            HEALS,
+        );
     }
     if status.groups_below_policy > 0 {
         let groups = count(status.groups_below_policy, "group");
         list.add(
             "BELOW_POLICY",
+            Subject::Cluster,
             format!("{groups} with slots on disks that the profile does not allow"),
             HEALS,
         );
@@ -528,7 +559,7 @@ mod tests {
         assert!(problems[1].text.contains("100 % full, and node 3"), "{problems:?}");
     }
 
-    /// Every possible problem has a line in docs/health.md. Unreadable groups are reported first.
+    /// Every possible problem has a line in docs/health.md and in the table of codes. Unreadable groups are reported first.
     #[test]
     fn problems_are_documented() {
         let mut all = status();
@@ -573,6 +604,12 @@ mod tests {
         disk_of(&mut daemons, 1).reason = "not mounted".into();
         daemons.disks[1].report.as_mut().expect("a report").set_trouble(DiskTrouble::NotMounted);
         codes.extend(self::codes(&daemons));
+        let upkeep = Some(wire::Upkeep { backup_ms: 1, ..Default::default() });
+        codes.extend(self::codes(&wire::GetStatusReply {
+            upkeep,
+            cluster_time_ms: 2 * DAMAGE_MS,
+            ..status()
+        }));
         let page = include_str!("../../../docs/health.md");
         let documented: BTreeSet<&str> = page
             .lines()
@@ -580,5 +617,6 @@ mod tests {
             .map(|(code, _)| code)
             .collect();
         assert_eq!(codes.into_iter().collect::<BTreeSet<_>>(), documented);
+        assert_eq!(crate::health::CODES.iter().map(|code| code.name).collect::<BTreeSet<_>>(), documented);
     }
 }

@@ -1,26 +1,35 @@
-//! Used and free space, exact to the byte.
+//! Used and free space, exact to the byte, and its growth.
 
 use std::collections::BTreeMap;
 
+use proto::limits::DAY_MS;
 use proto::wire;
 use serde_json::{Value, json};
 
-use crate::health::served_disks;
-use crate::output::size;
+use crate::summary::served_disks;
+use crate::text::size;
 
 /// The space of all disks except retired and failed disks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Space {
-    pub(crate) used_bytes: u64,
-    pub(crate) capacity_bytes: u64,
+pub struct Space {
+    /// Bytes on the disks, parity included.
+    pub used_bytes: u64,
+    /// The size of the disks.
+    pub capacity_bytes: u64,
     /// The name of the rack with the most capacity.
-    pub(crate) largest: String,
-    pub(crate) largest_bytes: u64,
+    pub largest: String,
+    /// The capacity of that rack.
+    pub largest_bytes: u64,
 }
 
 impl Space {
     /// Computes the space from the reports of the disks.
-    pub(crate) fn of(status: &wire::GetStatusReply) -> Self {
+    pub fn of(status: &wire::GetStatusReply) -> Self {
+        Self::then(status, &wire::WhatIfReply::default())
+    }
+
+    /// The space without the failed disks of an answer, and with its new nodes.
+    pub fn then(status: &wire::GetStatusReply, changed: &wire::WhatIfReply) -> Self {
         let rack_of = |node: u32| {
             let nodes = status.nodes.iter().filter_map(|status| status.node.as_ref());
             let mut found = nodes.filter(|known| known.id == node);
@@ -31,12 +40,19 @@ impl Space {
         for (disk, status) in served_disks(status) {
             let used = status.report.as_ref().map_or(0, |report| report.used_bytes);
             space.used_bytes = space.used_bytes.saturating_add(used);
-            if disk.duty() == wire::Duty::Failed {
+            if disk.duty() == wire::Duty::Failed || changed.failed_disks.contains(&disk.id) {
                 continue;
             }
             space.capacity_bytes = space.capacity_bytes.saturating_add(disk.capacity_bytes);
             let rack = racks.entry(rack_of(disk.node)).or_default();
             *rack = rack.saturating_add(disk.capacity_bytes);
+        }
+        for node in &changed.new_nodes {
+            let (site, rack) = node.rack.split_once('/').unwrap_or_default();
+            let bytes = node.disk_bytes.saturating_mul(node.disks.into());
+            space.capacity_bytes = space.capacity_bytes.saturating_add(bytes);
+            let rack = racks.entry((site.to_owned(), rack.to_owned())).or_default();
+            *rack = rack.saturating_add(bytes);
         }
         if racks.len() > 1
             && let Some(((_, rack), bytes)) = racks.into_iter().max_by_key(|(_, bytes)| *bytes)
@@ -47,18 +63,18 @@ impl Space {
     }
 
     /// The bytes that the disks may store up to this percentage after the loss of the largest rack.
-    pub(crate) fn without_largest(&self, percent: u32) -> u64 {
+    pub fn without_largest(&self, percent: u32) -> u64 {
         let left = u128::from(self.capacity_bytes.saturating_sub(self.largest_bytes));
         u64::try_from(left * u128::from(percent) / 100).unwrap_or(u64::MAX)
     }
 
     /// The bytes, including parity, that can still be written so that all data fits below `percent` without the largest rack.
-    pub(crate) fn free_bytes(&self, percent: u32) -> u64 {
+    pub fn free_bytes(&self, percent: u32) -> u64 {
         self.without_largest(percent).saturating_sub(self.used_bytes)
     }
 
     /// `1.2 GiB used of 40 GiB; 20 GiB can still be written, parity included, with room to rebuild rack r2`.
-    pub(super) fn text(&self, full_percent: u32) -> String {
+    pub fn text(&self, full_percent: u32) -> String {
         let after = match self.largest.as_str() {
             "" => String::new(),
             largest => format!(", with room to rebuild {largest}"),
@@ -72,7 +88,7 @@ impl Space {
     }
 
     /// The space as JSON.
-    pub(super) fn to_json(&self, fullness: wire::Fullness) -> Value {
+    pub fn to_json(&self, fullness: wire::Fullness) -> Value {
         json!({
             "used_bytes": self.used_bytes, "capacity_bytes": self.capacity_bytes,
             "largest_domain": self.largest, "largest_domain_bytes": self.largest_bytes,
@@ -83,6 +99,24 @@ impl Space {
             "full_percent": fullness.full_percent,
         })
     }
+}
+
+/// The mean growth of the used space between the first and the last daily sample; 0 if it shrinks. `None` without two samples.
+pub fn growth_bytes_per_day(status: &wire::GetStatusReply) -> Option<u64> {
+    let samples = &status.upkeep.as_ref()?.usage;
+    let (first, last) = (samples.first()?, samples.last()?);
+    let growth = u128::from(last.bytes.saturating_sub(first.bytes)) * u128::from(DAY_MS);
+    growth.checked_div(last.time_ms.saturating_sub(first.time_ms).into())?.try_into().ok()
+}
+
+/// The days until `free_bytes` are used at this growth. `None` if that is never or not known.
+pub fn days_until_full(free_bytes: u64, growth_bytes_per_day: Option<u64>) -> Option<u64> {
+    if free_bytes == 0 { Some(0) } else { free_bytes.checked_div(growth_bytes_per_day?) }
+}
+
+/// The bytes that count for a tenant's quota.
+pub fn tenant_bytes(tenant: &wire::Tenant) -> u64 {
+    tenant.bytes.saturating_add(tenant.older_bytes).saturating_add(tenant.upload_bytes)
 }
 
 #[cfg(test)]

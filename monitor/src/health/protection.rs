@@ -3,11 +3,13 @@
 use proto::limits::{DAY_MS, PURGE_PERCENT};
 use proto::{Timestamp, wire};
 
-use super::Problem;
-use crate::output::duration;
+use super::{Problem, Subject};
+use crate::text::duration;
 
 /// An alarm or an early purge is a problem for this long.
 const REMEMBERED_MS: u64 = DAY_MS;
+/// A daily backup may take some hours.
+const BACKUP_AGE_MS_MAX: u64 = DAY_MS + DAY_MS / 4;
 
 pub(super) fn protection(status: &wire::GetStatusReply) -> Vec<Problem> {
     let Some(protection) = &status.protection else { return Vec::new() };
@@ -15,11 +17,13 @@ pub(super) fn protection(status: &wire::GetStatusReply) -> Vec<Problem> {
         |time_ms: u64| time_ms > 0 && status.cluster_time_ms < time_ms.saturating_add(REMEMBERED_MS);
     let alarm = protection.alarm.as_ref().filter(|alarm| is_recent(alarm.time_ms)).map(|alarm| Problem {
         code: "META_REFUSED",
+        subject: Subject::Cluster,
         text: format!("at {}, {}", Timestamp::from_millis(alarm.time_ms), alarm.text),
         next: "a metadata server may be compromised: follow docs/security.md".to_owned(),
     });
     let held = (protection.held_back_ms > 0).then(|| Problem {
         code: "TIME_HELD_BACK",
+        subject: Subject::Cluster,
         text: format!(
             "cluster time has jumped: retentions, graces and expiry rules end {} late",
             duration(protection.held_back_ms / 1000)
@@ -30,9 +34,24 @@ pub(super) fn protection(status: &wire::GetStatusReply) -> Vec<Problem> {
         ),
     });
     let purged = is_recent(protection.full_ms).then(|| Problem {
-code: "PURGED_EARLY",
-text: format!("deleted objects were purged before the end of their grace, since disks were over {PURGE_PERCENT} % full"),
-next: "add disks, or find the tenant that fills them: clusterctl usage".to_owned(),
-});
+        code: "PURGED_EARLY",
+        subject: Subject::Cluster,
+        text: format!(
+            "deleted objects were purged before the end of their grace, since disks were over {PURGE_PERCENT} % full"
+        ),
+        next: "add disks, or find the tenant that fills them: clusterctl usage".to_owned(),
+    });
     [alarm, held, purged].into_iter().flatten().collect()
+}
+
+/// A cluster that never had a backup has no such problem, so that its exit status stays as scripts expect it.
+pub(super) fn backup(status: &wire::GetStatusReply) -> Option<Problem> {
+    let backup_ms = status.upkeep.as_ref()?.backup_ms;
+    let age_ms = status.cluster_time_ms.saturating_sub(backup_ms);
+    (backup_ms > 0 && age_ms > BACKUP_AGE_MS_MAX).then(|| Problem {
+        code: "BACKUP_OLD",
+        subject: Subject::Cluster,
+        text: format!("the newest backup of the metadata is {} old", duration(age_ms / 1000)),
+        next: "find out why the timer cadole-backup fails, or type clusterctl meta backup".to_owned(),
+    })
 }

@@ -1,10 +1,9 @@
 //! Certificates that expire soon. Peers refuse new connections with an expired certificate.
 
-use os::issue_command;
 use proto::limits::{CERTIFICATE_WARNING_MS, DAY_MS};
 use proto::{Identity, MetaId, NodeId, Timestamp, wire};
 
-use super::Problem;
+use super::{Problem, Subject};
 
 /// Checks the certificates of the daemons that have reported when their certificate expires.
 pub(super) fn certificates(status: &wire::GetStatusReply) -> Vec<Problem> {
@@ -17,23 +16,21 @@ pub(super) fn certificates(status: &wire::GetStatusReply) -> Vec<Problem> {
         Some((Identity::Node(NodeId(node.id)), status.certificate_end_ms))
     });
     let known = metas.chain(nodes).filter(|(_, end_ms)| *end_ms > 0);
-    known.filter_map(|(holder, end_ms)| problem(&holder, end_ms, status.cluster_time_ms)).collect()
+    known
+        .filter_map(|(holder, end_ms)| certificate_problem(&holder, end_ms, status.cluster_time_ms))
+        .collect()
 }
 
-/// Checks the operator's own certificate, which is valid until `end_ms`.
-pub(crate) fn own_certificate(holder: &Identity, end_ms: u64, now_ms: u64) -> Option<Problem> {
-    problem(holder, end_ms, now_ms)
-}
-
-fn problem(holder: &Identity, end_ms: u64, now_ms: u64) -> Option<Problem> {
+/// Checks a certificate that is valid until `end_ms`: that of a daemon, or the one that the operator uses.
+pub fn certificate_problem(holder: &Identity, end_ms: u64, now_ms: u64) -> Option<Problem> {
     let left_ms = end_ms.saturating_sub(now_ms);
     if left_ms >= CERTIFICATE_WARNING_MS {
         return None;
     }
-    let who = match holder {
-        Identity::Meta(id) => format!("metadata server {id}"),
-        Identity::Node(id) => format!("node {id}"),
-        own => format!("{}, which you use,", own.to_string().replace('/', " ")),
+    let (subject, who) = match holder {
+        Identity::Meta(id) => (Subject::Meta(id.0), format!("metadata server {id}")),
+        Identity::Node(id) => (Subject::Node(id.0), format!("node {id}")),
+        own => (Subject::Cluster, format!("{}, which you use,", own.to_string().replace('/', " "))),
     };
     let end = Timestamp::from_millis(end_ms);
     let when = match left_ms / DAY_MS {
@@ -46,12 +43,17 @@ fn problem(holder: &Identity, end_ms: u64, now_ms: u64) -> Option<Problem> {
         Identity::Meta(_) | Identity::Node(_) => {
             format!(
                 "{}; replace both old files with the new ones, and send the daemon SIGHUP",
-                issue_command(holder)
+                holder.issue_command()
             )
         }
-        _ => format!("{}; replace both old files with the new ones", issue_command(holder)),
+        _ => format!("{}; replace both old files with the new ones", holder.issue_command()),
     };
-    Some(Problem { code: "CERTIFICATE_ENDS", text: format!("the certificate of {who} {when}"), next })
+    Some(Problem {
+        code: "CERTIFICATE_ENDS",
+        subject,
+        text: format!("the certificate of {who} {when}"),
+        next,
+    })
 }
 
 #[cfg(test)]

@@ -3,17 +3,9 @@
 //! The command prints *healthy* only if every group was verified within the period of an audit. Otherwise it prints what is
 //! not known.
 
-mod certificates;
-mod known;
-mod problems;
-mod protection;
-
+use monitor::health::{Problem, not_known};
 use proto::wire;
 use serde_json::{Value, json};
-
-pub(crate) use certificates::own_certificate;
-pub(crate) use known::not_known;
-pub(crate) use problems::{problems, served_disks};
 
 use crate::Session;
 use crate::output::table;
@@ -25,24 +17,6 @@ pub(crate) enum Verdict {
     Good,
     /// There are problems.
     Problems,
-}
-
-/// A problem.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Problem {
-    /// The stable code, which docs/health.md explains.
-    pub(crate) code: &'static str,
-    /// The description.
-    pub(crate) text: String,
-    /// The next command or action.
-    pub(crate) next: String,
-}
-
-impl Problem {
-    /// The problem as JSON.
-    pub(crate) fn to_json(&self) -> Value {
-        json!({ "code": self.code, "what": self.text, "next": self.next })
-    }
 }
 
 /// Prints the problems, and what is not known.
@@ -98,7 +72,12 @@ mod tests {
     /// The command prints "healthy" only if there is no problem and everything is known.
     #[test]
     fn healthy_is_a_large_word() {
-        let problem = Problem { code: "X", text: "it is".into(), next: "mend it".into() };
+        let problem = Problem {
+            code: "X",
+            subject: monitor::health::Subject::Cluster,
+            text: "it is".into(),
+            next: "mend it".into(),
+        };
         let unknown = ["whether disk 1 is whole".to_owned()];
         assert!(verdict(&[], &[]).starts_with("healthy"));
         for (problems, not_known) in [(vec![problem], &[][..]), (vec![], &unknown)] {

@@ -1,0 +1,101 @@
+//! Proves that a restored state is whole, and leads to the bytes of its objects.
+
+use client::{Admin, GetError, GetOptions};
+use env::{Env, Snapshots};
+use meta::raft::Replica;
+use meta::state::restore::{Census, census};
+use meta::state::{query, verify};
+use proto::text::quoted;
+use proto::{ErrorCode, wire};
+
+use crate::Error;
+
+/// Larger states are only counted, since the check of all references keeps each extent in memory.
+const VERIFIED_EXTENTS_MAX: u64 = 2_000_000;
+/// Of a larger object only this beginning is read.
+const READ_BYTES_MAX: u64 = 64 << 20;
+
+/// The results of a drill.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Evidence {
+    /// The counted rows.
+    pub census: Census,
+    /// Whether every reference between rows was followed.
+    pub are_references_verified: bool,
+    /// Objects that were read with the restored state, with valid checksums.
+    pub objects_read: u64,
+    /// Their bytes.
+    pub bytes_read: u64,
+    /// Sampled objects that cannot be read, and that the cluster has deleted or replaced since the backup.
+    pub objects_gone: u64,
+    /// Each discrepancy, in a sentence. The drill has passed if there is none.
+    pub findings: Vec<String>,
+}
+
+/// Checks the state, and reads about `sample` of its objects from the storage nodes.
+///
+/// # Errors
+///
+/// When the state cannot be read.
+pub async fn run<E: Env, K: Snapshots>(
+    admin: &Admin<E>,
+    state: &Replica<K>,
+    sample: u64,
+) -> Result<Evidence, Error> {
+    let mut evidence = state.read(|machine, kv| {
+        let (census, totals) = (census(machine, kv, sample)?, machine.totals());
+        let are_references_verified = totals.extents <= VERIFIED_EXTENTS_MAX;
+        let mut findings = if are_references_verified { verify::verify(machine, kv)? } else { Vec::new() };
+        let (counted, expected) = (
+            [census.objects, census.object_bytes, census.extents],
+            [totals.objects, totals.object_bytes, totals.extents],
+        );
+        if counted != expected {
+            findings.push(format!(
+                "the rows have {counted:?} objects, bytes and extents, and the counters say {expected:?}"
+            ));
+        }
+        Ok::<_, Error>(Evidence { census, are_references_verified, findings, ..Default::default() })
+    })?;
+    for call in std::mem::take(&mut evidence.census.sample) {
+        let name = format!("{}/{}/{}", call.tenant, call.bucket, quoted(&call.key));
+        let read = match state.read(|machine, kv| query::get_object(machine, kv, &call)) {
+            Ok(answer) => read(admin, call, answer).await.map_err(|error| error.to_string()),
+            Err(error) => Err(error.to_string()),
+        };
+        match read {
+            Ok(Some(bytes)) => {
+                (evidence.objects_read, evidence.bytes_read) =
+                    (evidence.objects_read + 1, evidence.bytes_read + bytes)
+            }
+            Ok(None) => evidence.objects_gone += 1,
+            Err(error) => evidence.findings.push(format!("{name} cannot be read: {error}")),
+        }
+    }
+    Ok(evidence)
+}
+
+/// The bytes that were read. `None` if the places of the restored state have failed, and the cluster no longer has the version.
+async fn read<E: Env>(
+    admin: &Admin<E>,
+    call: wire::GetObject,
+    answer: wire::GetObjectReply,
+) -> Result<Option<u64>, GetError> {
+    let wire::Object { size, version, .. } = answer.object.clone().unwrap_or_default();
+    let options = GetOptions { range: (size > READ_BYTES_MAX).then_some(0..READ_BYTES_MAX), timeout: None };
+    let (mut stream, mut bytes) =
+        (admin.open_described(wire::GetObject { version, ..call }, answer, options)?, 0);
+    loop {
+        match stream.next().await {
+            Ok(Some(piece)) => bytes += piece.len() as u64,
+            Ok(None) => return Ok(Some(bytes)),
+            Err(error) => {
+                let is_gone = matches!(
+                    error.code(),
+                    Some(ErrorCode::NoSuchObject | ErrorCode::NoSuchBucket | ErrorCode::NoSuchTenant)
+                );
+                return if is_gone { Ok(None) } else { Err(error) };
+            }
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! The sections `[monitor]` and `[power]`.
+
+use std::path::{Path, PathBuf};
+
+use proto::InvalidInput;
+use serde::{Deserialize, Serialize};
+
+use super::check_address;
+
+/// The addresses of the metrics and of the status page.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+#[allow(missing_docs, reason = "docs/configuration.md explains each key")]
+pub struct Monitor {
+    pub metrics: Option<String>,
+    pub page: Option<String>,
+    pub page_certificate: Option<PathBuf>,
+    pub page_key: Option<PathBuf>,
+}
+
+impl Monitor {
+    pub(super) fn resolve(&mut self, base: &Path) {
+        for path in [&mut self.page_certificate, &mut self.page_key].into_iter().flatten() {
+            *path = base.join(&*path);
+        }
+    }
+
+    /// Checks the section of a daemon. Only a metadata server `has_page`.
+    ///
+    /// # Errors
+    ///
+    /// When an address is none, or a key would have no effect.
+    pub fn check(&self, has_page: bool) -> Result<(), InvalidInput> {
+        for (key, address) in [("monitor.metrics", &self.metrics), ("monitor.page", &self.page)] {
+            address.iter().try_for_each(|address| check_address(key, address))?;
+        }
+        match (&self.page, &self.page_certificate, &self.page_key) {
+            (Some(_), ..) if !has_page => {
+                Err(InvalidInput::new("monitor.page: only metadata servers serve the page"))
+            }
+            (_, None, None) | (Some(_), Some(_), Some(_)) => Ok(()),
+            _ => Err(InvalidInput::new(
+                "monitor.page_certificate and monitor.page_key need each other, and monitor.page",
+            )),
+        }
+    }
+}
+
+/// Where a storage node reads its power, and the model for the parts that it cannot measure.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+#[allow(missing_docs, reason = "docs/configuration.md explains each key")]
+pub struct Power {
+    pub sysfs: PathBuf,
+    pub processor_watts: u16,
+    pub disk_watts: u16,
+    pub other_watts: u16,
+}
+
+impl Default for Power {
+    fn default() -> Self {
+        Self { sysfs: "/sys".into(), processor_watts: 60, disk_watts: 8, other_watts: 50 }
+    }
+}

@@ -1,0 +1,137 @@
+//! Everything that a machine needs to join a new cluster, in one word.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::str::FromStr;
+
+use os::ca::Token;
+use proto::{Identity, InvalidInput, check_address};
+
+/// The DNS name or the IP address of a machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct HostName(String);
+
+impl FromStr for HostName {
+    type Err = InvalidInput;
+
+    fn from_str(text: &str) -> Result<Self, InvalidInput> {
+        let host = Self(text.trim().trim_matches(['[', ']']).to_ascii_lowercase());
+        let is_name = host.0.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_'));
+        let is_usable =
+            host.ip().map_or(is_name, |ip| !ip.is_unspecified()) && check_address(&host.at(1)).is_ok();
+        is_usable.then_some(host).ok_or_else(|| {
+            InvalidInput::new(format!(
+                "{text:?} is no machine: write its DNS name or IP address, without a port"
+            ))
+        })
+    }
+}
+
+impl fmt::Display for HostName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl HostName {
+    fn ip(&self) -> Option<IpAddr> {
+        self.0.parse().ok()
+    }
+
+    pub(super) fn is_loopback(&self) -> bool {
+        self.ip().is_some_and(|ip| ip.is_loopback())
+    }
+
+    /// The address at which other machines reach a port.
+    pub(super) fn at(&self, port: u16) -> String {
+        if self.0.contains(':') { format!("[{self}]:{port}") } else { format!("{self}:{port}") }
+    }
+
+    /// The address on which the machine listens. Debian resolves a machine's own name to loopback, so a name stands for all
+    /// interfaces.
+    pub(super) fn listen(&self, port: u16) -> String {
+        if self.ip().is_some() { self.at(port) } else { format!("0.0.0.0:{port}") }
+    }
+}
+
+/// The part of a machine in the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Machine {
+    pub(super) host: HostName,
+    /// The machines of all metadata servers.
+    pub(super) metas: Vec<HostName>,
+    /// A metadata server, a storage node, or both.
+    pub(super) daemons: Vec<Identity>,
+}
+
+/// `HOST+META,META,META+TOKEN`, with a token for each daemon.
+#[derive(Clone)]
+pub(super) struct Invitation {
+    pub(super) machine: Machine,
+    pub(super) tokens: Vec<Token>,
+}
+
+impl fmt::Debug for Invitation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.machine.fmt(f)
+    }
+}
+
+impl fmt::Display for Invitation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}+{}", self.machine.host, listed(&self.machine.metas))?;
+        self.tokens.iter().try_for_each(|token| write!(f, "+{token}"))
+    }
+}
+
+impl FromStr for Invitation {
+    type Err = InvalidInput;
+
+    fn from_str(text: &str) -> Result<Self, InvalidInput> {
+        let parse = || {
+            let mut parts = text.trim().split('+');
+            let host = parts.next()?.parse().ok()?;
+            let metas = parts.next()?.split(',').map(|meta| meta.parse().ok()).collect::<Option<_>>()?;
+            let tokens: Vec<Token> = parts.map(|token| token.parse().ok()).collect::<Option<_>>()?;
+            let daemons: Vec<_> = tokens.iter().map(|token| token.identity.clone()).collect();
+            let is_whole = matches!(
+                daemons[..],
+                [Identity::Meta(_) | Identity::Node(_)] | [Identity::Meta(_), Identity::Node(_)]
+            );
+            is_whole.then_some(Self { machine: Machine { host, metas, daemons }, tokens })
+        };
+        parse().ok_or_else(|| InvalidInput::new("this is not a whole token: copy the line that `cadoled init` has printed on the first machine"))
+    }
+}
+
+/// `a,b,c`.
+pub(super) fn listed(hosts: &[HostName]) -> String {
+    hosts.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Names and addresses of both families are hosts. Ports, lists and text that would break a file are not.
+    #[test]
+    fn hosts_parse() {
+        let addresses = |text: &str| text.parse::<HostName>().map(|host| [host.at(1), host.listen(1)]).ok();
+        assert_eq!(addresses(" Meta-1.example.org").unwrap(), ["meta-1.example.org:1", "0.0.0.0:1"]);
+        assert_eq!(addresses("[fd00::1]").unwrap(), ["[fd00::1]:1", "[fd00::1]:1"]);
+        for wrong in ["", "a:7101", "10.0.0.1:7101", "0.0.0.0", "a+b", "a,b", "a\"b", "a b"] {
+            assert_eq!(addresses(wrong), None, "{wrong}");
+        }
+    }
+
+    /// An invitation reads back. One that is cut inside a token is refused.
+    #[test]
+    fn invitations_read_back() {
+        let token = |holder| format!("{holder},a:7001,{},{}", "ab".repeat(32), "cd".repeat(16));
+        let text = format!("b+a,b,c+{}+{}", token("meta/2"), token("node/2"));
+        assert_eq!(format!("{text}\r\n").parse::<Invitation>().unwrap().to_string(), text);
+        let whole = (0..text.len()).filter(|end| text[..*end].parse::<Invitation>().is_ok());
+        assert_eq!(whole.collect::<Vec<_>>(), [text.rfind('+').unwrap()]);
+        assert!(format!("b+a+{}", token("operator/eve")).parse::<Invitation>().is_err());
+    }
+}

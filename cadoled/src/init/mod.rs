@@ -1,0 +1,140 @@
+//! `cadoled init`: from nothing to a running cluster, with one command on each machine.
+//!
+//! The [`first`] machine makes the authority, and prints an [`invitation`] for each other machine. A machine redeems its
+//! invitation for certificates, writes its [`files`], and starts its daemons. Each step leaves existing files alone, so a command
+//! that broke off can be typed again.
+
+mod files;
+mod first;
+mod invitation;
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, ensure};
+use clap::Args;
+use os::CredentialPaths;
+use proto::{Label, OperatorName};
+
+use crate::daemon;
+use files::{Disk, Files};
+use invitation::{HostName, Invitation, Machine};
+
+/// The arguments of `cadoled init`.
+#[derive(Debug, Args)]
+pub struct Arguments {
+    /// On the first machine: the DNS names or IP addresses of the metadata servers, this machine first.
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',', required_unless_present = "token")]
+    metas: Vec<HostName>,
+    /// On the first machine: those of the storage nodes. Default: the same machines.
+    #[arg(long, value_name = "HOSTS", value_delimiter = ',')]
+    nodes: Vec<HostName>,
+    /// On the first machine: the name in the first operator's certificate.
+    #[arg(long, value_name = "NAME", default_value = "admin")]
+    operator: OperatorName,
+    /// On every other machine: the token that the first one has printed for it. It works once, within 24 hours.
+    #[arg(long, conflicts_with_all = ["metas", "nodes", "operator"])]
+    token: Option<Invitation>,
+    #[command(flatten)]
+    storage: Storage,
+    /// Write all files below this directory, and start nothing.
+    #[arg(long, value_name = "DIR", default_value = "/")]
+    root: PathBuf,
+}
+
+/// The options of a machine with a storage node.
+#[derive(Debug, Args)]
+struct Storage {
+    /// The site of this machine's storage node.
+    #[arg(long, default_value = "site-1")]
+    site: Label,
+    /// The rack of this machine's storage node.
+    #[arg(long)]
+    rack: Option<Label>,
+    /// The mount points of its empty disks. The last part of a path names the disk's bay, unless it is given as NAME=PATH.
+    #[arg(long = "disk", value_name = "PATH", num_args = 1..)]
+    disks: Vec<Disk>,
+    /// Accept directories that are not mount points, for a trial.
+    #[arg(long)]
+    any_directory: bool,
+}
+
+/// The ports of a cluster that `cadoled init` makes.
+mod ports {
+    use proto::Identity;
+
+    use super::HostName;
+
+    pub(super) const AUTHORITY: u16 = 7001;
+    pub(super) const META: u16 = 7101;
+    pub(super) const PAGE: u16 = 7180;
+
+    /// The port of a daemon, and that of its metrics.
+    pub(super) fn of(daemon: &Identity) -> (u16, u16) {
+        if matches!(daemon, Identity::Meta(_)) { (META, 7190) } else { (7201, 7290) }
+    }
+
+    pub(super) fn metas(hosts: &[HostName]) -> Vec<String> {
+        hosts.iter().map(|host| host.at(META)).collect()
+    }
+}
+
+/// Carries out the command, and returns the message for the user.
+///
+/// # Errors
+///
+/// When an option does not fit this machine, the token is refused, or a daemon does not start.
+pub fn run(arguments: &Arguments) -> anyhow::Result<String> {
+    let (files, runtime) = (Files::below(&arguments.root)?, daemon::runtime()?);
+    let Some(Invitation { machine, tokens }) = &arguments.token else {
+        return runtime.block_on(first::run(arguments, &files));
+    };
+    arguments.storage.check(machine, &files)?;
+    daemon::check_listen(&machine.host.listen(0))
+        .with_context(|| format!("this is the token of {}", machine.host))?;
+    for token in tokens {
+        let paths = CredentialPaths::of(&files.certs(), &token.identity);
+        if !paths.certificate.exists() {
+            let file = files.config(&token.identity).0;
+            ensure!(
+                !file.exists(),
+                "{} belongs to another daemon than {}: is this the right token?",
+                file.display(),
+                token.identity
+            );
+            runtime
+                .block_on(os::ca::join(token, &paths))
+                .context("`cadoled init` must still be running on the first machine")?;
+        }
+    }
+    files.configure(machine, &arguments.storage)?;
+    start(&files, machine)
+}
+
+/// Checks the configurations of a machine, and has systemd start its daemons. Without systemd, returns their commands.
+fn start(files: &Files, machine: &Machine) -> anyhow::Result<String> {
+    let has_systemd = files.root == Path::new("/") && sd_notify::booted().unwrap_or(false);
+    let mut lines = Vec::new();
+    for daemon in &machine.daemons {
+        let (file, role) = files.config(daemon);
+        daemon::check(&file)?;
+        if has_systemd {
+            let unit = format!("cadole-{role}.service");
+            let status = Command::new("systemctl")
+                .args(["--quiet", "enable", "--now", &unit])
+                .status()
+                .context("cannot run systemctl")?;
+            ensure!(status.success(), "{unit} did not start: see `journalctl --unit {unit}`");
+            lines.push(format!("started {daemon} from {}", file.display()));
+        } else {
+            lines.push(format!("start {daemon} with: cadoled {role} --config {}", file.display()));
+        }
+    }
+    Ok(lines.join("\n"))
+}
+
+fn say(text: &str) {
+    // The command goes on without a reader.
+    let _ = writeln!(io::stdout(), "{text}");
+}

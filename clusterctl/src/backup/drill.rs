@@ -1,0 +1,132 @@
+//! `clusterctl meta drill`.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Instant;
+
+use anyhow::{Context, bail};
+use backup::drill::Evidence;
+use meta::raft::Restore;
+use os::kv::OsKvs;
+use proto::{MetaId, printable};
+use serde_json::json;
+
+use super::place::Chain;
+use super::{KeyFile, note_backup};
+use crate::output::{count, hex, size};
+use crate::status::time;
+use crate::{Session, progress};
+
+/// Findings that the text names.
+const FINDINGS_SHOWN_MAX: usize = 20;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// The directory of the backups, or the last backup to use; with --in-cluster, BUCKET or BUCKET/PREFIX.
+    from: PathBuf,
+    /// The backups are objects in the cluster itself.
+    #[arg(long)]
+    in_cluster: bool,
+    #[command(flatten)]
+    key: KeyFile,
+    /// The number of objects to read from the storage nodes.
+    #[arg(long, value_name = "OBJECTS", default_value_t = 100)]
+    sample: u64,
+    /// A directory with room for the restored metadata, which are removed afterwards.
+    #[arg(long, value_name = "DIR", default_value = "/var/tmp")]
+    scratch: PathBuf,
+}
+
+pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let (key, cluster) = (arguments.key.read()?, session.connect().await?);
+    let chain = Chain::find(session, &arguments.from, arguments.in_cluster).await?;
+    let scratch = tempfile::Builder::new().prefix("cadole-drill-").tempdir_in(&arguments.scratch);
+    let scratch = scratch.with_context(|| {
+        format!("cannot write to {}: name another --scratch", arguments.scratch.display())
+    })?;
+    let drilling = async {
+        let began = Instant::now();
+        let mut restore = Restore::empty(OsKvs::new(Some(scratch.path().join("meta"))), MetaId(1)).await?;
+        let time_ms = chain.restore_into(&mut restore, &key).await?;
+        let (seconds, state) = (began.elapsed().as_secs_f64(), restore.replica()?);
+        let totals = state.look(|machine| machine.totals().clone());
+        if cluster.id().map(|id| id.to_wire()).as_ref() != Some(&totals.cluster_id) {
+            bail!("the backups are of another cluster, {}", hex(&totals.cluster_id));
+        }
+        let spinner = progress::spinner("checking the rows, and reading objects");
+        let evidence = backup::drill::run(&cluster.admin(), &state, arguments.sample).await?;
+        spinner.finish_and_clear();
+        Ok((time_ms, seconds, totals, evidence))
+    };
+    // The scratch directory has the names of all objects, so an interrupted drill removes it, too.
+    let (time_ms, seconds, totals, evidence) = tokio::select! {
+        biased;
+        _ = tokio::signal::ctrl_c() => bail!("interrupted"),
+        drilled = drilling => drilled?,
+    };
+    let has_passed = evidence.findings.is_empty();
+    if has_passed {
+        note_backup(&cluster.admin(), true).await?;
+    }
+    let files: Vec<String> = chain.names.iter().map(ToString::to_string).collect();
+    let anchor = format!("{}:{}", totals.audit_newest, hex(&totals.audit_hash));
+    let Evidence { census, objects_read, bytes_read, objects_gone, findings, .. } = &evidence;
+    let json = json!({
+        "passed": has_passed, "cluster_id": hex(&totals.cluster_id), "files": files, "time_ms": time_ms,
+        "restore_seconds": seconds, "objects": census.objects, "object_bytes": census.object_bytes,
+        "inline_objects": census.inline_objects, "extents": census.extents,
+        "references_verified": evidence.are_references_verified, "audit_anchor": anchor, "objects_read": objects_read,
+        "bytes_read": bytes_read, "objects_gone": objects_gone, "findings": findings,
+    });
+    session.format.print(&json, || {
+        let restored = format!(
+            "the state of {} in {seconds:.1} s, with the counters that the cluster had",
+            time(time_ms)
+        );
+        let backups = format!("{} and {}", files[0], count(files.len() as u64 - 1, "incremental backup"));
+        text(
+            [
+                ("cluster", hex(&totals.cluster_id)),
+                ("backups", backups),
+                ("restored", restored),
+                ("audit", anchor.clone()),
+            ],
+            &evidence,
+        )
+    });
+    Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn text(facts: [(&str, String); 4], evidence: &Evidence) -> String {
+    let Evidence { census, objects_read, bytes_read, objects_gone, findings, .. } = evidence;
+    let rows = format!(
+        "{}, {}, of which {} only in the metadata; {}",
+        count(census.objects, "object"),
+        size(census.object_bytes),
+        census.inline_objects,
+        count(census.extents, "extent")
+    );
+    let checked = if evidence.are_references_verified {
+        "every counter, and every reference between rows"
+    } else {
+        "the counters of objects and extents"
+    };
+    let mut read = format!("{}, {}, with valid checksums", count(*objects_read, "object"), size(*bytes_read));
+    if *objects_gone > 0 {
+        read += &format!("; {objects_gone} others were deleted and purged since");
+    }
+    let found =
+        findings.iter().take(FINDINGS_SHOWN_MAX).map(|finding| ("wrong", printable(finding).into_owned()));
+    let lines = facts
+        .into_iter()
+        .chain([("rows", rows), ("checked", checked.to_owned()), ("read", read)])
+        .chain(found);
+    let verdict = match findings.len() {
+        0 => "the drill has passed".to_owned(),
+        findings => format!(
+            "the drill has FAILED, with {}: see `clusterctl health`, then make a full backup",
+            count(findings as u64, "finding")
+        ),
+    };
+    lines.map(|(key, value)| format!("{key:<10}{value}\n")).collect::<String>() + &verdict
+}

@@ -1,0 +1,170 @@
+//! `clusterctl meta backup`, `restore`, `recover` and `drill`.
+
+mod drill;
+mod place;
+mod restore;
+
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use anyhow::{Context, anyhow, bail};
+use backup::{BackupKey, Name, Writer};
+use os::rng::OsRng;
+use proto::time::Period;
+use proto::{ErrorCode, Timestamp, wire};
+use serde_json::json;
+
+use crate::Session;
+use crate::output::{count, note, size};
+use crate::protect::parse_period;
+use crate::status::time;
+use place::Place;
+
+/// The commands for backups of the metadata.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Create the key that encrypts backups.
+    BackupKey {
+        /// The new file.
+        #[arg(default_value = KEY_FILE)]
+        file: PathBuf,
+    },
+    /// Back up the metadata while the cluster runs. The backup is incremental where possible.
+    Backup(Backup),
+    /// Restore a backup into a scratch directory, check it, and read objects with it. The cluster is not changed.
+    Drill(drill::Arguments),
+    /// Restore a backup into empty metadata servers. Type this on the machine of one of them, which must be stopped.
+    Restore(restore::FromBackup),
+    /// Go on from the only metadata server that still has data. Type this on its machine, while it is stopped.
+    Recover(restore::Server),
+}
+
+const KEY_FILE: &str = "/etc/cadole/backup.key";
+
+#[derive(Debug, clap::Args)]
+struct KeyFile {
+    /// The file with the key of the backups.
+    #[arg(long, value_name = "FILE", default_value = KEY_FILE)]
+    key_file: PathBuf,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Backup {
+    /// The directory for the files; with --in-cluster, BUCKET or BUCKET/PREFIX.
+    to: PathBuf,
+    /// Store the files as objects in the cluster itself.
+    #[arg(long)]
+    in_cluster: bool,
+    #[command(flatten)]
+    key: KeyFile,
+    /// Make a full backup if the last one is this old. 0s always makes one.
+    #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_period)]
+    full_every: Period,
+    /// Remove the backups that no state of this last period needs.
+    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = parse_period)]
+    keep: Period,
+}
+
+/// Carries out the command.
+///
+/// # Errors
+///
+/// When the cluster refuses, a file cannot be used, or a drill fails.
+pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<std::process::ExitCode> {
+    match command {
+        Command::BackupKey { file } => make_key(session, &file)?,
+        Command::Backup(arguments) => back_up(session, &arguments).await?,
+        Command::Drill(arguments) => return drill::run(session, &arguments).await,
+        Command::Restore(arguments) => restore::restore(session, &arguments).await?,
+        Command::Recover(arguments) => restore::recover(session, &arguments).await?,
+    }
+    Ok(std::process::ExitCode::SUCCESS)
+}
+
+impl KeyFile {
+    fn read(&self) -> anyhow::Result<BackupKey> {
+        let file = self.key_file.display();
+        let text = os::text::read(&self.key_file)
+            .with_context(|| format!("cannot read {file}: name the key with --key-file; `clusterctl meta backup-key` makes a new one"))?;
+        text.parse().with_context(|| file.to_string())
+    }
+}
+
+fn make_key(session: &Session, file: &Path) -> anyhow::Result<()> {
+    crate::secret::create(file)?;
+    session.format.print(&json!({ "file": file }), || {
+        format!(
+            "created {}: keep a copy outside the cluster, since no backup can be restored without it",
+            file.display()
+        )
+    });
+    Ok(())
+}
+
+async fn back_up(session: &Session, arguments: &Backup) -> anyhow::Result<()> {
+    let (began, key, cluster) = (Instant::now(), arguments.key.read()?, session.connect().await?);
+    let digits =
+        Name::digits(&cluster.id().ok_or_else(|| anyhow!("the cluster is not founded yet"))?.to_wire());
+    let place = Place::open(session, &arguments.to, arguments.in_cluster).await?;
+    let mut names = place.names().await?;
+    names.retain(|name| name.cluster == digits);
+    let ago = |Period(period_ms)| Timestamp::from_millis(cluster.now().as_millis().saturating_sub(period_ms));
+    let mut previous = None;
+    if let Some(chain @ [.., last]) = Name::chain(&names)
+        && !chain[0].is_from_before(ago(arguments.full_every))
+    {
+        match place.reader(last, &key).await {
+            Ok(reader) => previous = Some(reader.head().index),
+            Err(error) => {
+                note(&format!("making a full backup, since the last one cannot be continued: {error:#}"))
+            }
+        }
+    }
+    let mut writer = Writer::begin(cluster.admin(), &OsRng::new(), &key, previous).await?;
+    let (head, name) = (writer.head().clone(), Name::of(writer.head()));
+    if names.last().is_some_and(|last| *last > name) {
+        bail!(
+            "{} has a backup with a later time than the cluster's: move that backup away",
+            arguments.to.display()
+        );
+    }
+    let bytes = place.write(&name, &mut writer).await?;
+    note_backup(&cluster.admin(), false).await?;
+    names.push(name.clone());
+    names.dedup();
+    let mut removed = 0;
+    // The newest go first, so that an interrupted removal leaves whole chains.
+    for old in Name::unneeded(&names, ago(arguments.keep)).iter().rev() {
+        place
+            .remove(old)
+            .await
+            .with_context(|| format!("the backup is stored, but {old} cannot be removed"))?;
+        removed += 1;
+    }
+    let (objects, is_full) = (head.totals.unwrap_or_default().objects, head.after_index == 0);
+    let json = json!({
+        "name": name.to_string(), "full": is_full, "index": head.index, "time_ms": head.time_ms, "objects": objects,
+        "bytes": bytes, "removed": removed,
+    });
+    session.format.print(&json, || {
+        format!(
+            "stored {name}, {} in {:.1} s: the state of {}, with {}{}",
+            size(bytes),
+            began.elapsed().as_secs_f64(),
+            time(head.time_ms),
+            count(objects, "object"),
+            if removed > 0 { format!("; removed {}", count(removed, "old file")) } else { String::new() }
+        )
+    });
+    Ok(())
+}
+
+/// Tells the cluster of a backup or drill. Before an upgrade is finalized, the cluster cannot keep that.
+async fn note_backup(admin: &client::Admin<os::Host>, is_drill: bool) -> anyhow::Result<()> {
+    match admin.note_backup(wire::NoteBackup { is_drill }).await {
+        Err(error) if error.code() != Some(ErrorCode::UpgradeNeeded) => {
+            Err(error).context("it has succeeded, but the cluster has not recorded that")
+        }
+        _ => Ok(()),
+    }
+}

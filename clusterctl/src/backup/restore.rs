@@ -1,0 +1,216 @@
+//! `clusterctl meta restore` and `clusterctl meta recover`.
+//!
+//! Both write the data directory of a stopped server, and speak with that server's certificate. No call of the cluster can do
+//! this, so an operator's certificate cannot roll the metadata back.
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt, lchown};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, anyhow};
+use backup::losses::{self, Losses};
+use env::rpc::{Caller, Local};
+use env::{Clock, Env};
+use meta::raft::Restore;
+use os::kv::OsKvs;
+use os::{CredentialPaths, Host, HostOptions};
+use proto::{ClusterId, MetaId, wire};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::KeyFile;
+use super::place::Chain;
+use crate::offline::new_file::parent;
+use crate::output::{Format, count, hex, line, size};
+use crate::question::ask;
+use crate::status::time;
+use crate::{Session, names, progress};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct FromBackup {
+    /// The directory of the backups, or the last backup to use.
+    from: PathBuf,
+    #[command(flatten)]
+    key: KeyFile,
+    #[command(flatten)]
+    server: Server,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Server {
+    /// The configuration file of the stopped metadata server on this machine.
+    #[arg(long, value_name = "FILE", default_value = "/etc/cadole/meta.toml")]
+    server: PathBuf,
+    /// All future members as ID=HOST:PORT, this server included. Default: the former members, at their former addresses.
+    #[arg(value_parser = names::parse_member)]
+    members: Vec<wire::Member>,
+    /// Only show what would be lost.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+/// The keys of a server's configuration that a restore needs.
+#[derive(Deserialize)]
+struct Config {
+    tls: CredentialPaths,
+    meta: Meta,
+}
+
+#[derive(Deserialize)]
+struct Meta {
+    id: MetaId,
+    data: PathBuf,
+}
+
+pub(super) async fn restore(session: &Session, arguments: &FromBackup) -> anyhow::Result<()> {
+    let (key, chain) = (arguments.key.read()?, Chain::find(session, &arguments.from, false).await?);
+    arguments
+        .server
+        .run(session, async |stores, id| {
+            let mut restore = Restore::empty(stores, id).await?;
+            let time_ms = chain.restore_into(&mut restore, &key).await?;
+            Ok((restore, time_ms))
+        })
+        .await
+}
+
+pub(super) async fn recover(session: &Session, server: &Server) -> anyhow::Result<()> {
+    server
+        .run(session, async |stores, id| {
+            let mut restore = Restore::survivor(stores, id).await?;
+            let time_ms = restore.replica()?.look(|machine| machine.cluster_time().as_millis());
+            Ok((restore, time_ms))
+        })
+        .await
+}
+
+impl Server {
+    /// `prepare` builds the state, and returns it with the time up to which it has all changes.
+    async fn run(
+        &self,
+        session: &Session,
+        prepare: impl AsyncFnOnce(OsKvs, MetaId) -> anyhow::Result<(Restore<OsKvs>, u64)>,
+    ) -> anyhow::Result<()> {
+        let Config { tls, meta: Meta { id, data } } = self.config()?;
+        let host = Host::start(HostOptions::new(tls.credentials()?))?;
+        let owner = data.ancestors().find_map(|path| fs::metadata(path).ok());
+        let done = async {
+            let (restore, time_ms) = prepare(OsKvs::new(Some(data.clone())), id).await.map_err(|error| {
+                if format!("{error:#}").contains("is in use") {
+                    error.context("stop this metadata server first")
+                } else {
+                    error
+                }
+            })?;
+            self.finish(session, &host, id, restore, time_ms).await
+        };
+        let done = done.await;
+        // Even a dry run leaves new files, which the daemon's user must be able to open.
+        if let Some(owner) = owner.filter(|_| rustix::process::geteuid().is_root() && data.exists()) {
+            hand_over(&data, &owner)
+                .with_context(|| format!("cannot give {} back to its owner", data.display()))?;
+        }
+        done
+    }
+
+    fn config(&self) -> anyhow::Result<Config> {
+        let file = self.server.display();
+        let text = os::text::read(&self.server)
+            .with_context(|| format!("cannot read {file}: name the server's configuration with --server"))?;
+        let mut config: Config = toml::from_str(&text)
+            .map_err(|error| anyhow!("{file} is not that of a metadata server: {}", error.message()))?;
+        for path in
+            [&mut config.tls.ca, &mut config.tls.certificate, &mut config.tls.key, &mut config.meta.data]
+        {
+            *path = parent(&self.server).join(&*path);
+        }
+        Ok(config)
+    }
+
+    async fn finish(
+        &self,
+        session: &Session,
+        host: &Host,
+        id: MetaId,
+        mut restore: Restore<OsKvs>,
+        time_ms: u64,
+    ) -> anyhow::Result<()> {
+        let (members, state) = (restore.members(&self.members)?, restore.replica()?);
+        let totals = state.look(|machine| machine.totals().clone());
+        let caller = Caller::new(host.clone(), Local::new());
+        caller.local().join(ClusterId::from_wire(&totals.cluster_id)?)?;
+        let spinner = progress::spinner("comparing the state with the storage nodes");
+        let losses = losses::find(&caller, &state).await?;
+        spinner.finish_and_clear();
+        let listed: Vec<String> =
+            members.iter().map(|member| format!("{}={}", member.id, member.address)).collect();
+        if session.format == Format::Text {
+            line(&plan(&totals, time_ms, &listed, &losses));
+        }
+        if !self.dry_run {
+            for member in members.iter().filter(|member| member.id != id.0) {
+                losses::check_empty(&caller, member).await?;
+            }
+            ask(session, self.yes, "give up these changes, and go on from this state?", "add --yes")?;
+            restore.finish(&self.members, host.clock().wall()).await?;
+        }
+        let json = json!({
+            "cluster_id": hex(&totals.cluster_id), "time_ms": time_ms, "objects": totals.objects, "members": listed,
+            "extents_lost": losses.extents, "bytes_lost": losses.bytes, "map_changed": losses.has_map_changed,
+            "silent_nodes": losses.silent_nodes, "groups_unknown": losses.groups_unknown, "done": !self.dry_run,
+        });
+        session.format.print(&json, || match self.dry_run {
+            true => "nothing was changed".to_owned(),
+            false => format!(
+                "meta-{id} has this state now. Next:\n  systemctl start cadole-meta\n  systemctl restart cadole-node    # on each storage \
+                 node\n  clusterctl scrub start"
+            ),
+        });
+        Ok(())
+    }
+}
+
+fn plan(totals: &wire::Totals, time_ms: u64, members: &[String], losses: &Losses) -> String {
+    let mut lines = vec![
+        format!("cluster  {}", hex(&totals.cluster_id)),
+        format!("state    of {}: {}, {}", time(time_ms), count(totals.objects, "object"), size(totals.object_bytes)),
+        format!("members  {}", members.join(" ")),
+        "lost     every later change: puts, deletes, locks, access keys, revocations and records of the audit".to_owned(),
+        match losses.extents {
+            0 => "         the disks have no extent that this state lacks; objects of up to 4 KiB leave no trace there".to_owned(),
+            extents => format!(
+                "         the disks have {} with about {} that this state lacks; for 7 days, `clusterctl offline salvage` can save them",
+                count(extents, "extent"),
+                size(losses.bytes)
+            ),
+        },
+    ];
+    if losses.has_map_changed {
+        lines.push(
+            "         the cluster map has changed since: slots that have moved are found again by the scrub"
+                .to_owned(),
+        );
+    }
+    if !losses.silent_nodes.is_empty() || losses.groups_unknown > 0 {
+        let (nodes, groups) =
+            (count(losses.silent_nodes.len() as u64, "node"), count(losses.groups_unknown, "group"));
+        lines.push(format!("unknown  {nodes} did not answer, and {groups} could not be compared"));
+    }
+    lines.join("\n")
+}
+
+/// Gives a tree to the owner of another file.
+fn hand_over(path: &Path, owner: &fs::Metadata) -> std::io::Result<()> {
+    std::os::unix::fs::chown(path, Some(owner.uid()), Some(owner.gid()))?;
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        match entry.file_type()?.is_dir() {
+            true => hand_over(&entry.path(), owner)?,
+            false => lchown(entry.path(), Some(owner.uid()), Some(owner.gid()))?,
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,50 @@
+//! `clusterctl energy`: the power of each storage node.
+
+use monitor::energy::Energy;
+use serde_json::{Value, json};
+
+use crate::Session;
+use crate::output::{size, table};
+
+/// Prints the power of each node and of all.
+///
+/// # Errors
+///
+/// When no metadata server answers.
+pub(crate) async fn run(session: &Session) -> anyhow::Result<()> {
+    let status = session.connect().await?.admin().status().await?;
+    let (nodes, total) = (Vec::from_iter(Energy::of_nodes(&status)), Energy::total(&status));
+    let to_json = |node: Option<u32>, energy: &Energy| {
+        json!({
+            "node": node, "watts": energy.watts, "source": energy.source_name(), "used_bytes": energy.used_bytes,
+            "watt_hours_per_tb_month": energy.watt_hours_per_tb_month(),
+        })
+    };
+    let json = json!({
+        "nodes": nodes.iter().map(|(node, energy)| to_json(Some(node.id), energy)).collect::<Value>(),
+        "total": total.map(|total| to_json(None, &total)),
+    });
+    let row = |name: String, rack: &str, energy: &Energy| {
+        let monthly =
+            energy.watt_hours_per_tb_month().map(|monthly| format!("{monthly:.0}")).unwrap_or_default();
+        vec![
+            name,
+            rack.to_owned(),
+            format!("{:.0}", energy.watts),
+            size(energy.used_bytes),
+            monthly,
+            energy.source_name().to_owned(),
+        ]
+    };
+    session.format.print(&json, || {
+        let Some(total) = total else { return "no node that is up reports its power".to_owned() };
+        let rows = nodes.iter().map(|(node, energy)| row(node.id.to_string(), &node.rack, energy));
+        let rows = rows.chain([row("all".to_owned(), "", &total)]).collect();
+        table(
+            &["node", "rack", "watts", "on its disks", "Wh per TB and month", "source"],
+            &[0, 2, 3, 4],
+            rows,
+        )
+    });
+    Ok(())
+}

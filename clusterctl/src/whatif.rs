@@ -1,0 +1,299 @@
+//! `clusterctl whatif`: the effects of failures and of new nodes, before they happen.
+
+use std::str::FromStr;
+
+use monitor::space::{Space, days_until_full, growth_bytes_per_day};
+use proto::{ByteSize, wire};
+use serde_json::{Value, json};
+
+use crate::Session;
+use crate::output::{count, duration, size};
+use crate::task::Rate;
+
+/// The question.
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
+pub(crate) struct Arguments {
+    /// What fails: disk=11,12, node=3, rack=r2 or site=dijon. Several fail at once.
+    #[arg(long, value_name = "KIND=NAMES", group = "change")]
+    fail: Vec<Failed>,
+    /// What is added: node, or node,rack=r4,disks=12,size=20TB,count=2. Default: like the newest node, in the smallest rack.
+    #[arg(long, value_name = "node[,…]", group = "change")]
+    add: Vec<Added>,
+    /// The rate of the whole cluster, for example 800MB/s. Default: the measured one.
+    #[arg(long)]
+    rate: Option<Rate>,
+}
+
+/// One `--fail`, as a question of its own.
+#[derive(Clone, Debug, PartialEq)]
+struct Failed(wire::WhatIf);
+
+impl FromStr for Failed {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let wrong = || "write for example disk=11,12, node=3, rack=r2 or site=dijon".to_owned();
+        let (kind, names) = text.split_once('=').filter(|(_, names)| !names.is_empty()).ok_or_else(wrong)?;
+        let names = names.split(',').map(|name| name.trim().to_owned());
+        let ids = || names.clone().map(|id| id.parse().map_err(|_| wrong())).collect::<Result<_, _>>();
+        let mut question = wire::WhatIf::default();
+        match kind {
+            "disk" => question.failed_disks = ids()?,
+            "node" => question.failed_nodes = ids()?,
+            "rack" => question.failed_racks = names.collect(),
+            "site" => question.failed_sites = names.collect(),
+            _ => return Err(wrong()),
+        }
+        Ok(Self(question))
+    }
+}
+
+/// One `--add`: a node, and how many of it.
+#[derive(Clone, Debug, PartialEq)]
+struct Added(wire::NewNode, u8);
+
+impl FromStr for Added {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let wrong = || "write node, or for example node,rack=r4,disks=12,size=20TB,count=2".to_owned();
+        let (mut parts, mut added) = (text.split(',').map(str::trim), Self(wire::NewNode::default(), 1));
+        parts.next().filter(|kind| *kind == "node").ok_or_else(wrong)?;
+        for part in parts {
+            let set = match part
+                .split_once('=')
+                .filter(|(_, value)| !matches!(*value, "" | "0"))
+                .ok_or_else(wrong)?
+            {
+                ("rack", rack) => rack.parse().ok().map(|rack| added.0.rack = rack),
+                ("disks", disks) => disks.parse().ok().map(|disks| added.0.disks = disks),
+                ("size", size) => size.parse().ok().map(|ByteSize(bytes)| added.0.disk_bytes = bytes),
+                ("count", count) => count.parse().ok().map(|count| added.1 = count),
+                _ => None,
+            };
+            set.ok_or_else(wrong)?;
+        }
+        Ok(added)
+    }
+}
+
+/// A rate in bytes per second, and its origin.
+type Speed = Option<(u64, &'static str)>;
+
+/// Prints the answer of the leader, with the times that follow from it.
+///
+/// # Errors
+///
+/// When a name is unknown, or no metadata server answers.
+pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
+    let mut question = wire::WhatIf::default();
+    for Failed(one) in arguments.fail.iter().cloned() {
+        question.failed_disks.extend(one.failed_disks);
+        question.failed_nodes.extend(one.failed_nodes);
+        question.failed_racks.extend(one.failed_racks);
+        question.failed_sites.extend(one.failed_sites);
+    }
+    question.new_nodes =
+        arguments.add.iter().flat_map(|Added(node, count)| vec![node.clone(); (*count).into()]).collect();
+    let admin = session.connect().await?.admin();
+    let (answer, status, tasks) =
+        (admin.what_if(question).await?, admin.status().await?, admin.tasks().await?);
+    let given = arguments.rate.map(|Rate(rate)| (rate, "as given")).filter(|(rate, _)| *rate > 0);
+    let measured = measured(&status, &tasks.tasks);
+    let speed = |limit| given.or(limited(measured, limit));
+    let outlook = Outlook {
+        repair: speed(answer.repair_limit_bytes_per_s),
+        rebalance: speed(answer.rebalance_limit_bytes_per_s),
+        free_bytes: Space::then(&status, &answer)
+            .free_bytes(status.fullness.unwrap_or_default().full_percent),
+        growth: growth_bytes_per_day(&status),
+        answer,
+    };
+    session.format.print(&outlook.to_json(), || {
+        let lines = outlook.lines().into_iter().map(|(key, value)| format!("{key:<14}{value}\n"));
+        format!(
+            "{}as metadata server {} sees it; nothing was changed",
+            lines.collect::<String>(),
+            status.leader_id
+        )
+    });
+    Ok(())
+}
+
+/// The highest rate that the leader has seen, or that a finished task has reached.
+fn measured(status: &wire::GetStatusReply, tasks: &[wire::Task]) -> Speed {
+    let moved = tasks.iter().filter(|task| task.state() == wire::TaskState::Done && !task.disks.is_empty());
+    let rates = moved.filter_map(|task| {
+        task.bytes_done.saturating_mul(1000).checked_div(task.ended_ms.saturating_sub(task.created_ms))
+    });
+    rates
+        .chain([status.made_bytes_per_s_max])
+        .max()
+        .filter(|rate| *rate > 0)
+        .map(|rate| (rate, "the highest measured rate"))
+}
+
+fn limited(measured: Speed, limit_bytes_per_s: u64) -> Speed {
+    match measured {
+        _ if limit_bytes_per_s == 0 => measured,
+        None => Some((limit_bytes_per_s, "the configured limit; no rate was measured yet")),
+        Some(measured) => Some(measured.min((limit_bytes_per_s, "the configured limit"))),
+    }
+}
+
+struct Outlook {
+    answer: wire::WhatIfReply,
+    repair: Speed,
+    rebalance: Speed,
+    free_bytes: u64,
+    growth: Option<u64>,
+}
+
+impl Outlook {
+    fn lines(&self) -> Vec<(&'static str, String)> {
+        let answer = &self.answer;
+        let amount = |amount: Option<wire::Amount>| {
+            amount.map_or("nothing".to_owned(), |amount| {
+                format!("{} of objects in {}", size(amount.bytes), count(amount.groups, "group"))
+            })
+        };
+        let new = |node: &wire::NewNode| {
+            (
+                "added",
+                format!(
+                    "a node in rack {} with {} of {}",
+                    node.rack,
+                    count(node.disks.into(), "disk"),
+                    size(node.disk_bytes)
+                ),
+            )
+        };
+        let mut lines = Vec::from_iter(answer.new_nodes.iter().map(new));
+        if !answer.failed_disks.is_empty() || answer.degraded.is_some() {
+            lines.extend([
+                ("failed", count(answer.failed_disks.len() as u64, "disk")),
+                ("unreadable", amount(answer.unreadable)),
+                ("degraded", amount(answer.degraded)),
+                ("below policy", amount(answer.below_policy)),
+            ]);
+            lines.extend(answer.tolerance.map(|left| {
+                let [disks, nodes, racks] =
+                    [(left.disks, "disk"), (left.nodes, "node"), (left.racks, "rack")]
+                        .map(|(n, noun)| count(n.into(), noun));
+                ("tolerates", format!("{disks}, {nodes} or {racks} more, until the repair"))
+            }));
+            lines.push((
+                "writes",
+                match answer.unwritable_profiles.join(", ") {
+                    none if none.is_empty() => "go on".to_owned(),
+                    profiles => format!("fail under {profiles}"),
+                },
+            ));
+            lines.push((
+                "repair",
+                match answer.shortage.as_str() {
+                    "" => transfer(answer.repair_bytes, self.repair),
+                    shortage => format!("cannot end: {shortage}"),
+                },
+            ));
+            if answer.is_outage {
+                lines.push((
+                    "",
+                    "the cluster would assume an outage, and repair only the nodes that an operator drains"
+                        .to_owned(),
+                ));
+            }
+        } else {
+            lines.push(("rebalance", transfer(answer.rebalance_bytes, self.rebalance)));
+        }
+        let fullest = if answer.shortage.is_empty() {
+            format!(", the fullest disk at {} %", answer.fullest_permille / 10)
+        } else {
+            String::new()
+        };
+        lines.push((
+            "space",
+            format!("{} used of {}{fullest}", size(answer.used_bytes), size(answer.capacity_bytes)),
+        ));
+        let free = size(self.free_bytes);
+        lines.push((
+            "full",
+            match (days_until_full(self.free_bytes, self.growth), self.growth) {
+                (Some(0), _) => "now: there would be no room to rebuild one more rack".to_owned(),
+                (Some(days), Some(growth)) => format!(
+                    "in {}: {free} can be written, and the disks fill by {} a day",
+                    count(days, "day"),
+                    size(growth)
+                ),
+                (_, Some(_)) => format!("after {free}; the used space does not grow"),
+                (_, None) => format!("after {free}; the growth is known after two days"),
+            },
+        ));
+        lines
+    }
+
+    fn to_json(&self) -> Value {
+        let answer = &self.answer;
+        let amount = |amount: Option<wire::Amount>| json!({ "groups": amount.unwrap_or_default().groups, "bytes": amount.unwrap_or_default().bytes });
+        let transfer = |bytes: u64, speed: Speed| {
+            json!({
+                "bytes": bytes, "bytes_per_s": speed.map(|(rate, _)| rate), "rate_is": speed.map(|(_, origin)| origin),
+                "seconds": speed.map(|(rate, _)| bytes.div_ceil(rate)),
+            })
+        };
+        let new = |node: &wire::NewNode| json!({ "rack": node.rack, "disks": node.disks, "disk_bytes": node.disk_bytes });
+        json!({
+            "failed_disks": answer.failed_disks, "new_nodes": answer.new_nodes.iter().map(new).collect::<Value>(),
+            "unreadable": amount(answer.unreadable), "degraded": amount(answer.degraded), "below_policy": amount(answer.below_policy),
+            "tolerates": answer.tolerance.map(|left| json!({ "disks": left.disks, "nodes": left.nodes, "racks": left.racks })),
+            "unwritable_profiles": answer.unwritable_profiles, "outage": answer.is_outage,
+            "shortage": Some(&answer.shortage).filter(|shortage| !shortage.is_empty()),
+            "repair": transfer(answer.repair_bytes, self.repair), "rebalance": transfer(answer.rebalance_bytes, self.rebalance),
+            "used_bytes": answer.used_bytes, "capacity_bytes": answer.capacity_bytes, "free_bytes": self.free_bytes,
+            "fullest_permille": answer.fullest_permille, "days_until_full": days_until_full(self.free_bytes, self.growth),
+        })
+    }
+}
+
+fn transfer(bytes: u64, speed: Speed) -> String {
+    match speed {
+        _ if bytes == 0 => "nothing to do".to_owned(),
+        Some((rate, origin)) => {
+            format!("{} in {} at {}/s ({origin})", size(bytes), duration(bytes.div_ceil(rate)), size(rate))
+        }
+        None => format!("{}; no rate was measured yet: give one with --rate", size(bytes)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Lists and details parse, and mistakes are refused instead of ignored.
+    #[test]
+    fn questions_parse() {
+        assert_eq!(
+            "disk=11, 12".parse(),
+            Ok(Failed(wire::WhatIf { failed_disks: vec![11, 12], ..Default::default() }))
+        );
+        let node = wire::NewNode { rack: "r4".into(), disks: 12, disk_bytes: 20_000_000_000_000 };
+        assert_eq!("node,rack=r4,disks=12,size=20TB,count=2".parse(), Ok(Added(node, 2)));
+        for wrong in ["", "rack", "rack=", "disk=a", "disk=1,", "shelf=1"] {
+            assert!(wrong.parse::<Failed>().is_err(), "{wrong}");
+        }
+        for wrong in ["", "disk", "node,r4", "node,disks=0", "node,count=1000", "node,size=big"] {
+            assert!(wrong.parse::<Added>().is_err(), "{wrong}");
+        }
+    }
+
+    /// An estimate never assumes more than the limit, and says so when nothing was measured.
+    #[test]
+    fn rates_are_labelled() {
+        let measured = Some((50, "measured"));
+        assert_eq!([0, 100].map(|limit| limited(measured, limit)), [measured; 2]);
+        assert_eq!(limited(measured, 10), Some((10, "the configured limit")));
+        assert!(limited(None, 10).is_some_and(|(_, origin)| origin.contains("no rate was measured")));
+        assert_eq!(limited(None, 0), None);
+    }
+}

@@ -1,0 +1,74 @@
+//! The view of a metadata server for its metrics and its status page.
+
+use std::time::Duration;
+
+use env::rpc::{Local, Target};
+use env::{Clock, DaemonEnv, Elapsed, Expect};
+use proto::{ErrorCode, Failure, Identity, MetaId, wire};
+
+use super::service::{ServerState, Service, failed};
+use crate::raft::Standing;
+use crate::state::query;
+
+/// How long the leader may take for the status.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Observes a metadata server. Clones observe the same server.
+#[derive(Clone)]
+pub struct Observer<E: DaemonEnv> {
+    service: Service<E>,
+    local: Local,
+}
+
+impl<E: DaemonEnv> Observer<E> {
+    pub(super) fn new(service: Service<E>, local: Local) -> Self {
+        Self { service, local }
+    }
+
+    /// The revocations that the server knows, and the requests that it has answered.
+    pub fn local(&self) -> &Local {
+        &self.local
+    }
+
+    /// The server's part in Raft, and the last entry that it has applied. `None` once the server has stopped.
+    pub fn standing(&self) -> Option<(Standing, u64)> {
+        self.service.shared().map(|shared| (shared.node.standing(), shared.node.applied_index()))
+    }
+
+    /// The status of the cluster and its tenants, as the leader sees them.
+    ///
+    /// # Errors
+    ///
+    /// When there is no leader with a majority, or the leader does not answer.
+    pub async fn overview(&self) -> Result<(wire::GetStatusReply, Vec<wire::Tenant>), Failure> {
+        let shared = self.service.shared().ok_or_else(|| unavailable("this metadata server is stopping"))?;
+        let overview = shared.env.clock().timeout(TIMEOUT, shared.overview()).await;
+        overview.map_err(|Elapsed| unavailable("the leader does not answer"))?
+    }
+}
+
+impl<E: DaemonEnv> ServerState<E> {
+    async fn overview(&self) -> Result<(wire::GetStatusReply, Vec<wire::Tenant>), Failure> {
+        self.bootstrapped()?;
+        if self.node.standing().leads {
+            let status = self.status().await?;
+            return Ok((status, self.node.replica().look(query::list_tenants).map_err(failed)?.tenants));
+        }
+        let leader =
+            self.leader().ok_or_else(|| unavailable("no majority of the metadata servers answers"))?;
+        let status = self.caller.ask(&leader, wire::GetStatus {}, TIMEOUT).await.map_err(unavailable)?;
+        let tenants = self.caller.ask(&leader, wire::ListTenants {}, TIMEOUT).await.map_err(unavailable)?;
+        Ok((status, tenants.tenants))
+    }
+
+    /// The leader, as far as this server knows.
+    pub(super) fn leader(&self) -> Option<Target> {
+        let leader = self.node.standing().leader?;
+        let member = self.node.members().into_iter().find(|member| MetaId(member.id) == leader)?;
+        Some(Target { address: member.address, expect: Expect::Exactly(Identity::Meta(leader)) })
+    }
+}
+
+fn unavailable(reason: impl ToString) -> Failure {
+    Failure::new(ErrorCode::Unavailable, reason.to_string())
+}

@@ -1,0 +1,59 @@
+//! The row with backups, growth and the last restore.
+
+use env::KvRead;
+use proto::limits::DAY_MS;
+use proto::{Timestamp, wire};
+use wire::outcome::Outcome as Answer;
+
+use crate::state::{Machine, Tx, tables as t};
+
+/// Samples of the usage that are kept: those of a month.
+const SAMPLES_MAX: usize = 31;
+
+impl Machine {
+    /// Backups, growth and the last restore.
+    pub fn upkeep(&self) -> &wire::Upkeep {
+        &self.upkeep
+    }
+
+    /// The time by which grants are judged when nodes search for orphans. This is cluster time, but for some days after a
+    /// restore it stays at the time of the restored state. So the shards of the objects that were lost can still be salvaged.
+    pub fn orphan_time(&self) -> Timestamp {
+        let restoration = self.upkeep.restoration;
+        let keeping = restoration.filter(|last| self.totals.cluster_time_ms < last.orphans_kept_until_ms);
+        keeping.map_or(self.cluster_time(), |last| Timestamp::from_millis(last.state_ms))
+    }
+
+    pub(super) fn note_backup<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, note: wire::NoteBackup) -> Answer {
+        let now_ms = tx.now.as_millis();
+        self.change_upkeep(
+            tx,
+            |row| if note.is_drill { row.drill_ms = now_ms } else { row.backup_ms = now_ms },
+        );
+        Answer::Done(true)
+    }
+
+    /// Adds a sample of the usage, if the last one is a day old.
+    pub(super) fn sample_usage<K: KvRead>(&mut self, tx: &mut Tx<'_, K>) {
+        let time_ms = tx.now.as_millis();
+        if self.upkeep.usage.last().is_some_and(|last| time_ms < last.time_ms.saturating_add(DAY_MS)) {
+            return;
+        }
+        let groups = self.map.groups().values();
+        let bytes = groups.map(|group| self.slot_bytes(group.id).saturating_mul(group.slots.len() as u64));
+        let sample = wire::UsageSample { time_ms, bytes: bytes.fold(0, u64::saturating_add) };
+        self.change_upkeep(tx, |row| {
+            row.usage.push(sample);
+            row.usage.drain(..row.usage.len().saturating_sub(SAMPLES_MAX));
+        });
+    }
+
+    pub(super) fn change_upkeep<K: KvRead>(
+        &mut self,
+        tx: &mut Tx<'_, K>,
+        change: impl FnOnce(&mut wire::Upkeep),
+    ) {
+        change(&mut self.upkeep);
+        tx.put(t::UPKEEP, t::totals_key(), &*self.upkeep);
+    }
+}

@@ -1,0 +1,177 @@
+//! The effects of failures and of new nodes, computed on a copy of the cluster map.
+//!
+//! The answers come from the functions of `placement` that the status, the healer and the simulator use.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use env::KvRead;
+use placement::{
+    ClusterMap, Disk, Duty, Goal, Health, Node, Rebalance, Standstill, Tolerance, can_leave, create_groups,
+    disks_in_outage,
+};
+use proto::wire::can_stop::Daemons;
+use proto::{DiskId, DiskUuid, GroupId, InvalidInput, NodeId, wire};
+
+use crate::options::Options;
+use crate::plan::Fills;
+use crate::state::can_stop::nodes_meant;
+use crate::state::open::stays_open;
+use crate::state::status::left_of;
+use crate::state::{Error, Machine};
+
+/// Most new nodes of one question, and most disks of each.
+const NEW_MAX: usize = 256;
+
+/// Answers the question. Disks that are down already count as failed, too. Visits all groups.
+///
+/// # Errors
+///
+/// `InvalidRequest` or `StaleNode` for a name that the cluster does not have; those of the store.
+pub fn what_if(
+    machine: &Machine,
+    kv: &impl KvRead,
+    question: &wire::WhatIf,
+    fills: &Fills,
+    options: &Options,
+) -> Result<wire::WhatIfReply, Error> {
+    if question.new_nodes.len() > NEW_MAX {
+        return Err(InvalidInput::new(format!("at most {NEW_MAX} nodes can be added at once")).into());
+    }
+    let mut map = machine.map().clone();
+    let new_nodes =
+        question.new_nodes.iter().map(|new| add_node(&mut map, new)).collect::<Result<Vec<_>, _>>()?;
+    let failed = failed_disks(machine, question)?;
+    for disk in failed.iter().filter_map(|disk| machine.map().disks().get(disk)) {
+        map.put_disk(Disk { health: Health::Down, ..disk.clone() })?;
+    }
+    let present = || map.disks().values().filter(|disk| disk.duty != Duty::Retired);
+    let (down, serving): (BTreeSet<DiskId>, BTreeSet<DiskId>) =
+        present().map(|disk| disk.id).partition(|disk| map.disk_health(*disk) == Health::Down);
+    let left = || present().filter(|disk| serving.contains(&disk.id));
+    let nodes_left = BTreeSet::from_iter(left().map(|disk| disk.node)).len() as u64;
+    let standstill = Standstill { map: &map, serving: &serving, full: &fills.full };
+    let unwritable = map.profiles().values().filter(|profile| !stays_open(&standstill, profile));
+    let mut reply = wire::WhatIfReply {
+        failed_disks: failed.iter().map(|disk| disk.0).collect(),
+        unwritable_profiles: unwritable.map(|profile| profile.name().to_string()).collect(),
+        is_outage: !disks_in_outage(&map, options.detection.out_share_max_percent).is_empty(),
+        capacity_bytes: left().map(|disk| disk.capacity_bytes).fold(0, u64::saturating_add),
+        used_bytes: present()
+            .filter_map(|disk| fills.used.get(&disk.id).copied())
+            .fold(0, u64::saturating_add),
+        repair_limit_bytes_per_s: options.throttle.repair_bytes_per_s.saturating_mul(nodes_left),
+        rebalance_limit_bytes_per_s: options.throttle.move_bytes_per_s.saturating_mul(new_nodes.len() as u64),
+        new_nodes,
+        ..Default::default()
+    };
+    let unreadable = judge_groups(machine, kv, &map, &down, &mut reply)?;
+    let bytes = |group: GroupId| if unreadable.contains(&group) { 0 } else { machine.slot_bytes(group) };
+    match can_leave(&map, &down, &BTreeSet::new(), &bytes, &fills.used, fills.full_permille) {
+        Ok(plan) => reply.fullest_permille = plan.fullest.map_or(0, |fullest| fullest.permille),
+        Err(shortage) => reply.shortage = shortage.to_string(),
+    }
+    if !reply.new_nodes.is_empty() && down.is_empty() {
+        let plan = Rebalance { map: &map, bytes: &bytes, barred: &fills.full, goal: Goal::default() }.plan();
+        reply.rebalance_bytes = plan.bytes;
+        reply.fullest_permille = plan.after.fullest.map_or(0, |fullest| fullest.permille);
+    }
+    Ok(reply)
+}
+
+/// Counts the groups with data by what the failures do to them. Returns the unreadable ones.
+fn judge_groups(
+    machine: &Machine,
+    kv: &impl KvRead,
+    map: &ClusterMap,
+    down: &BTreeSet<DiskId>,
+    reply: &mut wire::WhatIfReply,
+) -> Result<BTreeSet<GroupId>, Error> {
+    let has_places = |profile| create_groups(map, profile, 1, GroupId(u32::MAX - 1)).is_ok();
+    let with_places = BTreeSet::from_iter(map.profiles().values().filter(|p| has_places(p)).map(|p| p.id()));
+    let (mut unreadable, mut least) = (BTreeSet::new(), None::<Tolerance>);
+    for group in map.groups().values().filter(|group| machine.group_bytes(group.id) > 0) {
+        let Some(profile) = map.profiles().get(&group.profile) else { continue };
+        let count = |amount: &mut Option<wire::Amount>| {
+            let amount = amount.get_or_insert_default();
+            amount.groups += 1;
+            amount.bytes = amount.bytes.saturating_add(machine.group_bytes(group.id));
+        };
+        let left = left_of(machine, kv, map, profile, group)?;
+        if !left.readable {
+            count(&mut reply.unreadable);
+            unreadable.insert(group.id);
+            continue;
+        }
+        least = Some(least.map_or(left, |least| least.min_of(left)));
+        let lost = group.slots.iter().filter(|slot| down.contains(&slot.disk)).count() as u64;
+        if lost > 0 {
+            count(&mut reply.degraded);
+            reply.repair_bytes =
+                reply.repair_bytes.saturating_add(machine.slot_bytes(group.id).saturating_mul(lost));
+            if !with_places.contains(&profile.id()) {
+                count(&mut reply.below_policy);
+            }
+        }
+    }
+    reply.tolerance = least.map(Into::into);
+    Ok(unreadable)
+}
+
+fn failed_disks(machine: &Machine, question: &wire::WhatIf) -> Result<BTreeSet<DiskId>, Error> {
+    let map = machine.map();
+    let mut nodes = BTreeSet::new();
+    let racks = question.failed_racks.iter().cloned().map(Daemons::Rack);
+    for daemons in racks.chain(question.failed_nodes.iter().copied().map(Daemons::Node)) {
+        nodes.extend(nodes_meant(machine, &daemons)?);
+    }
+    for site in &question.failed_sites {
+        let mut here = map.nodes().values().filter(|node| node.site.as_str() == site).peekable();
+        here.peek().ok_or_else(|| InvalidInput::new(format!("no storage node stands at site {site:?}")))?;
+        nodes.extend(here.map(|node| node.id));
+    }
+    let mut disks: Vec<&Disk> = nodes.into_iter().flat_map(|node| map.disks_of(node)).collect();
+    for id in &question.failed_disks {
+        let unknown = || InvalidInput::new(format!("there is no disk {id}: see `clusterctl disk ls`"));
+        disks.push(map.disks().get(&DiskId(*id)).ok_or_else(unknown)?);
+    }
+    Ok(disks.into_iter().filter(|disk| disk.duty != Duty::Retired).map(|disk| disk.id).collect())
+}
+
+/// Adds a node to the map, and returns its description with all fields.
+fn add_node(map: &mut ClusterMap, new: &wire::NewNode) -> Result<wire::NewNode, InvalidInput> {
+    let serving = || map.disks().values().filter(|disk| disk.duty == Duty::InService);
+    let model = serving().next_back().cloned();
+    let model =
+        model.ok_or_else(|| InvalidInput::new("the cluster has no disk yet that a new one could be like"))?;
+    let mut racks = BTreeMap::new();
+    for (node, disk) in serving().filter_map(|disk| Some((map.nodes().get(&disk.node)?, disk))) {
+        let bytes: &mut u64 = racks.entry((node.site.clone(), node.rack.clone())).or_default();
+        *bytes = bytes.saturating_add(disk.capacity_bytes);
+    }
+    let (smallest, _) =
+        racks.iter().min_by_key(|(_, bytes)| **bytes).ok_or_else(|| InvalidInput::new("no rack"))?;
+    let (site, rack) = match new.rack.split_once('/') {
+        _ if new.rack.is_empty() => smallest.clone(),
+        Some((site, rack)) => (site.parse()?, rack.parse()?),
+        None => match racks.keys().find(|(_, rack)| rack.as_str() == new.rack) {
+            Some(known) => known.clone(),
+            None => (smallest.0.clone(), new.rack.parse()?),
+        },
+    };
+    let like_model = serving().filter(|disk| disk.node == model.node).count();
+    let disks = if new.disks == 0 { u32::try_from(like_model).unwrap_or(u32::MAX) } else { new.disks };
+    if disks as usize > NEW_MAX {
+        return Err(InvalidInput::new(format!("a new node has at most {NEW_MAX} disks")));
+    }
+    let capacity_bytes = if new.disk_bytes == 0 { model.capacity_bytes } else { new.disk_bytes };
+    let described = wire::NewNode { rack: format!("{site}/{rack}"), disks, disk_bytes: capacity_bytes };
+    let node = (1..=u32::MAX).map(NodeId).find(|id| !map.nodes().contains_key(id)).unwrap_or(model.node);
+    let (address, incarnation) = ("new.invalid:1".to_owned(), proto::Incarnation(0));
+    map.put_node(Node { id: node, site, rack, address, health: Health::Up, incarnation });
+    for _ in 0..disks {
+        let id = DiskId(map.disks().last_key_value().map_or(0, |(id, _)| id.0).saturating_add(1));
+        let (uuid, reason) = (DiskUuid(id.0.into()), String::new());
+        map.put_disk(Disk { id, uuid, node, capacity_bytes, health: Health::Up, reason, ..model.clone() })?;
+    }
+    Ok(described)
+}

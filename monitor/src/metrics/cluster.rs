@@ -1,0 +1,200 @@
+//! The metrics of the whole cluster, which only the leader has.
+
+use std::collections::BTreeSet;
+
+use proto::wire;
+
+use super::{Labels, Metrics, label, seconds};
+use crate::energy::Energy;
+use crate::health::{CODES, Subject, problems};
+use crate::space::{Space, growth_bytes_per_day, tenant_bytes};
+use crate::summary::{counted_nodes, is_up, made_bytes_per_s, repair_bytes, repair_seconds, served_disks};
+
+impl Metrics {
+    /// Adds the metrics of the cluster.
+    pub fn add_cluster(&mut self, status: &wire::GetStatusReply, tenants: &[wire::Tenant]) {
+        self.add_problems(status);
+        self.add_redundancy(status);
+        self.add_space(status, tenants);
+        self.add_disks(status);
+        self.add_nodes(status);
+        let upkeep = status.upkeep.clone().unwrap_or_default();
+        self.gauge(
+            "backup_age_seconds",
+            "The age of the newest backup of the metadata.",
+            age(status, upkeep.backup_ms),
+        );
+        self.gauge(
+            "drill_age_seconds",
+            "The time since a drill has proved a restore.",
+            age(status, upkeep.drill_ms),
+        );
+    }
+
+    fn add_problems(&mut self, status: &wire::GetStatusReply) {
+        let problems = problems(status);
+        let count = |name| problems.iter().filter(|problem| problem.code == name).count() as f64;
+        let counts = CODES.iter().map(|code| (vec![label("code", code.name)], count(code.name)));
+        self.gauges("problems", "The number of problems with this health code.", counts);
+        let distinct = BTreeSet::from_iter(problems.iter().map(|problem| (problem.code, problem.subject)));
+        let placed = distinct.into_iter().map(|(code, subject)| {
+            let (id, place) = place_of(status, subject);
+            (vec![label("code", code), label("id", id), label("place", place)], 1.0)
+        });
+        self.gauges("problem", "1 for each problem, with the id and the place of its subject.", placed);
+    }
+
+    fn add_redundancy(&mut self, status: &wire::GetStatusReply) {
+        let by_tolerance = status.bytes_by_disks_tolerated.iter().enumerate();
+        let by_tolerance =
+            by_tolerance.map(|(disks, bytes)| (vec![label("disks_tolerated", disks)], *bytes as f64));
+        self.gauges(
+            "redundancy_bytes",
+            "Bytes of readable objects, by the further disks that may fail.",
+            by_tolerance,
+        );
+        for (name, help, value) in [
+            (
+                "unreadable_bytes",
+                "Bytes of objects in groups that cannot be read whole.",
+                status.bytes_unreadable,
+            ),
+            (
+                "groups_below_policy",
+                "Groups with slots on disks that their profile does not allow.",
+                status.groups_below_policy,
+            ),
+            ("slots_rebuilding", "Slots that are being copied or reconstructed.", status.slots_rebuilding),
+            ("extents_incomplete", "Extents that miss shards.", status.extents_incomplete),
+            (
+                "repair_remaining_bytes",
+                "Bytes of the slots that are being rebuilt, or on disks that are down.",
+                repair_bytes(status),
+            ),
+            ("repair_bytes_per_second", "The rate at which all disks make shards.", made_bytes_per_s(status)),
+        ] {
+            self.gauge(name, help, Some(value as f64));
+        }
+        let estimate = repair_seconds(status).map(|seconds| seconds as f64);
+        self.gauge("repair_remaining_seconds", "The time that these slots need at this rate.", estimate);
+    }
+
+    fn add_space(&mut self, status: &wire::GetStatusReply, tenants: &[wire::Tenant]) {
+        let (space, full_percent) = (Space::of(status), status.fullness.unwrap_or_default().full_percent);
+        let deleted_bytes = status.protection.as_ref().map_or(0, |protection| protection.deleted_bytes);
+        for (name, help, value) in [
+            ("objects", "Objects, without older versions.", status.objects),
+            ("object_bytes", "Bytes of these objects.", status.object_bytes),
+            ("deleted_bytes", "Bytes of deleted versions that can be restored.", deleted_bytes),
+            ("space_capacity_bytes", "The size of all disks that have not failed.", space.capacity_bytes),
+            ("space_used_bytes", "Bytes on all disks, parity included.", space.used_bytes),
+            (
+                "space_free_bytes",
+                "Bytes that can be written, with room left to rebuild the largest rack.",
+                space.free_bytes(full_percent),
+            ),
+        ] {
+            self.gauge(name, help, Some(value as f64));
+        }
+        let growth = growth_bytes_per_day(status).map(|bytes| bytes as f64 / 86_400.0);
+        self.gauge(
+            "space_growth_bytes_per_second",
+            "The growth of the used space over the last month.",
+            growth,
+        );
+        let of_tenants = |value: fn(&wire::Tenant) -> Option<u64>| {
+            tenants
+                .iter()
+                .filter_map(move |tenant| Some((vec![label("tenant", &tenant.name)], value(tenant)? as f64)))
+        };
+        self.gauges(
+            "tenant_bytes",
+            "Bytes that count for the tenant's quota.",
+            of_tenants(|tenant| Some(tenant_bytes(tenant))),
+        );
+        self.gauges("tenant_objects", "Objects of the tenant.", of_tenants(|tenant| Some(tenant.objects)));
+        self.gauges(
+            "tenant_quota_bytes",
+            "The tenant's quota, if it has one.",
+            of_tenants(|tenant| tenant.quota?.bytes),
+        );
+    }
+
+    fn add_disks(&mut self, status: &wire::GetStatusReply) {
+        let mut add = |name, help, value: &dyn Fn(&wire::Disk, &wire::DiskStatus) -> Option<f64>| {
+            let labels = |disk: &wire::Disk| {
+                vec![label("disk", disk.id), label("bay", &disk.name), label("node", disk.node)]
+            };
+            self.gauges(
+                name,
+                help,
+                served_disks(status).filter_map(|(disk, of)| Some((labels(disk), value(disk, of)?))),
+            );
+        };
+        add("disk_up", "1 if the disk and its node are up.", &|disk, _| Some(f64::from(is_up(status, disk))));
+        add("disk_capacity_bytes", "The size of the disk.", &|disk, _| Some(disk.capacity_bytes as f64));
+        add("disk_used_bytes", "Bytes on the disk.", &|_, of| Some(of.report.as_ref()?.used_bytes as f64));
+        add("disk_slots", "Slots on the disk.", &|_, of| Some(f64::from(of.slots)));
+        add(
+            "disk_wait_seconds",
+            "The mean time that clients have waited for the disk in the last minute.",
+            &|_, of| Some(of.report.as_ref()?.wait_us as f64 / 1e6),
+        );
+        add("disk_damaged_blocks", "Blocks with a wrong checksum since the node started.", &|_, of| {
+            Some(of.report.as_ref()?.damaged_blocks as f64)
+        });
+        add("disk_scrub_age_seconds", "All shards of the disk were read within this time.", &|_, of| {
+            age(status, of.report.as_ref()?.verified_since_ms)
+        });
+        add(
+            "disk_scrub_period_seconds",
+            "All shards of the disk should be read within this time.",
+            &|_, of| Some(of.report.as_ref()?.audit_period_s as f64).filter(|period| *period > 0.0),
+        );
+        add("disk_unverified_groups", "Groups on the disk that no scrub has read yet.", &|_, of| {
+            Some(f64::from(of.report.as_ref()?.groups_unverified))
+        });
+    }
+
+    fn add_nodes(&mut self, status: &wire::GetStatusReply) {
+        let labels = |node: &wire::Node| -> Labels {
+            vec![label("node", node.id), label("rack", &node.rack), label("site", &node.site)]
+        };
+        let up = counted_nodes(status)
+            .map(|(node, _)| (labels(node), f64::from(node.health() == wire::Health::Up)));
+        self.gauges("node_up", "1 if the node is up.", up);
+        let of_nodes = |value: fn(&Energy) -> Option<f64>| {
+            Energy::of_nodes(status).filter_map(move |(node, energy)| {
+                Some(([labels(node), vec![label("source", energy.source_name())]].concat(), value(&energy)?))
+            })
+        };
+        self.gauges(
+            "node_power_watts",
+            "The power that the node draws.",
+            of_nodes(|energy| Some(energy.watts)),
+        );
+        self.gauges(
+            "node_watt_hours_per_terabyte_month",
+            "The energy of a month at this power, for each TB on the node's disks.",
+            of_nodes(Energy::watt_hours_per_tb_month),
+        );
+    }
+}
+
+/// The seconds since a cluster time, of which 0 stands for never.
+fn age(status: &wire::GetStatusReply, time_ms: u64) -> Option<f64> {
+    (time_ms > 0).then(|| seconds(status.cluster_time_ms.saturating_sub(time_ms)))
+}
+
+/// The id of a subject, and the words with which an operator finds it.
+fn place_of(status: &wire::GetStatusReply, subject: Subject) -> (String, String) {
+    match (subject, subject.locate(status)) {
+        (Subject::Meta(id), _) => (id.to_string(), format!("metadata server {id}")),
+        (_, (Some(node), None)) => (node.id.to_string(), format!("node {} in rack {}", node.id, node.rack)),
+        (_, (Some(node), Some(disk))) => (
+            disk.id.to_string(),
+            format!("disk {}, {} of node {} in rack {}", disk.id, disk.name, node.id, node.rack),
+        ),
+        (_, (None, _)) => (String::new(), "the cluster".to_owned()),
+    }
+}

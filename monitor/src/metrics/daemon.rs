@@ -1,0 +1,55 @@
+//! The metrics that each daemon has of itself.
+
+use env::Histogram;
+use env::rpc::Requests;
+use proto::level::SOFTWARE;
+use proto::{Identity, Timestamp};
+
+use super::{Metrics, label, seconds};
+
+impl Metrics {
+    /// The metrics that every daemon has.
+    pub fn of_daemon(daemon: &Identity, certificate_end: Timestamp, requests: &Requests) -> Self {
+        let (mut metrics, answered) = (Self::default(), requests.answered());
+        metrics.gauges(
+            "daemon",
+            "The daemon and its software.",
+            [(vec![label("daemon", daemon), label("software", SOFTWARE)], 1.0)],
+        );
+        metrics.gauge(
+            "certificate_end_timestamp_seconds",
+            "The end of the daemon's certificate.",
+            Some(seconds(certificate_end.as_millis())),
+        );
+        metrics.histograms(
+            "request_duration_seconds",
+            "The time from a request to its answer.",
+            answered.iter().map(|(call, answered)| (vec![label("call", call)], answered.durations.clone())),
+        );
+        let failures = answered.iter().flat_map(|(call, answered)| {
+            answered
+                .failures
+                .iter()
+                .map(move |(code, count)| (vec![label("call", call), label("code", code)], *count))
+        });
+        metrics.counters("request_failures", "Requests that were answered with an error.", failures);
+        metrics
+    }
+
+    /// Adds the flushes of a daemon that stores data.
+    pub fn add_flushes(&mut self, disks: Histogram, stores: Histogram) {
+        let targets = [(vec![label("target", "disk")], disks), (vec![label("target", "store")], stores)];
+        self.histograms("flush_duration_seconds", "The time that a writer has waited for a flush.", targets);
+    }
+
+    /// Adds the part of a metadata server in Raft.
+    pub fn add_raft(&mut self, leads: bool, term: u64, applied_index: u64) {
+        self.gauge("meta_leader", "1 if this metadata server leads.", Some(f64::from(leads)));
+        self.gauge("meta_term", "The term of this metadata server.", Some(term as f64));
+        self.gauge(
+            "meta_applied_index",
+            "The last entry that this metadata server has applied.",
+            Some(applied_index as f64),
+        );
+    }
+}

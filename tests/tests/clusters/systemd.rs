@@ -1,0 +1,117 @@
+//! The units of the package, and the daemons as systemd sees them.
+
+use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::UnixDatagram;
+use std::path::Path;
+use std::process::Command;
+
+use cadoled::dev::Shape;
+use rustix::process::Signal;
+use tests::program::{self, Running};
+use tests::{TestCluster, eventually, shape};
+
+/// The units have no mistake that systemd knows, and it rates each service as well confined.
+#[test]
+fn the_units_are_valid() {
+    let (source, copy) = (
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/systemd"),
+        tempfile::tempdir().expect("a directory"),
+    );
+    let bin = format!("={}", program::path("cadoled").with_file_name("").display());
+    let services =
+        ["cadole-backup.service", "cadole-meta.service", "cadole-node.service", "cadole-s3.service"];
+    fs::create_dir(copy.path().join("cadole-.service.d")).expect("made");
+    for name in services.iter().chain(&["cadole-backup.timer", "cadole-.service.d/hardening.conf"]) {
+        let text = fs::read_to_string(source.join(name)).expect("a unit");
+        fs::write(copy.path().join(name), text.replace("=/usr/bin/", &bin)).expect("written");
+    }
+    let analyze = |options: &[&str], unit| {
+        program::run(Command::new("systemd-analyze").args(options).arg(copy.path().join(unit))).ok()
+    };
+    for unit in services.iter().chain(&["cadole-backup.timer"]) {
+        // An unknown key is only a warning.
+        let said = analyze(&["verify", "--man=no"], unit);
+        assert!(!said.err.contains("cadole"), "{}", said.err);
+    }
+    for unit in &services {
+        analyze(&["security", "--offline=true", "--threshold=20"], unit);
+    }
+}
+
+/// Each daemon reports its start, a reload and its end, also when it starts again after a crash. Its log has priorities.
+#[tokio::test(flavor = "multi_thread")]
+async fn daemons_report_to_systemd() {
+    let cluster = TestCluster::start(Shape { metas: 1, disks: 1, ..shape() }).await;
+    let (socket, journal) = (cluster.path().join("notify"), cluster.path().join("journal"));
+    let systemd = UnixDatagram::bind(&socket).expect("a socket");
+    systemd.set_read_timeout(Some(tests::TIMEOUT)).expect("a timeout");
+    let hears = |expected: &str| {
+        let mut message = [0; 256];
+        let length = systemd.recv(&mut message).expect("a message");
+        assert!(
+            message[..length].starts_with(expected.as_bytes()),
+            "{}",
+            String::from_utf8_lossy(&message[..length])
+        );
+    };
+    for (role, name) in [("node", "node-1"), ("meta", "meta-1")] {
+        cluster.stop(name);
+        let start = || {
+            let stream = File::create(&journal).expect("a file");
+            let id =
+                stream.metadata().map(|file| format!("{}:{}", file.dev(), file.ino())).expect("its numbers");
+            let mut command = Command::new(program::path("cadoled"));
+            command.args([role, "--config"]).arg(cluster.config_of(name));
+            Running::start(command.env("NOTIFY_SOCKET", &socket).env("JOURNAL_STREAM", id).stderr(stream))
+        };
+        let log = || fs::read_to_string(&journal).expect("a log");
+        let crashing = start();
+        hears("READY=1");
+        drop(crashing);
+
+        let mut daemon = start();
+        hears("READY=1");
+        fs::write(cluster.path().join(format!("certs/{name}.crt")), "half a certif").expect("written");
+        daemon.signal(Signal::HUP);
+        hears("RELOADING=1\nMONOTONIC_USEC=");
+        hears("READY=1");
+        daemon.signal(Signal::TERM);
+        hears("STOPPING=1");
+        assert!(eventually("the daemon has ended", async || daemon.ended()).await.success());
+        let has =
+            |priority, text| log().lines().any(|line| line.starts_with(priority) && line.contains(text));
+        assert!(
+            has("<6>", "told to stop")
+                && has("<4>", "of no use")
+                && log().lines().all(|line| line.starts_with('<')),
+            "{}",
+            log()
+        );
+
+        // `Restart=on-failure` needs a failure.
+        let mut failing = start();
+        assert!(!eventually("the daemon has failed", async || failing.ended()).await.success());
+        assert!(has("<3>", ".crt"), "{}", log());
+    }
+}
+
+/// Each program writes the man pages that the units name, and those with commands complete them.
+#[test]
+fn programs_write_their_manuals() {
+    let pages = tempfile::tempdir().expect("a directory");
+    for (name, argument, page) in [
+        ("cadoled", "manual", "cadoled-node.1"),
+        ("clusterctl", "manual", "clusterctl-meta-backup.1"),
+        ("cadole-s3", "--manual", "cadole-s3.1"),
+    ] {
+        program::run(Command::new(program::path(name)).arg(argument).arg(pages.path())).ok();
+        assert!(fs::read_to_string(pages.path().join(page)).expect(page).contains(".SH OPTIONS"));
+    }
+    assert!(
+        program::run(Command::new(program::path("cadoled")).args(["completions", "bash"]))
+            .ok()
+            .out
+            .contains("--any-directory")
+    );
+}
