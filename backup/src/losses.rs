@@ -24,7 +24,7 @@ const GROUPS_AT_ONCE: usize = 32;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Losses {
     /// Extents on the disks that were begun up to an hour before the state or later, and that the state does not know. Puts that
-    /// failed are among them.
+    /// failed are among them. Extents of groups that were made after the state are not.
     pub extents: u64,
     /// About this many bytes of objects are in these extents.
     pub bytes: u64,
@@ -57,7 +57,7 @@ pub async fn check_empty<E: Env>(caller: &Caller<E>, member: &wire::Member) -> R
     }
 }
 
-/// Compares the state with one disk of each group.
+/// Compares the state with the disks of each group.
 ///
 /// # Errors
 ///
@@ -103,15 +103,14 @@ struct Survey<'a, E: Env, K> {
 }
 
 impl<E: Env, K: Snapshots> Survey<'_, E, K> {
-    /// The unknown extents of a group and their bytes, by the first disk that lists its shards.
+    /// The unknown extents of a group and their bytes, by the disk that has most of them. A disk whose slot has moved has none.
     async fn group(&self, group: &Group) -> Result<Option<(u64, u64)>, Error> {
         let k = self.machine.map().profiles().get(&group.profile).map_or(1, |profile| profile.k() as u64);
+        let mut most = None;
         for slot in &group.slots {
-            if let Some((extents, shard_bytes)) = self.disk(group, slot.disk).await? {
-                return Ok(Some((extents, shard_bytes * k)));
-            }
+            most = most.max(self.disk(group, slot.disk).await?);
         }
-        Ok(None)
+        Ok(most.map(|(extents, shard_bytes)| (extents, shard_bytes * k)))
     }
 
     async fn disk(&self, group: &Group, disk: DiskId) -> Result<Option<(u64, u64)>, Error> {

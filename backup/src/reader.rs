@@ -107,7 +107,9 @@ mod tests {
     use super::*;
     use crate::format::preamble;
 
-    const GOLDEN: &str = "GOLDEN";
+    const GOLDEN: &str = "4341444f4c454d4201000000020202020202020202020202020202020202020202020202020202020202020216000000b52c1467427a389bea5c\
+        7ee8ef8427dd7c551eca4eb91d00000096cfcebe3f51386e110d0103a0200d38230b3ab22fd802b17d54bd9ae1120000006b8c277ca955a80e14109654\
+        94739472d9e4";
 
     fn key(digit: &str) -> BackupKey {
         digit.repeat(64).parse().unwrap()

@@ -29,7 +29,10 @@ pub(crate) fn spinner(what: &str) -> ProgressBar {
 
 /// A spinner for a transfer of unknown length.
 pub(crate) fn transfer(what: &str) -> ProgressBar {
-    styled(what, u64::MAX, "{spinner} {msg} {decimal_bytes}, {decimal_bytes_per_sec}")
+    let bar = styled(what, 0, "{spinner} {msg} {decimal_bytes}, {decimal_bytes_per_sec}");
+    // Without a length, the position stays when the bar is finished.
+    bar.unset_length();
+    bar
 }
 
 fn styled(what: &str, length: u64, template: &str) -> ProgressBar {

@@ -24,13 +24,17 @@ const CRATES: [&str; 12] = [
     "s3",
 ];
 /// Placeholders in messages and pages, each with a valid value.
-const PLACEHOLDERS: [(&str, &str); 6] = [
+const PLACEHOLDERS: [(&str, &str); 7] = [
     ("ID", "1"),
     ("DISK", "1"),
     ("RATE", "1MB/s"),
     ("BUCKET/KEY", "files/key"),
     ("ID=HOST:PORT", "1=10.0.0.1:7101"),
     ("{role}", "meta"),
+    (
+        "'{invitation}'",
+        "b+a+node/2,a:7001,0000000000000000000000000000000000000000000000000000000000000000,00000000000000000000000000000000",
+    ),
 ];
 
 /// Every invalid command of `text`, with the error.

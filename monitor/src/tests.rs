@@ -116,7 +116,7 @@ fn metrics_have_the_values_of_the_status() {
         r#"cadole_redundancy_bytes{disks_tolerated="1"} 10000000000000.0"#,
         r#"cadole_disk_up{disk="3",bay="bay-7",node="3"} 0.0"#,
         r#"cadole_tenant_bytes{tenant="<script>\"x\"\n</script>"} 2000000000000.0"#,
-        r#"cadole_request_duration_seconds_bucket{call="get-object",le="0.005"} 1"#,
+        r#"cadole_request_duration_seconds_bucket{le="0.005",call="get-object"} 1"#,
         r#"cadole_request_failures_total{call="get-object",code="no-such-object"} 1"#,
         r#"cadole_node_power_watts{node="2",rack="r2",site="dijon",source="rapl+model"} 200.0"#,
         "cadole_repair_remaining_seconds 10000.0",

@@ -4234,7 +4234,7 @@ pub struct Witnessed {
     #[prost(message, repeated, tag = "2")]
     pub testimonies: ::prost::alloc::vec::Vec<Testimony>,
 }
-/// Fixes the state that a backup will have. A full backup that is still being read from this server ends.
+/// Fixes the state that a backup will have.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeginBackup {
     /// The last entry of the previous backup. The new backup is incremental if the log still has all later entries. 0 asks for a

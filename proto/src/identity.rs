@@ -44,7 +44,9 @@ pub enum Role {
 impl Identity {
     /// The command that issues a certificate for this holder, to be typed on the machine of the authority.
     pub fn issue_command(&self) -> String {
-        format!("cadoled ca issue --role {}", self.to_string().replacen('/', " --id ", 1))
+        let holder = self.to_string();
+        let (role, id) = holder.split_once('/').unwrap_or((&holder, ""));
+        format!("cadoled ca issue --role {role} --id {id}")
     }
 
     /// The kind of holder.

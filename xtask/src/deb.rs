@@ -23,12 +23,10 @@ pub(crate) fn build(profile: Profile) -> anyhow::Result<()> {
     for name in run::CLUSTER {
         let (program, directory) = (|| Command::new(bin.join(name)), packaged.join(name));
         fs::create_dir_all(directory.join("man"))?;
-        if name == "cadole-s3" {
-            run::check(program().arg("--manual").arg(directory.join("man")))?;
-            continue;
-        }
-        run::check(program().arg("manual").arg(directory.join("man")))?;
-        for shell in ["bash", "fish", "zsh"] {
+        let is_gateway = name == "cadole-s3";
+        run::check(program().arg(if is_gateway { "--manual" } else { "manual" }).arg(directory.join("man")))?;
+        run::check(run::words("gzip --best --no-name --recursive man").current_dir(&directory))?;
+        for shell in ["bash", "fish", "zsh"].into_iter().filter(|_| !is_gateway) {
             fs::write(directory.join(shell), run::output(program().args(["completions", shell]))?)?;
         }
     }

@@ -190,7 +190,7 @@ fn plan(totals: &wire::Totals, time_ms: u64, members: &[String], losses: &Losses
     ];
     if losses.has_map_changed {
         lines.push(
-            "         the cluster map has changed since: slots that have moved are found again by the scrub"
+            "         the cluster map has changed since: newer groups may have more, and the scrub repairs slots that have moved"
                 .to_owned(),
         );
     }

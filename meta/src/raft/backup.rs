@@ -1,7 +1,7 @@
 //! The server's side of a backup.
 //!
-//! A full backup reads a checkpoint `backup-<n>` of the state store, page by page. The server keeps one such checkpoint, until
-//! another backup begins or no page was read for a while. An incremental backup reads committed entries of the log.
+//! A full backup reads a checkpoint `backup-<n>` of the state store, page by page. The server keeps it until no
+//! page was read for a while, or too many later backups are being read. An incremental backup reads committed entries of the log.
 
 use std::io;
 use std::time::Duration;
@@ -28,6 +28,8 @@ const _: () = assert!(PAGE_BYTES * 3 <= proto::limits::HEADER_BYTES_MAX);
 const READ_ROWS: usize = 64;
 /// A checkpoint is removed when no page was read for this long.
 const IDLE_MAX: Duration = Duration::from_secs(120);
+/// Full backups that can be read at once. The timer of each metadata server may make one.
+const CHECKPOINTS_MAX: usize = 8;
 
 /// Serves backups.
 pub(crate) struct Backups<S: Kvs> {
@@ -35,9 +37,11 @@ pub(crate) struct Backups<S: Kvs> {
     user: User,
     root: Root<S::Kv>,
     replica: Replica<S::Kv>,
-    /// The number of the last checkpoint, and the checkpoint if it is still there.
-    current: Mutex<(u64, Option<Checkpoint<S::Kv>>)>,
+    /// The number of the last checkpoint, and the checkpoints that are still there.
+    current: Mutex<(u64, Checkpoints<S::Kv>)>,
 }
+
+type Checkpoints<K> = Vec<Checkpoint<K>>;
 
 struct Checkpoint<K> {
     kv: Handle<K>,
@@ -72,8 +76,10 @@ impl<S: Kvs> Backups<S> {
         if (purged.map_or(1, |purged| purged.index)..=index).contains(&after_index) {
             return Ok(head(after_index, index, Some(totals)));
         }
-        let (number, checkpoint) = &mut *self.current.lock().await;
-        (*number, *checkpoint) = (*number + 1, None);
+        let (number, checkpoints) = &mut *self.current.lock().await;
+        *number += 1;
+        checkpoints.sort_by_key(|checkpoint| now.since(checkpoint.last_read));
+        checkpoints.truncate(CHECKPOINTS_MAX - 1);
         let name = format!("{PREFIX}{number}");
         let made = async {
             self.sweep().await?;
@@ -88,7 +94,7 @@ impl<S: Kvs> Backups<S> {
                 .map_err(io_error)?
                 .map(wire::Totals::decode)
                 .transpose()?;
-            *checkpoint = Some(Checkpoint { kv, index, last_read: now });
+            checkpoints.push(Checkpoint { kv, index, last_read: now });
             Ok(head(0, index, totals))
         };
         made.await.map_err(unreadable::<io::Error>)
@@ -103,18 +109,18 @@ impl<S: Kvs> Backups<S> {
         if read.after_index > 0 {
             return Ok(wire::BackupPage { entries: self.entries(read)?, rows: Vec::new() });
         }
-        let (_, checkpoint) = &mut *self.current.lock().await;
-        let checkpoint = checkpoint.as_mut().filter(|checkpoint| checkpoint.index == read.index);
+        let (_, checkpoints) = &mut *self.current.lock().await;
+        let checkpoint = checkpoints.iter_mut().find(|checkpoint| checkpoint.index == read.index);
         let checkpoint =
-            checkpoint.ok_or_else(|| gone("the leader has changed, or another backup has begun"))?;
+            checkpoint.ok_or_else(|| gone("the leader has changed, or the reader has paused too long"))?;
         checkpoint.last_read = now;
         Ok(wire::BackupPage { rows: rows(&*checkpoint.kv, read)?, entries: Vec::new() })
     }
 
-    /// Removes a checkpoint that is no longer read, since it keeps the replaced files of the state on the disk.
+    /// Removes checkpoints that are no longer read, since they keep the replaced files of the state on the disk.
     pub(crate) async fn remove_idle(&self, now: Monotonic) {
         let Ok(mut current) = self.current.try_lock() else { return };
-        if current.1.take_if(|checkpoint| now.since(checkpoint.last_read) > IDLE_MAX).is_some()
+        if current.1.extract_if(.., |checkpoint| now.since(checkpoint.last_read) > IDLE_MAX).count() > 0
             && let Err(error) = self.sweep().await
         {
             tracing::warn!(%error, "the checkpoint of a backup stays until the next backup or start");

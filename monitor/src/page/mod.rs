@@ -200,8 +200,8 @@ impl Page<'_> {
             ).to_owned(),
             Some(0) if status.slots_missing == 0 => return html! {},
             None if status.slots_rebuilding == 0 => language.pick(
-                format!("The disks may come back. If they do not, the repair of {size} begins by itself, and its duration appears here."),
-                format!("Les disques peuvent revenir. Sinon, la réparation de {size} commence d’elle-même, et sa durée s’affiche ici."),
+                format!("The disks may come back. If they do not, {size} have to be repaired. The duration appears here once the repair has begun."),
+                format!("Les disques peuvent revenir. Sinon, il faudra réparer {size}. La durée s’affichera ici dès le début de la réparation."),
             ),
             Some(0) | None => language.pick(
                 "The repair is under way. Its duration is not known yet.",

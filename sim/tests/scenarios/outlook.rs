@@ -37,8 +37,9 @@ fn forecasts_and_metrics_come_true() {
             scrape.expect("disk_up", 18 - 2 * nodes.len() as u64).unwrap();
             scrape.expect("problems{code=\"UNREADABLE\"}", loses_data.into()).unwrap();
             let truth = tolerances(cluster, &metadata(cluster));
-            let bytes =
-                |left: &[_]| truth.values().filter(|(is, _)| left.contains(is)).map(|(_, bytes)| bytes).sum::<u64>();
+            let bytes = |left: &[_]| {
+                truth.values().filter(|(is, _)| left.contains(is)).map(|(_, bytes)| bytes).sum::<u64>()
+            };
             let foreseen =
                 [forecast.unreadable, forecast.degraded].map(|amount| amount.unwrap_or_default().bytes);
             assert_eq!(foreseen, [bytes(&[None]), bytes(&[Some(0), Some(1)])]);

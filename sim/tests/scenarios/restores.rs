@@ -64,7 +64,7 @@ async fn back_up(cluster: &Cluster, previous: Option<u64>) -> (u64, Bytes) {
     // Another server's timer begins a full backup meanwhile.
     let admin = cluster.admin().await.unwrap();
     admin.note_backup(Default::default()).await.unwrap();
-    //TMP
+    admin.begin_backup(0).await.unwrap();
     let mut file = Vec::new();
     while let Some(piece) = (&mut writer).read(1 << 20).await.unwrap() {
         file.extend(piece);

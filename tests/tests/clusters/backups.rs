@@ -63,6 +63,7 @@ async fn the_metadata_outlive_their_servers() {
         let made = run("--json meta backup backups").ok().json();
         assert_eq!((&made["full"], &made["objects"]), (&(round == 1).into(), &(3 * round).into()));
         names.push(cluster.path().join("backups").join(made["name"].as_str().expect("a name")));
+        assert_eq!(made["bytes"], fs::metadata(&names[names.len() - 1]).expect("a file").len());
     }
     let evidence = run("--json meta drill backups --scratch .").ok().json();
     assert_eq!([&evidence["objects"], &evidence["inline_objects"], &evidence["objects_read"]], [6, 2, 6]);
@@ -97,7 +98,8 @@ async fn the_metadata_outlive_their_servers() {
     lose_disks(&cluster, &["meta-1"]);
     cluster.start_again("meta-1");
     let recover = "meta recover --server meta-3/meta.toml";
-    assert_eq!(cluster.run(&format!("--json {recover} --dry-run")).ok().json()["extents_lost"], 2);
+    // The shards of round 3 are still there.
+    assert_eq!(cluster.run(&format!("--json {recover} --dry-run")).ok().json()["extents_lost"], 4);
     cluster
         .run(&format!("{recover} --yes 3=127.0.0.1:1 2={}", cluster.address("meta-2")))
         .failed_with(&["meta-2", "still has data"]);
