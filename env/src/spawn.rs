@@ -17,6 +17,12 @@ pub trait Spawn: Clone + Send + Sync + 'static {
     fn spawn<F>(&self, name: &'static str, work: F) -> Self::Task
     where
         F: Future<Output = ()> + Send + 'static;
+
+    /// Runs a computation that may take seconds. The calling task waits for it, and the other tasks go on. On a simulated host,
+    /// computations take no time.
+    fn compute<T>(&self, work: impl FnOnce() -> T) -> T {
+        work()
+    }
 }
 
 /// A running task.

@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::task::Poll;
 
 use env::{Spawn, Task};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;
 use tracing::Instrument;
 
@@ -44,6 +45,14 @@ impl Spawn for OsSpawn {
     {
         let on_panic = if self.survives_panics { tell } else { end };
         OsTask(tokio::spawn(guarded(name, work, on_panic).instrument(tracing::info_span!("task", name))))
+    }
+
+    fn compute<T>(&self, work: impl FnOnce() -> T) -> T {
+        // A busy worker holds up the task that it has woken last, and may hold up all timers and sockets.
+        match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+            Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
+            _ => work(),
+        }
     }
 }
 
@@ -84,5 +93,21 @@ impl Task for OsTask {
     async fn join(self) {
         // An error says that the task was aborted. So the task has ended, which is all that `join` waits for.
         let _ = self.0.await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The only worker computes, and waits for another task meanwhile.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_computation_stops_no_other_task() {
+        let computing = tokio::spawn(async {
+            let (sender, receiver) = std::sync::mpsc::channel();
+            tokio::spawn(async move { sender.send(()) });
+            OsSpawn::default().compute(|| receiver.recv_timeout(std::time::Duration::from_secs(60)))
+        });
+        assert_eq!(computing.await.unwrap(), Ok(()));
     }
 }

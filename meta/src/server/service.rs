@@ -52,6 +52,8 @@ pub(super) struct ServerState<E: DaemonEnv> {
     pub(super) proposals: Semaphore,
     /// Held while this server founds or joins a cluster.
     pub(super) joining: tokio::sync::Mutex<()>,
+    /// Held while a forecast is computed, so that viewers can take no more than one processor.
+    pub(super) forecasting: tokio::sync::Mutex<()>,
     /// Held while changes of health are proposed, so that each is proposed once.
     pub(super) updating_health: tokio::sync::Mutex<()>,
     /// Held for reading by each change of membership.
@@ -145,6 +147,7 @@ impl<E: DaemonEnv> ServerState<E> {
         Self {
             proposals: Semaphore::new(options.proposals_in_flight_max),
             joining: tokio::sync::Mutex::default(),
+            forecasting: tokio::sync::Mutex::default(),
             updating_health: tokio::sync::Mutex::default(),
             warned_of_lost_data: AtomicBool::new(false),
             work_done: Arc::default(),
@@ -346,7 +349,8 @@ impl<E: DaemonEnv> ServerState<E> {
         }
         let sentence = "this metadata server belongs to no cluster yet: found one with \
                         `clusterctl meta bootstrap`, or have it added to one with `clusterctl meta add`, \
-                        under an id that was never used: one that lost its data cannot have its old id back";
+                        under an id that was never used: one that lost its data cannot have its old id back. \
+                        If most servers have lost their data, use `clusterctl meta recover` or `clusterctl meta restore`";
         Err(Failure::new(ErrorCode::NotBootstrapped, sentence))
     }
 

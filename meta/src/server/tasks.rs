@@ -1,6 +1,6 @@
 //! Requests about long-running tasks: drains, replacements, rebalances.
 
-use env::DaemonEnv;
+use env::{DaemonEnv, Spawn};
 use proto::wire::TaskKind;
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
@@ -33,9 +33,8 @@ impl<E: DaemonEnv> ServerState<E> {
         if is_deletion(begin.kind()) {
             return self.begin_deletion(begin, sender).await;
         }
-        let fills = self.fills();
-        let mut planned =
-            self.node.replica().look(|machine| plan(machine, &begin, &fills)).map_err(failed)?;
+        let planning = || self.node.replica().look(|machine| plan(machine, &begin, &self.fills()));
+        let mut planned = self.env.spawn().compute(planning).map_err(failed)?;
         if let Some(plan) = &mut planned.plan {
             // Nodes have their own limit for the rate at which they read.
             let reads = begin.kind() == TaskKind::Scrub;
@@ -118,12 +117,12 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     pub(super) async fn what_if(&self, question: &wire::WhatIf) -> Result<wire::WhatIfReply, Failure> {
+        let _turn = self.forecasting.lock().await;
         self.node.linearize().await?;
         let fills = self.fills();
-        self.node
-            .replica()
-            .read(|machine, kv| what_if(machine, kv, question, &fills, &self.options))
-            .map_err(failed)
+        let forecast =
+            || self.node.replica().read(|machine, kv| what_if(machine, kv, question, &fills, &self.options));
+        self.env.spawn().compute(forecast).map_err(failed)
     }
 
     async fn task_of(&self, action: Action, sender: &Sender) -> Result<wire::Task, Failure> {
