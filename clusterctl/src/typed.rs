@@ -23,18 +23,18 @@ const CRATES: [&str; 12] = [
     "proto",
     "s3",
 ];
+const INVITATION: &str = "b+a+node/2,a:7001,0000000000000000000000000000000000000000000000000000000000000000,\
+                          00000000000000000000000000000000";
 /// Placeholders in messages and pages, each with a valid value.
-const PLACEHOLDERS: [(&str, &str); 7] = [
+const PLACEHOLDERS: [(&str, &str); 8] = [
     ("ID", "1"),
     ("DISK", "1"),
     ("RATE", "1MB/s"),
     ("BUCKET/KEY", "files/key"),
     ("ID=HOST:PORT", "1=10.0.0.1:7101"),
     ("{role}", "meta"),
-    (
-        "'{invitation}'",
-        "b+a+node/2,a:7001,0000000000000000000000000000000000000000000000000000000000000000,00000000000000000000000000000000",
-    ),
+    ("'{invitation}'", INVITATION),
+    ("TOKEN", INVITATION),
 ];
 
 /// Every invalid command of `text`, with the error.
