@@ -121,8 +121,12 @@ pub struct Meta {
     pub out_share_max_percent: u8,
     #[serde(default = "defaults::repair_bytes_per_s")]
     pub repair_bytes_per_s: u64,
-    #[serde(default = "defaults::move_bytes_per_s")]
-    pub move_bytes_per_s: u64,
+    pub move_bytes_per_s: Option<u64>,
+    pub move_bytes_per_s_per_disk: Option<u64>,
+    #[serde(default = "defaults::delete_objects_per_s")]
+    pub delete_objects_per_s: u64,
+    #[serde(default)]
+    pub follower_reads: bool,
     #[serde(default = "defaults::near_full_percent")]
     pub near_full_percent: u8,
     #[serde(default = "defaults::backfill_full_percent")]
@@ -218,7 +222,7 @@ mod defaults {
         out_after_ms: u64 = millis(Detection::default().out_after);
         out_share_max_percent: u8 = Detection::default().out_share_max_percent;
         repair_bytes_per_s: u64 = Throttle::default().repair_bytes_per_s;
-        move_bytes_per_s: u64 = Throttle::default().move_bytes_per_s;
+        delete_objects_per_s: u64 = meta::Options::new(MetaId(1), "").delete_objects_per_s;
         near_full_percent: u8 = Fullness::default().near_full_percent;
         backfill_full_percent: u8 = Fullness::default().backfill_full_percent;
         full_percent: u8 = Fullness::default().full_percent;
@@ -410,10 +414,15 @@ impl Meta {
             out_after: Duration::from_millis(self.out_after_ms),
             out_share_max_percent: self.out_share_max_percent,
         };
+        // A file that limits only the node means exactly that limit.
+        let per_disk = self.move_bytes_per_s_per_disk.or(self.move_bytes_per_s.map(|_| 0));
         options.throttle = meta::Throttle {
             repair_bytes_per_s: self.repair_bytes_per_s,
-            move_bytes_per_s: self.move_bytes_per_s,
+            move_bytes_per_s: self.move_bytes_per_s.unwrap_or(options.throttle.move_bytes_per_s),
+            move_bytes_per_s_per_disk: per_disk.unwrap_or(options.throttle.move_bytes_per_s_per_disk),
         };
+        (options.delete_objects_per_s, options.follower_reads) =
+            (self.delete_objects_per_s, self.follower_reads);
         options.fullness = meta::Fullness {
             near_full_percent: self.near_full_percent,
             backfill_full_percent: self.backfill_full_percent,

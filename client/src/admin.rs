@@ -177,13 +177,21 @@ impl<E: Env> Admin<E> {
         self.session.ask(wire::CreateProfile { command_id, ..profile }).await
     }
 
-    /// The cluster map.
+    /// The cluster map. A large map is read in pages, so some rows may be newer than its version.
     ///
     /// # Errors
     ///
     /// See [`Admin`].
     pub async fn map(&self) -> Result<wire::Map, Error> {
-        self.session.ask(wire::GetMap {}).await?.map.ok_or_else(|| Error::odd_reply("get-map"))
+        let odd = || Error::odd_reply("get-map");
+        let first = self.session.ask(wire::GetMap::first_page()).await?;
+        let (mut map, mut page) = (first.map.ok_or_else(odd)?, first.next);
+        while page.is_some() {
+            let reply = self.session.ask(wire::GetMap { page }).await?;
+            map.add_page(reply.map.filter(|_| reply.next != page).ok_or_else(odd)?);
+            page = reply.next;
+        }
+        Ok(map)
     }
 
     /// Returns the status of the cluster as the leader sees it.
@@ -192,7 +200,11 @@ impl<E: Env> Admin<E> {
     ///
     /// See [`Admin`].
     pub async fn status(&self) -> Result<wire::GetStatusReply, Error> {
-        self.session.ask(wire::GetStatus {}).await
+        let mut status = self.session.ask(wire::GetStatus::first_page()).await?;
+        while let Some(next) = status.next_page() {
+            status.add_page(self.session.ask(next).await?);
+        }
+        Ok(status)
     }
 
     /// Returns the current places of a group's slots.

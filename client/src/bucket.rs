@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use env::Env;
-use proto::limits::LIST_PAGE_MAX;
+use proto::limits::DELETE_KEYS_MAX;
 use proto::{BucketName, ErrorCode, Failure, ObjectKey, TenantName, wire};
 
 use crate::error::{DeleteError, Error, GetError, PutError, SourceError};
@@ -19,6 +19,11 @@ use crate::options::{GetOptions, PutOptions};
 use crate::put::Put;
 use crate::session::Session;
 use crate::source::Source;
+
+/// The bytes of keys in one call that deletes many, which has to fit an entry of the log.
+const DELETE_BYTES_MAX: usize = 1_040_000;
+/// The bytes that the version and the framing add to a key.
+const DELETE_BYTES_PER_KEY: usize = 13;
 
 /// A handle for the objects of one bucket.
 #[derive(Clone)]
@@ -229,13 +234,19 @@ impl<E: Env> Bucket<E> {
         let mut deleted = Vec::new();
         let mut rest = keys;
         while !rest.is_empty() {
+            let mut bytes = 0;
+            let fits = |(key, _): &&(ObjectKey, u64)| {
+                bytes += key.as_bytes().len() + DELETE_BYTES_PER_KEY;
+                bytes <= DELETE_BYTES_MAX
+            };
+            let some: Vec<_> = rest.iter().take(DELETE_KEYS_MAX).take_while(fits).collect();
             let call = wire::DeleteObjects {
                 bypass: self.bypass,
                 tenant: self.tenant.to_string(),
                 bucket: self.name.to_string(),
-                keys: rest.iter().take(LIST_PAGE_MAX).map(|(key, _)| key.as_bytes().clone()).collect(),
+                keys: some.iter().map(|(key, _)| key.as_bytes().clone()).collect(),
                 command_id: session.command_id().to_wire(),
-                versions: rest.iter().take(LIST_PAGE_MAX).map(|(_, version)| *version).collect(),
+                versions: some.iter().map(|(_, version)| *version).collect(),
             };
             let reply = session.ask(call).await?;
             let done = rest.get(reply.done as usize..).filter(|_| reply.done > 0);

@@ -6,6 +6,7 @@
 mod backup;
 mod bench;
 mod can_stop;
+mod catch_up;
 mod energy;
 mod health;
 mod names;
@@ -659,7 +660,7 @@ async fn meta(session: &Session, command: MetaCommand) -> anyhow::Result<ExitCod
         }
         MetaCommand::Ls => {}
         MetaCommand::Add { member: wire::Member { id, address, .. } } => {
-            let added = session.connect().await?.admin().add_member(MetaId(id), address.clone()).await;
+            let added = catch_up::add_member(&session.connect().await?.admin(), MetaId(id), &address).await;
             or_request(session, added, Change::AddMember(wire::AddMember { id, address }), false).await?;
         }
         MetaCommand::Rm { id } => {

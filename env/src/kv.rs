@@ -6,7 +6,7 @@ use std::future::Future;
 
 use bytes::Bytes;
 
-use crate::storage::StorageError;
+use crate::storage::{StorageError, StorageErrorKind};
 
 pub use memory::MemoryKv;
 
@@ -60,6 +60,91 @@ pub trait Kvs: Clone + Send + Sync + 'static {
     ///
     /// `Locked`, `Io`.
     fn remove(&self, name: &str) -> impl Future<Output = Result<(), StorageError>> + Send;
+
+    /// The files of a checkpoint that was never opened, or the complete files that were [written](Self::write_file) under this
+    /// name, in byte order. The result is empty when there is no such store.
+    ///
+    /// # Errors
+    ///
+    /// `Io`.
+    fn files(&self, name: &str) -> impl Future<Output = Result<Vec<StoreFile>, StorageError>> + Send;
+
+    /// Reads up to `bytes_max` bytes of a checkpoint's file. The result is shorter only at the end of the file.
+    ///
+    /// # Errors
+    ///
+    /// `NotFound`, `Corrupt`, `Io`.
+    fn read_file(
+        &self,
+        name: &str,
+        file: &str,
+        offset: u64,
+        bytes_max: usize,
+    ) -> impl Future<Output = Result<Bytes, StorageError>> + Send;
+
+    /// Writes a piece of a file that another host has read. The files collect under `name`, which [`list`](Self::list) and
+    /// [`remove`](Self::remove) treat like a store. A piece at offset 0 begins its file anew. After its last piece the file is
+    /// complete and durable.
+    ///
+    /// # Errors
+    ///
+    /// `Invalid` when the piece does not follow the previous one, or no file can have that name; `Locked`, `Full`, `Io`.
+    fn write_file(
+        &self,
+        name: &str,
+        piece: FilePiece,
+    ) -> impl Future<Output = Result<(), StorageError>> + Send;
+
+    /// Verifies the checksums of all rows in the files that were written under `received`, and turns the files into the durable
+    /// store `name`. The files must come from a trusted host: forged files can make lookups and scans disagree.
+    ///
+    /// # Errors
+    ///
+    /// `Corrupt`, `AlreadyExists`, `Locked`, `Io`.
+    fn import(
+        &self,
+        received: &str,
+        name: &str,
+        tables: &[Table],
+    ) -> impl Future<Output = Result<(), StorageError>> + Send;
+}
+
+/// A file of a store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoreFile {
+    /// The name within the store.
+    pub name: String,
+    /// The length.
+    pub bytes: u64,
+}
+
+/// A piece of a store's file.
+#[derive(Clone, Debug)]
+pub struct FilePiece {
+    /// The name of the file within the store.
+    pub file: String,
+    /// The place of the piece in the file.
+    pub offset: u64,
+    /// The bytes of the piece.
+    pub content: Bytes,
+    /// Whether the file ends with this piece.
+    pub is_last: bool,
+}
+
+/// Checks that a name from another host can only name a file within a store.
+///
+/// # Errors
+///
+/// `Invalid`.
+pub fn check_file_name(file: &str) -> Result<(), StorageError> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    if (1..=100).contains(&file.len()) && !file.starts_with('.') && file.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    Err(StorageError::new(
+        StorageErrorKind::Invalid,
+        format!("{file:.100?} cannot be the name of a store's file"),
+    ))
 }
 
 /// How a store is read and written. The purpose changes only speed and memory.
@@ -69,6 +154,8 @@ pub enum Purpose {
     Log,
     /// Rows of all sizes, read in any order, too many for memory.
     State,
+    /// A checkpoint of such rows, which is read once from its beginning to its end.
+    Copy,
     /// Many small rows; a process may have dozens of such stores.
     Index,
 }

@@ -35,7 +35,9 @@ pub use buf::AlignedBuf;
 pub use clock::{Clock, Elapsed, Monotonic};
 pub use disk::{Disk, DiskFile, Disks, FileName, Priority, Read, Space, Write};
 pub use histogram::Histogram;
-pub use kv::{Batch, KeyRange, Kv, KvRead, Kvs, MemoryKv, Order, Purpose, Row, Snapshots, Table};
+pub use kv::{
+    Batch, FilePiece, KeyRange, Kv, KvRead, Kvs, MemoryKv, Order, Purpose, Row, Snapshots, StoreFile, Table,
+};
 pub use lock::Lock;
 pub use net::{Connection, Expect, Listener, Net, NetError, RecvStream, SendStream};
 pub use rng::Rng;

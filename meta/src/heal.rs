@@ -9,11 +9,13 @@
 //! - Groups that were formed below their policy return to legal places, one slot at a time, once there are such places.
 //! - Slots move from full disks to empty ones ([`rebalance`]).
 //!
-//! It also finds tasks that are finished and disks that are unreliable ([`judge`]). Each round is bounded. It uses the state and
+//! It also finds tasks that are finished and disks that are unreliable ([`judge`]), and
+//! adds groups as the cluster grows ([`grow`]). Each round is bounded. It uses the state and
 //! the leader's knowledge of disks ([`Ailing`]), and continues where the previous round ended. A leader that has lost this
 //! position begins again, without harm.
 
 mod drain;
+mod grow;
 mod judge;
 mod rebalance;
 mod relieve;
@@ -21,6 +23,7 @@ mod replace;
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
+use std::time::Duration;
 
 use env::{KvRead, Monotonic, StorageError};
 use placement::{Group, Health, Legalize, Move, Slot, SlotState, legalize_except};
@@ -28,6 +31,7 @@ use proto::{DiskId, GroupId, Timestamp, wire};
 use wire::command::Action;
 
 use drain::Drainer;
+use grow::Grower;
 use rebalance::Rebalancer;
 use relieve::Reliever;
 use replace::Replacer;
@@ -49,6 +53,7 @@ pub struct Healer {
     after: Option<GroupId>,
     replacer: Replacer,
     drainer: Drainer,
+    grower: Grower,
     reliever: Reliever,
     rebalancer: Rebalancer,
 }
@@ -68,6 +73,8 @@ pub struct Ailing {
     pub without_room: BTreeSet<(DiskId, GroupId)>,
     /// The cluster does not mark a disk as failed by itself while more than this percentage of the disks is down or failed.
     pub share_max_percent: u8,
+    /// Profiles grow when the number of usable disks has not changed for this long; `None` for never.
+    pub settled_after: Option<Duration>,
 }
 
 impl Ailing {
@@ -101,6 +108,9 @@ impl Healer {
             actions.push(Action::Tick(wire::Tick {}));
         }
         actions.extend(judge::verdicts(machine, now, ailing));
+        actions.extend(
+            self.grower.next(machine, ailing.at, ailing.settled_after).into_iter().map(Action::GrowProfile),
+        );
         let ailing = &judge::with_given_up(machine, ailing);
         let room = Room::of(machine, &ailing.out);
         let mut moves = self.replacer.next(machine, kv, ailing, room.repairs)?;

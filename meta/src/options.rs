@@ -6,7 +6,7 @@ use proto::{InvalidInput, Level, MetaId, wire};
 
 /// The settings of a metadata server.
 ///
-/// An operator sets them in a configuration file, except the times of Raft, `first_grace`, `proposals_in_flight_max` and `knows`.
+/// An operator sets them in a configuration file, except the times of Raft, `first_grace`, `page_bytes`, `proposals_in_flight_max` and `knows`.
 /// `docs/configuration.md` lists the keys of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
@@ -30,6 +30,13 @@ pub struct Options {
     pub expiry_every: Duration,
     /// How long deleted objects can be restored, until operators sign another time.
     pub first_grace: Duration,
+    /// Versions that the leader removes in a second from deleted buckets, and as many after their grace; 0 for no limit.
+    pub delete_objects_per_s: u64,
+    /// Whether followers answer lookups and listings, and clients are told to ask them.
+    pub follower_reads: bool,
+    /// The bytes of a page of the map or of the status. Simulations set a small number, since their clusters would otherwise have a
+    /// single page.
+    pub page_bytes: usize,
     /// Number of proposals that may wait for their commit. The server refuses more of them as `Overloaded`.
     pub proposals_in_flight_max: usize,
     /// The newest level that this server knows. Only simulations of older software set an older one.
@@ -49,7 +56,7 @@ pub struct RaftTimings {
     /// Number of log entries between two snapshots.
     pub snapshot_every_entries: u64,
     /// Number of log entries kept behind a snapshot. A server that lags further behind receives the whole state, and
-    /// catches up only if the entries that are applied meanwhile are still kept.
+    /// later entries are kept until it has them.
     pub entries_kept: u64,
 }
 
@@ -59,7 +66,7 @@ impl Default for RaftTimings {
             heartbeat: Duration::from_millis(150),
             election_min: Duration::from_millis(300),
             election_max: Duration::from_millis(450),
-            snapshot_every_entries: 20_000,
+            snapshot_every_entries: 100_000,
             entries_kept: 500_000,
         }
     }
@@ -72,11 +79,23 @@ pub struct Throttle {
     pub repair_bytes_per_s: u64,
     /// Bytes of moving slots that a node copies; 0 for no limit.
     pub move_bytes_per_s: u64,
+    /// A node may copy this much for each of its disks that receives slots, if that is more.
+    pub move_bytes_per_s_per_disk: u64,
+}
+
+impl Throttle {
+    /// The limit of a node whose slots move to this many of its disks; 0 for no limit.
+    pub fn moves_to(&self, disks: usize) -> u64 {
+        match self.move_bytes_per_s {
+            0 => 0,
+            of_node => of_node.max(self.move_bytes_per_s_per_disk.saturating_mul(disks as u64)),
+        }
+    }
 }
 
 impl Default for Throttle {
     fn default() -> Self {
-        Self { repair_bytes_per_s: 0, move_bytes_per_s: 64 << 20 }
+        Self { repair_bytes_per_s: 0, move_bytes_per_s: 64 << 20, move_bytes_per_s_per_disk: 24 << 20 }
     }
 }
 
@@ -136,6 +155,9 @@ impl Options {
             fullness: Fullness::default(),
             expiry_every: Duration::from_hours(1),
             first_grace: Duration::from_hours(72),
+            delete_objects_per_s: 5_000,
+            follower_reads: false,
+            page_bytes: crate::state::maps::PAGE_BYTES,
             proposals_in_flight_max: 1024,
             knows: Level::NEWEST,
         }

@@ -128,30 +128,26 @@ fn made_bytes_per_s(machine: &Machine, reports: &Liveness, task: TaskId) -> Opti
     machine.work().moving_to(task).filter_map(made).reduce(u64::saturating_add)
 }
 
-/// The limits for the work of a node. A task's limit is divided among the nodes on which its slots are rebuilding. A node that
-/// works for several tasks has the sum of its parts.
-pub fn throttle_of(machine: &Machine, node: NodeId, default: &Throttle) -> Throttle {
-    let mut sum = 0u64;
-    let mut works = false;
+/// The limit for the slots that move to a node; 0 for no limit. A task's limit is divided among the nodes on which its slots are
+/// rebuilding. A node that works for several tasks has the sum of its parts.
+pub fn move_limit(machine: &Machine, node: NodeId, default: &Throttle) -> u64 {
+    let (map, work) = (machine.map(), machine.work());
+    let mut sum = None;
     for task in machine.tasks().active() {
-        let disks = machine.work().moving_to(TaskId(task.id)).map(|(disk, _)| disk);
-        let nodes: BTreeSet<NodeId> =
-            disks.filter_map(|disk| machine.map().disks().get(&disk)).map(|disk| disk.node).collect();
-        if !nodes.contains(&node) {
-            continue;
-        }
-        works = true;
-        let nodes = u64::try_from(nodes.len()).unwrap_or(1).max(1);
-        let part = match task.limit_bytes_per_s {
-            0 => default.move_bytes_per_s,
-            limit => limit.div_ceil(nodes),
+        let nodes =
+            || work.moving_to(TaskId(task.id)).filter_map(|(disk, _)| Some(map.disks().get(&disk)?.node));
+        let part = match (nodes().filter(|to| *to == node).count(), task.limit_bytes_per_s) {
+            (0, _) => continue,
+            (disks, 0) => default.moves_to(disks),
+            (_, limit) => limit.div_ceil(BTreeSet::from_iter(nodes()).len() as u64),
         };
         if part == 0 {
-            return *default;
+            return 0;
         }
-        sum = sum.saturating_add(part);
+        sum = Some(part.saturating_add(sum.unwrap_or(0)));
     }
-    Throttle { move_bytes_per_s: if works { sum } else { default.move_bytes_per_s }, ..*default }
+    let receiving = || map.disks_of(node).filter(|disk| work.rebuilds(disk.id).next().is_some()).count();
+    sum.unwrap_or_else(|| default.moves_to(receiving()))
 }
 
 #[cfg(test)]

@@ -82,7 +82,7 @@ impl Scene {
     }
 
     async fn status(&self) -> Result<wire::GetStatusReply, CallError> {
-        match self.ask(Call::GetStatus(wire::GetStatus {})).await? {
+        match self.ask(Call::GetStatus(wire::GetStatus::default())).await? {
             Reply::GetStatus(status) => Ok(status),
             other => panic!("{other:?}"),
         }

@@ -10,6 +10,9 @@ use env::NetError;
 
 use crate::hours::Hours;
 
+/// The memory for repairs, for each disk: two stripes of `rs-4-2` with shards of 1 MiB.
+const REPAIR_BYTES_OF_DISK: u64 = 16 << 20;
+
 /// The settings of a storage node.
 ///
 /// An operator sets them in a configuration file, except `heartbeat`, `disk_retry`, the bounds of work in flight, `page_max`,
@@ -83,6 +86,7 @@ impl Options {
         metas: Vec<String>,
         disks: Vec<DiskOptions>,
     ) -> Self {
+        let repair_bytes_in_flight = ByteSize((disks.len() as u64 * REPAIR_BYTES_OF_DISK).max(64 << 20));
         Self {
             id,
             site,
@@ -94,7 +98,7 @@ impl Options {
             heartbeat: Duration::from_secs(1),
             disk_retry: Duration::from_secs(10),
             payload_bytes_in_flight: ByteSize(64 << 20),
-            repair_bytes_in_flight: ByteSize(64 << 20),
+            repair_bytes_in_flight,
             repair_stripes_in_flight: 4,
             audit_period: Duration::from_hours(14 * 24),
             parity_period: Duration::from_hours(56 * 24),

@@ -7,6 +7,7 @@ use proto::{DiskId, DiskUuid, GroupId, InvalidInput, NodeId, ProfileId, wire};
 use crate::domain::{Domain, DomainRef, FailureDomain};
 use crate::group::Group;
 use crate::profile::Profile;
+use crate::revisions::Revisions;
 use crate::topology::{Disk, Duty, Health, Node};
 use crate::usage::{DiskUse, NodeUse, Writable, count};
 
@@ -29,6 +30,7 @@ pub struct ClusterMap {
     node_use: BTreeMap<NodeId, NodeUse>,
     disk_use: BTreeMap<DiskId, DiskUse>,
     writable: BTreeMap<ProfileId, Writable>,
+    revisions: Revisions,
 }
 
 impl ClusterMap {
@@ -45,6 +47,11 @@ impl ClusterMap {
     /// Sets the version. The map itself never changes it.
     pub fn set_version(&mut self, version: u64) {
         self.version = version;
+    }
+
+    /// Forgets which rows have changed in which version, as is right for a map that was just loaded.
+    pub fn forget_changes(&mut self) {
+        self.revisions = Revisions { known_after: self.version, ..Revisions::default() };
     }
 
     /// All nodes by id.
@@ -107,9 +114,8 @@ impl ClusterMap {
     /// Inserts or replaces a node.
     pub fn put_node(&mut self, node: Node) {
         let id = node.id;
-        let health = node.health;
-        let before = self.nodes.insert(id, node).map(|node| node.health);
-        if before != Some(health) {
+        let before = self.nodes.insert(id, node);
+        if before.as_ref() != self.nodes.get(&id) {
             self.recount(id);
             let disks: Vec<DiskId> = self.disks_of(id).map(|disk| disk.id).collect();
             disks.into_iter().for_each(|disk| self.file_groups_on(disk));
@@ -139,6 +145,7 @@ impl ClusterMap {
             if before.node != node {
                 self.node_use.entry(before.node).or_default().disks.remove(&id);
                 self.recount(before.node);
+                self.revisions.known_after = self.next_version();
             }
         }
         self.by_uuid.insert(uuid, id);
@@ -187,9 +194,12 @@ impl ClusterMap {
         self.check_row(&group).map_err(|rule| InvalidInput::new(format!("group {}: {rule}", group.id)))?;
         let id = group.id;
         if let Some(before) = self.groups.remove(&id) {
-            before.disks().for_each(|disk| {
+            for disk in before.disks() {
                 self.disk_use.entry(disk).or_default().groups.remove(&id);
-            });
+                if let Some(node) = self.node_of(disk).filter(|_| group.disks().all(|stays| stays != disk)) {
+                    self.revisions.left.insert((node, id), self.next_version());
+                }
+            }
             self.count_slots(&before, false);
         }
         group.disks().for_each(|disk| {
@@ -204,6 +214,19 @@ impl ClusterMap {
     /// The profile with this name.
     pub fn profile_named(&self, name: &str) -> Option<&Profile> {
         self.profiles.values().find(|profile| profile.name().as_str() == name)
+    }
+
+    pub(crate) fn revisions(&self) -> &Revisions {
+        &self.revisions
+    }
+
+    /// The earliest version that has the change which is being made.
+    fn next_version(&self) -> u64 {
+        self.version.saturating_add(1)
+    }
+
+    pub(crate) fn node_of(&self, disk: DiskId) -> Option<NodeId> {
+        self.disks.get(&disk).map(|disk| disk.node)
     }
 
     pub(crate) fn disk_and_node(&self, disk: DiskId) -> Option<(&Disk, &Node)> {
@@ -290,6 +313,7 @@ impl ClusterMap {
     }
 
     fn file_group(&mut self, id: GroupId) {
+        self.revisions.changed.insert(id, self.next_version());
         let Some(group) = self.groups.get(&id) else { return };
         let writable = group.slots.iter().all(|slot| self.is_writable(slot.disk));
         let leaves = group.slots.iter().any(|slot| self.disk_duty(slot.disk) != Duty::InService);
@@ -329,6 +353,7 @@ impl TryFrom<wire::Map> for ClusterMap {
         for group in wire.groups {
             map.put_group(group.try_into()?)?;
         }
+        map.forget_changes();
         Ok(map)
     }
 }

@@ -52,6 +52,7 @@ pub struct Profile {
     small: Option<SmallObjects>,
     min_durable: u8,
     refuse_below_policy: bool,
+    slots_per_disk: Option<u32>,
 }
 
 impl Profile {
@@ -87,7 +88,19 @@ impl Profile {
             failure_domain: settings.failure_domain,
             small: settings.small,
             refuse_below_policy: settings.refuse_below_policy,
+            slots_per_disk: None,
         })
+    }
+
+    /// The same profile with the number of slots that the average disk should keep as the cluster grows.
+    #[must_use]
+    pub fn with_slots_per_disk(self, slots_per_disk: Option<u32>) -> Self {
+        Self { slots_per_disk, ..self }
+    }
+
+    /// The number of slots that the average disk should keep; `None` when the profile does not say.
+    pub fn slots_per_disk(&self) -> Option<u32> {
+        self.slots_per_disk
     }
 
     /// The profile's id, which is never 0.
@@ -239,7 +252,8 @@ impl TryFrom<wire::Profile> for Profile {
             min_durable: Some(wire.min_durable).filter(|min| *min > 0),
             refuse_below_policy: wire.refuse_below_policy,
         };
-        Self::parse(ProfileId(wire.id), settings)
+        let slots_per_disk = Some(wire.slots_per_disk).filter(|slots| *slots > 0);
+        Ok(Self::parse(ProfileId(wire.id), settings)?.with_slots_per_disk(slots_per_disk))
     }
 }
 
@@ -257,6 +271,7 @@ impl From<&Profile> for wire::Profile {
             small_profile: profile.small.map_or(0, |small| small.profile.0),
             min_durable: profile.min_durable.into(),
             refuse_below_policy: profile.refuse_below_policy,
+            slots_per_disk: profile.slots_per_disk.unwrap_or_default(),
         }
     }
 }

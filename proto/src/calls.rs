@@ -228,6 +228,9 @@ calls! {
     RaftSnapshot -> RaftSnapshotReply, "raft-snapshot", Meta, nobody, [Meta];
     RaftHandOver -> RaftHandOverReply, "raft-hand-over", Meta, nobody, [Meta];
     RaftJoin -> RaftJoinReply, "raft-join", Meta, nobody, [Meta];
+    RaftOffer -> RaftOfferReply, "raft-offer", Meta, nobody, [Meta];
+    RaftFile -> RaftFileReply, "raft-file", Meta, nobody, [Meta];
+    RaftReadIndex -> RaftReadIndexReply, "raft-read-index", Meta, nobody, [Meta];
 }
 
 /// The options of calls that fewer roles may use than the call itself, with these roles.
@@ -269,6 +272,11 @@ pub fn forbid_overwrite(holder: &Identity, call: &mut Call) -> bool {
             Some(wire::Precondition { condition: Some(wire::precondition::Condition::IfAbsent(true)) });
     }
     is_added
+}
+
+/// Whether a follower may answer the call, in a cluster that allows reads from followers.
+pub fn is_follower_read(call: &Call) -> bool {
+    matches!(call, Call::GetObject(_) | Call::ListObjects(_) | Call::ListVersions(_))
 }
 
 /// The longest time that a caller may wait for the answer, in milliseconds.

@@ -95,6 +95,10 @@ pub struct Profile {
     /// Groups of data shards with a parity shard of their own, the first of the `m`; 0 when all parity is of all data.
     #[prost(uint32, tag = "11")]
     pub local_groups: u32,
+    /// The profile gets new groups as disks are added, so that the average disk keeps this many slots. 0 for a profile that was
+    /// created at the first level.
+    #[prost(uint32, tag = "12")]
+    pub slots_per_disk: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Slot {
@@ -792,6 +796,9 @@ pub struct ScrubRow {
     /// Parity against data.
     #[prost(message, optional, tag = "2")]
     pub parity: ::core::option::Option<ScrubProgress>,
+    /// Extents that were granted before this cluster time were searched for orphans.
+    #[prost(uint64, tag = "3")]
+    pub searched_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScrubProgress {
@@ -997,6 +1004,9 @@ pub struct ClusterInfoReply {
     /// Metadata servers that were removed. Their certificates no longer count.
     #[prost(uint64, repeated, tag = "5")]
     pub former_members: ::prost::alloc::vec::Vec<u64>,
+    /// Clients should spread lookups and listings over all voters.
+    #[prost(bool, tag = "6")]
+    pub follower_reads: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {
@@ -2005,6 +2015,11 @@ pub struct GetNodeMap {
     /// Groups behind this one; 0 for all.
     #[prost(uint32, tag = "2")]
     pub after: u32,
+    /// The version and the source of the map that the node has. Only that source answers with a difference.
+    #[prost(uint64, tag = "3")]
+    pub known_version: u64,
+    #[prost(fixed64, tag = "4")]
+    pub known_source: u64,
 }
 /// Every group with a slot, or a source of a move, on this node's disks, by id.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2016,6 +2031,15 @@ pub struct GetNodeMapReply {
     /// There are others behind the last.
     #[prost(bool, tag = "3")]
     pub more: bool,
+    /// A random number of the server's process.
+    #[prost(fixed64, tag = "4")]
+    pub source: u64,
+    /// Groups that have not changed since the known version are left out.
+    #[prost(bool, tag = "5")]
+    pub is_difference: bool,
+    /// In a difference: groups that have left the node.
+    #[prost(uint32, repeated, tag = "6")]
+    pub gone: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TakeWork {
@@ -2309,14 +2333,34 @@ pub struct CreateProfileReply {
     pub groups: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetMap {}
+pub struct GetMap {
+    /// Absent for the whole map in one reply.
+    #[prost(message, optional, tag = "1")]
+    pub page: ::core::option::Option<MapPage>,
+}
+/// Groups come first, then disks, and the last page has the nodes and profiles. No row is ever removed, so the pages together
+/// have every row to which another one refers.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MapPage {
+    #[prost(uint32, tag = "1")]
+    pub after_group: u32,
+    #[prost(uint32, tag = "2")]
+    pub after_disk: u32,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetMapReply {
     #[prost(message, optional, tag = "1")]
     pub map: ::core::option::Option<Map>,
+    /// Absent on the last page.
+    #[prost(message, optional, tag = "2")]
+    pub next: ::core::option::Option<MapPage>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetStatus {}
+pub struct GetStatus {
+    /// Absent for all disks in one reply. With 0 the reply is the status with its first disks; later pages have only disks.
+    #[prost(uint32, optional, tag = "1")]
+    pub after_disk: ::core::option::Option<u32>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetStatusReply {
     #[prost(bytes = "bytes", tag = "1")]
@@ -2400,6 +2444,9 @@ pub struct GetStatusReply {
     /// Bytes of slots on disks that are down, and that no other disk has taken yet.
     #[prost(uint64, tag = "33")]
     pub bytes_away: u64,
+    /// There are other disks behind the last.
+    #[prost(bool, tag = "34")]
+    pub more_disks: bool,
 }
 /// Percent of a disk.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2435,6 +2482,17 @@ pub struct MemberStatus {
     /// None from a server that does not tell.
     #[prost(message, repeated, tag = "7")]
     pub volumes: ::prost::alloc::vec::Vec<Volume>,
+    /// While the member receives a snapshot.
+    #[prost(message, optional, tag = "8")]
+    pub snapshot: ::core::option::Option<SnapshotProgress>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotProgress {
+    #[prost(uint64, tag = "1")]
+    pub bytes_sent: u64,
+    /// 0 for a snapshot that is sent as rows, whose size is not known.
+    #[prost(uint64, tag = "2")]
+    pub bytes_total: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeStatus {
@@ -3542,8 +3600,63 @@ pub mod raft_append_reply {
         }
     }
 }
-/// Followed by the snapshot as payload: a run of length-prefixed `SnapshotChunk`s; `payload_bytes` of
-/// the request is 0, the stream's end closes it.
+/// Asks a member how it takes a snapshot, and how much of it has arrived in earlier attempts.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaftOffer {
+    #[prost(uint64, tag = "1")]
+    pub target: u64,
+    #[prost(message, optional, tag = "2")]
+    pub vote: ::core::option::Option<Vote>,
+    #[prost(string, tag = "3")]
+    pub snapshot_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaftOfferReply {
+    #[prost(bool, tag = "1")]
+    pub takes_files: bool,
+    /// The files that have arrived whole.
+    #[prost(string, repeated, tag = "2")]
+    pub files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent when no rows have arrived.
+    #[prost(message, optional, tag = "3")]
+    pub rows: ::core::option::Option<RowsSoFar>,
+}
+/// The last row, and the number and checksum of all rows up to it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RowsSoFar {
+    #[prost(string, tag = "1")]
+    pub table: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub rows: u64,
+    #[prost(fixed32, tag = "4")]
+    pub crc32c: u32,
+}
+/// A piece of a snapshot's file. The pieces of a file are sent in order.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaftFile {
+    #[prost(uint64, tag = "1")]
+    pub target: u64,
+    #[prost(message, optional, tag = "2")]
+    pub vote: ::core::option::Option<Vote>,
+    #[prost(string, tag = "3")]
+    pub snapshot_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub file: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub offset: u64,
+    #[prost(bytes = "bytes", tag = "6")]
+    pub content: ::prost::bytes::Bytes,
+    #[prost(fixed32, tag = "7")]
+    pub crc32c: u32,
+    #[prost(bool, tag = "8")]
+    pub last: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaftFileReply {}
+/// Installs a snapshot. Unless it has arrived as files, its rows follow as payload: a run of length-prefixed `SnapshotChunk`s;
+/// `payload_bytes` of the request is 0, the stream's end closes it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RaftSnapshot {
     #[prost(uint64, tag = "1")]
@@ -3556,6 +3669,12 @@ pub struct RaftSnapshot {
     pub membership: ::core::option::Option<StoredMembership>,
     #[prost(string, tag = "5")]
     pub snapshot_id: ::prost::alloc::string::String,
+    /// All files, if the snapshot was sent as files.
+    #[prost(string, repeated, tag = "6")]
+    pub files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The payload continues behind these rows.
+    #[prost(message, optional, tag = "7")]
+    pub rows_before: ::core::option::Option<RowsSoFar>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SnapshotChunk {
@@ -3582,6 +3701,16 @@ pub struct SnapshotRow {
 pub struct RaftSnapshotReply {
     #[prost(message, optional, tag = "1")]
     pub vote: ::core::option::Option<Vote>,
+}
+/// A follower asks its leader which entry it must have applied before it answers a read.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaftReadIndex {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaftReadIndexReply {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    #[prost(uint64, tag = "2")]
+    pub cluster_time_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaftHandOver {
@@ -3620,7 +3749,7 @@ pub struct Command {
     pub caller: ::core::option::Option<Holder>,
     #[prost(
         oneof = "command::Action",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57"
     )]
     pub action: ::core::option::Option<command::Action>,
 }
@@ -3724,6 +3853,8 @@ pub mod command {
         NoteCalls(super::NoteCalls),
         #[prost(message, tag = "56")]
         NoteBackup(super::NoteBackup),
+        #[prost(message, tag = "57")]
+        GrowProfile(super::GrowProfile),
     }
 }
 /// What every version can read of a `Command`.
@@ -3779,6 +3910,12 @@ pub struct FormSubstitutes {
     pub profile: u32,
     #[prost(uint32, tag = "2")]
     pub groups: u32,
+}
+/// Forms some of the groups that a profile lacks for the present number of disks.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GrowProfile {
+    #[prost(uint32, tag = "1")]
+    pub profile: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MoveSlot {
@@ -4419,7 +4556,7 @@ pub struct Request {
     pub payload_bytes: u64,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 160, 161, 162, 163"
+        tags = "20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 160, 161, 162, 163"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -4552,6 +4689,12 @@ pub mod request {
         RaftHandOver(super::RaftHandOver),
         #[prost(message, tag = "104")]
         RaftJoin(super::RaftJoin),
+        #[prost(message, tag = "105")]
+        RaftOffer(super::RaftOffer),
+        #[prost(message, tag = "106")]
+        RaftFile(super::RaftFile),
+        #[prost(message, tag = "107")]
+        RaftReadIndex(super::RaftReadIndex),
         /// Protection of stored data.
         #[prost(message, tag = "140")]
         SetLock(super::SetLock),
@@ -4601,7 +4744,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 160, 161, 162, 163"
+        tags = "10, 20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 160, 161, 162, 163"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -4731,6 +4874,12 @@ pub mod response {
         RaftHandOver(super::RaftHandOverReply),
         #[prost(message, tag = "104")]
         RaftJoin(super::RaftJoinReply),
+        #[prost(message, tag = "105")]
+        RaftOffer(super::RaftOfferReply),
+        #[prost(message, tag = "106")]
+        RaftFile(super::RaftFileReply),
+        #[prost(message, tag = "107")]
+        RaftReadIndex(super::RaftReadIndexReply),
         #[prost(message, tag = "140")]
         SetLock(super::SetLockReply),
         #[prost(message, tag = "141")]

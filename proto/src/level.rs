@@ -8,7 +8,7 @@
 //! | level | software | brings |
 //! | --- | --- | --- |
 //! | 1 | 0.1.0 | everything before levels existed |
-//! | 2 | 0.2.0 | levels themselves, removal of buckets and tenants, S3 properties, packs of small shards, protection |
+//! | 2 | 0.2.0 | levels themselves, removal of buckets and tenants, S3 properties, packs of small shards, protection, growth of profiles |
 
 use std::fmt;
 
@@ -27,6 +27,8 @@ impl Level {
     pub const PACKS: Self = Self(2);
     /// The first level with object lock, undelete, audit, and the guards against a compromised server.
     pub const PROTECTION: Self = Self(2);
+    /// The first level at which profiles get new groups as disks are added.
+    pub const GROWTH: Self = Self(2);
     /// The newest level that this software knows.
     pub const NEWEST: Self = Self(2);
 

@@ -22,6 +22,7 @@ pub mod limits;
 pub mod local;
 mod lock;
 pub mod name;
+mod pages;
 pub mod serial;
 mod statement;
 pub mod text;

@@ -234,6 +234,11 @@ impl Cluster {
         options.raft.entries_kept = tunables.snapshot_every;
         options.first_grace = tunables.grace;
         options.expiry_every = EXPIRY_EVERY;
+        options.follower_reads = tunables.follower_reads;
+        options.page_bytes = tunables.page_bytes;
+        options.delete_objects_per_s = tunables.delete_objects_per_s;
+        options.throttle.move_bytes_per_s /= tunables.scale.unwrap_or(1);
+        options.throttle.move_bytes_per_s_per_disk /= tunables.scale.unwrap_or(1);
         options.detection.suspect_after = tunables.suspect_after;
         options.detection.down_after = tunables.down_after;
         options.detection.out_after = tunables.out_after;
@@ -305,8 +310,10 @@ impl Cluster {
         options.heartbeat = tunables.node_heartbeat;
         options.disk_retry = tunables.disk_retry;
         options.repair_stripes_in_flight = tunables.repair_stripes;
-        options.payload_bytes_in_flight = ByteSize(tunables.bytes_in_flight);
-        options.repair_bytes_in_flight = ByteSize(tunables.bytes_in_flight);
+        for budget in [&mut options.payload_bytes_in_flight, &mut options.repair_bytes_in_flight] {
+            budget.0 = tunables.scale.map_or(tunables.bytes_in_flight, |scale| budget.0 / scale);
+        }
+        options.scrub_bytes_per_s /= tunables.scale.unwrap_or(1);
         options.audit_period = tunables.audit_period;
         options.parity_period = tunables.parity_period;
         options.orphan_period = tunables.orphan_period;
@@ -404,7 +411,7 @@ impl Cluster {
         Ok(())
     }
 
-    async fn wait_for_nodes(&self, admin: &Admin<SimEnv>) -> Result<(), String> {
+    pub(crate) async fn wait_for_nodes(&self, admin: &Admin<SimEnv>) -> Result<(), String> {
         let wanted: usize = self.nodes().iter().map(|node| node.disks.len()).sum();
         for _ in 0..600 {
             let status = admin.status().await.map_err(|error| error.to_string())?;

@@ -8,7 +8,8 @@
 //! Reading order: [`plan`] (the parameters of a seed), [`run`] (the phases), [`cluster`] (machines and daemons),
 //! [`load`] (the clients), [`nemesis`] (the faults and their limits), [`late`] (late and invalid requests), [`oracle`]
 //! (the actual state), [`checkers`] (the promises), [`history`] (linearizability), [`plants`] (bugs that the checkers
-//! must find), [`tap`] (the messages on the network), [`siege`] (runs with a lying server).
+//! must find), [`tap`] (the messages on the network), [`siege`] (runs with a lying server),
+//! [`rehearsal`] (failures of the reference cluster, in real time and bandwidth).
 //! docs/simulator.md describes how to replay a failure, and how to
 //! add a fault, a workload and a checker.
 
@@ -25,6 +26,7 @@ pub mod plan;
 pub mod plants;
 pub mod probes;
 pub mod process;
+pub mod rehearsal;
 pub mod run;
 pub mod scars;
 pub mod siege;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use sim::nemesis::FaultClass;
+use sim::rehearsal::{Event, Rehearsal, rehearse};
 use sim::run::{RunOptions, VARIED, run};
 use sim::verdict::{Finding, Kind, Report};
 use sim::{checkers, plants, probes};
@@ -46,6 +47,17 @@ enum Command {
         /// Also prints the time for each task and request.
         #[arg(long)]
         breakdown: bool,
+    },
+    /// Measures a failure, or a new node, in the reference cluster of 290 disks on a busy evening.
+    Rehearse {
+        /// What happens.
+        event: Event,
+        /// The objects that are stored for the measurement. More of them make the rate more exact.
+        #[arg(long, default_value_t = 8_000)]
+        objects: u64,
+        /// The seed.
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
     },
     /// Lists checkers, faults, planted bugs or rare situations, one on each line.
     List {
@@ -153,6 +165,18 @@ fn main() -> ExitCode {
         Command::Speed { seed, pause_ms, breakdown } => {
             say(&sim::speed::measure(seed, Duration::from_millis(pause_ms), breakdown));
             ExitCode::SUCCESS
+        }
+        Command::Rehearse { event, objects, seed } => {
+            match rehearse(&Rehearsal::reference(event, objects, seed)) {
+                Ok(findings) => {
+                    say(&findings.to_string());
+                    ExitCode::SUCCESS
+                }
+                Err(error) => {
+                    drop(writeln!(std::io::stderr(), "the rehearsal has failed: {error}"));
+                    ExitCode::from(Kind::Liveness.exit_status())
+                }
+            }
         }
         Command::List { what } => {
             say(&list(what));

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use meta::state::maps::PAGE_BYTES;
 use proto::limits::SHARD_BYTES_MAX;
 use serde::Serialize;
 use simhost::{Schedule, Stream};
@@ -141,6 +142,14 @@ pub struct Tunables {
     pub extent_stripes_max: u64,
     /// How long deleted objects can be restored.
     pub grace: Duration,
+    /// True if clients read from followers, too.
+    pub follower_reads: bool,
+    /// The bytes of a page of the map or of the status.
+    pub page_bytes: usize,
+    /// The rate at which deleted buckets are emptied and deleted versions are purged.
+    pub delete_objects_per_s: u64,
+    /// In a model at scale, each byte stands for this many. The default rates and budgets of bytes are divided by it.
+    pub scale: Option<u64>,
 }
 
 /// The load of the clients.
@@ -276,6 +285,10 @@ impl Plan {
                 shard_timeout: Duration::from_secs(4),
                 extent_stripes_max: u64::MAX,
                 grace: Duration::ZERO,
+                follower_reads: false,
+                page_bytes: PAGE_BYTES,
+                delete_objects_per_s: 5_000,
+                scale: None,
             },
             seed,
             beyond: false,
@@ -416,6 +429,10 @@ impl Tunables {
             queue_max: [1, 3, 4_096, 4_096][stream.fork("queues").index(4)],
             scrubs_late: stream.fork("hours").chance(50_000),
             grace: Duration::from_secs([0, 1, 5, 20][stream.fork("grace").index(4)]),
+            follower_reads: stream.fork("followers").chance(400_000),
+            page_bytes: [1_000, 4_000, PAGE_BYTES][stream.fork("pages").index(3)],
+            delete_objects_per_s: [0, 20, 5_000][stream.fork("deletions").index(3)],
+            scale: None,
             page_max: [1, 2, 5, 1_000][stream.index(4)],
             extent_stripes_max: [1, 2, 5, u64::MAX][stream.fork("extents").index(4)],
         }

@@ -201,7 +201,7 @@ impl Wire {
             cluster.world.probe("a node was asked to drop what it needs");
         }
         let changed = changed || is_old;
-        state.note_reply(sent.to, &result);
+        state.note_reply(sent.to, &asked.call, &result);
         let again = state.done.note(&asked.call, &result);
         let broken = asked.fault.clone().filter(|_| is_accepted(&result)).or(again);
         self.told.reply(cluster, sent.from, &asked.call, &result);
@@ -340,13 +340,19 @@ impl State {
         }
     }
 
-    fn note_reply(&mut self, to: HostId, reply: &Reply) {
+    fn note_reply(&mut self, to: HostId, asked: &Call, reply: &Reply) {
         match reply {
             Reply::GetNodeMap(map) => {
                 map.placements.iter().for_each(|placement| self.places.learn(placement));
                 let epochs = map.placements.iter().map(|placement| (placement.group, placement.epoch));
                 let told = &mut self.knowledge.entry(to).or_default().told;
-                told.entry(map.map_version).or_default().extend(epochs);
+                let before = match asked {
+                    Call::GetNodeMap(get) if map.is_difference => told.get(&get.known_version).cloned(),
+                    _ => None,
+                };
+                let after = told.entry(map.map_version).or_insert(before.unwrap_or_default());
+                after.retain(|group, _| !map.gone.contains(group));
+                after.extend(epochs);
             }
             Reply::OpenPut(open) => {
                 open.small_groups

@@ -55,6 +55,8 @@ pub(crate) struct Inner<D: Disk, K: Kv> {
     /// Why the disk is unresponsive to reads; `None` while it can be read.
     pub(crate) silence: Lock<Option<String>>,
     pub(crate) damaged_blocks: AtomicU64,
+    /// The store was opened with a rebuilt index or a damaged log, and its owner does not know that yet.
+    pub(crate) may_have_changed: AtomicBool,
     /// All records up to this sequence are durable.
     pub(crate) durable_to: AtomicU64,
     /// Small shards are packed. It is set once the superblock keeps software away that does not know packs.

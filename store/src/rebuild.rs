@@ -312,7 +312,15 @@ impl<D: Disk, K: Kv> Rebuild<'_, '_, D, K> {
         let last = self.tell_segments()?;
         let Position { segment, incarnation, end, sequence } = last;
         let next = self.newest.max(sequence).saturating_add(SEQUENCES_UNSEEN);
-        Ok(Tail { segment, incarnation, end, last: sequence, next, damaged_records: self.damaged_records })
+        Ok(Tail {
+            segment,
+            incarnation,
+            end,
+            last: sequence,
+            next,
+            damaged_records: self.damaged_records,
+            is_rebuilt: false,
+        })
     }
 
     /// Tells the index the state of the segments, and the end of the log.

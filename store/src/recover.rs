@@ -90,7 +90,7 @@ impl<D: Disk, K: Kv> LogParts<'_, D, K> {
             None => self.begin().await?,
         };
         self.reconcile(&mut tail).await?;
-        Ok(tail)
+        Ok(Tail { is_rebuilt: true, ..tail })
     }
 
     pub(super) async fn open(&self, segment: SegmentId) -> Result<D::File, StorageError> {
@@ -132,7 +132,15 @@ impl<D: Disk, K: Kv> LogParts<'_, D, K> {
         };
         made.await.map_err(|error| StoreError::failed(&error))?;
         self.there.insert(segment);
-        let tail = Tail { segment, incarnation: 1, end: PAGE, last: 0, next: 1, damaged_records: 0 };
+        let tail = Tail {
+            segment,
+            incarnation: 1,
+            end: PAGE,
+            last: 0,
+            next: 1,
+            damaged_records: 0,
+            is_rebuilt: false,
+        };
         let mut changes = Changes::new();
         changes.set_segment(segment, 1, SegmentState::InLog);
         changes.set_position(Position { segment, incarnation: 1, end: PAGE, sequence: 0 });

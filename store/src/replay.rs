@@ -269,7 +269,15 @@ impl<D: Disk, K: Kv> Replay<'_, '_, D, K> {
         self.free_what_was_cut().await?;
         let Position { segment, incarnation, end, sequence } = self.done;
         let next = self.newest.max(sequence).saturating_add(SEQUENCES_UNSEEN);
-        Ok(Tail { segment, incarnation, end, last: sequence, next, damaged_records: self.damaged_records })
+        Ok(Tail {
+            segment,
+            incarnation,
+            end,
+            last: sequence,
+            next,
+            damaged_records: self.damaged_records,
+            is_rebuilt: false,
+        })
     }
 }
 

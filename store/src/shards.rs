@@ -91,6 +91,7 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
             index_damaged: Notify::new(),
             silence: Lock::default(),
             damaged_blocks: AtomicU64::new(tail.damaged_records),
+            may_have_changed: AtomicBool::new(tail.is_rebuilt || tail.damaged_records > 0),
             durable_to: AtomicU64::new(tail.last),
             packs: AtomicBool::new(false),
         });
@@ -344,6 +345,12 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
             Err(error) => (error.kind() != StorageErrorKind::Busy).then(|| error.to_string()),
         };
         self.report_with(silent)
+    }
+
+    /// Returns true, once, if the store was opened with a rebuilt index or a damaged log. Shards of any age may then be gone, and
+    /// deleted ones may be back.
+    pub fn take_may_have_changed(&self) -> bool {
+        self.inner.may_have_changed.swap(false, Ordering::Relaxed)
     }
 
     /// The state of the store, as far as it is known without asking the disk.

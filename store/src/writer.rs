@@ -128,6 +128,8 @@ impl Append {
 /// The end of the log.
 #[derive(Clone, Debug)]
 pub(super) struct Tail {
+    /// Whether the index had to be rebuilt from the segments.
+    pub(super) is_rebuilt: bool,
     pub(super) segment: SegmentId,
     pub(super) incarnation: u64,
     /// The offset where the next record begins.

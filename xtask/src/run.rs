@@ -70,9 +70,21 @@ pub(crate) fn cargo(arguments: &[&str], environment: &[(&str, &str)]) -> anyhow:
 pub(crate) enum Profile {
     /// For tests: fast to compile, with overflow checks.
     Dev,
+    /// Like `Dev`, with an optimised daemon and benches. This takes minutes, and shares all libraries with `Dev`.
+    Optimized,
     /// As operators install the programs.
     Release,
 }
+
+/// Generic code is compiled in the crate that uses it, so these two decide the speed of a metadata server and of its bench.
+const OPTIMIZED: [&str; 6] = [
+    "--config=profile.dev.package.cadole-cadoled.opt-level=2",
+    "--config=profile.dev.package.cadole-cadoled.debug=false",
+    "--config=profile.dev.package.cadole-cadoled.codegen-units=8",
+    "--config=profile.dev.package.cadole-benches.opt-level=2",
+    "--config=profile.dev.package.cadole-benches.debug=false",
+    "--config=profile.dev.package.cadole-benches.codegen-units=8",
+];
 
 /// The programs of a cluster: the daemon, the operators' tool and the S3 gateway.
 pub(crate) const CLUSTER: [&str; 3] = ["cadoled", "clusterctl", "cadole-s3"];
@@ -88,6 +100,7 @@ pub(crate) const ANY_COMPILER: &str = "--ignore-rust-version";
 pub(crate) fn build(profile: Profile, programs: &[&str]) -> anyhow::Result<PathBuf> {
     let (options, folder) = match profile {
         Profile::Dev => (&[][..], "debug"),
+        Profile::Optimized => (&OPTIMIZED[..], "debug"),
         Profile::Release => (&["--release"][..], "release"),
     };
     let dir = target_directory()?.join(folder);

@@ -137,7 +137,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     let request = Request::parse(admin.sign_change(signed.request).await?)?;
     let made = match change {
         Change::AddMember(add) if request.signed.is_done() => {
-            admin.add_member(MetaId(add.id), add.address).await
+            crate::catch_up::add_member(&admin, MetaId(add.id), &add.address).await
         }
         Change::RemoveMember(remove) if request.signed.is_done() => {
             admin.remove_member(MetaId(remove.id)).await

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::conformance::{kv_model, refuses};
+use crate::conformance::{kv_files, kv_model, refuses};
 use crate::kv::{Batch, KeyRange, Kv, KvRead, Kvs, Order, Row, Snapshots, Table};
 use crate::storage::StorageErrorKind::{AlreadyExists, Invalid, Locked};
 
@@ -29,6 +29,7 @@ pub async fn kvs<K: Kvs>(kvs: &K) {
     reopens(kvs).await;
     removes(kvs).await;
     kv_model::random_batches(kvs).await;
+    kv_files::copies(kvs).await;
     assert!(kvs.list().await.unwrap().is_empty(), "all stores are removed");
 }
 

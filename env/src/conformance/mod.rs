@@ -12,7 +12,7 @@
 //! | [`spawn`] | runs; a dropped handle leaves the task running; abort drops it; join waits |
 //! | [`disks`] | one owner; names; reserved zeros; aligned transfers, batches, ends of files; flushes; space |
 //! | [`net`] | two hosts: identities; whole and ordered bytes; independent streams; resets; backpressure; closing |
-//! | [`kvs`] | one owner; batches; ranges; scans; checkpoints; reopening; a model under random batches |
+//! | [`kvs`] | one owner; batches; ranges; scans; checkpoints; copies by files; reopening; a model under random batches |
 
 // This is test code, which fails by a panic.
 #![allow(clippy::expect_used, clippy::panic, clippy::unwrap_used)]
@@ -20,6 +20,7 @@
 mod clock;
 mod disk;
 mod kv;
+mod kv_files;
 mod kv_model;
 mod net;
 mod rng;

@@ -11,6 +11,7 @@ use proto::{Detail, ErrorCode, Failure, Request, Role, Timestamp, calls, wire};
 use tracing::debug;
 
 use super::caller::{CallError, Caller, Reply, Target};
+use super::followers::Followers;
 use crate::net::{Expect, NetError};
 use crate::{BackOff, Clock, Env, Lock, Monotonic};
 
@@ -25,6 +26,8 @@ const MEMBERS_FRESH: Duration = Duration::from_secs(300);
 const MEMBERS_PAUSE: Duration = Duration::from_secs(1);
 /// Time limit of a request for the list of servers, which is sent after another call.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time limit of a read at a follower. The leader is asked then.
+const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Number of "internal error" answers before the caller gets the error.
 const INTERNAL_MAX: u32 = 3;
 /// Maximum number of servers that are taken from a list.
@@ -39,6 +42,8 @@ const METAS_MAX: usize = 64;
 ///
 /// When the asked server is unresponsive, the other servers are asked for the leader, and the call is repeated
 /// there: see [`successor`](super::successor).
+///
+/// In a cluster that allows it, lookups and listings go to all voters in turn.
 #[derive(Clone)]
 pub struct Leader<E: Env> {
     caller: Caller<E>,
@@ -68,8 +73,10 @@ impl<E: Env> Leader<E> {
     /// The refusal of the leader; or, when the time is over, the error of the last attempt.
     pub async fn call(&self, call: Call, timeout: Duration) -> Result<Reply, CallError> {
         let clock = self.caller.env().clock();
-        let started = clock.now();
-        let deadline = started.after(timeout);
+        let deadline = clock.now().after(timeout);
+        if let Some(answer) = self.ask_follower(&call, timeout).await {
+            return answer;
+        }
         let mut attempts = Attempts::default();
         let mut last: Option<(String, CallError)> = None;
         loop {
@@ -135,6 +142,31 @@ impl<E: Env> Leader<E> {
     /// As [`call`](Self::call).
     pub async fn ask<R: Request>(&self, request: R, timeout: Duration) -> Result<R::Reply, CallError> {
         Ok(self.call(request.into_call(), timeout).await?.of::<R>()?.0)
+    }
+
+    /// Asks the follower whose turn it is, if the cluster allows that for this call. `None` when the leader has to answer.
+    async fn ask_follower(&self, call: &Call, timeout: Duration) -> Option<Result<Reply, CallError>> {
+        if !calls::is_follower_read(call) {
+            return None;
+        }
+        let clock = self.caller.env().clock();
+        let address = {
+            let known = &mut *self.known();
+            known.followers.next(known.leader.as_deref()?, clock.now())?
+        };
+        let target = Target { address, expect: Expect::Role(Role::Meta) };
+        let limit = FOLLOWER_TIMEOUT.min(timeout / 4);
+        match self.caller.call(&target, call.clone(), Vec::new(), limit).await {
+            Ok(reply) => Some(Ok(reply)),
+            Err(CallError::Failed(failure)) if failure.code == ErrorCode::NoSuchObject => {
+                Some(Err(failure.into()))
+            }
+            Err(error) => {
+                debug!(%error, "a follower has not answered a read");
+                self.known().followers.avoid(&target.address, clock.now());
+                None
+            }
+        }
     }
 
     /// Asks one server, until it answers or a better server is known.
@@ -242,6 +274,7 @@ struct ServiceView {
     heard: Option<(Timestamp, Monotonic)>,
     members_at: Option<Monotonic>,
     members_version: u64,
+    followers: Followers,
 }
 
 impl ServiceView {
@@ -254,6 +287,7 @@ impl ServiceView {
             heard: None,
             members_at: None,
             members_version: 0,
+            followers: Followers::default(),
         }
     }
 
@@ -290,6 +324,7 @@ impl ServiceView {
 
     fn learn_members(&mut self, info: &wire::ClusterInfoReply, now: Monotonic) {
         self.members_at = Some(now);
+        self.followers.learn(info);
         let named = info.members.iter().filter(|member| !member.address.is_empty());
         let mut addresses: Vec<String> = named.clone().map(|m| m.address.clone()).take(METAS_MAX).collect();
         if !addresses.is_empty() {

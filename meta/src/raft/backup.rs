@@ -4,28 +4,27 @@
 //! page was read for a while, or too many later backups are being read. An incremental backup reads committed entries of the log.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
-use env::{KeyRange, Kv, KvRead, Kvs, Monotonic, Order, Purpose};
+use env::{Kv, KvRead, Kvs, Monotonic, Purpose};
 use proto::prost::Message;
 use proto::{ErrorCode, Failure, Timestamp, wire};
 use tokio::sync::Mutex;
 
-use super::handle::{Handle, User, io_error};
+use super::handle::{Handle, User, io_error, remove_unused};
 use super::replica::{Replica, TABLES, read_meta};
 use super::root::Root;
-use super::snapshot::remove_unused;
+use super::snapshot::{BACKUP, Rows};
 use super::transfer::known_table;
 use super::{encoding, inspect};
 use crate::state::tables as t;
 
-/// The names of the checkpoints begin with this.
-pub(super) const PREFIX: &str = "backup-";
 /// A page ends once it has this many bytes.
 const PAGE_BYTES: usize = 1024 * 1024;
 const _: () = assert!(PAGE_BYTES * 3 <= proto::limits::HEADER_BYTES_MAX);
-/// Rows or entries that one read takes from a store.
-const READ_ROWS: usize = 64;
+/// Entries that one read takes from the log.
+const READ_ENTRIES: usize = 64;
 /// A checkpoint is removed when no page was read for this long.
 const IDLE_MAX: Duration = Duration::from_secs(120);
 /// Full backups that can be read at once. The timer of each metadata server may make one.
@@ -63,8 +62,7 @@ impl<S: Kvs> Backups<S> {
     ) -> Result<wire::BackupHead, Failure> {
         let (kv, index, totals) = {
             let live = self.replica.live();
-            let index = live.meta().last_log_id.map_or(0, |applied| applied.index);
-            (live.kv.clone(), index, live.machine().totals().clone())
+            (live.kv.clone(), live.applied_index(), live.machine().totals().clone())
         };
         let head = |after_index, index, totals| wire::BackupHead {
             after_index,
@@ -80,13 +78,13 @@ impl<S: Kvs> Backups<S> {
         *number += 1;
         checkpoints.sort_by_key(|checkpoint| now.since(checkpoint.last_read));
         checkpoints.truncate(CHECKPOINTS_MAX - 1);
-        let name = format!("{PREFIX}{number}");
+        let name = format!("{BACKUP}{number}");
         let made = async {
             self.sweep().await?;
             kv.checkpoint(&name).await.map_err(io_error)?;
             let kv = self
                 .user
-                .holding(self.stores.open_for(Purpose::State, &name, &TABLES).await.map_err(io_error)?);
+                .holding(self.stores.open_for(Purpose::Copy, &name, &TABLES).await.map_err(io_error)?);
             // Entries were applied meanwhile, so only the checkpoint knows its state.
             let index = read_meta(&*kv)?.last_log_id.map_or(0, |applied| applied.index);
             let totals = kv
@@ -114,7 +112,7 @@ impl<S: Kvs> Backups<S> {
         let checkpoint =
             checkpoint.ok_or_else(|| gone("the leader has changed, or the reader has paused too long"))?;
         checkpoint.last_read = now;
-        Ok(wire::BackupPage { rows: rows(&*checkpoint.kv, read)?, entries: Vec::new() })
+        Ok(wire::BackupPage { rows: rows(checkpoint.kv.clone(), read)?, entries: Vec::new() })
     }
 
     /// Removes checkpoints that are no longer read, since they keep the replaced files of the state on the disk.
@@ -129,7 +127,7 @@ impl<S: Kvs> Backups<S> {
 
     async fn sweep(&self) -> io::Result<()> {
         for name in self.stores.list().await.map_err(io_error)? {
-            if name.starts_with(PREFIX) {
+            if name.starts_with(BACKUP) {
                 remove_unused(&self.stores, &name).await?;
             }
         }
@@ -143,7 +141,7 @@ impl<S: Kvs> Backups<S> {
         }
         let (mut page, mut bytes, mut last) = (Vec::new(), 0, read.after_index);
         while last < read.index && bytes < PAGE_BYTES {
-            let entries = inspect::entries(&**self.root.kv(), last + 1, READ_ROWS).map_err(unreadable)?;
+            let entries = inspect::entries(&**self.root.kv(), last + 1, READ_ENTRIES).map_err(unreadable)?;
             if entries.first().is_none_or(|first| first.log_id.index != last + 1) {
                 return Err(gone("the log was cut"));
             }
@@ -159,27 +157,21 @@ impl<S: Kvs> Backups<S> {
     }
 }
 
-fn rows(kv: &impl KvRead, read: &wire::ReadBackup) -> Result<Vec<wire::SnapshotRow>, Failure> {
-    let (first, mut range) = match read.after_table.as_str() {
-        "" => (TABLES[0], KeyRange::all()),
-        name => (known_table(name)?, KeyRange::all().after(&read.after_key)),
-    };
+fn rows<K: Kv>(kv: Handle<K>, read: &wire::ReadBackup) -> Result<Vec<wire::SnapshotRow>, Failure> {
+    let mut rows = Rows::new(Arc::new(kv));
+    if !read.after_table.is_empty() {
+        rows = rows.behind(known_table(&read.after_table)?, &read.after_key);
+    }
     let (mut page, mut bytes) = (Vec::new(), 0);
-    for table in TABLES.into_iter().skip_while(|table| *table != first) {
-        loop {
-            let rows = kv.scan(table, &range, Order::Ascending, READ_ROWS).map_err(unreadable)?;
-            let Some((last, _)) = rows.last() else { break };
-            range = KeyRange::all().after(last);
-            for (key, value) in rows {
-                let row = wire::SnapshotRow { table: table.to_owned(), key, value };
-                bytes += row.encoded_len();
-                page.push(row);
-                if bytes >= PAGE_BYTES {
-                    return Ok(page);
-                }
+    while let Some((table, some)) = rows.next().map_err(unreadable)? {
+        for (key, value) in some {
+            let row = wire::SnapshotRow { table: table.to_owned(), key, value };
+            bytes += row.encoded_len();
+            page.push(row);
+            if bytes >= PAGE_BYTES {
+                return Ok(page);
             }
         }
-        range = KeyRange::all();
     }
     Ok(page)
 }

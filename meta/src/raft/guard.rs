@@ -14,9 +14,9 @@ use openraft::EntryPayload;
 use proto::prost::Message;
 use proto::{ErrorCode, Failure, Identity, InvalidInput, MetaId, wire};
 
-use super::machine::Spare;
 use super::replica::{Live, Replica, voters_of};
 use super::root::Root;
+use super::spares::Spare;
 use super::types::{Entry, Membership, SnapshotMeta};
 use crate::state::Error;
 use crate::state::protect::successor::Comparison;
@@ -143,7 +143,8 @@ impl<E: DaemonEnv> Guard<E> {
         })
     }
 
-    fn defends(&self) -> Result<bool, Failure> {
+    /// Whether this server has ever been a voter.
+    pub(crate) fn defends(&self) -> Result<bool, Failure> {
         if !self.was_voter.load(Ordering::Relaxed) {
             let is_voter = self.replica.live().meta().last_membership.voter_ids().any(|id| id == self.id.0);
             self.was_voter.fetch_or(self.root.was_voter(is_voter).map_err(unreadable)?, Ordering::Relaxed);

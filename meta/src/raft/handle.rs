@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::io;
 use std::ops::Deref;
 
-use env::StorageError;
+use env::{Kvs, StorageError, StorageErrorKind};
 use tokio::sync::mpsc;
 
 /// An open store. Clones are the same store.
@@ -63,4 +63,13 @@ pub(crate) fn io_error(error: StorageError) -> io::Error {
 /// The error for stored bytes that cannot be what was written.
 pub(crate) fn corrupt(error: proto::InvalidInput) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
+}
+
+/// Removes a store unless it is in use. Returns whether the store is gone.
+pub(crate) async fn remove_unused<S: Kvs>(stores: &S, name: &str) -> io::Result<bool> {
+    match stores.remove(name).await {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == StorageErrorKind::Locked => Ok(false),
+        Err(error) => Err(io_error(error)),
+    }
 }

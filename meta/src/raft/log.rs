@@ -185,13 +185,25 @@ impl<K: Kv> RaftLogReader<TypeConfig> for LogStore<K> {
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let (start, end) = self.clip(&(start..end));
-        let mut bytes = 0;
-        let page = self.page(start, end)?;
-        let fitting = page.into_iter().enumerate().take_while(|(place, (_, size))| {
-            bytes += size;
-            *place == 0 || bytes <= SEND_BYTES_MAX
-        });
-        Ok(fitting.map(|(_, (entry, _))| entry).collect())
+        let (mut entries, mut bytes, mut next) = (Vec::new(), 0, start);
+        // Each message waits for a flush of the follower, so one that catches up needs more than a page in it.
+        while next < end {
+            let page = self.page(next, end)?;
+            let Some((last, _)) = page.last() else { break };
+            let is_adjacent = page.first().is_some_and(|(first, _)| first.log_id.index == next);
+            if !is_adjacent && !entries.is_empty() {
+                break;
+            }
+            next = last.log_id.index.saturating_add(1);
+            for (entry, size) in page {
+                bytes += size;
+                if bytes > SEND_BYTES_MAX && !entries.is_empty() {
+                    return Ok(entries);
+                }
+                entries.push(entry);
+            }
+        }
+        Ok(entries)
     }
 }
 

@@ -1,20 +1,18 @@
 //! The state machine as openraft drives it: it applies entries, makes snapshots and installs them.
 
-use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
-use env::{Batch, Kv, Kvs, Lock, Purpose};
+use env::{Batch, Kv, Kvs};
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
-use tokio::sync::Mutex;
 
-use super::backup;
-use super::handle::{Handle, User, io_error};
-use super::replica::{Live, Replica, TABLES, number_of, store_name};
+use super::handle::{User, io_error};
+use super::replica::{Live, Replica, number_of};
 use super::root::Root;
-use super::snapshot::{Rows, Shelf, SnapshotData, Source, remove_unused};
+use super::snapshot::{BACKUP, Rows, Shelf, SnapshotData, Source};
+use super::spares::{Spare, Spares};
 use super::types::{Entry, LogId, RaftPeer, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// Entries applied as one batch.
@@ -30,8 +28,10 @@ type SnapshotOf<S> =
 pub struct StateMachine<S: Kvs> {
     root: Root<S::Kv>,
     replica: Replica<S::Kv>,
-    shelf: Arc<Mutex<Shelf<S>>>,
+    shelf: Arc<Shelf<S>>,
     spares: Spares<S>,
+    /// Whether a snapshot at this index has to wait.
+    has_to_wait: Arc<dyn Fn(u64) -> bool + Send + Sync>,
 }
 
 impl<S: Kvs> StateMachine<S> {
@@ -41,7 +41,7 @@ impl<S: Kvs> StateMachine<S> {
         let mut highest = number;
         for name in stores.list().await.map_err(io_error)? {
             let other = number_of(&name).filter(|other| *other != number);
-            if other.is_some() || name.starts_with(backup::PREFIX) {
+            if other.is_some() || name.starts_with(BACKUP) {
                 highest = highest.max(other.unwrap_or(0));
                 stores.remove(&name).await.map_err(io_error)?;
             }
@@ -49,7 +49,18 @@ impl<S: Kvs> StateMachine<S> {
         let live = Live::open(&stores, user, number, root.knows()).await?;
         let shelf = Shelf::open(stores.clone(), user.clone()).await?;
         let spares = Spares::new(stores, user.clone(), highest);
-        Ok(Self { root, replica: Replica::new(live), shelf: Arc::new(Mutex::new(shelf)), spares })
+        Ok(Self {
+            root,
+            replica: Replica::new(live),
+            shelf: Arc::new(shelf),
+            spares,
+            has_to_wait: Arc::new(|_| false),
+        })
+    }
+
+    /// Puts off each snapshot, and so the purge of the log, while `has_to_wait` says so for the index of the snapshot.
+    pub(crate) fn putting_off(self, has_to_wait: impl Fn(u64) -> bool + Send + Sync + 'static) -> Self {
+        Self { has_to_wait: Arc::new(has_to_wait), ..self }
     }
 
     /// The state, for questions.
@@ -62,18 +73,12 @@ impl<S: Kvs> StateMachine<S> {
         &self.spares
     }
 
-    /// Takes a snapshot of the present state. No entry is applied meanwhile, since openraft calls this between two applies.
     async fn take_snapshot(&self) -> io::Result<()> {
-        let (kv, meta) = {
-            let live = self.replica.live();
-            (live.kv.clone(), live.meta().clone())
-        };
-        self.shelf.lock().await.take(&kv, meta).await
+        self.shelf.take(&self.replica).await
     }
 
-    async fn current(&self) -> Option<SnapshotOf<S>> {
-        let (meta, snapshot) = self.shelf.lock().await.current()?;
-        Some(Snapshot { meta, snapshot })
+    fn current(&self) -> Option<SnapshotOf<S>> {
+        self.shelf.current().map(|(meta, snapshot)| Snapshot { meta, snapshot })
     }
 
     /// Puts the rows of a snapshot into a state store of this server.
@@ -136,18 +141,22 @@ impl<S: Kvs> RaftStateMachine<TypeConfig> for StateMachine<S> {
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder<S>> {
-        match self.take_snapshot().await {
-            Err(error) if !force => {
-                tracing::error!(%error, "no snapshot could be made: the log keeps growing; look at the disk");
-                None
-            }
-            result => Some(Builder { machine: self.clone(), result }),
+        if force {
+            return Some(self.get_snapshot_builder().await);
         }
+        let applied = self.replica.live().applied_index();
+        if (self.has_to_wait)(applied) {
+            return None;
+        }
+        // A builder that fails answers with the previous snapshot, so there has to be one. The first snapshot is small.
+        if self.current().is_none() {
+            self.take_snapshot().await.map_err(|error| complain(&error)).ok()?;
+        }
+        Some(Builder { machine: self.clone(), is_required: false })
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder<S> {
-        let result = self.take_snapshot().await;
-        Builder { machine: self.clone(), result }
+        Builder { machine: self.clone(), is_required: true }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData<S>) -> io::Result<()> {
@@ -166,7 +175,7 @@ impl<S: Kvs> RaftStateMachine<TypeConfig> for StateMachine<S> {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<S>>> {
-        Ok(self.current().await)
+        Ok(self.current())
     }
 }
 
@@ -177,103 +186,25 @@ fn size_of_entry(entry: &Entry) -> usize {
     }
 }
 
-/// Returns the snapshot that was made together with this builder.
+fn complain(error: &io::Error) {
+    tracing::error!(%error, "no snapshot could be made: the log keeps growing; look at the disk");
+}
+
+/// Makes a snapshot in a task of its own, while entries are applied.
 pub struct Builder<S: Kvs> {
     machine: StateMachine<S>,
-    result: io::Result<()>,
+    /// A failure ends the server.
+    is_required: bool,
 }
 
 impl<S: Kvs> RaftSnapshotBuilder<TypeConfig> for Builder<S> {
     type SnapshotData = SnapshotData<S>;
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<S>> {
-        std::mem::replace(&mut self.result, Ok(()))?;
-        self.machine.current().await.ok_or_else(|| io::Error::other("there is no snapshot"))
-    }
-}
-
-/// Opens state stores that are not in use yet, each with a number that was never used.
-#[derive(Clone)]
-pub(crate) struct Spares<S> {
-    stores: S,
-    user: User,
-    state: Arc<Lock<SpareNumbers>>,
-}
-
-#[derive(Debug)]
-struct SpareNumbers {
-    highest: u64,
-    /// Abandoned stores, which are removed as soon as no reader has them open.
-    abandoned: BTreeSet<u64>,
-}
-
-/// A state store that is not in use yet. Unless it is kept, the next call of [`Spares::open`] removes it.
-pub(crate) struct Spare<S: Kvs> {
-    number: u64,
-    kv: Handle<S::Kv>,
-    kept: bool,
-    state: Arc<Lock<SpareNumbers>>,
-}
-
-impl<S: Kvs> Spares<S> {
-    fn new(stores: S, user: User, highest: u64) -> Self {
-        let state = SpareNumbers { highest, abandoned: BTreeSet::new() };
-        Self { stores, user, state: Arc::new(Lock::new(state)) }
-    }
-
-    fn state(&self) -> MutexGuard<'_, SpareNumbers> {
-        self.state.lock()
-    }
-
-    /// Notes that the store with this number is no longer needed.
-    fn give_up(&self, number: u64) {
-        self.state().abandoned.insert(number);
-    }
-
-    /// Removes abandoned stores. Stores that are still read stay until the next time.
-    async fn sweep(&self) -> io::Result<()> {
-        let abandoned = std::mem::take(&mut self.state().abandoned);
-        for number in abandoned {
-            if !remove_unused(&self.stores, &store_name(number)).await? {
-                self.give_up(number);
-            }
+        match self.machine.take_snapshot().await {
+            Err(error) if !self.is_required => complain(&error),
+            taken => taken?,
         }
-        Ok(())
-    }
-
-    /// Opens a fresh store, and removes abandoned ones.
-    pub(crate) async fn open(&self) -> io::Result<Spare<S>> {
-        self.sweep().await?;
-        let number = {
-            let mut state = self.state();
-            state.highest += 1;
-            state.highest
-        };
-        let kv =
-            self.stores.open_for(Purpose::State, &store_name(number), &TABLES).await.map_err(io_error)?;
-        Ok(Spare { number, kv: self.user.holding(kv), kept: false, state: self.state.clone() })
-    }
-}
-
-impl<S: Kvs> Spare<S> {
-    pub(crate) fn kv(&self) -> &Handle<S::Kv> {
-        &self.kv
-    }
-
-    pub(crate) fn number(&self) -> u64 {
-        self.number
-    }
-
-    /// Keeps the store, since it is the current state store from now on.
-    fn keep(mut self) {
-        self.kept = true;
-    }
-}
-
-impl<S: Kvs> Drop for Spare<S> {
-    fn drop(&mut self) {
-        if !self.kept {
-            self.state.lock().abandoned.insert(self.number);
-        }
+        self.machine.current().ok_or_else(|| io::Error::other("there is no snapshot"))
     }
 }

@@ -6,12 +6,14 @@
 //!
 //! There are two stores: `raft` for the log, the vote and the identity of this server ([`root`]), and `state-<n>` for the state.
 //! A snapshot is a checkpoint of the state store. A snapshot from a leader goes into a fresh `state-<n+1>`, which replaces the
-//! state store when it is complete, checked and durable.
+//! state store when it is complete, checked and durable. [`outbox`] sends a snapshot and [`inbox`] receives it, while
+//! [`catch_up`] keeps the log.
 //!
 //! [`backup`] serves copies of the state and the log, and [`restore`] makes a server from them.
 
 pub mod addresses;
 mod backup;
+pub mod catch_up;
 pub mod clocks;
 mod core;
 pub mod encoding;
@@ -19,20 +21,23 @@ pub mod flush_times;
 mod flusher;
 pub(crate) mod guard;
 pub(crate) mod handle;
+mod inbox;
 pub mod inspect;
 pub mod level;
 mod log;
 pub mod machine;
 pub mod network;
 pub(crate) mod node;
+mod outbox;
 pub mod peers;
-mod read_index;
 pub mod replica;
 pub mod reports;
 mod restore;
 pub(crate) mod root;
+pub(crate) mod rounds;
 pub mod runtime;
 pub mod snapshot;
+mod spares;
 mod standalone;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -1,13 +1,12 @@
 //! Raft's messages to the other servers, sent as ordinary calls.
 
 use std::future::Future;
-use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
-use env::rpc::{CallError, Caller, Reply, Target};
+use env::rpc::{CallError, Caller, Target};
 use env::{Clock, DaemonEnv, Expect};
-use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
@@ -19,9 +18,9 @@ use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use proto::{Identity, InvalidInput, MetaId, Request, Timestamp, wire};
 
 use super::encoding;
+use super::outbox::Outbox;
 use super::peers::Peers;
 use super::snapshot::SnapshotData;
-use super::transfer::Chunks;
 use super::types::{RaftPeer, TypeConfig, Vote};
 
 /// Makes a client for each member.
@@ -124,9 +123,13 @@ impl<E: DaemonEnv> RaftNetworkV2<TypeConfig> for Peer<E> {
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let timeout =
             if request.entries.is_empty() { option.soft_ttl() } else { self.network.append_timeout };
+        let last = request.entries.last().map(|entry| entry.log_id.index);
         let request = encoding::append_request(self.id, &request);
         let mut reply = self.ask(RPCTypes::AppendEntries, request, timeout).await?;
-        let Peers { clocks, reports, volumes, .. } = &self.network.peers;
+        let Peers { clocks, reports, volumes, catch_ups, .. } = &self.network.peers;
+        if let Some(last) = last.filter(|_| reply.outcome() == wire::raft_append_reply::Outcome::Success) {
+            catch_ups.matched(self.id, last);
+        }
         if !reply.volumes.is_empty() {
             volumes.set(self.id, std::mem::take(&mut reply.volumes));
         }
@@ -161,24 +164,28 @@ impl<E: DaemonEnv> RaftNetworkV2<TypeConfig> for Peer<E> {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let unreadable = |error: io::Error| StreamingError::from(NetworkError::new(&error));
         let request = wire::RaftSnapshot {
             target: self.id,
             vote: Some(encoding::vote(&vote)),
             last_log_id: snapshot.meta.last_log_id.as_ref().map(encoding::log_id),
             membership: Some(encoding::stored_membership(&snapshot.meta.last_membership)),
             snapshot_id: format!("{:?}", snapshot.snapshot),
+            ..Default::default()
         };
-        let mut chunks = Chunks::new(snapshot.snapshot.open().await.map_err(unreadable)?);
-        let target = self.target();
-        let (caller, timeout) = (&self.network.caller, option.soft_ttl());
-        let sending = caller.call_streaming(&target, request.into_call(), timeout, || chunks.next());
+        let Network { caller, peers, .. } = &self.network;
+        let outbox = Outbox {
+            caller,
+            target: self.target(),
+            snapshot: snapshot.snapshot,
+            request,
+            timeout: option.soft_ttl(),
+        };
         let reply = tokio::select! {
             biased;
             closed = pin!(cancel) => return Err(closed.into()),
-            reply = sending => reply.and_then(Reply::of::<wire::RaftSnapshot>),
+            reply = outbox.send(&peers.catch_ups) => reply,
         };
-        let (reply, _) = reply.map_err(|error| self.failed(RPCTypes::InstallSnapshot, error))?;
+        let reply = reply.map_err(|error| self.failed(RPCTypes::InstallSnapshot, error))?;
         Ok(SnapshotResponse::new(encoding::require_vote(reply.vote).map_err(broken)?))
     }
 

@@ -12,10 +12,11 @@ use openraft::errors::{
     ClientWriteError, Fatal, ForwardToLeader, InitializeError, LinearizableReadError, RaftError,
 };
 use openraft::metrics::RaftServerMetrics;
+use openraft::raft::linearizable_read::Linearizer;
 use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest};
 use openraft::storage::Snapshot;
 use openraft::type_config::alias::WatchReceiverOf;
-use openraft::{ChangeMembers, Config, Instant, RaftMetrics, SnapshotPolicy};
+use openraft::{ChangeMembers, Config, Instant, RaftMetrics, ReadPolicy, SnapshotPolicy};
 use proto::{Detail, ErrorCode, Failure, Identity, InvalidInput, MetaId, Timestamp, wire};
 
 use super::backup::Backups;
@@ -25,16 +26,16 @@ use super::encoding;
 use super::flush_times::FlushTimes;
 use super::guard::Guard;
 use super::handle::User;
+use super::inbox::Inbox;
 use super::log::LogStore;
 use super::machine::StateMachine;
 use super::network::Network;
 use super::peers::Peers;
-use super::read_index::ReadIndex;
 use super::replica::Replica;
 use super::reports::Report;
 use super::root::Root;
+use super::rounds::Rounds;
 use super::snapshot::{SnapshotData, Source};
-use super::transfer;
 use super::types::{Proposal, RaftPeer, TypeConfig};
 use crate::options::RaftTimings;
 
@@ -53,6 +54,12 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 /// openraft learns of a flush in a task of its own. That task has run after this time.
 const FLUSH_KNOWN: Duration = Duration::from_millis(50);
 
+/// A new member becomes a voter when it lacks no more entries than this. Commits may have to wait for it from then on.
+const LAG_ENTRIES_MAX: u64 = 2_000;
+
+/// A majority's confirmation that this server leads.
+type Confirmed = Result<Linearizer<TypeConfig>, RaftError<TypeConfig, LinearizableReadError<TypeConfig>>>;
+
 /// One server's part in Raft. Clones share one node.
 pub struct Node<E: DaemonEnv> {
     env: E,
@@ -64,7 +71,8 @@ pub struct Node<E: DaemonEnv> {
     flush_times: FlushTimes,
     /// How long a leader considers itself the leader without answers from a majority.
     silence_max: Duration,
-    read_index: ReadIndex,
+    confirmations: Rounds<Confirmed>,
+    inbox: Arc<Inbox<E>>,
     guard: Arc<Guard<E>>,
     backups: Arc<Backups<E::Kvs>>,
     steady: SteadyClock,
@@ -81,7 +89,8 @@ impl<E: DaemonEnv> Clone for Node<E> {
             peers: self.peers.clone(),
             flush_times: self.flush_times.clone(),
             silence_max: self.silence_max,
-            read_index: self.read_index.clone(),
+            confirmations: self.confirmations.clone(),
+            inbox: self.inbox.clone(),
             guard: self.guard.clone(),
             backups: self.backups.clone(),
             steady: self.steady,
@@ -135,6 +144,11 @@ impl<E: DaemonEnv> Node<E> {
         let flush_times = FlushTimes::new(move || clock.now());
         let log = LogStore::open(env.spawn(), &root, flush_times.clone())?;
         let machine = StateMachine::open(env.kvs().clone(), root.clone(), user).await?;
+        let (clock, known, kept) = (env.clock().clone(), peers.clone(), timings.entries_kept);
+        let machine = machine.putting_off(move |index| {
+            known.catch_ups.need_log(index.saturating_sub(kept), clock.now()) && !known.volumes.is_short(id.0)
+        });
+        let inbox = Arc::new(Inbox::new(env.kvs().clone(), machine.spares().clone()));
         let backups =
             Arc::new(Backups::new(env.kvs().clone(), user.clone(), root.clone(), machine.replica().clone()));
         let guard = Arc::new(Guard::new(env.clone(), id, root, machine.replica().clone()));
@@ -144,7 +158,6 @@ impl<E: DaemonEnv> Node<E> {
         let core = Core::start(env.clone(), id.0, config, network, log.clone(), machine.clone()).await?;
         // Followers elect another leader after a shorter time than this.
         let silence_max = timings.election_max.saturating_mul(2);
-        let read_index = ReadIndex::default();
         Ok(Self {
             env,
             id,
@@ -154,7 +167,8 @@ impl<E: DaemonEnv> Node<E> {
             peers,
             flush_times,
             silence_max,
-            read_index,
+            confirmations: Rounds::new(),
+            inbox,
             guard,
             backups,
             steady,
@@ -258,12 +272,47 @@ impl<E: DaemonEnv> Node<E> {
     ///
     /// `NotLeader`; `Unavailable` when no majority answers.
     pub async fn linearize(&self) -> Result<(), Failure> {
-        let confirmed = self.read_index.confirm(&self.core).await;
-        match confirmed {
-            Ok(index) => {
-                let applied = self.core.ask(|raft| index.await_ready(raft)).await;
-                applied.map(drop).map_err(|fatal| stopped(&fatal))
-            }
+        self.reach(self.confirm().await?).await
+    }
+
+    /// Returns when the state here has all entries whose outcome anybody may know, provided that only leaders answer reads.
+    ///
+    /// A leader tells outcomes only after it has applied their entries. So once it has applied an entry of its own term, and with
+    /// it those of its predecessors, a read need not wait for entries that are merely committed.
+    pub(crate) async fn linearize_alone(&self) -> Result<(), Failure> {
+        let confirmed = self.confirm().await?;
+        let applied = self.replica().live().meta().last_log_id;
+        if applied.is_some_and(|applied| applied.leader_id >= *confirmed.read_log_id().committed_leader_id())
+        {
+            return Ok(());
+        }
+        self.reach(confirmed).await
+    }
+
+    async fn reach(&self, confirmed: Linearizer<TypeConfig>) -> Result<(), Failure> {
+        self.core.ask(|raft| confirmed.await_ready(raft)).await.map(drop).map_err(|fatal| stopped(&fatal))
+    }
+
+    /// The entry that a follower must have applied to see all entries that were committed before the call.
+    pub(crate) async fn read_index(&self) -> Result<u64, Failure> {
+        Ok(self.confirm().await?.read_log_id().index())
+    }
+
+    /// Returns when the state here has the entry.
+    pub(crate) async fn applied(&self, index: u64) -> Result<(), Failure> {
+        let applied = self
+            .core
+            .ask(|raft| async move { raft.wait(None).applied_index_at_least(Some(index), "a read").await });
+        applied.await.map(drop).map_err(|_| stopped(&Fatal::Stopped))
+    }
+
+    async fn confirm(&self) -> Result<Linearizer<TypeConfig>, Failure> {
+        let round = || {
+            let core = self.core.clone();
+            async move { core.ask(|raft| raft.get_read_linearizer(ReadPolicy::ReadIndex)).await }
+        };
+        match self.confirmations.join(round).await {
+            Ok(confirmed) => Ok(confirmed),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => Err(self.not_leader(&to)),
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Err(Failure::new(
                 ErrorCode::Unavailable,
@@ -332,6 +381,7 @@ impl<E: DaemonEnv> Node<E> {
                 certificate_end_ms: report.certificate_end_ms,
                 flush_ms: report.flush_ms,
                 volumes: self.peers.volumes.of(member.id),
+                snapshot: self.peers.catch_ups.progress(member.id),
                 member: Some(member),
             }
         };
@@ -349,7 +399,7 @@ impl<E: DaemonEnv> Node<E> {
 
     /// Index of the last entry applied here; 0 before the first.
     pub fn applied_index(&self) -> u64 {
-        self.replica().live().meta().last_log_id.as_ref().map_or(0, |applied| applied.index)
+        self.replica().live().applied_index()
     }
 
     /// Makes a server a voter. The server first receives the log as a learner. Repeating the call finishes a change that was
@@ -599,6 +649,33 @@ impl<E: DaemonEnv> Node<E> {
         reply.map_err(|error| raft_stopped(&error))
     }
 
+    /// Says how this server takes a snapshot, and how much of it has arrived.
+    pub(crate) async fn on_offer(&self, offer: &wire::RaftOffer) -> Result<wire::RaftOfferReply, Failure> {
+        self.check_target(offer.target)?;
+        if self.core.metrics().borrow_watched().vote > encoding::require_vote(offer.vote)? {
+            // A deposed leader must not disturb the transfer of its successor. Its next call tells it the vote.
+            return Ok(wire::RaftOfferReply::default());
+        }
+        self.inbox.offer(offer, !self.guard.defends()?).await
+    }
+
+    /// Accepts a piece of a snapshot's file.
+    pub(crate) async fn on_file(&self, piece: wire::RaftFile) -> Result<wire::RaftFileReply, Failure> {
+        self.check_target(piece.target)?;
+        self.check_takes_files()?;
+        self.inbox.write(piece).await.map(|()| wire::RaftFileReply {})
+    }
+
+    fn check_takes_files(&self) -> Result<(), Failure> {
+        if self.guard.defends()? {
+            return Err(Failure::new(
+                ErrorCode::Forbidden,
+                "a server that has been a voter takes snapshots only as rows",
+            ));
+        }
+        Ok(())
+    }
+
     /// Accepts a snapshot from the leader. Dropping this future does no harm.
     ///
     /// # Errors
@@ -616,9 +693,14 @@ impl<E: DaemonEnv> Node<E> {
             // The request is from a deposed leader, so the rows of its snapshot are not needed.
             return Ok(wire::RaftSnapshotReply { vote: Some(encoding::vote(&own)) });
         }
-        let meta = encoding::parse_snapshot_meta(request.last_log_id.as_ref(), request.membership)?;
+        let meta = encoding::parse_snapshot_meta(request.last_log_id.as_ref(), request.membership.clone())?;
         tracing::info!(snapshot = request.snapshot_id, %meta, "receiving a snapshot");
-        let spare = transfer::receive::<E>(self.machine.spares(), payload).await?;
+        let spare = if request.files.is_empty() {
+            self.inbox.receive(&request, payload).await?
+        } else {
+            self.check_takes_files()?;
+            self.inbox.import(&request).await?
+        };
         self.guard.admit_snapshot(vote.leader_id.voted_for, &meta, &spare).await?;
         self.log_flushed().await?;
         let snapshot = Snapshot { meta, snapshot: SnapshotData { source: Source::Received(spare) } };
@@ -752,7 +834,7 @@ fn config(timings: &RaftTimings) -> Config {
         election_timeout_max: millis(timings.election_max),
         install_snapshot_timeout: proto::limits::SNAPSHOT_TIMEOUT_MS_MAX,
         max_payload_entries: PAYLOAD_ENTRIES_MAX,
-        replication_lag_threshold: timings.snapshot_every_entries.saturating_mul(2),
+        replication_lag_threshold: timings.snapshot_every_entries.saturating_mul(2).min(LAG_ENTRIES_MAX),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(timings.snapshot_every_entries),
         max_in_snapshot_log_to_keep: timings.entries_kept,
         purge_batch_size: 256,

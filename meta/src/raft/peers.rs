@@ -1,6 +1,7 @@
 //! Data about other members that is not replicated. This server keeps it in memory only.
 
 use super::addresses::Addresses;
+use super::catch_up::CatchUps;
 use super::clocks::Clocks;
 use super::reports::Reports;
 use super::volumes::Volumes;
@@ -16,4 +17,6 @@ pub struct Peers {
     pub volumes: Volumes,
     /// The members' addresses.
     pub addresses: Addresses,
+    /// The members that catch up from a snapshot.
+    pub catch_ups: CatchUps,
 }

@@ -8,7 +8,7 @@
 //!
 //! The changes by the entries, the index of the last entry and the membership go into one batch. So a store always has the state
 //! after one certain entry. Batches are not flushed, since the log restores what a crash loses. The log is purged only up to a
-//! snapshot, and a snapshot begins with a flush.
+//! snapshot, and the state is flushed before a snapshot counts.
 
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -47,7 +47,7 @@ pub struct Replica<K> {
 }
 
 /// A store, and the memory that is loaded from it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Live<K> {
     pub(crate) kv: Handle<K>,
     /// The number `n` in the name `state-<n>`.
@@ -107,7 +107,13 @@ impl<K: Kv> Live<K> {
         &self.meta
     }
 
-    fn apply(&mut self, entries: Vec<Entry>) -> Result<Vec<Applied>, StorageError> {
+    /// Index of the last entry applied; 0 before the first.
+    pub(crate) fn applied_index(&self) -> u64 {
+        self.meta.last_log_id.map_or(0, |applied| applied.index)
+    }
+
+    /// Changes the memory. Returns the outcomes, and the batch that changes the store likewise.
+    fn apply(&mut self, entries: Vec<Entry>) -> Result<(Vec<Applied>, Batch), StorageError> {
         let mut pending = Pending::new();
         let mut outcomes = Vec::with_capacity(entries.len());
         let mut last_log_id = self.meta.last_log_id;
@@ -135,12 +141,11 @@ impl<K: Kv> Live<K> {
         }
         let mut batch = pending.into_batch();
         put_meta(&mut batch, last_log_id.as_ref(), membership.as_ref());
-        self.kv.write(batch)?;
         self.meta.last_log_id = last_log_id;
         if let Some(membership) = membership {
             self.meta.last_membership = membership;
         }
-        Ok(outcomes)
+        Ok((outcomes, batch))
     }
 }
 
@@ -149,8 +154,8 @@ impl<K: Snapshots> Replica<K> {
         Self { live: Arc::new(RwLock::new(live)) }
     }
 
-    /// Asks the machine and the store, both in the state after the same entry. The question waits for entries that are being
-    /// applied. Later entries do not wait for the answer.
+    /// Asks the machine and the store, both in the state after the same entry. The question waits at most for one write of the
+    /// store. Later entries do not wait for the answer.
     pub fn read<T>(&self, question: impl FnOnce(&Machine, &K::Snapshot<'_>) -> T) -> T {
         let live = self.live();
         let (machine, kv) = (live.machine.clone(), live.kv.clone());
@@ -173,9 +178,16 @@ impl<K: Snapshots> Replica<K> {
         self.live.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Applies entries that follow the last one applied, as one batch.
+    /// Applies entries that follow the last one applied, as one batch. They are applied to a clone, so questions go on meanwhile.
+    /// Only one task may apply entries or replace the store.
     pub(crate) fn apply(&self, entries: Vec<Entry>) -> io::Result<Vec<Applied>> {
-        self.live_mut().apply(entries).map_err(io_error)
+        let mut next = self.live().clone();
+        let (outcomes, batch) = next.apply(entries).map_err(io_error)?;
+        let mut live = self.live_mut();
+        live.kv.write(batch).map_err(io_error)?;
+        // The old memory is freed after the lock.
+        std::mem::swap(&mut *live, &mut next);
+        Ok(outcomes)
     }
 
     /// Replaces the store by another one. Returns the number of the old store.

@@ -1,16 +1,23 @@
 //! Snapshots: checkpoints `snapshot-<index>-<sequence>` of the state store, and snapshots that a leader sends.
+//!
+//! Opening a store changes its files. So the files that are sent are those of a copy `outgoing-<name of the snapshot>`, which is
+//! never opened, and is removed with its snapshot.
 
 use std::fmt;
 use std::io;
 use std::sync::{Arc, Weak};
 
-use env::{KeyRange, Kv, Kvs, Order, Purpose, Row, StorageErrorKind, Table};
+use env::{KeyRange, Kv, Kvs, Lock, Order, Purpose, Row, StorageErrorKind, Table};
 use tokio::sync::Mutex;
 
-use super::handle::{Handle, User, io_error};
-use super::machine::Spare;
-use super::replica::{TABLES, read_meta};
+use super::handle::{Handle, User, io_error, remove_unused};
+use super::replica::{Replica, TABLES, read_meta};
+use super::spares::Spare;
 use super::types::SnapshotMeta;
+
+/// The names of the checkpoints that backups read begin with this.
+pub(super) const BACKUP: &str = "backup-";
+const OUTGOING: &str = "outgoing-";
 
 /// A snapshot, as openraft passes it around: a handle without data.
 pub struct SnapshotData<S: Kvs> {
@@ -42,6 +49,15 @@ impl<S: Kvs> SnapshotData<S> {
             Source::Received(spare) => Ok(Arc::new(spare.kv().clone())),
         }
     }
+
+    /// The name of a store with the files of the snapshot. These files stay the same, also after a restart.
+    pub(crate) async fn outgoing(&self) -> io::Result<String> {
+        let name = format!("{OUTGOING}{self:?}");
+        match self.open().await?.checkpoint(&name).await {
+            Err(error) if error.kind() != StorageErrorKind::AlreadyExists => Err(io_error(error)),
+            _ => Ok(name),
+        }
+    }
 }
 
 /// A checkpoint on disk. It is opened for reading, and all readers at a time share one open store.
@@ -62,7 +78,7 @@ impl<S: Kvs> Checkpoint<S> {
         if let Some(kv) = opened.upgrade() {
             return Ok(kv);
         }
-        let kv = self.stores.open_for(Purpose::State, &self.name, &TABLES).await.map_err(io_error)?;
+        let kv = self.stores.open_for(Purpose::Copy, &self.name, &TABLES).await.map_err(io_error)?;
         let kv = Arc::new(self.user.holding(kv));
         *opened = Arc::downgrade(&kv);
         Ok(kv)
@@ -73,8 +89,11 @@ impl<S: Kvs> Checkpoint<S> {
 pub(crate) struct Shelf<S: Kvs> {
     stores: S,
     user: User,
-    sequence: u64,
-    current: Option<(SnapshotMeta, Arc<Checkpoint<S>>)>,
+    /// The sequence number of the last snapshot. Held while a snapshot is made.
+    sequence: Mutex<u64>,
+    current: Lock<Option<(SnapshotMeta, Arc<Checkpoint<S>>)>>,
+    /// The current snapshot, and those that senders still have. A sender that opened a removed one would send an empty store.
+    in_use: Lock<Vec<Weak<Checkpoint<S>>>>,
 }
 
 /// Order of the snapshots of a server: by index, then by sequence.
@@ -94,12 +113,13 @@ impl<S: Kvs> Shelf<S> {
         }
         places.sort();
         let sequence = places.iter().map(|((_, sequence), _)| *sequence).max().unwrap_or(0);
-        let mut shelf = Self { stores, user, sequence, current: None };
+        let (current, in_use) = Default::default();
+        let shelf = Self { stores, user, sequence: Mutex::new(sequence), current, in_use };
         while let Some((_, name)) = places.pop() {
             let checkpoint = Checkpoint::new(shelf.stores.clone(), shelf.user.clone(), name);
             match checkpoint.open().await.and_then(|kv| read_meta(&**kv)) {
                 Ok(meta) => {
-                    shelf.current = Some((meta, checkpoint));
+                    shelf.make_current(meta, checkpoint);
                     break;
                 }
                 // A new snapshot can be made at any time, since the state itself is in another store.
@@ -114,42 +134,45 @@ impl<S: Kvs> Shelf<S> {
 
     /// The newest snapshot.
     pub(crate) fn current(&self) -> Option<(SnapshotMeta, SnapshotData<S>)> {
-        let (meta, checkpoint) = self.current.as_ref()?;
-        Some((meta.clone(), SnapshotData { source: Source::Checkpoint(checkpoint.clone()) }))
+        let (meta, checkpoint) = self.current.lock().clone()?;
+        Some((meta, SnapshotData { source: Source::Checkpoint(checkpoint) }))
     }
 
-    /// Makes a snapshot of a store, which becomes the current snapshot. The store must be in the state after `meta`, and must not
-    /// change meanwhile.
-    pub(crate) async fn take(&mut self, kv: &Handle<S::Kv>, meta: SnapshotMeta) -> io::Result<()> {
-        // The state store is flushed first, since the log up to the snapshot may be purged afterwards.
-        kv.flush().await.map_err(io_error)?;
-        self.sequence += 1;
-        let index = meta.last_log_id.as_ref().map_or(0, |last| last.index);
-        let name = format!("snapshot-{index:020}-{:010}", self.sequence);
+    /// Makes a snapshot of the state, which becomes the current snapshot. Entries may be applied meanwhile.
+    pub(crate) async fn take(&self, replica: &Replica<S::Kv>) -> io::Result<()> {
+        let mut sequence = self.sequence.lock().await;
+        *sequence += 1;
+        let (kv, index) = {
+            let live = replica.live();
+            (live.kv.clone(), live.applied_index())
+        };
+        let name = format!("snapshot-{index:020}-{:010}", *sequence);
         kv.checkpoint(&name).await.map_err(io_error)?;
+        // The state has to be durable up to the snapshot, since the log may be purged up to there.
+        kv.flush().await.map_err(io_error)?;
         let checkpoint = Checkpoint::new(self.stores.clone(), self.user.clone(), name);
-        self.current = Some((meta, checkpoint));
+        // Only the checkpoint knows which entries it has.
+        let meta = read_meta(&**checkpoint.open().await?)?;
+        self.make_current(meta, checkpoint);
         self.sweep().await
     }
 
-    /// Removes all snapshots but the current one. A snapshot that is being sent stays until the next time.
+    fn make_current(&self, meta: SnapshotMeta, checkpoint: Arc<Checkpoint<S>>) {
+        self.in_use.lock().push(Arc::downgrade(&checkpoint));
+        *self.current.lock() = Some((meta, checkpoint));
+    }
+
+    /// Removes all snapshots but the current one. A snapshot that a sender still has stays until the next time.
     async fn sweep(&self) -> io::Result<()> {
-        let current = self.current.as_ref().map(|(_, checkpoint)| checkpoint.name.as_str());
+        let mut kept = Vec::new();
+        self.in_use.lock().retain(|used| used.upgrade().map(|used| kept.push(used.name.clone())).is_some());
         for name in self.stores.list().await.map_err(io_error)? {
-            if place_of(&name).is_some() && Some(name.as_str()) != current {
+            let snapshot = name.strip_prefix(OUTGOING).unwrap_or(&name);
+            if place_of(snapshot).is_some() && !kept.iter().any(|kept| kept == snapshot) {
                 remove_unused(&self.stores, &name).await?;
             }
         }
         Ok(())
-    }
-}
-
-/// Removes a store unless it is in use. Returns whether the store is gone.
-pub(crate) async fn remove_unused<S: Kvs>(stores: &S, name: &str) -> io::Result<bool> {
-    match stores.remove(name).await {
-        Ok(()) => Ok(true),
-        Err(error) if error.kind() == StorageErrorKind::Locked => Ok(false),
-        Err(error) => Err(io_error(error)),
     }
 }
 
@@ -167,6 +190,12 @@ const PAGE_ROWS: usize = 256;
 impl<K: Kv> Rows<K> {
     pub(crate) fn new(kv: Arc<Handle<K>>) -> Self {
         Self { kv, table: 0, range: KeyRange::all() }
+    }
+
+    /// Continues behind a row.
+    pub(crate) fn behind(self, table: Table, key: &[u8]) -> Self {
+        let table = TABLES.iter().position(|known| *known == table).unwrap_or(TABLES.len());
+        Self { table, range: KeyRange::all().after(key), ..self }
     }
 
     /// The next rows of one table; `None` after the last row of the last table.

@@ -1,20 +1,19 @@
-//! The transfer of a snapshot: chunks of rows, then the number of rows and their checksum.
+//! A snapshot as rows: chunks of rows, then the number of rows and their checksum.
 //!
 //! The checksum is CRC-32C over the table, key and value of each row, in the order sent. Each of the three has its length in
 //! front (u32, little endian). So two different sequences of rows cannot have the same bytes.
 
-use std::io;
+use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use env::rpc::{Payload, RecvOf};
-use env::{Batch, DaemonEnv, Kv, Kvs, Table};
+use env::{Batch, Kv, Kvs, Table};
 use proto::{ErrorCode, Failure, InvalidInput, frame, wire};
 
 use super::handle::Handle;
-use super::machine::{Spare, Spares};
 use super::replica::TABLES;
 use super::snapshot::Rows;
+use super::spares::{Spare, Spares};
 
 /// A chunk is sent once it has this many bytes. Its last row may exceed the limit.
 const CHUNK_BYTES: usize = 512 * 1024;
@@ -48,6 +47,12 @@ pub(crate) struct Chunks<K> {
 impl<K: Kv> Chunks<K> {
     pub(crate) fn new(kv: Arc<Handle<K>>) -> Self {
         Self { rows: Rows::new(kv), page: Vec::new().into_iter(), sum: Sum::default(), ended: false }
+    }
+
+    /// Leaves out the rows that the receiver has.
+    pub(crate) fn behind(self, had: &wire::RowsSoFar) -> Result<Self, InvalidInput> {
+        let rows = self.rows.behind(known_table(&had.table)?, &had.key);
+        Ok(Self { rows, sum: Sum { rows: had.rows, crc32c: had.crc32c }, ..self })
     }
 
     /// The next chunk; `None` after the chunk that is marked as the last.
@@ -89,6 +94,8 @@ impl<K: Kv> Chunks<K> {
 pub(crate) struct Receiver<S: Kvs> {
     spare: Spare<S>,
     sum: Sum,
+    /// The table and the key of the last row.
+    last: Option<(String, Bytes)>,
     complete: bool,
 }
 
@@ -96,20 +103,29 @@ impl<S: Kvs> Receiver<S> {
     /// Starts with a fresh store.
     pub(crate) async fn start(spares: &Spares<S>) -> Result<Self, Failure> {
         let spare = spares.open().await.map_err(local)?;
-        Ok(Self { spare, sum: Sum::default(), complete: false })
+        Ok(Self { spare, sum: Sum::default(), last: None, complete: false })
     }
 
-    /// Writes the next chunk.
+    /// The rows that have arrived; `None` when a transfer cannot continue behind them.
+    pub(crate) fn so_far(&self) -> Option<wire::RowsSoFar> {
+        let (table, key) = self.last.clone().filter(|_| !self.complete)?;
+        Some(wire::RowsSoFar { table, key, rows: self.sum.rows, crc32c: self.sum.crc32c })
+    }
+
+    /// Writes the next chunk. After an error the receiver is of no use.
     pub(crate) fn take(&mut self, chunk: wire::SnapshotChunk) -> Result<(), Failure> {
         if self.complete {
             return Err(InvalidInput::new("a snapshot goes on after its last chunk").into());
+        }
+        if let Some(row) = chunk.rows.last() {
+            self.last = Some((row.table.clone(), row.key.clone()));
         }
         let mut batch = Batch::new();
         for row in chunk.rows {
             self.sum.add(&row);
             batch.put(known_table(&row.table)?, row.key, row.value);
         }
-        self.spare.kv().write(batch).map_err(|error| local(io::Error::other(error)))?;
+        self.spare.kv().write(batch).map_err(local)?;
         if chunk.last {
             let announced = Sum { rows: chunk.rows_total, crc32c: chunk.crc32c };
             if announced != self.sum {
@@ -127,21 +143,9 @@ impl<S: Kvs> Receiver<S> {
         if !self.complete {
             return Err(InvalidInput::new("a snapshot ended without its last chunk").into());
         }
-        self.spare.kv().flush().await.map_err(|error| local(io::Error::other(error)))?;
+        self.spare.kv().flush().await.map_err(local)?;
         Ok(self.spare)
     }
-}
-
-/// Receives a whole snapshot from the payload of a request.
-pub(crate) async fn receive<E: DaemonEnv>(
-    spares: &Spares<E::Kvs>,
-    payload: &mut Payload<RecvOf<E>>,
-) -> Result<Spare<E::Kvs>, Failure> {
-    let mut receiver = Receiver::start(spares).await?;
-    while let Some(chunk) = payload.next_message().await? {
-        receiver.take(chunk)?;
-    }
-    receiver.finish().await
 }
 
 pub(super) fn known_table(name: &str) -> Result<Table, InvalidInput> {
@@ -150,6 +154,7 @@ pub(super) fn known_table(name: &str) -> Result<Table, InvalidInput> {
     })
 }
 
-fn local(error: io::Error) -> Failure {
+/// The failure of a store that a transfer needs.
+pub(super) fn local(error: impl Display) -> Failure {
     Failure::new(ErrorCode::Internal, format!("the snapshot's store: {error}"))
 }

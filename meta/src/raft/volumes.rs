@@ -16,6 +16,11 @@ impl Volumes {
         self.0.lock().insert(member, volumes);
     }
 
+    /// Whether less than a tenth of the file system with the member's stores is free.
+    pub(crate) fn is_short(&self, member: u64) -> bool {
+        self.of(member).first().is_some_and(|volume| volume.available_bytes < volume.capacity_bytes / 10)
+    }
+
     /// The last report of a member. Empty when there is none.
     pub(crate) fn of(&self, member: u64) -> Vec<wire::Volume> {
         self.0.lock().get(&member).cloned().unwrap_or_default()

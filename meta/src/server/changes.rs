@@ -66,6 +66,9 @@ impl<E: DaemonEnv> ServerState<E> {
         let _room = self.proposals.try_acquire().map_err(|_| {
             Failure::new(ErrorCode::Overloaded, "too many changes wait for their commit: ask again later")
         })?;
+        if matches!(action, Action::DeleteObjects(_)) && self.node.standing().leads {
+            self.try_out(&action);
+        }
         let is_audited = Act::of(&action, matches!(sender.identity, Identity::Operator(_))).is_some()
             && self.node.replica().look(Machine::is_protected);
         self.propose_for(action, is_audited.then(|| wire::Holder::new(&sender.identity, &sender.serial)))

@@ -14,8 +14,8 @@ use super::service::{ServerState, Service, Watch};
 use super::witness::SIGN_AFTER_MS;
 use crate::heal::{Ailing, Healer};
 use crate::liveness::Outs;
+use crate::options::Options;
 use crate::scrub::Noted;
-use crate::state::Machine;
 use crate::state::expiry::Search;
 
 /// Longest pause between two rounds.
@@ -73,7 +73,7 @@ pub(super) async fn lead<E: DaemonEnv>(service: Service<E>) {
             Some(term) => shared.forget_heartbeats(term),
             None => {}
         }
-        let pause = ROUND_MAX.min(shared.options.detection.suspect_after / 4);
+        let pause = round_pause(&shared.options);
         let rest = clock.now().since(began).saturating_mul(REST).max(ROUND_MIN).min(pause);
         let work_done = shared.work_done.clone();
         // The state is not held during the pause, so that a stopping server need not wait.
@@ -84,6 +84,11 @@ pub(super) async fn lead<E: DaemonEnv>(service: Service<E>) {
             clock.timeout(pause.saturating_sub(rest), work_done.notified()).await.ok();
         }
     }
+}
+
+/// The pause between two rounds when there is nothing to do.
+pub(super) fn round_pause(options: &Options) -> Duration {
+    ROUND_MAX.min(options.detection.suspect_after / 4)
 }
 
 /// Checks how full the file systems are that this server needs, if a check is due. Returns when the next one is due.
@@ -131,38 +136,34 @@ async fn round<E: DaemonEnv>(
             unheard: liveness.unheard_disks(machine.map()).collect(),
             without_room: liveness.without_room().collect(),
             share_max_percent: shared.options.detection.out_share_max_percent,
+            settled_after: Some(shared.options.detection.out_after),
         }
     });
     shared.node.replica().look(|machine| {
         let Watch { liveness, pace, .. } = &mut *shared.watch(term);
         pace.note(now, machine, liveness, &ailing.full);
     });
-    let actions = shared.node.replica().read(|machine, kv| healer.next(machine, kv, wall, &ailing));
-    let actions = actions.map_err(unreadable)?;
+    let actions =
+        shared.read_long(|machine, kv| healer.next(machine, kv, wall, &ailing)).map_err(unreadable)?;
     let noted = shared.node.replica().look(|machine| scrubs.next(machine, &shared.watch(term).liveness, now));
     let every = shared.options.expiry_every;
-    let expired = shared
-        .node
-        .replica()
-        .read(|machine, kv| expiry.next(kv, machine.retention_time_at(wall), now, every))
-        .map_err(unreadable)?;
-    let deletions = shared.node.replica().look(Machine::deletions);
-    let purge = shared.next_purge(term).await?;
-    // An early purge does not hurry, since disks need time to report the space that it frees.
-    let deletes = !deletions.is_empty() || purge.as_ref().is_some_and(|purge| purge.full.is_empty());
+    let expired =
+        shared.read_long(|machine, kv| expiry.next(kv, machine.retention_time_at(wall), now, every));
+    let expired = expired.map_err(unreadable)?;
     let (moves, others): (Vec<_>, Vec<_>) = actions
         .into_iter()
-        .chain(deletions.into_iter().map(Action::Clear))
         .chain(noted)
-        .chain(purge.map(Action::Purge))
         .chain(expired.map(Action::Expire))
         .partition(|action| matches!(action, Action::MoveSlot(_)));
     for action in others {
+        if matches!(action, Action::Expire(_)) {
+            shared.try_out(&action);
+        }
         propose(shared, action).await?;
     }
     // Each move is of another group, so one commit is enough for all.
     let moved = future::try_join_all(moves.into_iter().map(|action| propose(shared, action))).await?;
-    Ok(moved.contains(&true) || expiry.is_under_way() || deletes)
+    Ok(moved.contains(&true) || expiry.is_under_way())
 }
 
 /// Brings the health of nodes and disks in the map up to date.
@@ -223,7 +224,7 @@ impl Memory {
 
 /// Returns whether the action was carried out. An action that is refused when it is applied was decided on an older
 /// state, which is no error.
-async fn propose<E: DaemonEnv>(shared: &ServerState<E>, action: Action) -> Result<bool, Failure> {
+pub(super) async fn propose<E: DaemonEnv>(shared: &ServerState<E>, action: Action) -> Result<bool, Failure> {
     match shared.propose(action).await {
         Ok(_) => Ok(true),
         Err(failure) if matches!(failure.code, ErrorCode::NotLeader | ErrorCode::Unavailable) => Err(failure),

@@ -4,17 +4,21 @@
 //! the state, [`operations`] those about the servers themselves, [`tasks`] those about long-running tasks, and [`upgrade`] those
 //! about versions. [`leading`] is the work that the leader does on its own, and [`moved`] keeps the addresses of members right.
 //! [`witness`] collects the signatures that time and early purges need, and [`access`] has revocations, grants and reports of calls.
-//! [`backups`] serves backups, and [`observer`] the metrics and the status page.
+//! [`backups`] serves backups, and [`observer`] the metrics and the status page. [`status`] joins the state with the
+//! reports of nodes, [`deleting`] empties deleted buckets, and [`follower`] answers reads on followers.
 
 mod access;
 mod backups;
 mod changes;
+mod deleting;
+mod follower;
 mod leading;
 mod moved;
 mod observer;
 mod operations;
 mod questions;
 mod service;
+mod status;
 mod tasks;
 mod upgrade;
 mod witness;
@@ -133,6 +137,7 @@ impl<E: DaemonEnv> Server<E> {
         let mut tasks = vec![
             env.spawn().spawn("meta-serve", serve(env.clone(), local, listener, service.clone())),
             env.spawn().spawn("meta-lead", leading::lead(service.clone())),
+            env.spawn().spawn("meta-delete", deleting::run(service.clone())),
             env.spawn().spawn("meta-audit", access::report_calls(service.clone())),
             env.spawn().spawn("meta-moved", moved::follow_members(service.clone())),
         ];

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use env::rpc::{Local, Target};
-use env::{Clock, DaemonEnv, Elapsed, Expect};
-use proto::{ErrorCode, Failure, Identity, MetaId, wire};
+use env::rpc::Local;
+use env::{Clock, DaemonEnv, Elapsed};
+use proto::{ErrorCode, Failure, wire};
 
 use super::service::{ServerState, Service, failed};
 use crate::raft::Standing;
@@ -51,21 +51,18 @@ impl<E: DaemonEnv> ServerState<E> {
     async fn overview(&self) -> Result<(wire::GetStatusReply, Vec<wire::Tenant>), Failure> {
         self.bootstrapped()?;
         if self.node.standing().leads {
-            let status = self.status().await?;
+            let status = self.status(wire::GetStatus::default()).await?;
             return Ok((status, self.node.replica().look(query::list_tenants).map_err(failed)?.tenants));
         }
         let leader =
             self.leader().ok_or_else(|| unavailable("no majority of the metadata servers answers"))?;
-        let status = self.caller.ask(&leader, wire::GetStatus {}, TIMEOUT).await.map_err(unavailable)?;
+        let mut status =
+            self.caller.ask(&leader, wire::GetStatus::first_page(), TIMEOUT).await.map_err(unavailable)?;
+        while let Some(next) = status.next_page() {
+            status.add_page(self.caller.ask(&leader, next, TIMEOUT).await.map_err(unavailable)?);
+        }
         let tenants = self.caller.ask(&leader, wire::ListTenants {}, TIMEOUT).await.map_err(unavailable)?;
         Ok((status, tenants.tenants))
-    }
-
-    /// The leader, as far as this server knows.
-    pub(super) fn leader(&self) -> Option<Target> {
-        let leader = self.node.standing().leader?;
-        let member = self.node.members().into_iter().find(|member| MetaId(member.id) == leader)?;
-        Some(Target { address: member.address, expect: Expect::Exactly(Identity::Meta(leader)) })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Requests about the servers themselves: founding a cluster, its members, its status.
+//! Requests about the servers themselves: founding a cluster, its members, and whether daemons can stop.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -9,15 +9,14 @@ use env::{Clock, DaemonEnv, Rng, Spawn};
 use proto::limits::TIMEOUT_MS_MAX;
 use proto::wire::can_stop::Daemons;
 use proto::wire::command::Action;
-use proto::{ClusterId, DiskId, ErrorCode, Failure, InvalidInput, Level, MetaId, NodeId, Serial, wire};
+use proto::{ClusterId, ErrorCode, Failure, InvalidInput, Level, MetaId, Serial, wire};
 use tokio::sync::{OwnedRwLockReadGuard, oneshot};
 use tracing::info;
-use wire::Duty;
 
 use super::changes::Sender;
 use super::service::{ServerState, failed};
 use crate::raft::types::RaftPeer;
-use crate::state::{Machine, can_stop, status};
+use crate::state::{Machine, can_stop};
 
 /// Time between two checks whether the founding is done.
 const FOUNDING_PAUSE: Duration = Duration::from_millis(50);
@@ -41,6 +40,7 @@ impl<E: DaemonEnv> ServerState<E> {
             cluster_id: self.local.cluster().map(ClusterId::to_wire).unwrap_or_default(),
             leader_id: self.node.standing().leader.map_or(0, |leader| leader.0),
             members: self.node.members(),
+            follower_reads: self.options.follower_reads,
         }
     }
 
@@ -130,62 +130,6 @@ impl<E: DaemonEnv> ServerState<E> {
         }
     }
 
-    pub(super) async fn status(&self) -> Result<wire::GetStatusReply, Failure> {
-        self.node.linearize().await?;
-        let standing = self.node.standing();
-        let now = self.env.clock().now();
-        let members = self.node.member_status();
-        let applied_index = self.node.applied_index();
-        let reply = self.node.replica().read(|machine, kv| {
-            let mut reply = status::get_status(machine, kv)?;
-            reply.protection = machine.protection_status();
-            let watch = self.watch(standing.term);
-            for status in &mut reply.nodes {
-                let Some(id) = status.node.as_ref().map(|node| NodeId(node.id)) else { continue };
-                let heard = watch.liveness.heard_ago(id, now);
-                status.heard_ms_ago = heard.map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX));
-                status.volumes = watch.liveness.volumes(id).to_vec();
-                status.rival = watch.rivals.of(id, &watch.liveness, now);
-                status.certificate_end_ms = watch.certificate_ends.get(&id).copied().unwrap_or_default();
-                status.power = watch.power.get(&id).copied().flatten();
-            }
-            for status in &mut reply.disks {
-                let Some(disk) = &mut status.disk else { continue };
-                let (map, id) = (machine.map(), DiskId(disk.id));
-                let mut report =
-                    watch.liveness.report(map, id).cloned().or(status.report.take()).unwrap_or_default();
-                status::name_objects(machine, kv, &mut report.set_aside)?;
-                // The map has the reason from the time when the disk went down. Its node may know more by now.
-                if let Some(failure) =
-                    watch.liveness.failure(map, id).filter(|_| disk.duty() != Duty::Retired)
-                {
-                    disk.reason.clone_from(&failure.reason);
-                    report.failure = failure.reason;
-                    report.set_trouble(failure.trouble);
-                } else if !disk.reason.is_empty()
-                    && watch.liveness.has_just_started(map, NodeId(disk.node), now)
-                {
-                    report.set_trouble(wire::DiskTrouble::Opening);
-                }
-                status.report = Some(report);
-            }
-            reply.made_bytes_per_s_max = watch.pace.made_bytes_per_s_max();
-            let outs = watch.liveness.last_outs();
-            reply.disks_held_back = outs.held_back.iter().map(|disk| disk.0).collect();
-            reply.disks_out = outs.disks.iter().map(|disk| disk.0).collect();
-            Ok(reply)
-        });
-        let mut reply = reply.map_err(failed)?;
-        reply.cluster_time_ms = self.cluster_time_ms();
-        reply.fullness = Some(self.options.fullness.into());
-        reply.out_share_max_percent = self.options.detection.out_share_max_percent.into();
-        reply.leader_id = standing.leader.map_or(0, |leader| leader.0);
-        reply.term = standing.term;
-        reply.applied_index = applied_index;
-        reply.members = members;
-        Ok(reply)
-    }
-
     /// Answers whether daemons can be stopped. A yes relies only on what this leader has heard itself in its term.
     pub(super) async fn can_stop(&self, request: wire::CanStop) -> Result<wire::CanStopReply, Failure> {
         let daemons = request.daemons.ok_or_else(|| InvalidInput::new("the question names no daemon"))?;
@@ -203,7 +147,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 obstacles.push("the membership is being changed: wait until that is done".to_owned());
             }
         }
-        let answered = self.node.replica().read(|machine, kv| {
+        let answered = self.read_long(|machine, kv| {
             let nodes = can_stop::nodes_meant(machine, &daemons)?;
             let heard = {
                 let liveness = &self.watch(term).liveness;

@@ -8,16 +8,15 @@ use env::{Clock, DaemonEnv, KvRead, Rng};
 use proto::wire::command::Action;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
-use proto::{DiskId, ErrorCode, Failure, Incarnation, NodeId, wire};
+use proto::{DiskId, ErrorCode, Failure, Incarnation, NodeId, calls, wire};
 
 use super::leading::update_health;
 use super::service::{ServerState, Watch, failed};
-use crate::options::Throttle;
-use crate::pace::throttle_of;
+use crate::pace::move_limit;
 use crate::scrub;
 use crate::state::open::{OpenOptions, Opened, open_put};
 use crate::state::protect::{audit, drops, undelete};
-use crate::state::{Error, Machine, access_keys, list, query, quota, take, uploads, versions};
+use crate::state::{Error, Machine, access_keys, list, maps, query, quota, take, uploads, versions};
 
 /// Number of substitute groups that are formed at a time, so that writers spread.
 const SUBSTITUTES: u32 = 8;
@@ -27,9 +26,18 @@ impl<E: DaemonEnv> ServerState<E> {
         match question {
             Call::OpenPut(request) => self.open_put(&request).await.map(Reply::OpenPut),
             Call::TakeWork(request) => self.take_work(&request).await.map(Reply::TakeWork),
-            Call::GetMap(_) => self.look(|machine| Ok(query::get_map(machine))).await.map(Reply::GetMap),
+            Call::GetMap(get) => {
+                self.node.linearize().await?;
+                Ok(Reply::GetMap(
+                    self.read_long(|machine, _| maps::get_map(machine, &get, self.options.page_bytes)),
+                ))
+            }
             Call::GetNodeMap(get) => {
-                self.look(|machine| query::get_node_map(machine, &get)).await.map(Reply::GetNodeMap)
+                self.node.linearize().await?;
+                let page = self.read_long(|machine, _| {
+                    maps::get_node_map(machine, &get, self.map_source, self.options.page_bytes)
+                });
+                page.map(Reply::GetNodeMap).map_err(failed)
             }
             Call::GetPlacement(get) => {
                 self.look(|machine| query::get_placement(machine, &get)).await.map(Reply::GetPlacement)
@@ -58,17 +66,28 @@ impl<E: DaemonEnv> ServerState<E> {
                 if let Call::ListGroupExtents(list) = &question {
                     self.reach(list.not_before_ms).await?;
                 }
-                self.node.linearize().await?;
-                let answered = self.node.replica().read(|machine, kv| answer(machine, kv, &question));
-                match answered.map_err(failed)? {
-                    Reply::GetObject(mut reply) if !matches!(&question, Call::GetObject(get) if get.head) => {
-                        reply.tolerance.get_or_insert_with(|| self.node.tolerance());
-                        Ok(Reply::GetObject(reply))
-                    }
-                    reply => Ok(reply),
+                // A follower may have shown entries that this server has not applied yet.
+                if calls::is_follower_read(&question) && !self.options.follower_reads {
+                    self.node.linearize_alone().await?;
+                } else {
+                    self.node.linearize().await?;
                 }
+                self.read_rows(&question)
             }
         }
+    }
+
+    /// Answers from the rows as they are now. All questions but a lookup read a range, in which any number of rows may be deleted.
+    pub(super) fn read_rows(&self, question: &Call) -> Result<Reply, Failure> {
+        let Call::GetObject(get) = question else {
+            return self.read_long(|machine, kv| answer(machine, kv, question)).map_err(failed);
+        };
+        let mut reply =
+            self.node.replica().read(|machine, kv| query::get_object(machine, kv, get)).map_err(failed)?;
+        if !get.head {
+            reply.tolerance.get_or_insert_with(|| self.node.tolerance());
+        }
+        Ok(Reply::GetObject(reply))
     }
 
     /// Answers from the memory of the state, after all changes that were committed before. No snapshot of the store is taken.
@@ -111,13 +130,11 @@ impl<E: DaemonEnv> ServerState<E> {
             known.insert(node, software);
             certificate_ends.insert(node, beat.certificate_end_ms);
             power.insert(node, beat.power);
-            let Throttle { repair_bytes_per_s, move_bytes_per_s } =
-                throttle_of(machine, node, &self.options.throttle);
             Ok(wire::HeartbeatReply {
                 map_version: machine.map().version(),
                 work: take::has_work(machine, node),
-                repair_bytes_per_s,
-                move_bytes_per_s,
+                repair_bytes_per_s: self.options.throttle.repair_bytes_per_s,
+                move_bytes_per_s: move_limit(machine, node, &self.options.throttle),
                 scrubs: scrub::orders(machine, node),
                 level: machine.level().number(),
                 may_register: false,
@@ -131,8 +148,7 @@ impl<E: DaemonEnv> ServerState<E> {
         let (node, term) = (NodeId(request.node), self.node.standing().term);
         // The cursors are taken out, so that heartbeats do not wait for the tables.
         let mut cursors = self.watch(term).searches.remove(&node).unwrap_or_default();
-        let taken =
-            self.node.replica().read(|machine, kv| take::take_work(machine, kv, request, &mut cursors));
+        let taken = self.read_long(|machine, kv| take::take_work(machine, kv, request, &mut cursors));
         let reply = taken.map_err(failed)?;
         if !cursors.is_empty() {
             self.watch(term).searches.insert(node, cursors);
@@ -181,7 +197,6 @@ impl<E: DaemonEnv> ServerState<E> {
 
 fn answer(machine: &Machine, kv: &impl KvRead, question: &Call) -> Result<Reply, Error> {
     match question {
-        Call::GetObject(get) => query::get_object(machine, kv, get).map(Reply::GetObject),
         Call::ListObjects(list) => list::list_objects(machine, kv, list).map(Reply::ListObjects),
         Call::ListBuckets(list) => query::list_buckets(machine, kv, list).map(Reply::ListBuckets),
         Call::ListVersions(list) => versions::list_versions(machine, kv, list).map(Reply::ListVersions),

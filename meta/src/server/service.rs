@@ -6,7 +6,7 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use env::rpc::{Answer, CallError, Caller, Handler, Incoming, Local, Payload, RecvOf, Software, Target};
-use env::{DaemonEnv, Expect, Kvs, Lock};
+use env::{DaemonEnv, Expect, Kvs, Lock, Rng, Snapshots, Spawn};
 use proto::calls::{Service as ServiceKind, forbid_overwrite};
 use proto::limits::UNWITNESSED_MS_MAX;
 use proto::wire::command::Action;
@@ -23,7 +23,9 @@ use crate::options::Options;
 use crate::pace::Pace;
 use crate::raft::Node;
 use crate::raft::root::Root;
+use crate::raft::rounds::Rounds;
 use crate::rivals::Rivals;
+use crate::state::Machine;
 use crate::state::take::Cursors;
 
 /// Time for a server to answer an invitation.
@@ -61,6 +63,10 @@ pub(super) struct ServerState<E: DaemonEnv> {
     pub(super) timekeeping: Timekeeping,
     /// Notified when nodes report finished work.
     pub(super) work_done: Arc<Notify>,
+    /// The rounds in which this server, as a follower, asks its leader for the read index.
+    pub(super) read_indexes: Rounds<Option<wire::RaftReadIndexReply>>,
+    /// Tells the node maps of this process from those of others.
+    pub(super) map_source: u64,
     watch: Lock<Watch>,
     /// Whether it was logged that this server has lost its data.
     warned_of_lost_data: AtomicBool,
@@ -111,8 +117,12 @@ impl<E: DaemonEnv> Handler<E> for Service<E> {
         let stopping = || Failure::new(ErrorCode::Unavailable, "this metadata server is stopping");
         let shared = self.shared().ok_or_else(stopping)?;
         let sender = Sender { identity: incoming.peer.clone(), serial: incoming.peer_serial.clone() };
+        if shared.reads_as_follower(&incoming.call) {
+            let (result, cluster_time_ms) = shared.read_as_follower(&incoming.call).await?;
+            return Ok(shared.complete(result, &sender, cluster_time_ms));
+        }
         let must_be_new = forbid_overwrite(&sender.identity, &mut incoming.call);
-        let mut result = match shared.answer(incoming, &sender).await {
+        let result = match shared.answer(incoming, &sender).await {
             Err(failure) if must_be_new && failure.code == ErrorCode::PreconditionFailed => {
                 let text = format!(
                     "the key has an object, and {} may replace none: take another key",
@@ -122,9 +132,7 @@ impl<E: DaemonEnv> Handler<E> for Service<E> {
             }
             result => result?,
         };
-        let (cluster_time_ms, members_version) = (shared.cluster_time_ms(), shared.info_version());
-        shared.add_grants(&sender.identity, &mut result, Timestamp::from_millis(cluster_time_ms));
-        Ok(Answer { cluster_time_ms, members_version, ..Answer::new(result) })
+        Ok(shared.complete(result, &sender, shared.cluster_time_ms()))
     }
 
     fn disconnected(&self, peer: &Identity) {
@@ -153,6 +161,8 @@ impl<E: DaemonEnv> ServerState<E> {
             work_done: Arc::default(),
             changing_members: Arc::default(),
             timekeeping: Timekeeping::default(),
+            read_indexes: Rounds::new(),
+            map_source: env.rng().u64(),
             watch,
             env,
             options,
@@ -161,6 +171,21 @@ impl<E: DaemonEnv> ServerState<E> {
             node,
             caller,
         }
+    }
+
+    /// Adds the grants and the fields that every answer has.
+    fn complete(&self, mut result: Reply, sender: &Sender, cluster_time_ms: u64) -> Answer {
+        self.add_grants(&sender.identity, &mut result, Timestamp::from_millis(cluster_time_ms));
+        Answer { cluster_time_ms, members_version: self.info_version(), ..Answer::new(result) }
+    }
+
+    /// Reads the state for a question that may take long. The question gets a thread of its own, so that it delays neither
+    /// `apply` nor other questions.
+    pub(super) fn read_long<T>(
+        &self,
+        question: impl FnOnce(&Machine, &<<E::Kvs as Kvs>::Kv as Snapshots>::Snapshot<'_>) -> T,
+    ) -> T {
+        self.env.spawn().compute(|| self.node.replica().read(question))
     }
 
     /// Cluster time now. It never falls on one server, and is never behind the entries that the server has applied.
@@ -190,11 +215,13 @@ impl<E: DaemonEnv> ServerState<E> {
 
     async fn answer(self: &Arc<Self>, incoming: Incoming<E>, sender: &Sender) -> Result<Reply, Failure> {
         let Incoming { peer, peer_cluster, peer_software, call, mut payload, timeout, .. } = incoming;
+        if let Some(vote) = vote_of(&call) {
+            self.invited()?;
+            self.node.guard().check_sender(&peer, vote)?;
+            return self.answer_member(call, &peer, &mut payload).await;
+        }
         match call {
             Call::Bootstrap(_) | Call::ClusterInfo(_) | Call::RaftJoin(_) => {}
-            Call::RaftVote(_) | Call::RaftAppend(_) | Call::RaftSnapshot(_) | Call::RaftHandOver(_) => {
-                self.invited()?;
-            }
             Call::Witness(_) | Call::ConfirmDrops(_) | Call::Heartbeat(_) => self.bootstrapped()?,
             _ => {
                 self.bootstrapped()?;
@@ -202,14 +229,12 @@ impl<E: DaemonEnv> ServerState<E> {
             }
         }
         match call {
-            Call::RaftVote(_) | Call::RaftAppend(_) | Call::RaftSnapshot(_) | Call::RaftHandOver(_) => {
-                self.answer_member(call, &peer, &mut payload).await
-            }
+            Call::RaftReadIndex(_) => self.read_index().await.map(Reply::RaftReadIndex),
             Call::RaftJoin(_) => self.join(peer_cluster).await.map(Reply::RaftJoin),
 
             Call::Bootstrap(request) => self.bootstrap(request).await.map(Reply::Bootstrap),
             Call::ClusterInfo(_) => Ok(Reply::ClusterInfo(self.cluster_info())),
-            Call::GetStatus(_) => self.status().await.map(Reply::GetStatus),
+            Call::GetStatus(request) => self.status(request).await.map(Reply::GetStatus),
             Call::CanStop(request) => self.can_stop(request).await.map(Reply::CanStop),
             Call::WhatIf(request) => self.what_if(&request).await.map(Reply::WhatIf),
             Call::BeginBackup(request) => self.begin_backup(request).await.map(Reply::BeginBackup),
@@ -274,19 +299,14 @@ impl<E: DaemonEnv> ServerState<E> {
         peer: &Identity,
         payload: &mut Payload<RecvOf<E>>,
     ) -> Result<Reply, Failure> {
-        if let Call::RaftVote(wire::RaftVote { vote, .. })
-        | Call::RaftAppend(wire::RaftAppend { vote, .. })
-        | Call::RaftSnapshot(wire::RaftSnapshot { vote, .. })
-        | Call::RaftHandOver(wire::RaftHandOver { from_leader: vote, .. }) = call
-        {
-            self.node.guard().check_sender(peer, vote)?;
-        }
         match call {
             Call::RaftVote(request) => {
                 self.node.heard_address(peer, &request.address);
                 self.node.on_vote(request).await.map(Reply::RaftVote)
             }
             Call::RaftAppend(request) => self.node.on_append(request).await.map(Reply::RaftAppend),
+            Call::RaftOffer(request) => self.node.on_offer(&request).await.map(Reply::RaftOffer),
+            Call::RaftFile(request) => self.node.on_file(request).await.map(Reply::RaftFile),
             Call::RaftSnapshot(request) => {
                 self.node.on_snapshot(request, payload).await.map(Reply::RaftSnapshot)
             }
@@ -413,6 +433,19 @@ impl Watch {
             certificate_ends: BTreeMap::new(),
             power: BTreeMap::new(),
         }
+    }
+}
+
+/// The vote in whose name a member of the Raft group calls; `None` for other calls.
+fn vote_of(call: &Call) -> Option<Option<wire::Vote>> {
+    match call {
+        Call::RaftVote(wire::RaftVote { vote, .. })
+        | Call::RaftAppend(wire::RaftAppend { vote, .. })
+        | Call::RaftOffer(wire::RaftOffer { vote, .. })
+        | Call::RaftFile(wire::RaftFile { vote, .. })
+        | Call::RaftSnapshot(wire::RaftSnapshot { vote, .. })
+        | Call::RaftHandOver(wire::RaftHandOver { from_leader: vote, .. }) => Some(*vote),
+        _ => None,
     }
 }
 

@@ -1,6 +1,6 @@
 //! Requests about long-running tasks: drains, replacements, rebalances.
 
-use env::{DaemonEnv, Spawn};
+use env::DaemonEnv;
 use proto::wire::TaskKind;
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
@@ -33,8 +33,8 @@ impl<E: DaemonEnv> ServerState<E> {
         if is_deletion(begin.kind()) {
             return self.begin_deletion(begin, sender).await;
         }
-        let planning = || self.node.replica().look(|machine| plan(machine, &begin, &self.fills()));
-        let mut planned = self.env.spawn().compute(planning).map_err(failed)?;
+        let mut planned =
+            self.read_long(|machine, _| plan(machine, &begin, &self.fills())).map_err(failed)?;
         if let Some(plan) = &mut planned.plan {
             // Nodes have their own limit for the rate at which they read.
             let reads = begin.kind() == TaskKind::Scrub;
@@ -120,9 +120,7 @@ impl<E: DaemonEnv> ServerState<E> {
         let _turn = self.forecasting.lock().await;
         self.node.linearize().await?;
         let fills = self.fills();
-        let forecast =
-            || self.node.replica().read(|machine, kv| what_if(machine, kv, question, &fills, &self.options));
-        self.env.spawn().compute(forecast).map_err(failed)
+        self.read_long(|machine, kv| what_if(machine, kv, question, &fills, &self.options)).map_err(failed)
     }
 
     async fn task_of(&self, action: Action, sender: &Sender) -> Result<wire::Task, Failure> {
@@ -144,13 +142,14 @@ impl<E: DaemonEnv> ServerState<E> {
         if asked_bytes_per_s > 0 {
             return asked_bytes_per_s;
         }
-        let up = |node: &&placement::Node| node.health == placement::Health::Up;
-        let count = |machine: &Machine| machine.map().nodes().values().filter(up).count();
-        let nodes = match receivers {
-            0 => self.node.replica().look(|machine| u64::try_from(count(machine)).unwrap_or(u64::MAX)),
-            receivers => receivers.into(),
-        };
-        self.options.throttle.move_bytes_per_s.saturating_mul(nodes)
+        self.node.replica().look(|machine| {
+            let map = machine.map();
+            let up = map.nodes().values().filter(|node| node.health == placement::Health::Up).count();
+            let disks = map.disks().values().filter(|disk| map.is_usable(disk)).count();
+            let nodes = if receivers == 0 { up as u64 } else { receivers.into() };
+            // A plan does not say how many disks receive slots, so the average node counts.
+            self.options.throttle.moves_to(disks.checked_div(up).unwrap_or(0)).saturating_mul(nodes)
+        })
     }
 
     fn fills(&self) -> Fills {

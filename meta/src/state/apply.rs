@@ -2,7 +2,7 @@
 //! each.
 
 use env::{KvRead, StorageError};
-use proto::{ErrorCode, Failure, Timestamp, wire};
+use proto::{ErrorCode, Failure, ProfileId, Timestamp, wire};
 use wire::command::Action;
 use wire::outcome::Outcome as Answer;
 
@@ -128,6 +128,7 @@ impl Machine {
             Action::ReportWork(report) => self.report_work(tx, report),
             Action::SetHealth(health) => self.set_health(tx, health),
             Action::FormSubstitutes(form) => self.form_substitutes(tx, form),
+            Action::GrowProfile(grow) => self.grow_profile(tx, ProfileId(grow.profile)),
             Action::MoveSlot(to) => self.move_slot(tx, to),
             Action::BeginTask(begin) => self.begin_task(tx, &begin),
             Action::SetTask(set) => self.set_task(tx, &set),
@@ -219,6 +220,7 @@ fn id_of(action: &Action) -> Option<&[u8]> {
         | Action::ReportWork(_)
         | Action::SetHealth(_)
         | Action::FormSubstitutes(_)
+        | Action::GrowProfile(_)
         | Action::MoveSlot(_)
         | Action::EndTask(_)
         | Action::FailDisk(_)

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use env::KvRead;
+use proto::limits::DELETE_KEYS_MAX;
 use proto::{BucketId, TaskId, TenantId, wire};
 use wire::outcome::Outcome as Answer;
 use wire::{TaskKind, TaskState};
@@ -17,8 +18,6 @@ use crate::state::tenancy::next_id;
 use crate::state::tx::decode;
 use crate::state::{Machine, Tx, tables as t};
 
-/// Versions that one command deletes.
-const VERSIONS_PER_COMMAND: usize = 1_024;
 /// Uploads that one command aborts. Each may have thousands of parts.
 const UPLOADS_PER_COMMAND: usize = 16;
 
@@ -133,7 +132,7 @@ impl Machine {
         to: &mut Bytes,
         deleted: &mut Deleted,
     ) -> Result<(), Error> {
-        for (key, value) in tx.scan(t::OBJECTS, &t::rows_of(bucket.0).after(to), VERSIONS_PER_COMMAND)? {
+        for (key, value) in tx.scan(t::OBJECTS, &t::rows_of(bucket.0).after(to), DELETE_KEYS_MAX)? {
             if deleted.extents >= EXTENTS_PER_COMMAND {
                 break;
             }
@@ -153,8 +152,7 @@ impl Machine {
         to: &mut Bytes,
         deleted: &mut Deleted,
     ) -> Result<(), Error> {
-        let most =
-            VERSIONS_PER_COMMAND.saturating_sub(usize::try_from(deleted.versions).unwrap_or(usize::MAX));
+        let most = DELETE_KEYS_MAX.saturating_sub(usize::try_from(deleted.versions).unwrap_or(usize::MAX));
         for (key, value) in tx.scan(t::VERSIONS, &t::rows_of(bucket.0).after(to), most)? {
             if deleted.extents >= EXTENTS_PER_COMMAND {
                 break;

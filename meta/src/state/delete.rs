@@ -1,7 +1,7 @@
 //! Deletion of objects.
 
 use env::KvRead;
-use proto::limits::LIST_PAGE_MAX;
+use proto::limits::DELETE_KEYS_MAX;
 use proto::{BucketId, ErrorCode, ObjectKey, wire};
 use wire::outcome::Outcome as Answer;
 
@@ -34,8 +34,9 @@ impl Machine {
         tx: &mut Tx<'_, K>,
         delete: wire::DeleteObjects,
     ) -> Result<Answer, Error> {
-        if delete.keys.len() > LIST_PAGE_MAX {
-            let sentence = format!("{} keys at once; at most {LIST_PAGE_MAX} are allowed", delete.keys.len());
+        if delete.keys.len() > DELETE_KEYS_MAX {
+            let sentence =
+                format!("{} keys at once; at most {DELETE_KEYS_MAX} are allowed", delete.keys.len());
             return Err(invalid(sentence));
         }
         let keys: Vec<ObjectKey> = delete.keys.into_iter().map(ObjectKey::parse).collect::<Result<_, _>>()?;

@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 use env::{KvRead, StorageError};
 use proto::{GroupId, wire};
 
+use crate::state::part::SharedMap;
 use crate::state::tx::{decode, for_each_row};
 use crate::state::{Machine, Tx, tables as t};
 
 /// Bytes by group. Groups without bytes are left out.
-pub(super) type GroupBytes = BTreeMap<GroupId, u64>;
+pub(super) type GroupBytes = SharedMap<GroupId, u64>;
 
 impl Machine {
     /// Bytes of objects in the group.
@@ -61,7 +62,7 @@ impl Machine {
 
 /// Reads the bytes from the table, or counts them from the extents when the table does not exist yet.
 pub(super) fn load(kv: &impl KvRead, kept: bool) -> Result<GroupBytes, StorageError> {
-    let mut all = GroupBytes::new();
+    let mut all = BTreeMap::<GroupId, u64>::new();
     if kept {
         for_each_row(kv, t::GROUP_BYTES, t::whole_table(), |key, value| {
             all.insert(GroupId(t::number_of(&key)?), t::bytes_of(&value)?);
@@ -77,5 +78,5 @@ pub(super) fn load(kv: &impl KvRead, kept: bool) -> Result<GroupBytes, StorageEr
         })?;
         all.retain(|_, bytes| *bytes > 0);
     }
-    Ok(all)
+    Ok(all.into_iter().collect())
 }

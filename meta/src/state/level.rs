@@ -42,6 +42,7 @@ pub fn needed(action: &Action) -> Level {
         | Action::NoteBackup(_)
         | Action::DeleteObject(wire::DeleteObject { bypass: true, .. })
         | Action::CreateBucket(wire::CreateBucket { with_lock: true, .. }) => Level::PROTECTION,
+        Action::GrowProfile(_) => Level::GROWTH,
         Action::BeginTask(begin) if is_deletion(begin.kind()) => Level::S3,
         Action::DeleteObject(delete) if delete.version != 0 => Level::S3,
         // Fields that were added after the action itself.

@@ -17,7 +17,7 @@
 //!   [`verify::verify`] checks everything.
 //! - A disk drops a shard only after its replacement is recorded as whole.
 //!
-//! Questions ([`query`], [`list`], [`open`], [`take`], [`status`], [`can_stop`]) must see the machine and a store in the same
+//! Questions ([`query`], [`list`], [`maps`], [`open`], [`take`], [`status`], [`can_stop`]) must see the machine and a store in the same
 //! state. So the caller must not let a question run between an `apply` and the write of its batch.
 //!
 //! Left to others: agreeing on the order of commands, waiting, and access rights.
@@ -39,6 +39,7 @@ mod group_bytes;
 pub mod invariants;
 pub mod level;
 pub mod list;
+pub mod maps;
 mod moves;
 mod noted;
 mod objects;
@@ -96,7 +97,7 @@ pub(crate) use register::shortened;
 use crate::state::error::corrupt;
 use crate::state::group_bytes::GroupBytes;
 use crate::state::moves::leftovers;
-use crate::state::part::Part;
+use crate::state::part::{Part, SharedMap};
 use crate::state::tables as t;
 use crate::state::tasks::Tasks;
 use crate::state::tx::{Tx, decode, for_each_row, row};
@@ -108,11 +109,11 @@ pub struct Machine {
     map: Part<ClusterMap>,
     totals: wire::Totals,
     tenants: Part<BTreeMap<String, wire::TenantRow>>,
-    buckets: Part<BTreeMap<BucketId, wire::BucketRow>>,
+    buckets: SharedMap<BucketId, wire::BucketRow>,
     bucket_ids: Part<BTreeMap<(TenantId, String), BucketId>>,
-    work: Part<WorkIndex>,
+    work: WorkIndex,
     tasks: Part<Tasks>,
-    group_bytes: Part<GroupBytes>,
+    group_bytes: GroupBytes,
     access_keys: Part<BTreeMap<String, wire::AccessKey>>,
     protection: Part<wire::ProtectionRow>,
     requests: Part<BTreeMap<CommandId, protect::changes::Request>>,
@@ -147,7 +148,7 @@ impl Machine {
             machine.tasks.remember(decode(t::TASKS, value)?);
             Ok(())
         })?;
-        *machine.group_bytes = group_bytes::load(kv, machine.totals.group_bytes_kept)?;
+        machine.group_bytes = group_bytes::load(kv, machine.totals.group_bytes_kept)?;
         let oldest = |table| {
             let first = kv.scan(table, &t::whole_table(), env::Order::Ascending, 1)?;
             first.first().map(|(key, _)| t::command_of(key)).transpose()
@@ -172,6 +173,7 @@ impl Machine {
             map.put_group(group)
         })?;
         self.map.set_version(self.totals.map_version);
+        self.map.forget_changes();
         Ok(())
     }
 

@@ -1,13 +1,12 @@
 //! Steps that puts and deletes share: retiring the old version, and updating the counters.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use env::{KvRead, StorageError};
 use placement::Group;
 use proto::{BucketId, ExtentId, GroupId, wire};
 
 use crate::state::error::{Error, corrupt};
+use crate::state::part::SharedMap;
 use crate::state::{Machine, Tx, tables as t};
 
 /// An object's row with its key.
@@ -34,7 +33,7 @@ impl Found {
 
 /// The row of a bucket in memory.
 pub(super) fn row_of(
-    buckets: &mut BTreeMap<BucketId, wire::BucketRow>,
+    buckets: &mut SharedMap<BucketId, wire::BucketRow>,
     bucket: BucketId,
 ) -> Result<&mut wire::BucketRow, StorageError> {
     buckets.get_mut(&bucket).ok_or_else(|| corrupt(format!("bucket {bucket} is not in memory")))
@@ -116,10 +115,10 @@ impl Machine {
         self.work.missing(known, row.missing, missing);
         self.count_missing(row.missing, missing);
         let key = t::extent_key(group, extent);
-        if missing == 0 {
-            tx.delete(t::INCOMPLETE, key.clone());
-        } else {
+        if missing != 0 {
             tx.put_bytes(t::INCOMPLETE, key.clone(), t::mask_value(missing));
+        } else if row.missing != 0 {
+            tx.delete(t::INCOMPLETE, key.clone());
         }
         tx.put(t::EXTENTS, key, &wire::ExtentRow { missing, ..row });
         Ok(())

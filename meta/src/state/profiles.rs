@@ -2,11 +2,11 @@
 
 use env::KvRead;
 use placement::{
-    Avoid, FailureDomain, Group, NoLegalPlace, Profile, ProfileSettings, SLOTS_PER_DISK, SmallObjects,
-    create_groups, create_substitutes, groups_wanted, pick_for_write,
+    Avoid, FailureDomain, Group, Growth, NoLegalPlace, Profile, ProfileSettings, SLOTS_PER_DISK,
+    SmallObjects, create_groups, create_substitutes, groups_wanted, pick_for_write,
 };
 use proto::limits::{BLOCK_BYTES, NAME_BYTES_MAX, SMALL_BYTES_MAX_DEFAULT};
-use proto::{ErrorCode, GroupId, ProfileId, ProfileName, wire};
+use proto::{ErrorCode, GroupId, Level, ProfileId, ProfileName, wire};
 use wire::outcome::Outcome as Answer;
 
 use crate::state::error::{Error, broken, invalid, refuse};
@@ -17,6 +17,8 @@ use crate::state::{Machine, Tx, tables as t};
 const SLOTS_PER_DISK_MAX: u32 = 1000;
 /// Substitute groups of one command.
 pub const SUBSTITUTES_MAX: u32 = 64;
+/// Groups that one command adds to a profile that grows.
+const GROWTH_STEP: u32 = 256;
 
 impl Machine {
     pub(super) fn create_profile<K: KvRead>(
@@ -45,7 +47,11 @@ impl Machine {
                 return Err(invalid(sentence));
             }
         };
-        match self.map.profile_named(main.name().as_str()) {
+        // Servers of the first level do not know the field. A profile that exists keeps its own number.
+        let kept = known
+            .map_or(Some(slots_per_disk).filter(|_| self.level() >= Level::GROWTH), Profile::slots_per_disk);
+        let (small, main) = (small.with_slots_per_disk(kept), main.with_slots_per_disk(kept));
+        match known {
             Some(known) if *known == main => {}
             Some(known) => {
                 let sentence = format!(
@@ -98,9 +104,7 @@ impl Machine {
         form: wire::FormSubstitutes,
     ) -> Result<Answer, Error> {
         let id = ProfileId(form.profile);
-        let profile = self.map.profiles().get(&id);
-        let profile =
-            profile.ok_or_else(|| refuse(ErrorCode::NoSuchProfile, format!("there is no profile {id}")))?;
+        let profile = self.profile(id)?;
         if form.groups == 0 || form.groups > SUBSTITUTES_MAX {
             return Err(invalid(format!(
                 "{} substitute groups; expected 1 to {SUBSTITUTES_MAX}",
@@ -119,6 +123,30 @@ impl Machine {
             self.add_groups(tx, made, next)?;
         }
         Ok(Answer::Done(true))
+    }
+
+    /// Forms some of the legal groups that the profile lacks. They go to the disks with the fewest slots, and no data moves.
+    pub(super) fn grow_profile<K: KvRead>(
+        &mut self,
+        tx: &mut Tx<'_, K>,
+        id: ProfileId,
+    ) -> Result<Answer, Error> {
+        let profile = self.profile(id)?;
+        let count =
+            u32::try_from(Growth::of(&self.map, profile).lacking()).unwrap_or(u32::MAX).min(GROWTH_STEP);
+        if count > 0 {
+            let first = self.totals.next_group.max(1);
+            let made =
+                create_groups(&self.map, profile, count, GroupId(first)).map_err(|none| no_place(&none))?;
+            let next = after(&made, first)?;
+            self.add_groups(tx, made, next)?;
+        }
+        Ok(Answer::Done(true))
+    }
+
+    fn profile(&self, id: ProfileId) -> Result<&Profile, Error> {
+        let profile = self.map.profiles().get(&id);
+        profile.ok_or_else(|| refuse(ErrorCode::NoSuchProfile, format!("there is no profile {id}")))
     }
 
     fn add_groups<K: KvRead>(

@@ -1,13 +1,12 @@
-//! Questions about single things: objects, names, the map.
+//! Questions about single things: objects, names, groups.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use env::{KvRead, Order, StorageError};
 use placement::{Group, Tolerance, to_placement, tolerance};
-use proto::limits::{HEADER_BYTES_MAX, WORK_PAGE_MAX};
-use proto::prost::Message;
-use proto::{BucketId, ErrorCode, ExtentId, GroupId, InvalidInput, NodeId, ObjectKey, TenantId, wire};
+use proto::limits::WORK_PAGE_MAX;
+use proto::{BucketId, ErrorCode, ExtentId, GroupId, NodeId, ObjectKey, TenantId, wire};
 
 use crate::state::contents::extents_from;
 use crate::state::error::{Error, corrupt, invalid, refuse};
@@ -17,8 +16,6 @@ use crate::state::{Machine, tables as t, to_placement_with_kept};
 
 /// Extents of one page: 48 bytes each.
 const EXTENTS_PAGE_MAX: usize = 16 * WORK_PAGE_MAX;
-/// Most bytes of all placements in one page of a node's map.
-const NODE_MAP_BYTES_MAX: usize = HEADER_BYTES_MAX / 4;
 
 /// The object under a key, and the places of its extents.
 ///
@@ -191,53 +188,6 @@ pub fn list_tenants(machine: &Machine) -> Result<wire::ListTenantsReply, Error> 
     machine.founded()?;
     let tenants = machine.tenants.values().map(|row| machine.describe_tenant(row)).collect();
     Ok(wire::ListTenantsReply { tenants })
-}
-
-/// The whole cluster map.
-pub fn get_map(machine: &Machine) -> wire::GetMapReply {
-    wire::GetMapReply { map: Some(machine.map().into()) }
-}
-
-/// A page of the groups that have a slot, or the source of a move, on the node's disks; sorted by id.
-///
-/// # Errors
-///
-/// `StaleNode` when there is no such node; `Corrupt`.
-pub fn get_node_map(machine: &Machine, get: &wire::GetNodeMap) -> Result<wire::GetNodeMapReply, Error> {
-    node_map_page(machine, get, NODE_MAP_BYTES_MAX)
-}
-
-/// At least one placement, and more as long as all have at most `bytes_max` together.
-pub(super) fn node_map_page(
-    machine: &Machine,
-    get: &wire::GetNodeMap,
-    bytes_max: usize,
-) -> Result<wire::GetNodeMapReply, Error> {
-    let node = NodeId(get.node);
-    known_node(machine, node)?;
-    let map = machine.map();
-    let groups = map.disks_of(node).flat_map(|disk| map.groups_on(disk.id));
-    let groups: BTreeMap<GroupId, &Group> =
-        groups.filter(|group| group.id.0 > get.after).map(|group| (group.id, group)).collect();
-    let placement = |group: &Group| -> Result<wire::Placement, InvalidInput> {
-        let mut placement = to_placement(map, group)?;
-        for (place, slot) in placement.places.iter_mut().zip(&group.slots) {
-            place.is_paused = machine.is_paused(slot);
-        }
-        Ok(placement)
-    };
-    let mut reply = wire::GetNodeMapReply { map_version: map.version(), ..Default::default() };
-    let mut bytes = 0;
-    for group in groups.into_values() {
-        let placement = placement(group).map_err(wrong_map)?;
-        bytes += placement.encoded_len();
-        if bytes > bytes_max && !reply.placements.is_empty() {
-            reply.more = true;
-            break;
-        }
-        reply.placements.push(placement);
-    }
-    Ok(reply)
 }
 
 pub(super) fn known_node(machine: &Machine, node: NodeId) -> Result<(), Error> {

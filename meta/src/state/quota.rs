@@ -13,6 +13,7 @@ use proto::{BucketId, ByteSize, ErrorCode, TenantId, wire};
 use crate::state::error::{Error, refuse};
 use crate::state::objects::row_of;
 use crate::state::parse::command_id;
+use crate::state::part::SharedMap;
 use crate::state::tx::row;
 use crate::state::versions::{is_kept, older_version};
 use crate::state::{Invariant, Machine, Tx, tables as t};
@@ -65,7 +66,7 @@ pub(super) fn set(kept: &mut Option<wire::Quota>, changes: wire::Quota) {
 }
 
 /// The sums by tenant. A tenant without usage is left out.
-pub(super) fn sums(buckets: &BTreeMap<BucketId, wire::BucketRow>) -> BTreeMap<TenantId, Usage> {
+pub(super) fn sums(buckets: &SharedMap<BucketId, wire::BucketRow>) -> BTreeMap<TenantId, Usage> {
     let mut sums: BTreeMap<TenantId, Usage> = BTreeMap::new();
     for bucket in buckets.values() {
         let sum = sums.entry(TenantId(bucket.tenant)).or_default();

@@ -1,10 +1,11 @@
 //! The status of the cluster for operators. Every number is read from the records that the work itself commits to.
 
 use std::collections::BTreeSet;
+use std::ops::Bound::{Excluded, Unbounded};
 
 use env::{KvRead, Order, StorageError};
-use placement::{ClusterMap, Group, Health, Profile, SlotState, Tolerance, slot_bit, tolerance};
-use proto::{BucketId, ExtentId, GroupId, wire};
+use placement::{ClusterMap, Group, Health, Profile, Tolerance, slot_bit, tolerance};
+use proto::{BucketId, DiskId, ExtentId, GroupId, wire};
 
 use crate::state::error::Error;
 use crate::state::tx::row;
@@ -16,8 +17,7 @@ const INCOMPLETE_MAX: usize = 4096;
 
 /// The part of a status that comes from the state alone.
 ///
-/// The caller adds the time, leader, term, applied index, members, the times of the last heartbeats, and the latest report of
-/// each disk (`report` has only the disk's id and the bytes of its slots).
+/// The caller adds the time, leader, term, applied index, members, the times of the last heartbeats, and the [`disks`].
 ///
 /// Visits all groups: call it for an operator, not in a loop.
 ///
@@ -28,23 +28,13 @@ pub fn get_status(machine: &Machine, kv: &impl KvRead) -> Result<wire::GetStatus
     let (map, totals) = (machine.map(), machine.totals());
     let nodes =
         map.nodes().values().map(|node| wire::NodeStatus { node: Some(node.into()), ..Default::default() });
-    let disks = map.disks().values().map(|disk| wire::DiskStatus {
-        disk: Some(disk.into()),
-        report: Some(wire::DiskReport {
-            disk: disk.id.0,
-            used_bytes: machine.slots_and_bytes(&[disk.id]).1,
-            ..Default::default()
-        }),
-        slots: u32::try_from(map.slots_on(disk.id)).unwrap_or(u32::MAX),
-    });
     let down: Vec<_> =
         map.disks().keys().copied().filter(|disk| map.disk_health(*disk) == Health::Down).collect();
-    let left = Redundancy::of(machine, kv)?;
+    let left = Redundancy::of(machine, kv, &down)?;
     Ok(wire::GetStatusReply {
         cluster_id: totals.cluster_id.clone(),
         map_version: map.version(),
         nodes: nodes.collect(),
-        disks: disks.collect(),
         tenants: count(machine.tenants.len()),
         buckets: count(machine.buckets.len()),
         objects: totals.objects,
@@ -64,6 +54,20 @@ pub fn get_status(machine: &Machine, kv: &impl KvRead) -> Result<wire::GetStatus
         bytes_away: machine.slots_and_bytes(&down).1,
         upkeep: Some(machine.upkeep().clone()),
         ..Default::default()
+    })
+}
+
+/// The disks behind the one with the id `after`. Their reports have only the disk's id and the bytes of its slots.
+pub fn disks(machine: &Machine, after: u32) -> impl Iterator<Item = wire::DiskStatus> {
+    let map = machine.map();
+    map.disks().range((Excluded(DiskId(after)), Unbounded)).map(|(_, disk)| wire::DiskStatus {
+        disk: Some(disk.into()),
+        report: Some(wire::DiskReport {
+            disk: disk.id.0,
+            used_bytes: machine.slots_and_bytes(&[disk.id]).1,
+            ..Default::default()
+        }),
+        slots: u32::try_from(map.slots_on(disk.id)).unwrap_or(u32::MAX),
     })
 }
 
@@ -98,25 +102,31 @@ struct Redundancy {
 }
 
 impl Redundancy {
-    fn of(machine: &Machine, kv: &impl KvRead) -> Result<Self, StorageError> {
-        let mut all = Self::default();
-        for group in machine.map().groups().values() {
-            let Some(profile) = machine.map().profiles().get(&group.profile) else { continue };
-            let left = left_of(machine, kv, machine.map(), profile, group)?;
-            all.add(left, machine.group_bytes(group.id));
+    fn of(machine: &Machine, kv: &impl KvRead, down: &[DiskId]) -> Result<Self, StorageError> {
+        let (map, mut all) = (machine.map(), Self::default());
+        let on_down_disks = down.iter().flat_map(|disk| map.groups_on(*disk)).map(|group| group.id);
+        let harmed: BTreeSet<GroupId> = on_down_disks.chain(machine.work().unwhole_groups()).collect();
+        for group in map.groups().values() {
+            let Some(profile) = map.profiles().get(&group.profile) else { continue };
+            let (disks, readable) = if harmed.contains(&group.id) {
+                let left = left_of(machine, kv, map, profile, group)?;
+                (usize::try_from(left.disks).unwrap_or_default(), left.readable)
+            } else {
+                (profile.losses_max(), true)
+            };
+            all.add(disks, readable, machine.group_bytes(group.id));
         }
         Ok(all)
     }
 
-    fn add(&mut self, left: Tolerance, bytes: u64) {
-        let disks = usize::try_from(left.disks).unwrap_or_default();
+    fn add(&mut self, disks: usize, readable: bool, bytes: u64) {
         for counts in [&mut self.groups, &mut self.bytes] {
             counts.resize(counts.len().max(disks.saturating_add(1)), 0);
         }
         if let Some(groups) = self.groups.get_mut(disks) {
             *groups += 1;
         }
-        if !left.readable {
+        if !readable {
             self.groups_unreadable += 1;
             self.bytes_unreadable = self.bytes_unreadable.saturating_add(bytes);
         } else if let Some(sum) = self.bytes.get_mut(disks) {
@@ -156,9 +166,7 @@ pub(super) fn missing_of(
 }
 
 fn bytes_rebuilding(machine: &Machine) -> u64 {
-    let slots = |group: &&Group| group.slots.iter().filter(|slot| slot.state != SlotState::Whole).count();
-    let groups = machine.map().groups().values();
-    let bytes = groups.map(|group| machine.slot_bytes(group.id).saturating_mul(count(slots(&group))));
+    let bytes = machine.work().all_rebuilds().map(|(_, group)| machine.slot_bytes(group));
     bytes.fold(0, u64::saturating_add)
 }
 

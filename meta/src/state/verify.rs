@@ -428,7 +428,11 @@ impl Check<'_> {
             }
             Ok(())
         })?;
-        self.expect(|| "bytes of extents by group".into(), &bytes, &self.machine.group_bytes);
+        self.expect(
+            || "bytes of extents by group".into(),
+            &bytes.into_iter().collect(),
+            &self.machine.group_bytes,
+        );
         self.expect_held(
             Invariant::ExtentOwner,
             || "extents of objects without a row".into(),

@@ -1,25 +1,27 @@
 //! The work of each disk, kept in memory so that no heartbeat walks a table.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use placement::{Group, SlotState};
 use proto::{DiskId, GroupId, TaskId, wire};
 
-type Counts = BTreeMap<(DiskId, GroupId), u64>;
+use crate::state::part::{Part, SharedMap};
+
+type Counts = SharedMap<(DiskId, GroupId), u64>;
 
 /// Counts by disk and group. A group has each disk in at most one slot, so a pair also identifies a slot.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct WorkIndex {
     /// Entries of garbage rows.
     drops: Counts,
     /// Extents that miss the slot on this disk.
     fills: Counts,
     /// Slots that are rebuilding.
-    rebuilds: BTreeSet<(DiskId, GroupId)>,
-    below_policy: BTreeSet<GroupId>,
+    rebuilds: Part<BTreeSet<(DiskId, GroupId)>>,
+    below_policy: Part<BTreeSet<GroupId>>,
     /// Slots that are rebuilding on a disk because a task moved them there.
-    moving: BTreeMap<(TaskId, DiskId), u64>,
+    moving: SharedMap<(TaskId, DiskId), u64>,
 }
 
 impl WorkIndex {
@@ -101,6 +103,11 @@ impl WorkIndex {
         self.rebuilds.iter().copied()
     }
 
+    /// The groups with a slot that is rebuilding or misses extents. A group may be named several times.
+    pub(crate) fn unwhole_groups(&self) -> impl Iterator<Item = GroupId> {
+        self.rebuilds.iter().chain(self.fills.keys()).map(|(_, group)| *group)
+    }
+
     /// Whether any extent of the group misses the slot on the disk.
     pub(crate) fn misses(&self, disk: DiskId, group: GroupId) -> bool {
         self.fills.contains_key(&(disk, group))
@@ -132,10 +139,10 @@ fn pairs(disk: DiskId) -> RangeInclusive<(DiskId, GroupId)> {
     (disk, GroupId(0))..=(disk, GroupId(u32::MAX))
 }
 
-fn count<K: Ord>(counts: &mut BTreeMap<K, u64>, pair: K, up: bool) {
+fn count<K: Ord + Clone>(counts: &mut SharedMap<K, u64>, pair: K, up: bool) {
     let before = counts.get(&pair).copied().unwrap_or_default();
     match if up { before.saturating_add(1) } else { before.saturating_sub(1) } {
         0 => drop(counts.remove(&pair)),
-        after => drop(counts.insert(pair, after)),
+        after => counts.insert(pair, after),
     }
 }

@@ -1,6 +1,8 @@
 //! The groups of the node, and the decisions that follow from them: which writes to accept, and which disks to ask for shards.
 
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included};
+use std::sync::Arc;
 
 use codec::{Geometry, SlotMask};
 use proto::hint::matrix;
@@ -193,20 +195,52 @@ fn health_rank(health: wire::Health) -> u8 {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NodeMap {
     pub(crate) version: u64,
-    pub(crate) groups: BTreeMap<GroupId, Placement>,
+    /// The process of the metadata server that has sent the map.
+    pub(crate) source: u64,
+    pub(crate) groups: BTreeMap<GroupId, Arc<Placement>>,
+    /// The groups with a slot on each disk of the node, in order.
+    by_disk: BTreeMap<DiskId, Vec<GroupId>>,
 }
 
 impl NodeMap {
-    pub(crate) fn parse(wire: wire::GetNodeMapReply) -> Result<Self, InvalidInput> {
-        let placements = wire.placements.into_iter().map(Placement::parse);
-        let groups = placements.map(|p| p.map(|p| (p.group, p))).collect::<Result<_, _>>()?;
-        Ok(Self { version: wire.map_version, groups })
+    /// Takes over the page behind the group `after`. Returns the last group of the page, unless the page is the last one.
+    pub(crate) fn add_page(
+        &mut self,
+        after: GroupId,
+        page: wire::GetNodeMapReply,
+    ) -> Result<Option<GroupId>, InvalidInput> {
+        let placements: Vec<Placement> =
+            page.placements.into_iter().map(Placement::parse).collect::<Result<_, _>>()?;
+        let last =
+            placements.last().map(|placement| placement.group).filter(|last| page.more && *last > after);
+        if after == GroupId(0) {
+            // Newer groups on later pages are fetched again with the next version.
+            (self.version, self.source) = (page.map_version, page.source);
+        }
+        let gone: Vec<GroupId> = if page.is_difference {
+            page.gone.into_iter().map(GroupId).collect()
+        } else {
+            let covered = (Excluded(after), Included(last.unwrap_or(GroupId(u32::MAX))));
+            self.groups.range(covered).map(|(group, _)| *group).collect()
+        };
+        gone.iter().for_each(|group| drop(self.groups.remove(group)));
+        self.groups.extend(placements.into_iter().map(|placement| (placement.group, Arc::new(placement))));
+        Ok(last)
+    }
+
+    /// Sorts the groups by the disks of `node`, after the last page.
+    pub(crate) fn index(&mut self, node: NodeId) {
+        self.by_disk.clear();
+        for placement in self.groups.values() {
+            for place in placement.places.iter().filter(|place| place.at.node == node) {
+                self.by_disk.entry(place.at.disk).or_default().push(placement.group);
+            }
+        }
     }
 
     /// Groups with a slot on the disk, in order.
     pub(crate) fn groups_on(&self, disk: DiskId) -> Vec<GroupId> {
-        let has = |placement: &&Placement| placement.places.iter().any(|place| place.at.disk == disk);
-        self.groups.values().filter(has).map(|placement| placement.group).collect()
+        self.by_disk.get(&disk).cloned().unwrap_or_default()
     }
 
     /// May a shard be written to `disk` under `epoch`?
@@ -275,8 +309,33 @@ pub(crate) mod tests {
     }
 
     fn map(epoch: u64) -> NodeMap {
-        let reply = wire::GetNodeMapReply { map_version: 1, placements: vec![placement(epoch)], more: false };
-        NodeMap::parse(reply).unwrap()
+        let mut map = NodeMap::default();
+        map.add_page(GroupId(0), page(&[7], epoch)).unwrap();
+        map
+    }
+
+    fn page(groups: &[u32], epoch: u64) -> wire::GetNodeMapReply {
+        let placements =
+            groups.iter().map(|group| wire::Placement { group: *group, ..placement(epoch) }).collect();
+        wire::GetNodeMapReply { map_version: epoch, placements, ..Default::default() }
+    }
+
+    /// A difference changes only the groups that it names. A whole page replaces all groups of its range.
+    #[test]
+    fn pages_and_differences() {
+        let epochs =
+            |map: &NodeMap| Vec::from_iter(map.groups.values().map(|known| (known.group.0, known.epoch.0)));
+        let mut map = NodeMap::default();
+        assert_eq!(map.add_page(GroupId(0), page(&[1, 2, 3, 4, 5], 1)).unwrap(), None);
+        let difference = wire::GetNodeMapReply { is_difference: true, gone: vec![2], ..page(&[3, 6], 2) };
+        map.add_page(GroupId(0), difference).unwrap();
+        assert_eq!(epochs(&map), [(1, 1), (3, 2), (4, 1), (5, 1), (6, 2)]);
+        let first = wire::GetNodeMapReply { more: true, ..page(&[4], 3) };
+        assert_eq!(map.add_page(GroupId(0), first).unwrap(), Some(GroupId(4)));
+        map.add_page(GroupId(4), page(&[5], 4)).unwrap();
+        map.index(NodeId(2));
+        assert_eq!((map.version, epochs(&map)), (3, vec![(4, 3), (5, 4)]));
+        assert_eq!([11, 12].map(|disk| map.groups_on(DiskId(disk)).len()), [0, 2]);
     }
 
     /// The fence accepts equal epochs and refuses older ones. For newer epochs and unknown groups, the node asks the

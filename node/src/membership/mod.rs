@@ -94,7 +94,7 @@ impl<E: Env> Membership<E> {
 
     /// The placement of the group in the newest node map.
     pub(crate) fn placement(&self, group: GroupId) -> Option<Placement> {
-        self.map().groups.get(&group).cloned()
+        self.map().groups.get(&group).map(|placement| Placement::clone(placement))
     }
 
     /// Fetches the node map. Returns when the node has a map that is no older than this call.
@@ -113,16 +113,14 @@ impl<E: Env> Membership<E> {
             self.env.clock().sleep_until(before.after(REFRESH_PAUSE)).await;
         }
         *self.refreshed.lock() = Some(self.env.clock().now());
-        let (mut map, mut more) = (NodeMap::default(), true);
-        while more {
-            let after = map.groups.last_key_value().map_or(0, |(group, _)| group.0);
-            let reply = self.ask(wire::GetNodeMap { node: self.node.0, after }).await?;
-            more = reply.more && !reply.placements.is_empty();
-            let page = NodeMap::parse(reply)?;
-            // The map has the version of its first page. Newer groups on the other pages are fetched again with the next version.
-            map.version = if map.version == 0 { page.version } else { map.version };
-            map.groups.extend(page.groups);
+        let mut map = NodeMap::clone(&self.map());
+        let (known_version, known_source) = (map.version, map.source);
+        let mut next = Some(GroupId(0));
+        while let Some(after) = next {
+            let get = wire::GetNodeMap { node: self.node.0, after: after.0, known_version, known_source };
+            next = map.add_page(after, self.ask(get).await?)?;
         }
+        map.index(self.node);
         let mut known = self.map.lock();
         if map.version >= known.version {
             *known = Arc::new(map);

@@ -3,9 +3,10 @@
 //! A group is compared page by page, in the order of extents, which is the order of their age. Two tasks do this:
 //!
 //! - The *search for orphans* runs each [`orphan_period`](crate::Options::orphan_period). It compares the index in
-//!   memory with the committed extents, and drops orphaned shards. From the second search on, it begins with the
-//!   extents whose grants were not over the last time, and asks nothing about groups without shards of that age. So its
-//!   cost depends on the shards written since, and an idle disk costs nothing.
+//!   memory with the committed extents, and drops orphaned shards. In each group it begins with the
+//!   extents whose grants were not over the last time, also after a restart. Only the first search after a start asks
+//!   about groups without shards of that age. So the cost depends on the shards written since, and an idle disk costs
+//!   nothing. A disk whose index was rebuilt, or whose log is damaged, is searched from the beginning.
 //! - The [`scrub`](crate::scrub) compares all extents, which also finds absent shards, and reads the shards that are there.
 //!
 //! Lost shards are reported with the next heartbeat, and the metadata service has them repaired. Shards whose slot is
@@ -19,11 +20,13 @@
 
 mod compare;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use env::{Clock, DaemonEnv, Elapsed, Rng};
-use futures_util::future::{join, join_all};
+use futures_util::FutureExt;
+use futures_util::future::{FusedFuture, join, join_all};
 use proto::limits::GRANT_MS;
 use proto::{
     DiskId, ErrorCode, ExtentId, Failure, GroupId, ShardName, SlotIndex, StripeIndex, Timestamp, wire,
@@ -49,6 +52,8 @@ const PAGE_PAUSE: Duration = Duration::from_millis(50);
 /// How long a page waits for the lock of its group. A repair may hold the lock for long at a low rate, so other groups
 /// are compared meanwhile.
 const GROUP_WITHIN: Duration = Duration::from_secs(2);
+/// How long the first searches wait for the store with their positions.
+const POSITIONS_WITHIN: Duration = Duration::from_secs(10);
 /// Attempts at a page before its group is left out.
 const ATTEMPTS_MAX: u32 = 6;
 
@@ -58,20 +63,29 @@ pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
     let (known, turn) = (&*node, &turn);
     let searches = (0..known.options.disks.len())
         .map(|place| known.disks.hold(place, move || search_for_orphans(known, turn, place)));
-    join(join_all(searches), scrub::run::run(&node, turn)).await;
+    let mut remembering = pin!(scrub::run::remember(known).fuse());
+    // Without their positions the searches only take longer.
+    let _ = known.env.clock().timeout(POSITIONS_WITHIN, &mut remembering).await;
+    let scrub = async {
+        if !remembering.is_terminated() {
+            remembering.await;
+        }
+        scrub::run::run(&node, turn).await;
+    };
+    join(join_all(searches), scrub).await;
 }
 
 async fn search_for_orphans<E: DaemonEnv>(node: &Node<E>, turn: &Mutex<()>, place: usize) {
     let clock = node.env.clock();
-    let mut floor = Timestamp::ZERO;
+    let mut is_first = true;
     loop {
         let next = clock.now().after(node.options.orphan_period);
         let Some((disk, store)) = serving(node, place) else {
             clock.sleep(node.options.disk_retry.min(node.options.orphan_period)).await;
             continue;
         };
-        let mut pass = Pass { node, turn, disk, store, floor, reads: false, removed: Removed::default() };
-        floor = pass.run().await.unwrap_or(floor);
+        let mut pass = Pass { node, turn, disk, store, reads: false, removed: Removed::default() };
+        is_first &= !pass.run(is_first).await;
         clock.sleep_until(next.max(clock.now().after(PAGE_PAUSE))).await;
     }
 }
@@ -88,8 +102,6 @@ pub(crate) struct Pass<'a, E: DaemonEnv> {
     turn: &'a Mutex<()>,
     disk: DiskId,
     store: StoreOf<E>,
-    /// Extents that were granted before this time are left out.
-    floor: Timestamp,
     /// Whether the pass also reads shards, and does not only search for orphans.
     reads: bool,
     removed: Removed,
@@ -107,29 +119,38 @@ pub(crate) struct Page {
 impl<'a, E: DaemonEnv> Pass<'a, E> {
     /// A pass that reads groups of a disk.
     pub(crate) fn reading(node: &'a Node<E>, turn: &'a Mutex<()>, disk: DiskId, store: StoreOf<E>) -> Self {
-        Self { node, turn, disk, store, floor: Timestamp::ZERO, reads: true, removed: Removed::default() }
+        Self { node, turn, disk, store, reads: true, removed: Removed::default() }
     }
 
-    /// Searches all groups. Returns the time before which every grant was judged, so that the next search can begin
-    /// there. Returns `None` when a group has to be searched again, or when nothing was asked.
-    async fn run(&mut self) -> Option<Timestamp> {
-        let (mut as_of, mut left_out, mut complete) = (None, 0_u64, true);
+    /// Searches all groups. Returns false when a group has to be searched again.
+    async fn run(&mut self, is_first: bool) -> bool {
+        let (mut left_out, mut complete) = (0_u64, true);
         let groups = match self.groups() {
             Ok(groups) => groups,
             Err(error) => {
                 warn!(disk = %self.disk, %error, "disk cannot be audited");
-                return None;
+                return false;
             }
         };
+        let (memory, uuid) = (&self.node.scrub.memory, self.store.superblock().uuid);
+        if self.store.take_may_have_changed() {
+            groups.iter().for_each(|group| memory.set_searched(uuid, *group, Timestamp::ZERO));
+        }
         for group in groups {
-            let unfinished = &self.node.repair.vacating.unfinished;
-            let is_unfinished = unfinished.lock().remove(&(self.disk, group));
-            match self.group(group, if is_unfinished { Timestamp::ZERO } else { self.floor }).await {
+            if self.node.repair.vacating.unfinished.lock().remove(&(self.disk, group)) {
+                memory.set_searched(uuid, group, Timestamp::ZERO);
+            }
+            match self.group(group, memory.searched(uuid, group), is_first).await {
                 Ok(None) => {}
-                Ok(Some(time)) => as_of = Some(as_of.map_or(time, |earliest: Timestamp| earliest.min(time))),
+                Ok(Some(as_of)) => {
+                    memory.set_searched(
+                        uuid,
+                        group,
+                        Timestamp::from_millis(as_of.as_millis().saturating_sub(GRANT_MS)),
+                    );
+                }
                 Err(error) => {
                     debug!(disk = %self.disk, %group, %error, "group not audited");
-                    unfinished.lock().extend(is_unfinished.then_some((self.disk, group)));
                     left_out += 1;
                     // A group that the metadata service does not know can never be judged, and must not hold up the others.
                     complete &= error.code == ErrorCode::InvalidRequest;
@@ -140,9 +161,7 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
         if left_out > 0 {
             warn!(disk = %self.disk, groups = left_out, "groups could not be audited, they come with the next pass");
         }
-        as_of
-            .filter(|_| complete)
-            .map(|time| Timestamp::from_millis(time.as_millis().saturating_sub(GRANT_MS)))
+        complete
     }
 
     /// Logs how many shards were dropped.
@@ -162,10 +181,16 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
     }
 
     /// Compares one group, page by page. Returns the earliest time of an answer, or `None` when no answer was needed.
-    async fn group(&mut self, group: GroupId, floor: Timestamp) -> Result<Option<Timestamp>, Failure> {
+    /// With `asks`, the group is compared even if the disk has no shard from `floor` on, since a crash may have taken them.
+    async fn group(
+        &mut self,
+        group: GroupId,
+        floor: Timestamp,
+        asks: bool,
+    ) -> Result<Option<Timestamp>, Failure> {
         let mut after = ExtentId::new(floor, 0).0.checked_sub(1).map(ExtentId);
         let mut as_of = None;
-        while !self.store.held(group, after, LAST, 1)?.0.is_empty() {
+        while asks && as_of.is_none() || !self.store.held(group, after, LAST, 1)?.0.is_empty() {
             let page = self.page(group, after).await?;
             // Replicated time never falls, so the first answer is the earliest.
             as_of = as_of.or(Some(page.as_of));

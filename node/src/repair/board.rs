@@ -1,6 +1,7 @@
 //! The board decides which of the offered work to do now.
 //!
-//! - Each kind of work has its own bound, and no job runs twice at once.
+//! - Each kind of work has its own bound, and no job runs twice at once. Each disk may have a few jobs beyond the bound of the
+//!   node, so a node with many disks keeps all of them busy.
 //! - A job that fails waits for a growing back-off, while the other jobs go on.
 //! - Repairs of the stripes with the least tolerance go first, then the work that was offered first. Stripes that
 //!   tolerate no further failure have extra room, so their repair does not wait for other work.
@@ -23,6 +24,9 @@ const DROPS_MAX: usize = 32;
 const FILLS_MAX: usize = 32;
 const REBUILDS_MAX: usize = 16;
 const COPIES_MAX: usize = 16;
+/// The drops, and the jobs of each other kind, for which a disk always has room. The drops of a group share a flush.
+const DROPS_OF_DISK: usize = 128;
+const JOBS_OF_DISK: usize = 2;
 /// Extra room of each kind, for stripes that tolerate no further failure.
 const URGENT_MAX: usize = 4;
 const BACK_OFF_MIN: Duration = Duration::from_secs(1);
@@ -40,6 +44,13 @@ pub(crate) enum Job {
     Fill { disk: DiskId, group: GroupId, slot: SlotIndex, extent: ExtentId },
     /// Repair all shards that a slot misses since its disk took it over, in the epoch `since`.
     Rebuild { disk: DiskId, group: GroupId, slot: SlotIndex, since: Epoch },
+}
+
+impl Job {
+    fn disk(&self) -> DiskId {
+        let (Self::Drop { disk, .. } | Self::Fill { disk, .. } | Self::Rebuild { disk, .. }) = *self;
+        disk
+    }
 }
 
 /// A job with the placement of its group.
@@ -175,7 +186,7 @@ impl Board {
                 continue;
             }
             let waits = self.retries.get(&offer.job).is_some_and(|(retry, _)| retry.waits(now));
-            if !waits && self.has_room(kind, offer.spare) {
+            if !waits && self.has_room(kind, &offer) {
                 self.active.insert(offer.job, kind);
                 chosen.push(offer);
             }
@@ -223,9 +234,11 @@ impl Board {
             || self.retries.range(of_slot).next().is_some()
     }
 
-    fn has_room(&self, kind: Kind, spare: usize) -> bool {
-        let max = if spare == 0 { kind.max() + URGENT_MAX } else { kind.max() };
-        self.active.values().filter(|active| **active == kind).count() < max
+    fn has_room(&self, kind: Kind, offer: &Offer) -> bool {
+        let max = if offer.spare == 0 { kind.max() + URGENT_MAX } else { kind.max() };
+        let active = || self.active.iter().filter(|(_, active)| **active == kind).map(|(job, _)| job.disk());
+        let of_disk = if kind == Kind::Drop { DROPS_OF_DISK } else { JOBS_OF_DISK };
+        active().count() < max || active().filter(|disk| *disk == offer.job.disk()).count() < of_disk
     }
 }
 

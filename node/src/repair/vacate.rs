@@ -73,6 +73,8 @@ impl<E: DaemonEnv> LeftSlot<'_, E> {
         }
         debug!(%disk, %group, %slot, extents = staying.len(), "shards stay, since the slot's new disk lacks them");
         node.repair.vacating.unfinished.lock().insert((disk, group));
+        // A restart must not keep the search from these shards either.
+        node.scrub.memory.set_searched(store.superblock().uuid, group, proto::Timestamp::ZERO);
         let mut after = None;
         while let Some(mut page) = self.next_page(&mut after)? {
             page.retain(|held| !staying.contains(&held.extent));

@@ -3,12 +3,13 @@
 //! All work is idempotent, and the metadata service derives it from its tables each time. When a report is lost, the
 //! same work is offered again.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use env::{BackOff, Clock, DaemonEnv};
-use futures_util::future::{BoxFuture, Shared};
+use futures_util::future::{BoxFuture, Shared, join_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use proto::limits::WORK_PAGE_MAX;
@@ -33,7 +34,8 @@ const FAILURES_TO_WARN: u32 = 3;
 /// reaches the time between heartbeats, which tell of work, too.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
-type Outcomes = FuturesUnordered<BoxFuture<'static, (Job, Result<Done, Failure>)>>;
+type Ended = Vec<(Job, Result<Done, Failure>)>;
+type Outcomes = FuturesUnordered<BoxFuture<'static, Ended>>;
 
 /// The answer of the metadata servers, which the drops that begin together share.
 type Confirmation = Shared<BoxFuture<'static, Arc<Confirmed>>>;
@@ -66,10 +68,7 @@ pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
                     // More work may follow this page.
                     due = !offers.is_empty();
                     let chosen = board.choose(offers, node.env.clock().now());
-                    let confirmation = confirm(node.clone(), &chosen);
-                    for Offer { job, placement, .. } in chosen {
-                        running.push(perform(node.clone(), job, placement, confirmation.clone()).boxed());
-                    }
+                    begin(&node, chosen, &mut running);
                     node.repair.resume.retain(|job| board.knows(job) || is_open(&node.membership, job));
                     node.repair.quarantine.retain(|disk, shard| board.makes(disk, shard));
                 }
@@ -81,7 +80,7 @@ pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
             let ask_again = back_off.pause(requests);
             tokio::select! {
                 biased;
-                Some(end) = running.next(), if !running.is_empty() => ended.push(end),
+                Some(end) = running.next(), if !running.is_empty() => ended.extend(end),
                 () = node.repair.work.notified() => due = true,
                 () = node.env.clock().sleep(ask_again), if ask_again < node.options.heartbeat => {
                     (due, requests) = (true, requests + 1);
@@ -89,7 +88,7 @@ pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
             }
         }
         while let Some(Some(end)) = running.next().now_or_never() {
-            ended.push(end);
+            ended.extend(end);
         }
         if !ended.is_empty() {
             requests = 0;
@@ -104,27 +103,32 @@ pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
     }
 }
 
-fn confirm<E: DaemonEnv>(node: Arc<Node<E>>, offers: &[Offer]) -> Confirmation {
-    let extent = |offer: &Offer| match offer.job {
-        Job::Drop { group, extent, .. } => Some((group, extent?)),
-        Job::Fill { .. } | Job::Rebuild { .. } => None,
-    };
-    let extents = offers.iter().filter_map(extent).collect();
-    async move { Arc::new(node.membership.confirm(extents).await) }.boxed().shared()
+/// Begins the chosen jobs. The drops of one group's extents run together, so that they share the group's lock and a flush.
+fn begin<E: DaemonEnv>(node: &Arc<Node<E>>, chosen: Vec<Offer>, running: &mut Outcomes) {
+    let (mut drops, mut extents) = (BTreeMap::<GroupId, Vec<Job>>::new(), Vec::new());
+    for Offer { job, placement, .. } in chosen {
+        if let Job::Drop { group, extent: Some(extent), .. } = job {
+            drops.entry(group).or_default().push(job);
+            extents.push((group, extent));
+        } else {
+            running.push(perform(node.clone(), job, placement).map(|end| vec![end]).boxed());
+        }
+    }
+    let asking = node.clone();
+    let confirmation = async move { Arc::new(asking.membership.confirm(extents).await) }.boxed().shared();
+    for (group, jobs) in drops {
+        running.push(drop_extents(node.clone(), group, jobs, confirmation.clone()).boxed());
+    }
 }
 
 /// Waits for `other` while the jobs go on.
-async fn while_working<T>(
-    running: &mut Outcomes,
-    ended: &mut Vec<(Job, Result<Done, Failure>)>,
-    other: impl Future<Output = T>,
-) -> T {
+async fn while_working<T>(running: &mut Outcomes, ended: &mut Ended, other: impl Future<Output = T>) -> T {
     let mut other = std::pin::pin!(other);
     loop {
         tokio::select! {
             biased;
             output = &mut other => return output,
-            Some(end) = running.next(), if !running.is_empty() => ended.push(end),
+            Some(end) = running.next(), if !running.is_empty() => ended.extend(end),
         }
     }
 }
@@ -144,11 +148,7 @@ async fn take<E: DaemonEnv>(node: &Node<E>, waiting: Vec<wire::WaitingWork>) -> 
 }
 
 /// Takes ended jobs off the board. Returns the report of their results, if there is anything to report.
-fn settle<E: DaemonEnv>(
-    node: &Node<E>,
-    board: &mut Board,
-    ended: Vec<(Job, Result<Done, Failure>)>,
-) -> Option<wire::ReportWork> {
+fn settle<E: DaemonEnv>(node: &Node<E>, board: &mut Board, ended: Ended) -> Option<wire::ReportWork> {
     let mut report = wire::ReportWork { node: node.options.id.0, ..Default::default() };
     let now = node.env.clock().now();
     for (job, result) in ended {
@@ -200,12 +200,8 @@ async fn perform<E: DaemonEnv>(
     node: Arc<Node<E>>,
     job: Job,
     placement: Option<Placement>,
-    confirmation: Confirmation,
 ) -> (Job, Result<Done, Failure>) {
     let result = match (job, placement) {
-        (Job::Drop { disk, group, slot, extent: Some(extent), .. }, _) => {
-            drop_extent(&node, disk, (group, slot), extent, &*confirmation.await).await
-        }
         (Job::Drop { disk, group, slot, extent: None, .. }, _) => drop_slot(&node, disk, (group, slot)).await,
         (Job::Fill { disk, slot, extent, .. }, Some(placement)) => {
             fill(&node, disk, placement, slot, extent).await
@@ -218,9 +214,7 @@ async fn perform<E: DaemonEnv>(
             }
             result
         }
-        (Job::Fill { .. } | Job::Rebuild { .. }, None) => {
-            Err(Failure::new(ErrorCode::InvalidRequest, "work without a placement"))
-        }
+        _ => Err(Failure::new(ErrorCode::InvalidRequest, "work without a placement")),
     };
     (job, result)
 }
@@ -230,20 +224,27 @@ fn store_of<E: DaemonEnv>(disks: &DiskSet<E>, disk: DiskId) -> Result<StoreOf<E>
     disks.store(disk).ok_or_else(refusal)
 }
 
-async fn drop_extent<E: DaemonEnv>(
-    node: &Node<E>,
-    disk: DiskId,
-    (group, slot): (GroupId, SlotIndex),
-    extent: ExtentId,
-    confirmed: &Confirmed,
-) -> Result<Done, Failure> {
-    if !confirmed.frees(group, extent) {
-        return Err(unconfirmed());
-    }
-    let store = store_of(&node.disks, disk)?;
+async fn drop_extents<E: DaemonEnv>(
+    node: Arc<Node<E>>,
+    group: GroupId,
+    jobs: Vec<Job>,
+    confirmation: Confirmation,
+) -> Ended {
+    let confirmed = confirmation.await;
     let _alone = node.groups.lock(group).await;
-    store.delete_extent(group, extent, slot).await?;
-    Ok(Done::Dropped)
+    join_all(jobs.into_iter().map(|job| drop_extent(&node, job, &confirmed).map(move |result| (job, result))))
+        .await
+}
+
+/// The caller holds the lock of the group.
+async fn drop_extent<E: DaemonEnv>(node: &Node<E>, job: Job, confirmed: &Confirmed) -> Result<Done, Failure> {
+    match job {
+        Job::Drop { disk, group, slot, extent: Some(extent), .. } if confirmed.frees(group, extent) => {
+            store_of(&node.disks, disk)?.delete_extent(group, extent, slot).await?;
+            Ok(Done::Dropped)
+        }
+        _ => Err(unconfirmed()),
+    }
 }
 
 /// Drops the shards of a slot that moved away. The work may be old, so the node first fetches the newest map: the slot

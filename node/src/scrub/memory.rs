@@ -1,4 +1,4 @@
-//! When each group was last read on each disk, and the progress of the readings that are under way.
+//! When each group was last read on each disk, how far it was searched for orphans, and the progress of the readings that are under way.
 //!
 //! A store of the node keeps this, so that the scrub continues after a restart. Nothing depends on the store: a group
 //! that it does not know is read again. So the store is never flushed. When the store fails, it is closed, and the
@@ -111,10 +111,26 @@ impl<K: Kv> ScrubMemory<K> {
 
     /// Records the progress of a group on this level.
     pub(crate) fn set(&self, disk: DiskUuid, group: GroupId, level: Level, progress: wire::ScrubProgress) {
+        self.change(disk, group, |row| *part(row, level) = Some(progress));
+    }
+
+    /// The extents of the group that were granted before this time have been searched for orphans.
+    pub(crate) fn searched(&self, disk: DiskUuid, group: GroupId) -> Timestamp {
+        Timestamp::from_millis(self.rows().get(&(disk, group)).map_or(0, |row| row.searched_ms))
+    }
+
+    /// Records where the next search of the group begins.
+    pub(crate) fn set_searched(&self, disk: DiskUuid, group: GroupId, time: Timestamp) {
+        if self.searched(disk, group) != time {
+            self.change(disk, group, |row| row.searched_ms = time.as_millis());
+        }
+    }
+
+    fn change(&self, disk: DiskUuid, group: GroupId, change: impl FnOnce(&mut wire::ScrubRow)) {
         let row = {
             let mut rows = self.rows();
             let row = rows.entry((disk, group)).or_default();
-            *part(row, level) = Some(progress);
+            change(row);
             row.encode_to_vec()
         };
         let mut batch = Batch::new();
@@ -125,13 +141,12 @@ impl<K: Kv> ScrubMemory<K> {
     /// Forgets groups that the disk does not have any more. `groups` must be in order.
     pub(crate) fn retain(&self, disk: DiskUuid, groups: &[GroupId]) {
         let mut batch = Batch::new();
-        self.rows().retain(|(on, group), _| {
-            let keeps = *on != disk || groups.binary_search(group).is_ok();
-            if !keeps {
-                batch.delete(GROUPS, key_of(*on, *group));
-            }
-            keeps
-        });
+        let of_disk = (disk, GroupId(0))..=(disk, GroupId(u32::MAX));
+        for ((_, group), _) in
+            self.rows().extract_if(of_disk, |(_, group), _| groups.binary_search(group).is_err())
+        {
+            batch.delete(GROUPS, key_of(disk, group));
+        }
         if !batch.is_empty() {
             self.write(batch);
         }
@@ -163,7 +178,7 @@ fn newest(row: &wire::ScrubRow) -> Timestamp {
     let of = |progress: &wire::ScrubProgress| {
         progress.cursor.as_ref().map_or(0, |cursor| cursor.began_ms).max(progress.read_ms)
     };
-    Timestamp::from_millis(row.shards.iter().chain(&row.parity).map(of).max().unwrap_or(0))
+    Timestamp::from_millis(row.shards.iter().chain(&row.parity).map(of).fold(row.searched_ms, u64::max))
 }
 
 /// The disk in 16 bytes and the group in 4, both big endian.

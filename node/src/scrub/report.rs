@@ -120,8 +120,12 @@ mod tests {
     /// One disk compares a group for all. A disk that an operator wants to be read alone compares all its groups.
     #[test]
     fn one_disk_compares_a_group() {
-        let reply = wire::GetNodeMapReply { map_version: 1, placements: vec![placement(5)], more: false };
-        let map = NodeMap::parse(reply).unwrap();
+        let mut only = placement(5);
+        only.places.iter_mut().for_each(|place| place.node = 1);
+        let mut map = NodeMap::default();
+        map.add_page(GroupId(0), wire::GetNodeMapReply { placements: vec![only], ..Default::default() })
+            .unwrap();
+        map.index(proto::NodeId(1));
         let order = Order { task: 1, since: Timestamp::ZERO, deep: true, alone: true, bytes_per_s: 0 };
         let compared = |disk, order| parity_groups(&map, DiskId(disk), order).len();
         assert_eq!([compared(11, None), compared(12, None), compared(12, Some(&order))], [1, 0, 1]);

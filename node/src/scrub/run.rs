@@ -31,7 +31,6 @@ const RETRY_MAX: Duration = Duration::from_mins(10);
 
 /// Reads all disks until dropped. `turn` is held while a page is compared.
 pub(crate) async fn run<E: DaemonEnv>(node: &Arc<Node<E>>, turn: &Mutex<()>) {
-    remember(node).await;
     let places = 0..node.options.disks.len();
     let loops = places.flat_map(|place| {
         Level::ALL.map(|level| node.disks.hold(place, move || look_after(node, turn, place, level)))
@@ -63,7 +62,7 @@ async fn settle_doubts<E: DaemonEnv>(node: &Node<E>) {
 }
 
 /// Loads the readings from before the start.
-async fn remember<E: DaemonEnv>(node: &Node<E>) {
+pub(crate) async fn remember<E: DaemonEnv>(node: &Node<E>) {
     let mut failures = 0;
     loop {
         let worth = node.options.audit_period.max(node.options.parity_period).saturating_mul(PERIODS_WORTH);

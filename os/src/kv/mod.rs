@@ -15,6 +15,7 @@
 //!   families, and every store here has at least two.
 
 mod errors;
+mod files;
 mod names;
 mod options;
 mod store;
@@ -23,7 +24,8 @@ mod threads;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use env::{Kvs, Purpose, StorageError, StorageErrorKind, Table};
+use bytes::Bytes;
+use env::{FilePiece, Kvs, Purpose, StorageError, StorageErrorKind, StoreFile, Table};
 
 use self::names::Directory;
 use self::options::Limits;
@@ -77,7 +79,7 @@ impl Kvs for OsKvs {
             directory.make()?;
             let lock = directory.lock(&name)?.ok_or_else(|| names::locked(&name))?;
             directory.sweep();
-            OsKv::open(directory, &name, lock, &tables, &limits.options(purpose))
+            OsKv::open(directory, &name, lock, &tables, &limits, purpose)
         })
         .await
     }
@@ -99,5 +101,32 @@ impl Kvs for OsKvs {
             directory.remove(&name)
         })
         .await
+    }
+
+    async fn files(&self, name: &str) -> Result<Vec<StoreFile>, StorageError> {
+        let (directory, name) = (self.directory()?, name.to_owned());
+        flush::run(move || files::list(&directory, &name)).await
+    }
+
+    async fn read_file(
+        &self,
+        name: &str,
+        file: &str,
+        offset: u64,
+        bytes_max: usize,
+    ) -> Result<Bytes, StorageError> {
+        let (directory, name, file) = (self.directory()?, name.to_owned(), file.to_owned());
+        flush::run(move || files::read(&directory, &name, &file, offset, bytes_max)).await
+    }
+
+    async fn write_file(&self, name: &str, piece: FilePiece) -> Result<(), StorageError> {
+        let (directory, name) = (self.directory()?, name.to_owned());
+        flush::run(move || files::write(&directory, &name, &piece)).await
+    }
+
+    async fn import(&self, received: &str, name: &str, tables: &[Table]) -> Result<(), StorageError> {
+        let (directory, limits) = (self.directory()?, Arc::clone(&self.limits));
+        let (received, name, tables) = (received.to_owned(), name.to_owned(), tables.to_vec());
+        flush::run(move || files::import(&directory, &received, &name, &tables, &limits)).await
     }
 }

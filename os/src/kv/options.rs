@@ -14,6 +14,9 @@ const MIB: usize = 1 << 20;
 const MEMTABLE_BYTES: usize = 16 * MIB;
 /// The changes of all tables of one store that are kept in memory.
 const MEMTABLES_BYTES: usize = 32 * MIB;
+/// The same for the state of a metadata server. Its keys come in any order, so each flush is merged with a whole level, and fewer
+/// flushes save that work.
+const STATE_MEMTABLES_BYTES: usize = 64 * MIB;
 /// The longest log that a start has to replay. Beyond this length, all tables are written to files.
 const WAL_BYTES_MAX: u64 = 64 << 20;
 /// The default memory for blocks of files, which all stores of a process share.
@@ -71,6 +74,14 @@ impl Limits {
                     REMOVED_ROWS,
                     REMOVED_SHARE,
                 );
+                options.set_write_buffer_size(STATE_MEMTABLES_BYTES);
+                options.set_db_write_buffer_size(STATE_MEMTABLES_BYTES);
+                // Writes go on while a slow disk takes two memtables.
+                options.set_max_write_buffer_number(3);
+            }
+            Purpose::Copy => {
+                options.set_max_open_files(INDEX_FILES_MAX);
+                options.set_disable_auto_compactions(true);
             }
             Purpose::Index => options.set_max_open_files(INDEX_FILES_MAX),
         }

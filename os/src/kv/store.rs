@@ -7,12 +7,15 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
 use env::kv::Change;
-use env::{Batch, KeyRange, Kv, KvRead, Order, Row, Snapshots, StorageError, StorageErrorKind, Table};
+use env::{
+    Batch, KeyRange, Kv, KvRead, Order, Purpose, Row, Snapshots, StorageError, StorageErrorKind, Table,
+};
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{ColumnFamily, ColumnFamilyDescriptor, DB, Options, ReadOptions, Snapshot, WriteBatch};
 
 use super::errors;
 use super::names::{self, Directory, NameLock};
+use super::options::Limits;
 use super::threads::Counted;
 use crate::flush::{self, Broken, GroupFlush};
 use crate::flush_times;
@@ -26,6 +29,7 @@ pub struct OsKv(Arc<OpenStore>);
 
 struct OpenStore {
     name: String,
+    purpose: Purpose,
     /// Dropped before the lock.
     db: DB,
     directory: Directory,
@@ -44,11 +48,13 @@ impl OsKv {
         name: &str,
         lock: NameLock,
         tables: &[Table],
-        options: &Options,
+        limits: &Limits,
+        purpose: Purpose,
     ) -> Result<Self, StorageError> {
+        let options = &limits.options(purpose);
         let path = directory.store(name);
         let what = || format!("cannot open the store {name}");
-        let counted = Counted::new();
+        let counted = Counted::new(purpose);
         let families = families(options, &path, tables, &what)?
             .into_iter()
             .map(|table| ColumnFamilyDescriptor::new(table, options.clone()));
@@ -57,6 +63,7 @@ impl OsKv {
         directory.sync()?;
         Ok(Self(Arc::new(OpenStore {
             name: name.to_owned(),
+            purpose,
             db,
             directory,
             order: RwLock::new(()),
@@ -65,6 +72,19 @@ impl OsKv {
             _counted: counted,
             _lock: lock,
         })))
+    }
+
+    /// Reads all rows, so that RocksDB verifies the checksums of their blocks.
+    pub(super) fn verify(&self, tables: &[Table]) -> Result<(), StorageError> {
+        for table in tables {
+            let mut at = self.0.db.raw_iterator_cf_opt(self.0.family(table)?, self.0.scan_options());
+            at.seek_to_first();
+            while at.valid() {
+                at.next();
+            }
+            at.status().map_err(|e| errors::from(e, self.0.what("verify", table)))?;
+        }
+        Ok(())
     }
 }
 
@@ -131,6 +151,13 @@ impl OpenStore {
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
+    /// The blocks of a copy are read once, and must not push the blocks of other stores out of the cache.
+    fn scan_options(&self) -> ReadOptions {
+        let mut options = ReadOptions::default();
+        options.fill_cache(self.purpose != Purpose::Copy);
+        options
+    }
+
     /// Rows as they are now, or as they were when `snapshot` was taken.
     fn scan(
         &self,
@@ -144,7 +171,7 @@ impl OpenStore {
         if is_empty(range) {
             return Ok(Vec::new());
         }
-        let mut bounds = ReadOptions::default();
+        let mut bounds = self.scan_options();
         bounds.set_iterate_lower_bound(range.start.as_slice());
         if let Some(end) = &range.end {
             bounds.set_iterate_upper_bound(end.as_slice());
@@ -252,7 +279,10 @@ impl OpenStore {
 /// RocksDB syncs the files that it links, and promises nothing about the files that it copies.
 fn sync_copy(path: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(path)? {
-        names::sync(&entry?.path())?;
+        let file = entry?.path();
+        if file.extension().is_none_or(|extension| extension != "sst") {
+            names::sync(&file)?;
+        }
     }
     names::sync(path)
 }
@@ -339,12 +369,11 @@ impl std::fmt::Debug for OsKv {
 mod tests {
     use std::fs;
 
-    use env::{Kvs, Purpose};
+    use env::Kvs;
     use rocksdb::WriteOptions;
 
     use super::*;
     use crate::kv::OsKvs;
-    use crate::kv::options::Limits;
 
     const TABLE: Table = "rows";
 

@@ -6,7 +6,7 @@
 
 use std::sync::MutexGuard;
 
-use env::Lock;
+use env::{Lock, Purpose};
 use rocksdb::Env;
 
 /// A pool may have this many threads even on fewer cores, because the threads wait for the disk most of their time.
@@ -21,7 +21,7 @@ pub(super) struct Counted(());
 
 impl Counted {
     /// Counts one more open store, and resizes the pools.
-    pub(super) fn new() -> Self {
+    pub(super) fn new(purpose: Purpose) -> Self {
         let mut open = count();
         *open += 1;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -30,6 +30,10 @@ impl Counted {
             Ok(mut process) => {
                 process.set_high_priority_background_threads(threads);
                 process.set_low_priority_background_threads(threads);
+                // Every client waits for a metadata server. Its merges take a whole core for seconds, and can wait.
+                if purpose == Purpose::State {
+                    process.lower_thread_pool_cpu_priority();
+                }
             }
             Err(error) => tracing::warn!(%error, "RocksDB's threads stay as they are"),
         }

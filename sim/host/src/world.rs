@@ -181,6 +181,11 @@ pub fn current_host() -> Option<HostId> {
     CURRENT.with(Cell::get)
 }
 
+/// The time that these bytes take at this rate.
+pub(crate) fn time_for(bytes: u64, bytes_per_s: u64) -> Duration {
+    Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / bytes_per_s.max(1))
+}
+
 /// Takes the lock, even if its holder has panicked. A panic ends the run in any case.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)

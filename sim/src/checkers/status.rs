@@ -49,7 +49,7 @@ async fn eventually(
 ) -> Result<(), String> {
     let deadline = cluster.world.now() + LIMIT;
     loop {
-        let found = match ask(cluster, Call::GetStatus(wire::GetStatus {})).await {
+        let found = match ask(cluster, Call::GetStatus(wire::GetStatus::default())).await {
             Ok(Reply::GetStatus(status)) => check(&status),
             other => Err(format!("the question was answered with {other:?}")),
         };

@@ -91,6 +91,7 @@ impl Siege {
                 membership: wire::StoredMembership::decode(rows.0.get(&(RAFT, "membership".into()))?.clone())
                     .ok(),
                 snapshot_id: harm.to_owned(),
+                ..Default::default()
             };
             let target = Target { address: meta.address(), expect: Expect::Role(Role::Meta) };
             let mut chunk = frame::encode(&rows.into_chunk()).ok();

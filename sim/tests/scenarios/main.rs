@@ -3,10 +3,12 @@
 #![allow(clippy::expect_used, clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod calls;
+mod catch_up;
 mod outlook;
 mod repairs;
 mod requests;
 mod restores;
+mod scale;
 mod scrubs;
 mod seeds;
 mod small;
@@ -81,10 +83,15 @@ fn a_put_outlasts_a_restart() {
 
 /// Founds the cluster of the plan, and plays `story` on it.
 fn scenario(plan: Plan, story: impl AsyncFnOnce(&Arc<Cluster>, &World)) {
+    scenario_within(Duration::from_secs(900), plan, story);
+}
+
+/// Like [`scenario`], for a story of up to this much virtual time.
+fn scenario_within(limit: Duration, plan: Plan, story: impl AsyncFnOnce(&Arc<Cluster>, &World)) {
     let world = World::new(WorldOptions { schedule: plan.schedule, ..WorldOptions::new(plan.seed) });
     let cluster = Cluster::build(&world, plan);
     tap::install(&cluster);
-    let ended = world.run(Duration::from_secs(900), async {
+    let ended = world.run(limit, async {
         cluster.found().await.expect("a cluster without faults");
         story(&cluster, &world).await;
     });

@@ -5,17 +5,17 @@ use std::sync::Arc;
 
 use backup::{BackupKey, Reader, Writer, losses};
 use bytes::Bytes;
-use client::{Bucket, Source};
+use client::Source;
 use env::rpc::{Caller, Local};
 use env::{Clock, DaemonEnv, Env};
 use meta::raft::Restore;
 use proto::wire;
-use sim::cluster::{BUCKET, Cluster, MetaHost, TENANT};
+use sim::cluster::{Cluster, MetaHost};
 use sim::oracle;
 use sim::plan::Plan;
-use simhost::{Death, SimEnv};
+use simhost::Death;
 
-use crate::small::{SECOND, metadata, until};
+use crate::small::{SECOND, bucket, metadata, until};
 use crate::{leader_and_followers, scenario, wait_for};
 
 /// Sizes of objects that lie in the metadata, in copies, and in shards.
@@ -37,10 +37,6 @@ fn plan(seed: u64) -> Plan {
 
 fn key() -> BackupKey {
     "7".repeat(64).parse().unwrap()
-}
-
-async fn bucket(cluster: &Cluster) -> Bucket<SimEnv> {
-    cluster.operator().await.unwrap().tenant(TENANT.parse().unwrap()).bucket(BUCKET.parse().unwrap())
 }
 
 /// Puts three objects of each size.

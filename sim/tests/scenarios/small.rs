@@ -23,11 +23,22 @@ pub(crate) fn plan(racks: usize) -> Plan {
     plan
 }
 
+pub(crate) async fn bucket(cluster: &Cluster) -> client::Bucket<simhost::SimEnv> {
+    cluster.operator().await.unwrap().tenant(TENANT.parse().unwrap()).bucket(BUCKET.parse().unwrap())
+}
+
+/// Puts objects with these numbers as their keys, which lie in the metadata.
+pub(crate) async fn put_inline(cluster: &Cluster, numbers: std::ops::Range<u32>, bytes: usize) {
+    let bucket = bucket(cluster).await;
+    for number in numbers {
+        let key = number.to_string().parse().unwrap();
+        bucket.put(&key, Bytes::from(vec![7; bytes]), client::PutOptions::default()).await.unwrap();
+    }
+}
+
 /// Puts an object of this many stripes.
 pub(crate) async fn put(cluster: &Cluster, key: &str, stripes: usize) {
-    let tenant = cluster.operator().await.unwrap().tenant(TENANT.parse().unwrap());
-    let (bucket, bytes) =
-        (tenant.bucket(BUCKET.parse().unwrap()), Bytes::from(vec![7; stripes * 2 * SHARD_BYTES]));
+    let (bucket, bytes) = (bucket(cluster).await, Bytes::from(vec![7; stripes * 2 * SHARD_BYTES]));
     bucket.put(&key.parse().unwrap(), bytes, client::PutOptions::default()).await.unwrap();
 }
 

@@ -3,6 +3,7 @@
 use std::fs;
 
 use cadoled::dev::Shape;
+use proto::wire;
 use tests::{Content, TestCluster, eventually, get, put, shape};
 
 /// Sizes of objects that lie in the metadata, in copies, and in shards.
@@ -93,6 +94,11 @@ async fn the_metadata_outlive_their_servers() {
         "no chain leads across a restore"
     );
 
+    let operator = cluster.operator().await;
+    let applied = operator.admin().status().await.expect("a status").applied_index;
+    let has_round_4 = |member: &wire::MemberStatus| member.is_leader || member.matched_index >= applied;
+    let lag = |status: &wire::GetStatusReply| (!status.members.iter().all(has_round_4)).then(String::new);
+    cluster.wait_for(&operator, tests::TIMEOUT, "all servers have round 4", lag).await;
     cluster.kill("meta-3");
     put_round(&cluster, 5).await;
     lose_disks(&cluster, &["meta-1"]);

@@ -213,6 +213,7 @@ impl Attack {
                     membership: Some(Default::default()),
                 }),
                 snapshot_id: "empty".into(),
+                ..Default::default()
             };
             let address = self.cluster.address(&format!("meta-{target}"));
             eventually("the snapshot is refused", async || {

@@ -370,8 +370,8 @@ async fn certificates_open_only_their_own_doors() {
         (&tenant, Call::RegisterNode(wire::RegisterNode { node: 1, ..Default::default() })),
         (&tenant, Call::ReportWork(wire::ReportWork { node: 1, ..Default::default() })),
         (&tenant, Call::CreateTenant(wire::CreateTenant::default())),
-        (&tenant, Call::GetStatus(wire::GetStatus {})),
-        (&tenant, Call::GetMap(wire::GetMap {})),
+        (&tenant, Call::GetStatus(wire::GetStatus::default())),
+        (&tenant, Call::GetMap(wire::GetMap::default())),
         (&tenant, Call::RemoveMember(wire::RemoveMember { id: 1 })),
         (&tenant, list("demo")),
         (&tenant, get_object),
@@ -379,7 +379,7 @@ async fn certificates_open_only_their_own_doors() {
         (&node, list("demo")),
         (&node, Call::Heartbeat(wire::Heartbeat { node: 2, ..Default::default() })),
         (&node, Call::RaftAppend(wire::RaftAppend::default())),
-        (&node, Call::GetStatus(wire::GetStatus {})),
+        (&node, Call::GetStatus(wire::GetStatus::default())),
     ];
     for (who, call) in forbidden {
         let told = format!("{call:?}");

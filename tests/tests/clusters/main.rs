@@ -5,6 +5,7 @@
 
 mod backups;
 mod bench;
+mod catch_up;
 mod certificates;
 mod chaos;
 mod compliance;

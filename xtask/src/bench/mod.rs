@@ -64,12 +64,15 @@ enum Command {
     Heal(heal::Arguments),
     /// Add a node to a development cluster, and measure how much slower clients become while the disks are rebalanced.
     Rebalance(rebalance::Arguments),
-    /// Measure a metadata store without servers: commits, listings beside older versions, an upload of 10 000 parts.
+    /// Measure a metadata server with 1e6, 1e7 or 1e8 objects: start, commits, lookups, catch-up, replies, connections.
+    #[command(disable_help_flag = true)]
     Meta {
-        /// Number of objects in each of two buckets.
-        #[arg(long, default_value_t = 1_000_000)]
-        objects: u64,
+        /// The options that `cargo xtask bench meta --help` lists.
+        #[arg(allow_hyphen_values = true)]
+        options: Vec<String>,
     },
+    /// Simulate the reference cluster of 290 disks on a busy evening: a disk, a node and a rack die, and a node is added.
+    Rehearsal,
     /// Compare one shard store with fio in the same directory: bandwidth, rates, flushes, latency, starts.
     Store(store::Arguments),
 }
@@ -82,11 +85,20 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let profile = if arguments.release { Profile::Release } else { Profile::Dev };
     let programs = || run::build(profile, &run::CLUSTER);
     match &arguments.command {
-        Command::Meta { objects } => {
-            let program = run::build(profile, &["bench-meta"])?.join("bench-meta");
+        Command::Meta { options } => {
+            let profile = if arguments.release { profile } else { Profile::Optimized };
+            let programs = run::build(profile, &["bench-meta", "cadoled"])?;
+            println!("{}", machine());
+            let mut bench = Process::new(programs.join("bench-meta"));
             run::check(
-                Process::new(program).arg(dir.join("meta")).args(["--objects", &objects.to_string()]),
+                bench.arg("--dir").arg(&dir).arg("--server").arg(programs.join("cadoled")).args(options),
             )?;
+        }
+        Command::Rehearsal => {
+            let simulator = run::build(profile, &["cadole-sim"])?.join("cadole-sim");
+            for event in ["disk", "node", "rack", "growth"] {
+                run::check(Process::new(&simulator).args(["rehearse", event]))?;
+            }
         }
         Command::Object { mebibytes } => {
             let cluster = Cluster::start(&programs()?, &dir.join("cluster"))?;

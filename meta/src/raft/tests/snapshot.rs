@@ -11,7 +11,7 @@ use simhost::{SimEnv, SimKvs};
 use super::{command, crashed, new_server, on_server, on_servers};
 use crate::raft::handle::User;
 use crate::raft::machine::StateMachine;
-use crate::raft::replica::{TABLES, store_name};
+use crate::raft::replica::{TABLES, read_meta, store_name};
 use crate::raft::root::Root;
 use crate::raft::snapshot::{SnapshotData, Source};
 use crate::raft::transfer::{Chunks, Receiver};
@@ -171,6 +171,21 @@ fn state_is_durable_behind_a_snapshot() {
         let server = crashed(&server);
         let mut again = open(&server).await;
         assert_eq!(again.applied_state().await.expect("state").0, meta.last_log_id);
+        let names = server.kvs().list().await.expect("list");
+        assert_eq!(names.iter().filter(|name| name.starts_with("snapshot-")).count(), 1, "{names:?}");
+    });
+}
+
+/// A sender may wait long for its member before it opens the snapshot. Newer snapshots do not remove that one meanwhile.
+#[test]
+fn a_snapshot_stays_while_a_sender_has_it() {
+    on_server(1, async |server| {
+        let mut machine = populated(&server, 5).await;
+        let held = machine.get_snapshot_builder().await.build_snapshot().await.expect("first");
+        drop(machine.get_snapshot_builder().await.build_snapshot().await.expect("second"));
+        assert_eq!(read_meta(&**held.snapshot.open().await.expect("open")).expect("read"), held.meta);
+        drop(held);
+        drop(machine.get_snapshot_builder().await.build_snapshot().await.expect("third"));
         let names = server.kvs().list().await.expect("list");
         assert_eq!(names.iter().filter(|name| name.starts_with("snapshot-")).count(), 1, "{names:?}");
     });

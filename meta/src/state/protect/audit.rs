@@ -122,6 +122,7 @@ impl Act {
             | Action::ReportWork(_)
             | Action::SetHealth(_)
             | Action::FormSubstitutes(_)
+            | Action::GrowProfile(_)
             | Action::MoveSlot(_)
             | Action::EndTask(_)
             | Action::ForgetLeftovers(_)

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use env::{KvRead, Order, StorageError};
+use proto::limits::DELETE_KEYS_MAX;
 use proto::{BucketId, Identity, TaskId, Timestamp, wire};
 use wire::outcome::Outcome as Answer;
 
@@ -13,9 +14,6 @@ use super::lock::Released;
 use crate::state::delete::EXTENTS_PER_COMMAND;
 use crate::state::error::{Error, corrupt, invalid};
 use crate::state::{Machine, Tx, tables as t};
-
-/// Versions that one command purges.
-const PURGED_PER_COMMAND: usize = 1_024;
 
 impl Machine {
     /// Takes over a version that has left its bucket. Returns the number of extents that went to the garbage.
@@ -100,7 +98,7 @@ impl Machine {
             return Err(invalid("there is no proof that space is short"));
         }
         let (mut extents, mut early) = (0, 0);
-        for (deleted_ms, key) in self.oldest_deletions(&tx.view(), PURGED_PER_COMMAND)? {
+        for (deleted_ms, key) in self.oldest_deletions(&tx.view(), DELETE_KEYS_MAX)? {
             let is_early = !self.is_grace_over(deleted_ms, tx.now);
             if extents >= EXTENTS_PER_COMMAND || is_early && full_ms < Some(deleted_ms) {
                 break;

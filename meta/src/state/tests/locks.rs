@@ -191,6 +191,7 @@ message!($kind, tenant: "t", bucket: "b", command_id: id $(, $field: $value)*)
             ReportWork => message!(ReportWork, node: node, dropped: [shard.clone()], strays: [shard]),
             SetHealth => message!(SetHealth, disks: [message!(DiskHealth, disk: disk, health: health)]),
             FormSubstitutes => wire::FormSubstitutes { profile: 1, groups: 1 },
+            GrowProfile => wire::GrowProfile { profile: 1 },
             MoveSlot => message!(MoveSlot, group: extent.group, epoch: extent.epoch, to_disk: disk),
             Undrain => message!(Undrain, command_id: id, disk: disk),
             ForgetNode => message!(ForgetNode, command_id: id, node: node),

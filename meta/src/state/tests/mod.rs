@@ -3,8 +3,10 @@
 mod can_stop;
 mod commands;
 mod edges;
+mod growth;
 mod levels;
 mod locks;
+mod maps;
 mod model;
 mod protection;
 mod questions;

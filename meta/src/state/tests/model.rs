@@ -94,6 +94,7 @@ pub(super) struct Run {
     model: Model,
     pub(super) sent: Vec<(Action, Answer)>,
     healer: Healer,
+    node_maps: super::maps::NodeMaps,
     /// The finished slots and bytes of each task.
     progress: BTreeMap<u32, (u64, u64)>,
 }
@@ -102,7 +103,7 @@ impl Run {
     pub(super) fn new() -> Self {
         let cluster = Cluster::with_racks(RACKS);
         let (model, sent, healer) = (Model::new(), Vec::new(), Healer::new());
-        Self { cluster, model, sent, healer, progress: BTreeMap::new() }
+        Self { cluster, model, sent, healer, node_maps: Default::default(), progress: BTreeMap::new() }
     }
 
     pub(super) fn step(&mut self, step: Step) {
@@ -301,6 +302,7 @@ impl Run {
 
     fn check(&mut self) {
         self.cluster.verify();
+        self.node_maps.follow(&self.cluster.machine);
         for task in self.cluster.machine.tasks().all() {
             let now = (task.slots_done, task.bytes_done);
             let before = self.progress.insert(task.id, now).unwrap_or_default();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::state::{Error, list, query, status};
+use crate::state::{Error, list, maps, query, status};
 
 fn get(cluster: &Cluster, key: &str, head: bool) -> Result<wire::GetObjectReply, Error> {
     let key = Bytes::copy_from_slice(key.as_bytes());
@@ -71,7 +71,12 @@ fn numbers_agree() {
     assert_eq!((found, status.extents, status.objects), (6, 6, 3));
     assert_eq!(status.groups_by_disks_tolerated, [0, status.groups]);
     let map_of = |node, after, bytes_max| {
-        query::node_map_page(&cluster.machine, &wire::GetNodeMap { node, after }, bytes_max)
+        maps::get_node_map(
+            &cluster.machine,
+            &wire::GetNodeMap { node, after, ..Default::default() },
+            1,
+            bytes_max,
+        )
     };
     let placements = (1..=3).map(|node| map_of(node, 0, usize::MAX).unwrap().placements.len());
     // Each group has one disk of each node.
@@ -90,7 +95,6 @@ fn numbers_agree() {
         pages.extend(page.placements);
     }
     assert_eq!(pages, map_of(1, 0, usize::MAX).unwrap().placements);
-    assert_eq!(query::get_map(&cluster.machine).map.unwrap().nodes.len(), 3);
 }
 
 /// A full disk, or one that the client wants to avoid, is avoided while there are others. Small and inline objects get suitable

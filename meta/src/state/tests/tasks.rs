@@ -229,7 +229,13 @@ fn pause_resume_cancel() {
     cluster.done(paused);
     assert_eq!(rebuilds(&cluster), 0, "it goes on copying");
     let map = (1..=5).map(|node| {
-        crate::state::query::get_node_map(&cluster.machine, &wire::GetNodeMap { node, after: 0 }).unwrap()
+        crate::state::maps::get_node_map(
+            &cluster.machine,
+            &wire::GetNodeMap { node, ..Default::default() },
+            1,
+            usize::MAX,
+        )
+        .unwrap()
     });
     assert!(map.flat_map(|map| map.placements).flat_map(|group| group.places).any(|place| place.is_paused));
     let resumed = set(&mut cluster, 1, TaskState::Running);
@@ -632,11 +638,11 @@ fn old_tasks_are_forgotten() {
 #[test]
 fn limits_are_divided() {
     use crate::options::Throttle;
-    use crate::pace::throttle_of;
+    use crate::pace::move_limit;
     let mut cluster = Cluster::with_racks(5);
-    let default = Throttle { repair_bytes_per_s: 5, move_bytes_per_s: 1000 };
+    let default = Throttle { repair_bytes_per_s: 5, move_bytes_per_s: 1000, move_bytes_per_s_per_disk: 0 };
     let of = |cluster: &Cluster, default: &Throttle| {
-        ALL.map(|node| throttle_of(&cluster.machine, NodeId(node), default).move_bytes_per_s)
+        ALL.map(|node| move_limit(&cluster.machine, NodeId(node), default))
     };
     assert_eq!(of(&cluster, &default), [1000; 5]);
     begun(&mut cluster, TaskKind::DrainNode, 5, 0);
@@ -651,6 +657,13 @@ fn limits_are_divided() {
         .moving_to(TaskId(1))
         .map(|(disk, _)| cluster.machine.map().disks()[&disk].node.0)
         .collect();
+    let receiving = ALL.map(|node| {
+        let disks = cluster.machine.work().moving_to(TaskId(1));
+        disks.filter(|(disk, _)| cluster.machine.map().disks()[disk].node.0 == node).count() as u64
+    });
+    assert!(receiving.contains(&2) && receiving.contains(&0), "{receiving:?}");
+    let by_disk = Throttle { move_bytes_per_s_per_disk: 700, ..default };
+    assert_eq!(of(&cluster, &by_disk), receiving.map(|disks| (700 * disks).max(1000)));
     let set = wire::SetTask {
         id: 1,
         limit_bytes_per_s: Some(100),
@@ -664,7 +677,6 @@ fn limits_are_divided() {
     assert_eq!(of(&cluster, &default), expected);
     let unlimited = Throttle { move_bytes_per_s: 0, ..default };
     assert_eq!(of(&cluster, &unlimited), expected.map(|part| if part == 1000 { 0 } else { part }));
-    assert_eq!(throttle_of(&cluster.machine, NodeId(1), &default).repair_bytes_per_s, 5);
 }
 
 /// In a state from before bytes were counted by group, they are counted once, and written with the first command.

@@ -235,6 +235,16 @@ impl Content {
             && volatile.zip(durable).all(is_equal)
     }
 
+    /// Like [`write`](Self::write), but leaves holes for zeros, and keeps no reference to `data`. Each page is a transfer.
+    pub(super) fn write_sparse(&mut self, offset: u64, data: &Bytes) {
+        self.grow(offset.saturating_add(data.len() as u64));
+        for (page, content) in (offset / PAGE_BYTES..).zip(data.chunks(ALIGN_BYTES)) {
+            if content != ZEROS || self.volatile.pages.contains_key(&page) {
+                self.write(page * PAGE_BYTES, &Bytes::copy_from_slice(content));
+            }
+        }
+    }
+
     /// Writes whole pages at `offset`, a multiple of the page size. The file grows if necessary.
     pub(super) fn write(&mut self, offset: u64, data: &Bytes) {
         let end = offset.saturating_add(data.len() as u64);

@@ -8,7 +8,7 @@ use env::disk::SILENCE_MAX;
 use env::{FileName, StorageError, StorageErrorKind};
 use tokio::sync::Notify;
 
-use super::faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskWitness};
+use super::faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskSpeed, DiskWitness};
 use super::forensic::{ForensicDisk, Image};
 use super::state::{Loss, State, error};
 use crate::host::{Death, Host, HostId, HostState};
@@ -104,6 +104,16 @@ impl DiskDevice {
     pub(crate) fn become_copy(&self, other: &Self) {
         let content = other.with(|state| state.copy());
         self.with(|state| *state = content);
+    }
+
+    /// Limits the speed of reads, writes and flushes. Their latencies are added.
+    pub fn set_speed(&self, speed: DiskSpeed) {
+        self.with(|state| state.speed = Some(speed));
+    }
+
+    /// From now on, pages of zeros take no memory of the simulator. Writes take more of its time.
+    pub fn make_sparse(&self) {
+        self.with(|state| state.is_sparse = true);
     }
 
     /// Sets the delays and error rates.

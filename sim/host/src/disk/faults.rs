@@ -1,6 +1,7 @@
 //! The faults of a disk.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use env::FileName;
@@ -51,6 +52,15 @@ impl Default for DiskFaults {
     }
 }
 
+/// The speed of a disk that does one thing at a time, in the order of the requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskSpeed {
+    /// The time before each batch of transfers, and the time of a flush.
+    pub seek: Duration,
+    /// The rate of transfers.
+    pub bytes_per_s: u64,
+}
+
 /// Planted bugs of a disk, to test the checkers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskBugs {
@@ -71,6 +81,8 @@ pub struct DiskCounters {
     pub writes: u64,
     /// Number of write batches with a low priority, for which no client waits.
     pub patient_writes: u64,
+    /// Bytes of these batches.
+    pub patient_bytes: u64,
     /// Number of file flushes.
     pub flushes: u64,
     /// Number of name flushes.

@@ -175,11 +175,15 @@ impl DiskFile for SimFile {
         let Open { session, file, .. } = &*self.0;
         session.begin("disk.write").await;
         let is_patient = u64::from(priority != Priority::Client);
-        session.device().with(|state| state.counters.patient_writes += is_patient);
         let mut transfers = batch.into_iter().map(whole).collect::<Result<Vec<_>, _>>()?;
         let numbers = self.0.transfers(transfers.iter().map(|(offset, data)| (*offset, data.len())));
+        session.device().with(|state| {
+            state.counters.patient_writes += is_patient;
+            state.counters.patient_bytes += is_patient * numbers[3];
+        });
         // The transfers may run in any order. If the batch fails or the process dies, some of them have been done.
         session.admit(&self.0.operation("disk.write", &numbers))?;
+        session.queue(numbers[3]).await;
         transfers = session.device().passed(&self.0.name, transfers);
         session.device().0.failures.shuffle(&mut transfers);
         let change = Change::Write { file: *file, transfers };
@@ -193,6 +197,7 @@ impl DiskFile for SimFile {
             let busy = || error(StorageErrorKind::Busy, "too much waits for the disk already");
             return batch.iter().map(|_| Err(busy())).collect();
         }
+        self.0.session.queue(numbers[3]).await;
         let count = batch.len();
         let all =
             |state: &mut State| Ok(batch.into_iter().map(|read| self.0.read_one(state, read)).collect());
@@ -204,6 +209,7 @@ impl DiskFile for SimFile {
 
     async fn flush(&self) -> Result<(), StorageError> {
         let numbers = [self.0.file];
+        self.0.session.queue(0).await;
         self.0.session.flush(&self.0.operation("disk.flush", &numbers), self.0.file).await
     }
 

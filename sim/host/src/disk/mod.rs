@@ -33,6 +33,6 @@ mod state;
 mod tests;
 
 pub use device::DiskDevice;
-pub use faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskWitness};
+pub use faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskSpeed, DiskWitness};
 pub use forensic::{ForensicDisk, ForensicFile};
 pub use handles::{SimDisk, SimDisks, SimFile};

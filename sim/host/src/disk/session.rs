@@ -11,6 +11,7 @@ use super::device::{DiskDevice, Pace};
 use super::names::FileNumber;
 use super::state::{Change, Result, State, error};
 use crate::host::Life;
+use crate::world::time_for;
 
 /// The open disk of one process. While it exists, no other process can open the disk.
 pub(super) struct Session {
@@ -83,6 +84,21 @@ impl Session {
         if let Some(life) = &self.life
             && !life.step(what, after)
         {
+            life.alive().await;
+        }
+    }
+
+    /// Waits for the earlier requests and for the time of this one, if the speed of the disk is limited.
+    pub(super) async fn queue(&self, bytes: u64) {
+        let Some(life) = &self.life else { return };
+        let now = life.world().now();
+        let done = self.device.with(|state| {
+            let speed = state.speed?;
+            state.busy_until = state.busy_until.max(now) + speed.seek + time_for(bytes, speed.bytes_per_s);
+            Some(state.busy_until)
+        });
+        if let Some(done) = done {
+            life.world().sleep_until(done).await;
             life.alive().await;
         }
     }

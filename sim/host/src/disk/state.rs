@@ -9,7 +9,7 @@ use env::buf::ALIGN_BYTES;
 use env::{FileName, Space, StorageError, StorageErrorKind};
 
 use super::content::{Content, Settled, Survival, in_pages};
-use super::faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskWitness};
+use super::faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskSpeed, DiskWitness};
 use super::names::{FileNumber, Names};
 use super::session::Session;
 use crate::host::Death;
@@ -53,6 +53,11 @@ pub(super) struct State {
     pub(super) capacity_bytes: u64,
     pub(super) occupied_bytes: u64,
     pub(super) faults: DiskFaults,
+    pub(super) speed: Option<DiskSpeed>,
+    /// Until when the disk works on the requests so far, if its speed is limited.
+    pub(super) busy_until: Duration,
+    /// Pages of zeros take no memory.
+    pub(super) is_sparse: bool,
     pub(super) bugs: DiskBugs,
     pub(super) filter: Option<DiskFilter>,
     pub(super) witness: Option<DiskWitness>,
@@ -244,7 +249,7 @@ impl State {
         if data.is_empty() {
             return Ok(());
         }
-        let available = self.space().available_bytes;
+        let (available, is_sparse) = (self.space().available_bytes, self.is_sparse);
         let content = self.content(file)?;
         let end = offset.saturating_add(data.len() as u64);
         let more = in_pages(end).saturating_sub(in_pages(content.len()));
@@ -254,7 +259,11 @@ impl State {
                 format!("no room for {more} bytes beyond the file's end"),
             ));
         }
-        content.write(offset, data);
+        if is_sparse {
+            content.write_sparse(offset, data);
+        } else {
+            content.write(offset, data);
+        }
         self.counters.writes += 1;
         self.counters.bytes_written += data.len() as u64;
         if more > 0 {

@@ -3,13 +3,15 @@
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use env::{Batch, KeyRange, Kv, KvRead, Kvs, Order, Row, Snapshots, StorageError, Table};
+use env::{
+    Batch, FilePiece, KeyRange, Kv, KvRead, Kvs, Order, Row, Snapshots, StorageError, StorageErrorKind,
+    StoreFile, Table,
+};
 
 use super::device::{KvDevice, NameLock, StoreCell};
 use super::forensic::ForensicKv;
-use super::names;
 use super::store::Store;
-use super::{KvAct, KvDamage};
+use super::{KvAct, KvDamage, files, names};
 use crate::host::Life;
 use crate::world::lock;
 
@@ -63,6 +65,24 @@ impl SimKvs {
         let device = life.host().kvs().clone();
         Self { life, device }
     }
+
+    /// Waits for the duration of an operation on files, and then carries it out at once.
+    async fn on_files<T>(
+        &self,
+        what: &'static str,
+        name: &str,
+        effect: impl FnOnce(&KvDevice) -> Result<T, StorageError>,
+    ) -> Result<T, StorageError> {
+        step(&self.life, what, false).await;
+        names::check(name)?;
+        work(&self.life, &self.device).await;
+        let result = effect(&self.device);
+        self.life
+            .world()
+            .event(Some(self.life.host().id()), what, &[u64::from(result.is_ok())], || name.to_owned());
+        step(&self.life, what, true).await;
+        result
+    }
 }
 
 impl Kvs for SimKvs {
@@ -114,6 +134,70 @@ impl Kvs for SimKvs {
         step(&self.life, "kv.remove", true).await;
         Ok(())
     }
+
+    async fn files(&self, name: &str) -> Result<Vec<StoreFile>, StorageError> {
+        let describe = |(name, content): (String, Bytes)| StoreFile { name, bytes: content.len() as u64 };
+        self.on_files("kv.files", name, |device| {
+            Ok(files_of(device, name).into_iter().map(describe).collect())
+        })
+        .await
+    }
+
+    async fn read_file(
+        &self,
+        name: &str,
+        file: &str,
+        offset: u64,
+        bytes_max: usize,
+    ) -> Result<Bytes, StorageError> {
+        let read = |device: &KvDevice| {
+            let found = files_of(device, name).into_iter().find(|(known, _)| known == file);
+            let (_, content) = found
+                .ok_or_else(|| StorageError::new(StorageErrorKind::NotFound, "there is no such file"))?;
+            let start = usize::try_from(offset).unwrap_or(usize::MAX).min(content.len());
+            Ok(content.slice(start..content.len().min(start.saturating_add(bytes_max))))
+        };
+        self.on_files("kv.read-file", name, read).await
+    }
+
+    async fn write_file(&self, name: &str, piece: FilePiece) -> Result<(), StorageError> {
+        let write = |device: &KvDevice| {
+            let held = device.lock_name(name).ok_or_else(|| names::locked(name))?;
+            if device.is_full() {
+                return Err(names::full(name));
+            }
+            let store = device.open(&held, &files::RECEIVING);
+            let store = &mut *lock(&store);
+            files::write(
+                store
+                    .as_mut()
+                    .filter(|_| !device.fails_to_write())
+                    .ok_or_else(|| names::failed("write to", name))?,
+                piece,
+            )
+        };
+        self.on_files("kv.write-file", name, write).await
+    }
+
+    async fn import(&self, received: &str, name: &str, tables: &[Table]) -> Result<(), StorageError> {
+        let import = |device: &KvDevice| {
+            let [source, target] =
+                [received, name].map(|name| device.lock_name(name).ok_or_else(|| names::locked(name)));
+            let (source, target) = (source?, target?);
+            if device.holds(name) {
+                return Err(names::exists(name));
+            }
+            let parsed = device.forensic(received).and_then(|files| files::parse(&files.0, tables));
+            device.insert(&target, parsed.ok_or_else(|| names::damaged(received))?);
+            device.remove(&source);
+            Ok(())
+        };
+        self.on_files("kv.import", name, import).await
+    }
+}
+
+fn files_of(device: &KvDevice, name: &str) -> Vec<(String, Bytes)> {
+    device.forensic(name).map_or_else(Vec::new, |store| files::of(&store.0))
 }
 
 impl Opening {

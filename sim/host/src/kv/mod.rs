@@ -12,6 +12,7 @@
 //! report success although the kernel has lost pages.
 
 mod device;
+mod files;
 mod forensic;
 mod kvs;
 mod names;

@@ -34,6 +34,10 @@ impl Tables {
         }
     }
 
+    pub(super) fn all(&self) -> impl Iterator<Item = (Table, &Rows)> {
+        self.0.iter().map(|(table, rows)| (*table, &**rows))
+    }
+
     pub(super) fn rows(&self, table: Table) -> Result<&Rows, StorageError> {
         self.0.get(table).map(Arc::as_ref).ok_or_else(|| names::no_table(table))
     }

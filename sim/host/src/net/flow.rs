@@ -129,7 +129,8 @@ impl Conn {
         piece: Bytes,
         begins: u64,
     ) {
-        let at = self.transit(state.severed, side, now);
+        let passed = self.network().carry(self.host(side), self.host(side.other()), piece.len() as u64, now);
+        let at = self.transit(state.severed, side, passed);
         let Some(pipe) = state.streams.get_mut(&stream).map(|stream| &mut stream.pipes[side.index()]) else {
             return;
         };

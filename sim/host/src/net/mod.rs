@@ -14,7 +14,7 @@
 //! that dies on a running machine.
 //!
 //! In all cases, the bytes of a stream arrive completely, in order and unchanged, or the stream fails, unless the tap
-//! replaces them. The simulation ignores bandwidth, so a write's latency does not depend on its length. It also ignores
+//! replaces them. A write's latency depends on its length only after [`Network::set_bandwidth`]. The simulation ignores
 //! the delay until a new stream may replace a finished one.
 //!
 //! | file | |

@@ -11,7 +11,7 @@ use super::listener::Inbox;
 use super::wait::STALLED;
 use crate::host::{Death, HostId, Life};
 use crate::rng::Stream;
-use crate::world::{World, lock};
+use crate::world::{World, lock, time_for};
 
 /// A connection without received data for this time is lost, as `os` configures quinn.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,6 +44,15 @@ struct Wire {
     cuts: u64,
     has_tcp: bool,
     tap: Option<Arc<dyn Tap>>,
+    /// The hosts whose bandwidth is limited.
+    ports: BTreeMap<HostId, Port>,
+}
+
+/// The network port of a host. Each direction carries one write at a time.
+struct Port {
+    bytes_per_s: u64,
+    /// Until when the port sends, and until when it receives.
+    busy_until: [Duration; 2],
 }
 
 struct LinkState {
@@ -83,6 +92,23 @@ impl Network {
     /// Sets whether the machine of a dead process closes its connections and refuses new ones, as it does with TCP.
     pub fn set_tcp(&self, has_tcp: bool) {
         lock(&self.wire).has_tcp = has_tcp;
+    }
+
+    /// Limits the rate at which a host sends, and the rate at which it receives. The switches between hosts set no limit.
+    pub fn set_bandwidth(&self, host: HostId, bytes_per_s: u64) {
+        lock(&self.wire).ports.insert(host, Port { bytes_per_s, busy_until: [Duration::ZERO; 2] });
+    }
+
+    /// The time at which bytes that are sent now have passed the ports of both hosts.
+    pub(super) fn carry(&self, from: HostId, to: HostId, bytes: u64, now: Duration) -> Duration {
+        let (ports, mut passed) = (&mut lock(&self.wire).ports, now);
+        for (direction, host) in [from, to].into_iter().enumerate().filter(|_| from != to) {
+            if let Some(Port { bytes_per_s, busy_until }) = ports.get_mut(&host) {
+                busy_until[direction] = busy_until[direction].max(now) + time_for(bytes, *bytes_per_s);
+                passed = passed.max(busy_until[direction]);
+            }
+        }
+        passed
     }
 
     /// The present behaviour of the network.

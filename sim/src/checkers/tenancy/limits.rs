@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use meta::state::{access_keys, query};
 use proto::limits::{
-    ACCESS_KEY_BYTES_MAX, CORS_BYTES_MAX, EXPIRY_RULE_ID_BYTES_MAX, EXPIRY_RULES_MAX, GRANTS_MAX,
-    KEY_BYTES_MAX, LIST_PAGE_MAX, OLDER_KEPT_MAX, S3_HEADERS_BYTES_MAX, STORAGE_CLASS_BYTES_MAX,
+    ACCESS_KEY_BYTES_MAX, CORS_BYTES_MAX, DELETE_KEYS_MAX, EXPIRY_RULE_ID_BYTES_MAX, EXPIRY_RULES_MAX,
+    GRANTS_MAX, KEY_BYTES_MAX, OLDER_KEPT_MAX, S3_HEADERS_BYTES_MAX, STORAGE_CLASS_BYTES_MAX,
     TAG_NAME_CHARS_MAX, TAGS_MAX,
 };
 use proto::wire::command::Action;
@@ -61,7 +61,7 @@ pub(super) fn check(tenancy: &mut Tenancy) -> Checked {
             Action::SetBucket(of_bucket!(SetBucket { expiry: Some(expiry), command_id }))
         })?;
     }
-    around(tenancy, LIST_PAGE_MAX, |command_id, size| {
+    around(tenancy, DELETE_KEYS_MAX, |command_id, size| {
         let (keys, versions) = (vec![NAME.into(); size], vec![1; size]);
         Action::DeleteObjects(wire::DeleteObjects {
             tenant: NAME.to_owned(),

@@ -9,7 +9,7 @@ use super::*;
 use crate::liveness::Liveness;
 use crate::options::Options;
 use crate::plan::Fills;
-use crate::state::status::get_status;
+use crate::state::status;
 
 const NODES: [u32; 4] = [1, 2, 3, 4];
 
@@ -65,8 +65,7 @@ fn unheard_disks_are_not_empty() {
     let map = cluster.machine.map();
     let used = |liveness: &Liveness| Fills::of(&cluster.machine, liveness, 90).used[&DiskId(disk)];
     assert_eq!((used(&liveness), liveness.unheard_disks(map).count()), (of_slots(disk), 8));
-    let status = get_status(&cluster.machine, &cluster.pending.over(&cluster.kv)).unwrap();
-    let reports = status.disks.into_iter().filter_map(|disk| disk.report);
+    let reports = status::disks(&cluster.machine, 0).filter_map(|disk| disk.report);
     assert_eq!(
         reports.map(|report| report.used_bytes).collect::<Vec<_>>(),
         [1, 2, 3, 4, 5, 6, 7, 8].map(of_slots)

@@ -126,6 +126,7 @@ fn counters_and_forensics() {
             reads: 1,
             writes: 2,
             patient_writes: 0,
+            patient_bytes: 0,
             flushes: 1,
             name_flushes: 1,
             bytes_read: PAGE,

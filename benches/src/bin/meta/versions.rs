@@ -1,30 +1,14 @@
-//! Fills a metadata store without any server, and measures questions and commands: `cargo xtask bench meta`.
-
-// A command-line tool: it reads clocks and prints.
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::print_stdout)]
-#![allow(missing_docs, clippy::cast_precision_loss)]
+//! Listings beside older versions, and an upload of many parts, in a metadata store without a server.
 
 use std::path::PathBuf;
 use std::time::Instant;
 
 use cadole_benches::metadata::{BUCKETS, State};
-use clap::Parser;
 use proto::limits::PARTS_MAX;
 use serde_json::json;
 
-#[derive(Parser)]
-#[command(about = "Fills a metadata store, and prints what questions and commands take as JSON.")]
-struct Arguments {
-    /// Where the store is made.
-    dir: PathBuf,
-    /// Objects of each of two buckets, each put twice. One of the buckets keeps the older versions.
-    #[arg(long, default_value_t = 1_000_000)]
-    objects: u64,
-}
-
-#[tokio::main]
-async fn main() -> anyhow::Result<()> {
-    let Arguments { dir, objects } = Arguments::parse();
+/// Puts `objects` twice into each of two buckets, of which one keeps the older versions.
+pub(crate) async fn run(dir: PathBuf, objects: u64) -> anyhow::Result<()> {
     let mut state = State::create(dir).await?;
     let start = Instant::now();
     for number in 0..objects {

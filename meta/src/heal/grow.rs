@@ -1,0 +1,55 @@
+//! New groups for profiles whose cluster has outgrown them.
+//!
+//! The leader waits until no more disks come or go. Groups that were formed while nodes join one by one would crowd the first of
+//! them.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use env::Monotonic;
+use placement::Growth;
+use proto::{Level, ProfileId, wire};
+use tracing::info;
+
+use crate::state::Machine;
+
+/// The growth of profiles under one leader.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Grower {
+    /// The number of usable disks, and since when it is the same.
+    disks: Option<(usize, Monotonic)>,
+    /// The profiles that were found to lack groups with this number of disks; `None` before the check.
+    growing: Option<BTreeSet<ProfileId>>,
+}
+
+impl Grower {
+    /// The next step of the growth. A step that is refused for lack of legal places is tried again in the next round.
+    pub(super) fn next(
+        &mut self,
+        machine: &Machine,
+        now: Monotonic,
+        settled_after: Option<Duration>,
+    ) -> Vec<wire::GrowProfile> {
+        let map = machine.map();
+        let disks = map.disks().values().filter(|disk| map.is_usable(disk)).count();
+        if self.disks.take_if(|(known, _)| *known != disks).is_some() {
+            self.growing = None;
+        }
+        let (_, since) = *self.disks.get_or_insert((disks, now));
+        if machine.level() < Level::GROWTH || settled_after.is_none_or(|wait| now.since(since) < wait) {
+            return Vec::new();
+        }
+        let growing = self.growing.get_or_insert_with(|| {
+            let all = map.profiles().values().map(|profile| (profile, Growth::of(map, profile)));
+            let due =
+                all.filter(|(_, growth)| growth.is_due()).inspect(|(profile, Growth { groups, wanted })| {
+                    info!(profile = %profile.name(), groups, wanted, disks, "a profile gets new groups");
+                });
+            due.map(|(profile, _)| profile.id()).collect()
+        });
+        growing.retain(|id| {
+            map.profiles().get(id).is_some_and(|profile| Growth::of(map, profile).lacking() > 0)
+        });
+        growing.iter().map(|id| wire::GrowProfile { profile: id.0 }).collect()
+    }
+}

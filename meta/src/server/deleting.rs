@@ -1,0 +1,82 @@
+//! The leader empties deleted buckets, and purges versions after their grace.
+//!
+//! Each command removes thousands of versions, and clients wait while it is applied. So the commands keep to a rate, and their rows
+//! are read into the cache before.
+
+use std::time::Duration;
+
+use env::{Clock, DaemonEnv};
+use proto::wire::command::Action;
+use proto::{Failure, wire};
+use tracing::debug;
+
+use super::leading::{propose, round_pause};
+use super::service::{ServerState, Service};
+use crate::state::{Machine, Pending};
+
+/// The shortest pause between two turns.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+
+/// Runs until the service stops.
+pub(super) async fn run<E: DaemonEnv>(service: Service<E>) {
+    while let Some(shared) = service.shared() {
+        let clock = shared.env.clock().clone();
+        let began = clock.now();
+        let turn =
+            turn(&shared).await.inspect_err(|failure| debug!(%failure, "a turn of deletions broke off"));
+        let length = turn.ok().flatten().unwrap_or_else(|| round_pause(&shared.options));
+        // The state is not held during the pause, so that a stopping server need not wait.
+        drop(shared);
+        clock.sleep_until(began.after(length).max(clock.now().after(PAUSE_MIN))).await;
+    }
+}
+
+/// Proposes one command for each deletion, and a purge. Returns how long they take at the allowed rate; `None` when there is no
+/// reason to hurry.
+async fn turn<E: DaemonEnv>(shared: &ServerState<E>) -> Result<Option<Duration>, Failure> {
+    let standing = shared.node.standing();
+    if !standing.leads || !shared.node.is_followed() {
+        return Ok(None);
+    }
+    let deletions = shared.node.replica().look(Machine::deletions);
+    let purge = shared.next_purge(standing.term).await?;
+    // An early purge does not hurry, since disks need time to report the space that it frees.
+    let hurries = purge.as_ref().map_or(!deletions.is_empty(), |purge| purge.full.is_empty());
+    let mut cleared = 0;
+    for clear in deletions {
+        cleared += carry_out(shared, Action::Clear(clear)).await?;
+    }
+    let purged = match purge {
+        Some(purge) => carry_out(shared, Action::Purge(purge)).await?,
+        None => 0,
+    };
+    let millis = (cleared.max(purged) * 1000).checked_div(shared.options.delete_objects_per_s);
+    let length = Duration::from_millis(millis.unwrap_or(0));
+    Ok(Some(if hurries { length } else { length.max(round_pause(&shared.options)) }))
+}
+
+/// Returns about how many versions the action has removed.
+async fn carry_out<E: DaemonEnv>(shared: &ServerState<E>, action: Action) -> Result<u64, Failure> {
+    let versions = shared.try_out(&action);
+    propose(shared, action).await.map(|_| versions)
+}
+
+impl<E: DaemonEnv> ServerState<E> {
+    /// Applies an action to a copy of the state, which brings its rows into the cache. So the real `apply` does not wait for
+    /// thousands of reads of the disk. Returns the number of versions that were cleared or purged.
+    pub(super) fn try_out(&self, action: &Action) -> u64 {
+        let proposed_ms = self.node.wall().as_millis();
+        let command = wire::Command { proposed_ms, action: Some(action.clone()), ..Default::default() };
+        let index = self.node.applied_index() + 1;
+        self.read_long(|machine, kv| {
+            let mut copy = machine.clone();
+            // The real `apply` meets the same error.
+            drop(copy.apply(kv, index, command, &mut Pending::new()));
+            let cleared = |machine: &Machine| {
+                machine.tasks().all().map(|task| task.slots_done).fold(0, u64::saturating_add)
+            };
+            let purged = machine.totals().deleted_versions.saturating_sub(copy.totals().deleted_versions);
+            cleared(&copy).saturating_sub(cleared(machine)).max(purged)
+        })
+    }
+}

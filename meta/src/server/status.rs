@@ -1,0 +1,83 @@
+//! The status of the cluster: the state, and the reports that the leader has received.
+//!
+//! Heartbeats and puts need the reports, too. So their lock is held for one node or disk at a time, and never while the store is
+//! read.
+
+use env::{Clock, DaemonEnv, KvRead, Monotonic};
+use placement::ClusterMap;
+use proto::{DiskId, Failure, NodeId, wire};
+
+use super::service::{ServerState, Watch, failed};
+use crate::state::maps::fill_page;
+use crate::state::{Error, Machine, status};
+
+impl<E: DaemonEnv> ServerState<E> {
+    pub(super) async fn status(&self, get: wire::GetStatus) -> Result<wire::GetStatusReply, Failure> {
+        self.node.linearize().await?;
+        let (term, after) = (self.node.standing().term, get.after_disk.unwrap_or(0));
+        let reply = self.read_long(|machine, kv| {
+            let mut reply =
+                if after == 0 { self.summary(machine, kv, term)? } else { wire::GetStatusReply::default() };
+            let mut unreadable = Ok(());
+            let disks = status::disks(machine, after).map_while(|mut disk| {
+                add_report(&self.watch(term), machine.map(), self.env.clock().now(), &mut disk);
+                let named =
+                    status::name_objects(machine, kv, &mut disk.report.get_or_insert_default().set_aside);
+                named.map_err(|error| unreadable = Err(error)).ok().map(|()| disk)
+            });
+            let mut room = get.after_disk.map_or(usize::MAX, |_| self.options.page_bytes);
+            (reply.disks, reply.more_disks) = fill_page(disks, &mut room);
+            unreadable.map(|()| reply)
+        });
+        reply.map_err(failed)
+    }
+
+    /// The status without the disks.
+    fn summary(&self, machine: &Machine, kv: &impl KvRead, term: u64) -> Result<wire::GetStatusReply, Error> {
+        let mut reply = wire::GetStatusReply {
+            protection: machine.protection_status(),
+            cluster_time_ms: self.cluster_time_ms(),
+            fullness: Some(self.options.fullness.into()),
+            out_share_max_percent: self.options.detection.out_share_max_percent.into(),
+            leader_id: self.node.standing().leader.map_or(0, |leader| leader.0),
+            term,
+            applied_index: self.node.applied_index(),
+            members: self.node.member_status(),
+            ..status::get_status(machine, kv)?
+        };
+        for node in &mut reply.nodes {
+            add_heartbeat(&self.watch(term), self.env.clock().now(), node);
+        }
+        let watch = self.watch(term);
+        reply.made_bytes_per_s_max = watch.pace.made_bytes_per_s_max();
+        let outs = watch.liveness.last_outs();
+        reply.disks_held_back = outs.held_back.iter().map(|disk| disk.0).collect();
+        reply.disks_out = outs.disks.iter().map(|disk| disk.0).collect();
+        Ok(reply)
+    }
+}
+
+fn add_heartbeat(watch: &Watch, now: Monotonic, status: &mut wire::NodeStatus) {
+    let Some(id) = status.node.as_ref().map(|node| NodeId(node.id)) else { return };
+    let heard = watch.liveness.heard_ago(id, now);
+    status.heard_ms_ago = heard.map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX));
+    status.volumes = watch.liveness.volumes(id).to_vec();
+    status.rival = watch.rivals.of(id, &watch.liveness, now);
+    status.certificate_end_ms = watch.certificate_ends.get(&id).copied().unwrap_or_default();
+    status.power = watch.power.get(&id).copied().flatten();
+}
+
+fn add_report(watch: &Watch, map: &ClusterMap, now: Monotonic, status: &mut wire::DiskStatus) {
+    let Some(disk) = &mut status.disk else { return };
+    let id = DiskId(disk.id);
+    let mut report = watch.liveness.report(map, id).cloned().or(status.report.take()).unwrap_or_default();
+    // The map has the reason from the time when the disk went down. Its node may know more by now.
+    if let Some(failure) = watch.liveness.failure(map, id).filter(|_| disk.duty() != wire::Duty::Retired) {
+        disk.reason.clone_from(&failure.reason);
+        report.failure = failure.reason;
+        report.set_trouble(failure.trouble);
+    } else if !disk.reason.is_empty() && watch.liveness.has_just_started(map, NodeId(disk.node), now) {
+        report.set_trouble(wire::DiskTrouble::Opening);
+    }
+    status.report = Some(report);
+}

@@ -1,0 +1,95 @@
+//! Tests of profiles that get new groups as their cluster grows.
+
+use std::time::Duration;
+
+use env::Monotonic;
+use proto::{ErrorCode, Level, Timestamp, wire};
+use wire::command::Action;
+
+use super::{Cluster, register};
+use crate::heal::{Ailing, Healer};
+
+const SETTLED_AFTER: Duration = Duration::from_mins(10);
+
+/// Applies the rounds of a leader in this minute, until they propose nothing more. Returns the number of steps.
+fn grow(cluster: &mut Cluster, healer: &mut Healer, minute: u64) -> usize {
+    let at = Monotonic::new(Duration::from_mins(minute));
+    let (ailing, mut steps) = (Ailing { at, settled_after: Some(SETTLED_AFTER), ..Ailing::default() }, 0);
+    loop {
+        let actions = healer
+            .next(&cluster.machine, &cluster.pending.over(&cluster.kv), Timestamp::ZERO, &ailing)
+            .unwrap();
+        if actions.is_empty() {
+            return steps;
+        }
+        steps += actions.len();
+        actions.into_iter().for_each(|action| drop(cluster.done(action)));
+    }
+}
+
+fn add_nodes(cluster: &mut Cluster, nodes: std::ops::RangeInclusive<u32>) {
+    nodes.for_each(|node| drop(cluster.done(Action::RegisterNode(register(node, 1)))));
+}
+
+fn raise_level(cluster: &mut Cluster) {
+    cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: Level::GROWTH.number() }));
+}
+
+/// The fewest and the most slots of the profile on a disk.
+fn slots(cluster: &Cluster, profile: &str) -> (u64, u64) {
+    let map = cluster.machine.map();
+    let slots =
+        map.disks().keys().map(|disk| map.profile_slots_on(map.profile_named(profile).unwrap().id(), *disk));
+    (slots.clone().min().unwrap(), slots.max().unwrap())
+}
+
+/// After a growth from 6 to 290 disks, each disk has 100 slots again. No existing group changes.
+#[test]
+fn six_disks_become_290() {
+    let (mut cluster, mut healer) = (Cluster::with_racks(3), Healer::new());
+    raise_level(&mut cluster);
+    let Action::CreateProfile(create) = cluster.profile("large") else { unreachable!() };
+    cluster.done(Action::CreateProfile(wire::CreateProfile { slots_per_disk: 0, ..create }));
+    let before = cluster.machine.map().groups().clone();
+    add_nodes(&mut cluster, 4..=100);
+    assert_eq!(grow(&mut cluster, &mut healer, 0), 0);
+    add_nodes(&mut cluster, 101..=145);
+    assert_eq!(
+        grow(&mut cluster, &mut healer, 9) + grow(&mut cluster, &mut healer, 18),
+        0,
+        "disks have come lately"
+    );
+    assert!(grow(&mut cluster, &mut healer, 19) > 0);
+    let (fewest, most) = slots(&cluster, "large");
+    assert!(fewest >= 99 && most <= 101, "{fewest} to {most} slots");
+    let groups = cluster.machine.map().groups();
+    assert!(
+        before.iter().all(|(id, group)| groups[id] == *group)
+            && groups.values().all(|group| !group.below_policy)
+    );
+    cluster.verify();
+
+    let version = cluster.machine.map().version();
+    cluster.done(Action::GrowProfile(wire::GrowProfile { profile: 4 }));
+    assert_eq!(cluster.machine.map().version(), version, "a repeated command adds nothing");
+    add_nodes(&mut cluster, 146..=160);
+    assert_eq!(
+        grow(&mut cluster, &mut healer, 20) + grow(&mut cluster, &mut healer, 60),
+        0,
+        "a tenth more needs no groups"
+    );
+}
+
+/// A profile from the first level grows after the upgrade, to the 3 slots with which it was created.
+#[test]
+fn an_old_profile_keeps_its_number_of_slots() {
+    let (mut cluster, mut healer) = (Cluster::with_racks(3), Healer::new());
+    add_nodes(&mut cluster, 4..=30);
+    assert_eq!(grow(&mut cluster, &mut healer, 0) + grow(&mut cluster, &mut healer, 60), 0);
+    cluster.refused(Action::GrowProfile(wire::GrowProfile { profile: 2 }), ErrorCode::UpgradeNeeded, "level");
+    raise_level(&mut cluster);
+    assert!(grow(&mut cluster, &mut healer, 61) > 0);
+    let map = cluster.machine.map();
+    let profile = map.profile_named("rs-2-1").unwrap().id();
+    assert_eq!(map.disks().keys().map(|disk| map.profile_slots_on(profile, *disk)).sum::<u64>(), 3 * 60);
+}

@@ -1,0 +1,48 @@
+//! Joins the pages of the cluster map and of the status. A server that knows no pages sends everything as the only page.
+
+use std::collections::BTreeSet;
+
+use crate::wire;
+
+impl wire::GetMap {
+    /// The request for the first page.
+    pub fn first_page() -> Self {
+        Self { page: Some(wire::MapPage::default()) }
+    }
+}
+
+impl wire::Map {
+    /// Adds a later page. The map keeps the version of its first page.
+    pub fn add_page(&mut self, page: Self) {
+        self.groups.extend(page.groups);
+        self.disks.extend(page.disks);
+        self.nodes.extend(page.nodes);
+        self.profiles.extend(page.profiles);
+    }
+}
+
+impl wire::GetStatus {
+    /// The request for the first page.
+    pub fn first_page() -> Self {
+        Self { after_disk: Some(0) }
+    }
+}
+
+impl wire::GetStatusReply {
+    /// The request for the disks that are still missing; `None` when the status is complete.
+    pub fn next_page(&self) -> Option<wire::GetStatus> {
+        let last = self.disks.last().filter(|_| self.more_disks)?.disk.as_ref()?;
+        Some(wire::GetStatus { after_disk: Some(last.id) })
+    }
+
+    /// Adds a later page. Disks of nodes that were registered after the first page are left out.
+    pub fn add_page(&mut self, page: Self) {
+        let nodes: BTreeSet<u32> =
+            self.nodes.iter().filter_map(|status| Some(status.node.as_ref()?.id)).collect();
+        let is_known =
+            |status: &wire::DiskStatus| status.disk.as_ref().is_some_and(|disk| nodes.contains(&disk.node));
+        let before = self.disks.len();
+        self.disks.extend(page.disks.into_iter().filter(is_known));
+        self.more_disks = page.more_disks && self.disks.len() > before;
+    }
+}

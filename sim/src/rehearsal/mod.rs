@@ -1,0 +1,238 @@
+//! The rehearsal: the reference cluster loses a disk, a node or a rack on a busy evening, or gets a new node.
+//!
+//! The daemons are the production code with its default settings, on disks and ports of limited speed. No simulator can move
+//! 9 TB, so the model differs from the cluster in three ways:
+//!
+//! - Each byte stands for [`SCALE`] bytes. Shards, objects, bandwidths, limits and budgets are all that much smaller, so each shard
+//!   takes its real time.
+//! - Only the groups that the event concerns are filled, and only with enough objects to measure the steady rate of the repair.
+//!   The time for the real volume is calculated from that rate. For a node and a rack the profile has fewer groups, so that each
+//!   slot is still large; the leader rebuilds only a few hundred slots at a time in any case.
+//! - Disks are out after [`OUT_AFTER`]. The result counts the default time instead.
+
+mod evening;
+mod fill;
+mod findings;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::wire::{self, TaskKind};
+use proto::{DiskId, NodeId};
+use simhost::disk::DiskSpeed;
+use simhost::{Death, DiskDevice, World, WorldOptions};
+
+use crate::cluster::{Cluster, NodeHost};
+use crate::plan::{NodePlan, Plan};
+use crate::{logs, oracle};
+use evening::Evening;
+pub use findings::{Findings, Latencies};
+
+/// The bytes for which one simulated byte stands: shards of 64 KiB stand for those of 1 MiB.
+pub const SCALE: u64 = 16;
+/// The mean object of the reference cluster has 18 MB.
+const OBJECT_BYTES: u64 = 18_000_000 / SCALE;
+/// The shards on each disk of the reference cluster: 1.8 PB in `rs-4-2` on 290 disks.
+const STORED_BYTES_OF_DISK: u64 = 9_300_000_000_000;
+/// A hard disk with 7200 revolutions a minute.
+const DISK: DiskSpeed = DiskSpeed { seek: Duration::from_millis(8), bytes_per_s: 200_000_000 / SCALE };
+/// A port of 10 Gbit/s.
+const PORT_BYTES_PER_S: u64 = 1_250_000_000 / SCALE;
+/// The simulated capacity of a disk.
+const DISK_BYTES: u64 = 512 << 20;
+const OUT_AFTER: Duration = Duration::from_secs(20);
+/// How long clients are observed before the event.
+const CALM: Duration = Duration::from_secs(15);
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The longest rehearsal, in virtual time.
+const TIME_LIMIT: Duration = Duration::from_hours(1);
+
+/// What happens to the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Event {
+    /// A disk dies.
+    Disk,
+    /// A node loses its power for good.
+    Node,
+    /// A rack loses its power for good. An operator drains its nodes, since the cluster takes that for an outage.
+    Rack,
+    /// A node is added, and an operator begins a rebalance.
+    Growth,
+}
+
+/// The parameters of a rehearsal.
+#[derive(Clone, Debug)]
+pub struct Rehearsal {
+    /// What happens.
+    pub event: Event,
+    /// The cluster.
+    pub plan: Plan,
+    /// The objects in the groups that the event concerns.
+    pub objects: u64,
+    /// The puts of the evening in a second. There are three times as many gets.
+    pub puts_per_s: u32,
+}
+
+impl Rehearsal {
+    /// The reference cluster: 6 racks of 4 nodes, with 290 disks in all.
+    pub fn reference(event: Event, objects: u64, seed: u64) -> Self {
+        let mut plan = Plan::bench(seed);
+        let node = |disks| NodePlan { disks: vec![DISK_BYTES; disks] };
+        plan.racks = (0..6)
+            .map(|rack| vec![node(12), node(12), node(12), node(12 + usize::from(rack >= 4))])
+            .collect();
+        plan.profile.slots_per_disk = match event {
+            Event::Disk => placement::SLOTS_PER_DISK,
+            Event::Node => 30,
+            Event::Rack | Event::Growth => 8,
+        };
+        let tunables = &mut plan.tunables;
+        (tunables.scale, tunables.out_after, tunables.repair_stripes) = (Some(SCALE), OUT_AFTER, 4);
+        Self { event, plan, objects, puts_per_s: 10 }
+    }
+}
+
+/// Plays the event, and measures the repair and the clients.
+///
+/// # Errors
+///
+/// A description of the step that failed or did not end.
+pub fn rehearse(rehearsal: &Rehearsal) -> Result<Findings, String> {
+    let plan = rehearsal.plan.clone();
+    let world = World::new(WorldOptions { schedule: plan.schedule, ..WorldOptions::new(plan.seed) });
+    let _logs = logs::into_world(&world);
+    let cluster = Cluster::build(&world, plan);
+    let ended = world.run(TIME_LIMIT, play(&cluster, rehearsal));
+    world.end_of_days();
+    ended.map_err(|stuck| format!("it did not end: {stuck:?}"))?
+}
+
+async fn play(cluster: &Arc<Cluster>, rehearsal: &Rehearsal) -> Result<Findings, String> {
+    let (world, event) = (&cluster.world, rehearsal.event);
+    cluster.nodes().iter().flat_map(|node| devices(node)).for_each(|disk| disk.make_sparse());
+    cluster.found().await?;
+    let lost = lost_disks(cluster, event)?;
+    fill::groups_on(cluster, &lost, rehearsal.objects).await?;
+    let evening = Evening::prepare(cluster, rehearsal.puts_per_s).await?;
+    cluster.nodes().iter().for_each(|node| limit_speed(node));
+    evening.begin();
+    world.sleep(CALM).await;
+
+    let began = world.now();
+    strike(cluster, event).await?;
+    let (bytes, curve) = follow(cluster, event).await?;
+    let rate = findings::steady_rate(&curve, bytes * SCALE).ok_or("nothing was repaired or moved")?;
+    let (working, ended) =
+        (curve.iter().find(|(_, made)| *made > curve[0].1).map_or(began, |(at, _)| *at), world.now());
+    let [before, waiting, working] =
+        evening.end([Duration::ZERO..began, began..working, working..ended]).await;
+    let nodes = cluster.nodes();
+    let real_bytes = match event {
+        Event::Growth => {
+            let disks = nodes.iter().map(|node| node.disks.len() as u64).sum::<u64>();
+            let new = nodes.last().map_or(0, |node| node.disks.len() as u64);
+            STORED_BYTES_OF_DISK * (disks - new) / disks * new
+        }
+        _ => STORED_BYTES_OF_DISK * lost.len() as u64,
+    };
+    Ok(Findings {
+        event,
+        measured_bytes: bytes * SCALE,
+        bytes_per_s: rate,
+        real_bytes,
+        before,
+        waiting,
+        working,
+    })
+}
+
+fn devices(node: &NodeHost) -> impl Iterator<Item = DiskDevice> {
+    node.disks.iter().filter_map(|path| node.process.host().disk(path))
+}
+
+fn limit_speed(node: &NodeHost) {
+    let host = node.process.host();
+    host.world().network().set_bandwidth(host.id(), PORT_BYTES_PER_S);
+    devices(node).for_each(|disk| disk.set_speed(DISK));
+}
+
+/// The nodes that the event strikes.
+fn victims(cluster: &Cluster, event: Event) -> Vec<Arc<NodeHost>> {
+    let is_struck = |node: &Arc<NodeHost>| match event {
+        Event::Disk | Event::Node => node.id == NodeId(1),
+        Event::Rack => node.rack == 1,
+        Event::Growth => false,
+    };
+    cluster.nodes().into_iter().filter(is_struck).collect()
+}
+
+fn lost_disks(cluster: &Cluster, event: Event) -> Result<BTreeSet<DiskId>, String> {
+    let metadata = oracle::latest(cluster).ok_or("there is no metadata")?;
+    let disks = victims(cluster, event).into_iter().flat_map(|node| metadata.machine.map().disks_of(node.id));
+    Ok(disks
+        .filter(|disk| event != Event::Disk || disk.name.as_str() == "disk-0")
+        .map(|disk| disk.id)
+        .collect())
+}
+
+async fn strike(cluster: &Cluster, event: Event) -> Result<(), String> {
+    let admin = cluster.admin().await.map_err(text)?;
+    let begin = |kind: TaskKind, node: NodeId| {
+        admin.begin_task(wire::BeginTask { kind: kind.into(), node: node.0, ..Default::default() })
+    };
+    let victims = victims(cluster, event);
+    match event {
+        Event::Disk => {
+            victims.iter().flat_map(|node| devices(node)).take(1).for_each(|disk| disk.set_gone(true))
+        }
+        Event::Node | Event::Rack => {
+            victims.iter().for_each(|node| node.process.kill(Death::Power, TIME_LIMIT))
+        }
+        Event::Growth => {
+            let node = cluster.add_node(1, &cluster.plan.racks[0][0]);
+            devices(&node).for_each(|disk| disk.make_sparse());
+            limit_speed(&node);
+            cluster.wait_for_nodes(&admin).await?;
+            begin(TaskKind::Rebalance, NodeId(0)).await.map_err(text)?;
+        }
+    }
+    if event == Event::Rack {
+        cluster.world.sleep(cluster.plan.tunables.down_after + OUT_AFTER).await;
+        for node in victims {
+            begin(TaskKind::DrainNode, node.id).await.map_err(text)?;
+        }
+    }
+    Ok(())
+}
+
+/// Waits until the work is done. Returns the bytes of the slots that were rebuilt, and the bytes that repairs had written at each
+/// time.
+async fn follow(cluster: &Cluster, event: Event) -> Result<(u64, Vec<(Duration, u64)>), String> {
+    let admin = cluster.admin().await.map_err(text)?;
+    let disks: Vec<DiskDevice> = cluster.nodes().iter().flat_map(|node| devices(node)).collect();
+    let (mut bytes, mut curve) = (0, Vec::new());
+    loop {
+        // The status costs much more than the counters.
+        for _ in 0..4 {
+            curve.push((cluster.world.now(), disks.iter().map(|disk| disk.counters().patient_bytes).sum()));
+            cluster.world.sleep(LOOK_EVERY).await;
+        }
+        if event == Event::Growth {
+            let task = admin.tasks().await.map_err(text)?.tasks.pop().ok_or("there is no task")?;
+            if task.state() != wire::TaskState::Running {
+                return Ok((task.bytes_done, curve));
+            }
+        } else {
+            let status = admin.status().await.map_err(text)?;
+            bytes = status.bytes_away.max(bytes);
+            if bytes > 0 && status.bytes_away + status.bytes_rebuilding + status.extents_incomplete == 0 {
+                return Ok((bytes, curve));
+            }
+        }
+    }
+}
+
+fn text(error: impl ToString) -> String {
+    error.to_string()
+}
