@@ -86,7 +86,6 @@ pub(super) fn import(
     received: &str,
     name: &str,
     tables: &[Table],
-    limits: &Limits,
 ) -> Result<(), StorageError> {
     let what = || format!("cannot make the store {name} from the files of {received}");
     let (from, to) = (directory.store(received), directory.store(name));
@@ -100,7 +99,9 @@ pub(super) fn import(
             format!("{}: the file CURRENT is missing", what()),
         ));
     }
-    OsKv::open(directory.clone(), received, lock(directory, received)?, tables, limits, Purpose::Copy)?
+    // Copies of a file share their blocks in a cache, which would hide damage. So the check has a cache of its own.
+    let limits = Limits::default();
+    OsKv::open(directory.clone(), received, lock(directory, received)?, tables, &limits, Purpose::Copy)?
         .verify(tables)?;
     let source = lock(directory, received)?;
     fs::rename(from, to).map_err(|e| from_io(e, what()))?;

@@ -125,8 +125,8 @@ impl Kvs for OsKvs {
     }
 
     async fn import(&self, received: &str, name: &str, tables: &[Table]) -> Result<(), StorageError> {
-        let (directory, limits) = (self.directory()?, Arc::clone(&self.limits));
+        let directory = self.directory()?;
         let (received, name, tables) = (received.to_owned(), name.to_owned(), tables.to_vec());
-        flush::run(move || files::import(&directory, &received, &name, &tables, &limits)).await
+        flush::run(move || files::import(&directory, &received, &name, &tables)).await
     }
 }
