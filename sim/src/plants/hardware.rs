@@ -94,11 +94,6 @@ pub(super) fn log_flush_skipped(cluster: &Arc<Cluster>) {
 }
 
 /// Described in [`ALL`](super::ALL).
-pub(super) fn snapshot_short(cluster: &Arc<Cluster>) {
-    bug_in_stores(cluster, KvBugs { checkpoint_lies: true, ..KvBugs::default() });
-}
-
-/// Described in [`ALL`](super::ALL).
 pub(super) fn vote_forgotten(cluster: &Arc<Cluster>) {
     rewrite(cluster, |store, change| match &change {
         Change::Put(_, key, _) if store == "raft" && key[..] == *b"vote" => Vec::new(),

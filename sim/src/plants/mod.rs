@@ -109,7 +109,6 @@ pub const ALL: &[Plant] = &[
         "a metadata server passes over actions that it does not know",
         How::Hardware(hardware::action_skipped),
     ),
-    plant("snapshot-short", "a snapshot lacks the last writes", How::Hardware(hardware::snapshot_short)),
     plant(
         "log-trimmed-early",
         "the log is purged beyond what the snapshot covers",

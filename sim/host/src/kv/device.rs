@@ -8,7 +8,7 @@ use env::{Batch, Space, StorageError, Table, Volume};
 use tokio::sync::Notify;
 
 use super::forensic::{DurableKv, ForensicKv};
-use super::store::{REVERSIBLE_MIN, Store};
+use super::store::Store;
 use super::tables::Tables;
 use super::{KvAct, KvBugs, KvDamage, KvFaults, KvFilter, KvWitness, names};
 use crate::host::Death;
@@ -274,15 +274,6 @@ impl KvDevice {
     /// Randomly decides whether a checkpoint copies the state at the begin of its call or at the end.
     pub(super) fn copies_early(&self) -> bool {
         self.0.stream.chance(500_000)
-    }
-
-    /// The content of a checkpoint of `store`.
-    pub(super) fn copy(&self, store: &Store) -> Tables {
-        if self.bugs().checkpoint_lies {
-            store.tables_before(1 + self.0.stream.index(REVERSIBLE_MIN))
-        } else {
-            store.tables().clone()
-        }
     }
 
     /// Waits while flushes are stuck. Cancelling this has no effect.

@@ -296,7 +296,7 @@ impl Opening {
         if self.device.holds(name) {
             return Err(exists());
         }
-        let copy = || self.with_store("copy", |store| Ok(self.device.copy(store)));
+        let copy = || self.with_store("copy", |store| Ok(store.tables().clone()));
         // Writes during a checkpoint may be part of it or not.
         let early = if self.device.copies_early() { Some(copy()?) } else { None };
         self.device.wait_unstuck().await;

@@ -88,6 +88,4 @@ pub struct KvBugs {
     pub flush_lies: bool,
     /// Restricts `flush_lies` to stores whose names have this prefix.
     pub flush_lies_of: &'static str,
-    /// Checkpoints miss some of the last batches.
-    pub checkpoint_lies: bool,
 }

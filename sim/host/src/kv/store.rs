@@ -11,9 +11,8 @@ use crate::rng::Stream;
 /// Size limit of the data to undo. Beyond this limit, the oldest batches become durable automatically, as when a real
 /// log is written back.
 const LOG_BYTES_MAX: usize = 64 << 20;
-/// This many of the last batches can be undone even when they are durable, since an incorrect checkpoint may lack some
-/// of them.
-pub(super) const REVERSIBLE_MIN: usize = 8;
+/// This many of the last batches stay in the log, whatever their size.
+const REVERSIBLE_MIN: usize = 8;
 
 /// One store.
 #[derive(Debug, Default)]
@@ -120,13 +119,6 @@ impl Store {
     pub(super) fn undurable(&self) -> impl Iterator<Item = &Reversal> {
         let batches = usize::try_from(self.written - self.durable).unwrap_or(usize::MAX);
         self.log.iter().rev().take(batches).flat_map(|logged| logged.reversals.iter().rev())
-    }
-
-    /// The tables before the last `batches` batches, or as far back as can be undone.
-    pub(super) fn tables_before(&self, batches: usize) -> Tables {
-        let mut tables = self.tables.clone();
-        self.log.iter().rev().take(batches).for_each(|logged| tables.reverse(&logged.reversals));
-        tables
     }
 }
 

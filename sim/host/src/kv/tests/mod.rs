@@ -262,25 +262,22 @@ fn filter() {
     host.world().run(LIMIT, test).unwrap();
 }
 
-/// Planted bugs have the documented effect. With false flushes, some seeds lose batches. With faulty checkpoints, every
-/// seed misses the last batch.
+/// Planted bugs have the documented effect. With false flushes, some seeds lose batches.
 #[test]
 fn bugs_bite() {
     let mut lost = 0;
     for seed in 0..20 {
         let host = host(seed);
         let env = host.boot();
-        host.kvs().set_bugs(KvBugs { flush_lies: true, checkpoint_lies: true, ..KvBugs::default() });
+        host.kvs().set_bugs(KvBugs { flush_lies: true, ..KvBugs::default() });
         let test = async {
             let kv = env.kvs().open("store", &[ONE]).await.unwrap();
             put(&kv, "a");
             kv.flush().await.unwrap();
-            kv.checkpoint("copy").await.unwrap();
             assert_eq!(keys(&kv), "a");
             host.kill(Death::Power);
         };
         host.world().run(LIMIT, test).unwrap();
-        assert_eq!(keys(&host.kvs().forensic("copy").unwrap()), "", "seed {seed}");
         lost += u32::from(keys(&host.kvs().forensic("store").unwrap()).is_empty());
     }
     assert!(lost >= 5, "{lost} of 20 lost it");
