@@ -26,7 +26,7 @@ async fn a_new_server_gets_the_state_as_files() {
     let (leader, address) = (cluster.leader(&cluster.operator().await).await, cluster.add_meta(4));
     cluster.spawn("meta-4");
     cluster.run(&format!("meta add 4={address}")).ok();
-    let stores = std::fs::read_dir(cluster.path().join(leader)).expect("a data directory");
+    let stores = std::fs::read_dir(cluster.path().join(leader).join("data")).expect("a data directory");
     assert!(stores.flatten().any(|store| store.file_name().to_string_lossy().starts_with("outgoing-")));
     cluster.run("meta lead 4").ok();
     for number in 0..400 {
