@@ -1,14 +1,15 @@
 //! An undisturbed rebalance follows its plan: not many more bytes move, and a new plan is empty
 //! afterwards.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::wire;
 use proto::wire::TaskKind;
 use proto::wire::TaskState;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
+use proto::{GroupId, wire};
 
 use super::tasks::ended;
 use crate::cluster::Cluster;
@@ -40,11 +41,9 @@ pub(super) async fn check(cluster: &Arc<Cluster>) {
 }
 
 async fn rebalance(cluster: &Arc<Cluster>) -> Result<(), String> {
+    let slots_before = slot_bytes(cluster);
     let plan = plan(cluster).await?;
-    let slot_bytes_max = oracle::latest(cluster).map_or(0, |latest| {
-        let groups = latest.machine.map().groups().keys();
-        groups.map(|group| latest.machine.slot_bytes(*group)).max().unwrap_or(0)
-    });
+    let slot_bytes_max = slots_before.values().copied().max().unwrap_or(0);
     let begun = ask(cluster, Call::BeginTask(begin(cluster, false))).await;
     let Ok(Reply::BeginTask(wire::BeginTaskReply { task: Some(task), .. })) = begun else {
         return Err(format!("a rebalance could not be begun: {begun:?}"));
@@ -63,10 +62,18 @@ async fn rebalance(cluster: &Arc<Cluster>) -> Result<(), String> {
         return Err(format!("it moved {} bytes, at most {bytes_max} by {plan:?}: {task:?}", task.bytes_done));
     }
     let left = self::plan(cluster).await?;
-    if left.slots > 0 {
+    // The leader deletes objects by itself, such as expired ones. That leaves the disks uneven again.
+    if left.slots > 0 && slot_bytes(cluster) == slots_before {
         return Err(format!("it is done, and there is more to plan: {left:?}; {task:?}, by {plan:?}"));
     }
     Ok(())
+}
+
+/// The size of a slot of each group that has data.
+fn slot_bytes(cluster: &Cluster) -> BTreeMap<GroupId, u64> {
+    let Some(latest) = oracle::latest(cluster) else { return BTreeMap::new() };
+    let groups = latest.machine.map().groups().keys();
+    groups.map(|group| (*group, latest.machine.slot_bytes(*group))).filter(|(_, bytes)| *bytes > 0).collect()
 }
 
 /// The plan of a rebalance now.
