@@ -104,8 +104,10 @@ async fn the_metadata_outlive_their_servers() {
     lose_disks(&cluster, &["meta-1"]);
     cluster.start_again("meta-1");
     let recover = "meta recover --server meta-3/meta.toml";
-    // The shards of round 3 are still there.
-    assert_eq!(cluster.run(&format!("--json {recover} --dry-run")).ok().json()["extents_lost"], 4);
+    // The shards of round 3 are still there, and so are those of attempts that failed while the nodes started.
+    let plan = cluster.run(&format!("--json {recover} --dry-run")).ok().json();
+    assert_eq!(plan["objects"], 9);
+    assert!(plan["extents_lost"].as_u64() >= Some(4), "{plan}");
     cluster
         .run(&format!("{recover} --yes 3=127.0.0.1:1 2={}", cluster.address("meta-2")))
         .failed_with(&["meta-2", "still has data"]);
