@@ -4,6 +4,7 @@
 //! grown, each level has keys from everywhere, and a tenth of the rows of the next level. So the rows come in four such passes.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -19,7 +20,7 @@ use proto::prost::Message;
 use proto::{BucketId, GroupId, MetaId, Timestamp, wire};
 
 use crate::model::{self, DISKS, Founded, NODES, Objects};
-use crate::server::{FIRST_ADDRESS, cpu_seconds};
+use crate::server::FIRST_ADDRESS;
 
 const PAGE_ROWS: usize = 4096;
 /// The objects of each pass, as thousandths.
@@ -71,10 +72,10 @@ pub(crate) async fn run(dir: &Path, objects: Objects) -> anyhow::Result<()> {
         let wrong = writer.restore.replica()?.read(|machine, kv| verify::verify(machine, kv))?;
         ensure!(wrong.is_empty(), "the rows contradict each other: {:?}", &wrong[..wrong.len().min(3)]);
     }
-    wait_for_compactions().await;
+    wait_for_compactions().await?;
     // Files that have reached the last level without a merge are rewritten once, after the first read.
     writer.restore.replica()?.read(|_, _| ());
-    wait_for_compactions().await;
+    wait_for_compactions().await?;
     let member = wire::Member { id: 1, address: FIRST_ADDRESS.to_owned(), voter: true };
     writer.restore.finish(&[member], OsClock::new().wall()).await?;
     eprintln!("filled in {:.0} s", began.elapsed().as_secs_f64());
@@ -164,13 +165,17 @@ fn write_counted(
     writer.write()
 }
 
-/// Waits until RocksDB's threads are idle.
-async fn wait_for_compactions() {
-    loop {
-        let before = cpu_seconds(std::process::id());
-        tokio::time::sleep(Duration::from_secs(2)).await;
-        if cpu_seconds(std::process::id()) - before < 0.05 {
-            return;
-        }
+/// Waits until RocksDB's threads are idle. They have a low priority, so on a busy machine they may be at work without running.
+async fn wait_for_compactions() -> anyhow::Result<()> {
+    let mut idle_looks = 0;
+    while idle_looks < 20 {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        let stats = fs::read_dir("/proc/self/task")?
+            .flatten()
+            .flat_map(|thread| fs::read(thread.path().join("stat")));
+        let sleeps = |stat: &Vec<u8>| stat.windows(3).any(|state| state == b") S");
+        // This thread is running.
+        idle_looks = if stats.filter(|stat| !sleeps(stat)).count() > 1 { 0 } else { idle_looks + 1 };
     }
+    Ok(())
 }

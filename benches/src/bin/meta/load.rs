@@ -25,6 +25,9 @@ const REPLACING: u64 = 10;
 /// Makes requests about random objects.
 pub(crate) struct Client {
     pub(crate) peer: Peer,
+    /// Lookups and listings come from other clients than commits, so they have connections of their own.
+    pub(crate) looking: Peer,
+    pub(crate) listing: Peer,
     pub(crate) objects: Objects,
     /// The groups for large objects, with their epochs.
     pub(crate) groups: Vec<(u32, u64)>,
@@ -68,7 +71,7 @@ impl Client {
 
     pub(crate) async fn look_up(&self) -> Result<(), CallError> {
         let (tenant, bucket, object) = self.draw();
-        self.peer
+        self.looking
             .ask(wire::GetObject { tenant, bucket, key: model::key(object), ..Default::default() })
             .await
             .map(drop)
@@ -76,7 +79,7 @@ impl Client {
 
     async fn list(&self) -> Result<(), CallError> {
         let (tenant, bucket, object) = self.draw();
-        self.peer
+        self.listing
             .ask(wire::ListObjects { tenant, bucket, token: model::key(object), ..Default::default() })
             .await
             .map(drop)

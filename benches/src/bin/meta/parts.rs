@@ -132,8 +132,11 @@ impl<'a> Bench<'a> {
         let profile = map.profiles.iter().find(|profile| profile.k > 1).context("no profile")?.id;
         let groups =
             map.groups.iter().filter(|group| group.profile == profile).map(|group| (group.id, group.epoch));
+        let peer = certificates.peer("gateway/bench")?;
         let client = Client {
-            peer: certificates.peer("gateway/bench")?,
+            looking: peer.another(),
+            listing: peer.another(),
+            peer,
             objects: Objects(arguments.objects),
             groups: groups.collect(),
             draws: OsClock::new().wall().as_millis().into(),
@@ -278,7 +281,17 @@ impl<'a> Bench<'a> {
         let second = Server::start(self.arguments, 2, &data, &self.certificates.issue("meta/2")?)?;
         sleep(Duration::from_secs(1)).await;
         let (add, began) = (wire::AddMember { id: 2, address: SECOND_ADDRESS.to_owned() }, Instant::now());
-        let (measured, added) = self.client.beside(COMMITS_PER_S, self.operator.ask(add)).await;
+        let adding = async {
+            loop {
+                match self.operator.ask(add.clone()).await {
+                    Err(_) if began.elapsed() < self.arguments.length() * 10 => {
+                        sleep(Duration::from_secs(1)).await
+                    }
+                    result => return result,
+                }
+            }
+        };
+        let (measured, added) = self.client.beside(COMMITS_PER_S, adding).await;
         let (seconds, memory) = (began.elapsed().as_secs_f64(), second.memory()[1]);
         match added {
             Ok(_) => println!(

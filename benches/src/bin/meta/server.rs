@@ -56,8 +56,11 @@ impl Server {
         self.process.try_wait().is_ok_and(|status| status.is_some())
     }
 
+    /// The processor time of the server; 0 when it has ended.
     pub(crate) fn cpu_seconds(&self) -> f64 {
-        cpu_seconds(self.process.id())
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.process.id())).unwrap_or_default();
+        let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields).split(' ');
+        fields.skip(11).take(2).filter_map(|ticks| ticks.parse::<f64>().ok()).sum::<f64>() / TICKS_PER_S
     }
 
     /// The resident memory now, and at most, in MiB.
@@ -108,13 +111,6 @@ fn limited(memory: ByteSize, id: u64) -> anyhow::Result<(Command, Option<PathBuf
     let mut command = Command::new("sh");
     command.args(["-c", r#"echo $$ > "$0" && exec "$@""#]).arg(cgroup.join("cgroup.procs"));
     Ok((command, Some(cgroup)))
-}
-
-/// The processor time of a process; 0 when it has ended.
-pub(crate) fn cpu_seconds(process: u32) -> f64 {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields).split(' ');
-    fields.skip(11).take(2).filter_map(|ticks| ticks.parse::<f64>().ok()).sum::<f64>() / TICKS_PER_S
 }
 
 /// The files of all stores in a data directory.
