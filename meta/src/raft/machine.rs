@@ -7,10 +7,13 @@ use env::{Batch, Kv, Kvs};
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use proto::prost::Message;
+use proto::wire::{self, command::Action};
 
 use super::handle::{User, io_error};
 use super::replica::{Live, Replica, number_of};
 use super::root::Root;
+use super::runtime;
 use super::snapshot::{BACKUP, Rows, Shelf, SnapshotData, Source};
 use super::spares::{Spare, Spares};
 use super::types::{Entry, LogId, RaftPeer, SnapshotMeta, StoredMembership, TypeConfig};
@@ -19,6 +22,8 @@ use super::types::{Entry, LogId, RaftPeer, SnapshotMeta, StoredMembership, TypeC
 const APPLY_ENTRIES_MAX: usize = 64;
 /// Bytes of entries applied as one batch, unless one entry alone is larger.
 const APPLY_BYTES_MAX: usize = 1024 * 1024;
+/// This many puts and deletes of single objects take about a millisecond.
+const QUICK_ENTRIES_MAX: usize = 6;
 
 type SnapshotOf<S> =
     Snapshot<openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>, u64, RaftPeer, SnapshotData<S>>;
@@ -130,7 +135,11 @@ impl<S: Kvs> RaftStateMachine<TypeConfig> for StateMachine<S> {
             if batch.is_empty() {
                 return Ok(());
             }
-            let outcomes = self.replica.apply(batch)?;
+            let outcomes = if is_quick(&batch) {
+                self.replica.apply(batch)?
+            } else {
+                runtime::compute(|| self.replica.apply(batch))?
+            };
             for (responder, outcome) in responders.into_iter().zip(outcomes) {
                 if let Some(responder) = responder {
                     responder.send(outcome);
@@ -177,6 +186,17 @@ impl<S: Kvs> RaftStateMachine<TypeConfig> for StateMachine<S> {
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<S>>> {
         Ok(self.current())
     }
+}
+
+/// Whether the entries take so little time that other tasks may wait for them. Applying each batch beside the tasks would cost a
+/// sixth more processor time.
+fn is_quick(entries: &[Entry]) -> bool {
+    let is_of_one_object = |entry: &Entry| {
+        let EntryPayload::Normal(proposal) = &entry.payload else { return false };
+        let action = wire::Command::decode(proposal.0.clone()).unwrap_or_default().action;
+        matches!(action, Some(Action::CommitObject(_) | Action::DeleteObject(_)))
+    };
+    entries.len() <= QUICK_ENTRIES_MAX && entries.iter().all(is_of_one_object)
 }
 
 fn size_of_entry(entry: &Entry) -> usize {

@@ -40,6 +40,10 @@ pub(crate) trait Host: Send + Sync {
     fn now(&self) -> Monotonic;
     /// Waits until `deadline`. Other tasks can run even if the deadline has passed.
     fn sleep_until(&self, deadline: Monotonic) -> BoxFuture<'static, ()>;
+    /// Runs `work` as [`Spawn::compute`] does.
+    fn compute(&self, work: &mut dyn FnMut()) {
+        work();
+    }
 }
 
 /// Tasks and clock of the seam. Other parts of [`env::DaemonEnv`] are not kept, so that openraft's tasks hold no store open.
@@ -61,6 +65,10 @@ impl<S: Spawn, C: Clock> Host for Seam<S, C> {
         let clock = self.clock.clone();
         Box::pin(async move { clock.sleep(deadline.since(clock.now())).await })
     }
+
+    fn compute(&self, work: &mut dyn FnMut()) {
+        self.spawn.compute(work);
+    }
 }
 
 /// A host of the seam, as openraft needs it.
@@ -75,6 +83,14 @@ pub(crate) fn scope<F: Future>(
     work: F,
 ) -> impl Future<Output = F::Output> + use<F> {
     HOST.scope(host, DeterministicRng::<HostRuntime>::scope(seed, work))
+}
+
+/// Runs a computation beside the other tasks of the host in scope, if there is one.
+pub(super) fn compute<T>(work: impl FnOnce() -> T) -> T {
+    let Ok(host) = HOST.try_get() else { return work() };
+    let (mut work, mut output) = (Some(work), None);
+    host.compute(&mut || output = work.take().map(|work| work()));
+    output.unwrap_or_else(|| unreachable!("a host runs each computation"))
 }
 
 fn ambient() -> Arc<dyn Host> {

@@ -77,22 +77,17 @@ fn locate(
 ) -> Result<(wire::Extent, Tolerance), StorageError> {
     let id = ExtentId::from_wire(&extent.id).map_err(|e| corrupt("an object's extent").because(e))?;
     let group = group_of(machine, GroupId(extent.group))?;
-    let found: Option<wire::ExtentRow> = row(kv, t::EXTENTS, &t::extent_key(group.id, id))?;
-    let found = found.ok_or_else(|| corrupt(format!("extent {id} of group {} has no row", group.id)))?;
+    // This table is small and in the cache. The extent's own row has the same mask, and would double the reads of the disk.
+    let missing =
+        kv.get(t::INCOMPLETE, &t::extent_key(group.id, id))?.map_or(Ok(0), |mask| t::mask_of(&mask))?;
     let profile = machine.map().profiles().get(&group.profile);
     let profile = profile.ok_or_else(|| corrupt(format!("profile {} is unknown", group.profile)))?;
-    let tolerates = tolerance(machine.map(), profile, &group.slots, found.missing);
-    Ok((to_extent(id, group, &found), tolerates))
+    let tolerates = tolerance(machine.map(), profile, &group.slots, missing);
+    Ok((to_extent(id, group, extent.length, missing), tolerates))
 }
 
-fn to_extent(id: ExtentId, group: &Group, row: &wire::ExtentRow) -> wire::Extent {
-    wire::Extent {
-        id: id.to_wire(),
-        group: group.id.0,
-        epoch: group.epoch.0,
-        length: row.length,
-        missing: row.missing,
-    }
+fn to_extent(id: ExtentId, group: &Group, length: u64, missing: u32) -> wire::Extent {
+    wire::Extent { id: id.to_wire(), group: group.id.0, epoch: group.epoch.0, length, missing }
 }
 
 /// An object as clients see it.
@@ -225,7 +220,10 @@ pub fn list_group_extents(
     rows.truncate(limit);
     let extents: Result<Vec<_>, StorageError> = rows
         .into_iter()
-        .map(|(key, value)| Ok(to_extent(t::extent_of(&key)?.1, group, &decode(t::EXTENTS, value)?)))
+        .map(|(key, value)| {
+            let row: wire::ExtentRow = decode(t::EXTENTS, value)?;
+            Ok(to_extent(t::extent_of(&key)?.1, group, row.length, row.missing))
+        })
         .collect();
     let cluster_time_ms = machine.orphan_time().as_millis();
     Ok(wire::ListGroupExtentsReply { extents: extents?, more, cluster_time_ms })

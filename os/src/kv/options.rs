@@ -35,6 +35,10 @@ const INFO_LOG_BYTES_MAX: usize = MIB;
 const INFO_LOGS_KEPT: usize = 5;
 const MANIFEST_BYTES_MAX: usize = 16 * MIB;
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
+/// The filter of a memtable of the state, as a share of its size: 256 KiB for each table.
+const MEMTABLE_FILTER_SHARE: f64 = 0.004;
+/// New files of the tree are handed to the disk in pieces of this size.
+const WRITEBACK_BYTES: u64 = 256 << 10;
 
 /// The resources that all stores of a process share.
 pub(super) struct Limits {
@@ -78,6 +82,9 @@ impl Limits {
                 options.set_db_write_buffer_size(STATE_MEMTABLES_BYTES);
                 // Writes go on while a slow disk takes two memtables.
                 options.set_max_write_buffer_number(3);
+                // Most look-ups of a commit are for keys that do not exist.
+                options.set_memtable_whole_key_filtering(true);
+                options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE);
             }
             Purpose::Copy => {
                 options.set_max_open_files(INDEX_FILES_MAX);
@@ -115,6 +122,8 @@ fn set_durability(options: &mut Options) {
     // Log files are never reused for later changes. Where the numbers of reused logs leave a gap, recovery after a
     // power loss would take the rest of earlier changes for the end of the log, and lose synced changes after it.
     options.set_recycle_log_file_num(0);
+    // Logs are not written out early. A newer log could reach the disk before the end of an older one, and leave a hole.
+    options.set_wal_bytes_per_sync(0);
 }
 
 fn set_bounds(options: &mut Options) {
@@ -124,6 +133,8 @@ fn set_bounds(options: &mut Options) {
     options.set_max_log_file_size(INFO_LOG_BYTES_MAX);
     options.set_keep_log_file_num(INFO_LOGS_KEPT);
     options.set_max_manifest_file_size(MANIFEST_BYTES_MAX);
-    // Dirty pages are written as they appear, so that a sync does not find megabytes of them.
-    options.set_bytes_per_sync(1 << 20);
+    // Dirty pages are written as they appear. Otherwise a sync finds megabytes of them, and reads wait behind it.
+    options.set_bytes_per_sync(WRITEBACK_BYTES);
+    // The last reader of an obsolete file leaves its removal to a background thread.
+    options.set_avoid_unnecessary_blocking_io(true);
 }
