@@ -11,7 +11,7 @@ use crate::progress;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The wait ends when the new server has not answered its leader for this long.
 const SILENT_MS_MAX: u64 = 60_000;
-/// The call is repeated when the new server lacks no more entries than this.
+/// The call is repeated when the new server has no more entries than this to apply.
 const LAG_ENTRIES_MAX: u64 = 1_000;
 
 /// Returns when the server is a voter.
@@ -34,7 +34,9 @@ pub(crate) async fn add_member(admin: &Admin<os::Host>, id: MetaId, address: &st
         let answers =
             |status: &&wire::MemberStatus| status.answered_ms_ago.is_some_and(|ago| ago < SILENT_MS_MAX);
         let Some(member) = status.members.iter().find(is_new).filter(answers) else { return Err(late) };
-        let lag = status.applied_index.saturating_sub(member.matched_index);
+        let lag = status
+            .applied_index
+            .saturating_sub(member.matched_index.saturating_sub(member.unapplied_entries));
         if member.snapshot.is_none() && lag <= LAG_ENTRIES_MAX {
             spinner.finish_and_clear();
             return add().await;
@@ -52,7 +54,7 @@ pub(crate) async fn add_member(admin: &Admin<os::Host>, id: MetaId, address: &st
 
 fn activity(snapshot: Option<wire::SnapshotProgress>, lag: u64) -> String {
     match snapshot.map(|progress| (progress.bytes_sent, progress.bytes_total)) {
-        None => format!("lacks {lag} entries of the log"),
+        None => format!("has {lag} entries of the log to apply"),
         Some((sent, 0)) => format!("has received {}", size(sent)),
         Some((sent, total)) if sent < total => format!("has received {} of {}", size(sent), size(total)),
         Some((_, total)) => format!("verifies {}", size(total)),

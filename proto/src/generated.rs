@@ -2485,6 +2485,9 @@ pub struct MemberStatus {
     /// While the member receives a snapshot.
     #[prost(message, optional, tag = "8")]
     pub snapshot: ::core::option::Option<SnapshotProgress>,
+    /// The entries of its log that it has not applied; 0 when unknown.
+    #[prost(uint64, tag = "9")]
+    pub unapplied_entries: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotProgress {
@@ -3551,6 +3554,9 @@ pub struct RaftAppendReply {
     /// How full the file systems are that the follower needs.
     #[prost(message, repeated, tag = "10")]
     pub volumes: ::prost::alloc::vec::Vec<Volume>,
+    /// The entries of its log that it has not applied.
+    #[prost(uint64, tag = "11")]
+    pub unapplied_entries: u64,
 }
 /// Nested message and enum types in `RaftAppendReply`.
 pub mod raft_append_reply {

@@ -54,8 +54,11 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 /// openraft learns of a flush in a task of its own. That task has run after this time.
 const FLUSH_KNOWN: Duration = Duration::from_millis(50);
 
-/// A new member becomes a voter when it lacks no more entries than this. Commits may have to wait for it from then on.
+/// A new member becomes a voter when it lacks no more entries than this, and has no more than this to apply. From then on, commits
+/// may have to wait for the member, and it may be elected.
 const LAG_ENTRIES_MAX: u64 = 2_000;
+/// The time between two looks at the entries that a new member has to apply.
+const LOOK_AT_LAG: Duration = Duration::from_millis(250);
 
 /// A majority's confirmation that this server leads.
 type Confirmed = Result<Linearizer<TypeConfig>, RaftError<TypeConfig, LinearizableReadError<TypeConfig>>>;
@@ -72,6 +75,8 @@ pub struct Node<E: DaemonEnv> {
     /// How long a leader considers itself the leader without answers from a majority.
     silence_max: Duration,
     confirmations: Rounds<Confirmed>,
+    /// Held during both steps of a change of membership.
+    changing: Arc<tokio::sync::Mutex<()>>,
     inbox: Arc<Inbox<E>>,
     guard: Arc<Guard<E>>,
     backups: Arc<Backups<E::Kvs>>,
@@ -90,6 +95,7 @@ impl<E: DaemonEnv> Clone for Node<E> {
             flush_times: self.flush_times.clone(),
             silence_max: self.silence_max,
             confirmations: self.confirmations.clone(),
+            changing: self.changing.clone(),
             inbox: self.inbox.clone(),
             guard: self.guard.clone(),
             backups: self.backups.clone(),
@@ -168,6 +174,7 @@ impl<E: DaemonEnv> Node<E> {
             flush_times,
             silence_max,
             confirmations: Rounds::new(),
+            changing: Arc::default(),
             inbox,
             guard,
             backups,
@@ -359,6 +366,7 @@ impl<E: DaemonEnv> Node<E> {
     /// The members. On the leader, the answer includes the progress and the reports of each member.
     pub fn member_status(&self) -> Vec<wire::MemberStatus> {
         let now = self.core.now();
+        let own_report = self.report();
         let metrics = self.core.metrics();
         let metrics = metrics.borrow_watched();
         let matched = |id: u64| {
@@ -373,13 +381,14 @@ impl<E: DaemonEnv> Node<E> {
         };
         let status = |member: wire::Member| {
             let own = member.id == self.id.0;
-            let report = if own { self.report() } else { self.peers.reports.of(member.id) };
+            let report = if own { own_report } else { self.peers.reports.of(member.id) };
             wire::MemberStatus {
                 matched_index: matched(member.id),
                 is_leader: metrics.current_leader == Some(member.id),
                 answered_ms_ago: if own { Some(0) } else { answered(member.id) },
                 certificate_end_ms: report.certificate_end_ms,
                 flush_ms: report.flush_ms,
+                unapplied_entries: report.unapplied_entries,
                 volumes: self.peers.volumes.of(member.id),
                 snapshot: self.peers.catch_ups.progress(member.id),
                 member: Some(member),
@@ -388,12 +397,14 @@ impl<E: DaemonEnv> Node<E> {
         members_of(&metrics).into_iter().map(status).collect()
     }
 
-    /// The certificate and the flush times of this server, for its leader.
+    /// The report of this server, for its leader.
     fn report(&self) -> Report {
         let certificate_end = self.env.net().certificate_end();
+        let last = self.core.metrics().borrow_watched().last_log_index;
         Report {
             certificate_end_ms: certificate_end.map_or(0, Timestamp::as_millis),
             flush_ms: self.flush_times.mean_ms(),
+            unapplied_entries: last.unwrap_or(0).saturating_sub(self.applied_index()),
         }
     }
 
@@ -402,8 +413,8 @@ impl<E: DaemonEnv> Node<E> {
         self.replica().live().applied_index()
     }
 
-    /// Makes a server a voter. The server first receives the log as a learner. Repeating the call finishes a change that was
-    /// begun. The future must not be dropped halfway: run it in a task of its own.
+    /// Makes a server a voter. The server first receives and applies the log as a learner. Repeating the call finishes a change
+    /// that was begun. The future must not be dropped halfway: run it in a task of its own.
     ///
     /// # Errors
     ///
@@ -422,6 +433,9 @@ impl<E: DaemonEnv> Node<E> {
         if known.is_none_or(|member| !member.voter) {
             let added = self.core.ask(|raft| raft.add_learner(id.0, RaftPeer { address }, true)).await;
             added.map_err(|error| self.write_failed(error))?;
+            while self.peers.reports.of(id.0).unapplied_entries > LAG_ENTRIES_MAX && self.standing().leads {
+                self.env.clock().sleep(LOOK_AT_LAG).await;
+            }
         }
         self.change(ChangeMembers::AddVoterIds(BTreeSet::from([id.0]))).await
     }
@@ -486,13 +500,15 @@ impl<E: DaemonEnv> Node<E> {
 
     /// Finishes a change of membership whose leader failed halfway.
     pub(crate) async fn settle_membership(&self) -> Result<(), Failure> {
-        if !self.is_membership_joint() {
+        if !self.is_membership_joint() || self.changing.try_lock().is_err() {
             return Ok(());
         }
         self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await
     }
 
     async fn change(&self, change: ChangeMembers<u64, RaftPeer>) -> Result<(), Failure> {
+        // A repeated call waits for its first attempt. If an earlier change does not end, openraft refuses this one.
+        let _turn = self.env.clock().timeout(self.silence_max, self.changing.lock()).await;
         let changed = self.core.ask(|raft| raft.change_membership(change, false)).await;
         changed.map(|_| ()).map_err(|error| self.write_failed(error))
     }
@@ -638,11 +654,12 @@ impl<E: DaemonEnv> Node<E> {
             reply => reply,
         };
         let wall_ms = self.own_wall().as_millis();
-        let Report { certificate_end_ms, flush_ms } = self.report();
+        let Report { certificate_end_ms, flush_ms, unapplied_entries } = self.report();
         let reply = reply.map(|reply| wire::RaftAppendReply {
             wall_ms,
             certificate_end_ms,
             flush_ms,
+            unapplied_entries,
             volumes: self.peers.volumes.of(self.id.0),
             ..encoding::append_reply(&reply)
         });

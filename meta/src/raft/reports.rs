@@ -14,6 +14,8 @@ pub(crate) struct Report {
     pub(crate) certificate_end_ms: u64,
     /// Mean time of a flush in the last minute, in milliseconds.
     pub(crate) flush_ms: u64,
+    /// Entries of the log that the member has not applied.
+    pub(crate) unapplied_entries: u64,
 }
 
 /// The last report of each member. Clones share one set.
@@ -23,8 +25,8 @@ pub struct Reports(Arc<Lock<BTreeMap<u64, Report>>>);
 impl Reports {
     /// Takes the report from a member's answer.
     pub(crate) fn heard(&self, member: u64, reply: &wire::RaftAppendReply) {
-        let report = Report { certificate_end_ms: reply.certificate_end_ms, flush_ms: reply.flush_ms };
-        self.0.lock().insert(member, report);
+        let wire::RaftAppendReply { certificate_end_ms, flush_ms, unapplied_entries, .. } = *reply;
+        self.0.lock().insert(member, Report { certificate_end_ms, flush_ms, unapplied_entries });
     }
 
     /// The last report of a member. All values are 0 when there is none.

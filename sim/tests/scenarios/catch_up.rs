@@ -100,3 +100,15 @@ fn a_voter_receives_rows() {
         );
     });
 }
+
+/// A call that is repeated while its first attempt changes the membership succeeds, and so does that attempt.
+#[test]
+fn a_server_is_added_twice_at_once() {
+    scenario(plan_of_three(), async |cluster, _| {
+        let (new, admin) = (cluster.add_meta(), cluster.admin().await.unwrap());
+        let add = || admin.add_member(new.id, new.address());
+        futures_util::try_join!(add(), add(), add()).unwrap();
+        let members = admin.status().await.unwrap().members;
+        assert_eq!(members.iter().flat_map(|status| &status.member).filter(|member| member.voter).count(), 4);
+    });
+}
