@@ -54,8 +54,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 /// openraft learns of a flush in a task of its own. That task has run after this time.
 const FLUSH_KNOWN: Duration = Duration::from_millis(50);
 
-/// A new member becomes a voter when it lacks no more entries than this, and has no more than this to apply. From then on, commits
-/// may have to wait for the member, and it may be elected.
+/// A new member becomes a voter when it has at most this many entries left to apply. From then on, commits may have to wait for
+/// the member, and it may be elected.
 const LAG_ENTRIES_MAX: u64 = 2_000;
 /// The time between two looks at the entries that a new member has to apply.
 const LOOK_AT_LAG: Duration = Duration::from_millis(250);
@@ -74,6 +74,8 @@ pub struct Node<E: DaemonEnv> {
     flush_times: FlushTimes,
     /// How long a leader considers itself the leader without answers from a majority.
     silence_max: Duration,
+    /// [`LAG_ENTRIES_MAX`], or less where snapshots are frequent.
+    lag_max: u64,
     confirmations: Rounds<Confirmed>,
     /// Held during both steps of a change of membership.
     changing: Arc<tokio::sync::Mutex<()>>,
@@ -94,6 +96,7 @@ impl<E: DaemonEnv> Clone for Node<E> {
             peers: self.peers.clone(),
             flush_times: self.flush_times.clone(),
             silence_max: self.silence_max,
+            lag_max: self.lag_max,
             confirmations: self.confirmations.clone(),
             changing: self.changing.clone(),
             inbox: self.inbox.clone(),
@@ -173,6 +176,7 @@ impl<E: DaemonEnv> Node<E> {
             peers,
             flush_times,
             silence_max,
+            lag_max: timings.snapshot_every_entries.saturating_mul(2).min(LAG_ENTRIES_MAX),
             confirmations: Rounds::new(),
             changing: Arc::default(),
             inbox,
@@ -431,13 +435,26 @@ impl<E: DaemonEnv> Node<E> {
             return Err(Failure::new(ErrorCode::MembershipRefused, sentence));
         }
         if known.is_none_or(|member| !member.voter) {
-            let added = self.core.ask(|raft| raft.add_learner(id.0, RaftPeer { address }, true)).await;
-            added.map_err(|error| self.write_failed(error))?;
-            while self.peers.reports.of(id.0).unapplied_entries > LAG_ENTRIES_MAX && self.standing().leads {
+            let turn = self.turn().await;
+            let added = self.core.ask(|raft| raft.add_learner(id.0, RaftPeer { address }, false)).await;
+            let index = added.map_err(|error| self.write_failed(error))?.log_id.index;
+            drop(turn);
+            // The metrics may not show the new member yet.
+            while self.standing().leads && (self.members_version() < index || self.lag_of(id) > self.lag_max)
+            {
                 self.env.clock().sleep(LOOK_AT_LAG).await;
             }
         }
         self.change(ChangeMembers::AddVoterIds(BTreeSet::from([id.0]))).await
+    }
+
+    /// The entries that this leader has applied, and the member has not; 0 when it is no member.
+    fn lag_of(&self, id: MetaId) -> u64 {
+        let is_its =
+            |status: &wire::MemberStatus| status.member.as_ref().is_some_and(|member| member.id == id.0);
+        self.member_status().into_iter().find(is_its).map_or(0, |status| {
+            self.applied_index().saturating_sub(status.matched_index.saturating_sub(status.unapplied_entries))
+        })
     }
 
     /// Removes a member. Its id is never used again. The future must not be dropped halfway: run it in a task of its own.
@@ -506,9 +523,14 @@ impl<E: DaemonEnv> Node<E> {
         self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await
     }
 
+    /// Waits for the change of membership that is under way, which may be an earlier attempt of the same call. If that change does
+    /// not end, there is no turn, and openraft refuses the next one.
+    async fn turn(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+        self.env.clock().timeout(self.silence_max, self.changing.lock()).await.ok()
+    }
+
     async fn change(&self, change: ChangeMembers<u64, RaftPeer>) -> Result<(), Failure> {
-        // A repeated call waits for its first attempt. If an earlier change does not end, openraft refuses this one.
-        let _turn = self.env.clock().timeout(self.silence_max, self.changing.lock()).await;
+        let _turn = self.turn().await;
         let changed = self.core.ask(|raft| raft.change_membership(change, false)).await;
         changed.map(|_| ()).map_err(|error| self.write_failed(error))
     }
@@ -851,7 +873,6 @@ fn config(timings: &RaftTimings) -> Config {
         election_timeout_max: millis(timings.election_max),
         install_snapshot_timeout: proto::limits::SNAPSHOT_TIMEOUT_MS_MAX,
         max_payload_entries: PAYLOAD_ENTRIES_MAX,
-        replication_lag_threshold: timings.snapshot_every_entries.saturating_mul(2).min(LAG_ENTRIES_MAX),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(timings.snapshot_every_entries),
         max_in_snapshot_log_to_keep: timings.entries_kept,
         purge_batch_size: 256,
