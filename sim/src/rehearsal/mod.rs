@@ -1,20 +1,18 @@
 //! The rehearsal: the reference cluster loses a disk, a node or a rack on a busy evening, or gets a new node.
 //!
 //! The daemons are the production code with its default settings, on disks and ports of limited speed. No simulator can move
-//! 9 TB, so the model differs from the cluster in four ways:
+//! 9 TB, so the model differs from the cluster in three ways:
 //!
 //! - Each byte stands for [`SCALE`] bytes. Shards, objects, bandwidths, limits and budgets are all that much smaller, so each shard
 //!   takes its real time.
 //! - Only the groups that the event concerns are filled, and only with enough objects to measure the steady rate of the repair.
 //!   The time for the real volume is calculated from that rate. For a node and a rack the profile has fewer groups, so that each
 //!   slot is still large; the leader rebuilds only a few hundred slots at a time in any case.
-//! - The work waits at a [`gate`] until the leader has begun its moves.
 //! - Disks are out after [`OUT_AFTER`]. The result counts the default time instead.
 
 mod evening;
 mod fill;
 mod findings;
-mod gate;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -122,11 +120,8 @@ async fn play(cluster: &Arc<Cluster>, rehearsal: &Rehearsal) -> Result<Findings,
     world.sleep(CALM).await;
 
     let began = world.now();
-    gate::close(cluster);
     strike(cluster, event).await?;
-    let lost_bytes = gate::open(cluster).await?;
-    let (moved_bytes, curve) = follow(cluster, event).await?;
-    let bytes = moved_bytes.unwrap_or(lost_bytes);
+    let (bytes, curve) = follow(cluster, event).await?;
     let rate = findings::steady_rate(&curve, bytes * SCALE).ok_or("nothing was repaired or moved")?;
     let (working, ended) =
         (curve.iter().find(|(_, made)| *made > curve[0].1).map_or(began, |(at, _)| *at), world.now());
@@ -211,11 +206,12 @@ async fn strike(cluster: &Cluster, event: Event) -> Result<(), String> {
     Ok(())
 }
 
-/// Waits until the work is done. Returns the bytes that a rebalance has moved, and the bytes that repairs had written at each time.
-async fn follow(cluster: &Cluster, event: Event) -> Result<(Option<u64>, Vec<(Duration, u64)>), String> {
+/// Waits until the work is done. Returns the bytes of the slots that were rebuilt, and the bytes that repairs had written at each
+/// time.
+async fn follow(cluster: &Cluster, event: Event) -> Result<(u64, Vec<(Duration, u64)>), String> {
     let admin = cluster.admin().await.map_err(text)?;
     let disks: Vec<DiskDevice> = cluster.nodes().iter().flat_map(|node| devices(node)).collect();
-    let mut curve = Vec::new();
+    let (mut bytes, mut curve) = (0, Vec::new());
     loop {
         // The status costs much more than the counters.
         for _ in 0..4 {
@@ -225,12 +221,13 @@ async fn follow(cluster: &Cluster, event: Event) -> Result<(Option<u64>, Vec<(Du
         if event == Event::Growth {
             let task = admin.tasks().await.map_err(text)?.tasks.pop().ok_or("there is no task")?;
             if task.state() != wire::TaskState::Running {
-                return Ok((Some(task.bytes_done), curve));
+                return Ok((task.bytes_done, curve));
             }
         } else {
             let status = admin.status().await.map_err(text)?;
-            if status.bytes_away + status.bytes_rebuilding + status.extents_incomplete == 0 {
-                return Ok((None, curve));
+            bytes = status.bytes_away.max(bytes);
+            if bytes > 0 && status.bytes_away + status.bytes_rebuilding + status.extents_incomplete == 0 {
+                return Ok((bytes, curve));
             }
         }
     }
