@@ -62,18 +62,18 @@ async fn rebalance(cluster: &Arc<Cluster>) -> Result<(), String> {
         return Err(format!("it moved {} bytes, at most {bytes_max} by {plan:?}: {task:?}", task.bytes_done));
     }
     let left = self::plan(cluster).await?;
-    // The leader deletes objects by itself, such as expired ones. That leaves the disks uneven again.
+    // The leader deletes expired objects and adds groups by itself. That leaves the disks uneven again.
     if left.slots > 0 && slot_bytes(cluster) == slots_before {
         return Err(format!("it is done, and there is more to plan: {left:?}; {task:?}, by {plan:?}"));
     }
     Ok(())
 }
 
-/// The size of a slot of each group that has data.
+/// The size of a slot of each group.
 fn slot_bytes(cluster: &Cluster) -> BTreeMap<GroupId, u64> {
     let Some(latest) = oracle::latest(cluster) else { return BTreeMap::new() };
     let groups = latest.machine.map().groups().keys();
-    groups.map(|group| (*group, latest.machine.slot_bytes(*group))).filter(|(_, bytes)| *bytes > 0).collect()
+    groups.map(|group| (*group, latest.machine.slot_bytes(*group))).collect()
 }
 
 /// The plan of a rebalance now.

@@ -108,12 +108,12 @@ async fn come_and_go(requests: &Requests<'_>) -> Vec<String> {
     wrong
 }
 
-/// The numbers of objects, bytes, extents and groups.
+/// The numbers of objects, bytes, extents and profiles. Groups are not counted, since the leader may add some at any time.
 fn totals(cluster: &Cluster) -> Option<[u64; 4]> {
     let machine = &oracle::latest(cluster)?.machine;
     let totals = machine.totals();
-    let groups = u64::try_from(machine.map().groups().len()).ok()?;
-    Some([totals.objects, totals.object_bytes, totals.extents, groups])
+    let profiles = u64::try_from(machine.map().profiles().len()).ok()?;
+    Some([totals.objects, totals.object_bytes, totals.extents, profiles])
 }
 
 fn open_put() -> wire::OpenPut {
