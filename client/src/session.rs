@@ -109,6 +109,9 @@ impl<E: Env> Session<E> {
             }
             CallError::Failed(failure) => match failure.code {
                 ErrorCode::DiskFull | ErrorCode::DiskFailed => self.suspects().disk_failed(place.disk, now),
+                ErrorCode::VersionMismatch | ErrorCode::WrongCluster => {
+                    self.suspects().address_failed(&place.address, now);
+                }
                 ErrorCode::Overloaded | ErrorCode::Unavailable | ErrorCode::DeadlineExceeded => {
                     self.suspects().disk_slow(place.disk, now);
                 }

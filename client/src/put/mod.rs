@@ -44,7 +44,7 @@ const FAILED_EXTENTS_MAX: u32 = 6;
 /// A put that cannot reach a node tries more extents for this time, within its timeout. The machine of a node that restarts
 /// refuses each attempt at once.
 const NODE_RESTART: Duration = Duration::from_secs(18);
-/// Number of failed extents that move to another group at the first failure.
+/// Number of failed extents that move to another group at the first failure, and that leave out suspect places.
 const RESTARTS_MAX: u32 = 3;
 /// The pause between later attempts. A node that has just started opens its disks during this time.
 const BACK_OFF: BackOff = BackOff::new(Duration::from_millis(500), Duration::from_secs(2));
@@ -226,8 +226,12 @@ impl<'a, E: Env> Put<'a, E> {
         loop {
             let offered = if is_small { grant.small_groups } else { grant.groups };
             let alike = offered.into_iter().filter(|group| group.geometry() == facts.geometry).collect();
-            let choice: Choice =
+            let mut choice: Choice =
                 choose(alike, &avoid, |place| self.session.has_failed(place)).ok_or_else(no_group)?;
+            if fruitless >= RESTARTS_MAX {
+                // The places that were left out may have returned, while others refuse.
+                choice.missing = SlotMask::EMPTY;
+            }
             let limits = Limits {
                 idle: self.idle.clone(),
                 timeout: self.session.options.shard_timeout,
