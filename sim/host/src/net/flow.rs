@@ -251,7 +251,8 @@ impl Conn {
                 if begins > 0 {
                     self.delivered(side, stream, begins);
                 }
-                Poll::Ready(Ok(Some(bytes)))
+                // A reader must not keep the buffer of the writer, which may count against a budget of the writer's host.
+                Poll::Ready(Ok(Some(Bytes::copy_from_slice(&bytes))))
             }
             Ok(Taken::End) => Poll::Ready(Ok(None)),
             Ok(Taken::Reset) => Poll::Ready(Err(NetError::Reset)),
