@@ -41,9 +41,9 @@ pub(super) async fn check(cluster: &Arc<Cluster>) {
 }
 
 async fn rebalance(cluster: &Arc<Cluster>) -> Result<(), String> {
-    let slots_before = slot_bytes(cluster);
+    let slots_before = slots(cluster);
     let plan = plan(cluster).await?;
-    let slot_bytes_max = slots_before.values().copied().max().unwrap_or(0);
+    let slot_bytes_max = slots_before.values().map(|slots| slots.bytes_each).max().unwrap_or(0);
     let begun = ask(cluster, Call::BeginTask(begin(cluster, false))).await;
     let Ok(Reply::BeginTask(wire::BeginTaskReply { task: Some(task), .. })) = begun else {
         return Err(format!("a rebalance could not be begun: {begun:?}"));
@@ -58,22 +58,37 @@ async fn rebalance(cluster: &Arc<Cluster>) -> Result<(), String> {
     }
     let bytes_max = plan.bytes.saturating_mul(MARGIN_PERCENT) / 100;
     let bytes_max = bytes_max.saturating_add(slot_bytes_max.saturating_mul(SLOTS_MORE));
+    // The leader deletes expired objects and adds groups by itself, and the rebalance follows the disks as they are then.
+    let bytes_max = bytes_max.saturating_add(changed_bytes(&slots_before, &slots(cluster)));
     if task.bytes_done > bytes_max {
         return Err(format!("it moved {} bytes, at most {bytes_max} by {plan:?}: {task:?}", task.bytes_done));
     }
     let left = self::plan(cluster).await?;
-    // The leader deletes expired objects and adds groups by itself. That leaves the disks uneven again.
-    if left.slots > 0 && slot_bytes(cluster) == slots_before {
+    if left.slots > 0 && slots(cluster) == slots_before {
         return Err(format!("it is done, and there is more to plan: {left:?}; {task:?}, by {plan:?}"));
     }
     Ok(())
 }
 
-/// The size of a slot of each group.
-fn slot_bytes(cluster: &Cluster) -> BTreeMap<GroupId, u64> {
+/// The slots of one group.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Slots {
+    count: u64,
+    bytes_each: u64,
+}
+
+fn slots(cluster: &Cluster) -> BTreeMap<GroupId, Slots> {
     let Some(latest) = oracle::latest(cluster) else { return BTreeMap::new() };
-    let groups = latest.machine.map().groups().keys();
-    groups.map(|group| (*group, latest.machine.slot_bytes(*group))).collect()
+    let of = |id, count| Slots { count: count as u64, bytes_each: latest.machine.slot_bytes(id) };
+    latest.machine.map().groups().iter().map(|(id, group)| (*id, of(*id, group.slots.len()))).collect()
+}
+
+/// The bytes that disks have gained or lost other than by moves.
+fn changed_bytes(before: &BTreeMap<GroupId, Slots>, after: &BTreeMap<GroupId, Slots>) -> u64 {
+    let changed = |(group, now): (&GroupId, &Slots)| {
+        now.count * now.bytes_each.abs_diff(before.get(group).map_or(0, |slots| slots.bytes_each))
+    };
+    after.iter().map(changed).sum()
 }
 
 /// The plan of a rebalance now.
