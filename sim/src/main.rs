@@ -58,6 +58,9 @@ enum Command {
         /// The seed.
         #[arg(long, default_value_t = 1)]
         seed: u64,
+        /// Prints the story to standard output: messages, disk writes and failures.
+        #[arg(long)]
+        trace: bool,
     },
     /// Lists checkers, faults, planted bugs or rare situations, one on each line.
     List {
@@ -138,7 +141,7 @@ impl Run {
 
     fn story(&self) -> TraceOutput {
         if self.trace {
-            TraceOutput::Full(Box::new(std::io::BufWriter::new(std::io::stdout())))
+            whole_story()
         } else if self.until.is_some() {
             TraceOutput::LastLines
         } else {
@@ -166,8 +169,9 @@ fn main() -> ExitCode {
             say(&sim::speed::measure(seed, Duration::from_millis(pause_ms), breakdown));
             ExitCode::SUCCESS
         }
-        Command::Rehearse { event, objects, seed } => {
-            match rehearse(&Rehearsal::reference(event, objects, seed)) {
+        Command::Rehearse { event, objects, seed, trace } => {
+            let story = if trace { whole_story() } else { TraceOutput::Off };
+            match rehearse(&Rehearsal::reference(event, objects, seed), story) {
                 Ok(findings) => {
                     say(&findings.to_string());
                     ExitCode::SUCCESS
@@ -183,6 +187,10 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
     }
+}
+
+fn whole_story() -> TraceOutput {
+    TraceOutput::Full(Box::new(std::io::BufWriter::new(std::io::stdout())))
 }
 
 /// Prints to standard output. If the reader has closed the pipe, this is not an error.

@@ -21,7 +21,7 @@ use std::time::Duration;
 use proto::wire::{self, TaskKind};
 use proto::{DiskId, NodeId};
 use simhost::disk::DiskSpeed;
-use simhost::{Death, DiskDevice, World, WorldOptions};
+use simhost::{Death, DiskDevice, TraceOutput, World, WorldOptions};
 
 use crate::cluster::{Cluster, NodeHost};
 use crate::plan::{NodePlan, Plan};
@@ -98,9 +98,9 @@ impl Rehearsal {
 /// # Errors
 ///
 /// A description of the step that failed or did not end.
-pub fn rehearse(rehearsal: &Rehearsal) -> Result<Findings, String> {
+pub fn rehearse(rehearsal: &Rehearsal, story: TraceOutput) -> Result<Findings, String> {
     let plan = rehearsal.plan.clone();
-    let world = World::new(WorldOptions { schedule: plan.schedule, ..WorldOptions::new(plan.seed) });
+    let world = World::new(WorldOptions { schedule: plan.schedule, story, ..WorldOptions::new(plan.seed) });
     let _logs = logs::into_world(&world);
     let cluster = Cluster::build(&world, plan);
     let ended = world.run(TIME_LIMIT, play(&cluster, rehearsal));

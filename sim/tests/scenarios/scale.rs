@@ -122,7 +122,7 @@ fn a_small_rehearsal() {
         let mut rehearsal = Rehearsal { puts_per_s: 1, ..Rehearsal::reference(event, 300, 1) };
         let Plan { racks, profile, .. } = &mut rehearsal.plan;
         (*racks, profile.slots_per_disk) = (vec![vec![NodePlan { disks: vec![128 << 20; 2] }]; 7], 6);
-        let findings = rehearse(&rehearsal).unwrap();
+        let findings = rehearse(&rehearsal, simhost::TraceOutput::Off).unwrap();
         assert!(bytes_per_s.contains(&findings.bytes_per_s), "{findings}");
         let all = [&findings.before, &findings.waiting, &findings.working];
         assert!(all.into_iter().flatten().all(|latencies| latencies.failed == 0), "{findings}");
