@@ -81,9 +81,12 @@ impl Placement {
         Ok(Self { group, profile, epoch: Epoch(wire.epoch), geometry, places })
     }
 
-    /// Returns `newer` with the former disks that this placement knows, since the node map does not contain them.
-    pub(crate) fn renewed(mut self, newer: Self) -> Self {
-        let mut newer = newer;
+    /// Returns `newer` with the former disks that this placement knows, since the node map does not contain them. If the node map
+    /// is behind this placement, returns this placement.
+    pub(crate) fn renewed(mut self, mut newer: Self) -> Self {
+        if newer.epoch < self.epoch {
+            return self;
+        }
         for (new, old) in newer.places.iter_mut().zip(&mut self.places) {
             if new.kept.is_empty() && (new.at.disk, new.since) == (old.at.disk, old.since) {
                 new.kept = std::mem::take(&mut old.kept);
@@ -318,6 +321,13 @@ pub(crate) mod tests {
         let placements =
             groups.iter().map(|group| wire::Placement { group: *group, ..placement(epoch) }).collect();
         wire::GetNodeMapReply { map_version: epoch, placements, ..Default::default() }
+    }
+
+    /// Work may arrive before the map in which its slot has moved.
+    #[test]
+    fn an_older_map_renews_nothing() {
+        let at = |epoch| Placement::parse(placement(epoch)).unwrap();
+        assert_eq!([4, 5, 6].map(|epoch| at(5).renewed(at(epoch)).epoch.0), [5, 5, 6]);
     }
 
     /// A difference changes only the groups that it names. A whole page replaces all groups of its range.
