@@ -25,8 +25,7 @@ use tokio::sync::Notify;
 use crate::coalesce::Coalesced;
 use crate::options::Options;
 use crate::pace::{Meter, Pacer};
-use crate::traffic::WAITERS_MAX;
-use crate::traffic::budget::Budget;
+use crate::traffic::budget::FairBudget;
 use damage::LostQueue;
 use quarantine::Quarantine;
 use resume::Resume;
@@ -37,7 +36,7 @@ const GROUPS_WITHOUT_ROOM_MAX: usize = 64;
 /// The state of a node's repairs.
 pub(crate) struct Repair {
     /// Bounds the memory for shards that are being repaired.
-    pub(crate) memory: Budget,
+    pub(crate) memory: FairBudget,
     pub(crate) lost: LostQueue,
     /// Sends one report of lost shards at a time.
     pub(crate) reports: Coalesced,
@@ -61,7 +60,7 @@ impl Repair {
     pub(crate) fn new(options: &Options) -> Self {
         let bytes = u32::try_from(options.repair_bytes_in_flight.0).unwrap_or(u32::MAX);
         Self {
-            memory: Budget::new(bytes, WAITERS_MAX),
+            memory: FairBudget::new(bytes),
             lost: LostQueue::new(options.queue_max),
             reports: Coalesced::default(),
             repair_pace: Pacer::default(),

@@ -191,7 +191,7 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
         shard_bytes: usize,
     ) -> Result<(), Failure> {
         let presence = {
-            let _spent = self.node.repair.memory.spend(shard_bytes).await?;
+            let _spent = self.node.repair.memory.spend(self.disk(), shard_bytes).await?;
             self.store.check(name, Priority::Repair).await?
         };
         let is_whole = matches!(presence, Presence::Whole(stat) if stat.shard_bytes as usize == shard_bytes);
@@ -202,7 +202,7 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
         self.pace(missing, shard_bytes).await;
         // Memory for the source shards, for the reconstructed shard, and for its copy with the header.
         let shards = self.placement.geometry.k() + 3;
-        let _spent = self.node.repair.memory.spend(shards.saturating_mul(shard_bytes)).await?;
+        let _spent = self.node.repair.memory.spend(self.disk(), shards.saturating_mul(shard_bytes)).await?;
         let made = self.obtain(name, missing, shard_bytes).await;
         if is_whole && !self.is_refuted(name, made.as_ref().ok()).await? {
             return Ok(());

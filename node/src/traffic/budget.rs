@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use env::Lock;
 use proto::{DiskId, ErrorCode, Failure};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 
 /// A number of bytes that may be in use at once. Requests for more wait, and are refused when too many wait already.
 #[derive(Clone, Debug)]
@@ -27,6 +27,14 @@ pub(crate) struct DiskBudget {
     all: Budget,
     share: u32,
     of_disks: Lock<BTreeMap<DiskId, Budget>>,
+}
+
+/// A budget for which the disks take turns, however many requests each of them has. A disk alone can use all of it.
+#[derive(Debug)]
+pub(crate) struct FairBudget {
+    all: Budget,
+    /// Held by the one request of each disk that waits for `all`.
+    turns: Lock<BTreeMap<DiskId, Arc<Mutex<()>>>>,
 }
 
 /// Bytes that are in use until this is dropped.
@@ -117,6 +125,24 @@ impl DiskBudget {
     }
 }
 
+impl FairBudget {
+    /// The callers bound the number of their requests.
+    pub(crate) fn new(bytes: u32) -> Self {
+        Self { all: Budget::new(bytes, usize::MAX), turns: Lock::default() }
+    }
+
+    /// Waits until `bytes` are free for work on the disk. A request for more than the whole budget gets all of it.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Budget::spend`].
+    pub(crate) async fn spend(&self, disk: DiskId, bytes: usize) -> Result<MemoryPermit, Failure> {
+        let turn = self.turns.lock().entry(disk).or_default().clone();
+        let _turn = turn.lock().await;
+        self.all.spend(bytes).await
+    }
+}
+
 impl MemoryPermit {
     /// Keeps the bytes in use for as long as `bytes` lives.
     pub(crate) fn attach(self, bytes: Bytes) -> Bytes {
@@ -152,6 +178,19 @@ mod tests {
         let alone = DiskBudget::new(100, 10, 1);
         let _all = alone.spend(DiskId(1), 60).now_or_never().unwrap().unwrap();
         assert!(alone.spend(DiskId(1), 40).now_or_never().is_some());
+    }
+
+    /// A disk with one request does not wait for all earlier requests of another disk.
+    #[tokio::test]
+    async fn disks_take_turns() {
+        let (budget, served) = (FairBudget::new(10), Lock::new(Vec::new()));
+        let work = async |disk| {
+            let _spent = budget.spend(DiskId(disk), 10).await.unwrap();
+            served.lock().push(disk);
+            tokio::task::yield_now().await;
+        };
+        futures_util::future::join_all([1, 1, 1, 1, 2, 2, 3].map(work)).await;
+        assert_eq!(*served.lock(), [1, 1, 2, 3, 1, 2, 1]);
     }
 
     /// The bytes in use and the waiters are bounded, and freed bytes serve the next waiter.

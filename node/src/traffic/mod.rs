@@ -8,7 +8,7 @@ use crate::pace::Meter;
 use budget::DiskBudget;
 
 /// Largest number of requests that wait for memory.
-pub(crate) const WAITERS_MAX: usize = 1024;
+const WAITERS_MAX: usize = 1024;
 
 /// The memory for payloads, by purpose, and the waiting times of clients.
 pub(crate) struct Traffic {
