@@ -86,6 +86,15 @@ impl GroupFlush {
         })
         .await
     }
+
+    /// Runs a flush for which no caller waits, on a thread that may block. If it fails, the next call of
+    /// [`flush`](Self::flush) returns the failure.
+    pub(crate) fn flush_ahead(&self, broken: &Broken, flush: impl FnOnce() -> Result<(), StorageError>) {
+        let _turn = self.0.turn.blocking_lock();
+        if let Err(error) = broken.check().and_then(|()| flush()) {
+            broken.mark(&error);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -94,6 +103,15 @@ mod tests {
 
     fn failed() -> Result<(), StorageError> {
         Err(StorageError::new(StorageErrorKind::Io, "the device is gone"))
+    }
+
+    /// The failure of a flush for which no caller has waited is not lost.
+    #[tokio::test]
+    async fn a_failure_ahead_is_reported() {
+        let (group, broken) = (GroupFlush::default(), Arc::new(Broken::default()));
+        std::thread::scope(|scope| _ = scope.spawn(|| group.flush_ahead(&broken, failed)));
+        let error = group.flush(&broken, || Ok(())).await.unwrap_err();
+        assert!(error.to_string().contains("the device is gone"), "{error}");
     }
 
     /// Calls that wait while one flush is under way share the next one.

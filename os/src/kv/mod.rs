@@ -20,6 +20,7 @@ mod names;
 mod options;
 mod store;
 mod threads;
+mod wal;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -17,6 +17,7 @@ use super::errors;
 use super::names::{self, Directory, NameLock};
 use super::options::Limits;
 use super::threads::Counted;
+use super::wal::WalSyncer;
 use crate::flush::{self, Broken, GroupFlush};
 use crate::flush_times;
 
@@ -30,8 +31,9 @@ pub struct OsKv(Arc<OpenStore>);
 struct OpenStore {
     name: String,
     purpose: Purpose,
-    /// Dropped before the lock.
-    db: DB,
+    /// Dropped before the lock, like `db`, which it shares.
+    syncer: Option<WalSyncer>,
+    db: Arc<DB>,
     directory: Directory,
     /// Batches share this lock, except for those that must know the last key of a table.
     order: RwLock<()>,
@@ -61,14 +63,22 @@ impl OsKv {
         let db = DB::open_cf_descriptors(options, &path, families).map_err(|e| errors::from(e, what()))?;
         // RocksDB makes the names within the store durable, but not the name of the store itself.
         directory.sync()?;
+        let (db, flush, broken) = (Arc::new(db), GroupFlush::default(), Arc::<Broken>::default());
+        let sync = {
+            let (db, flush, broken, name) =
+                (Arc::clone(&db), flush.clone(), Arc::clone(&broken), name.to_owned());
+            move || flush.flush_ahead(&broken, || sync_wal(&db, &name))
+        };
+        let syncer = (purpose == Purpose::State).then(|| WalSyncer::start(sync)).transpose();
         Ok(Self(Arc::new(OpenStore {
             name: name.to_owned(),
             purpose,
+            syncer: syncer.map_err(|e| errors::from_io(e, what()))?,
             db,
             directory,
             order: RwLock::new(()),
-            flush: GroupFlush::default(),
-            broken: Arc::default(),
+            flush,
+            broken,
             _counted: counted,
             _lock: lock,
         })))
@@ -232,7 +242,14 @@ impl OpenStore {
                 }
             }
         }
-        self.db.write(batch).map_err(|e| errors::from(e, format!("cannot write to the store {}", self.name)))
+        let bytes = batch.size_in_bytes();
+        self.db
+            .write(batch)
+            .map_err(|e| errors::from(e, format!("cannot write to the store {}", self.name)))?;
+        if let Some(syncer) = &self.syncer {
+            syncer.written(bytes);
+        }
+        Ok(())
     }
 
     /// A key beyond all keys of a table, including those that `earlier` changes put. It is needed because RocksDB's
@@ -272,8 +289,12 @@ impl OpenStore {
     }
 
     fn copy_to(&self, path: &Path) -> Result<(), rocksdb::Error> {
-        Checkpoint::new(&self.db)?.create_checkpoint(path)
+        Checkpoint::new(&*self.db)?.create_checkpoint(path)
     }
+}
+
+fn sync_wal(db: &DB, name: &str) -> Result<(), StorageError> {
+    db.flush_wal(true).map_err(|e| errors::from(e, format!("cannot flush the store {name}")))
 }
 
 /// RocksDB syncs the files that it links, and promises nothing about the files that it copies.
@@ -345,10 +366,7 @@ impl Kv for OsKv {
 
     async fn flush(&self) -> Result<(), StorageError> {
         let shared = Arc::clone(&self.0);
-        let flush = move || {
-            let what = || format!("cannot flush the store {}", shared.name);
-            shared.db.flush_wal(true).map_err(|e| errors::from(e, what()))
-        };
+        let flush = move || sync_wal(&shared.db, &shared.name);
         flush_times::STORES.time(self.0.flush.flush(&self.0.broken, flush)).await
     }
 
