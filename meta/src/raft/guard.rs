@@ -131,6 +131,7 @@ impl<E: DaemonEnv> Guard<E> {
             Ok(())
         };
         let result = comparing.await;
+        let _settled = self.replica.settle();
         if self.replica.live().meta().last_log_id != applied {
             return Err(Failure::new(
                 ErrorCode::Unavailable,

@@ -11,10 +11,10 @@
 //! snapshot, and the state is flushed before a snapshot counts.
 
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
-use env::{Batch, Kv, KvRead, Kvs, Purpose, Snapshots, StorageError, StorageErrorKind, Table};
+use env::{Batch, Kv, KvRead, Kvs, Lock, Purpose, Snapshots, StorageError, StorageErrorKind, Table};
 use openraft::EntryPayload;
 use proto::{Level, wire};
 
@@ -44,6 +44,9 @@ pub(crate) const TABLES: [Table; tables::ALL.len() + 1] = {
 #[derive(Clone, Debug)]
 pub struct Replica<K> {
     live: Arc<RwLock<Live<K>>>,
+    /// Held from the write of a batch until the memory has followed. Every request looks at the memory, so its lock is not held
+    /// that long.
+    writing: Arc<Lock<()>>,
 }
 
 /// A store, and the memory that is loaded from it.
@@ -151,16 +154,25 @@ impl<K: Kv> Live<K> {
 
 impl<K: Snapshots> Replica<K> {
     pub(crate) fn new(live: Live<K>) -> Self {
-        Self { live: Arc::new(RwLock::new(live)) }
+        Self { live: Arc::new(RwLock::new(live)), writing: Arc::default() }
     }
 
-    /// Asks the machine and the store, both in the state after the same entry. The question waits at most for one write of the
-    /// store. Later entries do not wait for the answer.
+    /// Asks the machine and the store, both in the state after the same entry. The question rarely waits for a write of the
+    /// store, and at most for one. Later entries do not wait for the answer.
     pub fn read<T>(&self, question: impl FnOnce(&Machine, &K::Snapshot<'_>) -> T) -> T {
-        let live = self.live();
-        let (machine, kv) = (live.machine.clone(), live.kv.clone());
+        let parts = || {
+            let live = self.live();
+            (live.machine.clone(), live.kv.clone(), live.meta.last_log_id)
+        };
+        let (machine, kv, applied) = parts();
         let rows = kv.snapshot();
-        drop(live);
+        if read_applied(&rows).is_ok_and(|stored| stored == applied.as_ref().map(encoding::log_id)) {
+            return question(&machine, &rows);
+        }
+        let settled = self.settle();
+        let (machine, kv, _) = parts();
+        let rows = kv.snapshot();
+        drop(settled);
         question(&machine, &rows)
     }
 
@@ -168,6 +180,11 @@ impl<K: Snapshots> Replica<K> {
     pub fn look<T>(&self, question: impl FnOnce(&Machine) -> T) -> T {
         let machine = self.live().machine.clone();
         question(&machine)
+    }
+
+    /// Waits until the memory is in the state of the store, and keeps both there. Otherwise the store may be one batch ahead.
+    pub(crate) fn settle(&self) -> MutexGuard<'_, ()> {
+        self.writing.lock()
     }
 
     pub(crate) fn live(&self) -> RwLockReadGuard<'_, Live<K>> {
@@ -183,10 +200,10 @@ impl<K: Snapshots> Replica<K> {
     pub(crate) fn apply(&self, entries: Vec<Entry>) -> io::Result<Vec<Applied>> {
         let mut next = self.live().clone();
         let (outcomes, batch) = next.apply(entries).map_err(io_error)?;
-        let mut live = self.live_mut();
-        live.kv.write(batch).map_err(io_error)?;
-        // The old memory is freed after the lock.
-        std::mem::swap(&mut *live, &mut next);
+        let _writing = self.writing.lock();
+        next.kv.write(batch).map_err(io_error)?;
+        // The old memory is freed after the locks.
+        std::mem::swap(&mut *self.live_mut(), &mut next);
         Ok(outcomes)
     }
 
@@ -201,11 +218,14 @@ pub(crate) fn voters_of(membership: &StoredMembership) -> Vec<u64> {
     std::collections::BTreeSet::from_iter(membership.voter_ids()).into_iter().collect()
 }
 
+fn read_applied(kv: &impl KvRead) -> io::Result<Option<wire::LogId>> {
+    let applied = kv.get(RAFT, APPLIED).map_err(io_error)?;
+    applied.map(|bytes| encoding::message("the entry applied", bytes)).transpose().map_err(corrupt)
+}
+
 /// The last entry and the membership of a state store or snapshot.
 pub(crate) fn read_meta(kv: &impl KvRead) -> io::Result<SnapshotMeta> {
-    let applied = kv.get(RAFT, APPLIED).map_err(io_error)?;
-    let applied: Option<wire::LogId> =
-        applied.map(|bytes| encoding::message("the entry applied", bytes)).transpose().map_err(corrupt)?;
+    let applied = read_applied(kv)?;
     let membership = kv.get(RAFT, MEMBERSHIP).map_err(io_error)?;
     let membership: wire::StoredMembership = membership
         .map(|bytes| encoding::message("the membership", bytes))

@@ -6,7 +6,12 @@ use proto::{CommandId, Timestamp, wire};
 
 use super::snapshot::populated;
 use super::{command, on_server};
-use crate::state::tables;
+use crate::state::{query, tables};
+
+fn create(tenant: &str, id: u128) -> Action {
+    let command_id = CommandId::new(Timestamp::from_millis(1_000), id).to_wire();
+    Action::CreateTenant(wire::CreateTenant { tenant: tenant.to_owned(), command_id })
+}
 
 /// Entries are applied while a question is still being answered. The question sees memory and rows as they were when it began.
 #[test]
@@ -15,15 +20,37 @@ fn questions_hold_nobody_up() {
         let machine = populated(&server, 3).await;
         let replica = machine.replica();
         replica.read(|machine, kv| {
-            let created = Action::CreateTenant(wire::CreateTenant {
-                tenant: "late".to_owned(),
-                command_id: CommandId::new(Timestamp::from_millis(1_000), 77).to_wire(),
-            });
-            replica.apply(vec![command(4, created)]).expect("applied");
+            replica.apply(vec![command(4, create("late", 77))]).expect("applied");
             let rows = kv.scan(tables::TENANTS, &KeyRange::all(), Order::Ascending, 10).expect("a scan");
             assert_eq!(rows.len(), 3, "rows");
             assert!(machine.tenant("late").is_err(), "memory");
         });
         assert!(replica.look(|machine| machine.tenant("late").is_ok()));
+    });
+}
+
+/// A question on another thread sees memory and rows after the same entry, although the store is written before the memory.
+#[test]
+#[allow(clippy::disallowed_methods, reason = "the simulator never interrupts a task")]
+fn memory_and_rows_agree_beside_writes() {
+    const TENANTS: usize = 500;
+    on_server(1, async |server| {
+        let machine = populated(&server, 0).await;
+        let replica = machine.replica();
+        let count = || {
+            replica.read(|machine, kv| {
+                let rows =
+                    kv.scan(tables::TENANTS, &KeyRange::all(), Order::Ascending, TENANTS).expect("a scan");
+                assert_eq!(query::list_tenants(machine).expect("a list").tenants.len(), rows.len());
+                rows.len()
+            })
+        };
+        std::thread::scope(|scope| {
+            scope.spawn(|| while count() < TENANTS {});
+            for index in 1..=TENANTS as u64 {
+                let created = create(&format!("tenant-{index}"), index.into());
+                replica.apply(vec![command(index, created)]).expect("applied");
+            }
+        });
     });
 }
