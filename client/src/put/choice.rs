@@ -13,15 +13,23 @@ pub(super) struct Choice {
     pub(super) missing: SlotMask,
 }
 
-/// Chooses the first group without a bad place, or else the group with the fewest bad places. The bad places
-/// are left out if enough other places remain. Otherwise all places are tried, because a suspicion may be
-/// wrong.
+/// How an extent treats the bad places of its group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum BadPlaces {
+    /// They receive no shards, if enough other places remain. Otherwise all places are tried, because a suspicion may be wrong.
+    LeaveOut,
+    /// They are tried, because they may have returned while other places refuse.
+    Try,
+}
+
+/// Chooses the first group without a bad place, or else the group with the fewest bad places.
 ///
 /// A place is bad when `has_failed` says that it failed this client a moment ago, or when the cluster has
 /// marked it as down. Groups in `avoid` come after other groups that are as good.
 pub(super) fn choose(
     groups: Vec<Group>,
     avoid: &[GroupId],
+    bad_places: BadPlaces,
     has_failed: impl Fn(&SlotPlace) -> bool,
 ) -> Option<Choice> {
     let bad_of = |group: &Group| -> SlotMask {
@@ -30,14 +38,15 @@ pub(super) fn choose(
     };
     let best = groups.into_iter().min_by_key(|group| (bad_of(group).len(), avoid.contains(&group.id)))?;
     let bad = bad_of(&best);
-    let missing = if best.slots() - bad.len() >= best.min_durable { bad } else { SlotMask::EMPTY };
-    Some(Choice { group: best, missing })
+    let leaves_out = bad_places == BadPlaces::LeaveOut && best.slots() - bad.len() >= best.min_durable;
+    Some(Choice { group: best, missing: if leaves_out { bad } else { SlotMask::EMPTY } })
 }
 
 #[cfg(test)]
 mod tests {
     use proto::{DiskId, SlotIndex};
 
+    use super::BadPlaces::{LeaveOut, Try};
     use super::*;
     use crate::group::tests::group;
 
@@ -56,22 +65,30 @@ mod tests {
     /// although it comes later.
     #[test]
     fn clean_groups_come_first() {
-        let first = choose(groups(), &[], |_| false).unwrap();
+        let first = choose(groups(), &[], LeaveOut, |_| false).unwrap();
         assert_eq!((first.group.id, first.missing), (GroupId(1), SlotMask::EMPTY));
-        let other = choose(groups(), &[], |place| place.disk == DiskId(13)).unwrap();
+        let other = choose(groups(), &[], LeaveOut, |place| place.disk == DiskId(13)).unwrap();
         assert_eq!((other.group.id, other.missing), (GroupId(2), SlotMask::EMPTY));
-        let third = choose(groups(), &[GroupId(1), GroupId(2)], |_| false).unwrap();
+        let third = choose(groups(), &[GroupId(1), GroupId(2)], LeaveOut, |_| false).unwrap();
         assert_eq!(third.group.id, GroupId(3));
     }
 
     /// Without a clean group, bad slots are left out as long as enough remain.
     #[test]
     fn bad_slots_are_left_out_if_enough_remain() {
-        let one_bad = choose(groups(), &[], |place| place.slot == SlotIndex(5)).unwrap();
+        let one_bad = choose(groups(), &[], LeaveOut, |place| place.slot == SlotIndex(5)).unwrap();
         assert_eq!(one_bad.missing.iter().collect::<Vec<_>>(), [SlotIndex(5)]);
-        let two_bad = choose(groups(), &[], |place| place.slot.0 >= 4).unwrap();
+        let two_bad = choose(groups(), &[], LeaveOut, |place| place.slot.0 >= 4).unwrap();
         assert_eq!(two_bad.missing, SlotMask::EMPTY, "4 of 6 are fewer than min_durable");
-        assert!(choose(Vec::new(), &[], |_| false).is_none());
+        assert!(choose(Vec::new(), &[], LeaveOut, |_| false).is_none());
+    }
+
+    /// A put that keeps failing still prefers the best group, and tries all of its places.
+    #[test]
+    fn bad_slots_can_be_tried() {
+        let has_failed = |place: &SlotPlace| place.slot == SlotIndex(5) || place.disk == DiskId(10);
+        let choice = choose(groups(), &[], Try, has_failed).unwrap();
+        assert_eq!((choice.group.id, choice.missing), (GroupId(2), SlotMask::EMPTY));
     }
 
     /// A place that the cluster has marked as down is as bad as a place that failed this client.
@@ -79,6 +96,6 @@ mod tests {
     fn places_that_are_down_are_bad() {
         let mut all = groups();
         all[0].places[0].health = Health::Down;
-        assert_eq!(choose(all, &[], |_| false).unwrap().group.id, GroupId(2));
+        assert_eq!(choose(all, &[], LeaveOut, |_| false).unwrap().group.id, GroupId(2));
     }
 }

@@ -35,7 +35,7 @@ use crate::object::Receipt;
 use crate::options::PutOptions;
 use crate::session::Session;
 use crate::source::{Feed, Idle, Source};
-use choice::{Choice, choose};
+use choice::{BadPlaces, choose};
 use extent::{End, ExtentWriter, Limits, Written, slots_missing};
 use hint::{Hints, ObjectFacts};
 
@@ -44,7 +44,8 @@ const FAILED_EXTENTS_MAX: u32 = 6;
 /// A put that cannot reach a node tries more extents for this time, within its timeout. The machine of a node that restarts
 /// refuses each attempt at once.
 const NODE_RESTART: Duration = Duration::from_secs(18);
-/// Number of failed extents that move to another group at the first failure, and that leave out suspect places.
+/// After this many consecutive extents without any written stripe, a put has no better group to hope for. Its further extents
+/// try all places, and stay in their group when a place fails.
 const RESTARTS_MAX: u32 = 3;
 /// The pause between later attempts. A node that has just started opens its disks during this time.
 const BACK_OFF: BackOff = BackOff::new(Duration::from_millis(500), Duration::from_secs(2));
@@ -226,17 +227,12 @@ impl<'a, E: Env> Put<'a, E> {
         loop {
             let offered = if is_small { grant.small_groups } else { grant.groups };
             let alike = offered.into_iter().filter(|group| group.geometry() == facts.geometry).collect();
-            let mut choice: Choice =
-                choose(alike, &avoid, |place| self.session.has_failed(place)).ok_or_else(no_group)?;
-            if fruitless >= RESTARTS_MAX {
-                // The places that were left out may have returned, while others refuse.
-                choice.missing = SlotMask::EMPTY;
-            }
-            let limits = Limits {
-                idle: self.idle.clone(),
-                timeout: self.session.options.shard_timeout,
-                may_restart: fruitless < RESTARTS_MAX,
-            };
+            let may_restart = fruitless < RESTARTS_MAX;
+            let bad_places = if may_restart { BadPlaces::LeaveOut } else { BadPlaces::Try };
+            let choice = choose(alike, &avoid, bad_places, |place| self.session.has_failed(place))
+                .ok_or_else(no_group)?;
+            let limits =
+                Limits { idle: self.idle.clone(), timeout: self.session.options.shard_timeout, may_restart };
             let id = self.session.extent_id(grant.granted);
             let before = body.extents.iter().map(|extent| extent.length).sum();
             let hints = Hints::new(facts, *put_id.get_or_insert(id), begun, before);
