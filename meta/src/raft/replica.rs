@@ -44,8 +44,7 @@ pub(crate) const TABLES: [Table; tables::ALL.len() + 1] = {
 #[derive(Clone, Debug)]
 pub struct Replica<K> {
     live: Arc<RwLock<Live<K>>>,
-    /// Held from the write of a batch until the memory has followed. Every request looks at the memory, so its lock is not held
-    /// that long.
+    /// Locked while the store may be a batch ahead of the memory. `live` is not locked for that time, since every request needs it.
     writing: Arc<Lock<()>>,
 }
 
@@ -182,7 +181,8 @@ impl<K: Snapshots> Replica<K> {
         question(&machine)
     }
 
-    /// Waits until the memory is in the state of the store, and keeps both there. Otherwise the store may be one batch ahead.
+    /// Waits for a batch that is being written, and holds back further batches. Until the guard is dropped, the memory and the
+    /// store have the same entries.
     pub(crate) fn settle(&self) -> MutexGuard<'_, ()> {
         self.writing.lock()
     }
@@ -200,7 +200,7 @@ impl<K: Snapshots> Replica<K> {
     pub(crate) fn apply(&self, entries: Vec<Entry>) -> io::Result<Vec<Applied>> {
         let mut next = self.live().clone();
         let (outcomes, batch) = next.apply(entries).map_err(io_error)?;
-        let _writing = self.writing.lock();
+        let _settled = self.settle();
         next.kv.write(batch).map_err(io_error)?;
         // The old memory is freed after the locks.
         std::mem::swap(&mut *self.live_mut(), &mut next);

@@ -31,7 +31,7 @@ pub struct OsKv(Arc<OpenStore>);
 struct OpenStore {
     name: String,
     purpose: Purpose,
-    /// Dropped before the lock, like `db`, which it shares.
+    /// Its thread keeps the database open, so this field has to be dropped before `_lock`.
     syncer: Option<WalSyncer>,
     db: Arc<DB>,
     directory: Directory,

@@ -1,17 +1,10 @@
 //! Tests of questions to the replicated state while entries are applied.
 
 use env::{KeyRange, KvRead, Order};
-use proto::wire::command::Action;
-use proto::{CommandId, Timestamp, wire};
 
-use super::snapshot::populated;
-use super::{command, on_server};
+use super::on_server;
+use super::snapshot::{create_tenant, populated};
 use crate::state::{query, tables};
-
-fn create(tenant: &str, id: u128) -> Action {
-    let command_id = CommandId::new(Timestamp::from_millis(1_000), id).to_wire();
-    Action::CreateTenant(wire::CreateTenant { tenant: tenant.to_owned(), command_id })
-}
 
 /// Entries are applied while a question is still being answered. The question sees memory and rows as they were when it began.
 #[test]
@@ -20,12 +13,12 @@ fn questions_hold_nobody_up() {
         let machine = populated(&server, 3).await;
         let replica = machine.replica();
         replica.read(|machine, kv| {
-            replica.apply(vec![command(4, create("late", 77))]).expect("applied");
+            replica.apply(vec![create_tenant(4)]).expect("applied");
             let rows = kv.scan(tables::TENANTS, &KeyRange::all(), Order::Ascending, 10).expect("a scan");
             assert_eq!(rows.len(), 3, "rows");
-            assert!(machine.tenant("late").is_err(), "memory");
+            assert!(machine.tenant("tenant-4").is_err(), "memory");
         });
-        assert!(replica.look(|machine| machine.tenant("late").is_ok()));
+        assert!(replica.look(|machine| machine.tenant("tenant-4").is_ok()));
     });
 }
 
@@ -48,8 +41,7 @@ fn memory_and_rows_agree_beside_writes() {
         std::thread::scope(|scope| {
             scope.spawn(|| while count() < TENANTS {});
             for index in 1..=TENANTS as u64 {
-                let created = create(&format!("tenant-{index}"), index.into());
-                replica.apply(vec![command(index, created)]).expect("applied");
+                replica.apply(vec![create_tenant(index)]).expect("applied");
             }
         });
     });

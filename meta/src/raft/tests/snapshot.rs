@@ -15,6 +15,7 @@ use crate::raft::replica::{TABLES, read_meta, store_name};
 use crate::raft::root::Root;
 use crate::raft::snapshot::{SnapshotData, Source};
 use crate::raft::transfer::{Chunks, Receiver};
+use crate::raft::types::Entry;
 
 type Machine = StateMachine<SimKvs>;
 
@@ -24,19 +25,18 @@ async fn open(server: &SimEnv) -> Machine {
     StateMachine::open(server.kvs().clone(), root, &user).await.expect("machine")
 }
 
+/// The entry at `index`, which creates `tenant-<index>`.
+pub(super) fn create_tenant(index: u64) -> Entry {
+    let command_id = CommandId::new(Timestamp::from_millis(1_000), index.into()).to_wire();
+    command(index, Action::CreateTenant(wire::CreateTenant { tenant: format!("tenant-{index}"), command_id }))
+}
+
 /// A cluster with this many tenants.
 pub(super) async fn populated(server: &SimEnv, tenants: u64) -> Machine {
     let mut machine = open(server).await;
     let found = Action::FoundCluster(wire::FoundCluster { cluster_id: ClusterId(9).to_wire(), level: 0 });
-    let mut entries = vec![command(0, found)];
-    for index in 1..=tenants {
-        let create = wire::CreateTenant {
-            tenant: format!("tenant-{index}"),
-            command_id: CommandId::new(Timestamp::from_millis(1_000), u128::from(index)).to_wire(),
-        };
-        entries.push(command(index, Action::CreateTenant(create)));
-    }
-    let entries = entries.into_iter().map(|entry| Ok((entry, None)));
+    let entries = [command(0, found)].into_iter().chain((1..=tenants).map(create_tenant));
+    let entries = entries.map(|entry| Ok((entry, None)));
     machine.apply(stream::iter(entries)).await.expect("apply");
     machine
 }
