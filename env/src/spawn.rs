@@ -23,6 +23,11 @@ pub trait Spawn: Clone + Send + Sync + 'static {
     fn compute<T>(&self, work: impl FnOnce() -> T) -> T {
         work()
     }
+
+    /// Like [`compute`](Self::compute), but when the processors are busy, `work` gets only a small share of them.
+    fn compute_at_low_priority<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+        self.compute(work)
+    }
 }
 
 /// A running task.

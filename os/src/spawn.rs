@@ -1,9 +1,10 @@
 //! Tasks, on tokio.
 
 use std::future::{Future, poll_fn};
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::pin;
 use std::task::Poll;
+use std::thread;
 
 use env::{Spawn, Task};
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -11,6 +12,10 @@ use tokio::task::JoinHandle;
 use tracing::Instrument;
 
 use crate::fatal;
+
+/// Linux gives a thread whose nice value is this much higher a tenth of a processor that it shares with another thread.
+#[cfg(target_os = "linux")]
+const LOW_PRIORITY_NICE: i32 = 10;
 
 /// Starts tasks on the tokio runtime of the caller.
 ///
@@ -54,6 +59,27 @@ impl Spawn for OsSpawn {
             _ => work(),
         }
     }
+
+    fn compute_at_low_priority<T: Send>(&self, work: impl FnOnce() -> T + Send) -> T {
+        self.compute(|| at_low_priority(work))
+    }
+}
+
+/// Runs `work` on a new thread, since a thread without privileges cannot raise its priority again. If the system refuses the
+/// thread or its priority, `work` runs at the priority of the caller.
+fn at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+    let mut work = Some(work);
+    let mut run = || work.take().map(|work| work());
+    let output = thread::scope(|scope| {
+        let thread = thread::Builder::new().name("low-priority".to_owned()).spawn_scoped(scope, || {
+            // Only on Linux does each thread have its own nice value.
+            #[cfg(target_os = "linux")]
+            let _ = rustix::process::nice(LOW_PRIORITY_NICE);
+            run()
+        });
+        thread.ok()?.join().unwrap_or_else(|panic| resume_unwind(panic))
+    });
+    output.or_else(run).unwrap_or_else(|| unreachable!("the work runs once"))
 }
 
 /// Runs `work`, and `on_panic` if it panics.
@@ -109,5 +135,22 @@ mod tests {
             OsSpawn::default().compute(|| receiver.recv_timeout(std::time::Duration::from_secs(60)))
         });
         assert_eq!(computing.await.unwrap(), Ok(()));
+    }
+
+    /// The work has a lower priority, and its caller keeps its own.
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn only_the_work_has_a_low_priority() {
+        let nice = || rustix::process::getpriority_process(None).unwrap();
+        let before = nice();
+        assert_eq!(OsSpawn::new().compute_at_low_priority(nice), (before + LOW_PRIORITY_NICE).min(19));
+        assert_eq!(nice(), before);
+    }
+
+    /// The panic reaches the task, whose host decides what follows.
+    #[test]
+    #[should_panic(expected = "a bug")]
+    fn a_panic_at_low_priority_reaches_the_caller() {
+        OsSpawn::new().compute_at_low_priority(|| panic!("a bug"));
     }
 }

@@ -147,7 +147,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 obstacles.push("the membership is being changed: wait until that is done".to_owned());
             }
         }
-        let answered = self.read_long(|machine, kv| {
+        let answered = self.read_at_low_priority(|machine, kv| {
             let nodes = can_stop::nodes_meant(machine, &daemons)?;
             let heard = {
                 let liveness = &self.watch(term).liveness;

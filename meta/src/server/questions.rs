@@ -79,9 +79,17 @@ impl<E: DaemonEnv> ServerState<E> {
 
     /// Answers from the rows as they are now. All questions but a lookup read a range, in which any number of rows may be deleted.
     pub(super) fn read_rows(&self, question: &Call) -> Result<Reply, Failure> {
-        let Call::GetObject(get) = question else {
-            return self.read_long(|machine, kv| answer(machine, kv, question)).map_err(failed);
+        let answered = match question {
+            Call::GetObject(get) => return self.look_up(get),
+            Call::ListObjects(_) | Call::ListVersions(_) | Call::FindDeleted(_) => {
+                self.read_at_low_priority(|machine, kv| answer(machine, kv, question))
+            }
+            _ => self.read_long(|machine, kv| answer(machine, kv, question)),
         };
+        answered.map_err(failed)
+    }
+
+    fn look_up(&self, get: &wire::GetObject) -> Result<Reply, Failure> {
         let mut reply =
             self.node.replica().read(|machine, kv| query::get_object(machine, kv, get)).map_err(failed)?;
         if !get.head {

@@ -179,13 +179,21 @@ impl<E: DaemonEnv> ServerState<E> {
         Answer { cluster_time_ms, members_version: self.info_version(), ..Answer::new(result) }
     }
 
-    /// Reads the state for a question that may take long. The question gets a thread of its own, so that it delays neither
-    /// `apply` nor other questions.
+    /// Reads the state for work that may take long. The work gets a thread of its own, so that no other task waits for it.
     pub(super) fn read_long<T>(
         &self,
         question: impl FnOnce(&Machine, &<<E::Kvs as Kvs>::Kv as Snapshots>::Snapshot<'_>) -> T,
     ) -> T {
         self.env.spawn().compute(|| self.node.replica().read(question))
+    }
+
+    /// Like [`read_long`](Self::read_long), for a question that may be asked again and again. It leaves busy processors to
+    /// `apply`, lookups and repairs.
+    pub(super) fn read_at_low_priority<T: Send>(
+        &self,
+        question: impl FnOnce(&Machine, &<<E::Kvs as Kvs>::Kv as Snapshots>::Snapshot<'_>) -> T + Send,
+    ) -> T {
+        self.env.spawn().compute_at_low_priority(|| self.node.replica().read(question))
     }
 
     /// Cluster time now. It never falls on one server, and is never behind the entries that the server has applied.

@@ -15,7 +15,7 @@ impl<E: DaemonEnv> ServerState<E> {
     pub(super) async fn status(&self, get: wire::GetStatus) -> Result<wire::GetStatusReply, Failure> {
         self.node.linearize().await?;
         let (term, after) = (self.node.standing().term, get.after_disk.unwrap_or(0));
-        let reply = self.read_long(|machine, kv| {
+        let reply = self.read_at_low_priority(|machine, kv| {
             let mut reply =
                 if after == 0 { self.summary(machine, kv, term)? } else { wire::GetStatusReply::default() };
             let mut unreadable = Ok(());

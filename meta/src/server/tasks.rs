@@ -34,7 +34,7 @@ impl<E: DaemonEnv> ServerState<E> {
             return self.begin_deletion(begin, sender).await;
         }
         let mut planned =
-            self.read_long(|machine, _| plan(machine, &begin, &self.fills())).map_err(failed)?;
+            self.read_at_low_priority(|machine, _| plan(machine, &begin, &self.fills())).map_err(failed)?;
         if let Some(plan) = &mut planned.plan {
             // Nodes have their own limit for the rate at which they read.
             let reads = begin.kind() == TaskKind::Scrub;
@@ -120,7 +120,8 @@ impl<E: DaemonEnv> ServerState<E> {
         let _turn = self.forecasting.lock().await;
         self.node.linearize().await?;
         let fills = self.fills();
-        self.read_long(|machine, kv| what_if(machine, kv, question, &fills, &self.options)).map_err(failed)
+        self.read_at_low_priority(|machine, kv| what_if(machine, kv, question, &fills, &self.options))
+            .map_err(failed)
     }
 
     async fn task_of(&self, action: Action, sender: &Sender) -> Result<wire::Task, Failure> {
