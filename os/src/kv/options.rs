@@ -39,6 +39,15 @@ const BLOOM_BITS_PER_KEY: f64 = 10.0;
 const MEMTABLE_FILTER_SHARE: f64 = 0.004;
 /// New files of the tree are handed to the disk in pieces of this size.
 const WRITEBACK_BYTES: u64 = 256 << 10;
+/// The highest rate at which the state's files are written. RocksDB begins each burst of work at a twentieth of it, and raises
+/// the rate by 5 % a second while the work goes on.
+const STATE_BYTES_PER_S_MAX: i64 = 400 << 20;
+/// The interval in which RocksDB grants bytes at that rate. It adjusts the rate after every 100 intervals.
+const RATE_INTERVAL_MICROS: i64 = 10_000;
+/// While flushes and compactions both wait for bytes, compactions come first in one of this many intervals.
+const RATE_FAIRNESS: i32 = 10;
+/// A compaction of the state reads and writes pieces of this size, and waits for its rate between them.
+const STATE_PIECE_BYTES: usize = 128 * KIB;
 
 /// The resources that all stores of a process share.
 pub(super) struct Limits {
@@ -85,6 +94,7 @@ impl Limits {
                 // Most look-ups of a commit are for keys that do not exist.
                 options.set_memtable_whole_key_filtering(true);
                 options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE);
+                set_pace(&mut options);
             }
             Purpose::Copy => {
                 options.set_max_open_files(INDEX_FILES_MAX);
@@ -137,4 +147,11 @@ fn set_bounds(options: &mut Options) {
     options.set_bytes_per_sync(WRITEBACK_BYTES);
     // The last reader of an obsolete file leaves its removal to a background thread.
     options.set_avoid_unnecessary_blocking_io(true);
+}
+
+/// Spreads flushes and compactions over time. At full speed they take a core and the disk for seconds, and every lookup waits.
+fn set_pace(options: &mut Options) {
+    options.set_auto_tuned_ratelimiter(STATE_BYTES_PER_S_MAX, RATE_INTERVAL_MICROS, RATE_FAIRNESS);
+    options.set_compaction_readahead_size(STATE_PIECE_BYTES);
+    options.set_writable_file_max_buffer_size(STATE_PIECE_BYTES as u64);
 }
