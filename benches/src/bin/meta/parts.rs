@@ -149,10 +149,13 @@ impl<'a> Bench<'a> {
     async fn load(&self, server: &Server) {
         let length = self.arguments.length();
         println!("alone:\n{}", self.client.beside(0, sleep(length / 4)).await.0);
-        let before = server.cpu_seconds();
+        let (before, stolen_before) = (server.cpu_seconds(), server::stolen_seconds());
         let (measured, ()) = self.client.beside(COMMITS_PER_S, sleep(length)).await;
         let cores = (server.cpu_seconds() - before) / length.as_secs_f64();
-        println!("beside {COMMITS_PER_S} commits/s, with {cores:.2} cores:\n{measured}");
+        let stolen = (server::stolen_seconds() - stolen_before) * 100.0 / length.as_secs_f64();
+        println!(
+            "beside {COMMITS_PER_S} commits/s, with {cores:.2} cores; steal time {stolen:.1} % of a core:\n{measured}"
+        );
         let commits = self.client.saturate(COMMITS_AT_ONCE, length / 2).await;
         println!("{COMMITS_AT_ONCE} commits at a time: {}; {commits}", commits.pace());
         println!("memory: at most {} MiB", server.memory()[1]);

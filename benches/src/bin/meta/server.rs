@@ -81,6 +81,12 @@ impl Drop for Server {
     }
 }
 
+/// The time for which a hypervisor has kept the processors of this machine waiting.
+pub(crate) fn stolen_seconds() -> f64 {
+    let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
+    stat.split_whitespace().nth(8).and_then(|ticks| ticks.parse().ok()).unwrap_or(0.0) / TICKS_PER_S
+}
+
 /// A command that runs its further arguments with this much memory, and the control group that was made for it.
 fn limited(memory: ByteSize, id: u64) -> anyhow::Result<(Command, Option<PathBuf>)> {
     if memory.0 == 0 {
