@@ -18,9 +18,11 @@ mod errors;
 mod files;
 mod names;
 mod options;
+mod reclaim;
 mod store;
 mod threads;
 mod wal;
+mod worker;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -5,7 +5,6 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
 
 use env::{StorageError, StorageErrorKind};
 use rustix::fs::FlockOperation;
@@ -18,9 +17,6 @@ const TMP_SUFFIX: &str = ".tmp";
 
 /// The longest name of a store, which leaves room for the suffixes in the name of a file.
 const NAME_BYTES_MAX: usize = 200;
-
-/// The removal of a file of at least this size may keep the disk busy for milliseconds.
-const LARGE_FILE_BYTES: u64 = 4 << 20;
 
 /// The directory that holds the stores. Clones are the same directory.
 #[derive(Clone, Debug)]
@@ -58,6 +54,10 @@ pub(super) fn locked(name: &str) -> StorageError {
 impl Directory {
     pub(super) fn new(path: PathBuf) -> Self {
         Self(Arc::new(path))
+    }
+
+    pub(super) fn path(&self) -> PathBuf {
+        self.0.to_path_buf()
     }
 
     /// The path of the store `name`.
@@ -170,7 +170,7 @@ impl Directory {
             Err(error) => return Err(what(error)),
         }
         self.sync()?;
-        remove_large_files(&tmp).and_then(|()| remove_all(&tmp)).map_err(what)?;
+        remove_all(&tmp).map_err(what)?;
         lock.unlink();
         Ok(())
     }
@@ -212,22 +212,6 @@ pub(super) fn sync(path: &Path) -> io::Result<()> {
     fs::File::open(path)?.sync_all()
 }
 
-/// Removes the large files of a directory, and after each one waits as long as its removal took. A file system may discard the
-/// blocks at once, and the flushes of other stores would wait for the whole series.
-fn remove_large_files(path: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(path)? {
-        let entry = entry?;
-        let facts = entry.metadata()?;
-        // Removing one of several links frees no blocks.
-        if facts.is_file() && facts.nlink() == 1 && facts.len() >= LARGE_FILE_BYTES {
-            let began = Instant::now();
-            fs::remove_file(entry.path())?;
-            std::thread::sleep(began.elapsed());
-        }
-    }
-    Ok(())
-}
-
 /// Removes a directory with all its content. A missing directory is no error.
 pub(super) fn remove_all(path: &Path) -> io::Result<()> {
     match fs::remove_dir_all(path) {
@@ -249,22 +233,6 @@ mod tests {
         for name in ["", ".", "..", "a/b", "a.tmp", "a.lock", "A", "a b", "é", &"a".repeat(201)] {
             assert_eq!(check(name).unwrap_err().kind(), StorageErrorKind::Invalid, "{name}");
         }
-    }
-
-    /// A store with large files is removed whole, and another store keeps the files that they share.
-    #[test]
-    fn large_files_are_removed() {
-        let temporary = tempfile::tempdir().unwrap();
-        let directory = Directory(Arc::new(temporary.path().to_owned()));
-        let (old, new) = (directory.store("old"), directory.store("new"));
-        [&old, &new].into_iter().for_each(|store| fs::create_dir(store).unwrap());
-        for (file, bytes) in [("own", LARGE_FILE_BYTES), ("shared", LARGE_FILE_BYTES), ("small", 1)] {
-            fs::File::create(old.join(file)).unwrap().set_len(bytes).unwrap();
-        }
-        fs::hard_link(old.join("shared"), new.join("shared")).unwrap();
-        directory.remove("old").unwrap();
-        assert!(!old.exists() && !directory.tmp("old").exists());
-        assert_eq!(fs::metadata(new.join("shared")).unwrap().len(), LARGE_FILE_BYTES);
     }
 
     /// A lock that was dropped is free, even if a child process that is being started still has its file open.

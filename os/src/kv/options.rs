@@ -94,7 +94,7 @@ impl Limits {
                 // Most look-ups of a commit are for keys that do not exist.
                 options.set_memtable_whole_key_filtering(true);
                 options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE);
-                set_pace(&mut options);
+                set_rate_limit(&mut options);
             }
             Purpose::Copy => {
                 options.set_max_open_files(INDEX_FILES_MAX);
@@ -150,7 +150,7 @@ fn set_bounds(options: &mut Options) {
 }
 
 /// Spreads flushes and compactions over time. At full speed they take a core and the disk for seconds, and every lookup waits.
-fn set_pace(options: &mut Options) {
+fn set_rate_limit(options: &mut Options) {
     options.set_auto_tuned_ratelimiter(STATE_BYTES_PER_S_MAX, RATE_INTERVAL_MICROS, RATE_FAIRNESS);
     options.set_compaction_readahead_size(STATE_PIECE_BYTES);
     options.set_writable_file_max_buffer_size(STATE_PIECE_BYTES as u64);

@@ -16,8 +16,10 @@ use rocksdb::{ColumnFamily, ColumnFamilyDescriptor, DB, Options, ReadOptions, Sn
 use super::errors;
 use super::names::{self, Directory, NameLock};
 use super::options::Limits;
+use super::reclaim;
 use super::threads::Counted;
 use super::wal::WalSyncer;
+use super::worker::Worker;
 use crate::flush::{self, Broken, GroupFlush};
 use crate::flush_times;
 
@@ -40,6 +42,7 @@ struct OpenStore {
     flush: GroupFlush,
     broken: Arc<Broken>,
     _counted: Counted,
+    _reclaimer: Option<Worker>,
     _lock: NameLock,
 }
 
@@ -70,6 +73,8 @@ impl OsKv {
             move || flush.flush_ahead(&broken, || sync_wal(&db, &name))
         };
         let syncer = (purpose == Purpose::State).then(|| WalSyncer::start(sync)).transpose();
+        // The one thread serves the log and the snapshots of a metadata server, too.
+        let reclaimer = (purpose == Purpose::State).then(|| reclaim::start(directory.path())).transpose();
         Ok(Self(Arc::new(OpenStore {
             name: name.to_owned(),
             purpose,
@@ -80,6 +85,7 @@ impl OsKv {
             flush,
             broken,
             _counted: counted,
+            _reclaimer: reclaimer.map_err(|e| errors::from_io(e, what()))?,
             _lock: lock,
         })))
     }

@@ -5,8 +5,8 @@
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{self, SyncSender};
-use std::thread::{self, JoinHandle};
+
+use super::worker::Worker;
 
 /// A sync begins when this many bytes have been written since the last one began.
 const UNSYNCED_BYTES_MAX: usize = 512 << 10;
@@ -14,36 +14,23 @@ const UNSYNCED_BYTES_MAX: usize = 512 << 10;
 /// A thread that syncs a log as it grows. Dropping this waits for the end of the thread.
 pub(super) struct WalSyncer {
     unsynced_bytes: AtomicUsize,
-    running: Option<(SyncSender<()>, JoinHandle<()>)>,
+    worker: Worker,
 }
 
 impl WalSyncer {
     /// Starts the thread, which calls `sync` and owns it.
     pub(super) fn start(sync: impl Fn() + Send + 'static) -> io::Result<Self> {
-        let (sender, requests) = mpsc::sync_channel(1);
-        let run = move || requests.iter().for_each(|()| sync());
-        let thread = thread::Builder::new().name("wal-sync".to_owned()).spawn(run)?;
-        Ok(Self { unsynced_bytes: AtomicUsize::new(0), running: Some((sender, thread)) })
+        let worker = Worker::start("wal-sync", move |requests| requests.iter().for_each(|()| sync()))?;
+        Ok(Self { unsynced_bytes: AtomicUsize::new(0), worker })
     }
 
     /// Counts bytes that were added to the log. This never waits.
     pub(super) fn written(&self, bytes: usize) {
         if self.unsynced_bytes.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes) >= UNSYNCED_BYTES_MAX
-            && let Some((sender, _)) = &self.running
         {
             self.unsynced_bytes.store(0, Ordering::Relaxed);
             // If a request waits already, its sync covers these bytes, too.
-            let _ = sender.try_send(());
-        }
-    }
-}
-
-impl Drop for WalSyncer {
-    fn drop(&mut self) {
-        if let Some((sender, thread)) = self.running.take() {
-            drop(sender);
-            // A panic of the thread has been reported.
-            let _ = thread.join();
+            self.worker.wake();
         }
     }
 }
