@@ -189,14 +189,17 @@ pub(crate) fn milliseconds(time: Duration) -> f64 {
     time.as_secs_f64() * 1000.0
 }
 
+/// The median, the 99th percentile and the longest of these times.
+pub(crate) fn spread(mut times: Vec<Duration>) -> String {
+    times.sort();
+    let at = |percent: usize| times.get((times.len() * percent).div_ceil(100).saturating_sub(1)).copied();
+    let [median, slow, longest] = [50, 99, 100].map(|percent| milliseconds(at(percent).unwrap_or_default()));
+    format!("p50 {median:.2} ms, p99 {slow:.2} ms, longest {longest:.0} ms")
+}
+
 impl fmt::Display for Times {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut times: Vec<Duration> = self.ended.iter().map(|(_, took)| *took).collect();
-        times.sort();
-        let at = |percent: usize| times.get((times.len() * percent).div_ceil(100).saturating_sub(1)).copied();
-        let [median, slow, longest] =
-            [50, 99, 100].map(|percent| milliseconds(at(percent).unwrap_or_default()));
-        write!(f, "p50 {median:.2} ms, p99 {slow:.2} ms, longest {longest:.0} ms")?;
+        f.write_str(&spread(self.ended.iter().map(|(_, took)| *took).collect()))?;
         self.failures
             .first()
             .map_or(Ok(()), |first| write!(f, "; {} FAILED, the first with: {first}", self.failures.len()))

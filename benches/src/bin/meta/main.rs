@@ -1,7 +1,8 @@
 //! Measures the metadata service at the size of the reference cluster: `cargo xtask bench meta`.
 //!
 //! [`fill`] writes the data directory of a server. [`server`] runs `cadoled` on a copy of it, with little memory. [`peers`] are the
-//! clients and nodes, [`load`] their requests, and [`parts`] the measurements. [`replies`] and [`versions`] need no server.
+//! clients and nodes, [`load`] their requests, and [`parts`] the measurements. [`replies`], [`versions`] and [`volume`] need no
+//! server.
 
 // A command-line tool: it reads clocks, starts processes and prints.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, clippy::print_stdout, clippy::print_stderr)]
@@ -15,6 +16,7 @@ mod peers;
 mod replies;
 mod server;
 mod versions;
+mod volume;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -68,6 +70,8 @@ enum Part {
     Replies,
     /// Listings beside older versions, and an upload of 10 000 parts.
     Versions,
+    /// The flushes of the volume without a server. Each commit waits for such a flush.
+    Volume,
 }
 
 impl Arguments {
@@ -97,6 +101,9 @@ async fn main() -> anyhow::Result<()> {
     }
     if arguments.wants(Part::Versions) {
         versions::run(arguments.dir.join("versions"), arguments.objects).await?;
+    }
+    if arguments.wants(Part::Volume) {
+        volume::run(&arguments.dir.join("volume"), arguments.length())?;
     }
     Ok(())
 }

@@ -84,7 +84,7 @@ pub(crate) async fn run(arguments: &Arguments) -> anyhow::Result<()> {
             Part::Questions => bench.questions().await?,
             Part::Deletion => bench.deletion().await?,
             Part::CatchUp => bench.catch_up().await?,
-            Part::Replies | Part::Versions => {}
+            Part::Replies | Part::Versions | Part::Volume => {}
         }
     }
     drop(server);
