@@ -44,7 +44,7 @@ const FAILED_EXTENTS_MAX: u32 = 6;
 /// A put that cannot reach a node tries more extents for this time, within its timeout. The machine of a node that restarts
 /// refuses each attempt at once.
 const NODE_RESTART: Duration = Duration::from_secs(18);
-/// After this many consecutive extents without any written stripe, a put has no better group to hope for. Its further extents
+/// After this many consecutive extents without any written stripe, a put stops looking for a better group. Its further extents
 /// try all places, and stay in their group when a place fails.
 const RESTARTS_MAX: u32 = 3;
 /// The pause between later attempts. A node that has just started opens its disks during this time.

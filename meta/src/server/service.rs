@@ -187,8 +187,8 @@ impl<E: DaemonEnv> ServerState<E> {
         self.env.spawn().compute(|| self.node.replica().read(question))
     }
 
-    /// Like [`read_long`](Self::read_long), for a question that may be asked again and again. It leaves busy processors to
-    /// `apply`, lookups and repairs.
+    /// Like [`read_long`](Self::read_long), for a question that may be asked again and again. When the processors are
+    /// busy, `apply`, lookups and repairs run first.
     pub(super) fn read_at_low_priority<T: Send>(
         &self,
         question: impl FnOnce(&Machine, &<<E::Kvs as Kvs>::Kv as Snapshots>::Snapshot<'_>) -> T + Send,
