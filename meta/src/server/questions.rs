@@ -81,8 +81,8 @@ impl<E: DaemonEnv> ServerState<E> {
     pub(super) fn read_rows(&self, question: &Call) -> Result<Reply, Failure> {
         let answered = match question {
             Call::GetObject(get) => return self.look_up(get),
-            // Clients ask these page after page, across the deleted keys of a whole bucket. Other ranges are rarely long, or a repair
-            // waits for them.
+            // A client may list a whole bucket page after page, across all its deleted keys. Other scans keep the usual priority,
+            // because they are short or a repair waits for them.
             Call::ListObjects(_) | Call::ListVersions(_) | Call::FindDeleted(_) => {
                 self.read_at_low_priority(|machine, kv| answer(machine, kv, question))
             }

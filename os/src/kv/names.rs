@@ -46,6 +46,11 @@ fn is_name(name: &str) -> bool {
     !name.is_empty() && name.len() <= NAME_BYTES_MAX && name.bytes().all(allowed)
 }
 
+/// Whether a file of a store holds rows: an SST file or a write-ahead log.
+pub(super) fn is_data_file(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "sst" || extension == "log")
+}
+
 /// The error for a store that is in use.
 pub(super) fn locked(name: &str) -> StorageError {
     StorageError::new(StorageErrorKind::Locked, format!("the store {name} is in use"))

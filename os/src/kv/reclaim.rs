@@ -2,9 +2,9 @@
 //!
 //! A file system that is mounted with `discard` tells the disk about each freed block. Some disks answer nothing else meanwhile,
 //! and a compaction or an old snapshot frees hundreds of megabytes at once. The blocks of a file are freed when the file has no
-//! name and is not open. So a thread keeps the files of all stores open, and shortens those that have lost their last name.
+//! name and is not open. So a thread keeps the files of all stores open, and truncates those that have lost their last name.
 //!
-//! Nothing of this is stored: the kernel frees the rest when the process ends. RocksDB's `SstFileManager` is no remedy, since its
+//! A crash leaks no space, because the kernel closes the files. RocksDB's `SstFileManager` is no remedy, since its
 //! steps have 64 MiB in the C API, and it cannot slow the removal of a file that a checkpoint still links.
 
 use std::collections::HashMap;
@@ -19,6 +19,7 @@ use std::time::Duration;
 use rustix::fs::{FsWord, NFS_SUPER_MAGIC, statfs};
 use rustix::process::{Resource, getrlimit};
 
+use super::names::is_data_file;
 use super::worker::Worker;
 
 /// The interval in which the thread looks for new and removed files. A file with a shorter life is freed at once.
@@ -26,11 +27,11 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 const STEP_BYTES: u64 = 1 << 20;
 /// The pause after each step, which limits the rate to 200 MiB/s.
 const STEP_PAUSE: Duration = Duration::from_millis(5);
-/// The thread takes at most one in this many of the descriptors that the process may have.
-const DESCRIPTOR_SHARE: u64 = 8;
+/// The limit of open files, divided by this number, is the most that the thread keeps open.
+const DESCRIPTOR_DIVISOR: u64 = 8;
 const FUSE_SUPER_MAGIC: FsWord = 0x6573_5546;
 
-/// Starts the thread for the stores below `directory`. The thread opens no new files while it shortens old ones, so the space
+/// Starts the thread for the stores below `directory`. The thread opens no new files while it truncates old ones, so the space
 /// that waits to be freed never exceeds the size of the stores at one scan.
 pub(super) fn start(directory: PathBuf) -> io::Result<Worker> {
     Worker::start("reclaim", move |dropped| {
@@ -39,13 +40,13 @@ pub(super) fn start(directory: PathBuf) -> io::Result<Worker> {
         while pause(SCAN_INTERVAL) {
             for file in files.scan() {
                 // After an error, closing the file frees the rest.
-                let _ = shorten(&file, || pause(STEP_PAUSE));
+                let _ = truncate(&file, || pause(STEP_PAUSE));
             }
         }
     })
 }
 
-/// The tables and write-ahead logs of the stores below a directory.
+/// The SST files and write-ahead logs of the stores below a directory.
 struct OpenFiles {
     directory: PathBuf,
     by_inode: HashMap<u64, File>,
@@ -55,10 +56,10 @@ struct OpenFiles {
 impl OpenFiles {
     fn new(directory: PathBuf) -> Self {
         // These file systems give a removed file a hidden name while it is open, so that its store could not be removed.
-        let hides =
+        let renames_open_files =
             statfs(&directory).is_ok_and(|fs| [NFS_SUPER_MAGIC, FUSE_SUPER_MAGIC].contains(&fs.f_type));
-        let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / DESCRIPTOR_SHARE;
-        let files_max = if hides { 0 } else { usize::try_from(allowed).unwrap_or(usize::MAX) };
+        let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / DESCRIPTOR_DIVISOR;
+        let files_max = if renames_open_files { 0 } else { usize::try_from(allowed).unwrap_or(usize::MAX) };
         Self { directory, by_inode: HashMap::new(), files_max }
     }
 
@@ -69,8 +70,7 @@ impl OpenFiles {
         for entry in entries(self.directory.clone()).flat_map(|store| entries(store.path())) {
             let (inode, path) = (entry.ino(), entry.path());
             // Other files stay closed. Closing `LOCK` would release RocksDB's lock.
-            let is_data = path.extension().is_some_and(|extension| extension == "sst" || extension == "log");
-            if is_data && !self.by_inode.contains_key(&inode) {
+            if is_data_file(&path) && !self.by_inode.contains_key(&inode) {
                 let has_room = self.by_inode.len() + missing.len() < self.files_max;
                 let open = || has_room.then(|| File::options().write(true).open(path).ok()).flatten();
                 let file = missing.remove(&inode).or_else(open);
@@ -81,8 +81,8 @@ impl OpenFiles {
     }
 }
 
-/// Shortens a file step by step while `pause` returns true. A file that has a name or another reader is left as it is.
-fn shorten(file: &File, mut pause: impl FnMut() -> bool) -> io::Result<()> {
+/// Truncates a file step by step while `pause` returns true. A file that has a name or another reader is left as it is.
+fn truncate(file: &File, mut pause: impl FnMut() -> bool) -> io::Result<()> {
     // The order matters: a file without a name gets no new name and no new reader.
     if file.metadata()?.nlink() > 0 || !is_open_only_here(file) {
         return Ok(());
@@ -139,13 +139,13 @@ mod tests {
                 lengths.push(file.metadata().unwrap().len());
                 lengths.len() <= steps_max
             };
-            shorten(&file, &mut note).unwrap();
+            truncate(&file, &mut note).unwrap();
             note();
         }
         lengths
     }
 
-    /// A file is shortened when its last store has lost it, and no earlier.
+    /// A file is truncated when its last store has lost it, and no earlier.
     #[test]
     fn the_last_link_counts() {
         let temporary = tempfile::tempdir().unwrap();
@@ -191,7 +191,7 @@ mod tests {
         assert_eq!(lengths(&mut files, 1), [BYTES, STEP_BYTES + 7, STEP_BYTES + 7]);
     }
 
-    /// A write-ahead log that RocksDB removes is shortened, and its rows stay in the store.
+    /// A write-ahead log that RocksDB removes is truncated, and its rows stay in the store.
     #[tokio::test]
     async fn a_state_frees_its_old_log() {
         let until = async |is_done: &dyn Fn() -> bool| {

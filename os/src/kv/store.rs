@@ -72,9 +72,10 @@ impl OsKv {
                 (Arc::clone(&db), flush.clone(), Arc::clone(&broken), name.to_owned());
             move || flush.flush_ahead(&broken, || sync_wal(&db, &name))
         };
-        let syncer = (purpose == Purpose::State).then(|| WalSyncer::start(sync)).transpose();
+        let is_state = purpose == Purpose::State;
+        let syncer = is_state.then(|| WalSyncer::start(sync)).transpose();
         // The one thread serves the log and the snapshots of a metadata server, too.
-        let reclaimer = (purpose == Purpose::State).then(|| reclaim::start(directory.path())).transpose();
+        let reclaimer = is_state.then(|| reclaim::start(directory.path())).transpose();
         Ok(Self(Arc::new(OpenStore {
             name: name.to_owned(),
             purpose,
@@ -130,8 +131,7 @@ fn has_data(path: &Path) -> io::Result<bool> {
         Err(error) => return Err(error),
     };
     for entry in entries {
-        let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == "sst" || extension == "log") {
+        if names::is_data_file(&entry?.path()) {
             return Ok(true);
         }
     }

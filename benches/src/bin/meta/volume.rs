@@ -11,19 +11,19 @@ use crate::load::spread;
 /// Under the standard load, a server flushes about this many bytes of its log in each interval.
 const LOG_BYTES: usize = 2_000;
 const LOG_INTERVAL: Duration = Duration::from_millis(2);
-/// Its tables take about 10 MiB/s: one piece after this many flushes of the log.
+/// The SST files of the state take about 10 MiB/s: one piece after this many flushes of the log.
 const PIECE_BYTES: usize = 256 << 10;
 const FLUSHES_PER_PIECE: usize = 12;
 
 /// Appends to two files as a server does, and prints the times of the log's flushes.
 pub(crate) fn run(dir: &Path, length: Duration) -> anyhow::Result<()> {
     fs::create_dir_all(dir)?;
-    let (mut log, mut table) = (File::create(dir.join("log"))?, File::create(dir.join("table"))?);
+    let (mut log, mut sst) = (File::create(dir.join("log"))?, File::create(dir.join("sst"))?);
     let append = |file: &mut File, bytes: &[u8]| file.write_all(bytes).and_then(|()| file.sync_data());
     let (piece, began, mut times) = (vec![1; PIECE_BYTES], Instant::now(), Vec::new());
     while began.elapsed() < length {
         if times.len().is_multiple_of(FLUSHES_PER_PIECE) {
-            append(&mut table, &piece)?;
+            append(&mut sst, &piece)?;
         }
         let written = Instant::now();
         append(&mut log, &piece[..LOG_BYTES])?;
