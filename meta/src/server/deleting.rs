@@ -16,6 +16,8 @@ use crate::state::{Machine, Pending};
 
 /// The shortest pause between two turns.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
+/// A turn that removes this many versions is part of a bulk deletion.
+const BULK_VERSIONS: u64 = 1_000;
 
 /// Runs until the service stops.
 pub(super) async fn run<E: DaemonEnv>(service: Service<E>) {
@@ -50,7 +52,10 @@ async fn turn<E: DaemonEnv>(shared: &ServerState<E>) -> Result<Option<Duration>,
         Some(purge) => carry_out(shared, Action::Purge(purge)).await?,
         None => 0,
     };
-    let millis = (cleared.max(purged) * 1000).checked_div(shared.options.delete_objects_per_s);
+    let removed = cleared.max(purged);
+    // Drops are not held back beside an early purge, which would go on until their space is free.
+    shared.watch(standing.term).batches_drops = hurries && removed >= BULK_VERSIONS;
+    let millis = (removed * 1000).checked_div(shared.options.delete_objects_per_s);
     let length = Duration::from_millis(millis.unwrap_or(0));
     Ok(Some(if hurries { length } else { length.max(round_pause(&shared.options)) }))
 }

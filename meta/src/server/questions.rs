@@ -14,6 +14,7 @@ use super::leading::update_health;
 use super::service::{ServerState, Watch, failed};
 use crate::pace::move_limit;
 use crate::scrub;
+use crate::state::batching::Batching;
 use crate::state::open::{OpenOptions, Opened, open_put};
 use crate::state::protect::{audit, drops, undelete};
 use crate::state::{Error, Machine, access_keys, list, maps, query, quota, take, uploads, versions};
@@ -158,7 +159,10 @@ impl<E: DaemonEnv> ServerState<E> {
         let (node, term) = (NodeId(request.node), self.node.standing().term);
         // The cursors are taken out, so that heartbeats do not wait for the tables.
         let mut cursors = self.watch(term).searches.remove(&node).unwrap_or_default();
-        let taken = self.read_long(|machine, kv| take::take_work(machine, kv, request, &mut cursors));
+        let now = self.env.clock().now().since_start();
+        let batching = if self.watch(term).batches_drops { Batching::At(now) } else { Batching::Off };
+        let taken =
+            self.read_long(|machine, kv| take::take_work(machine, kv, request, &mut cursors, batching));
         let reply = taken.map_err(failed)?;
         if !cursors.is_empty() {
             self.watch(term).searches.insert(node, cursors);

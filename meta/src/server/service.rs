@@ -82,6 +82,8 @@ pub(super) struct Watch {
     pub(super) software: BTreeMap<NodeId, Arc<Software>>,
     /// Where the search for the work of each node continues.
     pub(super) searches: BTreeMap<NodeId, Cursors>,
+    /// Whether a bulk deletion is under way, so that drops are offered in batches.
+    pub(super) batches_drops: bool,
     /// Until when the certificates of nodes are valid, in milliseconds since 1970.
     pub(super) certificate_ends: BTreeMap<NodeId, u64>,
     /// The power that the machines of nodes draw.
@@ -438,6 +440,7 @@ impl Watch {
             pace: Pace::default(),
             software: BTreeMap::new(),
             searches: BTreeMap::new(),
+            batches_drops: false,
             certificate_ends: BTreeMap::new(),
             power: BTreeMap::new(),
         }

@@ -24,6 +24,7 @@
 
 pub mod access_keys;
 mod apply;
+pub mod batching;
 pub mod begin;
 pub mod can_stop;
 pub(crate) mod clear;

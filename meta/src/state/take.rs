@@ -10,6 +10,7 @@ use placement::{Group, Health, Slot, SlotState, slot_bit};
 use proto::limits::{WAITING_MAX, WORK_PAGE_MAX};
 use proto::{DiskId, GroupId, NodeId, SlotIndex, wire};
 
+use crate::state::batching::Batching;
 use crate::state::error::{Error, corrupt};
 use crate::state::query::{known_node, page_limit, wrong_map};
 use crate::state::tx::{decode, row};
@@ -58,7 +59,7 @@ pub fn has_work(machine: &Machine, node: NodeId) -> bool {
 /// disk for the other disks. Repairs are sorted by the number of failures that their group still tolerates, the lowest first.
 ///
 /// `cursors` are those of the node's previous request. The reply leaves out work that the node postpones, slots whose move is
-/// paused, and drops of whole slots whose new disk is not whole yet.
+/// paused, drops of whole slots whose new disk is not whole yet, and drops that `batching` holds back.
 ///
 /// Fills without `k` readable slots come last. They succeed only where a shard was taken for lost and is whole all the same.
 ///
@@ -70,6 +71,7 @@ pub fn take_work(
     kv: &impl KvRead,
     request: &wire::TakeWork,
     cursors: &mut Cursors,
+    batching: Batching,
 ) -> Result<wire::TakeWorkReply, Error> {
     let node = NodeId(request.node);
     known_node(machine, node)?;
@@ -88,10 +90,11 @@ pub fn take_work(
     share_out(disks, left.div_ceil(2), &mut reply.rebuilds, |disk, limit, rebuilds| {
         take_rebuilds(machine, kv, disk, limit, &waiting, rebuilds)
     })?;
-    let disks = least_first(machine, node, |disk| work.drops(disk).map(|(_, count)| count).sum());
+    let due = |disk| work.drops(disk).filter(|(group, count)| batching.is_due(*group, *count));
+    let disks = least_first(machine, node, |disk| due(disk).map(|(_, count)| count).sum());
     let left = left.saturating_sub(reply.rebuilds.len());
     share_out(disks, left, &mut reply.drops, |disk, limit, drops| {
-        take_drops(machine, kv, disk, limit, cursors, drops)
+        take_drops(machine, kv, disk, due(disk), limit, cursors, drops)
     })?;
     Ok(reply)
 }
@@ -286,11 +289,15 @@ fn take_drops(
     machine: &Machine,
     kv: &impl KvRead,
     disk: DiskId,
+    groups: impl Iterator<Item = (GroupId, u64)>,
     limit: usize,
     cursors: &mut Cursors,
     drops: &mut Vec<wire::DropExtent>,
 ) -> Result<(), Error> {
-    for (id, count) in machine.work().drops(disk) {
+    for (id, count) in groups {
+        if drops.len() >= limit {
+            break;
+        }
         let mut search = Search::new(kv, cursors, (t::GARBAGE, disk, id), count);
         while drops.len() < limit
             && let Some((key, value)) = search.next()?

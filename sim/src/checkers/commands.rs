@@ -9,6 +9,7 @@ mod invented;
 use env::kv::Change;
 use env::{Batch, KeyRange, Kv, KvRead, Order, StorageError};
 use meta::raft::{encoding, inspect};
+use meta::state::batching::Batching;
 use meta::state::can_stop::Heard;
 use meta::state::take::{Cursors, take_work};
 use meta::state::{Error, Machine, Pending, can_stop, status, tables, verify};
@@ -153,7 +154,7 @@ fn ask(machine: &Machine, rows: &ScratchKv, draws: &Stream) -> Result<(), Error>
         let (take, mut cursors) =
             (wire::TakeWork { node: node.0, limit, waiting: Vec::new() }, Cursors::default());
         for _ in 0..PAGES {
-            take_work(machine, rows, &take, &mut cursors)?;
+            take_work(machine, rows, &take, &mut cursors, Batching::Off)?;
         }
     }
     let nodes: Vec<&Node> = machine.map().nodes().values().collect();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proto::wire;
-use sim::cluster::{BUCKET, TENANT, index_of};
+use sim::cluster::{BUCKET, Cluster, TENANT, index_of};
 use sim::plan::{NodePlan, Plan};
 use sim::rehearsal::{Event, Rehearsal, rehearse};
 use simhost::Death;
@@ -67,6 +67,12 @@ fn groups_come_with_disks() {
     });
 }
 
+async fn delete_bucket(cluster: &Cluster) {
+    let (tenant, bucket, kind) = (TENANT.into(), BUCKET.into(), wire::TaskKind::DeleteBucket.into());
+    let begin = wire::BeginTask { kind, tenant, bucket, ..Default::default() };
+    cluster.admin().await.unwrap().begin_task(begin).await.unwrap();
+}
+
 /// A deleted bucket is emptied in few commands, at the configured rate.
 #[test]
 fn deletions_keep_to_their_rate() {
@@ -75,18 +81,38 @@ fn deletions_keep_to_their_rate() {
     scenario(plan, async |cluster, world| {
         put_inline(cluster, 0..2_500, 1).await;
         let (began, first) = (world.now(), metadata(cluster).rows.applied);
-        let (tenant, bucket, kind) = (TENANT.into(), BUCKET.into(), wire::TaskKind::DeleteBucket.into());
-        cluster
-            .admin()
-            .await
-            .unwrap()
-            .begin_task(wire::BeginTask { kind, tenant, bucket, ..Default::default() })
-            .await
-            .unwrap();
+        delete_bucket(cluster).await;
         wait_for(cluster, "the objects are gone", |status| status.objects == 0).await;
         let (took, entries) = (world.now() - began, metadata(cluster).rows.applied - first);
         assert!((4 * SECOND..7 * SECOND).contains(&took) && entries < 10, "{took:?}, {entries} entries");
     });
+}
+
+/// During a bulk deletion the groups take turns with their drops, and no drop waits for more than a minute. When the leader has
+/// crashed and finished the deletion, all drops are offered at once.
+#[test]
+fn a_bulk_deletion_drops_in_batches() {
+    for crashes in [false, true] {
+        let mut plan = plan(3);
+        // The first command is followed by a pause of 100 s.
+        (plan.profile.slots_per_disk, plan.tunables.delete_objects_per_s) = (30, 20);
+        scenario(plan, async |cluster, world| {
+            for number in 0..40 {
+                put(cluster, &format!("-{number}"), 1).await;
+            }
+            let shards: Vec<_> = metadata(cluster).committed().iter().map(first_shard).collect();
+            let left = || shards.iter().filter(|shard| has(cluster, **shard)).count();
+            put_inline(cluster, 0..2_500, 1).await;
+            delete_bucket(cluster).await;
+            world.sleep(5 * SECOND).await;
+            assert!(left() >= 20, "{} of 40 extents are left", left());
+            if crashes {
+                cluster.metas()[0].process.kill(Death::Power, SECOND);
+            }
+            world.sleep(if crashes { 15 } else { 60 } * SECOND).await;
+            assert_eq!(left(), 0);
+        });
+    }
 }
 
 /// After a restart, the search for orphans leaves out the ten pages of old extents. After the loss of the index it begins anew.

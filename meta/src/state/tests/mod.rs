@@ -23,6 +23,7 @@ use proto::{CommandId, ErrorCode, ExtentId, Level, NodeId, Timestamp, wire};
 use wire::command::Action;
 use wire::outcome::Outcome as Answer;
 
+use crate::state::batching::Batching;
 use crate::state::open::{OpenOptions, Opened, open_put};
 use crate::state::take::Cursors;
 use crate::state::testing::TestKv;
@@ -252,7 +253,7 @@ impl Cluster {
     /// The next work of a node.
     pub(super) fn take_behind(&self, node: u32, limit: u32, cursors: &mut Cursors) -> wire::TakeWorkReply {
         let take = wire::TakeWork { node, limit, ..Default::default() };
-        take::take_work(&self.machine, &self.pending.over(&self.kv), &take, cursors).unwrap()
+        take::take_work(&self.machine, &self.pending.over(&self.kv), &take, cursors, Batching::Off).unwrap()
     }
 
     /// Does all work that a node is given, until there is none. Returns the number of pieces.

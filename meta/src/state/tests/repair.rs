@@ -4,6 +4,7 @@ use proto::limits::WORK_PAGE_MAX;
 
 use super::*;
 use crate::heal::{Ailing, Healer};
+use crate::state::batching::Batching;
 use crate::state::take::Cursors;
 
 /// A node fills the missing slot of a commit. Only a report that fits the state counts.
@@ -275,7 +276,7 @@ fn what_waits_hides_nothing() {
     let take = |waiting: Vec<wire::WaitingWork>| {
         let take = wire::TakeWork { node, limit: 2, waiting };
         let rows = cluster.pending.over(&cluster.kv);
-        take::take_work(&cluster.machine, &rows, &take, &mut Cursors::default()).unwrap().fills
+        take::take_work(&cluster.machine, &rows, &take, &mut Cursors::default(), Batching::Off).unwrap().fills
     };
     let first = take(Vec::new()).remove(0);
     let group = first.placement.unwrap().group;
