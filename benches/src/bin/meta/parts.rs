@@ -235,6 +235,7 @@ impl<'a> Bench<'a> {
         let task = self.operator.ask(begin).await?.task.context("no task")?;
         let began = Instant::now();
         let watch = async {
+            let mut minutes = 0;
             loop {
                 sleep(Duration::from_secs(1)).await;
                 let known = self
@@ -245,6 +246,10 @@ impl<'a> Bench<'a> {
                     .into_iter()
                     .find(|known| known.id == task.id);
                 let done = known.map_or(0, |known| known.slots_done);
+                if began.elapsed() >= Duration::from_mins(minutes + 1) {
+                    minutes += 1;
+                    eprintln!("{done} of {} objects deleted after {minutes} min", task.slots_total);
+                }
                 if done >= task.slots_total || began.elapsed() >= self.arguments.length() {
                     return anyhow::Ok((
                         done,

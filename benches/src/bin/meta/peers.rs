@@ -69,10 +69,15 @@ impl Peer {
         }
     }
 
-    /// Returns whether there may be more to drop.
+    /// Makes the calls of a node for one page of drops. Returns whether there may be more to drop.
     async fn drop_some(&self, node: u32) -> Result<bool, CallError> {
         let dropped = self.ask(wire::TakeWork { node, ..Default::default() }).await?.drops;
-        let is_full_page = dropped.len() >= proto::limits::WORK_PAGE_MAX / 2;
-        self.ask(wire::ReportWork { node, dropped, ..Default::default() }).await.map(|_| is_full_page)
+        if dropped.is_empty() {
+            return Ok(false);
+        }
+        let name =
+            |drop: &wire::DropExtent| wire::ExtentName { group: drop.group, extent: drop.extent.clone() };
+        self.ask(wire::ConfirmDrops { extents: dropped.iter().map(name).collect() }).await?;
+        self.ask(wire::ReportWork { node, dropped, ..Default::default() }).await.map(|_| true)
     }
 }
