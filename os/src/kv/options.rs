@@ -48,6 +48,10 @@ const RATE_INTERVAL_MICROS: i64 = 10_000;
 const RATE_FAIRNESS: i32 = 10;
 /// A compaction of the state reads and writes pieces of this size, and waits for its rate between them.
 const STATE_PIECE_BYTES: usize = 128 * KIB;
+/// RocksDB slows and then stops all writes when one table has this many files in level 0. Each flush adds a file to each changed
+/// table, and small tables wait for minutes behind the compactions of large ones. The defaults of 20 and 36 are reached then.
+const STATE_L0_FILES_TO_SLOW: c_int = 64;
+const STATE_L0_FILES_TO_STOP: c_int = 96;
 
 /// The resources that all stores of a process share.
 pub(super) struct Limits {
@@ -74,8 +78,8 @@ impl Limits {
         set_durability(&mut options);
         set_bounds(&mut options);
         options.set_compression_type(DBCompressionType::None);
-        // A store runs one flush and one merge at a time. Their threads are shared, see `threads`.
-        options.set_max_background_jobs(2);
+        // A store runs one flush at a time besides its compactions. Their threads are shared, see `threads`.
+        options.set_max_background_jobs(1 + c_int::from(compactions_max(purpose)));
         options.set_log_level(LogLevel::Warn);
         options.set_block_based_table_factory(&self.blocks(purpose));
         match purpose {
@@ -91,6 +95,8 @@ impl Limits {
                 options.set_db_write_buffer_size(STATE_MEMTABLES_BYTES);
                 // Writes go on while a slow disk takes two memtables.
                 options.set_max_write_buffer_number(3);
+                options.set_level_zero_slowdown_writes_trigger(STATE_L0_FILES_TO_SLOW);
+                options.set_level_zero_stop_writes_trigger(STATE_L0_FILES_TO_STOP);
                 // Most look-ups of a commit are for keys that do not exist.
                 options.set_memtable_whole_key_filtering(true);
                 options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_SHARE);
@@ -122,6 +128,11 @@ impl Limits {
         blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
         blocks
     }
+}
+
+/// The most compactions that a store runs at a time. RocksDB runs more than one only while a table falls behind.
+pub(super) fn compactions_max(purpose: Purpose) -> u8 {
+    if purpose == Purpose::State { 2 } else { 1 }
 }
 
 /// Settings that decide what a crash leaves; see the parent module.

@@ -2,30 +2,34 @@
 //!
 //! The threads belong to the process. All its stores share one pool of threads that write changes from memory to
 //! files, and one pool of threads that merge files. When a store is opened, RocksDB only ensures that each pool has
-//! the one thread that this store uses. So this module sets the sizes of the pools as stores are opened.
+//! the threads that this store uses. So this module sets the sizes of the pools as stores are opened.
 
 use std::sync::MutexGuard;
 
 use env::{Lock, Purpose};
 use rocksdb::Env;
 
+use super::options::compactions_max;
+
 /// A pool may have this many threads even on fewer cores, because the threads wait for the disk most of their time.
 const THREADS_MIN: usize = 4;
 
-/// Number of stores that the process has open.
-static OPEN: Lock<usize> = Lock::new(0);
+/// The compactions that the open stores may run at a time.
+static COMPACTIONS: Lock<usize> = Lock::new(0);
 
 /// A store that counts as open until this is dropped.
 #[derive(Debug)]
-pub(super) struct Counted(());
+pub(super) struct Counted {
+    compactions: usize,
+}
 
 impl Counted {
     /// Counts one more open store, and resizes the pools.
     pub(super) fn new(purpose: Purpose) -> Self {
-        let mut open = count();
-        *open += 1;
+        let (mut all, compactions) = (count(), usize::from(compactions_max(purpose)));
+        *all += compactions;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let threads = i32::try_from(threads(*open, cores)).unwrap_or(i32::MAX);
+        let threads = i32::try_from(threads(*all, cores)).unwrap_or(i32::MAX);
         match Env::new() {
             Ok(mut process) => {
                 process.set_high_priority_background_threads(threads);
@@ -37,24 +41,24 @@ impl Counted {
             }
             Err(error) => tracing::warn!(%error, "RocksDB's threads stay as they are"),
         }
-        Self(())
+        Self { compactions }
     }
 }
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        let mut open = count();
-        *open = open.saturating_sub(1);
+        let mut all = count();
+        *all = all.saturating_sub(self.compactions);
     }
 }
 
 fn count() -> MutexGuard<'static, usize> {
-    OPEN.lock()
+    COMPACTIONS.lock()
 }
 
-/// The threads of each pool. A store uses one thread of a pool at a time.
-fn threads(stores: usize, cores: usize) -> usize {
-    stores.clamp(1, cores.max(THREADS_MIN))
+/// The threads of each pool, for stores that may run this many compactions at a time.
+fn threads(compactions: usize, cores: usize) -> usize {
+    compactions.clamp(1, cores.max(THREADS_MIN))
 }
 
 #[cfg(test)]
