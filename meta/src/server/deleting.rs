@@ -53,8 +53,10 @@ async fn turn<E: DaemonEnv>(shared: &ServerState<E>) -> Result<Option<Duration>,
         None => 0,
     };
     let removed = cleared.max(purged);
-    // Drops are not held back beside an early purge, which would go on until their space is free.
-    shared.watch(standing.term).batches_drops = hurries && removed >= BULK_VERSIONS;
+    // Drops are not held back while disks are short of space, since an early purge would go on until their space is free.
+    let has_room = |machine: &Machine| shared.full_nodes(machine, standing.term).is_empty();
+    let batches_drops = hurries && removed >= BULK_VERSIONS && shared.node.replica().look(has_room);
+    shared.watch(standing.term).batches_drops = batches_drops;
     let millis = (removed * 1000).checked_div(shared.options.delete_objects_per_s);
     let length = Duration::from_millis(millis.unwrap_or(0));
     Ok(Some(if hurries { length } else { length.max(round_pause(&shared.options)) }))

@@ -120,7 +120,7 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     /// Two nodes with a disk that is short of space. One such node is enough only if there is no other node.
-    fn full_nodes(&self, machine: &Machine, term: u64) -> Vec<Target> {
+    pub(super) fn full_nodes(&self, machine: &Machine, term: u64) -> Vec<Target> {
         let (map, watch) = (machine.map(), self.watch(term));
         let serving = || map.disks().values().filter(|disk| disk.duty == placement::Duty::InService);
         let needed = BTreeSet::from_iter(serving().map(|disk| disk.node)).len().min(2);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::wire;
+use proto::{ByteSize, wire};
 use sim::cluster::{BUCKET, Cluster, TENANT, index_of};
 use sim::plan::{NodePlan, Plan};
 use sim::rehearsal::{Event, Rehearsal, rehearse};
@@ -88,11 +88,11 @@ fn deletions_keep_to_their_rate() {
     });
 }
 
-/// During a bulk deletion the groups take turns with their drops, and no drop waits for more than a minute. When the leader has
-/// crashed and finished the deletion, all drops are offered at once.
+/// During a bulk deletion, drops are held back for up to a minute. They are offered at once while disks are short of space, and
+/// when the leader has crashed and finished the deletion.
 #[test]
 fn a_bulk_deletion_drops_in_batches() {
-    for crashes in [false, true] {
+    for (crashes, is_full) in [(false, false), (true, false), (false, true)] {
         let mut plan = plan(3);
         // The first command is followed by a pause of 100 s.
         (plan.profile.slots_per_disk, plan.tunables.delete_objects_per_s) = (30, 20);
@@ -103,9 +103,17 @@ fn a_bulk_deletion_drops_in_batches() {
             let shards: Vec<_> = metadata(cluster).committed().iter().map(first_shard).collect();
             let left = || shards.iter().filter(|shard| has(cluster, **shard)).count();
             put_inline(cluster, 0..2_500, 1).await;
+            if is_full {
+                // Each disk has 2.5 MiB of shards.
+                for node in cluster.nodes() {
+                    node.capacities.lock().unwrap().insert(node.disks[0].clone(), ByteSize(3 << 20));
+                    node.process.kill(Death::Process, SECOND / 10);
+                }
+                world.sleep(30 * SECOND).await;
+            }
             delete_bucket(cluster).await;
             world.sleep(5 * SECOND).await;
-            assert!(left() >= 20, "{} of 40 extents are left", left());
+            assert!(if is_full { left() == 0 } else { left() >= 20 }, "{} of 40 extents are left", left());
             if crashes {
                 cluster.metas()[0].process.kill(Death::Power, SECOND);
             }
