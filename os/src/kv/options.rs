@@ -49,7 +49,7 @@ const RATE_FAIRNESS: i32 = 10;
 /// A compaction of the state reads and writes pieces of this size, and waits for its rate between them.
 const STATE_PIECE_BYTES: usize = 128 * KIB;
 /// RocksDB slows and then stops all writes when one table has this many files in level 0. Each flush adds a file to each changed
-/// table, and small tables wait for minutes behind the compactions of large ones. The defaults of 20 and 36 are reached then.
+/// table, and small tables wait for minutes behind the compactions of large ones. They then pass the default of 20.
 const STATE_L0_FILES_TO_SLOW: c_int = 64;
 const STATE_L0_FILES_TO_STOP: c_int = 96;
 

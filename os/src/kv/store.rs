@@ -17,7 +17,7 @@ use super::errors;
 use super::names::{self, Directory, NameLock};
 use super::options::Limits;
 use super::reclaim;
-use super::threads::Counted;
+use super::threads::PoolShare;
 use super::wal::WalSyncer;
 use super::worker::Worker;
 use crate::flush::{self, Broken, GroupFlush};
@@ -41,7 +41,7 @@ struct OpenStore {
     order: RwLock<()>,
     flush: GroupFlush,
     broken: Arc<Broken>,
-    _counted: Counted,
+    _pool_share: PoolShare,
     _reclaimer: Option<Worker>,
     _lock: NameLock,
 }
@@ -59,7 +59,7 @@ impl OsKv {
         let options = &limits.options(purpose);
         let path = directory.store(name);
         let what = || format!("cannot open the store {name}");
-        let counted = Counted::new(purpose);
+        let pool_share = PoolShare::new(purpose);
         let families = families(options, &path, tables, &what)?
             .into_iter()
             .map(|table| ColumnFamilyDescriptor::new(table, options.clone()));
@@ -85,7 +85,7 @@ impl OsKv {
             order: RwLock::new(()),
             flush,
             broken,
-            _counted: counted,
+            _pool_share: pool_share,
             _reclaimer: reclaimer.map_err(|e| errors::from_io(e, what()))?,
             _lock: lock,
         })))

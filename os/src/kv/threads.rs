@@ -4,8 +4,6 @@
 //! files, and one pool of threads that merge files. When a store is opened, RocksDB only ensures that each pool has
 //! the threads that this store uses. So this module sets the sizes of the pools as stores are opened.
 
-use std::sync::MutexGuard;
-
 use env::{Lock, Purpose};
 use rocksdb::Env;
 
@@ -17,16 +15,16 @@ const THREADS_MIN: usize = 4;
 /// The compactions that the open stores may run at a time.
 static COMPACTIONS: Lock<usize> = Lock::new(0);
 
-/// A store that counts as open until this is dropped.
+/// A store's share of the pools, until this is dropped.
 #[derive(Debug)]
-pub(super) struct Counted {
+pub(super) struct PoolShare {
     compactions: usize,
 }
 
-impl Counted {
-    /// Counts one more open store, and resizes the pools.
+impl PoolShare {
+    /// Adds the compactions of one more store, and resizes the pools.
     pub(super) fn new(purpose: Purpose) -> Self {
-        let (mut all, compactions) = (count(), usize::from(compactions_max(purpose)));
+        let (mut all, compactions) = (COMPACTIONS.lock(), usize::from(compactions_max(purpose)));
         *all += compactions;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let threads = i32::try_from(threads(*all, cores)).unwrap_or(i32::MAX);
@@ -45,15 +43,11 @@ impl Counted {
     }
 }
 
-impl Drop for Counted {
+impl Drop for PoolShare {
     fn drop(&mut self) {
-        let mut all = count();
+        let mut all = COMPACTIONS.lock();
         *all = all.saturating_sub(self.compactions);
     }
-}
-
-fn count() -> MutexGuard<'static, usize> {
-    COMPACTIONS.lock()
 }
 
 /// The threads of each pool, for stores that may run this many compactions at a time.
