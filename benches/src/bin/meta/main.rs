@@ -52,6 +52,9 @@ struct Arguments {
     /// The key `cache` of the servers.
     #[arg(long)]
     cache: Option<ByteSize>,
+    /// The grace in seconds for `deletion`. Without this, versions are purged after 5 s, beside the deletion itself.
+    #[arg(long)]
+    grace: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

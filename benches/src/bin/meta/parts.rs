@@ -228,6 +228,10 @@ impl<'a> Bench<'a> {
     }
 
     async fn deletion(&self) -> anyhow::Result<()> {
+        if let Some(seconds) = self.arguments.grace {
+            let change = Some(wire::change_request::Change::GraceMs(u64::from(seconds) * 1000));
+            self.operator.sign(&wire::ChangeRequest { id: self.client.command_id(), change }).await?;
+        }
         let (tenant, _) = model::names(1);
         let kind = wire::TaskKind::DeleteTenant.into();
         let begin =

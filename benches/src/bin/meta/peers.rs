@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use env::Expect;
 use env::rpc::{CallError, Caller, Local, Target};
+use env::{Env, Expect, Net};
 use os::ca::Authority;
 use os::{CredentialPaths, Credentials, Host, HostOptions};
 use proto::limits::TIMEOUT_MS_MAX;
-use proto::{Request, Role, wire};
+use proto::prost::Message;
+use proto::{Request, Role, Statement, wire};
 
 use crate::model::{DISK_BYTES, NODES};
 use crate::server::FIRST_ADDRESS;
@@ -44,6 +45,14 @@ impl Peer {
     pub(crate) async fn ask<R: Request>(&self, request: R) -> Result<R::Reply, CallError> {
         let target = Target { address: FIRST_ADDRESS.to_owned(), expect: Expect::Role(Role::Meta) };
         self.0.ask(&target, request, Duration::from_millis(TIMEOUT_MS_MAX)).await
+    }
+
+    /// Signs a change of the protection, as an operator.
+    pub(crate) async fn sign(&self, change: &wire::ChangeRequest) -> anyhow::Result<()> {
+        let (request, cluster) = (change.encode_to_vec(), self.ask(wire::ClusterInfo {}).await?.cluster_id);
+        let signature = Some(self.0.env().net().sign(&Statement::Change(&request).encode(&cluster))?);
+        self.ask(wire::SignChange { request: request.into(), signature }).await?;
+        Ok(())
     }
 
     /// The same identity with a connection of its own.
