@@ -91,7 +91,7 @@ impl<E: Env> Admin<E> {
     /// See [`Admin`]; `NoSuchTenant`.
     pub async fn set_tenant_quota(&self, name: &TenantName, quota: wire::Quota) -> Result<(), Error> {
         let command_id = self.session.command_id().to_wire();
-        let set = wire::SetTenant { tenant: name.to_string(), command_id, quota: Some(quota) };
+        let set = wire::SetTenant { tenant: name.to_string(), command_id, quota: Some(quota), rate_limit: None };
         self.session.ask(set).await.map(drop)
     }
 

@@ -171,6 +171,23 @@ impl<E: Env> Bucket<E> {
         object: S3Object,
         precondition: Precondition,
     ) -> Result<Option<CreatedVersion>, Error> {
+        self.copy_expecting(key, from, object, precondition, None).await
+    }
+
+    /// Like [`copy`](Self::copy), but only if the source still has the `expected` properties. Clusters below level 3
+    /// do not compare them.
+    ///
+    /// # Errors
+    ///
+    /// `PreconditionFailed`, also when the source has changed meanwhile.
+    pub async fn copy_expecting(
+        &self,
+        key: &ObjectKey,
+        from: &Self,
+        object: S3Object,
+        precondition: Precondition,
+        expected: Option<wire::SourceExpectation>,
+    ) -> Result<Option<CreatedVersion>, Error> {
         let session = self.session();
         let S3Object { info, facts, .. } = object;
         let call = wire::CopyObject {
@@ -185,6 +202,7 @@ impl<E: Env> Bucket<E> {
             content_type: info.content_type,
             user_metadata: info.user_metadata,
             s3: Some(facts.clone()),
+            expected,
         };
         let reply = session.ask(call).await?;
         Ok(reply.object.map(|object| created(&object, facts)))

@@ -1199,6 +1199,10 @@ pub struct S3Facts {
     /// Also of objects that no gateway has put.
     #[prost(message, optional, tag = "12")]
     pub lock: ::core::option::Option<Lock>,
+    /// Only in commands, from level 3 on: the gateway left the object unencrypted because the bucket did not ask for encryption. The
+    /// command is refused with `WrongBucketState` if the bucket asks for it now.
+    #[prost(bool, tag = "13")]
+    pub assumes_plain_bucket: bool,
 }
 /// How a gateway encrypted an object. All parts of an object have the same key, and each has a salt.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1543,6 +1547,19 @@ pub struct CopyObject {
     >,
     #[prost(message, optional, tag = "11")]
     pub s3: ::core::option::Option<S3Facts>,
+    /// Checked from level 3 on. The copy is refused with `PreconditionFailed` if the source has changed in one of these ways.
+    #[prost(message, optional, tag = "12")]
+    pub expected: ::core::option::Option<SourceExpectation>,
+}
+/// The properties of a copy's source that can change, and on which the sender relied.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SourceExpectation {
+    /// The source is the latest version of its key.
+    #[prost(bool, tag = "1")]
+    pub is_latest: bool,
+    /// The tags of the source; absent when the copy does not inherit them.
+    #[prost(message, optional, tag = "2")]
+    pub tags: ::core::option::Option<Tags>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopyObjectReply {
@@ -1832,6 +1849,9 @@ pub struct Bucket {
     /// With the longest retention that applies.
     #[prost(message, optional, tag = "18")]
     pub lock: ::core::option::Option<BucketLock>,
+    /// The limit of the bucket's tenant, only when one bucket is asked for.
+    #[prost(message, optional, tag = "19")]
+    pub rate_limit: ::core::option::Option<RateLimit>,
 }
 /// Removes an empty bucket.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1878,6 +1898,9 @@ pub struct AccessKey {
     /// 0 for never.
     #[prost(uint64, tag = "7")]
     pub expires_ms: u64,
+    /// The limit of the key's tenant, only in `GetAccessKeyReply`.
+    #[prost(message, optional, tag = "8")]
+    pub rate_limit: ::core::option::Option<RateLimit>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Grant {
@@ -2234,6 +2257,18 @@ pub struct Tenant {
     pub upload_bytes: u64,
     #[prost(message, optional, tag = "10")]
     pub quota: ::core::option::Option<Quota>,
+    #[prost(message, optional, tag = "11")]
+    pub rate_limit: ::core::option::Option<RateLimit>,
+}
+/// The most that each gateway serves for one tenant. An absent field is no limit. In `SetTenant`, an absent field stays as it is, and
+/// `NO_QUOTA` lifts the limit.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RateLimit {
+    #[prost(uint64, optional, tag = "1")]
+    pub requests_per_s: ::core::option::Option<u64>,
+    /// Bytes of objects, uploaded and downloaded together.
+    #[prost(uint64, optional, tag = "2")]
+    pub bytes_per_s: ::core::option::Option<u64>,
 }
 /// Changes the settings of a tenant; what is absent stays.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2244,6 +2279,9 @@ pub struct SetTenant {
     pub command_id: ::prost::bytes::Bytes,
     #[prost(message, optional, tag = "3")]
     pub quota: ::core::option::Option<Quota>,
+    /// From level 3 on.
+    #[prost(message, optional, tag = "4")]
+    pub rate_limit: ::core::option::Option<RateLimit>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetTenantReply {}
@@ -4081,6 +4119,8 @@ pub struct TenantRow {
     pub created_ms: u64,
     #[prost(message, optional, tag = "4")]
     pub quota: ::core::option::Option<Quota>,
+    #[prost(message, optional, tag = "5")]
+    pub rate_limit: ::core::option::Option<RateLimit>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BucketRow {

@@ -9,6 +9,7 @@
 //! | --- | --- | --- |
 //! | 1 | 0.1.0 | everything before levels existed |
 //! | 2 | 0.2.0 | levels themselves, removal of buckets and tenants, S3 properties, packs of small shards, protection, growth of profiles |
+//! | 3 | 0.3.0 | checks of gateways' decisions in `apply`, rate limits of tenants, bounded audit of tenants' settings |
 
 use std::fmt;
 
@@ -29,8 +30,12 @@ impl Level {
     pub const PROTECTION: Self = Self(2);
     /// The first level at which profiles get new groups as disks are added.
     pub const GROWTH: Self = Self(2);
+    /// The first level at which `apply` checks the decisions of gateways again.
+    pub const RECHECKS: Self = Self(3);
+    /// The first level at which tenants have rate limits, and a limit on their records in the audit log.
+    pub const TENANT_LIMITS: Self = Self(3);
     /// The newest level that this software knows.
-    pub const NEWEST: Self = Self(2);
+    pub const NEWEST: Self = Self(3);
 
     /// The level in a message or row. 0 means the first level, from before levels existed.
     pub const fn from_wire(number: u32) -> Self {
@@ -47,6 +52,7 @@ impl Level {
         match self.0 {
             1 => Some("0.1.0"),
             2 => Some("0.2.0"),
+            3 => Some("0.3.0"),
             _ => None,
         }
     }
