@@ -325,6 +325,12 @@ pub fn list_versions(
         rows.skip(&folded);
     } else if !list.after_key.is_empty() {
         rows.go_behind(&list.after_key, list.after_version);
+        // If the versions of the previous page were deleted since, an older version has become the latest.
+        let table_key = t::object_key(bucket, &list.after_key);
+        let latest: Option<wire::ObjectRow> = row(kv, t::OBJECTS, &table_key)?;
+        if latest.is_some_and(|latest| latest.version < list.after_version) {
+            rows.latest.range = KeyRange::prefix(&t::object_key(bucket, &list.prefix)).from(&table_key);
+        }
     }
     let mut reply = wire::ListVersionsReply::default();
     let mut last = (Bytes::new(), 0);
