@@ -23,7 +23,9 @@ impl ChangeRequest {
     /// When the bytes contain anything that this version would not show.
     pub fn parse(bytes: &[u8]) -> Result<(CommandId, Change), InvalidInput> {
         match Self::decode(bytes).ok().filter(|request| request.encode_to_vec() == bytes) {
-            Some(Self { id, change: Some(change) }) => Ok((CommandId::from_wire(&id)?, change)),
+            Some(Self { id, change: Some(change) }) if change.is_shown() => {
+                Ok((CommandId::from_wire(&id)?, change))
+            }
             _ => {
                 Err(InvalidInput::new("the request has a change that this version does not know: upgrade it"))
             }
@@ -33,6 +35,13 @@ impl ChangeRequest {
     /// The last moment at which the request with this id can be approved.
     pub fn lapses(id: CommandId) -> Timestamp {
         id.made().after(Duration::from_millis(APPROVAL_MS))
+    }
+}
+
+impl Change {
+    /// A rate limit belongs to a tenant. It is no part of a new access key, and servers of level 2 refuse it there.
+    fn is_shown(&self) -> bool {
+        !matches!(self, Self::AddAccessKey(AccessKey { rate_limit: Some(_), .. }))
     }
 }
 
@@ -116,7 +125,16 @@ impl fmt::Display for SetLock {
 /// The text leaves out the secret.
 impl fmt::Display for AccessKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { id, tenant, description, sealed_secret: _, grants, created_ms: _, expires_ms } = self;
+        let Self {
+            id,
+            tenant,
+            description,
+            sealed_secret: _,
+            grants,
+            created_ms: _,
+            expires_ms,
+            rate_limit: _,
+        } = self;
         write!(f, "access key {} ({}) of tenant {}", quoted(id), quoted(description), quoted(tenant))?;
         if *expires_ms != 0 {
             write!(f, " until {}", Timestamp::from_millis(*expires_ms))?;
@@ -160,5 +178,8 @@ mod tests {
         for hidden in [earlier_change, vec![0xf8, 0x07, 1]] {
             assert!(ChangeRequest::parse(&[hidden, bytes.clone()].concat()).is_err());
         }
+        let key = AccessKey { rate_limit: Some(Default::default()), ..Default::default() };
+        let limited = ChangeRequest { id: CommandId(7).to_wire(), change: Some(Change::AddAccessKey(key)) };
+        assert!(ChangeRequest::parse(&limited.encode_to_vec()).is_err());
     }
 }

@@ -4119,8 +4119,27 @@ pub struct TenantRow {
     pub created_ms: u64,
     #[prost(message, optional, tag = "4")]
     pub quota: ::core::option::Option<Quota>,
+    /// These two from level 3 on.
     #[prost(message, optional, tag = "5")]
     pub rate_limit: ::core::option::Option<RateLimit>,
+    #[prost(message, optional, tag = "6")]
+    pub audit_usage: ::core::option::Option<AuditUsage>,
+}
+/// The bytes that a tenant has added to the audit on one day.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditUsage {
+    /// Days of cluster time since 1970.
+    #[prost(uint64, tag = "1")]
+    pub day: u64,
+    #[prost(uint64, tag = "2")]
+    pub settings_bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub lock_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub refusal_bytes: u64,
+    /// The most versions that the tenant had at one of the day's records.
+    #[prost(uint64, tag = "5")]
+    pub versions_max: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BucketRow {
@@ -4188,6 +4207,12 @@ pub struct BucketSettings {
     pub public_access: ::core::option::Option<PublicAccess>,
     #[prost(bool, tag = "6")]
     pub is_owner_enforced: bool,
+}
+/// One field of `BucketSettings`, which a commit reads without decoding the rules.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketEncryption {
+    #[prost(bool, tag = "4")]
+    pub encrypts: bool,
 }
 /// Under (bucket, key), the latest version if that is an object; under (bucket, key, version) older ones and markers.
 #[derive(Clone, PartialEq, ::prost::Message)]
