@@ -82,6 +82,7 @@ fn tenants() -> Vec<wire::Tenant> {
 fn scrape() -> String {
     let requests = Requests::default();
     requests.record("get-object", Duration::from_millis(3), Some("no-such-object"));
+    requests.record_limit("memory");
     let mut metrics = Metrics::of_daemon(&"meta/1".parse().unwrap(), Timestamp::from_millis(5000), &requests);
     metrics.add_flushes(Default::default(), Default::default());
     metrics.add_raft(true, 2, 3);

@@ -16,12 +16,15 @@ pub struct Answered {
 
 /// Counts requests by their kind. Kinds and codes are constants of the program, so the memory is bounded.
 #[derive(Debug, Default)]
-pub struct Requests(Lock<BTreeMap<&'static str, Answered>>);
+pub struct Requests {
+    answered: Lock<BTreeMap<&'static str, Answered>>,
+    limited: Lock<BTreeMap<&'static str, u64>>,
+}
 
 impl Requests {
     /// Counts a request, with the code of its failure if it has failed.
     pub fn record(&self, kind: &'static str, took: Duration, failure: Option<&'static str>) {
-        let mut kinds = self.0.lock();
+        let mut kinds = self.answered.lock();
         let answered = kinds.entry(kind).or_default();
         answered.durations.record(took);
         if let Some(code) = failure {
@@ -31,6 +34,16 @@ impl Requests {
 
     /// The counts since the start of the process.
     pub fn answered(&self) -> BTreeMap<&'static str, Answered> {
-        self.0.lock().clone()
+        self.answered.lock().clone()
+    }
+
+    /// Counts a request or a connection that was refused or ended because of this limit.
+    pub fn record_limit(&self, limit: &'static str) {
+        *self.limited.lock().entry(limit).or_default() += 1;
+    }
+
+    /// How often each limit was enforced since the start of the process.
+    pub fn limited(&self) -> BTreeMap<&'static str, u64> {
+        self.limited.lock().clone()
     }
 }

@@ -33,6 +33,11 @@ impl Metrics {
                 .map(move |(code, count)| (vec![label("call", call), label("code", code)], *count))
         });
         metrics.counters("request_failures", "Requests that were answered with an error.", failures);
+        metrics.counters(
+            "limit_refusals",
+            "Requests and connections that a gateway refused or ended because of a limit.",
+            requests.limited().into_iter().map(|(limit, count)| (vec![label("limit", limit)], count)),
+        );
         metrics
     }
 
