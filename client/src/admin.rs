@@ -91,7 +91,25 @@ impl<E: Env> Admin<E> {
     /// See [`Admin`]; `NoSuchTenant`.
     pub async fn set_tenant_quota(&self, name: &TenantName, quota: wire::Quota) -> Result<(), Error> {
         let command_id = self.session.command_id().to_wire();
-        let set = wire::SetTenant { tenant: name.to_string(), command_id, quota: Some(quota), rate_limit: None };
+        let set =
+            wire::SetTenant { tenant: name.to_string(), command_id, quota: Some(quota), rate_limit: None };
+        self.session.ask(set).await.map(drop)
+    }
+
+    /// Changes the most that each S3 gateway serves for a tenant in one second. An absent limit stays as it is, and
+    /// [`NO_QUOTA`](proto::limits::NO_QUOTA) removes a limit.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`]; `NoSuchTenant`, `InvalidRequest` for a limit of 0, and `UpgradeNeeded` below level 3.
+    pub async fn set_tenant_rate_limit(
+        &self,
+        name: &TenantName,
+        limit: wire::RateLimit,
+    ) -> Result<(), Error> {
+        let command_id = self.session.command_id().to_wire();
+        let set =
+            wire::SetTenant { tenant: name.to_string(), command_id, quota: None, rate_limit: Some(limit) };
         self.session.ask(set).await.map(drop)
     }
 

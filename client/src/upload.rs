@@ -205,7 +205,9 @@ impl<E: Env> Bucket<E> {
             expected,
         };
         let reply = session.ask(call).await?;
-        Ok(reply.object.map(|object| created(&object, facts)))
+        Ok(reply
+            .object
+            .map(|object| created(&object, wire::S3Facts { assumes_plain_bucket: false, ..facts })))
     }
 
     /// Aborts all open uploads, also the hidden ones in which gateways put long objects.

@@ -9,7 +9,7 @@ use proto::{ErrorCode, Failure, Identity, Level, Serial, wire};
 
 use super::service::{ServerState, Watch};
 use crate::state::protect::audit::Act;
-use crate::state::{Machine, level, refused};
+use crate::state::{Machine, level, rechecks, refused};
 
 /// The certificate with which a request was sent.
 pub(super) struct Sender {
@@ -69,10 +69,30 @@ impl<E: DaemonEnv> ServerState<E> {
         if matches!(action, Action::DeleteObjects(_)) && self.node.standing().leads {
             self.try_out(&action);
         }
-        let is_audited = Act::of(&action, matches!(sender.identity, Identity::Operator(_))).is_some()
+        let action = self.known_to_all(action).await?;
+        let by_operator = matches!(sender.identity, Identity::Operator(_));
+        let is_audited = Act::of(&action, by_operator, Level::FIRST).is_some()
             && self.node.replica().look(Machine::is_protected);
         self.propose_for(action, is_audited.then(|| wire::Holder::new(&sender.identity, &sender.serial)))
             .await
+    }
+
+    /// Removes the fields that a request may have, but the log must not have at the cluster's level.
+    async fn known_to_all(&self, mut action: Action) -> Result<Action, Failure> {
+        if let Action::AddAccessKey(wire::AddAccessKey { key: Some(key), .. }) = &mut action {
+            key.rate_limit = None;
+        }
+        let is_early = || self.node.replica().look(Machine::level) < Level::RECHECKS;
+        if rechecks::has_assumptions(&action) && is_early() {
+            if !self.node.has_applied_its_term() {
+                // A new leader may not have applied the end of the upgrade yet.
+                self.node.linearize().await?;
+            }
+            if is_early() {
+                rechecks::strip(&mut action);
+            }
+        }
+        Ok(action)
     }
 
     /// Proposes a requested change whose only result is that it was done.
@@ -101,7 +121,7 @@ impl<E: DaemonEnv> ServerState<E> {
         };
         let proposed_ms = self.node.wall().as_millis();
         let command = wire::Command { proposed_ms, level, software, caller, action: Some(action) };
-        match self.node.propose(&command).await?.outcome {
+        match self.propose_in_turn(command).await?.outcome {
             Some(Outcome::Failure(failure)) => Err(refused(failure)),
             Some(outcome) => Ok(outcome),
             None => Err(Failure::new(ErrorCode::Internal, "a command was applied without an outcome")),

@@ -6,10 +6,12 @@
 //! [`witness`] collects the signatures that time and early purges need, and [`access`] has revocations, grants and reports of calls.
 //! [`backups`] serves backups, and [`observer`] the metrics and the status page. [`status`] joins the state with the
 //! reports of nodes, [`deleting`] empties deleted buckets, and [`follower`] answers reads on followers.
+//! [`completions`] corrects the salts of encrypted uploads below level 3.
 
 mod access;
 mod backups;
 mod changes;
+mod completions;
 mod deleting;
 mod follower;
 mod leading;

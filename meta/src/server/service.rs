@@ -17,6 +17,7 @@ use tokio::sync::{Notify, Semaphore};
 use tracing::{info, warn};
 
 use super::changes::Sender;
+use super::completions::Gates;
 use super::witness::Timekeeping;
 use crate::liveness::Liveness;
 use crate::options::Options;
@@ -60,6 +61,7 @@ pub(super) struct ServerState<E: DaemonEnv> {
     pub(super) updating_health: tokio::sync::Mutex<()>,
     /// Held for reading by each change of membership.
     pub(super) changing_members: Arc<tokio::sync::RwLock<()>>,
+    pub(super) gates: Gates,
     pub(super) timekeeping: Timekeeping,
     /// Notified when nodes report finished work.
     pub(super) work_done: Arc<Notify>,
@@ -162,6 +164,7 @@ impl<E: DaemonEnv> ServerState<E> {
             warned_of_lost_data: AtomicBool::new(false),
             work_done: Arc::default(),
             changing_members: Arc::default(),
+            gates: Gates::new(),
             timekeeping: Timekeeping::default(),
             read_indexes: Rounds::new(),
             map_source: env.rng().u64(),

@@ -28,7 +28,7 @@ impl Machine {
             let sentence = format!("there is an access key {} already: take another id", key.id);
             return Err(refuse(ErrorCode::AlreadyExists, sentence));
         }
-        let key = wire::AccessKey { created_ms: tx.now.as_millis(), ..key };
+        let key = wire::AccessKey { created_ms: tx.now.as_millis(), rate_limit: None, ..key };
         tx.put(t::ACCESS_KEYS, t::access_key(&key.id), &key);
         self.access_keys.insert(key.id.clone(), key);
         Ok(Answer::Done(true))
@@ -94,13 +94,15 @@ fn check(key: &wire::AccessKey) -> Result<(), InvalidInput> {
     Ok(())
 }
 
-/// One access key, for a gateway.
+/// One access key with the rate limit of its tenant, for a gateway.
 ///
 /// # Errors
 ///
 /// `NoSuchAccessKey`.
 pub fn get(machine: &Machine, get: &wire::GetAccessKey) -> Result<wire::GetAccessKeyReply, Error> {
-    Ok(wire::GetAccessKeyReply { key: Some(machine.access_key(&get.id)?.clone()) })
+    let key = machine.access_key(&get.id)?;
+    let rate_limit = machine.tenants.get(&key.tenant).and_then(|tenant| tenant.rate_limit);
+    Ok(wire::GetAccessKeyReply { key: Some(wire::AccessKey { rate_limit, ..key.clone() }) })
 }
 
 /// The access keys of a tenant or of all, without their secrets.

@@ -103,17 +103,29 @@ impl Machine {
     /// Carries out an action that needs no second person, and records it or its refusal in the audit.
     fn audited<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, action: Action) -> Result<Answer, Error> {
         let caller = tx.caller.clone();
-        let act = Act::of(&action, caller.as_ref().is_some_and(wire::Holder::is_operator));
+        let act = Act::of(&action, caller.as_ref().is_some_and(wire::Holder::is_operator), self.level());
         let records_itself = matches!(action, Action::SignChange(_) | Action::NoteCalls(_));
-        let answer = self.check_persons(&action, caller.as_ref()).and_then(|()| self.act(tx, action));
-        match (act, &answer) {
-            (Some(act), Ok(_)) if !records_itself => self.record(tx, caller, act)?,
-            (Some(act), Err(Error::Refused(failure))) if caller.is_some() => {
+        let allowance = self.allowance(&action, caller.as_ref());
+        let usage =
+            allowance.as_ref().zip(act.as_ref()).map(|(allowance, act)| self.usage_after(allowance, act));
+        let done = usage.transpose().and_then(|usage| {
+            self.check_persons(&action, caller.as_ref())?;
+            Ok((self.act(tx, action)?, usage))
+        });
+        match (act, &done, &allowance) {
+            (Some(act), Ok((_, Some(usage))), Some(allowance)) => {
+                self.record_change(tx, allowance, *usage, act)?
+            }
+            (Some(act), Ok(_), _) if !records_itself => self.record(tx, caller, act)?,
+            (Some(act), Err(Error::Refused(failure)), Some(allowance)) => {
+                self.record_refused_change(tx, allowance, act.refused(failure.code))?
+            }
+            (Some(act), Err(Error::Refused(failure)), None) if caller.is_some() => {
                 self.record(tx, caller, act.refused(failure.code))?
             }
             _ => {}
         }
-        answer
+        done.map(|(answer, _)| answer)
     }
 
     fn act<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, action: Action) -> Result<Answer, Error> {

@@ -15,7 +15,7 @@ use crate::state::error::{Error, invalid, refuse};
 use crate::state::objects::Found;
 use crate::state::parse::{check_precondition, granted_extent};
 use crate::state::quota::Usage;
-use crate::state::{Machine, Tx, facts, tables as t};
+use crate::state::{Machine, Tx, facts, rechecks, tables as t};
 
 /// An extent that may be committed.
 pub(super) struct NewExtent {
@@ -40,6 +40,7 @@ impl Machine {
         check_content(&commit)?;
         let bucket = self.bucket(&commit.tenant, &commit.bucket)?;
         self.check_new_lock(bucket, commit.s3.as_ref())?;
+        rechecks::check_plain_bucket(tx, bucket, commit.s3.as_ref())?;
         let (bucket_id, profile) = (BucketId(bucket.id), ProfileId(bucket.profile));
         let found = Found::read(tx, bucket_id, key.as_bytes())?;
         check_precondition(commit.precondition.as_ref(), found.version())?;
@@ -57,7 +58,7 @@ impl Machine {
             content_type: commit.content_type,
             user_metadata: commit.user_metadata,
             inline: commit.inline,
-            s3: commit.s3,
+            s3: rechecks::stored(commit.s3),
             ..Default::default()
         };
         self.list_extents(tx, &mut row, extents);

@@ -9,7 +9,7 @@ use crate::state::error::{Error, refuse};
 use crate::state::objects::Found;
 use crate::state::parse::check_precondition;
 use crate::state::quota::Usage;
-use crate::state::{Machine, Tx, facts, tables as t};
+use crate::state::{Machine, Tx, facts, rechecks, tables as t};
 
 impl Machine {
     /// Gives the copy the extents of the source. No byte moves.
@@ -24,6 +24,7 @@ impl Machine {
         let from = self.bucket(&copy.tenant, &copy.from_bucket)?;
         let to = self.bucket(&copy.tenant, &copy.bucket)?;
         self.check_new_lock(to, copy.s3.as_ref())?;
+        rechecks::check_plain_bucket(tx, to, copy.s3.as_ref())?;
         let (from_bucket, bucket) = (BucketId(from.id), BucketId(to.id));
         let is_coded_alike = from.profile == to.profile;
         let latest = Found::read(tx, from_bucket, from_key.as_bytes())?;
@@ -37,6 +38,9 @@ impl Machine {
             let sentence = format!("the object under {from_key:?} is gone, or was replaced: copy it again");
             return Err(refuse(ErrorCode::PreconditionFailed, sentence));
         };
+        if let Some(expected) = &copy.expected {
+            rechecks::check_source(expected, &old, table == t::OBJECTS)?;
+        }
         let found = Found::read(tx, bucket, key.as_bytes())?;
         check_precondition(copy.precondition.as_ref(), found.version())?;
         if !is_coded_alike && old.inline.is_empty() && old.size > 0 {
@@ -52,7 +56,7 @@ impl Machine {
             modified_ms: tx.now.as_millis(),
             content_type: copy.content_type,
             user_metadata: copy.user_metadata,
-            s3: copy.s3,
+            s3: rechecks::stored(copy.s3),
             ..Default::default()
         };
         Self::share(tx, &mut old, &mut new)?;

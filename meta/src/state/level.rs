@@ -7,12 +7,18 @@ use proto::{ErrorCode, Failure, Level, wire};
 use wire::command::Action;
 use wire::outcome::Outcome as Answer;
 
-use crate::state::Machine;
 use crate::state::clear::is_deletion;
+use crate::state::{Machine, rechecks};
 
 /// The level that a server must know to carry out an action.
 pub fn needed(action: &Action) -> Level {
     match action {
+        _ if rechecks::has_assumptions(action) => Level::RECHECKS,
+        Action::SetTenant(wire::SetTenant { rate_limit: Some(_), .. })
+        | Action::AddAccessKey(wire::AddAccessKey {
+            key: Some(wire::AccessKey { rate_limit: Some(_), .. }),
+            ..
+        }) => Level::TENANT_LIMITS,
         Action::FoundCluster(found) => Level::from_wire(found.level),
         Action::RaiseLevel(raise) => Level::from_wire(raise.level).max(Level::REMOVAL),
         Action::DeleteBucket(_) | Action::DeleteTenant(_) => Level::REMOVAL,

@@ -52,6 +52,7 @@ mod profiles;
 pub mod protect;
 pub mod query;
 pub mod quota;
+pub mod rechecks;
 mod register;
 mod report;
 pub mod restore;

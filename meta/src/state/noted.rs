@@ -10,9 +10,10 @@ use env::{StorageError, Table};
 
 use crate::state::tables as t;
 
-/// Tables that the invariants are about.
-const TABLES: [Table; 9] = [
+/// Tables that the invariants are about, and that tenants change.
+pub(super) const TABLES: [Table; 10] = [
     t::BUCKETS,
+    t::BUCKET_SETTINGS,
     t::OBJECTS,
     t::VERSIONS,
     t::DELETED,

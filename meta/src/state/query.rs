@@ -138,14 +138,23 @@ pub fn list_buckets(
     kv: &impl KvRead,
     list: &wire::ListBuckets,
 ) -> Result<wire::ListBucketsReply, Error> {
-    let tenant = TenantId(machine.tenant(&list.tenant)?.id);
+    let tenant = machine.tenant(&list.tenant)?;
+    let (tenant, rate_limit) = (TenantId(tenant.id), tenant.rate_limit);
     if !list.bucket.is_empty() {
         let bucket = machine.describe_bucket(machine.bucket(&list.tenant, &list.bucket)?);
         let settings = row(kv, t::BUCKET_SETTINGS, &t::number_key(bucket.id))?;
         let wire::BucketSettings { tags, expiry, cors, encrypts, public_access, is_owner_enforced } =
             settings.unwrap_or_default();
-        let bucket =
-            wire::Bucket { tags, expiry, cors, encrypts, public_access, is_owner_enforced, ..bucket };
+        let bucket = wire::Bucket {
+            tags,
+            expiry,
+            cors,
+            encrypts,
+            public_access,
+            is_owner_enforced,
+            rate_limit,
+            ..bucket
+        };
         return Ok(wire::ListBucketsReply { buckets: vec![bucket] });
     }
     let buckets = machine.buckets_of(tenant).map(|row| machine.describe_bucket(row)).collect();

@@ -59,10 +59,16 @@ impl Usage {
 /// Applies the limits that a request changes.
 pub(super) fn set(kept: &mut Option<wire::Quota>, changes: wire::Quota) {
     let old = kept.take().unwrap_or_default();
-    let limit = |new: Option<u64>, old| new.map_or(old, |new| Some(new).filter(|limit| *limit != NO_QUOTA));
-    let new =
-        wire::Quota { bytes: limit(changes.bytes, old.bytes), objects: limit(changes.objects, old.objects) };
+    let new = wire::Quota {
+        bytes: changed(old.bytes, changes.bytes),
+        objects: changed(old.objects, changes.objects),
+    };
     *kept = (new != wire::Quota::default()).then_some(new);
+}
+
+/// A limit after a request: an absent value keeps it, and `NO_QUOTA` lifts it.
+pub(super) fn changed(old: Option<u64>, new: Option<u64>) -> Option<u64> {
+    new.map_or(old, |new| Some(new).filter(|limit| *limit != NO_QUOTA))
 }
 
 /// The sums by tenant. A tenant without usage is left out.

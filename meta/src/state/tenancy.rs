@@ -168,6 +168,9 @@ impl Machine {
         if let Some(quota) = set.quota {
             quota::set(&mut row.quota, quota);
         }
+        if let Some(changes) = set.rate_limit {
+            row.rate_limit = changed_rate_limit(row.rate_limit.unwrap_or_default(), changes)?;
+        }
         tx.put(t::TENANTS, t::number_key(row.id), &row);
         self.tenants.insert(row.name.clone(), row);
         Ok(Answer::Done(true))
@@ -241,6 +244,7 @@ impl Machine {
             name: row.name.clone(),
             created_ms: row.created_ms,
             quota: row.quota,
+            rate_limit: row.rate_limit,
             ..Default::default()
         };
         for bucket in self.buckets_of(TenantId(row.id)) {
@@ -253,6 +257,23 @@ impl Machine {
         }
         tenant
     }
+}
+
+/// Applies the limits that a request changes.
+fn changed_rate_limit(
+    old: wire::RateLimit,
+    changes: wire::RateLimit,
+) -> Result<Option<wire::RateLimit>, Error> {
+    if [changes.requests_per_s, changes.bytes_per_s].contains(&Some(0)) {
+        return Err(invalid(
+            "a rate limit of 0 would refuse everything: to stop a tenant, remove its access keys",
+        ));
+    }
+    let new = wire::RateLimit {
+        requests_per_s: quota::changed(old.requests_per_s, changes.requests_per_s),
+        bytes_per_s: quota::changed(old.bytes_per_s, changes.bytes_per_s),
+    };
+    Ok(Some(new).filter(|new| *new != wire::RateLimit::default()))
 }
 
 /// An id from a counter that begins at 1, and the counter after it.

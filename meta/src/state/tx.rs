@@ -6,7 +6,7 @@ use proto::prost::Message;
 use proto::{Timestamp, Version, wire};
 
 use crate::state::error::corrupt;
-use crate::state::noted::{Before, Noted};
+use crate::state::noted::{self, Before, Noted};
 use crate::state::pending::{Overlay, Pending};
 
 /// Rows that one scan reads where a whole range is walked.
@@ -80,10 +80,7 @@ impl<'a, K: KvRead> Tx<'a, K> {
         mut visit: impl FnMut(&Bytes, Option<M>, Option<M>) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         for (key, before) in self.noted.changes(table) {
-            let before = match before {
-                Before::Known(row) => row,
-                Before::Stored => self.kv.get(table, &key)?,
-            };
+            let before = self.value_before(table, &key, before)?;
             let after = self.view().get(table, &key)?;
             if before != after {
                 let parse = |row: Option<Bytes>| row.map(|row| decode(table, row)).transpose();
@@ -91,6 +88,25 @@ impl<'a, K: KvRead> Tx<'a, K> {
             }
         }
         Ok(())
+    }
+
+    /// Whether a bucket, its settings, an object or an upload is different from what it was before the command.
+    pub(crate) fn has_effect(&self) -> Result<bool, StorageError> {
+        for table in noted::TABLES {
+            for (key, before) in self.noted.changes(table) {
+                if self.value_before(table, &key, before)? != self.view().get(table, &key)? {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    fn value_before(&self, table: Table, key: &[u8], before: Before) -> Result<Option<Bytes>, StorageError> {
+        match before {
+            Before::Known(row) => Ok(row),
+            Before::Stored => self.kv.get(table, key),
+        }
     }
 
     pub(crate) fn scan(

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, StorageError};
 use proto::checksum::Joined;
 use proto::limits::{COMPLETED_MS, LIST_PAGE_MAX, OBJECT_BYTES_MAX, PARTS_EXTENTS_MAX, PARTS_MAX, UPLOAD_MS};
-use proto::{BucketId, CommandId, ErrorCode, ObjectKey, ProfileId, Timestamp, wire};
+use proto::{BucketId, CommandId, ErrorCode, Level, ObjectKey, ProfileId, Timestamp, wire};
 use wire::outcome::Outcome as Answer;
 
 use crate::state::commit::{check_attributes, check_content};
@@ -22,7 +22,7 @@ use crate::state::parse::{check_precondition, command_id};
 use crate::state::query::page_limit;
 use crate::state::quota::Usage;
 use crate::state::tx::{decode, row};
-use crate::state::{Machine, Tx, facts, tables as t};
+use crate::state::{Machine, Tx, facts, rechecks, tables as t};
 
 /// Uploads that one command aborts.
 const EXPIRED_PER_TICK: usize = 16;
@@ -65,6 +65,7 @@ impl Machine {
         create.s3.as_ref().map_or(Ok(()), facts::check)?;
         let bucket = self.bucket(&create.tenant, &create.bucket)?;
         self.check_new_lock(bucket, create.s3.as_ref())?;
+        rechecks::check_plain_bucket(tx, bucket, create.s3.as_ref())?;
         let bucket = bucket.id;
         let id = command_id(&create.command_id)?;
         let row = wire::UploadRow {
@@ -72,7 +73,7 @@ impl Machine {
             key: key.as_bytes().clone(),
             content_type: create.content_type,
             user_metadata: create.user_metadata,
-            s3: create.s3,
+            s3: rechecks::stored(create.s3),
             completed: None,
             is_hidden: create.is_hidden,
         };
@@ -117,7 +118,7 @@ impl Machine {
             size: commit.size,
             crc32c: commit.crc32c,
             modified_ms: tx.now.as_millis(),
-            s3: commit.s3.clone(),
+            s3: rechecks::stored(commit.s3.clone()),
             extents,
         };
         tx.put(t::PARTS, part_key, &row);
@@ -145,10 +146,13 @@ impl Machine {
         let bucket = BucketId(upload.bucket);
         let found = Found::read(tx, bucket, &upload.key)?;
         check_precondition(complete.precondition.as_ref(), found.version())?;
-        let facts =
-            with_parts(upload.s3.clone().unwrap_or_default(), complete.s3.clone().unwrap_or_default());
-        facts::check(&facts)?;
         let mut parts = parts_of(tx, id)?;
+        let mut made = complete.s3.clone().unwrap_or_default();
+        if self.level() >= Level::RECHECKS {
+            made = rechecked(&upload, &parts, &complete.parts, made)?;
+        }
+        let facts = with_parts(upload.s3.clone().unwrap_or_default(), made);
+        facts::check(&facts)?;
         let held = bytes_of_parts(&parts);
         let named = take_named(&mut parts, &complete.parts)?;
         self.check_quota(bucket, Usage::object(named.size), || {
@@ -276,7 +280,10 @@ fn find(
 }
 
 fn parts_of<K: KvRead>(tx: &Tx<'_, K>, id: CommandId) -> Result<BTreeMap<u32, wire::PartRow>, StorageError> {
-    let rows = tx.scan(t::PARTS, &t::rows_of_id(&id.to_bytes()), usize::MAX)?;
+    by_number(tx.scan(t::PARTS, &t::rows_of_id(&id.to_bytes()), usize::MAX)?)
+}
+
+fn by_number(rows: Vec<env::Row>) -> Result<BTreeMap<u32, wire::PartRow>, StorageError> {
     rows.into_iter().map(|(key, value)| Ok((t::part_of(&key)?.1, decode(t::PARTS, value)?))).collect()
 }
 
@@ -305,8 +312,7 @@ fn take_named(parts: &mut BTreeMap<u32, wire::PartRow>, asked: &[wire::NamedPart
             return Err(invalid(format!("part {number} is named behind part {last}: name them in order")));
         }
         last = *number;
-        let is_same = |part: &wire::PartRow| part.s3.as_ref().map_or(&[][..], |facts| &facts.md5) == md5;
-        let part = parts.remove(number).filter(is_same);
+        let part = parts.remove(number).filter(|part| has_md5(part, md5));
         let part = part.ok_or_else(|| {
             invalid(format!(
                 "part {number} was not sent, or sent again since: name what its last answer said"
@@ -327,6 +333,49 @@ fn take_named(parts: &mut BTreeMap<u32, wire::PartRow>, asked: &[wire::NamedPart
     Ok(named)
 }
 
+fn has_md5(part: &wire::PartRow, md5: &[u8]) -> bool {
+    part.s3.as_ref().map_or(&[][..], |facts| &facts.md5) == md5
+}
+
+/// The facts of a completion, checked against the parts. A list that names a wrong part is left to [`take_named`].
+fn rechecked(
+    upload: &wire::UploadRow,
+    parts: &BTreeMap<u32, wire::PartRow>,
+    asked: &[wire::NamedPart],
+    made: wire::S3Facts,
+) -> Result<wire::S3Facts, Error> {
+    let named = asked.iter().map(|named| parts.get(&named.number).filter(|part| has_md5(part, &named.md5)));
+    match named.collect::<Option<Vec<_>>>() {
+        Some(named) if !named.is_empty() => rechecks::completed_facts(upload.s3.as_ref(), &named, made),
+        _ => Ok(made),
+    }
+}
+
+/// Checks a completion as `apply` does from level 3 on, and gives it the salts of its parts. A command that `apply` would answer
+/// without looking at the parts stays as it is.
+///
+/// # Errors
+///
+/// `InvalidRequest` when the parts differ from the facts in the command; those of the store.
+pub fn correct(
+    machine: &Machine,
+    kv: &impl KvRead,
+    complete: &mut wire::CompleteUpload,
+) -> Result<(), Error> {
+    let (id, upload) = match machine.open_upload(kv, &asked!(complete)) {
+        Err(Error::Refused(_)) => return Ok(()),
+        found => found?,
+    };
+    if machine.is_carried_out(kv, &complete.command_id)? {
+        return Ok(());
+    }
+    let parts =
+        by_number(kv.scan(t::PARTS, &t::rows_of_id(&id.to_bytes()), Order::Ascending, usize::MAX)?)?;
+    let made = complete.s3.clone().unwrap_or_default();
+    complete.s3 = Some(rechecked(&upload, &parts, &complete.parts, made)?);
+    Ok(())
+}
+
 /// Attributes from the creation of the upload, with checksums from its parts.
 fn with_parts(created: wire::S3Facts, made: wire::S3Facts) -> wire::S3Facts {
     wire::S3Facts {
@@ -334,6 +383,7 @@ fn with_parts(created: wire::S3Facts, made: wire::S3Facts) -> wire::S3Facts {
         tags: created.tags,
         lock: created.lock,
         storage_class: created.storage_class,
+        assumes_plain_bucket: false,
         ..made
     }
 }

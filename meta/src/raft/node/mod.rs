@@ -1,10 +1,11 @@
 //! One server's part in Raft, in the terms of this crate.
 //!
 //! This module proposes commands and confirms reads. [`members`] changes the membership and the leader, and [`incoming`] answers the
-//! other servers.
+//! other servers. [`ordered`] has the proposals that rely on what the leader has read.
 
 mod incoming;
 mod members;
+mod ordered;
 
 use std::io;
 use std::sync::Arc;
@@ -255,12 +256,7 @@ impl<E: DaemonEnv> Node<E> {
     /// `NotLeader` with the leader, if known. The command may have been committed nevertheless, if leadership was lost meanwhile.
     /// `TooLarge`; `Unavailable` when this server is stopping.
     pub async fn propose(&self, command: &wire::Command) -> Result<wire::Outcome, Failure> {
-        let proposal = Proposal::new(command);
-        if proposal.0.len() > COMMAND_BYTES_MAX {
-            let text =
-                format!("a change of {} bytes: at most {COMMAND_BYTES_MAX} are taken", proposal.0.len());
-            return Err(Failure::new(ErrorCode::TooLarge, text));
-        }
+        let proposal = proposal(command)?;
         match self.core.ask(|raft| raft.client_write(proposal)).await {
             Ok(written) => Ok(written.data.0),
             Err(error) => Err(self.write_failed(error)),
@@ -386,6 +382,15 @@ impl<E: DaemonEnv> Node<E> {
         failure(format!("meta-{} is not the leader; meta-{leader} is, at {address}", self.id))
             .with(Detail::Leader { id: leader, address })
     }
+}
+
+fn proposal(command: &wire::Command) -> Result<Proposal, Failure> {
+    let proposal = Proposal::new(command);
+    if proposal.0.len() > COMMAND_BYTES_MAX {
+        let text = format!("a change of {} bytes: at most {COMMAND_BYTES_MAX} are taken", proposal.0.len());
+        return Err(Failure::new(ErrorCode::TooLarge, text));
+    }
+    Ok(proposal)
 }
 
 fn stopped(fatal: &Fatal<TypeConfig>) -> Failure {

@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use env::{KvRead, Order, StorageError};
-use proto::limits::{CALL_COUNTS_MAX, DAY_MS};
+use proto::limits::{CALL_COUNTS_MAX, DAY_MS, NO_QUOTA};
 use proto::text::quoted;
 use proto::time::Period;
-use proto::{ErrorCode, Timestamp, wire};
+use proto::{ErrorCode, Identity, Level, Timestamp, wire};
 use wire::command::Action;
 use wire::outcome::Outcome as Answer;
 
@@ -22,8 +22,10 @@ use crate::state::{Machine, Tx, tables as t};
 const KEPT_MS: u64 = 400 * DAY_MS;
 /// Old records that each new one drops. They are more than one, so that old records never pile up.
 const DROPPED_PER_RECORD: usize = 2;
-/// Longer details are cut.
+/// A longer detail continues in further records. It is cut if the act was refused, or the cluster is below level 3.
 const DETAIL_BYTES_MAX: usize = 4 * 1024;
+/// The bytes of a record besides its detail, as allowances count them.
+const RECORD_BYTES: usize = 128;
 /// Records of one page.
 const PAGE: usize = 512;
 
@@ -37,16 +39,18 @@ pub struct Act {
 
 impl Act {
     pub(in crate::state) fn new(name: &'static str, detail: impl Display) -> Self {
-        Self { name, detail: cut(detail.to_string()), refusal: "" }
+        Self { name, detail: detail.to_string(), refusal: "" }
     }
 
     /// The act that the audit records for an action. `None` for the daily work of tenants and of the cluster.
-    pub fn of(action: &Action, by_operator: bool) -> Option<Self> {
+    pub fn of(action: &Action, by_operator: bool, level: Level) -> Option<Self> {
         let path = |tenant: &str, bucket: &str| quoted(format!("{tenant}/{bucket}"));
         let bypass = |bypass: bool| if bypass { ", with bypass" } else { "" };
         let (name, detail) = match action {
             Action::CreateTenant(create) => ("create-tenant", quoted(&create.tenant)),
-            Action::SetTenant(set) => ("set-tenant", quoted(&set.tenant) + &quota(set.quota)),
+            Action::SetTenant(set) => {
+                ("set-tenant", quoted(&set.tenant) + &quota(set.quota) + &rate_limit(set.rate_limit))
+            }
             Action::DeleteTenant(delete) => ("delete-tenant", quoted(&delete.tenant)),
             Action::CreateProfile(create) => {
                 ("create-profile", format!("{}, k {}, m {}", quoted(&create.name), create.k, create.m))
@@ -56,7 +60,7 @@ impl Act {
                 path(&create.tenant, &create.bucket)
                     + if create.with_lock { ", with object lock" } else { "" },
             ),
-            Action::SetBucket(set) => ("set-bucket", path(&set.tenant, &set.bucket) + &settings(set)),
+            Action::SetBucket(set) => ("set-bucket", path(&set.tenant, &set.bucket) + &settings(set, level)),
             Action::DeleteBucket(delete) => ("delete-bucket", path(&delete.tenant, &delete.bucket)),
             Action::DeleteObject(wire::DeleteObject {
                 tenant, bucket, key, version, bypass: is_set, ..
@@ -139,7 +143,25 @@ impl Act {
 
     /// The same act, refused.
     pub(in crate::state) fn refused(self, code: ErrorCode) -> Self {
-        Self { refusal: code.name(), ..self }
+        Self { refusal: code.name(), detail: cut(self.detail), ..self }
+    }
+
+    /// The size of the act's records.
+    pub(super) fn stored_bytes(&self) -> u64 {
+        (self.detail.len() + self.pieces().len() * RECORD_BYTES) as u64
+    }
+
+    /// The details of the act's records. A piece ends in front of a rule or a grant where that is possible.
+    fn pieces(&self) -> Vec<&str> {
+        let (mut pieces, mut rest) = (Vec::new(), self.detail.as_str());
+        while rest.len() > DETAIL_BYTES_MAX && self.refusal.is_empty() {
+            let most = &rest[..rest.floor_char_boundary(DETAIL_BYTES_MAX)];
+            let (piece, behind) = rest.split_at(most.rfind("; ").filter(|at| *at > 0).unwrap_or(most.len()));
+            pieces.push(piece);
+            rest = behind;
+        }
+        pieces.push(rest);
+        pieces
     }
 }
 
@@ -169,6 +191,12 @@ fn quota(quota: Option<wire::Quota>) -> String {
     named("quota of bytes", bytes) + &named("quota of objects", objects)
 }
 
+fn rate_limit(limit: Option<wire::RateLimit>) -> String {
+    let wire::RateLimit { requests_per_s, bytes_per_s } = limit.unwrap_or_default();
+    let text = |limit: u64| if limit == NO_QUOTA { "unlimited".to_owned() } else { limit.to_string() };
+    named("requests a second", requests_per_s.map(text)) + &named("bytes a second", bytes_per_s.map(text))
+}
+
 fn task(begin: &wire::BeginTask) -> String {
     let number = |name, id| named(name, Some(id).filter(|id| *id != 0));
     let text = |name, text: &str| named(name, (!text.is_empty()).then(|| quoted(text)));
@@ -183,16 +211,56 @@ fn task(begin: &wire::BeginTask) -> String {
     .concat()
 }
 
-fn settings(set: &wire::SetBucket) -> String {
-    let rule = |rule: &wire::ExpiryRule| {
-        let (after, older) = (Period(rule.after_ms), Period(rule.older_after_ms));
-        let from = named("from", (rule.from_ms != 0).then(|| Timestamp::from_millis(rule.from_ms)));
-        format!(
-            "; {} under {}: objects {after}{from}, older versions {older}",
-            quoted(&rule.id),
-            quoted(&rule.prefix)
-        )
-    };
+/// The text of an expiry rule below level 3.
+fn short_rule(rule: &wire::ExpiryRule) -> String {
+    let (after, older) = (Period(rule.after_ms), Period(rule.older_after_ms));
+    let from = named("from", (rule.from_ms != 0).then(|| Timestamp::from_millis(rule.from_ms)));
+    format!(
+        "; {} under {}: objects {after}{from}, older versions {older}",
+        quoted(&rule.id),
+        quoted(&rule.prefix)
+    )
+}
+
+/// The text of an expiry rule with all that decides what it deletes. A rule that is off deletes nothing, and has no text.
+fn whole_rule(rule: &wire::ExpiryRule) -> String {
+    let wire::ExpiryRule {
+        is_off,
+        tags,
+        larger_than,
+        smaller_than,
+        markers,
+        older_kept,
+        uploads_after_ms,
+        // The short text has these.
+        id: _,
+        prefix: _,
+        after_ms: _,
+        from_ms: _,
+        older_after_ms: _,
+        // This only affects how S3 clients read the rule.
+        is_plain: _,
+    } = rule;
+    if *is_off {
+        return String::new();
+    }
+    [
+        short_rule(rule),
+        named("keeping the newest", Some(older_kept).filter(|kept| **kept != 0)),
+        named("delete markers", markers.then_some("too")),
+        named("uploads", (*uploads_after_ms != 0).then_some(Period(*uploads_after_ms))),
+        named("larger than", *larger_than),
+        named("smaller than", *smaller_than),
+        tags.iter().map(|(name, value)| format!(", tag {} = {}", quoted(name), quoted(value))).collect(),
+    ]
+    .concat()
+}
+
+fn settings(set: &wire::SetBucket, level: Level) -> String {
+    let is_whole = level >= Level::TENANT_LIMITS;
+    let rule = if is_whole { whole_rule } else { short_rule };
+    let rules = || set.expiry.iter().flat_map(|expiry| &expiry.rules);
+    let off = rules().filter(|rule| is_whole && rule.is_off).count();
     [
         named("versioning", set.versioning.map(|_| set.versioning().as_str_name())),
         quota(set.quota),
@@ -202,13 +270,14 @@ fn settings(set: &wire::SetBucket) -> String {
         named("public access", set.public_access.map(|_| "changed")),
         named("owner enforced", set.is_owner_enforced),
         named("expiry rules", set.expiry.as_ref().map(|expiry| expiry.rules.len())),
-        set.expiry.iter().flat_map(|expiry| &expiry.rules).map(rule).collect(),
+        named("disabled", Some(off).filter(|off| *off != 0)),
+        rules().map(rule).collect(),
     ]
     .concat()
 }
 
 impl Machine {
-    /// Appends a record, once protection has begun.
+    /// Appends the records of an act, once protection has begun.
     pub(in crate::state) fn record<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
@@ -218,6 +287,22 @@ impl Machine {
         if !self.is_protected() {
             return Ok(());
         }
+        if self.level() < Level::TENANT_LIMITS {
+            return self.append(tx, actor, Act { detail: cut(act.detail), ..act });
+        }
+        let names = std::iter::once(act.name).chain(std::iter::repeat("continued"));
+        for (piece, name) in act.pieces().into_iter().zip(names) {
+            self.append(tx, actor.clone(), Act { name, detail: piece.to_owned(), refusal: act.refusal })?;
+        }
+        Ok(())
+    }
+
+    fn append<K: KvRead>(
+        &mut self,
+        tx: &mut Tx<'_, K>,
+        actor: Option<wire::Holder>,
+        act: Act,
+    ) -> Result<(), StorageError> {
         let record = wire::AuditRecord {
             number: self.totals.audit_newest.saturating_add(1),
             time_ms: tx.now.as_millis(),
@@ -268,7 +353,15 @@ impl Machine {
         for ((identity, serial, is_forbidden), calls) in calls {
             let act = Act::new("calls", format!("at {daemon}: {}", calls.join(", ")));
             let act = if is_forbidden { act.refused(ErrorCode::Forbidden) } else { act };
-            self.record(tx, Some(wire::Holder { identity, serial }), act)?;
+            let (holder, actor) = (identity.parse(), Some(wire::Holder { identity, serial }));
+            match holder {
+                Ok(Identity::Tenant(tenant) | Identity::Writer(tenant))
+                    if self.level() >= Level::TENANT_LIMITS && self.tenants.contains_key(tenant.as_str()) =>
+                {
+                    self.record_refusal(tx, tenant.as_str(), actor, act)?;
+                }
+                _ => self.record(tx, actor, act)?,
+            }
         }
         if !note.alarm.is_empty() {
             let alarm =

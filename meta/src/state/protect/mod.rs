@@ -7,11 +7,13 @@
 //! | [`deleted`], [`undelete`] | a deleted version can be restored during its grace |
 //! | [`changes`] | operators sign the changes that weaken protection |
 //! | [`audit`] | administrative acts leave a chain of records |
+//! | [`allowance`] | a tenant adds a limited number of bytes to the audit on one day |
 //! | [`drops`] | a node learns from each server which shards are still needed |
 //! | [`successor`] | a snapshot achieves nothing that commands could not |
 //!
 //! The state machine takes signatures for genuine. Each server verifies them before it stores an entry: see [`signed`].
 
+pub(super) mod allowance;
 pub mod audit;
 pub mod changes;
 pub mod deleted;

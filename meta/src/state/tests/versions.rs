@@ -352,7 +352,7 @@ impl Run {
         let set = set_bucket(&mut self.cluster, |set| set.quota = Some(bucket));
         self.cluster.done(set);
         let command_id = self.cluster.command_id();
-        let set = wire::SetTenant { tenant: "t".into(), command_id, quota: Some(tenant) };
+        let set = wire::SetTenant { tenant: "t".into(), command_id, quota: Some(tenant), rate_limit: None };
         self.cluster.done(Action::SetTenant(set));
     }
 

@@ -1,0 +1,156 @@
+//! Limits the bytes that a tenant adds to the audit on one day, from level 3 on.
+//!
+//! A tenant has three allowances, so that a flood of one kind takes no room from the others. A change that does not fit is
+//! refused, so nothing is carried out without a record. A refusal that does not fit is not recorded, and the audit says so once.
+
+use env::{KvRead, StorageError};
+use proto::limits::DAY_MS;
+use proto::text::quoted;
+use proto::{ByteSize, ErrorCode, Level, TenantId, wire};
+use wire::command::Action;
+
+use super::audit::Act;
+use crate::state::error::{Error, refuse};
+use crate::state::{Machine, Tx, tables as t};
+
+/// For buckets and their settings: some 40 000 ordinary changes, or the largest set of expiry rules.
+pub(in crate::state) const SETTINGS_BYTES_PER_DAY: u64 = 8 << 20;
+/// For locks of objects, and deletions that bypass locks.
+const LOCK_BYTES_PER_DAY: u64 = 64 << 20;
+/// Added for each version that the tenant stores, so that a backup program can extend all its locks on each day.
+const LOCK_BYTES_PER_VERSION: u64 = 1 << 10;
+/// For refused changes and forbidden calls.
+pub(in crate::state) const REFUSAL_BYTES_PER_DAY: u64 = 256 << 10;
+
+/// The kinds of changes that have an allowance each.
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    Settings,
+    Locks,
+}
+
+/// The allowance that pays for the record of a change.
+#[derive(Debug)]
+pub(in crate::state) struct Allowance {
+    tenant: String,
+    kind: Kind,
+    /// The change creates a bucket that exists. Programs do so at each start, and it never leaves a record unless it is refused.
+    is_free: bool,
+}
+
+impl Machine {
+    /// The allowance of a change that a tenant has asked for, itself or through a gateway. Operators have no limit.
+    pub(in crate::state) fn allowance(
+        &self,
+        action: &Action,
+        caller: Option<&wire::Holder>,
+    ) -> Option<Allowance> {
+        if self.level() < Level::TENANT_LIMITS || caller.is_none_or(wire::Holder::is_operator) {
+            return None;
+        }
+        let (tenant, kind) = match action {
+            Action::CreateBucket(wire::CreateBucket { tenant, .. })
+            | Action::SetBucket(wire::SetBucket { tenant, .. })
+            | Action::SetBucketLock(wire::SetBucketLock { tenant, .. })
+            | Action::DeleteBucket(wire::DeleteBucket { tenant, .. }) => (tenant, Kind::Settings),
+            Action::SetLock(wire::SetLock { tenant, .. })
+            | Action::DeleteObject(wire::DeleteObject { tenant, .. })
+            | Action::DeleteObjects(wire::DeleteObjects { tenant, .. }) => (tenant, Kind::Locks),
+            _ => return None,
+        };
+        let is_free =
+            matches!(action, Action::CreateBucket(create) if self.bucket(tenant, &create.bucket).is_ok());
+        Some(Allowance { tenant: tenant.clone(), kind, is_free })
+    }
+
+    /// The usage of the tenant after the act is recorded. Refuses an act that does not fit.
+    pub(in crate::state) fn usage_after(
+        &self,
+        allowance: &Allowance,
+        act: &Act,
+    ) -> Result<wire::AuditUsage, Error> {
+        let mut usage = self.audit_usage(self.tenant(&allowance.tenant)?);
+        let (used, limit, changes) = match allowance.kind {
+            Kind::Settings => {
+                (&mut usage.settings_bytes, SETTINGS_BYTES_PER_DAY, "buckets and their settings")
+            }
+            Kind::Locks => {
+                let for_versions = usage.versions_max.saturating_mul(LOCK_BYTES_PER_VERSION);
+                (&mut usage.lock_bytes, LOCK_BYTES_PER_DAY.saturating_add(for_versions), "locks")
+            }
+        };
+        *used = used.saturating_add(act.stored_bytes());
+        if *used > limit && !allowance.is_free {
+            let sentence = format!(
+                "tenant {} has used up the {} that its changes of {changes} may add to the audit log on one day: try again \
+                 after midnight UTC, or ask an operator to make the change",
+                allowance.tenant,
+                ByteSize(limit)
+            );
+            return Err(refuse(ErrorCode::QuotaExceeded, sentence));
+        }
+        Ok(usage)
+    }
+
+    /// Records a change that was carried out, unless it has changed nothing. `usage` comes from [`Self::usage_after`].
+    pub(in crate::state) fn record_change<K: KvRead>(
+        &mut self,
+        tx: &mut Tx<'_, K>,
+        allowance: &Allowance,
+        usage: wire::AuditUsage,
+        act: Act,
+    ) -> Result<(), StorageError> {
+        if !tx.has_effect()? {
+            return Ok(());
+        }
+        self.put_audit_usage(tx, &allowance.tenant, usage);
+        self.record(tx, tx.caller.clone(), act)
+    }
+
+    /// Records a refused change.
+    pub(in crate::state) fn record_refused_change<K: KvRead>(
+        &mut self,
+        tx: &mut Tx<'_, K>,
+        allowance: &Allowance,
+        act: Act,
+    ) -> Result<(), StorageError> {
+        self.record_refusal(tx, &allowance.tenant, tx.caller.clone(), act)
+    }
+
+    /// Records a refusal while the tenant's allowance lasts. A tenant that does not exist has none.
+    pub(super) fn record_refusal<K: KvRead>(
+        &mut self,
+        tx: &mut Tx<'_, K>,
+        tenant: &str,
+        actor: Option<wire::Holder>,
+        act: Act,
+    ) -> Result<(), StorageError> {
+        let usage = self.tenants.get(tenant).map(|row| self.audit_usage(row));
+        let Some(mut usage) = usage.filter(|usage| usage.refusal_bytes < REFUSAL_BYTES_PER_DAY) else {
+            return Ok(());
+        };
+        usage.refusal_bytes += act.stored_bytes();
+        self.put_audit_usage(tx, tenant, usage);
+        self.record(tx, actor, act)?;
+        if usage.refusal_bytes >= REFUSAL_BYTES_PER_DAY {
+            let detail = format!("further refusals of tenant {} are not recorded today", quoted(tenant));
+            self.record(tx, None, Act::new("omit-refusals", detail))?;
+        }
+        Ok(())
+    }
+
+    /// The usage of the present day.
+    fn audit_usage(&self, tenant: &wire::TenantRow) -> wire::AuditUsage {
+        let day = self.totals.cluster_time_ms / DAY_MS;
+        let usage = tenant.audit_usage.filter(|usage| usage.day == day).unwrap_or_default();
+        let versions = self.usage.get(&TenantId(tenant.id)).map_or(0, |usage| usage.objects);
+        wire::AuditUsage { day, versions_max: usage.versions_max.max(versions), ..usage }
+    }
+
+    fn put_audit_usage<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, tenant: &str, usage: wire::AuditUsage) {
+        if let Some(row) = self.tenants.get_mut(tenant) {
+            row.audit_usage = Some(usage);
+            tx.put(t::TENANTS, t::number_key(row.id), row);
+        }
+    }
+}
