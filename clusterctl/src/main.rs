@@ -17,6 +17,7 @@ mod part;
 mod progress;
 mod protect;
 mod question;
+mod rate_limit;
 mod s3;
 mod scrub;
 mod secret;
@@ -134,7 +135,7 @@ enum Command {
     Bucket(BucketCommand),
     /// Show the usage and the quotas of tenants and buckets.
     Usage(usage::Asked),
-    /// Access keys for S3 clients.
+    /// Access keys for S3 clients, and the check of encrypted objects.
     #[command(subcommand)]
     S3(s3::Command),
     /// Objects.
@@ -343,6 +344,13 @@ enum TenantCommand {
         name: TenantName,
         #[command(flatten)]
         limits: usage::Limits,
+    },
+    /// Show or set the requests and bytes per second that each S3 gateway serves for it.
+    Limit {
+        /// Name of the tenant.
+        name: TenantName,
+        #[command(flatten)]
+        limits: rate_limit::RateLimits,
     },
     /// Remove a tenant without buckets, or a tenant with all its buckets.
     Rm {
@@ -585,6 +593,9 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         Command::Tenant(TenantCommand::Quota { name, limits }) => {
             usage::limit_tenant(session, &name, limits).await?;
         }
+        Command::Tenant(TenantCommand::Limit { name, limits }) => {
+            rate_limit::run(session, &name, limits).await?
+        }
         Command::Tenant(TenantCommand::Rm { name, deletion }) => {
             names::remove_tenant(session, &name, &deletion).await?;
         }
@@ -600,7 +611,7 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         }
         Command::Bucket(BucketCommand::Ls) => names::list_buckets(session).await?,
         Command::Usage(asked) => usage::show(session, &asked).await?,
-        Command::S3(command) => s3::run(session, command).await?,
+        Command::S3(command) => return s3::run(session, command).await,
         Command::Object(command) => return object::run(session, &command).await,
         Command::Lock(command) => protect::lock::run(session, command).await?,
         Command::Undelete(arguments) => return protect::undelete::run(session, &arguments).await,

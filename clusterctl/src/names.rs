@@ -3,10 +3,10 @@
 use proto::{BucketName, ByteSize, ErrorCode, ProfileName, TenantName, check_address, wire};
 use serde_json::{Value, json};
 
-use crate::Session;
 use crate::output::{count, domain, note, size, table};
 use crate::status::time;
 use crate::task::{self, Deletion};
+use crate::{Session, rate_limit};
 
 /// Creates a tenant. An existing tenant is not changed.
 ///
@@ -38,10 +38,11 @@ pub(crate) async fn list_tenants(session: &Session) -> anyhow::Result<()> {
                 t.objects.to_string(),
                 size(t.bytes),
                 time(t.created_ms),
+                t.rate_limit.map_or_else(|| "none".to_owned(), rate_limit::text),
             ]
         };
         table(
-            &["tenant", "buckets", "objects", "bytes", "created"],
+            &["tenant", "buckets", "objects", "bytes", "created", "rate limit"],
             &[1, 2, 3],
             tenants.iter().map(row).collect(),
         )
@@ -50,7 +51,11 @@ pub(crate) async fn list_tenants(session: &Session) -> anyhow::Result<()> {
 }
 
 fn tenant_json(t: &wire::Tenant) -> Value {
-    json!({ "id": t.id, "name": t.name, "buckets": t.buckets, "objects": t.objects, "bytes": t.bytes, "created_ms": t.created_ms })
+    let limit = t.rate_limit.unwrap_or_default();
+    json!({
+        "id": t.id, "name": t.name, "buckets": t.buckets, "objects": t.objects, "bytes": t.bytes, "created_ms": t.created_ms,
+        "requests_per_s": limit.requests_per_s, "bytes_per_s": limit.bytes_per_s,
+    })
 }
 
 /// Makes a bucket; nothing happens when it exists with the same profile.

@@ -40,7 +40,7 @@ pub(crate) struct Limits {
 
 /// A limit, or `none`.
 #[derive(Clone, Copy, Debug)]
-struct Limit<T>(Option<T>);
+pub(crate) struct Limit<T>(pub(crate) Option<T>);
 
 impl<T: FromStr> FromStr for Limit<T> {
     type Err = T::Err;

@@ -1,6 +1,9 @@
-//! Access keys of S3 clients.
+//! Access keys of S3 clients, and the check of encrypted objects.
+
+mod verify;
 
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 
 use ::s3::SealingKey;
 use ::s3::keys::{self, Preset};
@@ -29,6 +32,11 @@ pub(crate) enum Command {
     SealingKey {
         /// The file.
         file: PathBuf,
+    },
+    /// Decrypt each encrypted multipart object, and compare it with its ETag. Exit status 1 if one is spoilt or unreadable.
+    Verify {
+        /// Only this bucket of the tenant. Default: all buckets of all tenants, or of the one that --tenant names.
+        bucket: Option<BucketName>,
     },
 }
 
@@ -91,19 +99,20 @@ enum PresetName {
 /// # Errors
 ///
 /// When a file cannot be read or written, or the cluster refuses or does not answer.
-pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<()> {
+pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
     match command {
-        Command::SealingKey { file } => make_sealing_key(session, &file),
-        Command::Key(KeyCommand::Add(new)) => add(session, &new).await,
-        Command::Key(KeyCommand::Ls) => list(session).await,
+        Command::Verify { bucket } => return verify::run(session, bucket.as_ref()).await,
+        Command::SealingKey { file } => make_sealing_key(session, &file)?,
+        Command::Key(KeyCommand::Add(new)) => add(session, &new).await?,
+        Command::Key(KeyCommand::Ls) => list(session).await?,
         Command::Key(KeyCommand::Rm { id }) => {
             session.connect().await?.admin().delete_access_key(&id).await?;
             session
                 .format
                 .print(&json!({ "id": id, "removed": true }), || format!("access key {id} is removed"));
-            Ok(())
         }
     }
+    Ok(ExitCode::SUCCESS)
 }
 
 fn make_sealing_key(session: &Session, file: &Path) -> anyhow::Result<()> {

@@ -1,0 +1,62 @@
+//! `clusterctl tenant limit`: the requests and bytes per second that each S3 gateway serves for a tenant.
+
+use std::num::NonZeroU64;
+
+use proto::limits::NO_QUOTA;
+use proto::{ErrorCode, Failure, TenantName, wire};
+use serde_json::json;
+
+use crate::Session;
+use crate::output::size;
+use crate::task::Rate;
+use crate::usage::Limit;
+
+/// Rate limits on the command line.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(crate) struct RateLimits {
+    /// The most requests per second: 500, or none.
+    #[arg(long, value_name = "COUNT")]
+    requests: Option<Limit<NonZeroU64>>,
+    /// The most bytes per second, uploads and downloads together: 50MB, or none.
+    #[arg(long, value_name = "SIZE")]
+    bytes: Option<Limit<Rate>>,
+}
+
+/// Changes the limits that are given, and prints the limits of the tenant.
+///
+/// # Errors
+///
+/// When the tenant does not exist, a limit is 0, or the cluster is below level 3.
+pub(crate) async fn run(session: &Session, name: &TenantName, limits: RateLimits) -> anyhow::Result<()> {
+    let admin = session.connect().await?.admin();
+    let changes = wire::RateLimit {
+        requests_per_s: limits.requests.map(|Limit(count)| count.map_or(NO_QUOTA, NonZeroU64::get)),
+        bytes_per_s: limits.bytes.map(|Limit(rate)| rate.map_or(NO_QUOTA, |Rate(bytes)| bytes)),
+    };
+    if changes != wire::RateLimit::default() {
+        admin.set_tenant_rate_limit(name, changes).await?;
+    }
+    let tenant = admin.tenants().await?.into_iter().find(|tenant| tenant.name == name.as_str());
+    let missing = || {
+        Failure::new(
+            ErrorCode::NoSuchTenant,
+            format!("there is no tenant {name}: see `clusterctl tenant ls`"),
+        )
+    };
+    let limit = tenant.ok_or_else(missing)?.rate_limit;
+    let wire::RateLimit { requests_per_s, bytes_per_s } = limit.unwrap_or_default();
+    let value =
+        json!({ "tenant": name.as_str(), "requests_per_s": requests_per_s, "bytes_per_s": bytes_per_s });
+    session.format.print(&value, || match limit {
+        Some(limit) => format!("tenant {name}: at most {} at each gateway", text(limit)),
+        None => format!("tenant {name} has no rate limit"),
+    });
+    Ok(())
+}
+
+/// For example `500 requests/s, 47.7 MiB/s`.
+pub(crate) fn text(limit: wire::RateLimit) -> String {
+    let requests = limit.requests_per_s.map(|count| format!("{count} requests/s"));
+    let bytes = limit.bytes_per_s.map(|bytes| format!("{}/s", size(bytes)));
+    requests.into_iter().chain(bytes).collect::<Vec<_>>().join(", ")
+}

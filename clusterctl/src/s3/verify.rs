@@ -1,0 +1,212 @@
+//! `clusterctl s3 verify`: finds encrypted multipart objects that do not decrypt to the bytes that were uploaded.
+//!
+//! Release 0.2.0 could complete an upload with the salt of an earlier copy of a part. The shards of such an object are intact, so
+//! no scrub finds it. Its ETag was made from the plain bytes, and reveals it.
+
+use std::process::ExitCode;
+
+use ::s3::SealingKey;
+use ::s3::cipher::Cipher;
+use anyhow::{Context, bail, ensure};
+use client::{Bucket, GetOptions, S3Object};
+use indicatif::ProgressBar;
+use md5::{Digest, Md5};
+use os::Host;
+use proto::text::with_causes;
+use proto::{BucketName, ErrorCode, TenantName, wire};
+use serde_json::{Value, json};
+
+use crate::output::{count, size, table};
+use crate::{Session, code_of, progress};
+
+/// The result for one version.
+#[derive(Debug)]
+enum Verdict {
+    Intact,
+    Spoilt,
+    /// Only the client has the key (SSE-C).
+    NeedsCustomerKey,
+    Unreadable(String),
+}
+
+/// A version that is not known to be intact.
+struct Finding {
+    tenant: String,
+    bucket: String,
+    key: String,
+    version_id: String,
+    verdict: Verdict,
+}
+
+/// The state of a run.
+struct Verifier {
+    sealing: SealingKey,
+    bar: ProgressBar,
+    intact: u64,
+    findings: Vec<Finding>,
+}
+
+/// Verifies the buckets of all tenants, or those that the command line names. Fails if a version is spoilt or cannot be read.
+///
+/// # Errors
+///
+/// When the sealing key cannot be read, there is no such tenant or bucket, or a listing fails.
+pub(super) async fn run(session: &Session, only: Option<&BucketName>) -> anyhow::Result<ExitCode> {
+    let sealing = super::sealing_key(&session.s3()?.sealing_key)?;
+    let buckets = buckets(session, only).await?;
+    let mut verifier = Verifier { sealing, bar: progress::transfer(""), intact: 0, findings: Vec::new() };
+    for bucket in &buckets {
+        let name = format!("{}/{}", bucket.tenant(), bucket.name());
+        verifier.bar.set_message(name.clone());
+        verifier.bucket(bucket).await.with_context(|| format!("cannot list the versions of {name}"))?;
+    }
+    verifier.bar.finish_and_clear();
+    session.format.print(&verifier.to_json(buckets.len()), || verifier.to_text(buckets.len()));
+    let is_whole =
+        verifier.findings.iter().all(|finding| matches!(finding.verdict, Verdict::NeedsCustomerKey));
+    Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+async fn buckets(session: &Session, only: Option<&BucketName>) -> anyhow::Result<Vec<Bucket<Host>>> {
+    if let Some(name) = only {
+        return Ok(vec![session.tenant().await?.bucket(name.clone())]);
+    }
+    let tenants = if session.tenant.is_none() && session.is_operator() {
+        let cluster = session.connect().await?;
+        let names =
+            cluster.admin().tenants().await?.into_iter().map(|tenant| tenant.name.parse::<TenantName>());
+        names.map(|name| Ok(cluster.tenant(name?))).collect::<anyhow::Result<_>>()?
+    } else {
+        vec![session.tenant().await?]
+    };
+    let mut buckets = Vec::new();
+    for tenant in tenants {
+        for bucket in tenant.buckets().await? {
+            buckets.push(tenant.bucket(bucket.name.parse()?));
+        }
+    }
+    Ok(buckets)
+}
+
+impl Verifier {
+    async fn bucket(&mut self, bucket: &Bucket<Host>) -> Result<(), client::Error> {
+        let mut next = Some(Default::default());
+        while let Some((after_key, after_version)) = next {
+            let page = bucket
+                .versions(wire::ListVersions { after_key, after_version, ..Default::default() })
+                .await?;
+            for version in
+                page.versions.iter().filter(|it| it.facts.parts > 0 && it.facts.encryption.is_some())
+            {
+                match self.version(bucket, version).await {
+                    Ok(Verdict::Intact) => self.intact += 1,
+                    // The version was deleted after it was listed.
+                    Err(error) if code_of(&error) == Some(ErrorCode::NoSuchObject) => {}
+                    verdict => self.findings.push(Finding {
+                        tenant: bucket.tenant().to_string(),
+                        bucket: bucket.name().to_string(),
+                        key: version.info.key.to_string(),
+                        version_id: ::s3::versions::name(version.is_named, version.info.version),
+                        verdict: verdict
+                            .unwrap_or_else(|error| Verdict::Unreadable(with_causes(error.as_ref()))),
+                    }),
+                }
+            }
+            next = page.next;
+        }
+        Ok(())
+    }
+
+    async fn version(&self, bucket: &Bucket<Host>, listed: &S3Object) -> anyhow::Result<Verdict> {
+        if listed.facts.encryption.as_ref().is_some_and(|encryption| encryption.is_customers) {
+            return Ok(Verdict::NeedsCustomerKey);
+        }
+        let mut stream =
+            bucket.get_version(&listed.info.key, listed.info.version.0, GetOptions::default()).await?;
+        // Listings have no salts and no sizes of parts.
+        let facts = stream.s3_object().facts.clone();
+        let encryption = facts.encryption.unwrap_or_default();
+        let cipher = Cipher::open(&self.sealing, &encryption)
+            .context("it was encrypted with another sealing key than the configured one")?;
+        let sizes =
+            facts.part_sizes.iter().flat_map(|alike| std::iter::repeat_n(alike.size, alike.parts as usize));
+        let (mut md5s, mut unread) = (Md5::new(), bytes::Bytes::new());
+        for (part_bytes, salt) in sizes.zip(encryption.salts) {
+            let (mut md5, mut offset) = (Md5::new(), 0);
+            while offset < part_bytes {
+                if unread.is_empty() {
+                    let Some(piece) = stream.next().await? else { bail!("it is shorter than its parts") };
+                    self.bar.inc(piece.len() as u64);
+                    unread = piece;
+                }
+                let piece = unread.split_to(unread.len().min(usize::try_from(part_bytes - offset)?));
+                md5.update(cipher.apply(salt, offset, &piece)?);
+                offset += piece.len() as u64;
+            }
+            md5s.update(md5.finalize());
+        }
+        ensure!(unread.is_empty() && stream.next().await?.is_none(), "it is longer than its parts");
+        Ok(if md5s.finalize()[..] == facts.md5[..] { Verdict::Intact } else { Verdict::Spoilt })
+    }
+
+    fn to_json(&self, buckets: usize) -> Value {
+        let list = |name: &str| -> Value {
+            let one = |Finding { tenant, bucket, key, version_id, verdict }: &Finding| json!({ "tenant": tenant, "bucket": bucket, "key": key, "version_id": version_id, "reason": verdict.reason() });
+            self.findings.iter().filter(|finding| finding.verdict.name() == name).map(one).collect()
+        };
+        json!({
+            "buckets": buckets, "bytes_read": self.bar.position(), "intact": self.intact,
+            "spoilt": list("spoilt"), "unreadable": list("unreadable"), "unchecked": list("unchecked"),
+        })
+    }
+
+    fn to_text(&self, buckets: usize) -> String {
+        let row = |Finding { tenant, bucket, key, version_id, verdict }: &Finding| {
+            let (object, reason) = (format!("{bucket}/{key}"), verdict.reason().to_owned());
+            vec![verdict.name().to_owned(), tenant.clone(), object, version_id.clone(), reason]
+        };
+        let number =
+            |name: &str| self.findings.iter().filter(|finding| finding.verdict.name() == name).count();
+        let mut lines = Vec::new();
+        if !self.findings.is_empty() {
+            let header = ["result", "tenant", "object", "version id", "reason"];
+            lines.push(table(&header, &[], self.findings.iter().map(row).collect()));
+        }
+        lines.push(format!(
+            "encrypted multipart objects in {}, {} read: {} intact, {} spoilt, {} unreadable, {} unchecked",
+            count(buckets as u64, "bucket"),
+            size(self.bar.position()),
+            self.intact,
+            number("spoilt"),
+            number("unreadable"),
+            number("unchecked"),
+        ));
+        if number("spoilt") > 0 {
+            lines.push(
+                "upload the spoilt objects again; without another copy, keep them and save their bytes with `clusterctl offline salvage`"
+                    .to_owned(),
+            );
+        }
+        lines.join("\n")
+    }
+}
+
+impl Verdict {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Intact => "intact",
+            Self::Spoilt => "spoilt",
+            Self::NeedsCustomerKey => "unchecked",
+            Self::Unreadable(_) => "unreadable",
+        }
+    }
+
+    fn reason(&self) -> &str {
+        match self {
+            Self::Intact => "",
+            Self::Spoilt => "its decrypted bytes do not match its ETag",
+            Self::NeedsCustomerKey => "only its owner has the key (SSE-C)",
+            Self::Unreadable(reason) => reason,
+        }
+    }
+}
