@@ -14,6 +14,11 @@ pub const ALL: &[(&str, &str)] = &[
     ("died just after a seam operation", "… and just after, before it could know"),
     ("a bucket of the gateway was audited", "an S3 gateway had worked in it while faults went on"),
     ("parts became an object", "an upload through the gateway was completed"),
+    (
+        "a part came again during its completion",
+        "the second copy was committed, and then the upload was completed",
+    ),
+    ("a completion came again", "it got the answer of the first one"),
     ("a quota had no room", "a gateway refused a put since its bucket was full"),
     ("a metadata server could not go on", "openraft ended by an error of its stores"),
     ("a lost disk was replaced", "an operator put an empty one in its place"),

@@ -202,6 +202,10 @@ impl Wire {
         }
         let changed = changed || is_old;
         state.note_reply(sent.to, &asked.call, &result);
+        if matches!(result, Reply::CompleteUpload(_) | Reply::CopyObject(_)) && !cluster.late.is_odd(sent.to)
+        {
+            cluster.late.remember_done(sent, &asked.call);
+        }
         let again = state.done.note(&asked.call, &result);
         let broken = asked.fault.clone().filter(|_| is_accepted(&result)).or(again);
         self.told.reply(cluster, sent.from, &asked.call, &result);

@@ -133,7 +133,11 @@ pub(super) fn apply(
     let outcome = outcome.map_err(|error| format!("no server could go on after {command:.600?}: {error}"))?;
     let batch = pending.into_batch();
     if let Some(Outcome::Failure(failure)) = &outcome.outcome
-        && let Some(change) = batch.clone().into_changes().iter().find(|change| !is_of_time(change))
+        && let Some(change) = batch
+            .clone()
+            .into_changes()
+            .iter()
+            .find(|change| !is_of_time(change) && !is_of_allowance(rows, change))
     {
         return Err(format!("{command:.600?} was refused ({}) and changed {change:?}", failure.message));
     }
@@ -145,6 +149,15 @@ pub(super) fn apply(
 fn is_of_time(change: &Change) -> bool {
     let (Change::Put(table, ..) | Change::Delete(table, _) | Change::DeleteRange(table, _)) = change;
     [tables::TOTALS, tables::COMMANDS, tables::AUDIT].contains(table)
+}
+
+/// Returns true if only the bytes that a tenant has added to the audit change.
+fn is_of_allowance(rows: &ScratchKv, change: &Change) -> bool {
+    let Change::Put(tables::TENANTS, key, new) = change else { return false };
+    let rest = |row: &[u8]| {
+        wire::TenantRow::decode(row).map(|row| wire::TenantRow { audit_usage: None, ..row }).ok()
+    };
+    rows.get(tables::TENANTS, key).ok().flatten().is_some_and(|old| rest(&old) == rest(new))
 }
 
 /// The queries of nodes and operators.

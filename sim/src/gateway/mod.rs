@@ -1,5 +1,5 @@
 //! The load on an S3 gateway, together with all other load. It puts versioned objects as a whole, in parts and as
-//! copies, and reads, lists and deletes them.
+//! copies, and reads, lists and deletes them. Some parts, completions and copies arrive twice or late: see [`repeats`].
 //!
 //! A machine runs the production code of gateways. One worker executes one operation at a time in buckets of its own,
 //! so that a small [`model`] can predict the result. If an operation has an unknown outcome, its key is doubtful from
@@ -7,6 +7,7 @@
 //! readable, the counters of each bucket must match its listing, and expired objects must be gone.
 
 mod model;
+mod repeats;
 mod worker;
 
 use std::collections::BTreeMap;
@@ -48,6 +49,8 @@ const PAGE_MAX: u64 = 5;
 #[derive(Default)]
 struct State {
     buckets: Mutex<BTreeMap<String, Bucket>>,
+    /// The upload that was completed last.
+    completed: Mutex<Option<repeats::Completed>>,
     is_over: AtomicBool,
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use env::Clock;
 use env::Env;
+use futures_util::future::join_all;
 use proto::wire::{BeginTask, ExpiryRule, ExpiryRules, Quota, SetBucket, TaskKind, Versioning};
 use s3::cipher::{CustomerKey, Wanted};
 use s3::delete::Deletion;
@@ -19,6 +20,7 @@ use s3::{Code, Refusal, Work};
 use simhost::{SimEnv, Stream};
 
 use super::model::{Bucket, NULL, Pieces, Version, bytes_of};
+use super::repeats::{Completed, Listed, Resent};
 use super::{EXPIRING, EXPIRY_MS, KEY, NAME, State, compare, connect, list};
 use crate::cluster::{Cluster, TENANT};
 use crate::history::ValueId;
@@ -69,7 +71,7 @@ impl Worker {
     async fn one(&self, work: &Work<SimEnv>) -> Option<()> {
         let bucket = self.bucket(work).await?;
         let draws = &self.draws;
-        match draws.below(20) {
+        match draws.below(21) {
             0..=5 => {
                 let key = self.key(&bucket);
                 self.put(work, &bucket, &key).await
@@ -95,6 +97,10 @@ impl Worker {
                 self.judge(self.with(&bucket, |bucket| compare(bucket, &all)));
                 Some(())
             }
+            18 => {
+                self.complete_late(work).await;
+                Some(())
+            }
             _ => {
                 let (key, version) = self.version(&bucket)?;
                 self.judge(read(work, &bucket, &key, &version).await.ok()?);
@@ -107,7 +113,7 @@ impl Worker {
         of(lock(&self.state.buckets).entry(bucket.to_owned()).or_default())
     }
 
-    fn judge(&self, result: Result<(), String>) {
+    pub(super) fn judge(&self, result: Result<(), String>) {
         if let Err(text) = result {
             self.cluster.findings.report(&self.cluster.world, Kind::Correctness, NAME, text);
         }
@@ -261,7 +267,9 @@ impl Worker {
         let customer_key = own_key().filter(|_| encryption.is_some_and(|encryption| encryption.is_customers));
         let named = Named { bucket, key, upload: &created, customer_key: customer_key.as_ref() };
         let mut parts: BTreeMap<u32, (String, (ValueId, u64))> = BTreeMap::new();
+        let mut took = Duration::ZERO;
         for _ in 0..self.draws.between(1, 5) {
+            let began = self.env.clock().now();
             let (number, piece) = (u32::try_from(self.draws.between(1, 6)).ok()?, self.piece());
             let piece = (piece.0, piece.1.max(super::LIMITS.part_bytes_min));
             let bytes = Bytes::from(bytes_of(&vec![piece]));
@@ -274,6 +282,7 @@ impl Worker {
                 }
                 Err(_) => return None,
             }
+            took = self.env.clock().now().since(began);
         }
         if self.draws.chance(100_000) {
             self.ended((bucket, key), work.abort_upload(named).await, None)?;
@@ -282,16 +291,26 @@ impl Worker {
         if parts.len() > 1 && self.draws.chance(200_000) {
             parts.pop_first();
         }
-        let listed: Vec<(u32, String)> =
-            parts.iter().map(|(number, (etag, _))| (*number, etag.clone())).collect();
-        let completed = work.complete_upload(named, &listed, Condition::None, |_| true).await;
+        let listed: Listed = parts.iter().map(|(number, (etag, _))| (*number, etag.clone())).collect();
+        let number = self.draws.pick(&listed)?.0;
+        let resent = Resent { number, bytes: bytes_of(&vec![parts.get(&number)?.1]).into(), took };
+        let completed = Box::pin(self.complete_among_repeats(work, named, &listed, resent)).await;
         if let Some(done) = self.ended((bucket, key), completed, None)? {
             self.cluster.world.probe("parts became an object");
+            *lock(&self.state.completed) = Some(Completed {
+                bucket: bucket.to_owned(),
+                key: key.to_owned(),
+                upload: created.clone(),
+                needs_key: customer_key.is_some(),
+                listed,
+                done: done.clone(),
+            });
             self.add(bucket, key, done, parts.into_values().map(|(_, piece)| piece).collect());
         }
         Some(())
     }
 
+    /// Copies a version. A copy to another key may arrive twice at once, and then makes two versions.
     async fn copy(&self, work: &Work<SimEnv>, bucket: &str) -> Option<()> {
         let (from, version) = self.version(bucket)?;
         let pieces = version.pieces?;
@@ -299,10 +318,18 @@ impl Worker {
         let asked = GetAsked::new(&from, Some(&version.id)).ok()?;
         let asked = GetAsked { customer_key: own_key().filter(|_| version.needs_key), ..asked };
         let attributes = Some(self.attributes());
-        let copied = work.copy_object((bucket, asked), (bucket, &key), attributes, Condition::None).await;
-        if let Some((done, _)) = self.ended((bucket, &key), copied, None)? {
-            self.add(bucket, &key, done, pieces);
+        let times = 1 + usize::from(from != key && self.draws.chance(300_000));
+        let copy = |_| {
+            work.copy_object((bucket, asked.clone()), (bucket, &key), attributes.clone(), Condition::None)
+        };
+        let mut made = Vec::new();
+        for copied in join_all((0..times).map(copy)).await {
+            self.with(bucket, |bucket| bucket.keys.entry(key.clone()).or_default().is_doubtful = true);
+            made.extend(self.ended((bucket, &key), copied, None)?.map(|(done, _)| done));
         }
+        // Version ids rise, and have a fixed length.
+        made.sort_by(|one, other| one.version.cmp(&other.version));
+        made.into_iter().for_each(|done| self.add(bucket, &key, done, pieces.clone()));
         Some(())
     }
 
@@ -366,7 +393,7 @@ impl Worker {
 }
 
 /// The key with which clients encrypt their objects.
-fn own_key() -> Option<CustomerKey> {
+pub(super) fn own_key() -> Option<CustomerKey> {
     CustomerKey::new(&[7; 32])
 }
 

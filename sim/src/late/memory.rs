@@ -61,6 +61,14 @@ impl Memory {
         }
     }
 
+    /// Records a completion or a copy that the server `to` has carried out. One that was refused might succeed later, which the
+    /// model of the gateway does not expect.
+    pub(super) fn carried_out(&mut self, to: HostId, call: &Call) {
+        if matches!(call, Call::CompleteUpload(_) | Call::CopyObject(_)) {
+            keep(&self.draws, &mut self.commands, Recorded { call: call.clone(), payload: Vec::new(), to });
+        }
+    }
+
     /// Records a piece of payload.
     pub(super) fn payload(&mut self, sent: Sent<'_>) {
         let at = (sent.connection, sent.stream);

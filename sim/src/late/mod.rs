@@ -80,6 +80,13 @@ impl State {
         }
     }
 
+    /// Records a request that the sender of `reply` has carried out.
+    pub(crate) fn remember_done(&self, reply: Sent<'_>, call: &Call) {
+        if self.remembers {
+            lock(&self.memory).carried_out(reply.from, call);
+        }
+    }
+
     /// Records a piece of payload.
     pub(crate) fn remember_payload(&self, sent: Sent<'_>) {
         if self.remembers {

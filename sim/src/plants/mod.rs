@@ -180,9 +180,9 @@ pub const ALL: &[Plant] = &[
         How::Request(wire::expiry_everywhere),
     ),
     plant(
-        "salts-mixed",
-        "the parts of an encrypted object have the salts of others",
-        How::Request(wire::salts_mixed),
+        "salt-race",
+        "a part that is sent again while its upload is being completed keeps the salt of its first copy",
+        How::Both(wire::salt_kept, wire::salts_listed),
     ),
     plant(
         "wrong-version-deleted",
@@ -342,6 +342,8 @@ pub struct Memory {
     /// The slot of a group that a disk was asked to drop.
     whole_slots: BTreeMap<(u32, u32), u32>,
     command_id: Option<Bytes>,
+    /// The encryption of the parts that gateways have listed, by upload and number.
+    listed: BTreeMap<(Bytes, u32), Option<messages::Encryption>>,
 }
 
 /// A planted bug that changes messages.
@@ -394,6 +396,7 @@ pub fn install(cluster: &Arc<Cluster>, name: Option<&str>) {
         deletes: BTreeSet::new(),
         whole_slots: BTreeMap::new(),
         command_id: None,
+        listed: BTreeMap::new(),
     };
     if let Some(tap) = lock(&cluster.tap).as_ref() {
         tap.mutate(Mutation { how: &plant.how, memory });

@@ -207,12 +207,24 @@ pub(super) fn delete_pretended(memory: &mut Memory, asked: &Call, reply: &mut Re
     wrong
 }
 
-/// The salts of an encrypted object are in a different order than its parts.
-pub(super) fn salts_mixed(_: &mut Memory, call: &mut Call) -> bool {
-    let Call::CompleteUpload(messages::CompleteUpload { s3: Some(facts), .. }) = call else { return false };
-    let Some(encryption) = &mut facts.encryption else { return false };
-    encryption.salts.reverse();
-    encryption.salts.len() > 1
+/// A gateway lists the parts of an upload in order to complete it …
+pub(super) fn salts_listed(memory: &mut Memory, asked: &Call, reply: &mut Reply) -> bool {
+    if let (Call::ListParts(list), Reply::ListParts(page)) = (asked, reply) {
+        for part in &page.parts {
+            let encryption = part.s3.as_ref().and_then(|facts| facts.encryption.clone());
+            memory.listed.insert((list.upload.clone(), part.number), encryption);
+        }
+    }
+    false
+}
+
+/// … and the object gets the listed salt, although the part is committed again meanwhile.
+pub(super) fn salt_kept(memory: &mut Memory, call: &mut Call) -> bool {
+    let Call::CommitObject(messages::CommitObject { part: Some(part), s3: Some(facts), .. }) = call else {
+        return false;
+    };
+    let Some(listed) = memory.listed.get(&(part.upload.clone(), part.number)) else { return false };
+    std::mem::replace(&mut facts.encryption, listed.clone()) != *listed
 }
 
 /// The prefix of expiry rules is lost.

@@ -89,6 +89,9 @@ fn of_tenant(kind: u64, command_id: Bytes, draws: &Stream) -> Action {
         15 => Action::SetTenant(wire::SetTenant {
             tenant: TENANT.to_owned(),
             quota: Some(wire::Quota { bytes: Some(draws.below(1 << 20)), objects: Some(draws.below(20)) }),
+            rate_limit: draws
+                .chance(500_000)
+                .then(|| wire::RateLimit { requests_per_s: Some(draws.below(5)), bytes_per_s: None }),
             command_id,
         }),
         _ => Action::Expire(wire::Expire {
