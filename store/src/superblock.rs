@@ -29,10 +29,10 @@ use crate::block::{BLOCK_HEADER_BYTES, BlockProblem, BlockReader, BlockWriter};
 use crate::record::{Realm, SegmentHeader, parse_segment_file};
 
 /// The newest format version that this software reads.
-pub const VERSION: u32 = 3;
+pub const VERSION: u32 = version_at(Level::NEWEST);
 /// The oldest format version that this software reads, and the version of fresh disks.
 ///
-/// Version 1 belonged to a store with one file per shard, which was never released. Version 3 differs from version 2
+/// Version 1 belonged to a store with one file per shard, which was never released. Later versions differ from version 2
 /// only in the number, which keeps software away that does not know the level of the cluster.
 const VERSION_MIN: u32 = 2;
 const MAGIC: [u8; 8] = *b"CADOLEsb";
@@ -337,8 +337,9 @@ pub async fn is_raised<D: Disk>(disk: &D, level: Level) -> bool {
     versions.into_iter().flatten().all(|version| version >= version_at(level))
 }
 
-fn version_at(level: Level) -> u32 {
-    if level == Level::FIRST { VERSION_MIN } else { VERSION }
+/// Each level has a version of its own, so the software of the level before still reads the disks of that level.
+const fn version_at(level: Level) -> u32 {
+    VERSION_MIN.saturating_add(level.number() - Level::FIRST.number())
 }
 
 /// Gives both files the version that belongs to `level`, unless they have that version or a later one. The files are

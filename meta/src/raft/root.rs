@@ -280,9 +280,13 @@ mod tests {
             let local = Local::new();
             drop(open(&server, 1, &local).await.expect("known"));
             assert_eq!(local.required(), Level::NEWEST);
-            let older = Local::knowing(Level::FIRST);
-            let refused = open(&server, 1, &older).await.map(drop).expect_err("newer");
-            assert!(matches!(refused, RootError::NewerFormat { found: 2, .. }), "{refused}");
+            let newest = Level::NEWEST.number();
+            for older in (1..newest).map(Level::from_wire).map(Local::knowing) {
+                let refused = open(&server, 1, &older).await.map(drop).expect_err("newer");
+                let is_named =
+                    matches!(refused, RootError::NewerFormat { found, .. } if found == u64::from(newest));
+                assert!(is_named, "{refused}");
+            }
         });
     }
 

@@ -80,9 +80,9 @@ fn damage_is_found() {
     }
     assert!(Superblock::decode(&good.as_slice()[..4095]).is_err());
     let mut newer = good.as_slice().to_vec();
-    BlockWriter::new(&mut newer, MAGIC, 4).seal();
+    BlockWriter::new(&mut newer, MAGIC, 5).seal();
     let problem = Superblock::decode(&newer);
-    assert_eq!(problem, Err(BlockProblem::NewerVersion { found: 4, known: 3 }));
+    assert_eq!(problem, Err(BlockProblem::NewerVersion { found: 5, known: 4 }));
 }
 
 /// For each combination of the two files, the verdict loses nothing.
@@ -123,13 +123,19 @@ fn versions_rise_with_the_level() {
         disk.crash();
         assert_eq!(inspect(&disk, CLUSTER).await.unwrap(), Found::Ours(superblock()));
         disk.device().fail("disk.flush");
-        raise(&disk, &superblock(), Level::NEWEST).await.expect_err("nothing was written");
+        raise(&disk, &superblock(), Level::PACKS).await.expect_err("nothing was written");
         disk.device().heal();
-        raise(&disk, &superblock(), Level::NEWEST).await.unwrap();
-        raise(&disk, &superblock(), Level::FIRST).await.unwrap();
-        disk.crash();
-        assert_eq!(versions().await, (Some(3), Some(3)));
-        assert_eq!(inspect(&disk, CLUSTER).await.unwrap(), Found::Ours(superblock()));
+        // Release 0.2.0 reads up to version 3, and has to open the disks of a cluster at level 2.
+        for (level, version) in [(2, 3), (3, 4)] {
+            let level = Level::from_wire(level);
+            assert!(!is_raised(&disk, level).await, "level {level}");
+            raise(&disk, &superblock(), level).await.unwrap();
+            raise(&disk, &superblock(), Level::FIRST).await.unwrap();
+            disk.crash();
+            assert_eq!(versions().await, (Some(version), Some(version)));
+            assert!(is_raised(&disk, level).await, "level {level}");
+            assert_eq!(inspect(&disk, CLUSTER).await.unwrap(), Found::Ours(superblock()));
+        }
     });
 }
 
