@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
+use proto::Level;
 use rustix::fs::{FlockOperation, flock};
 
 pub use found::{connect, found};
@@ -207,7 +208,10 @@ impl Family {
             children: Vec::new(),
             restarts: Restarts::default(),
         };
-        family.daemons.clone().iter().try_for_each(|daemon| family.start_one(daemon))?;
+        // Gateways start when the cluster serves.
+        for name in [layout.select("metas")?, layout.select("nodes")?].concat() {
+            family.start_one(&Daemon::new(dir, &name))?;
+        }
         Ok(family)
     }
 
@@ -233,9 +237,9 @@ impl Family {
                 }
             }
         }
-        let access = self.start_gateway(dir, layout).await?;
+        let s3 = self.start_gateways(dir, layout).await?;
         // The parent process may have closed its end of the pipe.
-        let _ = writeln!(std::io::stdout(), "{}", commands(dir, access.as_ref()));
+        let _ = writeln!(std::io::stdout(), "{}", commands(dir, &s3));
         loop {
             tokio::time::sleep(Duration::from_millis(500)).await;
             for (name, status) in self.ended() {
@@ -256,12 +260,26 @@ impl Family {
         }
     }
 
-    /// Starts an S3 gateway if its program is installed, and returns how to reach it.
-    async fn start_gateway(&mut self, dir: &Path, layout: &Layout) -> anyhow::Result<Option<Access>> {
-        if !process::gateway_beside(&self.program).exists() {
-            return Ok(None);
+    /// Starts the S3 gateways if their program is installed and the cluster's level has S3. Returns a paragraph that says how
+    /// to reach them, or why none runs.
+    async fn start_gateways(&mut self, dir: &Path, layout: &Layout) -> anyhow::Result<String> {
+        let level = Level::from_wire(connect(dir, layout).await?.admin().upgrade().await?.level);
+        if level < Level::S3 {
+            return Ok(format!(
+                "no S3 gateway runs: S3 needs level {}, and the cluster has reached level {level}. To get one, type\n\
+                 \x20 clusterctl upgrade finalize\n\
+                 and then stop and start `cadoled dev`. Older versions cannot open the cluster after that.\n\n",
+                Level::S3
+            ));
+        }
+        let program = process::gateway_beside(&self.program);
+        if !program.exists() {
+            return Ok(format!("no S3 gateway runs: {} is not installed.\n\n", program.display()));
         }
         let access = Access::open_or_make(dir, layout).await?;
+        for gateway in &layout.gateways {
+            self.start_one(&Daemon::new(dir, &gateway.name))?;
+        }
         let daemon = Daemon::new(dir, &access.gateway);
         self.start_one(&daemon)?;
         if !self.daemons.iter().any(|known| known.name() == daemon.name()) {
@@ -271,7 +289,7 @@ impl Family {
             self.fail_when_one_ended(dir)?;
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        Ok(Some(access))
+        Ok(access.commands())
     }
 
     fn fail_when_one_ended(&mut self, dir: &Path) -> anyhow::Result<()> {
@@ -318,7 +336,7 @@ impl Drop for Family {
     }
 }
 
-fn commands(dir: &Path, access: Option<&Access>) -> String {
+fn commands(dir: &Path, s3: &str) -> String {
     let programs = std::env::current_exe().ok().and_then(|cadoled| cadoled.parent().map(Path::to_path_buf));
     let path = programs.map(|programs| format!(" PATH=\"{}:$PATH\"", programs.display())).unwrap_or_default();
     format!(
@@ -332,7 +350,6 @@ fn commands(dir: &Path, access: Option<&Access>) -> String {
          \x20 clusterctl object get {BUCKET}/README.md -\n\
          \x20 cadoled dev --dir {dir} start rack-2\n\n\
          {s3}Ctrl-C stops it.",
-        s3 = access.map(Access::commands).unwrap_or_default(),
         dir = dir.display(),
         config = Layout::clusterctl_config(dir).display(),
     )
