@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use env::Env;
 use env::rpc::Local;
+use env::{Clock, Env};
 use hyper::body::Incoming;
 use hyper::header::{
     ACCEPT_LANGUAGE, ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderValue,
@@ -97,7 +97,7 @@ impl Monitoring {
 
 impl Watched {
     async fn answer(&self, site: Site, is_https: bool, request: Request<Incoming>) -> Response<String> {
-        if let Err(reason) = access::check(&request, is_https, self.local.trust()) {
+        if let Err(reason) = access::check(&request, is_https, self.local.trust(), self.host.clock().wall()) {
             return plain(StatusCode::FORBIDDEN, &reason);
         }
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
