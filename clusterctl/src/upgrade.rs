@@ -1,7 +1,8 @@
 //! `clusterctl upgrade`: the versions of all daemons, and the level of the cluster.
 
+use anyhow::bail;
 use clap::Subcommand;
-use proto::{Level, wire};
+use proto::{ErrorCode, Failure, Level, wire};
 use serde_json::{Value, json};
 
 use crate::Session;
@@ -33,27 +34,47 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
 }
 
 async fn status(session: &Session) -> anyhow::Result<()> {
-    let reply = session.connect().await?.admin().upgrade().await?;
+    let reply = toward_newest(session.connect().await?.admin().upgrade().await?);
     session.format.print(&to_json(&reply), || text(&reply));
     Ok(())
 }
 
 async fn finalize(session: &Session, yes: bool) -> anyhow::Result<()> {
     let cluster = session.connect().await?;
-    let before = cluster.admin().upgrade().await?;
-    if before.level < before.newest_level && before.daemons.iter().all(|daemon| daemon.problem.is_empty()) {
+    let before = toward_newest(cluster.admin().upgrade().await?);
+    if before.level < before.newest_level {
+        let unready = before.daemons.iter().filter(|daemon| !daemon.problem.is_empty());
+        let unready: Vec<_> = unready.map(|daemon| format!("{} {}", daemon.daemon, daemon.problem)).collect();
+        if !unready.is_empty() {
+            let text =
+                format!("the cluster cannot go to level {} yet: {}", before.newest_level, unready.join("; "));
+            bail!(Failure::new(ErrorCode::UpgradeNeeded, text));
+        }
         let question = format!(
             "raise the cluster from level {} to {}? the cluster will refuse daemons of older versions permanently",
             before.level, before.newest_level
         );
         ask(session, yes, &question, "to raise it: clusterctl upgrade finalize --yes")?;
     }
-    // The leader refuses while daemons are not ready, and names them.
     let level = cluster.admin().finalize_upgrade().await?;
     session.format.print(&json!({ "level": level.number(), "was": before.level }), || {
         format!("the cluster has reached level {level}: the upgrade is finalized")
     });
     Ok(())
+}
+
+/// Measures the daemons against the newest version that one of them runs. A leader of an older version takes its own level
+/// for the newest one, and would report an upgrade as finalized that has only begun.
+fn toward_newest(mut reply: wire::GetUpgradeReply) -> wire::GetUpgradeReply {
+    let newest = reply.daemons.iter().map(|daemon| daemon.level).max().unwrap_or_default();
+    if newest > reply.newest_level {
+        reply.newest_level = newest;
+        let release = Level::from_wire(newest).release().unwrap_or("the version of the other daemons");
+        for daemon in reply.daemons.iter_mut().filter(|daemon| (1..newest).contains(&daemon.level)) {
+            daemon.problem = format!("runs {}: upgrade it to {release}", daemon.software);
+        }
+    }
+    reply
 }
 
 fn to_json(reply: &wire::GetUpgradeReply) -> Value {
@@ -110,5 +131,21 @@ mod tests {
         assert!(text(&reply(1, "is old")).ends_with("level 1 (0.1.0); 1 of 1 daemons are not ready"));
         assert!(text(&reply(2, "")).ends_with("level 2 (0.2.0); there is nothing to finalize"));
         assert_eq!(to_json(&reply(1, "is old"))["daemons"][0]["ready"], json!(false));
+    }
+
+    /// An upgrade has begun, and the leader still runs the version whose level the cluster has.
+    #[test]
+    fn an_old_leader_hides_no_upgrade() {
+        let daemon = |daemon: &str, software: &str, level| wire::DaemonVersion {
+            daemon: daemon.into(),
+            software: software.into(),
+            level,
+            problem: String::new(),
+        };
+        let daemons = vec![daemon("meta/1", "cadole 0.2.0", 2), daemon("meta/2", "cadole 0.3.0", 3)];
+        let reply = toward_newest(wire::GetUpgradeReply { level: 2, newest_level: 2, daemons });
+        assert_eq!(to_json(&reply)["finalized"], json!(false));
+        assert_eq!(reply.daemons[0].problem, "runs cadole 0.2.0: upgrade it to 0.3.0");
+        assert!(text(&reply).ends_with("level 2 (0.2.0); 1 of 2 daemons are not ready"));
     }
 }
