@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use client::{GetOptions, ObjectInfo, ObjectStream};
+use client::{GetError, GetOptions, ObjectInfo, ObjectStream};
 use futures_util::stream::{BoxStream, Stream, StreamExt, TryStreamExt, unfold};
 use os::Host;
 use proto::{InvalidInput, ObjectKey};
@@ -69,8 +69,9 @@ impl IntoFuture for Get {
 /// An object whose bytes arrive in order while they are read. An object is a [`Stream`] and an [`AsyncRead`],
 /// and [`bytes`](Self::bytes) returns all bytes at once.
 ///
-/// Every byte is verified before it is returned. After an error, the remaining bytes do not arrive. A read that is
-/// dropped loses no bytes: the next one continues in the same place. Dropping the object stops its reads.
+/// Every byte is verified before it is returned, and belongs to the version that [`info`](Self::info) describes.
+/// After an error, the remaining bytes do not arrive. A read that is dropped loses no bytes: the next one continues
+/// in the same place. Dropping the object stops its reads.
 pub struct Object {
     info: ObjectInfo,
     range: Range<u64>,
@@ -89,9 +90,15 @@ impl fmt::Debug for Object {
 impl Object {
     pub(crate) fn new(stream: ObjectStream<Host>) -> Self {
         let (info, range) = (stream.info().clone(), stream.range());
-        let stream = unfold(stream, |mut stream| async move {
-            let next = stream.next().await.map_err(Error::from).transpose()?;
-            Some((next, stream))
+        let version = info.version;
+        let stream = unfold(Some(stream), move |stream| async move {
+            let mut stream = stream?;
+            let next = stream.next().await;
+            // Before its first piece, the stream may change to a newer version, which `info` does not describe.
+            if stream.info().version != version {
+                return Some((Err(GetError::Changed { version }.into()), None));
+            }
+            Some((next.map_err(Error::from).transpose()?, Some(stream)))
         });
         Self { info, range, stream: stream.fuse().boxed(), rest: Bytes::new() }
     }

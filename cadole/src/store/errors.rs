@@ -35,3 +35,8 @@ pub(super) fn refused(location: &Path, is_create: bool, error: impl Into<crate::
 pub(super) fn not_found(location: &Path) -> Error {
     Error::NotFound { path: location.to_string(), source: "it was deleted".into() }
 }
+
+pub(super) fn keeps_changing(location: &Path) -> Error {
+    let text = format!("other programs keep replacing the object at {location}: try again");
+    Error::Generic { store: "Cadole", source: text.into() }
+}

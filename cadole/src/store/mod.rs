@@ -3,6 +3,8 @@
 //! - The cluster decides about conditional puts and copies in one step. Of several writers, one succeeds.
 //! - The ETag of an object is its version, which differs from the ETag that S3 gateways give.
 //! - [`ObjectMeta::version`] is present when the bucket keeps older versions.
+//! - A copy has the attributes and tags of its source. It has the default retention of the bucket, never the lock of its source.
+//! - An object that an S3 gateway has encrypted can be listed and copied. Only a gateway can read it.
 //! - Multipart uploads, tags and attributes other than the content type and metadata need a cluster whose last upgrade is
 //!   finalized.
 
@@ -18,7 +20,7 @@ use std::ops::Range;
 use async_trait::async_trait;
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
-use client::{ListOptions, ObjectInfo, Precondition, S3Object, S3ObjectPage};
+use client::{GetError, ListOptions, ObjectInfo, Precondition, S3Object, S3ObjectPage};
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt, empty, iter};
 use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
 use object_store::path::Path;
@@ -28,14 +30,17 @@ use object_store::{
     UpdateVersion,
 };
 use os::Host;
-use proto::limits::LIST_PAGE_MAX;
+use proto::limits::{KEY_BYTES_MAX, LIST_PAGE_MAX, NULL_VERSION};
 use proto::wire::Versioning;
-use proto::{ObjectKey, Timestamp, Version};
+use proto::{ErrorCode, ObjectKey, Timestamp, Version};
 
 use crate::get::Object;
 use crate::list::pages;
 use attributes::StoredMetadata;
-use errors::{at, elsewhere, not_found, refused};
+use errors::{at, elsewhere, keeps_changing, not_found, refused};
+
+/// How often a get or a copy begins while other programs replace its object.
+const ATTEMPTS_MAX: u32 = 4;
 
 /// A bucket for programs that use [`ObjectStore`]: see [`Bucket::object_store`](crate::Bucket::object_store).
 ///
@@ -55,8 +60,47 @@ impl BucketStore {
         if found.is_marker { Err(not_found(location)) } else { Ok(found) }
     }
 
-    /// Returns the objects whose keys begin with `prefix`, from the first key after `token`.
-    fn metas(&self, prefix: Bytes, token: Bytes) -> BoxStream<'static, Result<ObjectMeta>> {
+    /// Checks the conditions of a get on one version, and waits for the first bytes of that version. Returns `None` if the
+    /// version was replaced and its bytes were dropped in between.
+    async fn read(
+        &self,
+        location: &Path,
+        version: Option<Version>,
+        options: &GetOptions,
+    ) -> Result<Option<GetResult>> {
+        let (key, version) = (key(location)?, version.map_or(0, |version| version.0));
+        let get = self.0.get_version(&key, version, client::GetOptions::default());
+        let mut stream = get.await.map_err(|error| at(location, error))?;
+        let found = stream.s3_object().clone();
+        if found.is_marker {
+            return Err(not_found(location));
+        }
+        let meta = meta(&found)?;
+        options.check_preconditions(&meta)?;
+        if found.facts.encryption.is_some() {
+            let text = format!("object {key:?} was encrypted by an S3 gateway: read it through one");
+            return Err(object_store::Error::NotSupported { source: text.into() });
+        }
+        if let Some(range) = &options.range {
+            let range = range.as_range(meta.size).map_err(elsewhere)?;
+            if range.is_empty() {
+                return Ok(Some(get_result(empty().boxed(), meta, range, &found)));
+            }
+            stream.narrow(range).map_err(|error| at(location, error))?;
+        }
+        let mut object = Object::new(stream);
+        let first = match object.try_next().await {
+            Err(crate::Error::Get(GetError::Changed { .. })) => return Ok(None),
+            first => first.map_err(|error| at(location, error))?,
+        };
+        let range = object.range();
+        let payload = iter(first.map(Ok)).chain(object.map_err(elsewhere));
+        Ok(Some(get_result(payload.boxed(), meta, range, &found)))
+    }
+
+    /// Returns the objects whose keys begin with `prefix`, from the first key after `offset`.
+    fn metas(&self, prefix: Bytes, offset: &str) -> BoxStream<'static, Result<ObjectMeta>> {
+        let Some(token) = first_token(&prefix, offset) else { return empty().boxed() };
         let pages = pages(&self.0, ListOptions { prefix, token, ..ListOptions::default() });
         let metas = |page: S3ObjectPage| iter(page.objects.into_iter().map(|object| meta(&object)));
         pages.map_ok(metas).map_err(elsewhere).try_flatten().boxed()
@@ -110,25 +154,12 @@ impl ObjectStore for BucketStore {
             options.check_preconditions(&meta)?;
             return Ok(get_result(empty().boxed(), meta, 0..0, &found));
         }
-        let version = version.map_or(0, |version| version.0);
-        let key = key(location)?;
-        let get = self.0.get_version(&key, version, client::GetOptions::default());
-        let mut stream = get.await.map_err(|error| at(location, error))?;
-        let found = stream.s3_object().clone();
-        if found.is_marker {
-            return Err(not_found(location));
-        }
-        let meta = meta(&found)?;
-        options.check_preconditions(&meta)?;
-        if let Some(range) = &options.range {
-            let range = range.as_range(meta.size).map_err(elsewhere)?;
-            if range.is_empty() {
-                return Ok(get_result(empty().boxed(), meta, range, &found));
+        for _ in 0..ATTEMPTS_MAX {
+            if let Some(result) = self.read(location, version, &options).await? {
+                return Ok(result);
             }
-            stream.narrow(range).map_err(|error| at(location, error))?;
         }
-        let range = stream.range();
-        Ok(get_result(Object::new(stream).map_err(elsewhere).boxed(), meta, range, &found))
+        Err(keeps_changing(location))
     }
 
     fn delete_stream(&self, locations: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
@@ -147,7 +178,7 @@ impl ObjectStore for BucketStore {
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.metas(folder(prefix), Bytes::new())
+        self.metas(folder(prefix), "")
     }
 
     fn list_with_offset(
@@ -155,24 +186,14 @@ impl ObjectStore for BucketStore {
         prefix: Option<&Path>,
         offset: &Path,
     ) -> BoxStream<'static, Result<ObjectMeta>> {
-        let (prefix, offset) = (folder(prefix), Bytes::copy_from_slice(offset.as_ref().as_bytes()));
-        if offset.starts_with(&prefix) {
-            self.metas(prefix, offset)
-        } else if offset < prefix {
-            self.metas(prefix, Bytes::new())
-        } else {
-            empty().boxed()
-        }
+        self.metas(folder(prefix), offset.as_ref())
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        let options = ListOptions {
-            prefix: folder(prefix),
-            delimiter: Bytes::from_static(b"/"),
-            ..ListOptions::default()
-        };
-        let mut listing = self.0.list(options);
+        let (prefix, delimiter) = (folder(prefix), Bytes::from_static(b"/"));
         let mut all = S3ObjectPage::default();
+        let Some(token) = first_token(&prefix, "") else { return list_result(&all) };
+        let mut listing = self.0.list(ListOptions { prefix, delimiter, token, page: None });
         while let Some(page) = listing.next_s3_page().await.map_err(elsewhere)? {
             all.objects.extend(page.objects);
             all.prefixes.extend(page.prefixes);
@@ -183,9 +204,20 @@ impl ObjectStore for BucketStore {
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
         let is_create = matches!(options.mode, CopyMode::Create);
         let precondition = if is_create { Precondition::IfAbsent } else { Precondition::None };
-        let object = self.describe(from, None).await?;
-        let copied = self.0.copy(&key(to)?, &self.0, object, precondition).await;
-        copied.map(drop).map_err(|error| refused(to, is_create, error))
+        for _ in 0..ATTEMPTS_MAX {
+            let mut object = self.describe(from, None).await?;
+            object.facts.lock = None;
+            let Err(error) = self.0.copy(&key(to)?, &self.0, object, precondition).await else {
+                return Ok(());
+            };
+            // The cluster gives one code for a target that exists and for a source that was replaced meanwhile.
+            let is_source_replaced = error.code() == Some(ErrorCode::PreconditionFailed)
+                && !(is_create && self.describe(to, None).await.is_ok());
+            if !is_source_replaced {
+                return Err(refused(to, is_create, error));
+            }
+        }
+        Err(keeps_changing(from))
     }
 }
 
@@ -196,14 +228,17 @@ impl PaginatedListStore for BucketStore {
         prefix: Option<&str>,
         options: PaginatedListOptions,
     ) -> Result<PaginatedListResult> {
-        let bytes = |text: Option<String>| Bytes::from(text.unwrap_or_default());
-        let mut listing = self.0.list(ListOptions {
-            prefix: Bytes::copy_from_slice(prefix.unwrap_or_default().as_bytes()),
-            delimiter: bytes(options.delimiter.map(String::from)),
-            page: options.max_keys,
-            token: bytes(options.page_token.or(options.offset)),
-        });
-        let page = listing.next_s3_page().await.map_err(elsewhere)?.unwrap_or_default();
+        let prefix = Bytes::copy_from_slice(prefix.unwrap_or_default().as_bytes());
+        let delimiter = options.delimiter.unwrap_or_default().into_owned().into();
+        let first = || first_token(&prefix, &options.offset.unwrap_or_default());
+        let page = match options.page_token.map(Bytes::from).or_else(first) {
+            Some(token) => {
+                let mut listing =
+                    self.0.list(ListOptions { prefix, delimiter, page: options.max_keys, token });
+                listing.next_s3_page().await.map_err(elsewhere)?.unwrap_or_default()
+            }
+            None => S3ObjectPage::default(),
+        };
         let token = String::from_utf8_lossy(&page.token).into_owned();
         Ok(PaginatedListResult {
             result: list_result(&page)?,
@@ -222,6 +257,19 @@ fn folder(prefix: Option<&Path>) -> Bytes {
     prefix.map(|prefix| format!("{prefix}/").into()).unwrap_or_default()
 }
 
+/// The token with which a listing of `prefix` begins after `offset`. `None` if no key with the prefix can follow the offset.
+fn first_token(prefix: &[u8], offset: &str) -> Option<Bytes> {
+    // No key lies between a longer offset and its first `KEY_BYTES_MAX` bytes.
+    let offset: Bytes = offset.bytes().take(KEY_BYTES_MAX).collect();
+    if prefix.len() > KEY_BYTES_MAX {
+        None
+    } else if offset.starts_with(prefix) {
+        Some(offset)
+    } else {
+        (*offset < *prefix).then(Bytes::new)
+    }
+}
+
 fn path(key: &[u8]) -> Result<Path> {
     Ok(Path::parse(String::from_utf8_lossy(key))?)
 }
@@ -234,7 +282,9 @@ fn seen_version(location: &Path, seen: &UpdateVersion) -> Result<Version> {
 }
 
 fn parse_version(location: &Path, text: &str) -> Result<Version> {
-    text.parse().map(Version).map_err(|_| object_store::Error::Precondition {
+    // In calls, 0 and the highest number stand for other versions.
+    let number = text.parse().ok().filter(|number| ![0, NULL_VERSION].contains(number));
+    number.map(Version).ok_or_else(|| object_store::Error::Precondition {
         path: location.to_string(),
         source: format!("{text:?} is no version of this store").into(),
     })
