@@ -6,6 +6,12 @@
 //! - `cadoled.zst` and `clusterctl.zst`: its programs;
 //! - `cluster.tar.zst`: a stopped development cluster, in the directory `cluster`;
 //! - `objects.tsv`: one line for each object of that cluster, with SHA-256, bytes, tenant and `BUCKET/KEY`.
+//!
+//! Versions from 0.2.0 on also have:
+//!
+//! - `cadole-s3.zst`: its gateway, which is `s3-1` in the cluster;
+//! - `s3.jsonl`: one line for each version that was put through S3, with the fields that `tests/s3/released.py` compares;
+//! - `deleted.tsv`: the deleted objects that are in their grace, in the form of `objects.tsv`.
 
 use std::fs::{self, File, Permissions};
 use std::io::Write;
@@ -76,19 +82,41 @@ impl Released {
 
     /// The objects of the cluster.
     pub fn objects(&self) -> Vec<ReleasedObject> {
-        let text = fs::read_to_string(self.0.join("objects.tsv")).expect("a list of objects");
-        text.lines().map(|line| ReleasedObject::parse(line).unwrap_or_else(|| panic!("{line:?}"))).collect()
+        read_objects(&self.0.join("objects.tsv"))
     }
 
-    /// Unpacks a program of this version into `dir`.
-    pub fn program(&self, name: &str, dir: &Path) -> PathBuf {
-        let program = dir.join(format!("{name}-{}", self.name()));
-        let file = File::create_new(&program).expect("a new file");
-        let packed = self.0.join(name).with_extension("zst");
-        run(Command::new("zstd").args(["--decompress", "--quiet", "--stdout"]).arg(packed).stdout(file));
-        fs::set_permissions(&program, Permissions::from_mode(0o755)).expect("made executable");
-        program
+    /// The deleted objects of the cluster that can be restored.
+    pub fn deleted(&self) -> Vec<ReleasedObject> {
+        self.file("deleted.tsv").map(|list| read_objects(&list)).unwrap_or_default()
     }
+
+    /// The list of the versions that were put through S3. `None` for a version without a gateway.
+    pub fn s3_versions(&self) -> Option<PathBuf> {
+        self.file("s3.jsonl")
+    }
+
+    /// Unpacks the programs of this version, under their usual names, into a new directory in `dir`, and returns it.
+    pub fn programs(&self, dir: &Path) -> PathBuf {
+        let programs = dir.join(self.name());
+        fs::create_dir(&programs).expect("a new directory");
+        for name in ["cadoled", "clusterctl", "cadole-s3"] {
+            let Some(packed) = self.file(&format!("{name}.zst")) else { continue };
+            let program = programs.join(name);
+            let file = File::create_new(&program).expect("a new file");
+            run(Command::new("zstd").args(["--decompress", "--quiet", "--stdout"]).arg(packed).stdout(file));
+            fs::set_permissions(&program, Permissions::from_mode(0o755)).expect("made executable");
+        }
+        programs
+    }
+
+    fn file(&self, name: &str) -> Option<PathBuf> {
+        Some(self.0.join(name)).filter(|path| path.exists())
+    }
+}
+
+fn read_objects(list: &Path) -> Vec<ReleasedObject> {
+    let text = fs::read_to_string(list).expect("a list of objects");
+    text.lines().map(|line| ReleasedObject::parse(line).unwrap_or_else(|| panic!("{line:?}"))).collect()
 }
 
 impl ReleasedObject {

@@ -1,5 +1,8 @@
 //! Data of released versions remains readable, and released daemons work together with current ones.
 
+mod dev;
+mod gateways;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,25 +12,37 @@ use aws_lc_rs::digest::{SHA256, digest};
 use cadoled::dev::Layout;
 use client::{Bucket, Cluster, GetError, ListOptions};
 use os::Host;
-use proto::wire;
+use proto::{Level, wire};
 use tests::released::{Released, ReleasedObject};
-use tests::{Content, Ledger, Load, TestCluster, get, key, program, put};
+use tests::{Content, Ledger, Load, TestCluster, eventually, get, key, program, put};
+
+use dev::Dev;
+use gateways::Gateways;
 
 /// Longest time until the shards of a slot are repaired.
 const HEALING: Duration = Duration::from_secs(120);
 
-/// The present daemons open a cluster that a released version wrote. They repair the slot with a missing shard, and all objects are
-/// unchanged. All old and new objects survive a restart.
+/// `cadoled dev` opens a cluster that a released version wrote. The daemons repair the slot with a missing shard, and all objects
+/// are unchanged. The cluster goes to the newest level in one step, and has the features of all levels after a restart.
 #[tokio::test(flavor = "multi_thread")]
 async fn released_clusters_open() {
     for version in Released::versions("released_clusters_open") {
         let cluster = version.cluster().await;
-        cluster.start_again("all");
-        cluster.found().await;
+        let dev = Dev::start(&cluster).await;
         let operator = cluster.operator().await;
         cluster.wait_whole(&operator, HEALING).await;
-        let objects = version.objects();
+        let mut objects = version.objects();
         check_objects(&operator, &objects, &version.name()).await;
+        if let Some(list) = version.s3_versions() {
+            Gateways::of_dev(&cluster).compare(&list);
+        } else {
+            let said = dev.said();
+            assert!(
+                said.contains("S3 needs level 2") && said.contains("clusterctl upgrade finalize"),
+                "{said}"
+            );
+            assert!(!cluster.path().join("s3-1").exists(), "a gateway has files");
+        }
 
         let (bucket, mut ledger) = (cluster.bucket().await, Ledger::new());
         for size in [0, 100, 5_000, 300_000, 5_000_000] {
@@ -36,15 +51,30 @@ async fn released_clusters_open() {
             assert_eq!((receipt.slots_missing, receipt.below_policy), (0, false), "{name}: {receipt}");
             ledger.acknowledge(&name, content);
         }
-        cluster.stop("nodes");
-        cluster.stop("metas");
-        cluster.start_again("all");
-        cluster.found().await;
-        ledger.check(&bucket, "after a restart").await;
-        for (name, _) in ledger.acknowledged() {
-            assert!(bucket.delete(&key(name), client::Precondition::None).await.expect("deleted"), "{name}");
+        let finalize = async || operator.admin().finalize_upgrade().await.ok();
+        assert_eq!(eventually("the upgrade is finalized", finalize).await, Level::NEWEST);
+        drop(dev);
+
+        let _dev = Dev::start(&cluster).await;
+        let gateways = Gateways::of_dev(&cluster);
+        version.s3_versions().inspect(|list| gateways.compare(list));
+        gateways.exchange();
+        delete_all(&bucket, &ledger).await;
+        cluster.run("undelete files/new/ --yes").ok();
+        ledger.check(&bucket, "after a restart and an undelete").await;
+        delete_all(&bucket, &ledger).await;
+        for object in version.deleted() {
+            let ReleasedObject { tenant, bucket, key, .. } = &object;
+            cluster.run(&format!("--tenant {tenant} undelete {bucket}/{key} --yes")).ok();
+            objects.push(object);
         }
         check_objects(&operator, &objects, &version.name()).await;
+    }
+}
+
+async fn delete_all(bucket: &Bucket<Host>, ledger: &Ledger) {
+    for (name, _) in ledger.acknowledged() {
+        assert!(bucket.delete(&key(name), client::Precondition::None).await.expect("deleted"), "{name}");
     }
 }
 
@@ -90,56 +120,89 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Daemons of a released version are replaced by current ones, one after another, while clients work. Then the cluster
-/// is downgraded and upgraded again. After the last released daemon has gone, the upgrade can be finalized, and
-/// released daemons are refused from then on. No operation fails, no data is lost, and the released `clusterctl` works
-/// all the time.
+/// Daemons of a released version are replaced by current ones, one after another, while clients work. A cluster of the
+/// last release is then downgraded and upgraded again. After the last released daemon has gone, the upgrade can be
+/// finalized, and released daemons are refused from then on. No operation fails, no data is lost, and the released
+/// `clusterctl` works all the time. The released and the current gateway read each other's objects, before and after.
 #[tokio::test(flavor = "multi_thread")]
 async fn clusters_are_upgraded_under_load_and_taken_back() {
+    let last = Level::from_wire(Level::NEWEST.number() - 1).release();
     for version in Released::versions("clusters_are_upgraded_under_load_and_taken_back") {
-        let cluster = version.cluster().await;
-        let released = version.program("cadoled", cluster.path());
-        let today = program::path("cadoled");
-        cluster.names("all").iter().for_each(|name| cluster.spawn_as(name, &released));
-        cluster.found().await;
-        let operator = cluster.operator().await;
-        // The stored map has all disks as up, also before their nodes have opened them.
-        let starting = |status: &wire::GetStatusReply| {
-            let is_unheard = status.nodes.iter().any(|node| node.heard_ms_ago.is_none());
-            is_unheard.then(|| "heartbeats".to_owned()).or_else(|| away(status))
-        };
-        cluster.wait_for(&operator, HEALING, "all disks serve", starting).await;
-        let rolling = Rolling {
-            operator,
-            load: Load::start(&cluster, 3).await,
-            clusterctl: version.program("clusterctl", cluster.path()),
-            cluster,
-        };
-        let metas = [["meta-1"], ["meta-2"], ["meta-3"]];
-        let nodes = [["node-1"], ["node-2"], ["node-3"], ["node-4"], ["node-5"], ["node-6"]];
+        upgrade(&version, |release| Some(release) == last).await;
+    }
+}
+
+/// The same, with a downgrade to each released version.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "nightly: it restarts daemons thirty times for each released version"]
+async fn clusters_are_taken_back_to_every_release() {
+    for version in Released::versions("clusters_are_taken_back_to_every_release") {
+        upgrade(&version, |_| true).await;
+    }
+}
+
+/// Upgrades the cluster of `version`. `is_taken_back` gets the number of the release, such as `0.1.0`.
+async fn upgrade(version: &Released, is_taken_back: impl Fn(&str) -> bool) {
+    let cluster = version.cluster().await;
+    let programs = version.programs(cluster.path());
+    let (released, today) = (programs.join("cadoled"), program::path("cadoled"));
+    let said = program::run(Command::new(&released).arg("--version")).ok().out;
+    let release = said.split_whitespace().last().expect("a version");
+    daemons(&cluster).iter().for_each(|name| cluster.spawn_as(name, &released));
+    cluster.found().await;
+    let operator = cluster.operator().await;
+    // The stored map has all disks as up, also before their nodes have opened them.
+    let starting = |status: &wire::GetStatusReply| {
+        let is_unheard = status.nodes.iter().any(|node| node.heard_ms_ago.is_none());
+        is_unheard.then(|| "heartbeats".to_owned()).or_else(|| away(status))
+    };
+    cluster.wait_for(&operator, HEALING, "all disks serve", starting).await;
+    let s3 = match version.s3_versions() {
+        Some(list) => Some((Gateways::start(&cluster, &released).await, list)),
+        None => None,
+    };
+    let use_gateways = || {
+        if let Some((gateways, list)) = &s3 {
+            gateways.compare(list);
+            gateways.exchange();
+        }
+    };
+    use_gateways();
+
+    let load = Load::start(&cluster, 3).await;
+    let rolling = Rolling { operator, load, clusterctl: programs.join("clusterctl"), cluster };
+    let metas = [["meta-1"], ["meta-2"], ["meta-3"]];
+    let nodes = [["node-1"], ["node-2"], ["node-3"], ["node-4"], ["node-5"], ["node-6"]];
+    // A metadata server and a node may stop at the same time, which makes the test faster.
+    let pairs = [["meta-3", "node-6"], ["meta-2", "node-5"], ["meta-1", "node-4"]];
+    let finalize = || rolling.cluster.run("upgrade finalize --yes");
+    if is_taken_back(release) {
         rolling.replace(&metas, &today).await;
         rolling.replace(&nodes, &today).await;
-        // A metadata server and a node may stop at the same time, which makes the test faster.
-        let pairs = [["meta-3", "node-6"], ["meta-2", "node-5"], ["meta-1", "node-4"]];
         rolling.replace(&pairs, &released).await;
+        // The leader runs the released version now, and some nodes the current one.
+        assert_ne!(finalize().code, Some(0), "an old leader has finalized the upgrade");
         rolling.replace(&nodes[..3], &released).await;
-        rolling.replace(&pairs, &today).await;
-        rolling.replace(&nodes[..2], &today).await;
-        let finalize = || program::run(rolling.cluster.clusterctl().args(["upgrade", "finalize", "--yes"]));
-        finalize().failed_with(&["node/3 runs cadole 0.1.0: upgrade it"]);
-        rolling.replace(&nodes[2..3], &today).await;
-        finalize().ok();
-        rolling.refuses(&released).await;
-
-        let Rolling { cluster, operator, load, .. } = rolling;
-        let ledger = load.finish("upgraded, taken back, and upgraded again").await;
-        let bucket = cluster.bucket().await;
-        ledger.check(&bucket, "after the upgrade").await;
-        for (name, _) in ledger.acknowledged() {
-            assert!(bucket.delete(&key(name), client::Precondition::None).await.expect("deleted"), "{name}");
-        }
-        check_objects(&operator, &version.objects(), &version.name()).await;
     }
+    rolling.replace(&pairs, &today).await;
+    rolling.replace(&nodes[..2], &today).await;
+    finalize().failed_with(&[&format!("node/3 runs cadole {release}: upgrade it")]);
+    rolling.replace(&nodes[2..3], &today).await;
+    finalize().ok();
+    rolling.refuses(&released).await;
+
+    let Rolling { cluster, operator, load, .. } = rolling;
+    let ledger = load.finish(&format!("upgraded from {release}")).await;
+    use_gateways();
+    let bucket = cluster.bucket().await;
+    ledger.check(&bucket, "after the upgrade").await;
+    delete_all(&bucket, &ledger).await;
+    check_objects(&operator, &version.objects(), &version.name()).await;
+}
+
+/// The metadata servers and the storage nodes.
+fn daemons(cluster: &TestCluster) -> Vec<String> {
+    [cluster.names("metas"), cluster.names("nodes")].concat()
 }
 
 /// A cluster whose daemons are replaced while clients work.
@@ -190,16 +253,18 @@ impl Rolling {
         let Self { cluster, operator, load, .. } = self;
         let upgrade = program::run(cluster.clusterctl().args(["--json", "upgrade", "status"])).ok().json();
         assert_eq!(upgrade["finalized"], true, "{upgrade:#}");
-        let daemons = upgrade["daemons"].as_array().expect("a list");
-        assert_eq!(daemons.len(), cluster.names("all").len(), "{upgrade:#}");
-        assert!(daemons.iter().all(|daemon| daemon["ready"] == true), "{upgrade:#}");
-        for (name, refusal) in [("meta-1", "upgrade this server"), ("node-1", "upgrade the older one")] {
+        let listed = upgrade["daemons"].as_array().expect("a list");
+        assert_eq!(listed.len(), daemons(cluster).len(), "{upgrade:#}");
+        assert!(listed.iter().all(|daemon| daemon["ready"] == true), "{upgrade:#}");
+        // Each release has its own words for a refused greeting.
+        let of_nodes = ["upgrade the older one", "upgrade this one", "upgrade the peer"];
+        for (name, refusals) in [("meta-1", &["upgrade this server"][..]), ("node-1", &of_nodes)] {
             self.wait_until_it_may_stop(name).await;
             cluster.stop(name);
             let before = cluster.log_of(name).len();
             cluster.spawn_as(name, released);
             let start = Instant::now();
-            while !cluster.log_of(name)[before..].contains(refusal) {
+            while !refusals.iter().any(|refusal| cluster.log_of(name)[before..].contains(refusal)) {
                 assert!(
                     start.elapsed() < HEALING,
                     "{name} was not refused: {}",

@@ -11,10 +11,10 @@ use crate::run;
 /// The packages that services compile.
 const PACKAGES: [&str; 6] =
     ["cadole-proto", "cadole-codec", "cadole-env", "cadole-os", "cadole-client", "cadole"];
-/// A program that was written for the first release.
-const RELEASED: &str = "released-api";
+/// The programs in `tests` that were written for the first and the second release.
+const RELEASED: [&str; 2] = ["released-api", "released-api-2"];
 
-/// Creates the packages, and compiles the examples of `cadole` and the program for the first release with them. The
+/// Creates the packages, and compiles the examples of `cadole` and the programs for earlier releases with them. The
 /// results are put into `bin`, where tests search for them.
 ///
 /// # Errors
@@ -34,12 +34,15 @@ pub(super) fn build(bin: &Path) -> anyhow::Result<()> {
     for package in PACKAGES {
         unpack(&target.join(format!("package/{package}-{version}.crate")), &services)?;
     }
-    copy(&root.join("tests").join(RELEASED), &services.join(RELEASED))?;
+    for program in RELEASED {
+        copy(&root.join("tests").join(program), &services.join(program))?;
+    }
 
     let patch = |package: &&str| format!("{package} = {{ path = \"{package}-{version}\" }}\n");
     let patches: String = PACKAGES.iter().map(patch).collect();
+    let members = RELEASED.map(|program| format!("\"{program}\"")).join(", ");
     let workspace = format!(
-        "[workspace]\nresolver = \"3\"\nmembers = [\"cadole-{version}\", \"{RELEASED}\"]\n\n[patch.crates-io]\n{patches}"
+        "[workspace]\nresolver = \"3\"\nmembers = [\"cadole-{version}\", {members}]\n\n[patch.crates-io]\n{patches}"
     );
     write_changed(&services.join("Cargo.toml"), workspace.as_bytes())?;
     // With the same versions and the same profile, cargo can reuse compiled dependencies.

@@ -1,0 +1,67 @@
+//! The gateways of a released cluster, and the S3 clients of `tests/s3/released.py`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::Command;
+
+use tests::{TestCluster, eventually, free_address, program};
+
+/// The gateways that serve a cluster.
+pub(super) struct Gateways {
+    /// The variables that `cadoled dev` wrote for S3 clients.
+    variables: BTreeMap<String, String>,
+    endpoints: Vec<String>,
+}
+
+impl Gateways {
+    /// The gateway that `cadoled dev` has started.
+    pub(super) fn of_dev(cluster: &TestCluster) -> Self {
+        let text = fs::read_to_string(cluster.path().join("s3-1/env")).expect("the variables");
+        let words = text.split_whitespace().filter_map(|word| word.split_once('='));
+        let variables: BTreeMap<_, _> =
+            words.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        Self { endpoints: vec![variables["AWS_ENDPOINT_URL"].clone()], variables }
+    }
+
+    /// Starts the gateway that lies beside the `released` daemon, and the current gateway with the same settings.
+    pub(super) async fn start(cluster: &TestCluster, released: &Path) -> Self {
+        let mut gateways = Self::of_dev(cluster);
+        let (first, second) = (&cluster.layout().gateways[0].address, free_address());
+        let home = cluster.path().join("s3-2");
+        fs::create_dir(&home).expect("made");
+        for file in ["s3.toml", "sealing.key"] {
+            fs::copy(cluster.path().join("s3-1").join(file), home.join(file)).expect("copied");
+        }
+        cluster.configure("s3-2", |text| text.replace(first, &second));
+        cluster.spawn_as("s3-1", released);
+        cluster.spawn("s3-2");
+        for address in [first, &second] {
+            eventually("a gateway listens", async || TcpStream::connect(address).ok()).await;
+        }
+        gateways.endpoints.push(format!("http://{second}"));
+        gateways
+    }
+
+    /// Each gateway returns the versions of `list` as the released version stored them.
+    pub(super) fn compare(&self, list: &Path) {
+        let list = std::path::absolute(list).expect("a path");
+        program::run(self.python("released.Stored").env("VERSIONS", list)).ok();
+    }
+
+    /// Each gateway writes objects, and the next one reads them.
+    pub(super) fn exchange(&self) {
+        program::run(&mut self.python("released.Exchange")).ok();
+    }
+
+    /// Debian's Python with these tests, isolated from the settings of the machine.
+    fn python(&self, tests: &str) -> Command {
+        let mut python = Command::new("/usr/bin/python3");
+        python.args(["-B", "-W", "ignore::ResourceWarning", "-m", "unittest", tests]);
+        python.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("s3"));
+        python.env_clear().env("HOME", "/nonexistent").envs(&self.variables);
+        python.env("ENDPOINTS", self.endpoints.join(" "));
+        python
+    }
+}
