@@ -12,6 +12,7 @@ mod scale;
 mod scrubs;
 mod seeds;
 mod small;
+mod uploads;
 
 use std::sync::Arc;
 use std::time::Duration;
