@@ -8,6 +8,7 @@ use cadoled::config::{DEFAULT_LOG, Log, Monitor, parse};
 use os::CredentialPaths;
 use proto::{BucketName, ByteSize, ProfileName, check_address};
 use s3::{Limits, Settings};
+use s3s::host::SingleDomain;
 use serde::Deserialize;
 
 #[cfg(test)]
@@ -114,6 +115,9 @@ impl Config {
             bail!("day_ms is 0: leave it out");
         }
         self.settings()?;
+        if let Some(domain) = &self.domain {
+            SingleDomain::new(domain).with_context(|| format!("domain {domain:?}"))?;
+        }
         self.monitor.check(false)?;
         check_address(&self.listen).context("listen")?;
         if self.metas.is_empty() {

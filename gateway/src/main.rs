@@ -1,18 +1,22 @@
 //! `cadole-s3`: S3 over HTTP in front of a Cadole cluster.
 //!
-//! Any number of them may run, on machines of their own or beside services: they keep nothing. What S3 means is the crate `s3`'s
-//! business, HTTP and XML are that of [`api`], the one module that knows the library `s3s`.
+//! Any number of gateways may run, on machines of their own or beside services: they keep nothing. [`front`] authenticates a request
+//! and enforces the limits, [`api`] translates it with the library `s3s`, and the crate `s3` carries it out.
 
 // The binaries are where the machine begins.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod api;
+mod checksums;
 mod config;
-mod cors;
+mod front;
+mod text;
+mod xml;
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -23,6 +27,7 @@ use cadoled::renewals::Renewals;
 use cadoled::signals::Signals;
 use clap::{CommandFactory, Parser};
 use client::Cluster;
+use env::rpc::Local;
 use os::http::Server;
 use os::{Host, HostOptions};
 use proto::Identity;
@@ -31,6 +36,7 @@ use s3::{Gateway, SealingKey};
 use tracing::info;
 
 use crate::config::Config;
+use crate::front::Front;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -98,8 +104,9 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
         let cluster = Cluster::connect(host.clone(), client::Options::new(config.metas.clone())).await?;
         let local = cluster.local().clone();
         monitoring.serve(&host, &local, Daemon::Gateway);
-        let gateway = Gateway::new(host.clone(), cluster, sealing, config.settings()?);
-        let service = api::service(gateway, &config, local)?;
+        let settings = config.settings()?;
+        let server = server.with_limits(connection_limits(&settings.limits, local.clone()));
+        let service = Front::new(Gateway::new(host.clone(), cluster, sealing, settings), &config, local);
         info!(%name, address = %server.address(), https = config.https.is_some(), "S3 gateway started");
         let mut signals = Signals::ready()?;
         let stop = async {
@@ -113,6 +120,16 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
         host.stop().await;
         Ok(())
     })
+}
+
+/// The limits of the HTTP server that fit the gateway's memory.
+fn connection_limits(limits: &s3::Limits, local: Local) -> os::http::Limits {
+    let window_bytes = (limits.memory_bytes / 2048).clamp(64 << 10, 1 << 20);
+    os::http::Limits {
+        connections_max: usize::try_from(limits.connections_max()).unwrap_or(usize::MAX),
+        window_bytes: u32::try_from(window_bytes).unwrap_or(u32::MAX),
+        count: Arc::new(move |limit| local.requests().record_limit(limit)),
+    }
 }
 
 fn sealing_key(file: &Path) -> anyhow::Result<SealingKey> {

@@ -1,23 +1,31 @@
 //! Authentication by access key, and authorization by its grants.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Bucket, Cluster, Tenant};
 use env::{Clock, Env, Lock, Monotonic};
-use proto::wire::{AccessKey, Grant, Right};
+use proto::limits::ACCESS_KEY_BYTES_MAX;
+use proto::wire::{AccessKey, Grant, RateLimit, Right};
 use proto::{BucketName, ProfileName, TenantName};
+use tokio::sync::Semaphore;
 
 use crate::buckets::KnownBuckets;
 use crate::error::{Code, Refusal};
+use crate::health::Health;
+use crate::limits::{Limits, Resources};
 use crate::seal::SealingKey;
-use crate::turns::{Turn, Turns};
+use crate::shares::Party;
 
 /// How long a gateway uses cached access keys and settings of buckets.
 pub(crate) const KEPT: Duration = Duration::from_secs(10);
 /// Access keys in the cache, unknown ids included.
 const KEYS_MAX: usize = 10_000;
+/// Concurrent questions to the cluster for clients that are not authenticated yet.
+const LOOKUPS_MAX: usize = 32;
+/// The time limit of such a question, with its wait for the others.
+const LOOKUP_TIME: Duration = Duration::from_secs(30);
 
 /// State that all requests to a gateway share. Clones are the same gateway.
 #[derive(Clone)]
@@ -29,8 +37,10 @@ struct GatewayState<E: Env> {
     sealing: SealingKey,
     settings: Settings,
     keys: Lock<BTreeMap<String, Known>>,
-    pub(crate) buckets: Lock<KnownBuckets>,
-    turns: Turns,
+    lookups: Semaphore,
+    buckets: Lock<KnownBuckets>,
+    resources: Resources,
+    health: Health,
 }
 
 /// The settings of a gateway, which operators choose.
@@ -42,31 +52,6 @@ pub struct Settings {
     pub public: BTreeMap<BucketName, TenantName>,
     /// Sizes and times.
     pub limits: Limits,
-}
-
-/// Sizes and times for the handling of requests. The simulator has smaller ones.
-#[derive(Clone, Copy, Debug)]
-pub struct Limits {
-    /// Memory for the data in transit of all requests together.
-    pub memory_bytes: u64,
-    /// Smallest part of an upload, except for the last one.
-    pub part_bytes_min: u64,
-    /// An object of this size or more is stored in parts, even if it comes in one request …
-    pub long_bytes: u64,
-    /// … and each of these parts ends after this time.
-    pub part_time: Duration,
-}
-
-impl Default for Limits {
-    /// 2 GiB of memory, parts of 5 MiB; objects of 64 MiB or more end a part after half an hour.
-    fn default() -> Self {
-        Self {
-            memory_bytes: 2 << 30,
-            part_bytes_min: 5 << 20,
-            long_bytes: 64 << 20,
-            part_time: Duration::from_mins(30),
-        }
-    }
 }
 
 /// A cached answer of the cluster about an access key.
@@ -91,17 +76,28 @@ pub struct Signer {
 pub struct Caller {
     /// The tenant whose buckets the client uses.
     pub tenant: TenantName,
-    /// The access key.
-    pub key: String,
+    /// The access key; `None` for a visitor of a public bucket.
+    pub key: Option<String>,
     grants: Vec<Grant>,
+    pub(crate) rate_limit: RateLimit,
 }
 
 impl<E: Env> Gateway<E> {
     /// A gateway to a cluster. `sealing` opens the secrets of access keys.
     pub fn new(env: E, cluster: Cluster<E>, sealing: SealingKey, settings: Settings) -> Self {
-        let turns = Turns::new(settings.limits.memory_bytes);
-        let (keys, buckets) = Default::default();
-        Self(Arc::new(GatewayState { env, cluster, sealing, settings, keys, buckets, turns }))
+        let (resources, lookups) = (Resources::new(&settings.limits), Semaphore::new(LOOKUPS_MAX));
+        let (keys, buckets, health) = Default::default();
+        Self(Arc::new(GatewayState {
+            env,
+            cluster,
+            sealing,
+            settings,
+            keys,
+            lookups,
+            buckets,
+            resources,
+            health,
+        }))
     }
 
     /// The host on which the gateway runs.
@@ -113,15 +109,27 @@ impl<E: Env> Gateway<E> {
         &self.0.cluster
     }
 
+    pub(crate) fn resources(&self) -> &Resources {
+        &self.0.resources
+    }
+
+    pub(crate) fn health(&self) -> &Health {
+        &self.0.health
+    }
+
     /// The holder of this access key.
     ///
     /// # Errors
     ///
     /// `InvalidAccessKeyId` for an unknown or expired key; `SlowDown` when the cluster does not answer.
     pub async fn signer(&self, id: &str) -> Result<Arc<Signer>, Refusal> {
+        if id.len() > ACCESS_KEY_BYTES_MAX {
+            let text = format!("the id of an access key has at most {ACCESS_KEY_BYTES_MAX} characters");
+            return Err(self.over_limit("key-id", Code::InvalidAccessKeyId, text));
+        }
         let signer = match self.known(id) {
             Some(signer) => signer,
-            None => self.ask(id).await,
+            None => Box::pin(self.look_up(self.ask(id))).await,
         }?;
         if signer.expires_ms != 0 && self.0.cluster.now().as_millis() >= signer.expires_ms {
             let text = format!("access key {id} has expired: an operator makes a new one");
@@ -142,22 +150,39 @@ impl<E: Env> Gateway<E> {
         })?;
         let rights = vec![Right::Read.into()];
         let grant = Grant { bucket: bucket.to_owned(), rights, ..Default::default() };
-        let caller = Caller { tenant, key: "(none)".to_owned(), grants: vec![grant] };
-        let access = self.work(caller.clone()).settings(&bucket_name(bucket)?).await?.public_access;
-        if access.is_some_and(|access| access.ignores_lists || access.is_restricted) {
+        let caller = Caller { tenant, key: None, grants: vec![grant], rate_limit: RateLimit::default() };
+        let settings = self.work(caller.clone()).settings(&bucket_name(bucket)?).await?;
+        if settings.public_access.is_some_and(|access| access.ignores_lists || access.is_restricted) {
             let text = "the bucket's public access block forbids requests without a signature";
             return Err(Refusal::new(Code::AccessDenied, text));
         }
-        Ok(caller)
+        Ok(Caller { rate_limit: settings.rate_limit.unwrap_or_default(), ..caller })
+    }
+
+    /// Asks the cluster on behalf of a client that is not authenticated. Only a few such questions run at a time.
+    pub(crate) async fn look_up<T: Send>(
+        &self,
+        question: impl Future<Output = Result<T, Refusal>> + Send,
+    ) -> Result<T, Refusal> {
+        let answer = async {
+            let _permit = self.0.lookups.acquire().await;
+            question.await
+        };
+        let late = |_| Err(Refusal::new(Code::SlowDown, "the metadata service does not answer: try again"));
+        self.env().clock().timeout(LOOKUP_TIME, answer).await.unwrap_or_else(late)
     }
 
     fn known(&self, id: &str) -> Option<Result<Arc<Signer>, Refusal>> {
         let now = self.0.env.clock().now();
-        let known = self.keys().get(id).cloned();
+        let known = self.0.keys.lock().get(id).cloned();
         known.filter(|known| now.since(known.since) < KEPT).map(|known| known.signer)
     }
 
     async fn ask(&self, id: &str) -> Result<Arc<Signer>, Refusal> {
+        // Another request may have asked while this one waited.
+        if let Some(signer) = self.known(id) {
+            return signer;
+        }
         let since = self.0.env.clock().now();
         let signer = match self.0.cluster.access_key(id).await {
             Ok(key) => self.open(key).map(Arc::new),
@@ -165,24 +190,26 @@ impl<E: Env> Gateway<E> {
         };
         // An unavailable cluster is not cached.
         if signer.as_ref().err().is_none_or(|refusal| refusal.code == Code::InvalidAccessKeyId) {
-            let mut keys = self.keys();
+            let mut keys = self.0.keys.lock();
             if keys.len() >= KEYS_MAX {
-                keys.clear();
+                // A flood of unknown ids must not push out the real keys.
+                keys.retain(|_, known| known.signer.is_ok() && since.since(known.since) < KEPT);
             }
-            keys.insert(id.to_owned(), Known { since, signer: signer.clone() });
+            if keys.len() < KEYS_MAX {
+                keys.insert(id.to_owned(), Known { since, signer: signer.clone() });
+            }
         }
         signer
     }
 
     fn open(&self, key: AccessKey) -> Result<Signer, Refusal> {
         let secret = self.0.sealing.open(&key.id, &key.sealed_secret);
+        self.0.health.note_unsealing(secret.is_ok());
         let secret = secret.map_err(|error| Refusal::new(Code::InternalError, error.to_string()))?;
-        let caller = Caller { tenant: key.tenant.parse()?, key: key.id, grants: key.grants };
+        let rate_limit = key.rate_limit.unwrap_or_default();
+        let caller =
+            Caller { tenant: key.tenant.parse()?, key: Some(key.id), grants: key.grants, rate_limit };
         Ok(Signer { caller, secret, expires_ms: key.expires_ms })
-    }
-
-    fn keys(&self) -> MutexGuard<'_, BTreeMap<String, Known>> {
-        self.0.keys.lock()
     }
 
     /// Operations on behalf of a client.
@@ -192,6 +219,16 @@ impl<E: Env> Gateway<E> {
 }
 
 impl Caller {
+    pub(crate) fn party(&self) -> Party {
+        Party { tenant: self.tenant.clone(), is_visitor: self.key.is_none() }
+    }
+
+    fn name(&self) -> String {
+        self.key
+            .as_ref()
+            .map_or_else(|| "a request without a signature".to_owned(), |key| format!("access key {key}"))
+    }
+
     /// Checks that the client has the right `right` for all keys of the bucket that begin with `prefix`, or for the bucket
     /// itself.
     ///
@@ -217,8 +254,8 @@ impl Caller {
             Right::Bypass => "bypass locks in",
         };
         let text = format!(
-            "access key {} may not {what} bucket {bucket} there: an operator makes keys that may",
-            self.key
+            "{} may not {what} bucket {bucket} there: ask an operator for a key that may",
+            self.name()
         );
         Err(Refusal::new(Code::AccessDenied, text))
     }
@@ -232,7 +269,7 @@ impl Caller {
         if self.grants.iter().any(|grant| is_of(grant, bucket)) {
             return Ok(());
         }
-        Err(Refusal::new(Code::AccessDenied, format!("access key {} is not for bucket {bucket}", self.key)))
+        Err(Refusal::new(Code::AccessDenied, format!("{} is not for bucket {bucket}", self.name())))
     }
 }
 
@@ -241,12 +278,13 @@ fn is_of(grant: &Grant, bucket: &BucketName) -> bool {
 }
 
 /// Operations on behalf of an authenticated client.
+#[derive(Clone)]
 pub struct Work<E: Env> {
     gateway: Gateway<E>,
     /// The client.
     pub caller: Caller,
     /// Whether the request asks to override retentions in GOVERNANCE mode.
-    pub asks_bypass: bool,
+    pub(crate) asks_bypass: bool,
 }
 
 impl<E: Env> Work<E> {
@@ -272,14 +310,24 @@ impl<E: Env> Work<E> {
     }
 
     /// Whether everyone may read the objects of this bucket.
-    pub fn is_public(&self, bucket: &str) -> bool {
+    pub(crate) fn is_public(&self, bucket: &str) -> bool {
         let public = &self.gateway.0.settings.public;
         bucket.parse().is_ok_and(|name: BucketName| public.get(&name) == Some(&self.caller.tenant))
     }
 
-    /// Waits until the request may transfer this many bytes.
-    pub(crate) async fn turn(&self, bytes: u64) -> Result<Turn, Refusal> {
-        self.gateway.0.turns.take(self.env().clock(), &self.caller.tenant, bytes).await
+    /// The same operations for a request that does or does not ask to override retentions in GOVERNANCE mode.
+    #[must_use]
+    pub fn asking_bypass(&self, asks_bypass: bool) -> Self {
+        Self { asks_bypass, ..self.clone() }
+    }
+
+    /// The gateway that does the work.
+    pub fn gateway(&self) -> &Gateway<E> {
+        &self.gateway
+    }
+
+    pub(crate) fn resources(&self) -> &Resources {
+        self.gateway.resources()
     }
 
     pub(crate) fn profile(&self) -> &ProfileName {
@@ -299,7 +347,11 @@ impl<E: Env> Work<E> {
 }
 
 /// Parses a bucket's name from a request.
-pub(crate) fn bucket_name(text: &str) -> Result<BucketName, Refusal> {
+///
+/// # Errors
+///
+/// `InvalidBucketName`.
+pub fn bucket_name(text: &str) -> Result<BucketName, Refusal> {
     text.parse()
         .map_err(|error: proto::InvalidInput| Refusal::new(Code::InvalidBucketName, error.to_string()))
 }
@@ -318,7 +370,8 @@ mod tests {
     fn grants_are_kept() {
         let grants =
             vec![grant("backup", "2026/", &[Right::Read, Right::Write]), grant("", "", &[Right::List])];
-        let caller = Caller { tenant: "dijon".parse().unwrap(), key: "AKIA".into(), grants };
+        let (tenant, key) = ("dijon".parse().unwrap(), Some("AKIA".into()));
+        let caller = Caller { tenant, key, grants, rate_limit: RateLimit::default() };
         let [backup, other] = ["backup", "other"].map(|name| name.parse().unwrap());
         for (right, bucket, key, is_allowed) in [
             (Right::Write, &backup, "2026/a", true),

@@ -5,11 +5,12 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, MutexGuard};
 
 use env::{Clock, Env, Monotonic};
-use proto::wire::{Bucket, Right, SetBucket};
+use proto::wire::{Bucket, Right, SetBucket, Tags, Versioning};
 use proto::{BucketName, TenantName};
 
 use crate::access::{KEPT, Work, bucket_name};
 use crate::error::{Code, Refusal};
+use crate::put::check_tags;
 
 /// Buckets in the cache.
 const BUCKETS_MAX: usize = 10_000;
@@ -17,7 +18,48 @@ const BUCKETS_MAX: usize = 10_000;
 /// Settings of buckets, each with the time at which they were read.
 pub(crate) type KnownBuckets = BTreeMap<(TenantName, BucketName), (Monotonic, Arc<Bucket>)>;
 
+/// The most tags of a bucket.
+const TAGS_MAX: usize = 50;
+
+/// The settings that a request gives a new bucket.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NewBucket {
+    /// The bucket has object lock.
+    pub with_lock: bool,
+    /// The bucket's ownership controls say that the owner is enforced.
+    pub is_owner_enforced: bool,
+    /// Its tags.
+    pub tags: BTreeMap<String, String>,
+}
+
 impl<E: Env> Work<E> {
+    /// Makes sure that a bucket exists with these settings. As in S3, a bucket that exists already is no error. That holds for keys
+    /// that may not create buckets, too, because rclone asks before each upload.
+    ///
+    /// # Errors
+    ///
+    /// `BucketAlreadyOwnedByYou` when the existing bucket lacks the lock or has other tags; `AccessDenied`, `InvalidBucketName`.
+    pub async fn ensure_bucket(&self, name: &str, new: NewBucket) -> Result<(), Refusal> {
+        let NewBucket { with_lock, is_owner_enforced, tags } = new;
+        check_tags(&tags, TAGS_MAX)?;
+        if let Err(refusal) = self.create_bucket(name, with_lock).await {
+            let may_exist = [Code::BucketAlreadyOwnedByYou, Code::AccessDenied, Code::InvalidBucketName];
+            let found =
+                if may_exist.contains(&refusal.code) { self.head_bucket(name).await.ok() } else { None };
+            let has_other_tags =
+                |found: &Bucket| !tags.is_empty() && !found.tags.is_empty() && found.tags != tags;
+            if found.is_none_or(|found| with_lock && found.lock.is_none() || has_other_tags(&found)) {
+                return Err(refusal);
+            }
+        }
+        let set = SetBucket {
+            is_owner_enforced: is_owner_enforced.then_some(true),
+            tags: (!tags.is_empty()).then_some(Tags { tags }),
+            ..Default::default()
+        };
+        if set == SetBucket::default() { Ok(()) } else { self.set_bucket(name, set).await }
+    }
+
     /// Creates a bucket. The name must be valid for every S3 client, though the cluster accepts other names, too.
     ///
     /// # Errors
@@ -43,7 +85,9 @@ impl<E: Env> Work<E> {
     pub async fn delete_bucket(&self, name: &str) -> Result<(), Refusal> {
         let name = bucket_name(name)?;
         self.caller.may(Right::Configure, &name, b"")?;
-        Ok(self.tenant().delete_bucket(&name).await?)
+        let deleted = self.tenant().delete_bucket(&name).await;
+        self.forget_settings(&name);
+        Ok(deleted?)
     }
 
     /// A bucket with its settings.
@@ -65,9 +109,31 @@ impl<E: Env> Work<E> {
     pub async fn set_bucket(&self, name: &str, set: SetBucket) -> Result<(), Refusal> {
         let name = bucket_name(name)?;
         self.caller.may(Right::Configure, &name, b"")?;
+        let suspends = set.versioning == Some(Versioning::Suspended.into());
         let set = self.tenant().bucket(name.clone()).set(set).await;
-        self.buckets().remove(&(self.caller.tenant.clone(), name));
-        Ok(set?)
+        self.forget_settings(&name);
+        set.map_err(|error| match Refusal::from(error) {
+            // Terraform recognises a locked bucket by the words of Amazon S3.
+            refusal if suspends && refusal.code == Code::InvalidBucketState => Refusal::new(
+                refusal.code,
+                "An Object Lock configuration is present on this bucket, so the versioning state cannot be changed.",
+            ),
+            refusal => refusal,
+        })
+    }
+
+    /// Makes the next call of [`settings`](Self::settings) ask the cluster.
+    pub(crate) fn forget_settings(&self, name: &BucketName) {
+        self.buckets().remove(&(self.caller.tenant.clone(), name.clone()));
+    }
+
+    /// Whether the cluster has refused a plain object because the bucket encrypts by now. The cache then has the new settings.
+    pub(crate) async fn missed_encryption(&self, name: &BucketName, refusal: &Refusal) -> bool {
+        if refusal.code != Code::InvalidBucketState {
+            return false;
+        }
+        self.forget_settings(name);
+        self.settings(name).await.is_ok_and(|settings| settings.encrypts)
     }
 
     /// The settings of a bucket. They may be a few seconds old.

@@ -117,7 +117,7 @@ impl Cipher {
 }
 
 /// In which part a byte lies, counted from 0, how far behind the part's first byte, and how many follow in the part with it.
-fn part_at(sizes: &[PartSizes], offset: u64) -> Option<(usize, u64, u64)> {
+pub(crate) fn part_at(sizes: &[PartSizes], offset: u64) -> Option<(usize, u64, u64)> {
     let (mut parts, mut left) = (0, offset);
     for alike in sizes {
         let bytes = u64::from(alike.parts).saturating_mul(alike.size);

@@ -6,7 +6,7 @@
 use env::Env;
 use proto::wire::CorsRule;
 
-use crate::access::Gateway;
+use crate::access::{Gateway, bucket_name};
 
 /// What a browser asks for.
 #[derive(Clone, Copy, Debug)]
@@ -43,14 +43,16 @@ impl<E: Env> Gateway<E> {
     /// key: then those of every bucket with this name count.
     pub async fn cors_rules(&self, key: Option<&str>, bucket: &str, is_question: bool) -> Vec<CorsRule> {
         if is_question && key.is_none() {
-            return self.cluster().cors_rules(bucket).await.unwrap_or_default();
+            let rules = async { Ok(self.cluster().cors_rules(bucket_name(bucket)?.as_str()).await?) };
+            return self.look_up(rules).await.unwrap_or_default();
         }
         let caller = match key {
             Some(key) => self.signer(key).await.map(|signer| signer.caller.clone()),
             None => self.visitor(bucket).await,
         };
         let Ok(caller) = caller else { return Vec::new() };
-        self.work(caller).head_bucket(bucket).await.map(|bucket| bucket.cors).unwrap_or_default()
+        let work = self.work(caller);
+        self.look_up(work.head_bucket(bucket)).await.map(|bucket| bucket.cors).unwrap_or_default()
     }
 }
 

@@ -2,13 +2,18 @@
 
 use client::{Bucket, Precondition};
 use env::Env;
+use proto::limits::NULL_VERSION;
 use proto::wire::{DeleteObjectReply, Right, Versioning};
 use proto::{BucketName, ObjectKey, Timestamp, Version};
 
 use crate::access::{Work, bucket_name};
 use crate::error::{Code, Refusal};
 use crate::etag::Matches;
-use crate::versions;
+use crate::get::seconds;
+use crate::versions::{self, describe};
+
+/// How often a conditional deletion is tried when other requests keep replacing the object.
+const ATTEMPTS: u32 = 5;
 
 /// A request to delete an object or a version.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -51,11 +56,18 @@ impl<E: Env> Work<E> {
         let name = bucket_name(bucket)?;
         let (key, version) = self.deletable(&name, deletion)?;
         let bucket = self.bypassing(self.tenant().bucket(name), &key);
-        let Some(precondition) = deletion.expected.check(&bucket, &key, version).await? else {
-            return Ok(Deleted::default());
-        };
-        let reply = bucket.delete_version(&key, version, precondition).await?;
-        Ok(deletion.result(&reply))
+        for _ in 0..ATTEMPTS {
+            let Some(precondition) = deletion.expected.check(&bucket, &key, version).await? else {
+                return Ok(Deleted::default());
+            };
+            match bucket.delete_version(&key, version, precondition).await.map_err(Refusal::from) {
+                // The object was replaced since it was checked. The new one may meet the conditions, too.
+                Err(refusal) if refusal.code == Code::PreconditionFailed => {}
+                reply => return Ok(deletion.result(&reply?)),
+            }
+        }
+        let text = "other requests keep replacing the object: send the request again";
+        Err(Refusal::new(Code::ConditionalRequestConflict, text))
     }
 
     /// Deletes many objects, and returns the result of each. A refused deletion does not stop the others.
@@ -136,12 +148,9 @@ impl Expected {
         if *self == Self::default() {
             return Ok(Some(Precondition::None));
         }
-        let found = match bucket.describe(key, version).await.map_err(Refusal::from) {
-            Ok((found, _)) => found,
-            Err(refusal) if refusal.code == Code::NoSuchKey => return Ok(None),
-            Err(refusal) => return Err(refusal),
-        };
-        let seconds = |time: Timestamp| time.as_millis() / 1000;
+        // A put can replace the null version. Such a put also changes the latest version, which is therefore read first.
+        let latest = if version == NULL_VERSION { describe(bucket, key, 0).await? } else { None };
+        let Some(found) = describe(bucket, key, version).await? else { return Ok(None) };
         let holds = self.etag.as_ref().is_none_or(|etag| etag.holds(&found.info, &found.facts))
             && self.size.is_none_or(|size| size == found.info.size)
             && self.modified.is_none_or(|time| seconds(time) == seconds(found.info.modified));
@@ -149,11 +158,13 @@ impl Expected {
             let text = "the object is not the one that was expected: nothing was deleted";
             return Err(Refusal::new(Code::PreconditionFailed, text));
         }
-        Ok(Some(match version {
-            0 if found.is_marker => Precondition::IfAbsent,
-            0 => Precondition::IfVersion(found.info.version),
-            // It never becomes another one.
-            _ => Precondition::None,
-        }))
+        let latest = match version {
+            0 => Some(found),
+            NULL_VERSION => latest,
+            // A version with a name never changes.
+            _ => return Ok(Some(Precondition::None)),
+        };
+        let latest = latest.filter(|latest| !latest.is_marker);
+        Ok(Some(latest.map_or(Precondition::IfAbsent, |latest| Precondition::IfVersion(latest.info.version))))
     }
 }

@@ -23,6 +23,8 @@ const PIECES: usize = 4;
 pub struct Announced {
     /// How many.
     pub size: Option<u64>,
+    /// A bound on the bytes, where their number is unknown.
+    pub size_max: Option<u64>,
     /// Their MD5, 16 bytes.
     pub md5: Option<Bytes>,
     /// Another checksum. Where the client has none, CRC-64/NVME is computed.
@@ -35,6 +37,8 @@ pub enum Value {
     Known(Bytes),
     /// Behind the bytes: to be asked for once they have come.
     Behind(Box<dyn FnOnce() -> Option<Bytes> + Send>),
+    /// None: the client has only chosen the kind.
+    Unknown,
 }
 
 /// A source whose bytes are digested as they pass.
@@ -110,6 +114,7 @@ fn compare(sums: Sums, kind: ChecksumKind, announced: Announced) -> Result<S3Fac
         let value = match value {
             Value::Known(value) => Some(value),
             Value::Behind(ask) => ask(),
+            Value::Unknown => Some(sums.checksum.clone()),
         };
         let missing = "a checksum was announced behind the object's bytes, and none came";
         let value = value.ok_or_else(|| Refusal::new(Code::InvalidRequest, missing))?;
@@ -164,14 +169,23 @@ pub const fn name(kind: ChecksumKind) -> &'static str {
     }
 }
 
-enum Checksum {
+/// The checksum of the part with this number, of an object that was put together; empty when the object has none.
+pub fn of_part(facts: &S3Facts, number: usize) -> Bytes {
+    let length = facts.part_checksums.len() / facts.parts.max(1) as usize;
+    let start = number.saturating_sub(1).saturating_mul(length);
+    let checksum = facts.part_checksums.get(start..start.saturating_add(length)).unwrap_or_default();
+    facts.part_checksums.slice_ref(checksum)
+}
+
+/// A checksum that is being computed.
+pub(crate) enum Checksum {
     None,
     Crc(Box<crc_fast::Digest>, usize),
     Sha(Context),
 }
 
 impl Checksum {
-    fn new(kind: ChecksumKind) -> Self {
+    pub(crate) fn new(kind: ChecksumKind) -> Self {
         let crc = |algorithm, bytes| Self::Crc(Box::new(crc_fast::Digest::new(algorithm)), bytes);
         match kind {
             ChecksumKind::Unspecified => Self::None,
@@ -183,7 +197,7 @@ impl Checksum {
         }
     }
 
-    fn update(&mut self, bytes: &[u8]) {
+    pub(crate) fn update(&mut self, bytes: &[u8]) {
         match self {
             Self::None => {}
             Self::Crc(digest, _) => digest.update(bytes),
@@ -192,7 +206,7 @@ impl Checksum {
     }
 
     /// Most significant byte first.
-    fn finish(self) -> Bytes {
+    pub(crate) fn finish(self) -> Bytes {
         match self {
             Self::None => Bytes::new(),
             Self::Crc(digest, bytes) => big_endian(digest.finalize(), bytes),

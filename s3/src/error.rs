@@ -29,6 +29,8 @@ macro_rules! codes {
 }
 
 codes! {
+    /// An access control list would grant something to others.
+    AccessControlListNotSupported = 400;
     /// The access key may not do this.
     AccessDenied = 403;
     /// The bytes are not those that a checksum announced.
@@ -39,10 +41,10 @@ codes! {
     BucketNotEmpty = 409;
     /// Another request changed the object while this one was under way.
     ConditionalRequestConflict = 409;
-    /// A part in the middle of an upload is too short.
-    EntityTooSmall = 400;
     /// Larger than an object may be.
     EntityTooLarge = 400;
+    /// A part in the middle of an upload is too short.
+    EntityTooSmall = 400;
     /// Fewer bytes came than were announced.
     IncompleteBody = 400;
     /// The outcome of the request is unknown, or the cluster has a fault.
@@ -61,6 +63,8 @@ codes! {
     InvalidPart = 400;
     /// Parts are named in another order than that of their numbers.
     InvalidPartOrder = 400;
+    /// The policy of a form cannot be parsed.
+    InvalidPolicyDocument = 400;
     /// The range begins behind the end of the object.
     InvalidRange = 416;
     /// The request lacks something, or contradicts itself.
@@ -69,28 +73,64 @@ codes! {
     InvalidRetentionPeriod = 400;
     /// Tags break a rule.
     InvalidTag = 400;
+    /// The path or the query cannot be parsed.
+    InvalidURI = 400;
+    /// The key is longer than keys may be.
+    KeyTooLongError = 400;
+    /// A form cannot be parsed.
+    MalformedPOSTRequest = 400;
     /// A list has too few entries or too many.
     MalformedXML = 400;
-    /// A marker has no bytes.
-    MethodNotAllowed = 405;
+    /// A document or the fields of a form are too long.
+    MaxMessageLengthExceeded = 400;
     /// The user metadata are too long.
     MetadataTooLarge = 400;
+    /// A marker has no bytes.
+    MethodNotAllowed = 405;
+    /// The request does not announce the length of its body.
+    MissingContentLength = 411;
     /// No such bucket.
     NoSuchBucket = 404;
+    /// The bucket has no policy.
+    NoSuchBucketPolicy = 404;
+    /// The bucket has no CORS rules.
+    NoSuchCORSConfiguration = 404;
     /// No object under the key.
     NoSuchKey = 404;
+    /// The bucket has no expiry rules.
+    NoSuchLifecycleConfiguration = 404;
+    /// The version has no retention, or no legal hold.
+    NoSuchObjectLockConfiguration = 404;
     /// The bucket has no public access block.
     NoSuchPublicAccessBlockConfiguration = 404;
+    /// The bucket has no tags.
+    NoSuchTagSet = 404;
     /// No such upload.
     NoSuchUpload = 404;
     /// No such version.
     NoSuchVersion = 404;
+    /// The bucket is no website.
+    NoSuchWebsiteConfiguration = 404;
+    /// The gateway does not support the call or the option.
+    NotImplemented = 501;
     /// The client has the current object.
     NotModified = 304;
+    /// The bucket has no object lock.
+    ObjectLockConfigurationNotFoundError = 404;
+    /// The bucket has no ownership controls.
+    OwnershipControlsNotFoundError = 404;
     /// A condition of the request does not hold.
     PreconditionFailed = 412;
     /// The tenant or bucket would have more than its quota allows.
     QuotaExceeded = 403;
+    /// The bucket is not replicated.
+    ReplicationConfigurationNotFoundError = 404;
+    /// The time of the request is too far from the gateway's.
+    RequestTimeTooSkewed = 403;
+    /// The body of the request has stopped arriving.
+    RequestTimeout = 400;
+    /// The bucket does not encrypt its objects.
+    ServerSideEncryptionConfigurationNotFoundError = 400;
     /// A signature is another one than the secret makes.
     SignatureDoesNotMatch = 403;
     /// The cluster cannot do it now: ask again.

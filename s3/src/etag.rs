@@ -9,16 +9,29 @@ use proto::wire::S3Facts;
 pub enum Matches {
     /// `*`: there is an object.
     Any,
-    /// This one, without quotes.
-    Etag(String),
+    /// One of these, without quotes.
+    OneOf(Vec<String>),
 }
 
 impl Matches {
+    /// Parses `*` or a list of ETags, with or without their quotes. Weak ETags count only in a weak comparison (RFC 9110, section
+    /// 8.8.3.2).
+    pub fn parse(text: &str, is_weak: bool) -> Self {
+        if text.trim() == "*" {
+            return Self::Any;
+        }
+        let unquoted = |etag: &str| match etag.trim().strip_prefix("W/") {
+            Some(weak) => is_weak.then(|| weak.trim_matches('"').to_owned()),
+            None => Some(etag.trim().trim_matches('"').to_owned()),
+        };
+        Self::OneOf(text.split(',').filter_map(unquoted).collect())
+    }
+
     /// Is it that of this object?
     pub fn holds(&self, info: &ObjectInfo, facts: &S3Facts) -> bool {
         match self {
             Self::Any => true,
-            Self::Etag(asked) => *asked == of(info, facts),
+            Self::OneOf(asked) => asked.contains(&of(info, facts)),
         }
     }
 }
@@ -75,7 +88,11 @@ mod tests {
         assert_eq!(of(&info, &S3Facts::default()), "0000000000000007000000ab-1");
         assert_eq!(of(&info, &whole), "0f".repeat(16));
         assert_eq!(of(&info, &S3Facts { parts: 3, ..whole.clone() }), "0f".repeat(16) + "-3");
-        assert!(Matches::Etag("0f".repeat(16)).holds(&info, &whole) && Matches::Any.holds(&info, &whole));
+        let holds = |text: &str, is_weak| {
+            Matches::parse(&text.replace("ETAG", &"0f".repeat(16)), is_weak).holds(&info, &whole)
+        };
+        assert!(["*", "ETAG", r#""x", "ETAG""#].iter().all(|text| holds(text, false)));
+        assert!(holds(r#"W/"ETAG""#, true) && !holds(r#"W/"ETAG""#, false) && !holds(r#""x""#, true));
         assert_eq!(from_hex(&hex(&md5)), Some(md5));
         assert_eq!([from_hex("0"), from_hex("+1"), from_hex("é")], [None, None, None]);
     }

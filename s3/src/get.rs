@@ -1,6 +1,7 @@
 //! Objects are read.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use client::{Bucket, GetOptions, ObjectStream, S3Object, Source, SourceError};
@@ -12,7 +13,9 @@ use crate::access::Work;
 use crate::cipher::{Cipher, CustomerKey};
 use crate::error::{Code, Refusal};
 use crate::etag::{self, Matches};
-use crate::turns::Turn;
+use crate::limits::Transfer;
+use crate::shares::Turn;
+use crate::verify::PartCheck;
 use crate::versions;
 
 /// How often a get begins anew since the object is replaced again and again.
@@ -44,6 +47,14 @@ impl GetAsked {
         let conditions = Conditions::default();
         Ok(Self { key: key.parse()?, version, range: None, conditions, customer_key: None })
     }
+
+    /// Checks the conditions, and returns the range to send; `None` for the whole object.
+    fn select(&self, head: &Head) -> Result<Option<Range<u64>>, Refusal> {
+        self.conditions.check(head)?;
+        let is_current = self.conditions.if_range.as_ref().is_none_or(|known| known.is_of(&head.object));
+        let range = self.range.filter(|range| is_current || matches!(range, Bytewise::Part(_)));
+        range.map(|range| range.of(&head.object)).transpose()
+    }
 }
 
 /// A range as HTTP has them.
@@ -67,7 +78,8 @@ impl Bytewise {
         };
         if range.is_empty() {
             let text = format!("no byte of the object is in the range: it has {size} bytes");
-            return Err(Refusal::new(Code::InvalidRange, text));
+            let headers = vec![("content-range", format!("bytes */{size}"))];
+            return Err(Refusal { headers, ..Refusal::new(Code::InvalidRange, text) });
         }
         Ok(range)
     }
@@ -102,13 +114,37 @@ pub struct Conditions {
     pub modified_since: Option<Timestamp>,
     /// `If-Unmodified-Since`.
     pub unmodified_since: Option<Timestamp>,
+    /// `If-Range`: if the object is another one, the client gets all of it instead of the range.
+    pub if_range: Option<Validator>,
+}
+
+/// The mark by which a client knows the object of which it has a piece.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Validator {
+    /// Its ETag.
+    Etag(Matches),
+    /// The time at which it was stored.
+    Modified(Timestamp),
+}
+
+impl Validator {
+    fn is_of(&self, object: &S3Object) -> bool {
+        match self {
+            Self::Etag(matches) => *matches != Matches::Any && matches.holds(&object.info, &object.facts),
+            Self::Modified(time) => seconds(*time) == seconds(object.info.modified),
+        }
+    }
+}
+
+/// Times in HTTP have whole seconds.
+pub(crate) fn seconds(time: Timestamp) -> u64 {
+    time.as_millis() / 1000
 }
 
 impl Conditions {
     /// RFC 9110, section 13.2.2: ETags count before times, which have whole seconds.
-    fn check(&self, object: &S3Object) -> Result<(), Refusal> {
+    fn check(&self, Head { object, version }: &Head) -> Result<(), Refusal> {
         let holds = |matches: &Matches| matches.holds(&object.info, &object.facts);
-        let seconds = |time: Timestamp| time.as_millis() / 1000;
         let is_newer = |time: Timestamp| seconds(object.info.modified) > seconds(time);
         let expected = match (&self.matches, self.unmodified_since) {
             (Some(matches), _) => holds(matches),
@@ -128,8 +164,12 @@ impl Conditions {
         };
         if is_known {
             let etag = format!("\"{}\"", etag::of(&object.info, &object.facts));
+            // RFC 9110, section 15.4.5: caches update their copy from these headers.
+            let stored = |name| Some((name, object.facts.headers.get(name)?.clone()));
+            let version = version.clone().map(|version| ("x-amz-version-id", version));
+            let headers = [Some(("etag", etag)), stored("cache-control"), stored("expires"), version];
             let refusal = Refusal::new(Code::NotModified, "the object has not changed");
-            return Err(Refusal { headers: vec![("etag", etag)], ..refusal });
+            return Err(Refusal { headers: headers.into_iter().flatten().collect(), ..refusal });
         }
         Ok(())
     }
@@ -181,15 +221,16 @@ pub(crate) fn missing(refusal: Refusal, version: u64) -> Refusal {
 pub struct Found<E: Env> {
     /// The object.
     pub head: Head,
-    /// Which of its bytes come.
-    pub range: Range<u64>,
-    cipher: Option<Cipher>,
-    /// Bytes of the object before the next that comes.
+    /// The range that is read; `None` for the whole object.
+    pub range: Option<Range<u64>>,
+    cipher: Option<(Cipher, PartCheck)>,
+    /// Bytes of the object before the next that the stream returns.
     offset: u64,
-    first: Option<Bytes>,
+    /// Plain bytes that were read and not yet returned.
+    pending: Bytes,
     /// Large, and a copy of an object passes it on many times.
     stream: Box<ObjectStream<E>>,
-    _turn: Turn,
+    transfer: Transfer<E>,
 }
 
 impl<E: Env> Found<E> {
@@ -197,18 +238,33 @@ impl<E: Env> Found<E> {
     ///
     /// # Errors
     ///
-    /// The bytes before the error are correct, but the object is incomplete.
+    /// The object is incomplete.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
-        let first = self.first.take();
-        let Some(piece) = (if first.is_some() { first } else { self.stream.next().await? }) else {
-            return Ok(None);
-        };
-        let offset = self.offset;
-        self.offset = offset.saturating_add(piece.len() as u64);
-        match &self.cipher {
-            Some(cipher) => cipher.decrypt(&self.head.object.facts, offset, piece).map(Some),
-            None => Ok(Some(piece)),
+        if self.pending.is_empty() {
+            let Some(piece) = self.stream.next().await? else { return Ok(None) };
+            self.receive(piece)?;
         }
+        Ok(Some(self.transfer.pass(&mut self.pending).await))
+    }
+
+    /// The number of bytes that are read in all.
+    pub fn length(&self) -> u64 {
+        self.range.as_ref().map_or(self.head.object.info.size, |range| range.end - range.start)
+    }
+
+    /// The memory of the transfer. A caller that buffers the bytes keeps it until they are sent.
+    pub fn turn(&self) -> Arc<Turn> {
+        self.transfer.turn.clone()
+    }
+
+    fn receive(&mut self, mut piece: Bytes) -> Result<(), Refusal> {
+        if let Some((cipher, check)) = &mut self.cipher {
+            piece = cipher.decrypt(&self.head.object.facts, self.offset, piece)?;
+            check.update(&self.head.object.facts, self.offset, &piece)?;
+        }
+        self.offset = self.offset.saturating_add(piece.len() as u64);
+        self.pending = piece;
+        Ok(())
     }
 }
 
@@ -233,19 +289,21 @@ impl<E: Env> Work<E> {
             let mut stream = stream.map_err(|error| missing(error.into(), asked.version))?;
             let head = Head::parse(stream.s3_object().clone(), stream.versioning(), asked.version)?;
             let version = head.object.info.version;
-            asked.conditions.check(&head.object)?;
-            let range = asked.range.map_or(Ok(0..head.object.info.size), |range| range.of(&head.object))?;
+            let range = asked.select(&head)?;
             let cipher = self.cipher_of(&head.object.facts, asked.customer_key.as_ref())?;
-            if asked.range.is_some() {
+            let cipher = cipher.map(|cipher| (cipher, PartCheck::default()));
+            if let Some(range) = &range {
                 stream.narrow(range.clone())?;
             }
-            let turn = self.turn(range.end - range.start).await?;
+            let Range { start: offset, end } = stream.range();
+            let transfer = self.begin_transfer(end - offset).await?;
             let first = stream.next().await?;
             // Until now another version may have taken its place, of another size and with another ETag.
             if stream.info().version == version {
-                let offset = range.start;
-                let stream = Box::new(stream);
-                return Ok(Found { head, range, cipher, offset, first, stream, _turn: turn });
+                let (stream, pending) = (Box::new(stream), Bytes::new());
+                let mut found = Found { head, range, cipher, offset, pending, stream, transfer };
+                found.receive(first.unwrap_or_default())?;
+                return Ok(found);
             }
             attempts += 1;
             if attempts >= ATTEMPTS {
@@ -260,10 +318,13 @@ impl<E: Env> Work<E> {
     /// # Errors
     ///
     /// As [`get_object`](Self::get_object).
-    pub async fn head_object(&self, bucket: &str, asked: GetAsked) -> Result<(Head, Range<u64>), Refusal> {
+    pub async fn head_object(
+        &self,
+        bucket: &str,
+        asked: GetAsked,
+    ) -> Result<(Head, Option<Range<u64>>), Refusal> {
         let head = self.describe(bucket, &asked).await?;
-        asked.conditions.check(&head.object)?;
-        let range = asked.range.map_or(Ok(0..head.object.info.size), |range| range.of(&head.object))?;
+        let range = asked.select(&head)?;
         self.cipher_of(&head.object.facts, asked.customer_key.as_ref())?;
         Ok((head, range))
     }
@@ -280,7 +341,7 @@ impl<E: Env> Work<E> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use std::collections::BTreeMap;
 
     use client::ObjectInfo;
@@ -289,7 +350,7 @@ mod tests {
 
     use super::*;
 
-    fn object(size: u64, facts: S3Facts) -> S3Object {
+    pub(crate) fn object(size: u64, facts: S3Facts) -> S3Object {
         let info = ObjectInfo {
             key: "k".parse().unwrap(),
             version: Version(1),
@@ -331,13 +392,33 @@ mod tests {
         assert!([0, 6, u32::MAX].into_iter().all(|number| of(number) == Err(Code::InvalidPart)));
     }
 
+    /// A client that has a piece of another object gets the whole new one.
+    #[test]
+    fn ranges_are_of_the_known_object() {
+        let object = object(6, S3Facts { md5: vec![0xaa; 16].into(), ..Default::default() });
+        let head = Head { object, version: None };
+        let etag = |text: &str| Validator::Etag(Matches::parse(text, false));
+        let time = |ms| Validator::Modified(Timestamp::from_millis(ms));
+        for (known, range) in [
+            (etag(&"aa".repeat(16)), Some(3..6)),
+            (etag("b"), None),
+            (time(5_000), Some(3..6)),
+            (time(6_000), None),
+        ] {
+            let mut asked = GetAsked::new("k", None).unwrap();
+            (asked.range, asked.conditions.if_range) = (Some(Bytewise::From(3, None)), Some(known));
+            assert_eq!(asked.select(&head), Ok(range));
+        }
+    }
+
     /// ETags count before times; a time is one of whole seconds.
     #[test]
     fn conditions() {
         let object = object(0, S3Facts { md5: vec![0xaa; 16].into(), ..Default::default() });
-        let (right, wrong) = (Matches::Etag("aa".repeat(16)), Matches::Etag("b".into()));
+        let (right, wrong) = (Matches::parse(&"aa".repeat(16), false), Matches::parse("b", false));
         let [before, then] = [4_000, 5_000].map(Timestamp::from_millis);
-        let check = |conditions: Conditions| conditions.check(&object).map_err(|refusal| refusal.code);
+        let head = Head { object, version: None };
+        let check = |conditions: Conditions| conditions.check(&head).map_err(|refusal| refusal.code);
         let none = Conditions::default();
         assert_eq!(check(none.clone()), Ok(()));
         assert_eq!(

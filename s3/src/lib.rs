@@ -9,28 +9,40 @@
 //! * [`access`]: authentication and grants. [`keys`]: new access keys. [`seal`]: secrets that metadata servers cannot read.
 //!   [`cipher`]: encryption of objects.
 //! * [`digest`]: MD5 and the other checksums, computed beside the put, and compared before anything becomes visible.
-//! * `locks`: object lock. `turns`: how requests share the memory of a gateway. `long`: large objects that come in one request.
-//! * [`put`], [`get`], [`delete`], [`uploads`], [`list`], [`versions`], [`buckets`], [`cors`]: the operations. [`etag`]: what clients compare.
+//! * `limits`, `shares`, `rate`: how tenants share a gateway. `health`: whether it can serve.
+//! * [`put`], [`get`], [`copy`], [`delete`], [`uploads`], [`complete`], [`list`], [`versions`], [`buckets`], `locks`: the operations.
+//!   `long`: large objects that come in one request.
+//! * [`acl`], [`cors`], [`expiry`], [`etag`]: further rules of S3.
 
 pub mod access;
+pub mod acl;
 pub mod buckets;
 pub mod cipher;
+pub mod complete;
+pub mod copy;
 pub mod cors;
 pub mod delete;
 pub mod digest;
 pub mod error;
 pub mod etag;
+pub mod expiry;
 pub mod get;
+mod health;
 pub mod keys;
+mod limits;
 pub mod list;
 mod locks;
 mod long;
 pub mod put;
+mod rate;
 pub mod seal;
-mod turns;
+mod shares;
 pub mod uploads;
+mod verify;
 pub mod versions;
 
-pub use access::{Caller, Gateway, Limits, Settings, Work};
+pub use access::{Caller, Gateway, Settings, Work};
 pub use error::{Code, Refusal};
+pub use limits::Limits;
 pub use seal::SealingKey;
+pub use shares::Turn;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use client::{ListOptions, S3ObjectPage};
 use env::Env;
 use proto::limits::LIST_PAGE_MAX;
-use proto::wire::Right;
+use proto::wire::{ListUploads, Right, Upload};
 
 use crate::access::Work;
 use crate::error::Refusal;
@@ -30,6 +30,24 @@ impl ListAsked {
         let after = if is_within { self.after.clone() } else { Bytes::new() };
         (self.entries_max > 0 && !is_behind).then(|| (after, self.entries_max.min(LIST_PAGE_MAX)))
     }
+
+    /// The common prefix into which a key is folded, if any.
+    fn fold(&self, key: &Bytes) -> Option<Bytes> {
+        let rest = key.strip_prefix(&self.prefix[..]).filter(|_| !self.delimiter.is_empty())?;
+        let at = rest.windows(self.delimiter.len()).position(|window| window == self.delimiter)?;
+        Some(key.slice(..self.prefix.len() + at + self.delimiter.len()))
+    }
+}
+
+/// A page of the open uploads of a bucket.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct UploadsPage {
+    /// The uploads by key, the oldest first.
+    pub uploads: Vec<Upload>,
+    /// The common prefixes.
+    pub prefixes: Vec<Bytes>,
+    /// The last entry, if another page follows. A common prefix has no id.
+    pub next: Option<Upload>,
 }
 
 impl<E: Env> Work<E> {
@@ -48,5 +66,57 @@ impl<E: Env> Work<E> {
         let options =
             ListOptions { prefix: asked.prefix, delimiter: asked.delimiter, page: Some(entries), token };
         Ok(bucket.list(options).next_s3_page().await?.unwrap_or_default())
+    }
+
+    /// One page of the uploads that are neither completed nor aborted. It begins behind the upload `after_upload` of the key
+    /// `asked.after`, or behind all uploads of that key if `after_upload` is empty.
+    ///
+    /// # Errors
+    ///
+    /// `NoSuchBucket`, `AccessDenied`.
+    pub async fn list_uploads(
+        &self,
+        bucket: &str,
+        asked: ListAsked,
+        after_upload: Bytes,
+    ) -> Result<UploadsPage, Refusal> {
+        let bucket = self.bucket(Right::List, bucket, &asked.prefix)?;
+        let mut page = UploadsPage::default();
+        let Some((after_key, entries)) = asked.start() else {
+            bucket.settings().await?;
+            return Ok(page);
+        };
+        let mut last = Upload { key: after_key, id: after_upload };
+        loop {
+            let after_key = match asked.fold(&last.key) {
+                // No key contains this byte, so it sorts behind all keys with the prefix.
+                Some(prefix) => [&prefix[..], &[0xff]].concat().into(),
+                None => last.key.clone(),
+            };
+            let limit = u32::try_from(entries + 1).unwrap_or(u32::MAX);
+            let (prefix, after_upload) = (asked.prefix.clone(), last.id.clone());
+            let reply =
+                bucket.uploads(ListUploads { prefix, after_key, after_upload, limit, ..Default::default() });
+            let reply = reply.await?;
+            for upload in reply.uploads {
+                let folded = asked.fold(&upload.key);
+                if folded.is_some() && folded.as_ref() == page.prefixes.last() {
+                    continue;
+                }
+                if page.uploads.len() + page.prefixes.len() >= entries {
+                    return Ok(UploadsPage { next: Some(last), ..page });
+                }
+                if let Some(prefix) = folded {
+                    last = Upload { key: prefix.clone(), id: Bytes::new() };
+                    page.prefixes.push(prefix);
+                } else {
+                    last = upload.clone();
+                    page.uploads.push(upload);
+                }
+            }
+            if !reply.more {
+                return Ok(page);
+            }
+        }
     }
 }

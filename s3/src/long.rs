@@ -7,9 +7,9 @@
 use std::future::ready;
 
 use bytes::Bytes;
-use client::{Bucket, Precondition, PutError, Source, SourceError};
+use client::{Bucket, PutError, Source, SourceError};
 use env::{Clock, Env, Monotonic, Spawn};
-use proto::wire::{CreateUpload, NamedPart, S3Facts};
+use proto::wire::{NamedPart, S3Facts};
 use proto::{CommandId, ObjectKey};
 use tracing::info;
 
@@ -17,7 +17,7 @@ use crate::access::Work;
 use crate::cipher::Encrypted;
 use crate::digest::{Announced, digested};
 use crate::error::Refusal;
-use crate::put::{Attributes, Done};
+use crate::put::{Attributes, Done, Target};
 
 /// Bytes that are read to see whether there are more.
 const LOOK_BYTES: usize = 64 << 10;
@@ -68,16 +68,13 @@ impl<E: Env> Work<E> {
     /// Puts an object in as many parts as its time takes.
     pub(crate) async fn put_long<S: Source>(
         &self,
-        bucket: &Bucket<E>,
-        key: &ObjectKey,
+        target: &Target<E>,
         source: S,
         attributes: Attributes,
-        precondition: Precondition,
         announced: Announced,
     ) -> Result<Done, Refusal> {
-        let data_key = self.new_data_key(bucket.name(), &attributes.encryption).await?;
-        let create = CreateUpload { is_hidden: true, ..attributes.upload(data_key.as_ref()) };
-        let id = bucket.create_upload(key, create).await?;
+        let Target { bucket, key, precondition } = target;
+        let (id, data_key) = self.begin_upload(target, attributes, |create| create.is_hidden = true).await?;
         let mut open =
             Open { env: self.env().clone(), bucket: bucket.clone(), key: key.clone(), id: Some(id) };
         let mut size_hint = announced.size;
@@ -120,7 +117,7 @@ impl<E: Env> Work<E> {
         if parts.len() > 1 {
             info!(parts = parts.len(), "an object came so slowly that it took several parts");
         }
-        let made = bucket.complete_upload(key, id, parts, facts, precondition).await?;
+        let made = bucket.complete_upload(key, id, parts, facts, *precondition).await?;
         open.id = None;
         Ok(Done::of(made, 0))
     }

@@ -1,19 +1,21 @@
-//! Puts, copies and tags of objects.
+//! Puts and tags of objects.
 
 use std::collections::BTreeMap;
 
-use client::{Bucket, CreatedVersion, ObjectInfo, Precondition, PutOptions, S3Object, Source};
+use client::{Bucket, CreatedVersion, Precondition, PutOptions, Source};
 use env::Env;
-use proto::limits::{OBJECT_BYTES_MAX, USER_METADATA_BYTES_MAX};
-use proto::wire::{CreateUpload, Lock, Right, S3Facts};
-use proto::{ObjectKey, Timestamp};
+use proto::limits::{
+    OBJECT_BYTES_MAX, TAG_NAME_CHARS_MAX, TAG_VALUE_CHARS_MAX, TAGS_MAX, USER_METADATA_BYTES_MAX,
+};
+use proto::wire::{CreateUpload, Encryption, Lock, Right, S3Facts};
+use proto::{CommandId, ObjectKey, Timestamp};
 
 use crate::access::Work;
 use crate::cipher::{DataKey, Encrypted, Wanted};
 use crate::digest::{Announced, digested};
 use crate::error::{Code, Refusal};
 use crate::etag::{self, Matches};
-use crate::get::{GetAsked, Head, look, missing};
+use crate::get::{look, missing};
 use crate::versions;
 
 /// A condition on the object that a put replaces.
@@ -50,39 +52,25 @@ pub struct Attributes {
 }
 
 impl Attributes {
-    /// The attributes of an object. A copy of one whose key only its owner has is encrypted as its bucket says.
-    pub fn of(object: &S3Object) -> Self {
-        let S3Object { info, facts, .. } = object;
-        let keeps_key = facts.encryption.as_ref().is_some_and(|encryption| !encryption.is_customers);
-        Self {
-            encryption: if keeps_key { Wanted::Store } else { Wanted::AsBucket },
-            content_type: info.content_type.clone(),
-            user_metadata: info.user_metadata.clone(),
-            headers: facts.headers.clone(),
-            tags: facts.tags.clone(),
-            storage_class: facts.storage_class.clone(),
-            // A copy does not inherit the lock.
-            lock: None,
-        }
-    }
-
-    /// The object of a copy, with these attributes.
-    fn of_copy(self, object: S3Object) -> S3Object {
-        let Self { content_type, user_metadata, headers, tags, storage_class, lock, encryption: _ } = self;
-        S3Object {
-            info: ObjectInfo { content_type, user_metadata, ..object.info },
-            facts: S3Facts { headers, tags, storage_class, lock, ..object.facts },
-            ..object
-        }
-    }
-
     /// An upload of an object with these attributes.
-    pub(crate) fn upload(self, data_key: Option<&DataKey>) -> CreateUpload {
+    fn upload(self, data_key: Option<&DataKey>) -> CreateUpload {
         let Self { content_type, user_metadata, headers, tags, storage_class, lock, encryption: _ } = self;
         let encryption = data_key.map(|data_key| data_key.encryption.clone());
-        let facts = S3Facts { headers, tags, storage_class, lock, encryption, ..Default::default() };
+        let facts = S3Facts { headers, tags, storage_class, lock, ..encrypted(encryption) };
         CreateUpload { content_type, user_metadata, s3: Some(facts), ..Default::default() }
     }
+}
+
+/// Facts with this encryption. The cluster refuses a plain object if its bucket has begun to encrypt meanwhile.
+fn encrypted(encryption: Option<Encryption>) -> S3Facts {
+    S3Facts { assumes_plain_bucket: encryption.is_none(), encryption, ..Default::default() }
+}
+
+/// The place of a put that has passed the checks which need no byte of the body.
+pub(crate) struct Target<E: Env> {
+    pub(crate) bucket: Bucket<E>,
+    pub(crate) key: ObjectKey,
+    pub(crate) precondition: Precondition,
 }
 
 /// An object that was put.
@@ -126,44 +114,79 @@ impl<E: Env> Work<E> {
         condition: Condition,
         announced: Announced,
     ) -> Result<Done, Refusal> {
-        let _turn = self.turn(announced.size.unwrap_or(u64::MAX)).await?;
-        self.write_object(bucket, key, source, attributes, condition, announced).await
-    }
-
-    async fn write_object<S: Source>(
-        &self,
-        bucket: &str,
-        key: &str,
-        source: S,
-        attributes: Attributes,
-        condition: Condition,
-        announced: Announced,
-    ) -> Result<Done, Refusal> {
-        let key: ObjectKey = key.parse()?;
-        let bucket = self.bucket(Right::Write, bucket, key.as_bytes())?;
-        check(&attributes, announced.size)?;
-        self.check_new_lock(&bucket, &key, attributes.lock).await?;
-        let precondition = precondition(&bucket, &key, &condition).await?;
-        let put = if announced.size.is_some_and(|size| size < self.limits().long_bytes) {
-            Box::pin(self.put_short(&bucket, &key, source, attributes, precondition, announced)).await
-        } else {
-            Box::pin(self.put_long(&bucket, &key, source, attributes, precondition, announced)).await
-        };
-        match put {
+        let target = self.check_put(bucket, key, &attributes, &condition, announced.size).await?;
+        let transfer = self.begin_transfer(announced.size.or(announced.size_max).unwrap_or(u64::MAX)).await?;
+        match self.write_object(&target, transfer.of(source), attributes, announced).await {
             Err(refusal) if refusal.code == Code::PreconditionFailed => {
-                Err(conflict(&bucket, &key, &condition).await.unwrap_or(refusal))
+                Err(conflict(&target, &condition).await)
             }
             put => put,
         }
     }
 
-    async fn put_short<S: Source>(
+    /// The checks that need no byte of the body.
+    pub(crate) async fn check_put(
         &self,
-        bucket: &Bucket<E>,
-        key: &ObjectKey,
+        bucket: &str,
+        key: &str,
+        attributes: &Attributes,
+        condition: &Condition,
+        size: Option<u64>,
+    ) -> Result<Target<E>, Refusal> {
+        let key: ObjectKey = key.parse()?;
+        let bucket = self.bucket(Right::Write, bucket, key.as_bytes())?;
+        check(attributes, size)?;
+        self.check_new_lock(&bucket, &key, attributes.lock).await?;
+        let precondition = precondition(&bucket, &key, condition).await?;
+        Ok(Target { bucket, key, precondition })
+    }
+
+    pub(crate) async fn write_object<S: Source>(
+        &self,
+        target: &Target<E>,
         source: S,
         attributes: Attributes,
-        precondition: Precondition,
+        announced: Announced,
+    ) -> Result<Done, Refusal> {
+        let put = if announced.size.or(announced.size_max).is_some_and(|size| size < self.limits().long_bytes)
+        {
+            Box::pin(self.put_short(target, source, attributes, announced)).await
+        } else {
+            Box::pin(self.put_long(target, source, attributes, announced)).await
+        };
+        match put {
+            Err(refusal) if self.missed_encryption(target.bucket.name(), &refusal).await => {
+                let text = "the bucket has just begun to encrypt its objects: send the request again";
+                Err(Refusal::new(Code::SlowDown, text))
+            }
+            put => put,
+        }
+    }
+
+    /// Begins an upload, and returns its id and its key. `adjust` completes the command.
+    pub(crate) async fn begin_upload(
+        &self,
+        Target { bucket, key, .. }: &Target<E>,
+        attributes: Attributes,
+        adjust: impl Fn(&mut CreateUpload),
+    ) -> Result<(CommandId, Option<DataKey>), Refusal> {
+        let begin = || async {
+            let data_key = self.new_data_key(bucket.name(), &attributes.encryption).await?;
+            let mut create = attributes.clone().upload(data_key.as_ref());
+            adjust(&mut create);
+            Ok((bucket.create_upload(key, create).await?, data_key))
+        };
+        match begin().await {
+            Err(refusal) if self.missed_encryption(bucket.name(), &refusal).await => begin().await,
+            begun => begun,
+        }
+    }
+
+    async fn put_short<S: Source>(
+        &self,
+        Target { bucket, key, precondition }: &Target<E>,
+        source: S,
+        attributes: Attributes,
         announced: Announced,
     ) -> Result<Done, Refusal> {
         let data_key = self.new_data_key(bucket.name(), &attributes.encryption).await?;
@@ -171,8 +194,8 @@ impl<E: Env> Work<E> {
         let options = PutOptions {
             content_type,
             user_metadata,
-            precondition,
-            size_hint: announced.size,
+            precondition: *precondition,
+            size_hint: announced.size.or(announced.size_max),
             timeout: None,
         };
         let (source, sums) = digested(self.env(), source, announced);
@@ -187,7 +210,17 @@ impl<E: Env> Work<E> {
         let encryption = data_key.as_ref().map(|data_key| data_key.encryption.clone());
         let mut kept = S3Facts::default();
         let facts = async {
-            kept = S3Facts { headers, tags, storage_class, lock, encryption, ..sums.await? };
+            let S3Facts { md5, checksum_kind, checksum, .. } = sums.await?;
+            kept = S3Facts {
+                md5,
+                checksum_kind,
+                checksum,
+                headers,
+                tags,
+                storage_class,
+                lock,
+                ..encrypted(encryption)
+            };
             Ok(Some(kept.clone()))
         };
         let (receipt, versioning) =
@@ -198,62 +231,6 @@ impl<E: Env> Work<E> {
             facts: kept,
             version: versions::new_version_id(versioning, receipt.version),
         })
-    }
-
-    /// Puts what lies under one key under another, with attributes of its own or those that it has. Its bytes stay where they are,
-    /// unless the buckets code their objects differently, or the copy is encrypted with another key. Also returns the version id of the
-    /// source.
-    ///
-    /// # Errors
-    ///
-    /// The errors of a get and of a put.
-    pub async fn copy_object(
-        &self,
-        from: (&str, GetAsked),
-        to: (&str, &str),
-        attributes: Option<Attributes>,
-        condition: Condition,
-    ) -> Result<(Done, Option<String>), Refusal> {
-        let (Head { object, version }, _) = self.head_object(from.0, from.1.clone()).await?;
-        let is_itself = from.0 == to.0 && object.info.key.as_str() == to.1 && from.1.version == 0;
-        if is_itself && attributes.is_none() {
-            let text = "the object would be copied onto itself without any change: give it other metadata";
-            return Err(Refusal::new(Code::InvalidRequest, text));
-        }
-        let attributes = attributes.unwrap_or_else(|| Attributes::of(&object));
-        check(&attributes, None)?;
-        let key: ObjectKey = to.1.parse()?;
-        let source = self.bucket(Right::Read, from.0, object.info.key.as_bytes())?;
-        let target = self.bucket(Right::Write, to.0, key.as_bytes())?;
-        self.check_new_lock(&target, &key, attributes.lock).await?;
-        let precondition = precondition(&target, &key, &condition).await?;
-        let crc32c = object.info.crc32c;
-        let key_was_kept = match &object.facts.encryption {
-            Some(encryption) if encryption.is_customers => None,
-            encryption => Some(encryption.is_some()),
-        };
-        let keeps_key = self.keeps_key(target.name(), &attributes.encryption).await?;
-        let copied = if keeps_key.is_some() && keeps_key == key_was_kept {
-            target.copy(&key, &source, attributes.clone().of_copy(object), precondition).await
-        } else {
-            Ok(None)
-        };
-        match copied.map_err(Refusal::from) {
-            Ok(Some(made)) => Ok((Done::of(made, crc32c), version)),
-            Ok(None) => {
-                let found = Box::pin(self.get_object(from.0, from.1)).await?;
-                let announced = Announced { size: Some(found.head.object.info.size), ..Default::default() };
-                let version = found.head.version.clone();
-                let write = self.write_object(to.0, to.1, found, attributes, condition, announced);
-                let done = Box::pin(write).await?;
-                Ok((done, version))
-            }
-            Err(refusal) if refusal.code == Code::PreconditionFailed && condition != Condition::Absent => {
-                let text = "another request replaced one of the objects while it was copied: send it again";
-                Err(Refusal::new(Code::ConditionalRequestConflict, text))
-            }
-            Err(refusal) => Err(refusal),
-        }
     }
 
     /// Replaces the tags of an object or of a version.
@@ -268,7 +245,7 @@ impl<E: Env> Work<E> {
         version: Option<&str>,
         tags: BTreeMap<String, String>,
     ) -> Result<(), Refusal> {
-        check_tags(&tags)?;
+        check_tags(&tags, TAGS_MAX)?;
         let (key, version): (ObjectKey, _) = (key.parse()?, versions::parse(version)?);
         let bucket = self.bucket(Right::Write, bucket, key.as_bytes())?;
         bucket.set_tags(&key, version, tags).await.map_err(|error| missing(error.into(), version))
@@ -304,17 +281,18 @@ pub(crate) async fn precondition<E: Env>(
     Err(Refusal::new(Code::PreconditionFailed, text))
 }
 
-/// Why a condition that held at first did not hold at the end, if that is no answer to the client's own: the object was replaced
-/// by one with the same bytes.
-async fn conflict<E: Env>(bucket: &Bucket<E>, key: &ObjectKey, condition: &Condition) -> Option<Refusal> {
-    let Condition::Match(matches) = condition else { return None };
-    let found = look(bucket, key, 0).await.ok()?.object;
+/// The refusal of a put whose object was replaced while the put was under way. It depends on whether the condition holds now.
+pub(crate) async fn conflict<E: Env>(target: &Target<E>, condition: &Condition) -> Refusal {
     let text = "another request replaced the object while this one was under way: send it again";
-    matches.holds(&found.info, &found.facts).then(|| Refusal::new(Code::ConditionalRequestConflict, text))
+    match precondition(&target.bucket, &target.key, condition).await {
+        Err(refusal) if [Code::PreconditionFailed, Code::NoSuchKey].contains(&refusal.code) => {
+            Refusal { code: Code::PreconditionFailed, ..refusal }
+        }
+        _ => Refusal::new(Code::ConditionalRequestConflict, text),
+    }
 }
 
-/// Checks that need no byte of the body.
-pub(crate) fn check(attributes: &Attributes, size: Option<u64>) -> Result<(), Refusal> {
+fn check(attributes: &Attributes, size: Option<u64>) -> Result<(), Refusal> {
     if size.is_some_and(|size| size > OBJECT_BYTES_MAX) {
         return Err(Refusal::new(
             Code::EntityTooLarge,
@@ -327,20 +305,19 @@ pub(crate) fn check(attributes: &Attributes, size: Option<u64>) -> Result<(), Re
             format!("the user metadata have {bytes} bytes; at most {USER_METADATA_BYTES_MAX} are allowed");
         return Err(Refusal::new(Code::MetadataTooLarge, text));
     }
-    check_tags(&attributes.tags)
+    check_tags(&attributes.tags, TAGS_MAX)
 }
 
-fn check_tags(tags: &BTreeMap<String, String>) -> Result<(), Refusal> {
-    use proto::limits::{TAG_NAME_CHARS_MAX, TAG_VALUE_CHARS_MAX, TAGS_MAX};
+pub(crate) fn check_tags(tags: &BTreeMap<String, String>, most: usize) -> Result<(), Refusal> {
     let is_wrong = |(name, value): (&String, &String)| {
         !(1..=TAG_NAME_CHARS_MAX).contains(&name.chars().count())
             || value.chars().count() > TAG_VALUE_CHARS_MAX
     };
-    if tags.len() <= TAGS_MAX && !tags.iter().any(is_wrong) {
+    if tags.len() <= most && !tags.iter().any(is_wrong) {
         return Ok(());
     }
     let text = format!(
-        "an object has at most {TAGS_MAX} tags, with names of 1 to {TAG_NAME_CHARS_MAX} and values of up to \
+        "there can be at most {most} tags, with names of 1 to {TAG_NAME_CHARS_MAX} and values of up to \
          {TAG_VALUE_CHARS_MAX} characters"
     );
     Err(Refusal::new(Code::InvalidTag, text))

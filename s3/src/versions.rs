@@ -1,9 +1,10 @@
 //! Version ids, and the listing of versions.
 
+use client::{Bucket, S3Object};
 use env::Env;
-use proto::Version;
 use proto::limits::NULL_VERSION;
 use proto::wire::Versioning;
+use proto::{ObjectKey, Version};
 
 use crate::access::Work;
 use crate::error::{Code, Refusal};
@@ -45,6 +46,19 @@ pub(crate) fn new_version_id(versioning: Versioning, version: Version) -> Option
     (versioning == Versioning::Enabled).then(|| name(true, version))
 }
 
+/// The version or delete marker, if there is one.
+pub(crate) async fn describe<E: Env>(
+    bucket: &Bucket<E>,
+    key: &ObjectKey,
+    version: u64,
+) -> Result<Option<S3Object>, Refusal> {
+    match bucket.describe(key, version).await.map_err(Refusal::from) {
+        Ok((found, _)) => Ok(Some(found)),
+        Err(refusal) if refusal.code == Code::NoSuchKey => Ok(None),
+        Err(refusal) => Err(refusal),
+    }
+}
+
 impl<E: Env> Work<E> {
     /// A page of all versions and markers, from the one behind `after_version` of the key `after` on, or behind all of that key
     /// with 0.
@@ -56,13 +70,20 @@ impl<E: Env> Work<E> {
         &self,
         bucket: &str,
         asked: ListAsked,
-        after_version: u64,
+        mut after_version: u64,
     ) -> Result<client::VersionsPage, Refusal> {
         let bucket = self.bucket(proto::wire::Right::List, bucket, &asked.prefix)?;
         let Some((after_key, limit)) = asked.start() else {
             bucket.settings().await?;
             return Ok(client::VersionsPage::default());
         };
+        if after_version == NULL_VERSION
+            && let Ok(key) = ObjectKey::parse(after_key.clone())
+        {
+            // If the null version is gone, its place is unknown. Then the page begins with the key's newest version, and loses none.
+            let null = describe(&bucket, &key, NULL_VERSION).await?;
+            after_version = null.map_or(NULL_VERSION - 1, |null| null.info.version.0);
+        }
         let ask = proto::wire::ListVersions {
             prefix: asked.prefix,
             delimiter: asked.delimiter,

@@ -3,187 +3,168 @@
 use std::collections::BTreeMap;
 
 use env::{Env, Rng};
-use proto::Timestamp;
-use proto::wire::{ExpiryRule, ExpiryRules, S3Facts, SetBucket};
-use s3::Work;
-use s3::get::Head;
-use s3s::{S3Request, S3Response, S3Result, dto, s3_error};
+use proto::limits::DAY_MS;
+use proto::wire::{ExpiryRule, ExpiryRules, SetBucket};
+use s3::{Code, Refusal};
+use s3s::dto;
+use s3s::xml::Serialize;
 
-use crate::api::answers::{self, refused, tag_set};
-use crate::api::{Api, requests};
+use super::answers::{self, no_content, ok, tag_set, with_document};
+use super::fields::fields;
+use super::requests::{self, invalid, malformed, optional, unsupported};
+use super::{Answer, Call};
+use crate::xml;
 
-/// Dates are midnights.
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
-
-impl Api {
-    pub(super) async fn get_bucket_lifecycle_configuration(
-        &self,
-        request: S3Request<dto::GetBucketLifecycleConfigurationInput>,
-    ) -> S3Result<S3Response<dto::GetBucketLifecycleConfigurationOutput>> {
-        let found = self.work(&request).await?.head_bucket(&request.input.bucket).await.map_err(refused)?;
-        if found.expiry.is_empty() {
-            return Err(s3_error!(NoSuchLifecycleConfiguration));
-        }
-        let rules = Some(found.expiry.into_iter().map(|rule| rule_to_dto(rule, self.day_ms)).collect());
-        Ok(S3Response::new(dto::GetBucketLifecycleConfigurationOutput { rules, ..Default::default() }))
-    }
-
-    pub(super) async fn put_bucket_lifecycle_configuration(
-        &self,
-        request: S3Request<dto::PutBucketLifecycleConfigurationInput>,
-    ) -> S3Result<S3Response<dto::PutBucketLifecycleConfigurationOutput>> {
-        let work = self.work(&request).await?;
-        let asked = request.input.lifecycle_configuration.map(|asked| asked.rules).unwrap_or_default();
-        if asked.is_empty() {
-            return Err(s3_error!(
-                MalformedXML,
-                "there is no rule: delete the rules of a bucket with DELETE"
-            ));
-        }
-        let mut rules =
-            asked.into_iter().map(|rule| parse(rule, self.day_ms)).collect::<S3Result<Vec<_>>>()?;
-        for rule in rules.iter_mut().filter(|rule| rule.id.is_empty()) {
-            rule.id = format!("{:016x}", self.gateway.env().rng().u64());
-        }
-        let set = SetBucket { expiry: Some(ExpiryRules { rules }), ..Default::default() };
-        work.set_bucket(&request.input.bucket, set).await.map_err(refused)?;
-        Ok(S3Response::new(dto::PutBucketLifecycleConfigurationOutput::default()))
-    }
-
-    pub(super) async fn delete_bucket_lifecycle(
-        &self,
-        request: S3Request<dto::DeleteBucketLifecycleInput>,
-    ) -> S3Result<S3Response<dto::DeleteBucketLifecycleOutput>> {
-        let work = self.work(&request).await?;
-        let set = SetBucket { expiry: Some(ExpiryRules::default()), ..Default::default() };
-        work.set_bucket(&request.input.bucket, set).await.map_err(refused)?;
-        Ok(S3Response::with_status(dto::DeleteBucketLifecycleOutput {}, http::StatusCode::NO_CONTENT))
-    }
+/// The smallest size of objects that rules move to another storage class. No rule does that here, so every bucket has the default.
+/// Terraform waits until it reads this value back.
+fn transition_minimum() -> Option<dto::TransitionDefaultMinimumObjectSize> {
+    Some("all_storage_classes_128K".to_owned().into())
 }
 
-impl Api {
-    /// When an object expires as long as none replaces it, and by which rule, as clients want to hear it.
-    pub(super) async fn expiration<E: Env>(
-        &self,
-        work: &Work<E>,
-        bucket: &str,
-        key: &str,
-        size: u64,
-        modified: Timestamp,
-        facts: &S3Facts,
-    ) -> Option<String> {
-        // What cannot be found out just now is left out.
-        let settings = work.settings(&bucket.parse().ok()?).await.ok()?;
-        let due = |rule: &ExpiryRule| match (rule.after_ms, rule.from_ms) {
-            (0, 0) => None,
-            (0, from) => Some(from),
-            (after, _) => Some(modified.as_millis().saturating_add(after / self.day_ms * DAY_MS)),
-        };
-        let rules =
-            settings.expiry.iter().filter(|rule| rule.is_for(key.as_bytes(), size, Some(&facts.tags)));
-        let (due, rule) = rules.filter_map(|rule| Some((due(rule)?, rule))).min_by_key(|(due, _)| *due)?;
-        let mut date = Vec::new();
-        let second = Timestamp::from_millis(due.next_multiple_of(1000));
-        answers::time(second).format(dto::TimestampFormat::HttpDate, &mut date).ok()?;
-        let (date, id) = (String::from_utf8(date).ok()?, answers::key(rule.id.as_bytes(), true));
-        Some(format!("expiry-date=\"{date}\", rule-id=\"{id}\""))
+pub(super) async fn get_bucket_lifecycle_configuration(
+    call: &Call,
+    input: dto::GetBucketLifecycleConfigurationInput,
+) -> Answer<dto::GetBucketLifecycleConfigurationOutput> {
+    fields!(input: GetBucketLifecycleConfigurationInput { bucket } except { expected_bucket_owner });
+    let found = call.work.head_bucket(&bucket).await?;
+    if found.expiry.is_empty() {
+        return Err(Refusal::new(Code::NoSuchLifecycleConfiguration, "the bucket has no expiry rules"));
     }
+    let rules = Some(found.expiry.into_iter().map(|rule| rule_to_dto(rule, call.day_ms)).collect());
+    let mut output = dto::GetBucketLifecycleConfigurationOutput {
+        rules,
+        transition_default_minimum_object_size: transition_minimum(),
+    };
+    let document = xml::write(|xml| output.serialize(xml))?;
+    output.rules = None;
+    with_document(document, output)
+}
 
-    /// The same of an object that was asked for.
-    pub(super) async fn expiration_of<E: Env>(
-        &self,
-        work: &Work<E>,
-        bucket: &str,
-        version: Option<&str>,
-        head: &Head,
-    ) -> Option<String> {
-        let (info, facts) = (&head.object.info, &head.object.facts);
-        // Older versions have rules of their own.
-        if version.is_some() {
-            return None;
-        }
-        self.expiration(work, bucket, info.key.as_str(), info.size, info.modified, facts).await
+pub(super) async fn put_bucket_lifecycle_configuration(
+    call: &Call,
+    input: dto::PutBucketLifecycleConfigurationInput,
+) -> Answer<dto::PutBucketLifecycleConfigurationOutput> {
+    fields!(input: PutBucketLifecycleConfigurationInput { bucket, lifecycle_configuration, transition_default_minimum_object_size } except { checksum_algorithm, expected_bucket_owner });
+    if transition_default_minimum_object_size.is_some()
+        && transition_default_minimum_object_size != transition_minimum()
+    {
+        return Err(unsupported(
+            "there is one storage class: leave out x-amz-transition-default-minimum-object-size",
+        ));
     }
+    let asked =
+        lifecycle_configuration.map(|dto::BucketLifecycleConfiguration { rules }| rules).unwrap_or_default();
+    if asked.is_empty() {
+        return Err(malformed("there is no rule: delete the rules of a bucket with DELETE"));
+    }
+    let mut rules =
+        asked.into_iter().map(|rule| parse(rule, call.day_ms)).collect::<Result<Vec<_>, Refusal>>()?;
+    for rule in rules.iter_mut().filter(|rule| rule.id.is_empty()) {
+        rule.id = format!("{:016x}", call.work.env().rng().u64());
+    }
+    let set = SetBucket { expiry: Some(ExpiryRules { rules }), ..Default::default() };
+    call.work.set_bucket(&bucket, set).await?;
+    ok(dto::PutBucketLifecycleConfigurationOutput {
+        transition_default_minimum_object_size: transition_minimum(),
+    })
+}
+
+pub(super) async fn delete_bucket_lifecycle(
+    call: &Call,
+    input: dto::DeleteBucketLifecycleInput,
+) -> Answer<dto::DeleteBucketLifecycleOutput> {
+    fields!(input: DeleteBucketLifecycleInput { bucket } except { expected_bucket_owner });
+    let set = SetBucket { expiry: Some(ExpiryRules::default()), ..Default::default() };
+    call.work.set_bucket(&bucket, set).await?;
+    no_content(dto::DeleteBucketLifecycleOutput {})
 }
 
 /// A rule as a client writes it.
-fn parse(rule: dto::LifecycleRule, day_ms: u64) -> S3Result<ExpiryRule> {
-    if rule.transitions.is_some() || rule.noncurrent_version_transitions.is_some() {
-        return Err(s3_error!(
-            NotImplemented,
-            "there is one storage class: rules can only let objects expire"
-        ));
+fn parse(rule: dto::LifecycleRule, day_ms: u64) -> Result<ExpiryRule, Refusal> {
+    fields!(rule: LifecycleRule {
+        abort_incomplete_multipart_upload, expiration, filter, id, noncurrent_version_expiration, noncurrent_version_transitions,
+        prefix, status, transitions,
+    });
+    if transitions.is_some() || noncurrent_version_transitions.is_some() {
+        return Err(unsupported("there is one storage class: rules can only let objects expire"));
     }
     let ms = |days| ms(days, day_ms);
-    let is_off = match rule.status.as_str() {
+    let is_off = match status.as_str() {
         dto::ExpirationStatus::ENABLED => false,
         dto::ExpirationStatus::DISABLED => true,
-        _ => return Err(s3_error!(MalformedXML, "the status of a rule is Enabled or Disabled")),
+        _ => return Err(malformed("the status of a rule is Enabled or Disabled")),
     };
-    let mut parsed = ExpiryRule { id: rule.id.unwrap_or_default(), is_off, ..Default::default() };
-    match (rule.filter, rule.prefix) {
+    let mut parsed = ExpiryRule { id: id.unwrap_or_default(), is_off, ..Default::default() };
+    match (filter, prefix) {
         (Some(_), Some(_)) => {
-            return Err(s3_error!(MalformedXML, "a rule has a Filter or a Prefix, not both"));
+            return Err(malformed("a rule has a Filter or a Prefix, not both"));
         }
-        (None, None) => return Err(s3_error!(MalformedXML, "a rule has a Filter, which may be empty")),
+        (None, None) => return Err(malformed("a rule has a Filter, which may be empty")),
         (None, Some(prefix)) => (parsed.is_plain, parsed.prefix) = (true, prefix.into()),
         (Some(filter), None) => set_filter(&mut parsed, filter)?,
     }
-    if let Some(expiration) = rule.expiration {
-        let is_marker = expiration.expired_object_delete_marker.is_some();
-        match (expiration.days, expiration.date, is_marker) {
+    if let Some(expiration) = expiration {
+        fields!(expiration: LifecycleExpiration { date, days, expired_object_delete_marker });
+        let is_marker = expired_object_delete_marker.is_some();
+        match (days, date, is_marker) {
             (Some(days), None, false) => parsed.after_ms = ms(days)?,
             (None, Some(date), false) => parsed.from_ms = midnight(date)?,
-            (None, None, true) => parsed.markers = expiration.expired_object_delete_marker == Some(true),
+            (None, None, true) => parsed.markers = expired_object_delete_marker == Some(true),
             _ => {
                 let text = "an Expiration has one of Days, Date and ExpiredObjectDeleteMarker";
-                return Err(s3_error!(MalformedXML, "{text}"));
+                return Err(malformed(text));
             }
         }
     }
-    if let Some(older) = rule.noncurrent_version_expiration {
-        let days = older.noncurrent_days;
-        parsed.older_after_ms =
-            ms(days.ok_or_else(|| s3_error!(MalformedXML, "NoncurrentDays is missing"))?)?;
-        parsed.older_kept = number(older.newer_noncurrent_versions.unwrap_or_default())?;
+    if let Some(older) = noncurrent_version_expiration {
+        fields!(older: NoncurrentVersionExpiration { newer_noncurrent_versions, noncurrent_days });
+        parsed.older_after_ms = ms(noncurrent_days.ok_or_else(|| malformed("NoncurrentDays is missing"))?)?;
+        parsed.older_kept =
+            optional("NewerNoncurrentVersions", newer_noncurrent_versions)?.unwrap_or_default();
     }
-    if let Some(uploads) = rule.abort_incomplete_multipart_upload {
-        parsed.uploads_after_ms = ms(uploads.days_after_initiation.unwrap_or_default())?;
+    if let Some(dto::AbortIncompleteMultipartUpload { days_after_initiation }) =
+        abort_incomplete_multipart_upload
+    {
+        parsed.uploads_after_ms = ms(days_after_initiation.unwrap_or_default())?;
     }
     Ok(parsed)
 }
 
-fn set_filter(rule: &mut ExpiryRule, filter: dto::LifecycleRuleFilter) -> S3Result<()> {
-    let alone = dto::LifecycleRuleAndOperator {
-        object_size_greater_than: filter.object_size_greater_than,
-        object_size_less_than: filter.object_size_less_than,
-        prefix: filter.prefix,
-        tags: filter.tag.map(|tag| vec![tag]),
+fn set_filter(rule: &mut ExpiryRule, filter: dto::LifecycleRuleFilter) -> Result<(), Refusal> {
+    fields!(filter: LifecycleRuleFilter { and, object_size_greater_than, object_size_less_than, prefix, tag });
+    let tags = tag.map(|tag| vec![tag]);
+    let alone =
+        dto::LifecycleRuleAndOperator { object_size_greater_than, object_size_less_than, prefix, tags };
+    // Some clients add an empty prefix or an empty `And` to every filter.
+    let has_condition = |all: &dto::LifecycleRuleAndOperator| {
+        let prefix = all.prefix.clone().filter(|prefix| !prefix.is_empty());
+        dto::LifecycleRuleAndOperator { prefix, ..all.clone() } != Default::default()
     };
-    let all = filter.and.unwrap_or(alone);
-    let size = |bytes: Option<i64>| bytes.map(number).transpose();
-    rule.larger_than = size(all.object_size_greater_than)?;
-    rule.smaller_than = size(all.object_size_less_than)?;
-    rule.prefix = all.prefix.unwrap_or_default().into();
-    rule.tags = all.tags.map(requests::tag_set).transpose()?.unwrap_or_default();
+    let all = match and.filter(has_condition) {
+        Some(_) if has_condition(&alone) => {
+            return Err(malformed("a Filter with And has all its conditions inside And"));
+        }
+        and => and.unwrap_or(alone),
+    };
+    fields!(all: LifecycleRuleAndOperator { object_size_greater_than, object_size_less_than, prefix, tags });
+    rule.larger_than = optional("ObjectSizeGreaterThan", object_size_greater_than)?;
+    rule.smaller_than = optional("ObjectSizeLessThan", object_size_less_than)?;
+    rule.prefix = prefix.unwrap_or_default().into();
+    rule.tags = requests::tag_set(tags.unwrap_or_default())?;
     Ok(())
 }
 
-fn number<T: TryInto<U>, U>(number: T) -> S3Result<U> {
-    number.try_into().map_err(|_| s3_error!(InvalidArgument, "a size or number is below 0"))
-}
-
-fn ms(days: i32, day_ms: u64) -> S3Result<u64> {
+fn ms(days: i32, day_ms: u64) -> Result<u64, Refusal> {
     match u64::try_from(days) {
         Ok(days @ 1..) => Ok(days.saturating_mul(day_ms)),
-        _ => Err(s3_error!(InvalidArgument, "a number of days is 1 or more")),
+        _ => Err(invalid("a number of days is 1 or more")),
     }
 }
 
-fn midnight(date: dto::Timestamp) -> S3Result<u64> {
+fn midnight(date: dto::Timestamp) -> Result<u64, Refusal> {
     match requests::time(date).as_millis() {
         time @ 1.. if time.is_multiple_of(DAY_MS) => Ok(time),
-        _ => Err(s3_error!(InvalidArgument, "a Date is midnight UTC")),
+        _ => Err(invalid("a Date is midnight UTC")),
     }
 }
 
@@ -279,6 +260,9 @@ mod tests {
             tags: Some(vec![tag("a"), tag("b")]),
             ..Default::default()
         };
+        let beside =
+            dto::LifecycleRuleFilter { prefix: Some("tmp/".to_owned()), and: Some(and.clone()), ..filter() };
+        assert!(parse(rule(Some(beside), None, 1), DAY_MS).is_err());
         for good in [
             rule(None, Some("logs/"), 31),
             rule(Some(dto::LifecycleRuleFilter { prefix: Some(String::new()), ..filter() }), None, 1),

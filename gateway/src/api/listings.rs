@@ -1,230 +1,321 @@
-//! Listings of objects, in the three forms that S3 has.
+//! Listings of buckets, objects, versions, uploads and parts.
 
 use bytes::Bytes;
-use client::{S3Object, S3ObjectPage};
-use os::Host;
-use proto::limits::{LIST_PAGE_MAX, NULL_VERSION};
+use client::S3Object;
+use proto::limits::LIST_PAGE_MAX;
+use proto::wire::{Part, Upload};
+use proto::{CommandId, Timestamp, Version};
 use s3::etag::{self, from_hex, hex};
 use s3::list::ListAsked;
-use s3::{Work, versions};
-use s3s::{S3Request, S3Response, S3Result, dto, s3_error};
+use s3::uploads::Named;
+use s3::{Refusal, versions};
+use s3s::dto;
+use s3s::xml::SerializeContent;
 
-use crate::api::Api;
-use crate::api::answers::{self, key, owner, refused, storage_class};
+use super::answers::{
+    self, REGION, count, document, owner, storage_class, tell_part_checksum, with_document,
+};
+use super::fields::fields;
+use super::requests::{self, invalid, optional};
+use super::{Answer, Call};
+use crate::{text, xml};
 
-/// Parameters that all three forms share.
-struct Asked {
-    bucket: String,
-    prefix: Option<String>,
+const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
+
+/// The parameters that the listings of keys share.
+struct Keys {
+    prefix: String,
     delimiter: Option<String>,
-    after: Bytes,
-    max_keys: Option<i32>,
+    entries_max: usize,
     is_encoded: bool,
 }
 
-/// The parameters of a request that begins after the key `after`.
-macro_rules! asked {
-    ($input:ident, $after:expr) => {
-        Asked {
-            bucket: $input.bucket,
-            prefix: $input.prefix,
-            delimiter: $input.delimiter.filter(|delimiter| !delimiter.is_empty()),
-            after: $after,
-            max_keys: $input.max_keys,
-            is_encoded: $input.encoding_type.is_some(),
+/// The entries of a page: a thousand, unless the client asks for fewer.
+fn entries_max(asked: Option<i32>) -> Result<usize, Refusal> {
+    Ok(optional("the length of the page", asked)?.map_or(LIST_PAGE_MAX, |asked| LIST_PAGE_MAX.min(asked)))
+}
+
+impl Keys {
+    fn new(
+        prefix: Option<String>,
+        delimiter: Option<String>,
+        most: Option<i32>,
+        encoding: Option<&dto::EncodingType>,
+    ) -> Result<Self, Refusal> {
+        if encoding.is_some_and(|encoding| !encoding.as_str().eq_ignore_ascii_case(dto::EncodingType::URL)) {
+            return Err(invalid("the only encoding-type is url"));
         }
-    };
-}
-
-/// A page, in the words of S3.
-struct Listed {
-    objects: Vec<S3Object>,
-    prefixes: Vec<dto::CommonPrefix>,
-    next: Bytes,
-    max_keys: i32,
-    entries: i32,
-}
-
-async fn page(work: &Work<Host>, asked: &Asked) -> S3Result<Listed> {
-    let list = asked.parse()?;
-    let max_keys = asked.max_keys_answered();
-    let S3ObjectPage { objects, prefixes, token } = work.list(&asked.bucket, list).await.map_err(refused)?;
-    let entries = i32::try_from(objects.len().saturating_add(prefixes.len())).unwrap_or(i32::MAX);
-    Ok(Listed { objects, prefixes: asked.folded(&prefixes), next: token, max_keys, entries })
-}
-
-impl Asked {
-    fn parse(&self) -> S3Result<ListAsked> {
-        let bytes = |text: &Option<String>| Bytes::from(text.clone().unwrap_or_default());
-        let entries_max = match self.max_keys {
-            None => LIST_PAGE_MAX,
-            Some(keys) => {
-                usize::try_from(keys).map_err(|_| s3_error!(InvalidArgument, "max-keys is negative"))?
-            }
-        };
-        Ok(ListAsked {
-            prefix: bytes(&self.prefix),
-            delimiter: bytes(&self.delimiter),
-            after: self.after.clone(),
-            entries_max,
+        Ok(Self {
+            prefix: prefix.unwrap_or_default(),
+            delimiter: delimiter.filter(|delimiter| !delimiter.is_empty()),
+            entries_max: entries_max(most)?,
+            is_encoded: encoding.is_some(),
         })
     }
 
-    fn max_keys_answered(&self) -> i32 {
-        let most = i32::try_from(LIST_PAGE_MAX).unwrap_or(i32::MAX);
-        self.max_keys.map_or(most, |keys| keys.min(most))
+    fn after(&self, after: impl Into<Bytes>) -> ListAsked {
+        let (prefix, delimiter) =
+            (self.prefix.clone().into(), self.delimiter.clone().unwrap_or_default().into());
+        ListAsked { prefix, delimiter, after: after.into(), entries_max: self.entries_max }
     }
 
-    /// A parameter as the answer repeats it.
-    fn encoded(&self, text: &Option<String>) -> Option<String> {
-        text.as_ref().map(|text| key(text.as_bytes(), self.is_encoded))
-    }
-
-    fn folded(&self, prefixes: &[Bytes]) -> Vec<dto::CommonPrefix> {
-        let prefix = |bytes: &Bytes| dto::CommonPrefix { prefix: Some(key(bytes, self.is_encoded)) };
-        prefixes.iter().map(prefix).collect()
-    }
-}
-
-/// An object of a listing.
-fn object(object: &S3Object, is_encoded: bool, owner: Option<dto::Owner>) -> dto::Object {
-    dto::Object {
-        key: Some(key(object.info.key.as_bytes(), is_encoded)),
-        e_tag: Some(answers::etag(etag::of(&object.info, &object.facts))),
-        last_modified: Some(answers::time(object.info.modified)),
-        size: Some(answers::number(object.info.size)),
-        storage_class: Some(storage_class(object).into()),
-        owner,
-        ..Default::default()
-    }
-}
-
-impl Api {
-    pub(super) async fn list_objects(
-        &self,
-        request: S3Request<dto::ListObjectsInput>,
-    ) -> S3Result<S3Response<dto::ListObjectsOutput>> {
-        let work = self.work(&request).await?;
-        let input = request.input;
-        let after = input.marker.clone().unwrap_or_default().into();
-        let asked = asked!(input, after);
-        let listed = page(&work, &asked).await?;
-        let owner = owner(&work);
-        let is_truncated = !listed.next.is_empty();
-        Ok(S3Response::new(dto::ListObjectsOutput {
-            contents: Some(
-                listed.objects.iter().map(|o| object(o, asked.is_encoded, Some(owner.clone()))).collect(),
-            ),
-            common_prefixes: Some(listed.prefixes),
-            is_truncated: Some(is_truncated),
-            next_marker: is_truncated.then(|| answers::key(&listed.next, asked.is_encoded)),
-            marker: Some(asked.encoded(&input.marker).unwrap_or_default()),
-            // Clients do not decode this one.
-            prefix: Some(asked.prefix.clone().unwrap_or_default()),
-            delimiter: asked.encoded(&asked.delimiter),
-            max_keys: Some(listed.max_keys),
-            encoding_type: input.encoding_type,
-            name: Some(asked.bucket),
-            ..Default::default()
-        }))
-    }
-
-    pub(super) async fn list_objects_v2(
-        &self,
-        request: S3Request<dto::ListObjectsV2Input>,
-    ) -> S3Result<S3Response<dto::ListObjectsV2Output>> {
-        let work = self.work(&request).await?;
-        let input = request.input;
-        let token = input.continuation_token.as_ref().filter(|token| !token.is_empty());
-        let after = match token {
-            Some(token) => from_hex(token).map(Bytes::from).filter(|token| !token.is_empty()),
-            None => Some(input.start_after.clone().unwrap_or_default().into()),
-        };
-        let after = after
-            .ok_or_else(|| s3_error!(InvalidArgument, "the continuation token is none of this gateway"))?;
-        let asked = asked!(input, after);
-        let listed = page(&work, &asked).await?;
-        let owner = (input.fetch_owner == Some(true)).then(|| owner(&work));
-        let is_truncated = !listed.next.is_empty();
-        Ok(S3Response::new(dto::ListObjectsV2Output {
-            contents: Some(
-                listed.objects.iter().map(|o| object(o, asked.is_encoded, owner.clone())).collect(),
-            ),
-            common_prefixes: Some(listed.prefixes),
-            is_truncated: Some(is_truncated),
-            next_continuation_token: is_truncated.then(|| hex(&listed.next)),
-            continuation_token: input.continuation_token,
-            start_after: asked.encoded(&input.start_after),
-            prefix: Some(asked.encoded(&asked.prefix).unwrap_or_default()),
-            delimiter: asked.encoded(&asked.delimiter),
-            key_count: Some(listed.entries),
-            max_keys: Some(listed.max_keys),
-            encoding_type: input.encoding_type,
-            name: Some(asked.bucket),
-            ..Default::default()
-        }))
-    }
-
-    pub(super) async fn list_object_versions(
-        &self,
-        request: S3Request<dto::ListObjectVersionsInput>,
-    ) -> S3Result<S3Response<dto::ListObjectVersionsOutput>> {
-        let work = self.work(&request).await?;
-        let input = request.input;
-        let after = input.key_marker.clone().unwrap_or_default().into();
-        let asked = asked!(input, after);
-        let after = input.version_id_marker.as_deref().filter(|marker| !marker.is_empty());
-        let after = versions::parse(after).map_err(refused)?;
-        if after == NULL_VERSION {
-            let text = "continue with the version-id-marker that the last page gave as its next";
-            return Err(s3_error!(InvalidArgument, "{text}"));
+    /// A key as it is, or encoded for a client that cannot read every character in XML.
+    fn show(&self, key: impl AsRef<[u8]>) -> String {
+        if self.is_encoded {
+            text::url_encoded(key.as_ref())
+        } else {
+            String::from_utf8_lossy(key.as_ref()).into_owned()
         }
-        let page = work.list_versions(&asked.bucket, asked.parse()?, after).await.map_err(refused)?;
-        let owner = owner(&work);
-        let id = |found: &S3Object| Some(versions::name(found.is_named, found.info.version));
-        let version = |found: &S3Object| {
-            let dto::Object { key, e_tag, last_modified, size, owner, .. } =
-                object(found, asked.is_encoded, Some(owner.clone()));
-            dto::ObjectVersion {
-                key,
-                e_tag,
-                last_modified,
-                size,
-                owner,
-                is_latest: Some(found.is_latest),
-                storage_class: Some(storage_class(found).into()),
-                version_id: id(found),
-                ..Default::default()
-            }
-        };
-        let marker = |found: &S3Object| dto::DeleteMarkerEntry {
-            is_latest: Some(found.is_latest),
-            key: Some(key(found.info.key.as_bytes(), asked.is_encoded)),
-            last_modified: Some(answers::time(found.info.modified)),
-            owner: Some(owner.clone()),
-            version_id: id(found),
-        };
-        let (markers, objects): (Vec<&S3Object>, Vec<_>) =
-            page.versions.iter().partition(|found| found.is_marker);
-        let (next_key, next_version) = page.next.unzip();
-        Ok(S3Response::new(dto::ListObjectVersionsOutput {
-            versions: Some(objects.into_iter().map(version).collect()),
-            delete_markers: Some(markers.into_iter().map(marker).collect()),
-            common_prefixes: Some(asked.folded(&page.prefixes)),
-            is_truncated: Some(next_key.is_some()),
-            next_key_marker: next_key.map(|next| key(&next, asked.is_encoded)),
-            // A folded prefix has no version.
-            next_version_id_marker: next_version
-                .filter(|next| *next != 0)
-                .map(|next| versions::name(true, proto::Version(next))),
-            key_marker: Some(asked.encoded(&input.key_marker).unwrap_or_default()),
-            version_id_marker: input.version_id_marker,
-            prefix: Some(asked.encoded(&asked.prefix).unwrap_or_default()),
-            delimiter: asked.encoded(&asked.delimiter),
-            max_keys: Some(asked.max_keys_answered()),
-            encoding_type: input.encoding_type,
-            name: Some(asked.bucket),
-            ..Default::default()
-        }))
     }
+
+    fn shown_delimiter(&self) -> Option<String> {
+        self.delimiter.as_ref().map(|delimiter| self.show(delimiter))
+    }
+
+    fn common_prefixes(&self, prefixes: &[Bytes]) -> Option<Vec<dto::CommonPrefix>> {
+        Some(prefixes.iter().map(|prefix| dto::CommonPrefix { prefix: Some(self.show(prefix)) }).collect())
+    }
+
+    fn object(&self, S3Object { info, facts, .. }: &S3Object, owner: Option<&dto::Owner>) -> dto::Object {
+        dto::Object {
+            key: Some(self.show(info.key.as_bytes())),
+            e_tag: Some(answers::etag(etag::of(info, facts))),
+            last_modified: Some(answers::time(info.modified)),
+            size: Some(answers::number(info.size)),
+            storage_class: Some(storage_class(facts).into()),
+            owner: owner.cloned(),
+            ..Default::default()
+        }
+    }
+}
+
+pub(super) async fn list_buckets(
+    call: &Call,
+    input: dto::ListBucketsInput,
+) -> Answer<dto::ListBucketsOutput> {
+    fields!(input: ListBucketsInput { bucket_region, continuation_token, max_buckets, prefix });
+    let most = optional("max-buckets", max_buckets)?.unwrap_or(usize::MAX);
+    if most == 0 {
+        return Err(invalid("max-buckets is 1 or more"));
+    }
+    let (start, after) = (prefix.clone().unwrap_or_default(), continuation_token.unwrap_or_default());
+    let is_here = bucket_region.is_none_or(|region| region == REGION);
+    let mut buckets = call.work.list_buckets().await?;
+    buckets.retain(|bucket| is_here && bucket.name.starts_with(&start) && bucket.name > after);
+    let is_cut = buckets.len() > most;
+    buckets.truncate(most);
+    let continuation_token = buckets.last().map(|bucket| bucket.name.clone()).filter(|_| is_cut);
+    let to_dto = |bucket: proto::wire::Bucket| dto::Bucket {
+        creation_date: Some(answers::time(Timestamp::from_millis(bucket.created_ms))),
+        name: Some(bucket.name),
+        ..Default::default()
+    };
+    let buckets = Some(buckets.into_iter().map(to_dto).collect());
+    document(&dto::ListBucketsOutput { buckets, owner: Some(owner(call)), continuation_token, prefix })
+}
+
+pub(super) async fn list_objects(
+    call: &Call,
+    input: dto::ListObjectsInput,
+) -> Answer<dto::ListObjectsOutput> {
+    fields!(input: ListObjectsInput {
+        bucket, delimiter, encoding_type, marker, max_keys, prefix
+    } except { expected_bucket_owner, optional_object_attributes, request_payer });
+    let (keys, marker) =
+        (Keys::new(prefix, delimiter, max_keys, encoding_type.as_ref())?, marker.unwrap_or_default());
+    let (page, owner) = (call.work.list(&bucket, keys.after(marker.clone())).await?, owner(call));
+    let is_truncated = !page.token.is_empty();
+    document(&dto::ListObjectsOutput {
+        contents: Some(page.objects.iter().map(|object| keys.object(object, Some(&owner))).collect()),
+        common_prefixes: keys.common_prefixes(&page.prefixes),
+        is_truncated: Some(is_truncated),
+        next_marker: is_truncated.then(|| keys.show(&page.token)),
+        marker: Some(keys.show(marker)),
+        delimiter: keys.shown_delimiter(),
+        max_keys: Some(count(keys.entries_max)),
+        // Clients do not decode this one.
+        prefix: Some(keys.prefix),
+        encoding_type,
+        name: Some(bucket),
+        ..Default::default()
+    })
+}
+
+pub(super) async fn list_objects_v2(
+    call: &Call,
+    input: dto::ListObjectsV2Input,
+) -> Answer<dto::ListObjectsV2Output> {
+    fields!(input: ListObjectsV2Input {
+        bucket, continuation_token, delimiter, encoding_type, fetch_owner, max_keys, prefix, start_after
+    } except { expected_bucket_owner, optional_object_attributes, request_payer });
+    let keys = Keys::new(prefix, delimiter, max_keys, encoding_type.as_ref())?;
+    let after = match continuation_token.as_ref().filter(|token| !token.is_empty()) {
+        Some(token) => {
+            from_hex(token).ok_or_else(|| invalid("the continuation token is none of this gateway"))?
+        }
+        None => start_after.clone().unwrap_or_default().into(),
+    };
+    let page = call.work.list(&bucket, keys.after(after)).await?;
+    let (owner, is_truncated) = ((fetch_owner == Some(true)).then(|| owner(call)), !page.token.is_empty());
+    document(&dto::ListObjectsV2Output {
+        contents: Some(page.objects.iter().map(|object| keys.object(object, owner.as_ref())).collect()),
+        common_prefixes: keys.common_prefixes(&page.prefixes),
+        is_truncated: Some(is_truncated),
+        next_continuation_token: is_truncated.then(|| hex(&page.token)),
+        continuation_token,
+        start_after: start_after.map(|key| keys.show(key)),
+        prefix: Some(keys.show(&keys.prefix)),
+        delimiter: keys.shown_delimiter(),
+        key_count: Some(count(page.objects.len() + page.prefixes.len())),
+        max_keys: Some(count(keys.entries_max)),
+        encoding_type,
+        name: Some(bucket),
+        ..Default::default()
+    })
+}
+
+pub(super) async fn list_object_versions(
+    call: &Call,
+    input: dto::ListObjectVersionsInput,
+) -> Answer<dto::ListObjectVersionsOutput> {
+    fields!(input: ListObjectVersionsInput {
+        bucket, delimiter, encoding_type, key_marker, max_keys, prefix, version_id_marker
+    } except { expected_bucket_owner, optional_object_attributes, request_payer });
+    let (keys, key_marker) =
+        (Keys::new(prefix, delimiter, max_keys, encoding_type.as_ref())?, key_marker.unwrap_or_default());
+    let after = versions::parse(version_id_marker.as_deref())?;
+    if after != 0 && key_marker.is_empty() {
+        return Err(invalid("a version-id-marker needs a key-marker"));
+    }
+    let (page, owner) =
+        (call.work.list_versions(&bucket, keys.after(key_marker.clone()), after).await?, owner(call));
+    let (next_key, next_version) = page.next.unzip();
+    let frame = dto::ListObjectVersionsOutput {
+        is_truncated: Some(next_key.is_some()),
+        next_key_marker: next_key.map(|key| keys.show(key)),
+        // A common prefix has no version.
+        next_version_id_marker: next_version
+            .filter(|next| *next != 0)
+            .map(|next| versions::name(true, Version(next))),
+        key_marker: Some(keys.show(key_marker)),
+        version_id_marker,
+        prefix: Some(keys.show(&keys.prefix)),
+        delimiter: keys.shown_delimiter(),
+        max_keys: Some(count(keys.entries_max)),
+        encoding_type,
+        name: Some(bucket),
+        ..Default::default()
+    };
+    // Versions and delete markers are one sequence, and programs rely on its order. `s3s` would write two lists.
+    let written = xml::write(|xml| {
+        xml.element_with_ns("ListVersionsResult", NAMESPACE, |xml| {
+            frame.serialize_content(xml)?;
+            for found in &page.versions {
+                let dto::Object { key, e_tag, last_modified, size, owner, .. } =
+                    keys.object(found, Some(&owner));
+                let (is_latest, version_id) =
+                    (Some(found.is_latest), Some(versions::name(found.is_named, found.info.version)));
+                if found.is_marker {
+                    xml.content(
+                        "DeleteMarker",
+                        &dto::DeleteMarkerEntry { is_latest, key, last_modified, owner, version_id },
+                    )?;
+                    continue;
+                }
+                let storage_class = Some(storage_class(&found.facts).into());
+                let version = dto::ObjectVersion {
+                    e_tag,
+                    is_latest,
+                    key,
+                    last_modified,
+                    owner,
+                    size,
+                    storage_class,
+                    version_id,
+                    ..Default::default()
+                };
+                xml.content("Version", &version)?;
+            }
+            xml.flattened_list("CommonPrefixes", keys.common_prefixes(&page.prefixes).iter().flatten())
+        })
+    });
+    with_document(written?, Default::default())
+}
+
+pub(super) async fn list_multipart_uploads(
+    call: &Call,
+    input: dto::ListMultipartUploadsInput,
+) -> Answer<dto::ListMultipartUploadsOutput> {
+    fields!(input: ListMultipartUploadsInput {
+        bucket, delimiter, encoding_type, key_marker, max_uploads, prefix, upload_id_marker
+    } except { expected_bucket_owner, request_payer });
+    let (keys, key_marker) =
+        (Keys::new(prefix, delimiter, max_uploads, encoding_type.as_ref())?, key_marker.unwrap_or_default());
+    // S3 ignores this marker without one for the key.
+    let after = upload_id_marker.as_deref().filter(|_| !key_marker.is_empty()).unwrap_or_default();
+    let after = from_hex(after).ok_or_else(|| invalid("the upload-id-marker is no id of an upload"))?;
+    let (page, owner) =
+        (call.work.list_uploads(&bucket, keys.after(key_marker.clone()), after.into()).await?, owner(call));
+    let to_dto = |upload: &Upload| dto::MultipartUpload {
+        key: Some(keys.show(&upload.key)),
+        upload_id: Some(hex(&upload.id)),
+        initiated: CommandId::from_wire(&upload.id).map(|id| answers::time(id.made())).ok(),
+        owner: Some(owner.clone()),
+        storage_class: Some(dto::StorageClass::from_static(dto::StorageClass::STANDARD)),
+        ..Default::default()
+    };
+    document(&dto::ListMultipartUploadsOutput {
+        uploads: Some(page.uploads.iter().map(to_dto).collect()),
+        common_prefixes: keys.common_prefixes(&page.prefixes),
+        is_truncated: Some(page.next.is_some()),
+        next_key_marker: page.next.as_ref().map(|next| keys.show(&next.key)),
+        next_upload_id_marker: page.next.as_ref().map(|next| hex(&next.id)),
+        key_marker: Some(keys.show(key_marker)),
+        upload_id_marker,
+        prefix: Some(keys.show(&keys.prefix)),
+        delimiter: keys.shown_delimiter(),
+        max_uploads: Some(count(keys.entries_max)),
+        encoding_type,
+        bucket: Some(bucket),
+        ..Default::default()
+    })
+}
+
+pub(super) async fn list_parts(call: &Call, input: dto::ListPartsInput) -> Answer<dto::ListPartsOutput> {
+    fields!(input: ListPartsInput {
+        bucket, key, max_parts, part_number_marker, sse_customer_algorithm, sse_customer_key, sse_customer_key_md5, upload_id
+    } except { expected_bucket_owner, request_payer });
+    let (after, most) =
+        (optional("part-number-marker", part_number_marker)?.unwrap_or(0), entries_max(max_parts)?);
+    let customer_key =
+        requests::customer_key([&sse_customer_algorithm, &sse_customer_key, &sse_customer_key_md5])?;
+    let named = Named { bucket: &bucket, key: &key, upload: &upload_id, customer_key: customer_key.as_ref() };
+    let (created, parts, is_truncated) = call.work.list_parts(named, after, most).await?;
+    let to_dto = |part: &Part| {
+        let facts = part.s3.clone().unwrap_or_default();
+        let mut answer = dto::Part {
+            part_number: Some(count(part.number)),
+            size: Some(answers::number(part.size)),
+            e_tag: Some(answers::etag(hex(&facts.md5))),
+            last_modified: Some(answers::time(Timestamp::from_millis(part.modified_ms))),
+            ..Default::default()
+        };
+        tell_part_checksum!(answer, &facts);
+        answer
+    };
+    let algorithm = s3::digest::name(created.checksum_kind());
+    document(&dto::ListPartsOutput {
+        next_part_number_marker: parts.last().filter(|_| is_truncated).map(|part| count(part.number)),
+        parts: Some(parts.iter().map(to_dto).collect()),
+        is_truncated: Some(is_truncated),
+        part_number_marker: Some(count(after)),
+        max_parts: Some(count(most)),
+        checksum_algorithm: (!algorithm.is_empty()).then(|| dto::ChecksumAlgorithm::from_static(algorithm)),
+        storage_class: Some(storage_class(&created).into()),
+        owner: Some(owner(call)),
+        bucket: Some(bucket),
+        key: Some(key),
+        upload_id: Some(upload_id),
+        ..Default::default()
+    })
 }

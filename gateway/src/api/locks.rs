@@ -5,124 +5,124 @@ use proto::limits::DAY_MS;
 use proto::wire::{DefaultRetention, Hold, Lock, LockMode, Retention};
 use s3::get::GetAsked;
 use s3::{Code, Refusal};
-use s3s::{S3Request, S3Response, S3Result, dto, s3_error};
+use s3s::dto;
 
-use crate::api::answers::refused;
-use crate::api::{Api, answers, requests};
+use super::answers::{self, ok};
+use super::fields::fields;
+use super::requests::{self, malformed};
+use super::{Answer, Call};
 
 /// A year of a default retention has a leap day, so that no retention ends too early.
 const YEAR_MS: u64 = 366 * DAY_MS;
 
-impl Api {
-    pub(super) async fn get_object_lock_configuration(
-        &self,
-        request: S3Request<dto::GetObjectLockConfigurationInput>,
-    ) -> S3Result<S3Response<dto::GetObjectLockConfigurationOutput>> {
-        let found = self.work(&request).await?.head_bucket(&request.input.bucket).await.map_err(refused)?;
-        let lock = found.lock.ok_or_else(|| s3_error!(ObjectLockConfigurationNotFoundError))?;
-        let rule = lock.default_retention.map(|default| {
-            let count = |unit_ms| i32::try_from(default.period_ms.div_ceil(unit_ms)).ok();
-            let (days, years) =
-                if default.is_in_years { (None, count(YEAR_MS)) } else { (count(DAY_MS), None) };
-            dto::ObjectLockRule {
-                default_retention: Some(dto::DefaultRetention {
-                    days,
-                    years,
-                    mode: Some(default.mode().to_string().into()),
-                }),
-            }
-        });
-        let object_lock_enabled = Some(dto::ObjectLockEnabled::from_static(dto::ObjectLockEnabled::ENABLED));
-        let object_lock_configuration = Some(dto::ObjectLockConfiguration { object_lock_enabled, rule });
-        Ok(S3Response::new(dto::GetObjectLockConfigurationOutput { object_lock_configuration }))
-    }
-
-    pub(super) async fn put_object_lock_configuration(
-        &self,
-        request: S3Request<dto::PutObjectLockConfigurationInput>,
-    ) -> S3Result<S3Response<dto::PutObjectLockConfigurationOutput>> {
-        let work = self.work(&request).await?;
-        let asked = request.input.object_lock_configuration.unwrap_or_default();
-        if asked.object_lock_enabled.is_none_or(|status| status.as_str() != dto::ObjectLockEnabled::ENABLED) {
-            return Err(s3_error!(
-                MalformedXML,
-                "ObjectLockEnabled must be Enabled: object lock cannot be switched off"
-            ));
+pub(super) async fn get_object_lock_configuration(
+    call: &Call,
+    input: dto::GetObjectLockConfigurationInput,
+) -> Answer<dto::GetObjectLockConfigurationOutput> {
+    fields!(input: GetObjectLockConfigurationInput { bucket } except { expected_bucket_owner });
+    let found = call.work.head_bucket(&bucket).await?;
+    let lock = found.lock.ok_or_else(|| {
+        Refusal::new(Code::ObjectLockConfigurationNotFoundError, "the bucket has no object lock")
+    })?;
+    let rule = lock.default_retention.map(|default| {
+        let count = |unit_ms| i32::try_from(default.period_ms.div_ceil(unit_ms)).ok();
+        let (days, years) = if default.is_in_years { (None, count(YEAR_MS)) } else { (count(DAY_MS), None) };
+        dto::ObjectLockRule {
+            default_retention: Some(dto::DefaultRetention {
+                days,
+                years,
+                mode: Some(default.mode().to_string().into()),
+            }),
         }
-        let default =
-            asked.rule.map(|rule| parse_default(rule.default_retention.unwrap_or_default())).transpose()?;
-        work.set_object_lock(&request.input.bucket, default.unwrap_or_default()).await.map_err(refused)?;
-        Ok(S3Response::new(dto::PutObjectLockConfigurationOutput::default()))
-    }
+    });
+    let object_lock_enabled = Some(dto::ObjectLockEnabled::from_static(dto::ObjectLockEnabled::ENABLED));
+    let object_lock_configuration = Some(dto::ObjectLockConfiguration { object_lock_enabled, rule });
+    ok(dto::GetObjectLockConfigurationOutput { object_lock_configuration })
+}
 
-    pub(super) async fn get_object_retention(
-        &self,
-        request: S3Request<dto::GetObjectRetentionInput>,
-    ) -> S3Result<S3Response<dto::GetObjectRetentionOutput>> {
-        let (work, input) = (self.work(&request).await?, request.input);
-        let asked = GetAsked::new(&input.key, input.version_id.as_deref()).map_err(refused)?;
-        let lock = work.get_lock(&input.bucket, &asked).await.map_err(refused)?;
-        lock.retention
-            .ok_or_else(|| s3_error!(NoSuchObjectLockConfiguration, "the version has no retention"))?;
-        let retention =
-            Some(dto::ObjectLockRetention { mode: mode_of(lock), retain_until_date: end_of(lock) });
-        Ok(S3Response::new(dto::GetObjectRetentionOutput { retention }))
+pub(super) async fn put_object_lock_configuration(
+    call: &Call,
+    input: dto::PutObjectLockConfigurationInput,
+) -> Answer<dto::PutObjectLockConfigurationOutput> {
+    fields!(input: PutObjectLockConfigurationInput { bucket, object_lock_configuration } except { checksum_algorithm, content_md5, expected_bucket_owner, request_payer, token });
+    let asked = object_lock_configuration.unwrap_or_default();
+    fields!(asked: ObjectLockConfiguration { object_lock_enabled, rule });
+    if object_lock_enabled.is_none_or(|status| status.as_str() != dto::ObjectLockEnabled::ENABLED) {
+        return Err(malformed("ObjectLockEnabled must be Enabled: object lock cannot be switched off"));
     }
+    let default = rule.map(|dto::ObjectLockRule { default_retention }| {
+        parse_default(default_retention.unwrap_or_default())
+    });
+    let default = default.transpose()?;
+    call.work.set_object_lock(&bucket, default.unwrap_or_default()).await?;
+    ok(dto::PutObjectLockConfigurationOutput::default())
+}
 
-    pub(super) async fn put_object_retention(
-        &self,
-        request: S3Request<dto::PutObjectRetentionInput>,
-    ) -> S3Result<S3Response<dto::PutObjectRetentionOutput>> {
-        let (mut work, input) = (self.work(&request).await?, request.input);
-        let asked = GetAsked::new(&input.key, input.version_id.as_deref()).map_err(refused)?;
-        work.asks_bypass = input.bypass_governance_retention == Some(true);
-        let wanted =
-            input.retention.ok_or_else(|| s3_error!(MalformedXML, "the request has no Retention"))?;
-        let retention = parse_retention(
-            wanted.mode.as_ref().map(dto::ObjectLockRetentionMode::as_str),
-            wanted.retain_until_date,
-            Code::MalformedXML,
-        )?;
-        work.set_retention(&input.bucket, &asked, retention.unwrap_or_default()).await.map_err(refused)?;
-        Ok(S3Response::new(dto::PutObjectRetentionOutput::default()))
-    }
+pub(super) async fn get_object_retention(
+    call: &Call,
+    input: dto::GetObjectRetentionInput,
+) -> Answer<dto::GetObjectRetentionOutput> {
+    fields!(input: GetObjectRetentionInput { bucket, key, version_id } except { expected_bucket_owner, request_payer });
+    let asked = GetAsked::new(&key, version_id.as_deref())?;
+    let lock = call.work.get_lock(&bucket, &asked).await?;
+    lock.retention
+        .ok_or_else(|| Refusal::new(Code::NoSuchObjectLockConfiguration, "the version has no retention"))?;
+    let retention = Some(dto::ObjectLockRetention { mode: mode_of(lock), retain_until_date: end_of(lock) });
+    ok(dto::GetObjectRetentionOutput { retention })
+}
 
-    pub(super) async fn get_object_legal_hold(
-        &self,
-        request: S3Request<dto::GetObjectLegalHoldInput>,
-    ) -> S3Result<S3Response<dto::GetObjectLegalHoldOutput>> {
-        let (work, input) = (self.work(&request).await?, request.input);
-        let asked = GetAsked::new(&input.key, input.version_id.as_deref()).map_err(refused)?;
-        let status = hold_of(work.get_lock(&input.bucket, &asked).await.map_err(refused)?);
-        let status = status
-            .ok_or_else(|| s3_error!(NoSuchObjectLockConfiguration, "the version never had a legal hold"))?;
-        Ok(S3Response::new(dto::GetObjectLegalHoldOutput {
-            legal_hold: Some(dto::ObjectLockLegalHold { status: Some(status) }),
-        }))
-    }
+pub(super) async fn put_object_retention(
+    call: &Call,
+    input: dto::PutObjectRetentionInput,
+) -> Answer<dto::PutObjectRetentionOutput> {
+    fields!(input: PutObjectRetentionInput { bucket, bypass_governance_retention, key, retention, version_id } except { checksum_algorithm, content_md5, expected_bucket_owner, request_payer });
+    let asked = GetAsked::new(&key, version_id.as_deref())?;
+    let work = call.work.asking_bypass(bypass_governance_retention == Some(true));
+    let wanted = retention.ok_or_else(|| malformed("the request has no Retention"))?;
+    fields!(wanted: ObjectLockRetention { mode, retain_until_date });
+    let retention = parse_retention(
+        mode.as_ref().map(dto::ObjectLockRetentionMode::as_str),
+        retain_until_date,
+        Code::MalformedXML,
+    )?;
+    work.set_retention(&bucket, &asked, retention.unwrap_or_default()).await?;
+    ok(dto::PutObjectRetentionOutput::default())
+}
 
-    pub(super) async fn put_object_legal_hold(
-        &self,
-        request: S3Request<dto::PutObjectLegalHoldInput>,
-    ) -> S3Result<S3Response<dto::PutObjectLegalHoldOutput>> {
-        let (work, input) = (self.work(&request).await?, request.input);
-        let asked = GetAsked::new(&input.key, input.version_id.as_deref()).map_err(refused)?;
-        let status = input.legal_hold.and_then(|hold| hold.status);
-        let hold = parse_hold(
-            status.as_ref().map_or("", dto::ObjectLockLegalHoldStatus::as_str),
-            Code::MalformedXML,
-        )?;
-        work.set_hold(&input.bucket, &asked, hold == Hold::Set).await.map_err(refused)?;
-        Ok(S3Response::new(dto::PutObjectLegalHoldOutput::default()))
-    }
+pub(super) async fn get_object_legal_hold(
+    call: &Call,
+    input: dto::GetObjectLegalHoldInput,
+) -> Answer<dto::GetObjectLegalHoldOutput> {
+    fields!(input: GetObjectLegalHoldInput { bucket, key, version_id } except { expected_bucket_owner, request_payer });
+    let asked = GetAsked::new(&key, version_id.as_deref())?;
+    let status = hold_of(call.work.get_lock(&bucket, &asked).await?);
+    let status = status.ok_or_else(|| {
+        Refusal::new(Code::NoSuchObjectLockConfiguration, "the version never had a legal hold")
+    })?;
+    ok(dto::GetObjectLegalHoldOutput { legal_hold: Some(dto::ObjectLockLegalHold { status: Some(status) }) })
+}
+
+pub(super) async fn put_object_legal_hold(
+    call: &Call,
+    input: dto::PutObjectLegalHoldInput,
+) -> Answer<dto::PutObjectLegalHoldOutput> {
+    fields!(input: PutObjectLegalHoldInput { bucket, key, legal_hold, version_id } except { checksum_algorithm, content_md5, expected_bucket_owner, request_payer });
+    let asked = GetAsked::new(&key, version_id.as_deref())?;
+    let status = legal_hold.and_then(|dto::ObjectLockLegalHold { status }| status);
+    let hold =
+        parse_hold(status.as_ref().map_or("", dto::ObjectLockLegalHoldStatus::as_str), Code::MalformedXML)?;
+    call.work.set_hold(&bucket, &asked, hold == Hold::Set).await?;
+    ok(dto::PutObjectLegalHoldOutput::default())
 }
 
 /// The lock in the headers of a put, a copy or an upload.
 pub(super) fn of_headers(
-    mode: Option<dto::ObjectLockMode>,
-    until: Option<dto::Timestamp>,
-    hold: Option<dto::ObjectLockLegalHoldStatus>,
-) -> S3Result<Option<Lock>> {
+    (mode, until, hold): (
+        Option<dto::ObjectLockMode>,
+        Option<dto::Timestamp>,
+        Option<dto::ObjectLockLegalHoldStatus>,
+    ),
+) -> Result<Option<Lock>, Refusal> {
     let retention =
         parse_retention(mode.as_ref().map(dto::ObjectLockMode::as_str), until, Code::InvalidArgument)?;
     let hold = hold.map_or(Ok(Hold::Never), |hold| parse_hold(hold.as_str(), Code::InvalidArgument))?;
@@ -134,9 +134,7 @@ pub(super) fn mode_of<T: From<String>>(lock: Lock) -> Option<T> {
 }
 
 pub(super) fn end_of(lock: Lock) -> Option<dto::Timestamp> {
-    // The last second of the year 9999. No later date can be written.
-    const LATEST_MS: u64 = 253_402_300_799_000;
-    Some(answers::time(Timestamp::from_millis(lock.retention?.until_ms.min(LATEST_MS))))
+    Some(answers::time(Timestamp::from_millis(lock.retention?.until_ms)))
 }
 
 pub(super) fn hold_of(lock: Lock) -> Option<dto::ObjectLockLegalHoldStatus> {
@@ -144,21 +142,22 @@ pub(super) fn hold_of(lock: Lock) -> Option<dto::ObjectLockLegalHoldStatus> {
         .then(|| dto::ObjectLockLegalHoldStatus::from_static(if lock.is_held() { "ON" } else { "OFF" }))
 }
 
-fn parse_default(asked: dto::DefaultRetention) -> S3Result<DefaultRetention> {
+fn parse_default(asked: dto::DefaultRetention) -> Result<DefaultRetention, Refusal> {
+    fields!(asked: DefaultRetention { days, mode, years });
     let mode =
-        parse_mode(asked.mode.as_ref().map_or("", dto::ObjectLockRetentionMode::as_str), Code::MalformedXML)?;
-    let (count, unit_ms) = match (asked.days, asked.years) {
+        parse_mode(mode.as_ref().map_or("", dto::ObjectLockRetentionMode::as_str), Code::MalformedXML)?;
+    let (count, unit_ms) = match (days, years) {
         (Some(days), None) => (days, DAY_MS),
         (None, Some(years)) => (years, YEAR_MS),
-        _ => return Err(s3_error!(MalformedXML, "a default retention has either Days or Years")),
+        _ => return Err(malformed("a default retention has either Days or Years")),
     };
     let count = u64::try_from(count).ok().filter(|count| *count > 0);
-    let count = count
-        .ok_or_else(|| refused(Refusal::new(Code::InvalidRetentionPeriod, "Days and Years are 1 or more")))?;
+    let count =
+        count.ok_or_else(|| Refusal::new(Code::InvalidRetentionPeriod, "Days and Years are 1 or more"))?;
     Ok(DefaultRetention {
         mode: mode.into(),
         period_ms: count.saturating_mul(unit_ms),
-        is_in_years: asked.years.is_some(),
+        is_in_years: years.is_some(),
     })
 }
 
@@ -166,29 +165,29 @@ fn parse_retention(
     mode: Option<&str>,
     until: Option<dto::Timestamp>,
     code: Code,
-) -> S3Result<Option<Retention>> {
+) -> Result<Option<Retention>, Refusal> {
     match (mode, until) {
         (None, None) => Ok(None),
         (Some(mode), Some(until)) => Ok(Some(Retention {
             mode: parse_mode(mode, code)?.into(),
             until_ms: requests::time(until).as_millis(),
         })),
-        _ => Err(refused(Refusal::new(code, "a retention needs both a mode and a date"))),
+        _ => Err(Refusal::new(code, "a retention needs both a mode and a date")),
     }
 }
 
-fn parse_mode(text: &str, code: Code) -> S3Result<LockMode> {
+fn parse_mode(text: &str, code: Code) -> Result<LockMode, Refusal> {
     match text {
         "GOVERNANCE" => Ok(LockMode::Governance),
         "COMPLIANCE" => Ok(LockMode::Compliance),
-        _ => Err(refused(Refusal::new(code, "the mode of a retention is GOVERNANCE or COMPLIANCE"))),
+        _ => Err(Refusal::new(code, "the mode of a retention is GOVERNANCE or COMPLIANCE")),
     }
 }
 
-fn parse_hold(text: &str, code: Code) -> S3Result<Hold> {
+fn parse_hold(text: &str, code: Code) -> Result<Hold, Refusal> {
     match text {
         "ON" => Ok(Hold::Set),
         "OFF" => Ok(Hold::Lifted),
-        _ => Err(refused(Refusal::new(code, "the status of a legal hold is ON or OFF"))),
+        _ => Err(Refusal::new(code, "the status of a legal hold is ON or OFF")),
     }
 }

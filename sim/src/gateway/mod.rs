@@ -213,8 +213,8 @@ async fn expired(work: &Work<SimEnv>, name: &str, draws: &Stream) -> Result<(), 
     loop {
         let all = list(work, name, draws).await.map_err(text)?;
         let left = all.iter().find(|found| found.info.key.as_str().starts_with(EXPIRING));
-        let ask = wire::ListUploads { prefix: EXPIRING.into(), ..Default::default() };
-        let uploads = work.list_uploads(name, ask).await.map_err(text)?.uploads;
+        let asked = ListAsked { prefix: EXPIRING.into(), entries_max: 1, ..ListAsked::default() };
+        let uploads = work.list_uploads(name, asked, bytes::Bytes::new()).await.map_err(text)?.uploads;
         if left.is_none() && uploads.is_empty() {
             return Ok(());
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use env::{Clock, Env};
 use futures_util::future::join;
+use s3::complete::ListedPart;
 use s3::digest::Announced;
 use s3::put::{Condition, Done};
 use s3::uploads::Named;
@@ -37,7 +38,13 @@ pub(super) struct Resent {
 }
 
 async fn complete(work: &Work<SimEnv>, named: Named<'_>, listed: &Listed) -> Result<Done, Refusal> {
-    work.complete_upload(named, listed, Condition::None, |_| true).await
+    let part = |(number, etag): &(u32, String)| ListedPart {
+        number: *number,
+        etag: etag.clone(),
+        ..Default::default()
+    };
+    let listed: Vec<ListedPart> = listed.iter().map(part).collect();
+    work.complete_upload(named, &listed, Condition::None, Default::default()).await
 }
 
 impl Worker {

@@ -11,6 +11,7 @@ use env::Env;
 use futures_util::future::join_all;
 use proto::wire::{BeginTask, ExpiryRule, ExpiryRules, Quota, SetBucket, TaskKind, Versioning};
 use s3::cipher::{CustomerKey, Wanted};
+use s3::copy::CopyOptions;
 use s3::delete::Deletion;
 use s3::digest::Announced;
 use s3::get::GetAsked;
@@ -251,7 +252,7 @@ impl Worker {
         let announced = Announced {
             size: u64::try_from(bytes.len()).ok(),
             md5: is_wrong.then(|| vec![0; 16].into()),
-            checksum: None,
+            ..Default::default()
         };
         let put = work.put_object(bucket, key, sent, self.attributes(), Condition::None, announced);
         let expected = is_wrong.then_some(Code::BadDigest);
@@ -277,7 +278,7 @@ impl Worker {
             match work.put_part(named, number, bytes, announced).await {
                 Ok(done) => drop(parts.insert(number, (done.etag, piece))),
                 Err(refusal) if refusal.code == Code::QuotaExceeded => {
-                    work.abort_upload(named).await.ok()?;
+                    work.abort_upload(named, None).await.ok()?;
                     return self.ended((bucket, key), Err::<(), _>(refusal), None).map(drop);
                 }
                 Err(_) => return None,
@@ -285,7 +286,7 @@ impl Worker {
             took = self.env.clock().now().since(began);
         }
         if self.draws.chance(100_000) {
-            self.ended((bucket, key), work.abort_upload(named).await, None)?;
+            self.ended((bucket, key), work.abort_upload(named, None).await, None)?;
             return Some(());
         }
         if parts.len() > 1 && self.draws.chance(200_000) {
@@ -317,11 +318,15 @@ impl Worker {
         let key = self.key(bucket);
         let asked = GetAsked::new(&from, Some(&version.id)).ok()?;
         let asked = GetAsked { customer_key: own_key().filter(|_| version.needs_key), ..asked };
-        let attributes = Some(self.attributes());
-        let times = 1 + usize::from(from != key && self.draws.chance(300_000));
-        let copy = |_| {
-            work.copy_object((bucket, asked.clone()), (bucket, &key), attributes.clone(), Condition::None)
+        let options = CopyOptions {
+            attributes: self.attributes(),
+            replaces_metadata: true,
+            replaces_tags: true,
+            checksum: None,
         };
+        let times = 1 + usize::from(from != key && self.draws.chance(300_000));
+        let copy =
+            |_| work.copy_object((bucket, asked.clone()), (bucket, &key), options.clone(), Condition::None);
         let mut made = Vec::new();
         for copied in join_all((0..times).map(copy)).await {
             self.with(bucket, |bucket| bucket.keys.entry(key.clone()).or_default().is_doubtful = true);

@@ -1,0 +1,187 @@
+//! An admitted request, with the parts of it that do not pass through `s3s`.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use client::{Source, SourceError};
+use futures_util::StreamExt;
+use http::HeaderMap;
+use os::Host;
+use os::http::Exchange;
+use percent_encoding::percent_decode_str;
+use s3::digest::Announced;
+use s3::etag::Matches;
+use s3::get::{Conditions, GetAsked, Validator};
+use s3::put::{Attributes, Condition};
+use s3::{Code, Refusal, Work};
+use s3s::dto::StreamingBlob;
+use s3s::{Body, TrailingHeaders};
+
+use super::requests;
+use crate::checksums::{self, Checksums};
+use crate::{front, text};
+
+/// The headers that are stored with an object, besides its content type.
+pub(super) const STORED_HEADERS: [&str; 6] = [
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "expires",
+    "x-amz-website-redirect-location",
+];
+
+/// An admitted request.
+pub(crate) struct Call {
+    /// Operations on behalf of its sender.
+    pub(crate) work: Work<Host>,
+    pub(crate) exchange: Exchange,
+    /// All headers, with those of the query or the form.
+    pub(crate) headers: HeaderMap,
+    /// The parameters `response-…`, which replace headers in the answer to a read.
+    pub(crate) overrides: Vec<(String, String)>,
+    pub(crate) trailers: Option<TrailingHeaders>,
+    /// The length of the decoded body, if it is known.
+    pub(crate) length: Option<u64>,
+    /// A bound on the length of a form's file.
+    pub(crate) length_max: Option<u64>,
+    /// The length of a day in expiry rules.
+    pub(crate) day_ms: u64,
+}
+
+impl Call {
+    pub(super) fn header(&self, name: &str) -> Option<String> {
+        text::header(&self.headers, name)
+    }
+
+    pub(crate) fn checksums(&self) -> Result<Checksums, Refusal> {
+        Checksums::of(&self.headers, self.trailers.clone())
+    }
+
+    /// The bytes of an object or a part, and the properties that the request announces for them.
+    pub(super) fn upload(&self, body: Option<StreamingBlob>) -> Result<(CheckedBody, Announced), Refusal> {
+        if self.length.or(self.length_max).is_none() {
+            return Err(Refusal::new(
+                Code::MissingContentLength,
+                "the request needs the header Content-Length",
+            ));
+        }
+        let (mut others, md5) = (self.checksums()?, checksums::content_md5(&self.headers)?);
+        let announced =
+            Announced { size: self.length, size_max: self.length_max, md5, checksum: others.take_stored() };
+        Ok((CheckedBody::new(body.map(Body::from).unwrap_or_default(), others), announced))
+    }
+
+    /// The content type, the headers and the tags of a new object.
+    pub(super) fn attributes(&self) -> Result<Attributes, Refusal> {
+        let stored = |name: &str| {
+            let text = self.header(name);
+            Some((
+                name.to_owned(),
+                if name == "content-encoding" { requests::encoding(&text?) } else { text }?,
+            ))
+        };
+        let tags = self.header("x-amz-tagging").unwrap_or_default();
+        Ok(Attributes {
+            content_type: self.header("content-type").unwrap_or_default(),
+            headers: STORED_HEADERS.into_iter().filter_map(stored).collect::<BTreeMap<_, _>>(),
+            tags: requests::distinct_tags(form_urlencoded::parse(tags.as_bytes()).into_owned())?,
+            ..Default::default()
+        })
+    }
+
+    /// The conditions of a read; with the prefix `x-amz-copy-source-`, those on the source of a copy. RFC 9110, section 13.1, says
+    /// that a date which is none is ignored.
+    pub(super) fn conditions(&self, prefix: &str) -> Conditions {
+        let header = |name: &str| self.header(&format!("{prefix}{name}"));
+        let validator = |text: String| {
+            text::date(&text)
+                .map_or_else(|| Validator::Etag(Matches::parse(&text, false)), Validator::Modified)
+        };
+        Conditions {
+            matches: header("if-match").map(|text| Matches::parse(&text, false)),
+            none_match: header("if-none-match").map(|text| Matches::parse(&text, true)),
+            modified_since: header("if-modified-since").and_then(|text| text::date(&text)),
+            unmodified_since: header("if-unmodified-since").and_then(|text| text::date(&text)),
+            if_range: self.header("if-range").filter(|_| prefix.is_empty()).map(validator),
+        }
+    }
+
+    /// The condition on the object that the call replaces.
+    pub(super) fn condition(&self) -> Result<Condition, Refusal> {
+        let Conditions { matches, none_match, .. } = self.conditions("");
+        match (matches, none_match) {
+            (None, None) => Ok(Condition::None),
+            (None, Some(Matches::Any)) => Ok(Condition::Absent),
+            (Some(matches), None) => Ok(Condition::Match(matches)),
+            (None, Some(other)) => Ok(Condition::Other(other)),
+            (Some(_), Some(_)) => {
+                Err(Refusal::new(Code::InvalidRequest, "If-Match and If-None-Match contradict each other"))
+            }
+        }
+    }
+
+    /// The bucket and the object from which a copy is made.
+    pub(super) fn source(&self) -> Result<(String, GetAsked), Refusal> {
+        let (bucket, asked) = parse_source(&self.header("x-amz-copy-source").unwrap_or_default())?;
+        Ok((bucket, GetAsked { conditions: self.conditions("x-amz-copy-source-"), ..asked }))
+    }
+}
+
+/// Parses `BUCKET/KEY?versionId=ID`, which is encoded like a query: `+` is a space.
+fn parse_source(text: &str) -> Result<(String, GetAsked), Refusal> {
+    let (path, version) =
+        text.rsplit_once("?versionId=").map_or((text, None), |(path, version)| (path, Some(version)));
+    let path = path.replace('+', " ");
+    let path = percent_decode_str(&path).decode_utf8().ok();
+    let split = path.as_deref().and_then(|path| path.strip_prefix('/').unwrap_or(path).split_once('/'));
+    let wrong = || {
+        Refusal::new(Code::InvalidArgument, "x-amz-copy-source must be BUCKET/KEY, URL-encoded from UTF-8")
+    };
+    let (bucket, key) = split.ok_or_else(wrong)?;
+    Ok((bucket.to_owned(), GetAsked::new(key, version)?))
+}
+
+/// The bytes of a request. They end with an error unless they match their checksums.
+pub(crate) struct CheckedBody {
+    body: Body,
+    checksums: Checksums,
+}
+
+impl CheckedBody {
+    pub(crate) fn new(body: Body, checksums: Checksums) -> Self {
+        Self { body, checksums }
+    }
+
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
+        let piece = self.body.next().await.transpose().map_err(|error| front::of_body(&*error))?;
+        match &piece {
+            Some(piece) => self.checksums.update(piece),
+            None => self.checksums.compare()?,
+        }
+        Ok(piece)
+    }
+}
+
+impl Source for CheckedBody {
+    async fn read(&mut self, _: usize) -> Result<Option<Bytes>, SourceError> {
+        self.next().await.map_err(SourceError::new)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A plus is a space, as Go programs send it, and a plus itself is encoded.
+    #[test]
+    fn sources_parse() {
+        let of = |text| {
+            parse_source(text)
+                .map(|(bucket, asked)| format!("{bucket}|{}|{}", asked.key.as_str(), asked.version))
+        };
+        assert_eq!(of("ab/c+d%2Be/é").unwrap(), "ab|c d+e/é|0");
+        assert_eq!(of("/ab%2Fc%3FversionId=?versionId=000000000000000a").unwrap(), "ab|c?versionId=|10");
+        assert!(["", "ab", "ab/", "ab/%ff"].into_iter().all(|text| of(text).is_err()));
+    }
+}

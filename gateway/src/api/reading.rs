@@ -1,0 +1,208 @@
+//! Gets and heads of objects.
+
+use std::ops::Range;
+
+use futures_util::stream::unfold;
+use http::{HeaderMap, HeaderName, HeaderValue};
+use os::Host;
+use proto::limits::LIST_PAGE_MAX;
+use s3::expiry::Expiring;
+use s3::get::{Bytewise, Found, GetAsked, Head};
+use s3::{Code, Refusal, etag};
+use s3s::S3Response;
+use s3s::dto::{self, StreamingBlob};
+use sync_wrapper::SyncStream;
+use tracing::error;
+
+use super::answers::{self, ok, tell_checksum, tell_checksum_type, tell_encryption, tell_part_checksum};
+use super::fields::fields;
+use super::requests::{self, invalid, optional};
+use super::{Answer, Call, locks};
+use crate::text;
+
+/// A get or a head.
+struct Read {
+    bucket: String,
+    asked: GetAsked,
+    wants_checksum: bool,
+    key_md5: Option<String>,
+}
+
+/// The [`Read`] in the input of a get or a head, which have the same fields.
+macro_rules! read {
+    ($call:ident, $input:ident: $kind:ident) => {{
+        fields!($input: $kind {
+            bucket, checksum_mode, key, part_number, sse_customer_algorithm, sse_customer_key, sse_customer_key_md5, version_id,
+        } except {
+            expected_bucket_owner, if_match, if_modified_since, if_none_match, if_unmodified_since, range, request_payer,
+            response_cache_control, response_content_disposition, response_content_encoding, response_content_language,
+            response_content_type, response_expires,
+        });
+        let customer_key = requests::customer_key([&sse_customer_algorithm, &sse_customer_key, &sse_customer_key_md5])?;
+        let asked = GetAsked { customer_key, ..asked($call, &key, version_id.as_deref(), part_number)? };
+        Read { bucket, asked, wants_checksum: checksum_mode.is_some(), key_md5: sse_customer_key_md5 }
+    }};
+}
+
+/// The response to a get or a head without the bytes. Their outputs have the same fields.
+macro_rules! describe {
+    ($kind:ident, $call:ident, $read:ident, $head:expr, $range:expr) => {{
+        let (head, range): (&Head, &Option<Range<u64>>) = (&$head, &$range);
+        let (info, facts) = (&head.object.info, &head.object.facts);
+        let part = $read.part().filter(|_| facts.parts > 0);
+        let metadata = info.user_metadata.iter().filter(|(name, _)| HeaderName::try_from(*name).is_ok());
+        let metadata: dto::Metadata = metadata.map(|(name, value)| (name.clone(), value.clone())).collect();
+        let mut output = dto::$kind {
+            accept_ranges: Some("bytes".to_owned()),
+            content_length: Some(answers::number(
+                range.as_ref().map_or(info.size, |range| range.end - range.start),
+            )),
+            content_range: range.as_ref().and_then(|range| content_range(range, info.size)),
+            e_tag: Some(answers::etag(etag::of(info, facts))),
+            expiration: $read.expiration($call, head).await,
+            last_modified: Some(answers::time(info.modified)),
+            // The client library can store names that no header can have.
+            missing_meta: Some(answers::count(info.user_metadata.len() - metadata.len()))
+                .filter(|missing| *missing > 0),
+            metadata: Some(metadata),
+            object_lock_legal_hold_status: facts.lock.and_then(locks::hold_of),
+            object_lock_mode: facts.lock.and_then(locks::mode_of),
+            object_lock_retain_until_date: facts.lock.and_then(locks::end_of),
+            parts_count: part.map(|_| answers::count(facts.parts)),
+            storage_class: Some(answers::storage_class(facts))
+                .filter(|class| class != "STANDARD")
+                .map(Into::into),
+            tag_count: Some(answers::count(facts.tags.len())).filter(|tags| *tags > 0),
+            version_id: head.version.clone(),
+            ..Default::default()
+        };
+        // A client would compare the checksum of the whole object with a range.
+        if $read.wants_checksum && range.is_none() {
+            tell_checksum!(output, facts);
+        } else if let Some(number) = part.filter(|_| $read.wants_checksum) {
+            tell_checksum_type!(output, facts);
+            tell_part_checksum!(output, &answers::of_part(facts, number as usize));
+        }
+        tell_encryption!(output, facts.encryption, $read.key_md5);
+        S3Response::with_headers(output, stored_headers($call, head))
+    }};
+}
+
+pub(super) async fn get_object(call: &Call, input: dto::GetObjectInput) -> Answer<dto::GetObjectOutput> {
+    let read = read!(call, input: GetObjectInput);
+    let found = call.work.get_object(&read.bucket, read.asked.clone()).await?;
+    call.exchange.admit(found.turn());
+    let mut response = describe!(GetObjectOutput, call, read, found.head, found.range);
+    response.output.body = Some(body(found));
+    Ok(response)
+}
+
+pub(super) async fn head_object(call: &Call, input: dto::HeadObjectInput) -> Answer<dto::HeadObjectOutput> {
+    let read = read!(call, input: HeadObjectInput);
+    let (head, range) = call.work.head_object(&read.bucket, read.asked.clone()).await?;
+    Ok(describe!(HeadObjectOutput, call, read, head, range))
+}
+
+fn asked(call: &Call, key: &str, version: Option<&str>, part: Option<i32>) -> Result<GetAsked, Refusal> {
+    if call.header("x-amz-server-side-encryption").is_some() {
+        return Err(invalid("x-amz-server-side-encryption is for objects that are put"));
+    }
+    // A request for several ranges or a wrong one gets the whole object, as RFC 9110, section 14.2, allows and S3 does.
+    let range =
+        match (call.header("range").and_then(|text| requests::range(&text)), optional("partNumber", part)?) {
+            (Some(_), Some(_)) => {
+                return Err(Refusal::new(Code::InvalidRequest, "a request has a range or a part, not both"));
+            }
+            (range, part) => range.or(part.map(Bytewise::Part)),
+        };
+    Ok(GetAsked { range, conditions: call.conditions(""), ..GetAsked::new(key, version)? })
+}
+
+impl Read {
+    fn part(&self) -> Option<u32> {
+        if let Some(Bytewise::Part(number)) = self.asked.range { Some(number) } else { None }
+    }
+
+    async fn expiration(&self, call: &Call, Head { object, .. }: &Head) -> Option<String> {
+        // Older versions have rules of their own.
+        if self.asked.version != 0 {
+            return None;
+        }
+        let (info, tags) = (&object.info, &object.facts.tags);
+        let object = Expiring { key: info.key.as_str(), size: info.size, modified: info.modified, tags };
+        answers::expiration(call, &self.bucket, object).await
+    }
+}
+
+/// An empty part has no range.
+fn content_range(range: &Range<u64>, size: u64) -> Option<String> {
+    (!range.is_empty()).then(|| format!("bytes {}-{}/{size}", range.start, range.end - 1))
+}
+
+/// The headers that were stored with the object, or that the request chooses. They may have any text.
+fn stored_headers(call: &Call, Head { object, .. }: &Head) -> HeaderMap {
+    let content_type = Some(object.info.content_type.as_str()).filter(|kind| !kind.is_empty());
+    let content_type = ("content-type", content_type.unwrap_or("binary/octet-stream"));
+    let stored = object.facts.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    // The client library can store any name, also one that would change the meaning of the response.
+    let stored = stored.filter(|(name, _)| super::call::STORED_HEADERS.contains(name));
+    let chosen =
+        call.overrides.iter().map(|(name, value)| (name.trim_start_matches("response-"), value.as_str()));
+    let mut headers = HeaderMap::<HeaderValue>::new();
+    for (name, value) in stored.chain([content_type]).chain(chosen) {
+        if let Ok(name) = HeaderName::try_from(name) {
+            headers.insert(name, text::header_value(value));
+        }
+    }
+    headers
+}
+
+/// The bytes of an object. When they break off, so does the connection: no client takes them for all.
+fn body(found: Found<Host>) -> StreamingBlob {
+    let pieces = unfold(Some(found), |found| async {
+        let mut found = found?;
+        match found.next().await {
+            Ok(bytes) => Some((Ok(bytes?), Some(found))),
+            Err(refusal) => {
+                error!(%refusal, "an object broke off: the connection is closed, so that the client notices");
+                Some((Err(refusal), None))
+            }
+        }
+    });
+    StreamingBlob::wrap(SyncStream::new(Box::pin(pieces)))
+}
+
+pub(super) async fn get_object_attributes(
+    call: &Call,
+    input: dto::GetObjectAttributesInput,
+) -> Answer<dto::GetObjectAttributesOutput> {
+    const KNOWN: [&str; 5] = ["Checksum", "ETag", "ObjectParts", "ObjectSize", "StorageClass"];
+    fields!(input: GetObjectAttributesInput {
+        bucket, key, max_parts, object_attributes, part_number_marker, sse_customer_algorithm, sse_customer_key,
+        sse_customer_key_md5, version_id,
+    } except { expected_bucket_owner, request_payer });
+    let names: Vec<&str> =
+        object_attributes.iter().flat_map(|names| names.as_str().split(',')).map(str::trim).collect();
+    if let Some(name) = names.iter().find(|name| !KNOWN.contains(name)) {
+        return Err(invalid(format!("{name:?} is no attribute of an object: ask for {}", KNOWN.join(", "))));
+    }
+    let after = optional("x-amz-part-number-marker", part_number_marker)?.unwrap_or(0);
+    let most = optional("x-amz-max-parts", max_parts)?.map_or(LIST_PAGE_MAX, |most| LIST_PAGE_MAX.min(most));
+    let customer_key =
+        requests::customer_key([&sse_customer_algorithm, &sse_customer_key, &sse_customer_key_md5])?;
+    let asked = GetAsked { customer_key, ..GetAsked::new(&key, version_id.as_deref())? };
+    let (Head { object, version }, _) = call.work.head_object(&bucket, asked).await?;
+    let (info, facts, wants) = (&object.info, &object.facts, |name: &str| names.contains(&name));
+    let mut checksum = dto::Checksum::default();
+    tell_checksum!(checksum, facts);
+    ok(dto::GetObjectAttributesOutput {
+        e_tag: wants("ETag").then(|| answers::etag(etag::of(info, facts))),
+        checksum: (wants("Checksum") && !facts.checksum.is_empty()).then_some(checksum),
+        object_parts: (wants("ObjectParts") && facts.parts > 0).then(|| answers::parts(facts, after, most)),
+        object_size: wants("ObjectSize").then(|| answers::number(info.size)),
+        storage_class: wants("StorageClass").then(|| answers::storage_class(facts).into()),
+        last_modified: Some(answers::time(info.modified)),
+        version_id: version,
+        ..Default::default()
+    })
+}

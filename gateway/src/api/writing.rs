@@ -1,0 +1,91 @@
+//! Puts and copies of objects.
+
+use s3::Refusal;
+use s3::copy::CopyOptions;
+use s3::expiry::Expiring;
+use s3::get::GetAsked;
+use s3s::dto;
+
+use super::answers::{self, ok, tell_checksum, tell_encryption};
+use super::requests::{self, invalid, new_object, unsupported};
+use super::{Answer, Call};
+use crate::checksums::Algorithm;
+
+pub(super) async fn put_object(call: &Call, input: dto::PutObjectInput) -> Answer<dto::PutObjectOutput> {
+    new_object!(new, key_md5 = input: PutObjectInput { body, bucket, key, write_offset_bytes } except {
+        checksum_algorithm, checksum_crc32, checksum_crc32c, checksum_crc64nvme, checksum_md5, checksum_sha1, checksum_sha256,
+        checksum_sha512, checksum_xxhash128, checksum_xxhash3, checksum_xxhash64, content_length, content_md5, if_match,
+        if_none_match,
+    });
+    if write_offset_bytes.is_some() {
+        return Err(unsupported("nothing can be appended to an object: put the whole object"));
+    }
+    let (attributes, condition) = (new.attributes(call, &bucket)?, call.condition()?);
+    let (body, announced) = call.upload(body)?;
+    let done = call.work.put_object(&bucket, &key, body, attributes, condition, announced).await?;
+    // The length of a form's file is unknown here, and the answer to a form announces no expiry.
+    let expiration = match call.length {
+        Some(size) => {
+            let object = Expiring { key: &key, size, modified: done.modified, tags: &done.facts.tags };
+            answers::expiration(call, &bucket, object).await
+        }
+        None => None,
+    };
+    let mut output = dto::PutObjectOutput {
+        expiration,
+        e_tag: Some(answers::etag(done.etag)),
+        version_id: done.version,
+        ..Default::default()
+    };
+    tell_checksum!(output, &done.facts);
+    tell_encryption!(output, done.facts.encryption, key_md5);
+    ok(output)
+}
+
+pub(super) async fn copy_object(call: &Call, input: dto::CopyObjectInput) -> Answer<dto::CopyObjectOutput> {
+    new_object!(new, key_md5 = input: CopyObjectInput {
+        bucket, checksum_algorithm, copy_source_sse_customer_algorithm, copy_source_sse_customer_key,
+        copy_source_sse_customer_key_md5, key, metadata_directive, tagging_directive,
+    } except {
+        annotation_directive, copy_source, copy_source_if_match, copy_source_if_modified_since, copy_source_if_none_match,
+        copy_source_if_unmodified_since, expected_source_bucket_owner, if_match, if_none_match,
+    });
+    let options = CopyOptions {
+        attributes: new.attributes(call, &bucket)?,
+        replaces_metadata: replaces(metadata_directive.as_ref().map(dto::MetadataDirective::as_str))?,
+        replaces_tags: replaces(tagging_directive.as_ref().map(dto::TaggingDirective::as_str))?,
+        checksum: checksum_algorithm.map(|name| Algorithm::named(name.as_str())?.stored()).transpose()?,
+    };
+    let source_key = [
+        &copy_source_sse_customer_algorithm,
+        &copy_source_sse_customer_key,
+        &copy_source_sse_customer_key_md5,
+    ];
+    let (from_bucket, from) = call.source()?;
+    let from = GetAsked { customer_key: requests::customer_key(source_key)?, ..from };
+    let copied = call.work.copy_object((&from_bucket, from), (&bucket, &key), options, call.condition()?);
+    let (done, copy_source_version_id) = copied.await?;
+    let mut result = dto::CopyObjectResult {
+        e_tag: Some(answers::etag(done.etag)),
+        last_modified: Some(answers::time(done.modified)),
+        ..Default::default()
+    };
+    tell_checksum!(result, &done.facts);
+    let mut output = dto::CopyObjectOutput {
+        copy_object_result: Some(result),
+        version_id: done.version,
+        copy_source_version_id,
+        ..Default::default()
+    };
+    tell_encryption!(output, done.facts.encryption, key_md5);
+    ok(output)
+}
+
+/// Whether a directive of a copy takes attributes from the request instead of the source.
+fn replaces(directive: Option<&str>) -> Result<bool, Refusal> {
+    match directive {
+        None | Some("COPY") => Ok(false),
+        Some("REPLACE") => Ok(true),
+        Some(other) => Err(invalid(format!("{other:?} is no directive of a copy: write COPY or REPLACE"))),
+    }
+}

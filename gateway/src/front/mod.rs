@@ -1,0 +1,259 @@
+//! The way of a request through the gateway.
+//!
+//! 1. [`head`] and [`routes`] find the call, and decide on each parameter.
+//! 2. [`signature`] or [`form`] authenticates the sender. Until then, at most the fields of a form are read of the [`body`].
+//! 3. The request is admitted if its tenant is within its rate and its share.
+//! 4. [`dispatch`] checks a document, and hands the request to [`api`](crate::api).
+//! 5. The answer gets the request's id and its [`cors`] headers, and is logged and counted.
+
+mod body;
+mod cors;
+mod dispatch;
+mod errors;
+mod form;
+mod head;
+mod policy;
+mod routes;
+mod signature;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Instant;
+
+use env::rpc::Local;
+use env::{Env, Rng};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use http::header::{CACHE_CONTROL, CONNECTION, EXPECT, VARY};
+use http::request::Parts;
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
+use hyper::body::{Body as _, Incoming};
+use os::Host;
+use os::http::Exchange;
+use s3::{Caller, Code, Gateway, Refusal};
+use s3s::Body;
+use s3s::service::S3Service;
+use tracing::info;
+
+use crate::api::{self, Call};
+use crate::config::Config;
+use crate::text;
+use body::RequestBody;
+use cors::FromPage;
+use dispatch::dispatch;
+use errors::Rejection;
+pub(crate) use errors::of_body;
+use form::Form;
+use head::Head;
+use routes::Route;
+use signature::{Verified, Verifier};
+
+/// Answers whether this gateway can serve. No bucket can have this name.
+const HEALTH: &str = "/-/health";
+/// The methods that the metrics name. A client can invent others.
+const METHODS: [&str; 6] = ["GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS"];
+
+/// The HTTP service. Clones are the same service.
+#[derive(Clone)]
+pub(crate) struct Front(Arc<Service>);
+
+struct Service {
+    gateway: Gateway<Host>,
+    verifier: Verifier,
+    api: S3Service,
+    local: Local,
+    domain: Option<String>,
+    is_https: bool,
+    day_ms: u64,
+}
+
+impl Front {
+    pub(crate) fn new(gateway: Gateway<Host>, config: &Config, local: Local) -> Self {
+        Self(Arc::new(Service {
+            verifier: Verifier::new(gateway.clone(), config.signature_v2),
+            gateway,
+            api: api::service(),
+            local,
+            domain: config.domain.clone(),
+            is_https: config.https.is_some(),
+            day_ms: config.day_ms,
+        }))
+    }
+}
+
+impl hyper::service::Service<Request<Incoming>> for Front {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+    fn call(&self, request: Request<Incoming>) -> Self::Future {
+        let service = self.0.clone();
+        async move {
+            let is_head = request.method() == Method::HEAD;
+            let is_health = request.uri().path() == HEALTH && (is_head || request.method() == Method::GET);
+            let response = if is_health { service.health().await } else { service.serve(request).await };
+            Ok(if is_head { response.map(|_| Body::empty()) } else { response })
+        }
+        .boxed()
+    }
+}
+
+impl Service {
+    async fn health(&self) -> Response<Body> {
+        let (status, text) = match self.gateway.check_health().await {
+            Ok(()) => (StatusCode::OK, "ok".to_owned()),
+            Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason),
+        };
+        let mut response = Response::new(Body::from(format!("{text}\n")));
+        *response.status_mut() = status;
+        response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        response
+    }
+
+    /// Answers a request, and logs and counts it.
+    async fn serve(&self, request: Request<Incoming>) -> Response<Body> {
+        let (began, id) = (Instant::now(), format!("{:016X}", self.gateway.env().rng().u64()));
+        let (mut parts, incoming) = request.into_parts();
+        // A proxy that changes the host makes every signature wrong.
+        let (method, host, path) = (parts.method.clone(), head::host_of(&parts), parts.uri.path().to_owned());
+        let expects_continue = parts.version == Version::HTTP_11 && parts.headers.contains_key(EXPECT);
+        let is_empty = incoming.is_end_stream();
+        let decoded_bytes =
+            text::header(&parts.headers, "x-amz-decoded-content-length").and_then(|text| text.parse().ok());
+        let body = RequestBody::new(incoming, self.gateway.clone(), decoded_bytes);
+        let mut response = match parts.extensions.remove::<Exchange>() {
+            Some(exchange) => {
+                let response = self.answer(parts, Body::http_body(body.clone()), &exchange).await;
+                body.discard(exchange);
+                response
+            }
+            None => *Rejection::from(Refusal::new(Code::InternalError, "the request has no connection")).0,
+        };
+        let (status, took) = (response.status(), began.elapsed());
+        let kind = METHODS.into_iter().find(|known| *known == method).unwrap_or("other");
+        let failure = (status.as_u16() >= 400).then(|| status.canonical_reason().unwrap_or("other"));
+        self.local.requests().record(kind, took, failure);
+        let ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+        info!(target: "requests", id, %method, host, path, status = status.as_u16(), ms);
+        if failure.is_some() {
+            errors::add_request_id(&mut response, &id);
+        }
+        response.headers_mut().insert("x-amz-request-id", text::header_value(&id));
+        // Such a request may get its answer without "100 Continue" before it. Then botocore misreads the next answer on the same
+        // connection, and waits for its end for a minute.
+        if expects_continue && (is_empty || !status.is_success()) {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
+    }
+
+    /// The answer to a request, with its CORS headers.
+    async fn answer(&self, parts: Parts, body: Body, exchange: &Exchange) -> Response<Body> {
+        let head = match Head::parse(parts, self.domain.as_deref()) {
+            Ok(head) => head,
+            Err(refusal) => return *Rejection::from(refusal).0,
+        };
+        let (mut page, is_get) = (FromPage::of(&head), head.parts.method == Method::GET);
+        let answered = match (&mut page, form::boundary_of(&head)) {
+            (Some(page), _) if page.is_preflight => return page.answer_preflight(&self.gateway).await,
+            (page, Some(boundary)) => Box::pin(self.answer_form(head, &boundary, body, exchange, page)).await,
+            (_, None) => Box::pin(self.answer_call(head, body, exchange)).await,
+        };
+        let mut response = answered.unwrap_or_else(|rejection| *rejection.0);
+        if let Some(page) = page {
+            Box::pin(page.allow(&self.gateway, response.headers_mut())).await;
+        } else if is_get {
+            // Otherwise a browser would use this answer from its cache for a page, which cannot read it without CORS headers.
+            response.headers_mut().insert(VARY, HeaderValue::from_static("Origin"));
+        }
+        response
+    }
+
+    async fn answer_call(
+        &self,
+        mut head: Head,
+        mut body: Body,
+        exchange: &Exchange,
+    ) -> Result<Response<Body>, Rejection> {
+        if head.parts.method == Method::OPTIONS {
+            let text = "a preflight needs the headers Origin and Access-Control-Request-Method";
+            return Err(Refusal::new(Code::InvalidRequest, text).into());
+        }
+        if body.size_hint().exact().is_none() && ![Method::PUT, Method::POST].contains(&head.parts.method) {
+            // The call has no body, but HTTP/2 may not have said so yet.
+            body = Body::empty();
+        }
+        let route = Route::of(&head)?;
+        let Verified { caller, body, trailers } = self.verifier.verify(&mut head, route, body).await?;
+        let caller = match caller {
+            Some(caller) => caller,
+            None => self.visitor(&head, route).await?,
+        };
+        let call =
+            Call { trailers, length: body.size_hint().exact(), ..self.admit(caller, &head, exchange)? };
+        dispatch(&self.api, route, head, call, body).await
+    }
+
+    async fn answer_form(
+        &self,
+        mut head: Head,
+        boundary: &str,
+        body: Body,
+        exchange: &Exchange,
+        page: &mut Option<FromPage>,
+    ) -> Result<Response<Body>, Rejection> {
+        if head.bucket.is_empty() || !head.key.is_empty() {
+            return Err(Refusal::new(
+                Code::MethodNotAllowed,
+                "send a form to its bucket, with the key in a field",
+            )
+            .into());
+        }
+        let length_max = body.size_hint().exact().unwrap_or(u64::MAX);
+        let (form, file) = Form::read(&self.gateway, boundary, body).await?;
+        if let Some(page) = page {
+            page.key = form.access_key().map(ToOwned::to_owned);
+        }
+        let caller = form.verify(&self.gateway, &self.verifier).await?;
+        let (bucket, location) = (head.bucket.clone(), form.location(&head, self.is_https));
+        let body = form.to_put(&self.gateway, &mut head, file)?;
+        let call = Call { length_max: Some(length_max), ..self.admit(caller, &head, exchange)? };
+        let response = dispatch(&self.api, Route::of(&head)?, head, call, body).await?;
+        Ok(form.answer(&bucket, location, response)?)
+    }
+
+    /// A request without a signature may read the current version of an object in a public bucket, as it is stored. A page that was
+    /// replaced may have been replaced for a reason, and ids of versions are easy to guess.
+    async fn visitor(&self, head: &Head, route: &Route) -> Result<Caller, Refusal> {
+        if !route.reads_object() || head.parameter("versionId").is_some() {
+            return Err(Refusal::new(
+                Code::AccessDenied,
+                "the request is not signed: sign it with an access key",
+            ));
+        }
+        let caller = self.gateway.visitor(&head.bucket).await?;
+        if head.query.iter().any(|(name, _)| Route::overrides_header(name)) {
+            return Err(Refusal::new(
+                Code::InvalidRequest,
+                "only a signed request may choose the headers of its answer",
+            ));
+        }
+        Ok(caller)
+    }
+
+    fn admit(&self, caller: Caller, head: &Head, exchange: &Exchange) -> Result<Call, Refusal> {
+        let work = self.gateway.work(caller);
+        exchange.admit(work.admit()?);
+        let overrides = head.query.iter().filter(|(name, _)| Route::overrides_header(name));
+        Ok(Call {
+            work,
+            exchange: exchange.clone(),
+            headers: head.parts.headers.clone(),
+            overrides: overrides.cloned().collect(),
+            trailers: None,
+            length: None,
+            length_max: None,
+            day_ms: self.day_ms,
+        })
+    }
+}

@@ -1,0 +1,266 @@
+//! The calls that the gateway answers, and the decision on each parameter of their queries.
+//!
+//! A parameter is honoured if its route lists it, or if it belongs to a signature or stands for a header. Other names that begin
+//! with `x-` are ignored: S3 leaves them to clients for their logs, and `x-id` only repeats the call. Any other parameter is refused
+//! in a request that changes something, and ignored in a read, because web pages add parameters to get past caches.
+
+use http::Method;
+use proto::wire::Right;
+use s3::{Code, Refusal};
+
+use super::head::{Head, is_header, is_of_signature};
+
+/// A call of S3.
+pub(super) struct Route {
+    method: &'static str,
+    scope: Scope,
+    /// The parameter that selects the call among those of its method and scope, or nothing.
+    pub(super) subresource: &'static str,
+    parameters: &'static [&'static str],
+    pub(super) payload: Payload,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Scope {
+    Service,
+    Bucket,
+    Object,
+}
+
+/// The bytes of a call that take memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Payload {
+    /// There are none, or they are those of an object, which the crate `s3` streams.
+    Streamed,
+    /// The request has a document. It is read only for a key with this right, or else with any grant for the bucket.
+    Document(Option<Right>),
+    /// The answer is a listing or a long configuration.
+    Listing,
+}
+
+const fn route(
+    method: &'static str,
+    scope: Scope,
+    subresource: &'static str,
+    parameters: &'static [&'static str],
+    payload: Payload,
+) -> Route {
+    Route { method, scope, subresource, parameters, payload }
+}
+
+const SETTING: Payload = Payload::Document(Some(Right::Configure));
+const VERSION: &[&str] = &["versionId"];
+const READING: &[&str] = &[
+    "partNumber",
+    "response-cache-control",
+    "response-content-disposition",
+    "response-content-encoding",
+    "response-content-language",
+    "response-content-type",
+    "response-expires",
+    "versionId",
+];
+
+#[rustfmt::skip]
+static ROUTES: &[Route] = {
+    use Payload::{Document, Listing, Streamed};
+    use Scope::{Bucket, Object, Service};
+    &[
+        route("GET", Service, "", &["bucket-region", "continuation-token", "max-buckets", "prefix"], Listing),
+
+        route("GET", Bucket, "", &["continuation-token", "delimiter", "encoding-type", "fetch-owner", "list-type", "marker", "max-keys", "prefix", "start-after"], Listing),
+        route("GET", Bucket, "uploads", &["delimiter", "encoding-type", "key-marker", "max-uploads", "prefix", "upload-id-marker"], Listing),
+        route("GET", Bucket, "versions", &["delimiter", "encoding-type", "key-marker", "max-keys", "prefix", "version-id-marker"], Listing),
+        route("POST", Bucket, "delete", &[], Document(None)),
+        route("HEAD", Bucket, "", &[], Streamed),
+        route("PUT", Bucket, "", &[], Document(None)),
+        route("DELETE", Bucket, "", &[], Streamed),
+        route("GET", Bucket, "acl", &[], Streamed),
+        route("PUT", Bucket, "acl", &[], Document(None)),
+        route("GET", Bucket, "cors", &[], Streamed),
+        route("PUT", Bucket, "cors", &[], SETTING),
+        route("DELETE", Bucket, "cors", &[], Streamed),
+        route("GET", Bucket, "encryption", &[], Streamed),
+        route("PUT", Bucket, "encryption", &[], SETTING),
+        route("DELETE", Bucket, "encryption", &[], Streamed),
+        route("GET", Bucket, "lifecycle", &[], Listing),
+        route("PUT", Bucket, "lifecycle", &[], SETTING),
+        route("DELETE", Bucket, "lifecycle", &[], Streamed),
+        route("GET", Bucket, "location", &[], Streamed),
+        route("GET", Bucket, "object-lock", &[], Streamed),
+        route("PUT", Bucket, "object-lock", &[], SETTING),
+        route("GET", Bucket, "ownershipControls", &[], Streamed),
+        route("PUT", Bucket, "ownershipControls", &[], SETTING),
+        route("DELETE", Bucket, "ownershipControls", &[], Streamed),
+        route("GET", Bucket, "policy", &[], Streamed),
+        route("GET", Bucket, "publicAccessBlock", &[], Streamed),
+        route("PUT", Bucket, "publicAccessBlock", &[], SETTING),
+        route("DELETE", Bucket, "publicAccessBlock", &[], Streamed),
+        route("GET", Bucket, "replication", &[], Streamed),
+        route("GET", Bucket, "tagging", &[], Streamed),
+        route("PUT", Bucket, "tagging", &[], SETTING),
+        route("DELETE", Bucket, "tagging", &[], Streamed),
+        route("GET", Bucket, "versioning", &[], Streamed),
+        route("PUT", Bucket, "versioning", &[], SETTING),
+        route("GET", Bucket, "website", &[], Streamed),
+
+        route("GET", Object, "", READING, Streamed),
+        route("HEAD", Object, "", READING, Streamed),
+        route("PUT", Object, "", &[], Streamed),
+        route("DELETE", Object, "", VERSION, Streamed),
+        route("GET", Object, "acl", VERSION, Streamed),
+        route("PUT", Object, "acl", VERSION, Document(None)),
+        route("GET", Object, "attributes", VERSION, Listing),
+        route("GET", Object, "legal-hold", VERSION, Streamed),
+        route("PUT", Object, "legal-hold", VERSION, Document(Some(Right::Lock))),
+        route("GET", Object, "retention", VERSION, Streamed),
+        route("PUT", Object, "retention", VERSION, Document(Some(Right::Lock))),
+        route("GET", Object, "tagging", VERSION, Streamed),
+        route("PUT", Object, "tagging", VERSION, Document(Some(Right::Write))),
+        route("DELETE", Object, "tagging", VERSION, Streamed),
+        route("POST", Object, "uploads", &[], Streamed),
+        route("GET", Object, "uploadId", &["max-parts", "part-number-marker"], Listing),
+        route("PUT", Object, "uploadId", &["partNumber"], Streamed),
+        route("POST", Object, "uploadId", &[], Document(Some(Right::Write))),
+        route("DELETE", Object, "uploadId", &[], Streamed),
+    ]
+};
+
+/// Subresources of S3 without a route. A read of one of them must not be answered with the bucket or the object.
+const UNSUPPORTED_OF_BUCKETS: &[&str] = &[
+    "abac",
+    "accelerate",
+    "analytics",
+    "events",
+    "intelligent-tiering",
+    "inventory",
+    "logging",
+    "metadataConfiguration",
+    "metadataTable",
+    "metrics",
+    "notification",
+    "policyStatus",
+    "requestPayment",
+    "session",
+];
+const UNSUPPORTED_OF_OBJECTS: &[&str] = &["annotation", "renameObject", "restore", "select", "torrent"];
+
+impl Route {
+    /// The call that a request makes.
+    pub(super) fn of(head: &Head) -> Result<&'static Self, Refusal> {
+        let (scope, unsupported) = match (head.bucket.is_empty(), head.key.is_empty()) {
+            (true, _) => (Scope::Service, &[][..]),
+            (false, true) => (Scope::Bucket, UNSUPPORTED_OF_BUCKETS),
+            (false, false) => (Scope::Object, UNSUPPORTED_OF_OBJECTS),
+        };
+        let routes = || ROUTES.iter().filter(move |route| route.scope == scope);
+        let selects =
+            |name: &&str| unsupported.contains(name) || routes().any(|route| route.subresource == *name);
+        let mut names =
+            head.query.iter().map(|(name, _)| name.as_str()).filter(|name| !name.is_empty()).filter(selects);
+        let (subresource, method) = (names.next().unwrap_or_default(), &head.parts.method);
+        if let Some(second) = names.next() {
+            let text =
+                format!("the query selects two calls, {subresource} and {second}: send one request for each");
+            return Err(Refusal::new(Code::InvalidRequest, text));
+        }
+        let route = routes().find(|route| route.method == *method && route.subresource == subresource);
+        let route = route.ok_or_else(|| {
+            let query = if subresource.is_empty() { String::new() } else { format!(" with ?{subresource}") };
+            Refusal::new(Code::NotImplemented, format!("this gateway does not support {method}{query} here"))
+        })?;
+        route.check_query(head)?;
+        route.check_headers(head)?;
+        Ok(route)
+    }
+
+    /// Whether the call reads an object, which is the only call that a visitor may make.
+    pub(super) fn reads_object(&self) -> bool {
+        self.parameters == READING
+    }
+
+    /// Whether this parameter replaces a header in the answer to a read.
+    pub(super) fn overrides_header(name: &str) -> bool {
+        name.starts_with("response-") && READING.contains(&name)
+    }
+
+    /// Whether the call uses this parameter.
+    pub(super) fn honours(&self, name: &str) -> bool {
+        !name.is_empty() && name == self.subresource || self.parameters.contains(&name)
+    }
+
+    fn is_read(&self) -> bool {
+        self.method == Method::GET || self.method == Method::HEAD
+    }
+
+    fn check_query(&self, head: &Head) -> Result<(), Refusal> {
+        for same in head.query.chunk_by(|one, other| one.0 == other.0) {
+            let [(name, _), repeats @ ..] = same else { continue };
+            let lower = name.to_ascii_lowercase();
+            let is_honoured = self.honours(name) || is_of_signature(&lower) || is_header(&lower);
+            if is_honoured && !repeats.is_empty() {
+                return Err(Refusal::new(
+                    Code::InvalidRequest,
+                    format!("the query has {name:?} more than once"),
+                ));
+            }
+            if !is_honoured && !self.is_read() && !lower.starts_with("x-") {
+                let text = format!("this call has no parameter {name:?}: nothing was changed");
+                return Err(Refusal::new(Code::InvalidArgument, text));
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses headers that restrict a change, where the call would make the change without looking at them.
+    fn check_headers(&self, head: &Head) -> Result<(), Refusal> {
+        let known: &[&str] = match (self.method, self.scope, self.subresource) {
+            _ if self.is_read() => return Ok(()),
+            // Clients repeat the conditions of an upload in each of its requests. The completion checks them.
+            ("PUT", Scope::Object, "") | (_, _, "uploads" | "uploadId") => &["if-match", "if-none-match"],
+            ("DELETE", Scope::Object, "") => &["if-match"],
+            _ => &[],
+        };
+        let restrictions = ["if-match", "if-none-match", "if-unmodified-since", "content-range"];
+        match restrictions.into_iter().find(|name| !known.contains(name) && head.header(name).is_some()) {
+            Some(name) => Err(Refusal::new(
+                Code::NotImplemented,
+                format!("this call does not support {name}: nothing was changed"),
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::head::tests::head;
+    use super::*;
+
+    /// No parameter or header can turn a request into another change than the one it asks for.
+    #[test]
+    fn each_parameter_is_decided() {
+        for (method, url, header, expected) in [
+            ("GET", "/files/k?v=1&v=2&session=3", "", Ok("")),
+            ("DELETE", "/files/k?uploadId=1&x-id=DeleteObject", "", Ok("uploadId")),
+            ("PUT", "/files/k?X-Amz-Expires=1&x-amz-meta-a=1", "if-match", Ok("")),
+            ("PUT", "/files/k?tagging&tagging", "", Err(Code::InvalidRequest)),
+            ("PUT", "/files/k?tagging&retention", "", Err(Code::InvalidRequest)),
+            ("GET", "/files/k?versionId=1&versionId=2", "", Err(Code::InvalidRequest)),
+            ("PUT", "/files/k?partNumber=1", "", Err(Code::InvalidArgument)),
+            ("DELETE", "/files/k?versionid=1", "", Err(Code::InvalidArgument)),
+            ("DELETE", "/files?website", "", Err(Code::NotImplemented)),
+            ("GET", "/files?notification", "", Err(Code::NotImplemented)),
+            ("PUT", "/files/k", "content-range", Err(Code::NotImplemented)),
+            ("DELETE", "/files/k", "if-unmodified-since", Err(Code::NotImplemented)),
+        ] {
+            let headers = [(header, "1")];
+            let found = Route::of(&head(method, url, &headers[..usize::from(!header.is_empty())]).unwrap());
+            assert_eq!(
+                found.map(|route| route.subresource).map_err(|refusal| refusal.code),
+                expected,
+                "{method} {url}"
+            );
+        }
+    }
+}

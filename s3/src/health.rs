@@ -1,0 +1,64 @@
+//! Whether a gateway can serve, for load balancers.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use env::{Clock, Env, Monotonic};
+use proto::ErrorCode;
+use tokio::sync::Mutex;
+
+use crate::access::Gateway;
+
+/// The metadata service has this time to answer. The election of a leader takes less.
+const ANSWER_TIME: Duration = Duration::from_secs(3);
+/// An answer is used this long, so that many checks cost the cluster no more than one.
+const FRESH_FOR: Duration = Duration::from_secs(1);
+
+/// The gateway's knowledge of its own health.
+#[derive(Default)]
+pub(crate) struct Health {
+    last_probe: Mutex<Option<(Monotonic, Result<(), String>)>>,
+    has_unsealed: AtomicBool,
+    has_failed_to_unseal: AtomicBool,
+}
+
+impl Health {
+    /// Notes whether the sealing key has opened the secret of an access key.
+    pub(crate) fn note_unsealing(&self, has_worked: bool) {
+        if has_worked { &self.has_unsealed } else { &self.has_failed_to_unseal }
+            .store(true, Ordering::Relaxed);
+    }
+}
+
+impl<E: Env> Gateway<E> {
+    /// Checks that the gateway can serve a further client.
+    ///
+    /// # Errors
+    ///
+    /// The reason why it cannot.
+    pub async fn check_health(&self) -> Result<(), String> {
+        let Health { last_probe, has_unsealed, has_failed_to_unseal } = self.health();
+        if has_failed_to_unseal.load(Ordering::Relaxed) && !has_unsealed.load(Ordering::Relaxed) {
+            return Err(
+                "the sealing key of this gateway opens no access key: give all gateways the same file"
+                    .to_owned(),
+            );
+        }
+        if !self.resources().has_room() {
+            return Err("the gateway has no room for further requests".to_owned());
+        }
+        let (clock, mut last) = (self.env().clock(), last_probe.lock().await);
+        if let Some((_, answer)) = last.as_ref().filter(|(time, _)| clock.now().since(*time) < FRESH_FOR) {
+            return answer.clone();
+        }
+        // No key has an empty id. The question takes the same way as the first question for any request.
+        let answer = match clock.timeout(ANSWER_TIME, self.cluster().access_key("")).await {
+            Ok(Err(error)) if error.code() != Some(ErrorCode::NoSuchAccessKey) => {
+                Err(format!("the metadata service refuses the gateway: {error}"))
+            }
+            Ok(_) => Ok(()),
+            Err(_) => Err("the metadata service does not answer".to_owned()),
+        };
+        last.insert((clock.now(), answer)).1.clone()
+    }
+}

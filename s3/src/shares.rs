@@ -1,0 +1,227 @@
+//! Fair shares of a gateway's resources among tenants.
+//!
+//! A [`Pool`] holds one resource: memory, or places for requests. A party gets more of it only while it holds at most twice as much
+//! as stays free. So one party gets two thirds at most, and something is left for the next one, however many parties press. When
+//! requests wait, the next turn goes to the party that holds the least.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::{Clock, Lock, Monotonic};
+use proto::TenantName;
+use tokio::sync::oneshot;
+
+/// The longest time that a request waits. Clients wait a minute.
+const WAIT_MAX: Duration = Duration::from_secs(45);
+/// Requests do not wait behind transfers that have moved less than [`PROGRESS_BYTES`] in this time.
+const STALLED_AFTER: Duration = Duration::from_secs(10);
+const PROGRESS_BYTES: u64 = 16 << 10;
+/// Time between two looks at the progress.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// The owner of a share. Visitors of a tenant's public buckets have their own share, so they cannot crowd out the tenant.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Party {
+    pub(crate) tenant: TenantName,
+    pub(crate) is_visitor: bool,
+}
+
+/// A limited resource. Clones share the same limit.
+#[derive(Clone)]
+pub(crate) struct Pool(Arc<Lock<State>>);
+
+struct State {
+    free: u64,
+    parties: BTreeMap<Party, Queue>,
+}
+
+/// The requests of a party. A party without requests has no queue.
+#[derive(Default)]
+struct Queue {
+    /// The amount that the party holds.
+    taken: u64,
+    waiting: VecDeque<(u64, oneshot::Sender<Turn>)>,
+    /// Bytes that the party's transfers have moved since `progressed`.
+    moved_bytes: u64,
+    progressed: Monotonic,
+}
+
+/// A request's part of a pool. Dropping it makes room for others.
+pub struct Turn {
+    pool: Pool,
+    party: Party,
+    amount: u64,
+}
+
+impl Pool {
+    pub(crate) fn new(capacity: u64) -> Self {
+        Self(Arc::new(Lock::new(State { free: capacity, parties: BTreeMap::new() })))
+    }
+
+    /// Whether a party that holds nothing would get this amount now.
+    pub(crate) fn has_room(&self, amount: u64) -> bool {
+        self.0.lock().free >= amount
+    }
+
+    /// Takes the amount if the party's share allows it now.
+    pub(crate) fn try_take(&self, party: &Party, amount: u64) -> Option<Turn> {
+        let State { free, parties } = &mut *self.0.lock();
+        let taken = parties.get(party).map_or(0, |queue| queue.taken);
+        is_fair(taken, amount, *free).then(|| {
+            *free -= amount;
+            parties.entry(party.clone()).or_default().taken += amount;
+            Turn { pool: self.clone(), party: party.clone(), amount }
+        })
+    }
+
+    /// Waits for the amount. Gives up when that takes long, and at once when the party's own transfers have stalled.
+    pub(crate) async fn take(&self, clock: &impl Clock, party: &Party, amount: u64) -> Option<Turn> {
+        let (mut turn, deadline) = (self.queue(party, amount), clock.now().after(WAIT_MAX));
+        if let Ok(turn) = turn.try_recv() {
+            return Some(turn);
+        }
+        while clock.now() < deadline && !self.has_stalled(party, clock.now()) {
+            if let Ok(turn) = clock.timeout(CHECK_EVERY, &mut turn).await {
+                return turn.ok();
+            }
+        }
+        None
+    }
+
+    fn has_stalled(&self, party: &Party, now: Monotonic) -> bool {
+        let mut state = self.0.lock();
+        let Some(queue) = state.parties.get_mut(party) else { return false };
+        if queue.moved_bytes >= PROGRESS_BYTES {
+            (queue.moved_bytes, queue.progressed) = (0, now);
+        }
+        queue.taken > 0 && now.since(queue.progressed) >= STALLED_AFTER
+    }
+
+    fn queue(&self, party: &Party, amount: u64) -> oneshot::Receiver<Turn> {
+        let (sender, turn) = oneshot::channel();
+        self.0.lock().parties.entry(party.clone()).or_default().waiting.push_back((amount, sender));
+        self.give();
+        turn
+    }
+
+    /// Gives turns to waiting requests as long as there is room.
+    fn give(&self) {
+        while let Some((sender, turn)) = self.next() {
+            // If the request is gone, the turn is dropped, which makes room again.
+            drop(sender.send(turn));
+        }
+    }
+
+    fn next(&self) -> Option<(oneshot::Sender<Turn>, Turn)> {
+        let State { free, parties } = &mut *self.0.lock();
+        for queue in parties.values_mut() {
+            while queue.waiting.front().is_some_and(|(_, sender)| sender.is_closed()) {
+                queue.waiting.pop_front();
+            }
+        }
+        parties.retain(|_, queue| queue.taken > 0 || !queue.waiting.is_empty());
+        let waiting = parties.iter_mut().filter(|(_, queue)| !queue.waiting.is_empty());
+        let (party, queue) = waiting.min_by_key(|(_, queue)| queue.taken)?;
+        // A large request is not overtaken. Otherwise it might wait for ever.
+        queue.waiting.front().filter(|(amount, _)| is_fair(queue.taken, *amount, *free))?;
+        let (amount, sender) = queue.waiting.pop_front()?;
+        *free -= amount;
+        queue.taken += amount;
+        queue.moved_bytes = PROGRESS_BYTES;
+        Some((sender, Turn { pool: self.clone(), party: party.clone(), amount }))
+    }
+}
+
+/// Whether a party that holds `taken` may have `amount` more.
+fn is_fair(taken: u64, amount: u64, free: u64) -> bool {
+    free.checked_sub(amount).is_some_and(|left| taken == 0 || (taken + amount).div_ceil(2) <= left)
+}
+
+impl Turn {
+    /// Notes that the transfer has moved these bytes.
+    pub(crate) fn note_progress(&self, bytes: u64) {
+        if let Some(queue) = self.pool.0.lock().parties.get_mut(&self.party) {
+            queue.moved_bytes = queue.moved_bytes.saturating_add(bytes);
+        }
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        {
+            let mut state = self.pool.0.lock();
+            state.free += self.amount;
+            if let Some(queue) = state.parties.get_mut(&self.party) {
+                queue.taken = queue.taken.saturating_sub(self.amount);
+            }
+        }
+        self.pool.give();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn party(name: &str) -> Party {
+        Party { tenant: name.parse().unwrap(), is_visitor: false }
+    }
+
+    /// Parties that take all they can get leave something for the next one.
+    #[test]
+    fn no_party_takes_everything() {
+        let pool = Pool::new(90);
+        let all = |name: &str| std::iter::from_fn(|| pool.try_take(&party(name), 1)).collect::<Vec<_>>();
+        let held = ["dijon", "beaune", "autun"].map(all);
+        assert_eq!(held.each_ref().map(Vec::len), [60, 20, 6]);
+        assert!(pool.has_room(4));
+        drop(held);
+        let state = pool.0.lock();
+        assert_eq!((state.free, state.parties.len()), (90, 0));
+    }
+
+    /// A tenant with a thousand waiting requests does not delay another tenant, whose share grows as the first one's turns end.
+    #[test]
+    fn one_backup_does_not_starve_the_others() {
+        let pool = Pool::new(6);
+        let ask = |name: &str, count| (0..count).map(|_| pool.queue(&party(name), 1)).collect::<Vec<_>>();
+        let granted = |waiting: &mut [oneshot::Receiver<Turn>]| -> Vec<Turn> {
+            waiting.iter_mut().filter_map(|turn| turn.try_recv().ok()).collect()
+        };
+        let (mut backup, mut other) = (ask("dijon", 1_000), ask("beaune", 10));
+        let (mut of_backup, of_other) = (granted(&mut backup), granted(&mut other));
+        assert_eq!((of_backup.len(), of_other.len()), (4, 1));
+        of_backup.truncate(2);
+        assert_eq!((granted(&mut backup).len(), granted(&mut other).len()), (0, 1));
+    }
+
+    /// A request that is dropped makes room, whether it was waiting or not. A large request comes before small ones that arrived
+    /// later.
+    #[test]
+    fn room_comes_back() {
+        let (pool, dijon) = (Pool::new(8), party("dijon"));
+        let small = pool.queue(&dijon, 1).try_recv().unwrap();
+        let (gone, mut large, mut later) =
+            (pool.queue(&dijon, 8), pool.queue(&dijon, 8), pool.queue(&dijon, 1));
+        drop(gone);
+        assert!(large.try_recv().is_err() && later.try_recv().is_err());
+        drop(small);
+        let turn = large.try_recv().unwrap();
+        assert!(later.try_recv().is_err());
+        drop(turn);
+        drop(later.try_recv().unwrap());
+        assert_eq!(pool.0.lock().free, 8);
+    }
+
+    /// Transfers that trickle have stalled; slow ones have not.
+    #[test]
+    fn stalls_are_recognised() {
+        let (pool, dijon) = (Pool::new(1), party("dijon"));
+        let turn = pool.queue(&dijon, 1).try_recv().unwrap();
+        for (step, (bytes, has_stalled)) in (1..).zip([(0, false), (PROGRESS_BYTES, false), (10, true)]) {
+            turn.note_progress(bytes);
+            assert_eq!(pool.has_stalled(&dijon, Monotonic::new(STALLED_AFTER * step)), has_stalled);
+        }
+    }
+}
