@@ -12,12 +12,13 @@ use client::{Bucket, GetOptions, S3Object};
 use indicatif::ProgressBar;
 use md5::{Digest, Md5};
 use os::Host;
+use proto::limits::NULL_VERSION;
 use proto::text::with_causes;
 use proto::{BucketName, ErrorCode, TenantName, wire};
 use serde_json::{Value, json};
 
 use crate::output::{count, size, table};
-use crate::{Session, code_of, progress};
+use crate::{Session, progress};
 
 /// The result for one version.
 #[derive(Debug)]
@@ -26,6 +27,8 @@ enum Verdict {
     Spoilt,
     /// Only the client has the key (SSE-C).
     NeedsCustomerKey,
+    /// The version was deleted or replaced after it was listed.
+    Gone,
     Unreadable(String),
 }
 
@@ -62,8 +65,7 @@ pub(super) async fn run(session: &Session, only: Option<&BucketName>) -> anyhow:
     }
     verifier.bar.finish_and_clear();
     session.format.print(&verifier.to_json(buckets.len()), || verifier.to_text(buckets.len()));
-    let is_whole =
-        verifier.findings.iter().all(|finding| matches!(finding.verdict, Verdict::NeedsCustomerKey));
+    let is_whole = verifier.findings.iter().all(|finding| finding.verdict.name() == "unchecked");
     Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -100,8 +102,6 @@ impl Verifier {
             {
                 match self.version(bucket, version).await {
                     Ok(Verdict::Intact) => self.intact += 1,
-                    // The version was deleted after it was listed.
-                    Err(error) if code_of(&error) == Some(ErrorCode::NoSuchObject) => {}
                     verdict => self.findings.push(Finding {
                         tenant: bucket.tenant().to_string(),
                         bucket: bucket.name().to_string(),
@@ -121,8 +121,12 @@ impl Verifier {
         if listed.facts.encryption.as_ref().is_some_and(|encryption| encryption.is_customers) {
             return Ok(Verdict::NeedsCustomerKey);
         }
-        let mut stream =
-            bucket.get_version(&listed.info.key, listed.info.version.0, GetOptions::default()).await?;
+        let version = if listed.is_named { listed.info.version.0 } else { NULL_VERSION };
+        let mut stream = match bucket.get_version(&listed.info.key, version, GetOptions::default()).await {
+            Ok(stream) if stream.info().version == listed.info.version => stream,
+            Err(error) if error.code() != Some(ErrorCode::NoSuchObject) => return Err(error.into()),
+            _ => return Ok(Verdict::Gone),
+        };
         // Listings have no salts and no sizes of parts.
         let facts = stream.s3_object().facts.clone();
         let encryption = facts.encryption.unwrap_or_default();
@@ -196,7 +200,7 @@ impl Verdict {
         match self {
             Self::Intact => "intact",
             Self::Spoilt => "spoilt",
-            Self::NeedsCustomerKey => "unchecked",
+            Self::NeedsCustomerKey | Self::Gone => "unchecked",
             Self::Unreadable(_) => "unreadable",
         }
     }
@@ -206,6 +210,7 @@ impl Verdict {
             Self::Intact => "",
             Self::Spoilt => "its decrypted bytes do not match its ETag",
             Self::NeedsCustomerKey => "only its owner has the key (SSE-C)",
+            Self::Gone => "it was deleted or replaced during the check",
             Self::Unreadable(reason) => reason,
         }
     }
