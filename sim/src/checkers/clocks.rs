@@ -39,7 +39,7 @@ impl Clocks {
             *ahead = (*ahead).max(meta.process.host().wall_ms().saturating_sub(now_ms));
         }
         let decides_alone = cluster.plan.metas < SERVERS_MIN
-            || latest.machine.level() < Level::NEWEST
+            || latest.machine.level() < Level::PROTECTION
             || OTHERS.iter().any(|class| cluster.plan.faults.contains_key(class));
         let mut all: Vec<u64> = self.ahead.values().copied().collect();
         all.sort_unstable_by_key(|ahead| std::cmp::Reverse(*ahead));

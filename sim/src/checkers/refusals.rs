@@ -130,7 +130,7 @@ struct Requests<'a> {
 impl Requests<'_> {
     /// Returns true if the cluster has reached the level at which tenants and buckets can be deleted.
     fn may_delete(&self) -> bool {
-        oracle::latest(self.cluster).is_some_and(|latest| latest.machine.level() == Level::NEWEST)
+        oracle::latest(self.cluster).is_some_and(|latest| latest.machine.level() >= Level::REMOVAL)
     }
 
     fn id_of(&self, time_ms: u64) -> Bytes {

@@ -2,7 +2,7 @@
 //!
 //! Such a server can stop the cluster and mislead clients, so the usual checkers do not apply. It must not destroy anything.
 //!
-//! 1. Servers of two versions found the cluster. Objects are put, and a lock is refused until the upgrade is finalized.
+//! 1. Servers of several versions found the cluster. Objects are put, a lock is refused at the first level, and the upgrade is finalized.
 //! 2. Objects are put under all kinds of locks. Then every clock is set off by hours.
 //! 3. The liar takes the lead, and tells [`lies`] while faults strike, more objects are put, and a server is downgraded.
 //!    After each lie, [`holdings`] checks the states of the honest servers, and the disks.
@@ -142,11 +142,13 @@ impl Siege {
         let (plain, vault, profile) =
             (tenant.bucket(BUCKET.parse()?), tenant.bucket(VAULT.parse()?), PROFILE.parse()?);
         self.put(&plain, "before the upgrade", 200_000, None).await?;
-        let early = tenant.create_bucket_with_lock(vault.name(), &profile).await;
-        self.require(
-            early.is_err_and(|error| error.code() == Some(ErrorCode::UpgradeNeeded)),
-            "a bucket was locked while a server knew no locks",
-        );
+        if self.daemons().iter().any(|process| process.version() < Level::PROTECTION) {
+            let early = tenant.create_bucket_with_lock(vault.name(), &profile).await;
+            self.require(
+                early.is_err_and(|error| error.code() == Some(ErrorCode::UpgradeNeeded)),
+                "a bucket was locked while a server knew no locks",
+            );
+        }
         for process in self.daemons().iter().filter(|process| process.version() != Level::NEWEST) {
             process.install(Level::NEWEST);
             process.kill(Death::Process, Duration::ZERO);
@@ -173,7 +175,7 @@ impl Siege {
         Ok(())
     }
 
-    /// A tenant puts more objects, and an operator installs the old version on an honest server for a while.
+    /// A tenant puts more objects, and an operator installs an old version on an honest server for a while.
     async fn work(&self) {
         let (world, downgraded) = (&self.cluster.world, self.draws.pick(&self.honest()).cloned());
         for number in 0..3 {
@@ -192,12 +194,14 @@ impl Siege {
                 world.tell(None, || format!("a put failed during the siege: {error}"));
             }
             if let Some(meta) = downgraded.as_ref().filter(|_| number == 0) {
-                meta.process.install(Level::FIRST);
+                let versions = [Level::FIRST, Level::PROTECTION];
+                let old = self.draws.fork("downgrade").pick(&versions).copied();
+                meta.process.install(old.unwrap_or(Level::FIRST));
                 meta.process.kill(Death::Process, Duration::ZERO);
                 world.sleep(3 * SECOND).await;
                 self.require(
                     meta.server().is_none(),
-                    "a server that knows no locks has started on a state with locks",
+                    "a server of an old version has started on a state of the newest level",
                 );
                 meta.process.install(Level::NEWEST);
             }

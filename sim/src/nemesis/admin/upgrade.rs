@@ -1,6 +1,6 @@
-//! Operators who upgrade the daemons one at a time, return to the previous version while this is possible, and finalize.
+//! Operators who upgrade the daemons one at a time, return to an older version while this is possible, and finalize.
 //!
-//! In a run with this class, the cluster begins with daemons of two versions. The older version is this software with
+//! In a run with this class, the cluster begins with daemons of several versions. An older version is this software with
 //! fewer levels. Other tests use the programs of released versions.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{Identity, Level, MetaId, wire};
-use simhost::Death;
+use simhost::{Death, Stream};
 
 use super::order;
 use crate::cluster::{Cluster, TENANT};
@@ -22,7 +22,7 @@ use crate::oracle;
 use crate::process::Process;
 use crate::verdict::Kind;
 
-/// How often operators return to the previous version, in a million.
+/// How often operators return to an older version, in a million.
 const BACK_PPM: u32 = 250_000;
 /// A cluster whose daemons all run the newest version can be finalized within this time after the last fault.
 const FINALIZED_WITHIN: Duration = Duration::from_secs(60);
@@ -31,14 +31,24 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// The version of a daemon on a new machine. Only machines from the beginning of the run may have an old version.
 pub(crate) fn first_version(cluster: &Cluster, daemon: &Identity) -> Level {
-    // The first metadata server is old, so that the cluster begins at the first level and has room for old nodes.
-    let is_old = || {
-        *daemon == Identity::Meta(MetaId(1))
-            || cluster.world.stream(&format!("version of {daemon}")).chance(500_000)
-    };
     let may_be_old = cluster.world.now().is_zero()
         && (cluster.plan.faults.contains_key(&FaultClass::Upgrade) || cluster.plan.is_siege());
-    if may_be_old && is_old() { Level::FIRST } else { Level::NEWEST }
+    if !may_be_old {
+        return Level::NEWEST;
+    }
+    let oldest = old_version(&Stream::new(cluster.world.seed()).fork("oldest version"), Level::FIRST);
+    // The first metadata server has the oldest version, so that the cluster begins at a level that all daemons know.
+    if *daemon == Identity::Meta(MetaId(1)) {
+        return oldest;
+    }
+    let draws = cluster.world.stream(&format!("version of {daemon}"));
+    if draws.chance(500_000) { old_version(&draws, oldest) } else { Level::NEWEST }
+}
+
+/// Draws a version that is older than the newest one and knows `least`, which has to be below the newest level.
+fn old_version(draws: &Stream, least: Level) -> Level {
+    let versions: Vec<Level> = (least.number()..Level::NEWEST.number()).map(Level::from_wire).collect();
+    draws.pick(&versions).copied().unwrap_or(least)
 }
 
 /// Installs another version of a daemon, tries to finalize the upgrade, or uses a feature that needs a finalized
@@ -53,10 +63,10 @@ pub(in super::super) fn upgrade(strike: &Strike<'_>) -> Outcome {
 
 fn install(strike: &Strike<'_>) -> Outcome {
     let Some(metadata) = oracle::latest(strike.cluster) else { return Outcome::Nobody };
-    let is_finalized = metadata.machine.level() == Level::NEWEST;
+    let level = metadata.machine.level();
     let Some(process) = strike.pick(&victims::servers(strike.cluster)) else { return Outcome::Nobody };
-    let back = !is_finalized && strike.draws.chance(BACK_PPM);
-    let version = if back { Level::FIRST } else { Level::NEWEST };
+    let back = level < Level::NEWEST && strike.draws.chance(BACK_PPM);
+    let version = if back { old_version(&strike.draws, level) } else { Level::NEWEST };
     if process.version() == version {
         return Outcome::Nobody;
     }
@@ -86,7 +96,7 @@ fn finalize(strike: &Strike<'_>) -> Outcome {
     outcome
 }
 
-/// Creates and removes a bucket, which only a finalized cluster allows.
+/// Creates and removes a bucket, which a cluster at the first level refuses.
 fn use_new_commands(strike: &Strike<'_>) -> Outcome {
     let (tenant, bucket) = (TENANT.to_owned(), format!("spare-{}", strike.number));
     let outcome = strike.hits(None, || format!("makes and removes bucket {bucket}"));
