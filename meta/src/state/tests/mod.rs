@@ -1,5 +1,6 @@
 //! A simulated cluster for the tests of the state machine.
 
+mod allowances;
 mod can_stop;
 mod commands;
 mod edges;
@@ -10,6 +11,7 @@ mod maps;
 mod model;
 mod protection;
 mod questions;
+mod rechecks;
 mod repair;
 mod tasks;
 mod uploads;
