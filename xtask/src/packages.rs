@@ -16,7 +16,7 @@ struct Need {
     packages: &'static [&'static str],
 }
 
-const NEEDS: [Need; 8] = [
+const NEEDS: [Need; 9] = [
     Need { what: "a C compiler", present: || runs("cc"), packages: &["gcc", "libc6-dev"] },
     Need { what: "a C++ compiler", present: || runs("g++"), packages: &["g++"] },
     Need {
@@ -31,13 +31,18 @@ const NEEDS: [Need; 8] = [
     },
     Need {
         what: "programs that speak S3, which tests run",
-        present: || ["aws", "boto3", "rclone", "restic", "s3cmd"].into_iter().all(speaks_s3),
+        present: || ["aws", "boto3", "rclone", "restic", "s3cmd"].into_iter().all(is_packaged),
         packages: &["awscli", "python3-boto3", "rclone", "restic", "s3cmd"],
     },
     Need {
         what: "a browser and curl, with which tests read the status page",
         present: || runs("chromium") && runs("curl"),
         packages: &["chromium", "curl", "fonts-dejavu-core"],
+    },
+    Need {
+        what: "openssl, which makes certificates for tests of HTTPS",
+        present: || is_packaged("openssl"),
+        packages: &["openssl"],
     },
     Need {
         what: "systemd-analyze, which checks the units",
@@ -51,13 +56,41 @@ const NEEDS: [Need; 8] = [
     },
 ];
 
+/// The further requirements of `cargo xtask nightly`.
+const NIGHTLY_NEEDS: [Need; 3] = [
+    Need { what: "HAProxy", present: || Path::new("/usr/sbin/haproxy").exists(), packages: &["haproxy"] },
+    Need {
+        what: "pgBackRest and PostgreSQL",
+        present: || is_packaged("pgbackrest") && has_postgres(),
+        packages: &["pgbackrest", "postgresql"],
+    },
+    Need {
+        what: "Node.js and npm, for the SDK for JavaScript",
+        present: || is_packaged("node") && runs("npm"),
+        packages: &["nodejs", "npm"],
+    },
+];
+
 /// Installs missing packages, as root or with sudo.
 ///
 /// # Errors
 ///
 /// When a package is missing and cannot be installed. The error contains the command to type.
 pub(crate) fn ensure() -> anyhow::Result<()> {
-    let missing: Vec<&Need> = NEEDS.iter().filter(|need| !(need.present)()).collect();
+    install(&NEEDS)
+}
+
+/// Installs the missing packages that only the nightly tests need.
+///
+/// # Errors
+///
+/// As [`ensure`].
+pub(crate) fn ensure_nightly() -> anyhow::Result<()> {
+    install(&NIGHTLY_NEEDS)
+}
+
+fn install(needs: &[Need]) -> anyhow::Result<()> {
+    let missing: Vec<&Need> = needs.iter().filter(|need| !(need.present)()).collect();
     if missing.is_empty() {
         return Ok(());
     }
@@ -88,9 +121,14 @@ fn runs(program: &str) -> bool {
 }
 
 /// Accepts only the program from Debian's package, because the tests expect its version.
-fn speaks_s3(name: &str) -> bool {
+fn is_packaged(name: &str) -> bool {
     let places = [format!("/usr/bin/{name}"), format!("/usr/lib/python3/dist-packages/{name}")];
     places.iter().any(|place| Path::new(place).exists())
+}
+
+fn has_postgres() -> bool {
+    let mut versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    versions.any(|version| version.path().join("bin/postgres").exists())
 }
 
 fn succeeds(command: &mut Command) -> bool {

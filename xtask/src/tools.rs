@@ -38,27 +38,67 @@ pub(crate) fn of_cargo(name: &str, version: &str) -> anyhow::Result<PathBuf> {
     Ok(program)
 }
 
-/// Links Debian's `prometheus` and `promtool` into `bin`. The package is only unpacked, because installing it starts a server.
+/// Links Debian's `prometheus`, `promtool` and `nginx` into `bin`. The packages are only unpacked, because installing them
+/// starts servers.
 ///
 /// # Errors
 ///
-/// When the package cannot be downloaded.
-pub(crate) fn link_prometheus(bin: &Path) -> anyhow::Result<()> {
-    let root = directory("prometheus")?;
-    if !root.exists() {
-        let partial = root.with_extension("partial");
-        fs::create_dir_all(&partial)?;
-        let download = || run::check(run::words("apt-get download prometheus").current_dir(&partial));
+/// When a package cannot be downloaded.
+pub(crate) fn link_servers(bin: &Path) -> anyhow::Result<()> {
+    link(&unpacked("prometheus")?.join("usr/bin"), &["prometheus", "promtool"], bin)?;
+    link(&unpacked("nginx")?.join("usr/sbin"), &["nginx"], bin)
+}
+
+/// Links the S3 clients that Debian does not have into `bin`: `mc`, `s5cmd` and the `node_modules` of the SDK for JavaScript.
+///
+/// # Errors
+///
+/// When a client cannot be installed.
+pub(crate) fn link_s3_clients(bin: &Path) -> anyhow::Result<()> {
+    let programs = installed("s3-clients", |root| {
+        let create = "micromamba create --quiet --yes --channel conda-forge minio-client s5cmd --prefix";
+        run::check(run::words(create).arg(root.join("conda")))
+            .context("mc and s5cmd come from conda-forge: install micromamba, and put it on PATH")
+    })?;
+    link(&programs.join("conda/bin"), &["mc", "s5cmd"], bin)?;
+    let sdk = installed("s3-sdk", |root| {
+        let packages = ["client-s3", "lib-storage", "s3-request-presigner"];
+        let packages = packages.map(|name| format!("@aws-sdk/{name}@3"));
+        run::check(run::words("npm install --ignore-scripts --prefix").arg(root).args(packages))
+    })?;
+    link(&sdk, &["node_modules"], bin)
+}
+
+/// The directory with the files of a Debian package.
+fn unpacked(package: &str) -> anyhow::Result<PathBuf> {
+    installed(package, |root| {
+        let download = || run::check(run::words("apt-get download").arg(package).current_dir(root));
         download().or_else(|_| packages::as_root("apt-get update").and_then(|()| download()))?;
         run::check(
-            Command::new("sh").args(["-c", "dpkg-deb --extract *.deb . && rm *.deb"]).current_dir(&partial),
-        )?;
+            Command::new("sh").args(["-c", "dpkg-deb --extract *.deb . && rm *.deb"]).current_dir(root),
+        )
+    })
+}
+
+/// The directory of a tool, which `install` fills once. It gets its name only when it is complete.
+fn installed(name: &str, install: impl FnOnce(&Path) -> anyhow::Result<()>) -> anyhow::Result<PathBuf> {
+    let root = directory(name)?;
+    if !root.exists() {
+        let partial = root.with_extension("partial");
+        // It exists only if an earlier attempt failed.
+        let _ = fs::remove_dir_all(&partial);
+        fs::create_dir_all(&partial)?;
+        install(&partial)?;
         fs::rename(partial, &root)?;
     }
-    for name in ["prometheus", "promtool"] {
+    Ok(root)
+}
+
+fn link(from: &Path, names: &[&str], bin: &Path) -> anyhow::Result<()> {
+    for name in names {
         // The link of an earlier run may not exist.
         let _ = fs::remove_file(bin.join(name));
-        symlink(root.join("usr/bin").join(name), bin.join(name))?;
+        symlink(from.join(name), bin.join(name))?;
     }
     Ok(())
 }

@@ -6,12 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use cadoled::dev::Access;
+use cadoled::dev::{Access, Layout};
 use tests::program::{self, Said};
-use tests::{TestCluster, shape};
+use tests::{TestCluster, eventually, shape};
 
 /// The directories of Debian's packages, so that the tests use known versions.
 const PATH: &str = "/usr/bin:/bin";
+/// The variables that choose the cases of the modules in `tests/s3`.
+const CASES: [&str; 3] = ["CADOLE_LISTING_SEED", "CADOLE_LISTING_CASES", "CADOLE_OVERLOAD_SCALE"];
 
 pub(crate) struct S3 {
     cluster: TestCluster,
@@ -83,7 +85,48 @@ fn unit_tests(s3: &S3, modules: &[&str]) {
     python.env("ENDPOINT", s3.variable("AWS_ENDPOINT_URL"));
     python.env("ACCESS_KEY", s3.variable("AWS_ACCESS_KEY_ID"));
     python.env("SECRET_KEY", s3.variable("AWS_SECRET_ACCESS_KEY"));
-    program::run(&mut python).ok();
+    python.env("CADOLE_CONFIG", Layout::clusterctl_config(s3.cluster.path()));
+    python.env("GATEWAY_CONFIG", s3.cluster.config_of(&s3.access.gateway));
+    // `cargo xtask` links the programs that it unpacks into the directory of Cadole's programs.
+    let built = program::path("cadole-s3").parent().expect("a directory").to_owned();
+    python.env("PATH", format!("{}:{PATH}:/usr/sbin", built.display()));
+    python.env("NODE_PATH", built.join("node_modules"));
+    python.envs(CASES.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+    eprintln!("{}: {}", modules.join(" "), program::run(&mut python).ok().err);
+}
+
+/// The modules share a cluster, to save the time of its start. At the end, the gateway loses the metadata servers, and
+/// tells load balancers.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_gateway_keeps_its_promises() {
+    let s3 = S3::start().await;
+    unit_tests(&s3, &["listings", "uploads", "downloads", "forms", "inputs", "signatures", "limits.Limits"]);
+    unit_tests(&s3, &["browser", "proxies.Nginx", "clients.Usual"]);
+    unit_tests(&s3, &["overload"]);
+
+    let endpoint = s3.variable("AWS_ENDPOINT_URL");
+    let ask = format!("curl --silent --output health --write-out %{{http_code}} {endpoint}/-/health");
+    let health_is = async |status: &str| {
+        let what = format!("the health check returns {status}");
+        eventually(&what, async || (s3.run(&ask).out == status).then_some(())).await;
+    };
+    health_is("200").await;
+    s3.cluster.kill("metas");
+    health_is("503").await;
+    s3.cluster.start_again("metas");
+    health_is("200").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "nightly: it waits for the gateway's deadlines"]
+async fn stalled_clients_are_closed_and_slow_clients_are_served() {
+    unit_tests(&S3::start().await, &["limits.Deadlines"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "nightly: it needs mc, s5cmd, the SDK for JavaScript, pgBackRest and HAProxy"]
+async fn more_programs_work() {
+    unit_tests(&S3::start().await, &["clients.Nightly", "proxies.HaProxy"]);
 }
 
 /// A lock that was set through S3 holds against S3 clients and operators.

@@ -42,7 +42,7 @@ pub(crate) fn run() -> anyhow::Result<ExitCode> {
     ];
     times.step("clippy", || run::cargo(&clippy, &[]))?;
     let bin = times.step("build the programs", || run::build(run::Profile::Dev, &STARTED))?;
-    tools::link_prometheus(&bin)?;
+    tools::link_servers(&bin)?;
     times.step("package the library and build services", || services::build(&bin))?;
     let programs = times.step("build the tests", programs::build)?;
     let mut jobs = programs::jobs(&programs, &[], &[]);
@@ -84,9 +84,11 @@ pub(crate) struct Nightly {
 /// The error of the failed step.
 pub(crate) fn nightly(arguments: &Nightly) -> anyhow::Result<ExitCode> {
     packages::ensure()?;
+    packages::ensure_nightly()?;
     let bin = run::build(run::Profile::Dev, &STARTED)?;
     services::build(&bin)?;
-    tools::link_prometheus(&bin)?;
+    tools::link_servers(&bin)?;
+    tools::link_s3_clients(&bin)?;
     deb::build(run::Profile::Dev)?;
     let programs = programs::build()?;
     // Each night uses another seed, which repeats the run.
@@ -101,6 +103,9 @@ pub(crate) fn nightly(arguments: &Nightly) -> anyhow::Result<ExitCode> {
         ("CADOLE_CLUSTER_KILLS", "20"),
         ("CADOLE_RESTORES", "100"),
         ("CADOLE_NODE_PAIRS", "15"),
+        ("CADOLE_LISTING_SEED", &seed),
+        ("CADOLE_LISTING_CASES", "200"),
+        ("CADOLE_OVERLOAD_SCALE", "10"),
     ];
     eprintln!("more cases: {}", more.map(|(name, value)| format!("{name}={value}")).join(" "));
     jobs::run(programs::jobs(&programs, &["--include-ignored"], &more))?;
