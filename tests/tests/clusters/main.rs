@@ -23,3 +23,4 @@ mod s3;
 mod stores;
 mod systemd;
 mod tables;
+mod tenants;

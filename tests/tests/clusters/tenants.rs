@@ -1,0 +1,90 @@
+//! Operators find the spoilt objects of tenants, and limit their rates.
+
+use std::process::Command;
+
+use client::Precondition;
+use proto::wire::Encryption;
+use serde_json::{Value, json};
+use tests::{TestCluster, key, program, shape};
+
+/// Uploads an encrypted object in two parts to the bucket that is the first argument. It waits for the gateway.
+const UPLOAD: &str = "
+import boto3, botocore.config, os, sys
+s3 = boto3.client('s3', endpoint_url=os.environ['AWS_ENDPOINT_URL'], config=botocore.config.Config(retries={'max_attempts': 10}))
+name = dict(Bucket=sys.argv[1], Key='intact')
+name['UploadId'] = s3.create_multipart_upload(ServerSideEncryption='AES256', **name)['UploadId']
+put = lambda number, size: dict(PartNumber=number, ETag=s3.upload_part(PartNumber=number, Body=os.urandom(size), **name)['ETag'])
+s3.complete_multipart_upload(MultipartUpload={'Parts': [put(1, 5 * 2**20 + 7), put(2, 100_001)]}, **name)
+";
+
+/// `s3 verify` names each version with a wrong salt, also an older one, and says which versions it could not check.
+/// `tenant limit` sets, shows and lifts limits.
+#[tokio::test(flavor = "multi_thread")]
+async fn spoilt_objects_are_found_and_rates_are_limited() {
+    let cluster = TestCluster::start(shape()).await;
+    verify(&cluster).await;
+    limit(&cluster);
+}
+
+async fn verify(cluster: &TestCluster) {
+    let access =
+        cadoled::dev::Access::open_or_make(cluster.path(), cluster.layout()).await.expect("an access key");
+    cluster.spawn(&access.gateway);
+    let bucket = cluster.bucket().await;
+    let variables = std::fs::read_to_string(&access.variables).expect("the variables");
+    let mut python = Command::new("/usr/bin/python3");
+    python.env_clear().envs(variables.split_whitespace().filter_map(|word| word.split_once('=')));
+    python.env("HOME", cluster.path()).env("AWS_EC2_METADATA_DISABLED", "true");
+    program::run(python.args(["-c", UPLOAD, bucket.name().as_str()])).ok();
+
+    let versioning = Some(proto::wire::Versioning::Enabled.into());
+    bucket.set(proto::wire::SetBucket { versioning, ..Default::default() }).await.expect("versions");
+    let copy = async |name: &str, change: fn(&mut Encryption)| {
+        let (mut object, _) = bucket.describe(&key("intact"), 0).await.expect("the upload");
+        change(object.facts.encryption.as_mut().expect("it is encrypted"));
+        let made = bucket.copy(&key(name), &bucket, object, Precondition::None).await.expect("a copy");
+        format!("{:016x}", made.expect("the same profile").version.0)
+    };
+    copy("own-key", |encryption| encryption.is_customers = true).await;
+    let report = cluster.run("--json s3 verify").ok().json();
+    assert_eq!((&report["intact"], keys(&report, "unchecked")), (&json!(1), vec!["own-key"]), "{report}");
+
+    let spoilt = copy("raced", |encryption| encryption.salts[1] ^= 1).await;
+    copy("raced", |_| ()).await;
+    copy("foreign", |encryption| encryption.sealed_key = "other".into()).await;
+    cluster
+        .run(&format!("s3 verify {}", bucket.name()))
+        .failed_with(&[&spoilt, "2 intact, 1 spoilt, 1 unreadable, 1 unchecked"]);
+    let report = cluster.run("--json s3 verify").json();
+    assert_eq!([keys(&report, "spoilt"), keys(&report, "unreadable")], [["raced"], ["foreign"]], "{report}");
+    assert_eq!(report["spoilt"][0]["version_id"], spoilt);
+    cluster.run("s3 verify absent").failed_with(&["no bucket absent"]);
+}
+
+fn keys<'a>(report: &'a Value, result: &str) -> Vec<&'a str> {
+    report[result]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(|found| found["key"].as_str().expect("a key"))
+        .collect()
+}
+
+fn limit(cluster: &TestCluster) {
+    for (options, requests, bytes) in [
+        ("", None, None),
+        (" --requests 500 --bytes 50MB", Some(500), Some(50_000_000)),
+        ("", Some(500), Some(50_000_000)),
+        (" --requests none", None, Some(50_000_000)),
+    ] {
+        let told = cluster.run(&format!("--json tenant limit demo{options}")).ok().json();
+        assert_eq!(
+            told,
+            json!({ "tenant": "demo", "requests_per_s": requests, "bytes_per_s": bytes }),
+            "{options}"
+        );
+    }
+    assert_eq!(cluster.run("--json tenant ls").ok().json()[0]["bytes_per_s"], 50_000_000);
+    cluster.run("tenant limit demo --bytes 0").failed_with(&["limit of 0"]);
+    cluster.run("tenant limit nobody").failed_with(&["no tenant nobody"]);
+}
