@@ -423,8 +423,16 @@ pub(super) async fn read(
         return broken(format!("its tag should be {:?}, not {tag:?}", version.tag));
     }
     let mut bytes = Vec::new();
-    while let Some(piece) = found.next().await? {
-        bytes.extend_from_slice(&piece);
+    loop {
+        match found.next().await {
+            Ok(Some(piece)) => bytes.extend_from_slice(&piece),
+            Ok(None) => break,
+            // The gateway has noticed a wrong salt. No fault excuses that.
+            Err(refusal) if refusal.message.contains("does not decrypt") => {
+                return broken(refusal.to_string());
+            }
+            Err(refusal) => return Err(refusal),
+        }
     }
     if bytes == bytes_of(pieces) {
         Ok(Ok(()))
