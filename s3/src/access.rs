@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use crate::buckets::KnownBuckets;
 use crate::error::{Code, Refusal};
 use crate::health::Health;
-use crate::limits::{Limits, Resources};
+use crate::limits::{Limits, RateOwner, Resources};
 use crate::seal::SealingKey;
 use crate::shares::Party;
 
@@ -220,7 +220,11 @@ impl<E: Env> Gateway<E> {
 
 impl Caller {
     pub(crate) fn party(&self) -> Party {
-        Party { tenant: self.tenant.clone(), is_visitor: self.key.is_none() }
+        if self.key.is_some() { Party::Tenant(self.tenant.clone()) } else { Party::Visitors }
+    }
+
+    pub(crate) fn rate_owner(&self) -> RateOwner {
+        (self.tenant.clone(), self.party())
     }
 
     fn name(&self) -> String {

@@ -67,8 +67,11 @@ impl<E: Env> Work<E> {
             Err(refusal) => return Err(refusal),
         };
         match bucket.complete_upload(&key, upload, asked, facts, precondition).await.map_err(Refusal::from) {
-            Ok(made) if made.facts.md5 == md5 => Ok(Done::of(made, 0)),
-            Ok(_) => Err(Refusal::new(Code::NoSuchUpload, "the upload was completed with other parts")),
+            Ok(made) if made.facts.md5 == md5 && expected.fits(&made.facts) => Ok(Done::of(made, 0)),
+            Ok(_) => Err(Refusal::new(
+                Code::NoSuchUpload,
+                "the upload was completed as another object than the request describes",
+            )),
             // Another request has just replaced a part.
             Err(refusal) if refusal.code == Code::InvalidArgument => {
                 Err(Refusal { code: Code::InvalidPart, ..refusal })
@@ -85,6 +88,12 @@ impl<E: Env> Work<E> {
 type Stored<'a> = (&'a Part, &'a S3Facts);
 
 impl ExpectedObject {
+    /// Whether a repeated request describes the size of the object that the first one has made.
+    fn fits(&self, made: &S3Facts) -> bool {
+        let size: u64 = made.part_sizes.iter().map(|alike| u64::from(alike.parts) * alike.size).sum();
+        self.size.is_none_or(|expected| expected == size)
+    }
+
     fn check(&self, created: &S3Facts, parts: &[Stored<'_>]) -> Result<(), Refusal> {
         let size: u64 = parts.iter().map(|(part, _)| part.size).sum();
         if let Some(expected) = self.size.filter(|expected| *expected != size) {

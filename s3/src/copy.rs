@@ -1,7 +1,8 @@
 //! Copies of objects.
 //!
 //! A copy takes all its decisions on one description of the source. Its command names that version and its tags, and the bucket's
-//! encryption. If one of them has changed when the command is applied, the copy begins again.
+//! encryption. If one of them has changed when the command is applied, the copy begins again. A copy that has to move its bytes
+//! is a get and a put: it keeps the tags that it has read.
 
 use client::{ObjectInfo, S3Object};
 use env::Env;

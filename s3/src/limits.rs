@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::{Source, SourceError};
 use env::{Clock, Env, Lock};
+use proto::TenantName;
 
 use crate::access::{Gateway, Work};
 use crate::error::{Code, Refusal};
@@ -59,13 +60,16 @@ impl Limits {
     }
 }
 
+/// A tenant and the visitors of its public buckets have their own rates, so visitors cannot use up those of the tenant.
+pub(crate) type RateOwner = (TenantName, Party);
+
 /// The resources of a gateway.
 pub(crate) struct Resources {
     requests: Pool,
     small: Pool,
     large: Pool,
     /// The use of requests and of bytes, for parties with a limit.
-    rates: Lock<BTreeMap<Party, (Rate, Rate)>>,
+    rates: Lock<BTreeMap<RateOwner, (Rate, Rate)>>,
 }
 
 impl Resources {
@@ -108,7 +112,7 @@ impl<E: Env> Work<E> {
         let (party, now) = (self.caller.party(), self.env().clock().now());
         if let Some(per_s) = self.caller.rate_limit.requests_per_s {
             let mut rates = self.resources().rates.lock();
-            let rate = &mut rates.entry(party.clone()).or_default().0;
+            let rate = &mut rates.entry(self.caller.rate_owner()).or_default().0;
             if !rate.debt(per_s, now).is_zero() {
                 let text = format!("the tenant is limited to {per_s} requests a second: send fewer");
                 return Err(self.gateway().over_limit("request-rate", Code::SlowDown, text));
@@ -142,7 +146,7 @@ impl<E: Env> Work<E> {
         if let Some(per_s) = self.caller.rate_limit.bytes_per_s {
             let now = self.env().clock().now();
             let debt =
-                self.resources().rates.lock().entry(self.caller.party()).or_default().1.debt(per_s, now);
+                self.resources().rates.lock().entry(self.caller.rate_owner()).or_default().1.debt(per_s, now);
             if debt > DEBT_MAX {
                 let text = format!(
                     "the tenant is limited to {per_s} bytes a second: transfer fewer objects at a time"
@@ -153,7 +157,7 @@ impl<E: Env> Work<E> {
         Ok(Transfer {
             turn: Arc::new(self.reserve(bytes).await?),
             gateway: self.gateway().clone(),
-            paced: self.caller.rate_limit.bytes_per_s.map(|per_s| (self.caller.party(), per_s)),
+            paced: self.caller.rate_limit.bytes_per_s.map(|per_s| (self.caller.rate_owner(), per_s)),
         })
     }
 }
@@ -162,17 +166,17 @@ impl<E: Env> Work<E> {
 pub(crate) struct Transfer<E: Env> {
     pub(crate) turn: Arc<Turn>,
     gateway: Gateway<E>,
-    paced: Option<(Party, u64)>,
+    paced: Option<(RateOwner, u64)>,
 }
 
 impl<E: Env> Transfer<E> {
     /// Takes the bytes that may pass next from the front of `pending`, and waits until the rate allows them.
     pub(crate) async fn pass(&self, pending: &mut Bytes) -> Bytes {
         let mut bytes = pending.len() as u64;
-        if let Some((party, per_s)) = &self.paced {
+        if let Some((owner, per_s)) = &self.paced {
             bytes = bytes.min((*per_s).clamp(1, PACED_BYTES_MAX));
             let (clock, rates) = (self.gateway.env().clock(), &self.gateway.resources().rates);
-            let debt = rates.lock().entry(party.clone()).or_default().1.spend(bytes, *per_s, clock.now());
+            let debt = rates.lock().entry(owner.clone()).or_default().1.spend(bytes, *per_s, clock.now());
             clock.sleep(debt).await;
         }
         self.turn.note_progress(bytes);

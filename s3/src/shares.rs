@@ -1,7 +1,7 @@
 //! Fair shares of a gateway's resources among tenants.
 //!
 //! A [`Pool`] holds one resource: memory, or places for requests. A party gets more of it only while it holds at most twice as much
-//! as stays free. So one party gets two thirds at most, and something is left for the next one, however many parties press. When
+//! as stays free. So one party gets two thirds at most, the next one two thirds of the rest, and so on. When
 //! requests wait, the next turn goes to the party that holds the least.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -20,11 +20,12 @@ const PROGRESS_BYTES: u64 = 16 << 10;
 /// Time between two looks at the progress.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// The owner of a share. Visitors of a tenant's public buckets have their own share, so they cannot crowd out the tenant.
+/// The owner of a share.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Party {
-    pub(crate) tenant: TenantName,
-    pub(crate) is_visitor: bool,
+pub(crate) enum Party {
+    Tenant(TenantName),
+    /// All readers of public buckets together. They need no key, so one of them could otherwise take the shares of many tenants.
+    Visitors,
 }
 
 /// A limited resource. Clones share the same limit.
@@ -165,7 +166,7 @@ mod tests {
     use super::*;
 
     fn party(name: &str) -> Party {
-        Party { tenant: name.parse().unwrap(), is_visitor: false }
+        Party::Tenant(name.parse().unwrap())
     }
 
     /// Parties that take all they can get leave something for the next one.

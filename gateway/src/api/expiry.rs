@@ -135,22 +135,24 @@ fn set_filter(rule: &mut ExpiryRule, filter: dto::LifecycleRuleFilter) -> Result
     let tags = tag.map(|tag| vec![tag]);
     let alone =
         dto::LifecycleRuleAndOperator { object_size_greater_than, object_size_less_than, prefix, tags };
-    // Some clients add an empty prefix or an empty `And` to every filter.
-    let has_condition = |all: &dto::LifecycleRuleAndOperator| {
-        let prefix = all.prefix.clone().filter(|prefix| !prefix.is_empty());
-        dto::LifecycleRuleAndOperator { prefix, ..all.clone() } != Default::default()
-    };
-    let all = match and.filter(has_condition) {
-        Some(_) if has_condition(&alone) => {
-            return Err(malformed("a Filter with And has all its conditions inside And"));
-        }
-        and => and.unwrap_or(alone),
-    };
-    fields!(all: LifecycleRuleAndOperator { object_size_greater_than, object_size_less_than, prefix, tags });
-    rule.larger_than = optional("ObjectSizeGreaterThan", object_size_greater_than)?;
-    rule.smaller_than = optional("ObjectSizeLessThan", object_size_less_than)?;
-    rule.prefix = prefix.unwrap_or_default().into();
-    rule.tags = requests::tag_set(tags.unwrap_or_default())?;
+    // S3 wants all conditions inside `And`, but clients also put some beside it. Each of them counts.
+    [Some(alone), and].into_iter().flatten().try_for_each(|conditions| narrow(rule, conditions))
+}
+
+/// Adds conditions to those that the rule has.
+fn narrow(rule: &mut ExpiryRule, conditions: dto::LifecycleRuleAndOperator) -> Result<(), Refusal> {
+    fields!(conditions: LifecycleRuleAndOperator { object_size_greater_than, object_size_less_than, prefix, tags });
+    rule.larger_than = rule.larger_than.max(optional("ObjectSizeGreaterThan", object_size_greater_than)?);
+    let smaller_than = optional("ObjectSizeLessThan", object_size_less_than)?;
+    rule.smaller_than = rule.smaller_than.into_iter().chain(smaller_than).min();
+    let prefix = prefix.unwrap_or_default();
+    if prefix.as_bytes().starts_with(&rule.prefix) {
+        rule.prefix = prefix.into();
+    } else if !rule.prefix.starts_with(prefix.as_bytes()) {
+        return Err(malformed("the Filter has two prefixes, and no key can begin with both"));
+    }
+    let added = requests::tag_set(tags.unwrap_or_default())?;
+    rule.tags = requests::distinct_tags(std::mem::take(&mut rule.tags).into_iter().chain(added))?;
     Ok(())
 }
 
@@ -260,9 +262,18 @@ mod tests {
             tags: Some(vec![tag("a"), tag("b")]),
             ..Default::default()
         };
-        let beside =
-            dto::LifecycleRuleFilter { prefix: Some("tmp/".to_owned()), and: Some(and.clone()), ..filter() };
-        assert!(parse(rule(Some(beside), None, 1), DAY_MS).is_err());
+        let beside = |prefix: &str| {
+            let both = dto::LifecycleRuleFilter {
+                prefix: Some(prefix.to_owned()),
+                and: Some(and.clone()),
+                ..filter()
+            };
+            parse(rule(Some(both), None, 1), DAY_MS).ok().map(|rule| rule.prefix)
+        };
+        assert_eq!(
+            ["logs/a", "log", "tmp/"].map(beside),
+            [Some("logs/a".into()), Some("logs/".into()), None]
+        );
         for good in [
             rule(None, Some("logs/"), 31),
             rule(Some(dto::LifecycleRuleFilter { prefix: Some(String::new()), ..filter() }), None, 1),

@@ -288,7 +288,7 @@ pub(super) async fn list_parts(call: &Call, input: dto::ListPartsInput) -> Answe
     let (after, most) =
         (optional("part-number-marker", part_number_marker)?.unwrap_or(0), entries_max(max_parts)?);
     let customer_key =
-        requests::customer_key([&sse_customer_algorithm, &sse_customer_key, &sse_customer_key_md5])?;
+        requests::optional_key([&sse_customer_algorithm, &sse_customer_key, &sse_customer_key_md5]);
     let named = Named { bucket: &bucket, key: &key, upload: &upload_id, customer_key: customer_key.as_ref() };
     let (created, parts, is_truncated) = call.work.list_parts(named, after, most).await?;
     let to_dto = |part: &Part| {

@@ -81,6 +81,11 @@ pub(super) fn customer_key(headers: [&Option<String>; 3]) -> Result<Option<Custo
     Ok(Some(key))
 }
 
+/// The same in a call that needs no key. A key in another form is ignored there, because older SDKs do not encode it for these calls.
+pub(super) fn optional_key(headers: [&Option<String>; 3]) -> Option<CustomerKey> {
+    customer_key(headers).unwrap_or_default()
+}
+
 /// How an object is to be encrypted: by the store, with a key that only the client has, or as its bucket says.
 pub(super) fn wanted(
     store: Option<&str>,

@@ -180,7 +180,7 @@ pub(super) async fn complete_multipart_upload(
     let size = optional("x-amz-mp-object-size", mpu_object_size)?;
     let expected = ExpectedObject { size, checksums, is_of_parts: is_of_parts(checksum_type.as_ref())? };
     let customer_key =
-        requests::customer_key([&sse_customer_algorithm, &sse_customer_key, &sse_customer_key_md5])?;
+        requests::optional_key([&sse_customer_algorithm, &sse_customer_key, &sse_customer_key_md5]);
     let named = Named { bucket: &bucket, key: &key, upload: &upload_id, customer_key: customer_key.as_ref() };
     let done = call.work.complete_upload(named, &listed, call.condition()?, expected).await?;
     let mut output = dto::CompleteMultipartUploadOutput {

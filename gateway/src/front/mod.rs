@@ -185,6 +185,8 @@ impl Service {
         }
         let route = Route::of(&head)?;
         let Verified { caller, body, trailers } = self.verifier.verify(&mut head, route, body).await?;
+        // The query may have added headers.
+        route.check_headers(&head)?;
         let caller = match caller {
             Some(caller) => caller,
             None => self.visitor(&head, route).await?,

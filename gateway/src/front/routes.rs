@@ -3,6 +3,7 @@
 //! A parameter is honoured if its route lists it, or if it belongs to a signature or stands for a header. Other names that begin
 //! with `x-` are ignored: S3 leaves them to clients for their logs, and `x-id` only repeats the call. Any other parameter is refused
 //! in a request that changes something, and ignored in a read, because web pages add parameters to get past caches.
+//! As in S3, each version of the listing of objects ignores the markers of the other one.
 
 use http::Method;
 use proto::wire::Right;
@@ -170,6 +171,13 @@ impl Route {
             Refusal::new(Code::NotImplemented, format!("this gateway does not support {method}{query} here"))
         })?;
         route.check_query(head)?;
+        if method == Method::PUT && subresource == "uploadId" && head.parameter("partNumber").is_none() {
+            // `s3s` would take the request for a put of the whole object.
+            return Err(Refusal::new(
+                Code::InvalidArgument,
+                "a part of an upload needs the parameter partNumber",
+            ));
+        }
         route.check_headers(head)?;
         Ok(route)
     }
@@ -213,7 +221,7 @@ impl Route {
     }
 
     /// Refuses headers that restrict a change, where the call would make the change without looking at them.
-    fn check_headers(&self, head: &Head) -> Result<(), Refusal> {
+    pub(super) fn check_headers(&self, head: &Head) -> Result<(), Refusal> {
         let known: &[&str] = match (self.method, self.scope, self.subresource) {
             _ if self.is_read() => return Ok(()),
             // Clients repeat the conditions of an upload in each of its requests. The completion checks them.
@@ -247,6 +255,7 @@ mod tests {
             ("PUT", "/files/k?tagging&tagging", "", Err(Code::InvalidRequest)),
             ("PUT", "/files/k?tagging&retention", "", Err(Code::InvalidRequest)),
             ("GET", "/files/k?versionId=1&versionId=2", "", Err(Code::InvalidRequest)),
+            ("PUT", "/files/k?uploadId=1", "", Err(Code::InvalidArgument)),
             ("PUT", "/files/k?partNumber=1", "", Err(Code::InvalidArgument)),
             ("DELETE", "/files/k?versionid=1", "", Err(Code::InvalidArgument)),
             ("DELETE", "/files?website", "", Err(Code::NotImplemented)),

@@ -77,6 +77,8 @@ impl Verifier {
         config.aws_chunked_stream_max_chunk_size = SIGNED_CHUNK_BYTES_MAX;
         config.custom_route_max_body_size = None;
         config.allow_post_signature = false;
+        // `s3s` takes more content types for forms than the gateway does, and would buffer their fields.
+        (config.form_max_field_size, config.form_max_fields_size, config.form_max_parts) = (0, 0, 0);
         config.sig_v4_allowed_services = vec!["s3".to_owned()];
         let mut builder = S3ServiceBuilder::new(HandBack);
         builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));

@@ -124,6 +124,7 @@ impl Connection {
             let response = service.call(request);
             async move {
                 let response = response.await?;
+                exchange.answered();
                 Ok::<_, S::Error>(response.map(|body| TrackedBody { body: Box::pin(body), exchange }))
             }
         });
@@ -170,7 +171,8 @@ fn builder(executor: Exchanges, window_bytes: u32) -> auto::Builder<Exchanges> {
         .max_concurrent_streams(STREAMS_MAX)
         .max_header_list_size(HEADER_LIST_BYTES)
         .initial_stream_window_size(window_bytes)
-        .initial_connection_window_size(window_bytes.saturating_mul(2));
+        // Streams that wait must not use up the window of the others. Each stream has a place, which bounds the memory.
+        .initial_connection_window_size(window_bytes.saturating_mul(STREAMS_MAX).min(1 << 30));
     builder
 }
 

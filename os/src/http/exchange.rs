@@ -65,6 +65,13 @@ impl Exchange {
         }
     }
 
+    /// Notes that the service has answered.
+    pub(super) fn answered(&self) {
+        if !self.0.state.lock().is_admitted {
+            self.0.place.refuse_request();
+        }
+    }
+
     pub(super) fn downgrade(&self) -> WeakExchange {
         WeakExchange(Arc::downgrade(&self.0))
     }

@@ -1,7 +1,8 @@
 //! The connections of a server, and the choice of the one that has to go when the server is full.
 //!
-//! A connection with an admitted request is never evicted: the service limits those requests itself. Of the others, connections
-//! that never had an admitted request go first, so that strangers do not push out the idle connections of known clients.
+//! Connections that never had an admitted request go first, so that strangers do not push out the idle connections of known
+//! clients. A connection with an admitted request stays, because the service limits those requests itself. It is evicted only as a
+//! last resort, if its other streams take places without being admitted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,8 +12,10 @@ use env::Lock;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-/// A connection has this time to send a request before it can be evicted.
-const PROTECTED_FOR: Duration = Duration::from_millis(500);
+/// A new connection has this time to get a request admitted before it can be evicted.
+const NEW_FOR: Duration = Duration::from_secs(3);
+/// After a request, a connection has this time to deliver the answer and to begin the next request.
+const USED_FOR: Duration = Duration::from_millis(200);
 /// Time between two attempts to make room.
 const RETRY: Duration = Duration::from_millis(20);
 /// Known connections are evicted only while strangers have less than this fraction of the places.
@@ -38,8 +41,8 @@ struct State {
 struct Entry {
     requests: usize,
     admitted: usize,
-    /// When the connection was accepted, or its last admitted request ended.
-    unused_since: Instant,
+    /// The time from which the connection can be evicted while it has no admitted request.
+    protected_until: Instant,
     /// When the connection was accepted, or its last request ended.
     idle_since: Instant,
     evicted: Arc<Notify>,
@@ -72,10 +75,15 @@ impl Table {
         state.last_id += 1;
         state.places += 1;
         let id = state.last_id;
-        let entry =
-            Entry { requests: 0, admitted: 0, unused_since: now, idle_since: now, evicted: evicted.clone() };
+        let entry = Entry {
+            requests: 0,
+            admitted: 0,
+            protected_until: now + NEW_FOR,
+            idle_since: now,
+            evicted: evicted.clone(),
+        };
         state.entries.insert(id, entry);
-        state.strangers.insert((now, id));
+        state.strangers.insert((now + NEW_FOR, id));
         Place { table: self.clone(), id, evicted }
     }
 
@@ -96,18 +104,24 @@ impl State {
     }
 
     fn evict(&mut self) -> bool {
-        let of_strangers =
-            self.known.is_empty() || self.strangers.len() > self.places_max / STRANGERS_FRACTION;
-        let oldest = if of_strangers { self.strangers.first() } else { self.known.first() };
-        let victim = oldest.filter(|(since, _)| since.elapsed() >= PROTECTED_FOR).map(|(_, id)| *id);
+        let has_many_strangers = self.strangers.len() > self.places_max / STRANGERS_FRACTION;
+        let is_due = |(until, _): &&(Instant, u64)| *until <= Instant::now();
+        let stranger = self.strangers.first().filter(is_due).map(|(_, id)| *id);
+        let known = || self.known.first().filter(is_due).map(|(_, id)| *id);
+        let greediest = || {
+            let mixed =
+                self.entries.iter().filter(|(_, entry)| (1..entry.requests).contains(&entry.admitted));
+            mixed.max_by_key(|(_, entry)| entry.requests - entry.admitted).map(|(id, _)| *id)
+        };
+        let victim = if has_many_strangers { stranger } else { known().or(stranger).or_else(greediest) };
         victim.and_then(|id| self.remove(id)).map(|entry| entry.evicted.notify_one()).is_some()
     }
 
     fn remove(&mut self, id: u64) -> Option<Entry> {
         let entry = self.entries.remove(&id)?;
         self.places -= entry.places();
-        self.strangers.remove(&(entry.unused_since, id));
-        self.known.remove(&(entry.unused_since, id));
+        self.strangers.remove(&(entry.protected_until, id));
+        self.known.remove(&(entry.protected_until, id));
         Some(entry)
     }
 }
@@ -139,8 +153,18 @@ impl Place {
         let state = &mut *self.table.0.lock();
         let Some(entry) = state.entries.get_mut(&self.id) else { return };
         entry.admitted += 1;
-        state.strangers.remove(&(entry.unused_since, self.id));
-        state.known.remove(&(entry.unused_since, self.id));
+        state.strangers.remove(&(entry.protected_until, self.id));
+        state.known.remove(&(entry.protected_until, self.id));
+    }
+
+    /// Notes that a request was answered without being admitted. A stranger then loses the protection of a new connection.
+    pub(super) fn refuse_request(&self) {
+        let state = &mut *self.table.0.lock();
+        let Some(entry) = state.entries.get_mut(&self.id) else { return };
+        if state.strangers.remove(&(entry.protected_until, self.id)) {
+            entry.protected_until = entry.protected_until.min(Instant::now() + USED_FOR);
+            state.strangers.insert((entry.protected_until, self.id));
+        }
     }
 
     pub(super) fn end_request(&self, was_admitted: bool) {
@@ -151,8 +175,8 @@ impl Place {
         entry.idle_since = Instant::now();
         entry.admitted -= usize::from(was_admitted);
         if was_admitted && entry.admitted == 0 {
-            entry.unused_since = entry.idle_since;
-            state.known.insert((entry.unused_since, self.id));
+            entry.protected_until = entry.idle_since + USED_FOR;
+            state.known.insert((entry.protected_until, self.id));
         }
     }
 }
@@ -198,12 +222,35 @@ mod tests {
         assert_eq!(table.0.lock().places, 0);
     }
 
+    /// One admitted request does not protect streams that fill the server.
+    #[tokio::test(start_paused = true)]
+    async fn unadmitted_streams_do_not_keep_places() {
+        let table = Table::new(3);
+        let greedy = table.enter().await;
+        greedy.begin_request();
+        greedy.admit_request();
+        greedy.begin_request();
+        greedy.begin_request();
+        let _next = table.enter().await;
+        assert!(is_evicted(&greedy));
+    }
+
+    /// A stranger that was refused goes before an older one that has not sent its request yet.
+    #[tokio::test(start_paused = true)]
+    async fn refused_strangers_go_before_new_ones() {
+        let table = Table::new(2);
+        let (new, refused) = (table.enter().await, table.enter().await);
+        refused.refuse_request();
+        let _next = table.enter().await;
+        assert_eq!([&new, &refused].map(is_evicted), [false, true]);
+    }
+
     /// The streams of one connection take a place each.
     #[tokio::test(start_paused = true)]
     async fn streams_take_places() {
         let table = Table::new(2);
         let (first, second) = (table.enter().await, table.enter().await);
-        sleep(PROTECTED_FOR).await;
+        sleep(NEW_FOR).await;
         second.begin_request();
         assert!(!is_evicted(&first));
         second.begin_request();
