@@ -129,6 +129,10 @@ impl<E: Env> Gateway<E> {
         }
         let signer = match self.known(id) {
             Some(signer) => signer,
+            // A key that is in use does not wait behind a flood of unknown ids.
+            None if self.0.keys.lock().get(id).is_some_and(|known| known.signer.is_ok()) => {
+                Box::pin(self.ask(id)).await
+            }
             None => Box::pin(self.look_up(self.ask(id))).await,
         }?;
         if signer.expires_ms != 0 && self.0.cluster.now().as_millis() >= signer.expires_ms {
@@ -193,11 +197,12 @@ impl<E: Env> Gateway<E> {
             let mut keys = self.0.keys.lock();
             if keys.len() >= KEYS_MAX {
                 // A flood of unknown ids must not push out the real keys.
-                keys.retain(|_, known| known.signer.is_ok() && since.since(known.since) < KEPT);
+                keys.retain(|_, known| known.signer.is_ok());
+                if keys.len() > KEYS_MAX / 2 {
+                    keys.clear();
+                }
             }
-            if keys.len() < KEYS_MAX {
-                keys.insert(id.to_owned(), Known { since, signer: signer.clone() });
-            }
+            keys.insert(id.to_owned(), Known { since, signer: signer.clone() });
         }
         signer
     }

@@ -19,6 +19,8 @@ use crate::shares::{Party, Pool, Turn};
 /// Least and most memory that a transfer counts for. The most is about the memory of its stripes, whatever the object's length.
 const TRANSFER_BYTES_MIN: u64 = 64 << 10;
 const TRANSFER_BYTES_MAX: u64 = 12 << 20;
+/// The least memory of a gateway, which has room for one large transfer.
+const MEMORY_BYTES_MIN: u64 = TRANSFER_BYTES_MAX / 3 * 4;
 /// A transfer of at most this length is small.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
 /// The memory that allows one more connection.
@@ -74,11 +76,11 @@ pub(crate) struct Resources {
 
 impl Resources {
     pub(crate) fn new(limits: &Limits) -> Self {
-        let quarter = limits.memory_bytes / 4;
+        let quarter = limits.memory_bytes.max(MEMORY_BYTES_MIN) / 4;
         Self {
             requests: Pool::new(limits.connections_max() / 4 * 3),
-            small: Pool::new(quarter.max(memory_for(SMALL_BYTES_MAX))),
-            large: Pool::new((quarter * 3).max(TRANSFER_BYTES_MAX)),
+            small: Pool::new(quarter),
+            large: Pool::new(quarter * 3),
             rates: Lock::default(),
         }
     }

@@ -66,6 +66,13 @@ impl Call {
                 "the request needs the header Content-Length",
             ));
         }
+        let is_chunked = self.header("content-encoding").is_some_and(|text| text.contains("aws-chunked"));
+        let decoded = self.header("x-amz-decoded-content-length").filter(|_| is_chunked);
+        if decoded.is_some_and(|length| length.parse().ok() != self.length) {
+            // The framing of the chunks would be stored as the object's bytes.
+            let text = "a body in chunks needs a signature of version 4 in the header, with x-amz-content-sha256: STREAMING-…";
+            return Err(Refusal::new(Code::InvalidRequest, text));
+        }
         let (mut others, md5) = (self.checksums()?, checksums::content_md5(&self.headers)?);
         let announced =
             Announced { size: self.length, size_max: self.length_max, md5, checksum: others.take_stored() };
@@ -123,6 +130,12 @@ impl Call {
 
     /// The bucket and the object from which a copy is made.
     pub(super) fn source(&self) -> Result<(String, GetAsked), Refusal> {
+        if self.length.is_some_and(|length| length > 0) {
+            return Err(Refusal::new(
+                Code::InvalidRequest,
+                "a copy has no body: leave out the body, or x-amz-copy-source",
+            ));
+        }
         let (bucket, asked) = parse_source(&self.header("x-amz-copy-source").unwrap_or_default())?;
         Ok((bucket, GetAsked { conditions: self.conditions("x-amz-copy-source-"), ..asked }))
     }

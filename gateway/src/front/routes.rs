@@ -224,12 +224,14 @@ impl Route {
     pub(super) fn check_headers(&self, head: &Head) -> Result<(), Refusal> {
         let known: &[&str] = match (self.method, self.scope, self.subresource) {
             _ if self.is_read() => return Ok(()),
+            ("PUT", Scope::Object, "uploadId") => &["if-match", "if-none-match", "x-amz-copy-source-range"],
             // Clients repeat the conditions of an upload in each of its requests. The completion checks them.
             ("PUT", Scope::Object, "") | (_, _, "uploads" | "uploadId") => &["if-match", "if-none-match"],
             ("DELETE", Scope::Object, "") => &["if-match"],
             _ => &[],
         };
-        let restrictions = ["if-match", "if-none-match", "if-unmodified-since", "content-range"];
+        let restrictions =
+            ["if-match", "if-none-match", "if-unmodified-since", "content-range", "x-amz-copy-source-range"];
         match restrictions.into_iter().find(|name| !known.contains(name) && head.header(name).is_some()) {
             Some(name) => Err(Refusal::new(
                 Code::NotImplemented,
@@ -261,6 +263,7 @@ mod tests {
             ("DELETE", "/files?website", "", Err(Code::NotImplemented)),
             ("GET", "/files?notification", "", Err(Code::NotImplemented)),
             ("PUT", "/files/k", "content-range", Err(Code::NotImplemented)),
+            ("PUT", "/files/k", "x-amz-copy-source-range", Err(Code::NotImplemented)),
             ("DELETE", "/files/k", "if-unmodified-since", Err(Code::NotImplemented)),
         ] {
             let headers = [(header, "1")];

@@ -136,8 +136,10 @@ impl Connection {
                 biased;
                 ended = &mut connection => {
                     let error = ended.as_ref().err().and_then(|error| error.downcast_ref::<hyper::Error>());
-                    if error.is_some_and(hyper::Error::is_parse_too_large) {
-                        (limits.count)("head");
+                    match error {
+                        Some(error) if error.is_parse_too_large() => (limits.count)("head"),
+                        Some(error) if error.is_timeout() && !is_expired => (limits.count)("idle"),
+                        _ => {}
                     }
                     return ended;
                 }
@@ -149,9 +151,9 @@ impl Connection {
                     exchanges.end_stalled(&limits)?;
                     if place.idle_for() >= IDLE {
                         if std::mem::replace(&mut is_expired, true) {
-                            (limits.count)("idle");
                             return Err("the client does not close its idle connection".into());
                         }
+                        (limits.count)("idle");
                         connection.as_mut().graceful_shutdown();
                     }
                 }
