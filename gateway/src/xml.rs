@@ -15,6 +15,11 @@ use s3s::xml::{SerResult, Serializer};
 
 /// The deepest document of S3 has 6 levels.
 const DEPTH_MAX: usize = 16;
+/// The longest list of S3 has 10 000 parts. Each element becomes a structure of hundreds of bytes, however short it is.
+const CHILDREN_MAX: usize = 10_000;
+const ELEMENTS_MAX: usize = 100_000;
+/// The longest text of an element. A key has at most 1 KiB.
+const TEXT_BYTES_MAX: usize = 64 << 10;
 
 /// The elements in which `s3s` skips unknown children, each with its known children.
 const CHILDREN: [(&str, &[&str]); 19] = [
@@ -66,11 +71,22 @@ pub(crate) fn normalize(document: &[u8]) -> Result<Bytes, Refusal> {
     let mut reader = Reader::from_str(document);
     reader.config_mut().expand_empty_elements = true;
     let (mut plain, mut open, mut text) = (String::with_capacity(document.len()), Vec::new(), String::new());
+    // The number of children so far, for the document and for each open element.
+    let (mut children, mut elements) = (vec![0], 0);
     loop {
+        if plain.len() > 2 * document.len() + TEXT_BYTES_MAX {
+            return Err(malformed("it has too many characters that need escaping"));
+        }
         match reader.read_event().map_err(malformed)? {
             Event::Start(start) => {
                 let name = start.name().as_ref().to_owned();
                 check_child(&open, &name)?;
+                let siblings = children.pop().unwrap_or_default() + 1;
+                children.extend([siblings, 0]);
+                elements += 1;
+                if siblings > CHILDREN_MAX || elements > ELEMENTS_MAX {
+                    return Err(malformed("it has too many elements"));
+                }
                 // Text beside elements is indentation.
                 if !std::mem::take(&mut text).trim().is_empty() {
                     return Err(malformed(format!("there is text before <{name}>")));
@@ -80,6 +96,12 @@ pub(crate) fn normalize(document: &[u8]) -> Result<Bytes, Refusal> {
             }
             Event::End(_) => {
                 let (name, text) = (open.pop().unwrap_or_default(), std::mem::take(&mut text));
+                children.pop();
+                if text.len() > TEXT_BYTES_MAX {
+                    return Err(malformed(format!(
+                        "<{name:.40}> has more than {TEXT_BYTES_MAX} bytes of text"
+                    )));
+                }
                 let is_number = NUMBERS.contains(&name.as_str());
                 if is_number && text.trim().parse::<i64>().is_err() {
                     return Err(malformed(format!("<{name}> must be a whole number")));
@@ -181,6 +203,7 @@ mod tests {
             (b"<a>&e;</a>", "entity"),
             (b"<a>", "does not end"),
             (b"<a>\xe9</a>", "UTF-8"),
+            ("<a/>".repeat(CHILDREN_MAX + 1).as_bytes(), "too many elements"),
             ("<a>".repeat(DEPTH_MAX + 1).as_bytes(), "levels"),
         ] {
             let refusal = normalize(document).unwrap_err();

@@ -137,9 +137,9 @@ class Crowd:
             try:
                 floods = [group.create_task(self.unknown_key_ids(250)) for _ in range(4 * SCALE)]
                 staying = []
-                for behaviour in behaviours:
-                    staying.append(group.create_task(self.stay(behaviour)))
-                    await asyncio.sleep(0.001)
+                for start in range(0, len(behaviours), 50):
+                    staying += [group.create_task(self.stay(behaviour)) for behaviour in behaviours[start:start + 50]]
+                    await asyncio.sleep(0.05)
                 await asyncio.gather(at_its_height(), asyncio.sleep(STAY_S), *floods)
                 for task in staying:
                     task.cancel()

@@ -109,7 +109,7 @@ impl Head {
         text::header(&self.parts.headers, name)
     }
 
-    /// Adds the headers that a presigned URL has in its query.
+    /// Adds the headers that a presigned URL has in its query. They replace headers of the request, which may be unsigned.
     pub(super) fn adopt_query(&mut self) -> Result<(), Refusal> {
         for (name, text) in &self.query {
             let name = name.to_ascii_lowercase();
@@ -120,9 +120,8 @@ impl Head {
                 continue;
             }
             let (header, value) = to_header(&name, text)?;
-            if *self.parts.headers.entry(header).or_insert(value.clone()) != value
-                && name.starts_with("x-amz-")
-            {
+            let replaced = self.parts.headers.insert(header, value.clone());
+            if replaced.is_some_and(|replaced| replaced != value) && name.starts_with("x-amz-") {
                 return Err(Refusal::new(
                     Code::InvalidArgument,
                     format!("the request has two different values of {name}"),
@@ -168,6 +167,10 @@ pub(super) mod tests {
             names.map(|name| adopting.header(name)),
             [Some("é".into()), None, Some("AAAB".into()), None]
         );
+        let mut typed =
+            head("PUT", "/files/k?Content-Type=image/png", &[("content-type", "text/html")]).unwrap();
+        typed.adopt_query().unwrap();
+        assert_eq!(typed.header("content-type").as_deref(), Some("image/png"));
         assert!(head("PUT", url, &[("x-amz-meta-a", "other")]).unwrap().adopt_query().is_err());
     }
 }

@@ -107,9 +107,13 @@ impl Verifier {
         if authorization.is_none() && head.parameter("X-Amz-Signature").is_none() {
             return Ok(Verified { caller: None, body, trailers: None });
         }
-        if let Some(sha256) = head.parameter("X-Amz-Content-Sha256").map(text::header_value) {
+        if let Some(sha256) = head
+            .parameter("X-Amz-Content-Sha256")
+            .filter(|text| *text != "UNSIGNED-PAYLOAD")
+            .map(text::header_value)
+        {
             // `s3s` compares the body only with the header.
-            head.parts.headers.entry("x-amz-content-sha256").or_insert(sha256);
+            head.parts.headers.insert("x-amz-content-sha256", sha256);
         }
         let (parts, body) =
             through(&self.version_4, Request::from_parts(head.parts.clone(), body)).await?.into_parts();
