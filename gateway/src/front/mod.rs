@@ -3,7 +3,7 @@
 //! 1. [`head`] and [`routes`] find the call, and decide on each parameter.
 //! 2. [`signature`] or [`form`] authenticates the sender. Until then, at most the fields of a form are read of the [`body`].
 //! 3. The request is admitted if its tenant is within its rate and its share.
-//! 4. [`dispatch`] checks a document, and hands the request to [`api`](crate::api).
+//! 4. [`mod@dispatch`] checks a document, and hands the request to [`api`].
 //! 5. The answer gets the request's id and its [`cors`] headers, and is logged and counted.
 
 mod body;
