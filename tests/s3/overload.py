@@ -104,8 +104,9 @@ class Crowd:
 
     async def stay(self, behaviour):
         while True:
-            async with self.connection(behaviour.__name__) as line:
-                await behaviour(*line)
+            with contextlib.suppress(TimeoutError):
+                async with self.connection(behaviour.__name__) as line:
+                    await behaviour(*line)
             await asyncio.sleep(random.uniform(5, 15))
 
     async def unknown_key_ids(self, count):

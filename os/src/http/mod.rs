@@ -29,6 +29,8 @@ pub use exchange::Exchange;
 use identity::Certificate;
 use table::Table;
 
+/// Connections that wait to be accepted. Beyond them the kernel drops attempts, and clients repeat those only after seconds.
+const BACKLOG: i32 = 4096;
 /// Pause after the system refused a connection, for example because too many files are open.
 const REST: Duration = Duration::from_millis(100);
 
@@ -67,6 +69,7 @@ impl Server {
         let certificate =
             files.map(|(chain, key)| Certificate::read(chain, key, None)).transpose()?.map(Arc::new);
         let listener = TcpListener::bind(address).await?;
+        socket2::SockRef::from(&listener).listen(BACKLOG)?;
         let address = listener.local_addr()?;
         if certificate.is_none() && !address.ip().is_loopback() {
             let text = "without a certificate only this machine may be served, since passwords and data would be open to \

@@ -12,8 +12,11 @@ use env::Lock;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-/// A new connection has this time to get a request admitted before it can be evicted.
-const NEW_FOR: Duration = Duration::from_secs(3);
+/// A new connection has this time to send a request before it can be evicted. A longer time would let silent clients slow down the
+/// acceptance of all others.
+const NEW_FOR: Duration = Duration::from_millis(500);
+/// The service has this time to admit the first request of a connection.
+const ADMISSION_TIME: Duration = Duration::from_secs(5);
 /// After a request, a connection has this time to deliver the answer and to begin the next request.
 const USED_FOR: Duration = Duration::from_millis(200);
 /// Time between two attempts to make room.
@@ -41,6 +44,7 @@ struct State {
 struct Entry {
     requests: usize,
     admitted: usize,
+    has_asked: bool,
     /// The time from which the connection can be evicted while it has no admitted request.
     protected_until: Instant,
     /// When the connection was accepted, or its last request ended.
@@ -78,6 +82,7 @@ impl Table {
         let entry = Entry {
             requests: 0,
             admitted: 0,
+            has_asked: false,
             protected_until: now + NEW_FOR,
             idle_since: now,
             evicted: evicted.clone(),
@@ -117,6 +122,16 @@ impl State {
         victim.and_then(|id| self.remove(id)).map(|entry| entry.evicted.notify_one()).is_some()
     }
 
+    /// Changes the end of a connection's protection, if it is a stranger.
+    fn protect_stranger(&mut self, id: u64, change: impl FnOnce(Instant) -> Instant) {
+        if let Some(entry) = self.entries.get_mut(&id)
+            && self.strangers.remove(&(entry.protected_until, id))
+        {
+            entry.protected_until = change(entry.protected_until);
+            self.strangers.insert((entry.protected_until, id));
+        }
+    }
+
     fn remove(&mut self, id: u64) -> Option<Entry> {
         let entry = self.entries.remove(&id)?;
         self.places -= entry.places();
@@ -146,6 +161,8 @@ impl Place {
         if entry.requests > 1 {
             state.places += 1;
             state.make_room(0);
+        } else if !std::mem::replace(&mut entry.has_asked, true) {
+            state.protect_stranger(self.id, |_| Instant::now() + ADMISSION_TIME);
         }
     }
 
@@ -159,12 +176,7 @@ impl Place {
 
     /// Notes that a request was answered without being admitted. A stranger then loses the protection of a new connection.
     pub(super) fn refuse_request(&self) {
-        let state = &mut *self.table.0.lock();
-        let Some(entry) = state.entries.get_mut(&self.id) else { return };
-        if state.strangers.remove(&(entry.protected_until, self.id)) {
-            entry.protected_until = entry.protected_until.min(Instant::now() + USED_FOR);
-            state.strangers.insert((entry.protected_until, self.id));
-        }
+        self.table.0.lock().protect_stranger(self.id, |until| until.min(Instant::now() + USED_FOR));
     }
 
     pub(super) fn end_request(&self, was_admitted: bool) {
