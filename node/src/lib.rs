@@ -18,7 +18,7 @@
 //! - Damaged data is reported and repaired.
 //! - One bad disk does not stop the others.
 //!
-//! The formats are in docs/formats.md.
+//! The formats are in docs/internals/formats.md.
 //!
 //! Other crates do the rest. The metadata service decides which disk keeps which shard. The client encodes and hedges.
 //! The seam, `env`, provides disks and the network.

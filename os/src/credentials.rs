@@ -298,7 +298,7 @@ fn library() -> (&'static [SupportedCipherSuite], CryptoProvider) {
 }
 
 /// Whether the processor encrypts two AES blocks with one instruction, but not four. `ring` makes use of two blocks,
-/// `aws-lc` only of four (`docs/decisions/0013-two-libraries-for-aes.md`).
+/// `aws-lc` only of four (`docs/internals/decisions/0013-two-libraries-for-aes.md`).
 #[cfg(feature = "aws-lc")]
 fn has_two_lanes_of_aes() -> bool {
     #[cfg(target_arch = "x86_64")]

@@ -10,7 +10,7 @@
 //! (the actual state), [`checkers`] (the promises), [`history`] (linearizability), [`plants`] (bugs that the checkers
 //! must find), [`tap`] (the messages on the network), [`siege`] (runs with a lying server),
 //! [`rehearsal`] (failures of the reference cluster, in real time and bandwidth).
-//! docs/simulator.md describes how to replay a failure, and how to
+//! docs/internals/simulator.md describes how to replay a failure, and how to
 //! add a fault, a workload and a checker.
 
 pub mod checkers;

@@ -11,7 +11,7 @@ use futures_util::FutureExt;
 use proto::ShardName;
 use store::survey::{self, SurveyError};
 
-/// Length of a record's header, which precedes the shard. See docs/formats.md.
+/// Length of a record's header, which precedes the shard. See docs/internals/formats.md.
 pub const HEADER_BYTES: u64 = 4096;
 
 /// One shard on a disk.

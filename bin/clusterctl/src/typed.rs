@@ -10,14 +10,14 @@ use clap::error::ErrorKind;
 const PROGRAMS: [&str; 2] = ["cadoled", "clusterctl"];
 /// The crates whose messages operators see.
 const CRATES: [&str; 12] = [
-    "backup",
-    "monitor",
-    "cadoled",
+    "bin/cadole-s3",
+    "bin/cadoled",
+    "bin/clusterctl",
     "client",
-    "clusterctl",
     "env",
-    "gateway",
     "meta",
+    "meta/backup",
+    "monitor",
     "node",
     "os",
     "proto",
@@ -139,7 +139,7 @@ fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
 
 #[test]
 fn messages_and_pages_name_real_commands() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let read = |path: &PathBuf| fs::read_to_string(path).expect("readable");
     let sources = CRATES.iter().flat_map(|name| files(&root.join(name).join("src"), "rs"));
     let sources =

@@ -1,4 +1,4 @@
-//! The bytes of a backup's file. docs/formats.md draws them.
+//! The bytes of a backup's file. docs/internals/formats.md draws them.
 //!
 //! Each file has a key of its own, derived from the backup key and the file's preamble. The nonce of a frame is its number. So
 //! frames cannot be changed, reordered, left out or moved to another file. The last frame says that it is the last.

@@ -1,4 +1,4 @@
-//! The hash that breaks ties between places, specified bit by bit in `docs/placement.md`.
+//! The hash that breaks ties between places, specified bit by bit in `docs/internals/placement.md`.
 //!
 //! Every metadata server, of every version and on every machine, must break a tie the same way, so
 //! nothing here may depend on the compiler, the standard library or the width of a word.
@@ -49,7 +49,7 @@ pub(crate) fn rank(purpose: Purpose, group: GroupId, id: u32) -> u64 {
 mod tests {
     use super::*;
 
-    /// The first output of splitmix64 with seed 0, as published, and the vectors of `docs/placement.md`. The hash is frozen.
+    /// The first output of splitmix64 with seed 0, as published, and the vectors of `docs/internals/placement.md`. The hash is frozen.
     #[test]
     fn vectors() {
         assert_eq!(fold(0, 0), 0xe220_a839_7b1d_cdaf);

@@ -41,7 +41,7 @@
 //!
 //! Finally, a third hash sorts the chosen disks, since data slots are read more than parity slots.
 //!
-//! `docs/placement.md` specifies all of this bit by bit, including the hash, with test vectors.
+//! `docs/internals/placement.md` specifies all of this bit by bit, including the hash, with test vectors.
 //!
 //! Left to others: deciding when a disk is down (the metadata service), avoiding full disks (the caller), and moving the data
 //! (the nodes).

@@ -1,4 +1,4 @@
-//! The rule that chooses one disk. `docs/placement.md` specifies it bit by bit. A change of this rule is a change of that page,
+//! The rule that chooses one disk. `docs/internals/placement.md` specifies it bit by bit. A change of this rule is a change of that page,
 //! of its vectors, and of the choice on which servers of different versions must agree.
 
 use std::cmp::Ordering;

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 
 /// The crates that get faults.
-const CRATES: [&str; 6] = ["client", "env", "meta", "node", "placement", "store"];
+const CRATES: [&str; 6] = ["client", "env", "meta", "meta/placement", "node", "node/store"];
 /// The name of the crate with the switches.
 const SWITCH: &str = "mutant";
 
@@ -55,7 +55,7 @@ fn plant_all(copy: &Path, without: &BTreeSet<u32>) -> anyhow::Result<Vec<places:
         edit(
             &copy.join(name).join("Cargo.toml"),
             "[dependencies]\n",
-            &format!("{SWITCH} = {{ path = \"../{SWITCH}\" }}\n"),
+            &format!("{SWITCH}.workspace = true\n"),
         )?;
     }
     let switch = copy.join(SWITCH);
@@ -67,6 +67,8 @@ fn plant_all(copy: &Path, without: &BTreeSet<u32>) -> anyhow::Result<Vec<places:
     fs::write(switch.join("Cargo.toml"), manifest)?;
     // Planted code is generated, so warnings about its style are useless.
     edit(&copy.join("Cargo.toml"), "[workspace.lints.rust]\n", "warnings = \"allow\"\n")?;
+    let dependency = format!("{SWITCH} = {{ path = \"{SWITCH}\" }}\n");
+    edit(&copy.join("Cargo.toml"), "[workspace.dependencies]\n", &dependency)?;
     edit(&copy.join("Cargo.toml"), "members = [", &format!("\"{SWITCH}\", "))?;
     Ok(all)
 }

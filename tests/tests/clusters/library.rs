@@ -19,10 +19,10 @@ use tests::{Content, SharedCluster, TIMEOUT, TestCluster, key, peer, program, sh
 async fn examples_work() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace");
     let read = |path: &str| std::fs::read_to_string(root.join(path)).expect(path);
-    let start = read("cadole/examples/start.rs");
+    let start = read("client/cadole/examples/start.rs");
     assert!(
         read("README.md").contains(&start),
-        "the README has another example than cadole/examples/start.rs"
+        "the README has another example than client/cadole/examples/start.rs"
     );
 
     let cluster = SharedCluster::join().await;

@@ -13,7 +13,7 @@ type Row<'a> = (&'a str, &'a str, &'a str);
 /// `read` returns a configuration in its `Debug` form, or the error. `file` contains only the required keys and ends
 /// with the section of the table, with one key on each line.
 pub(crate) fn check(heading: &str, file: &str, read: impl Fn(&str) -> Result<String, String>) {
-    let page = include_str!("../../../docs/configuration.md");
+    let page = include_str!("../../../../docs/configuration.md");
     let (_, section) = page.split_once(&format!("\n{heading}\n")).expect(heading);
     let table = section.lines().skip_while(|line| !line.starts_with('|')).take_while(|line| !line.is_empty());
     let rows: Vec<Row<'_>> = table.skip(2).map(row).collect();

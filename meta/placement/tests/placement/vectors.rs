@@ -1,4 +1,4 @@
-//! The vectors of `docs/placement.md`. If one of these changes, replicas of different versions disagree.
+//! The vectors of `docs/internals/placement.md`. If one of these changes, replicas of different versions disagree.
 
 use placement::{FailureDomain, create_groups, create_substitutes};
 use proto::GroupId;
