@@ -50,16 +50,16 @@ fn cluster() -> Vec<Panel> {
             vec![("max by (code) (cadole_problems)".to_owned(), "{{code}}")],
         ),
         graph(
-            "Objects by the further disks that may fail",
+            "Data by the disk failures that it tolerates",
             "bytes",
             &[
-                ("max by (disks_tolerated) (cadole_redundancy_bytes)", "{{disks_tolerated}}"),
+                ("max by (disks_tolerated) (cadole_redundancy_bytes)", "{{disks_tolerated}} more"),
                 ("max(cadole_unreadable_bytes)", "unreadable"),
             ],
         ),
-        graph("Repair: left to do", "bytes", &[("max(cadole_repair_remaining_bytes)", "all slots")]),
+        graph("Repair: remaining data", "bytes", &[("max(cadole_repair_remaining_bytes)", "all slots")]),
         graph("Repair: rate", "binBps", &[("max(cadole_repair_bytes_per_second)", "all disks")]),
-        graph("Repair: estimate", "s", &[("max(cadole_repair_remaining_seconds)", "all slots")]),
+        graph("Repair: remaining time", "s", &[("max(cadole_repair_remaining_seconds)", "all slots")]),
         graph(
             "Space",
             "bytes",
@@ -93,7 +93,7 @@ fn cluster() -> Vec<Panel> {
             &[("max by (node, source) (cadole_node_power_watts)", "node {{node}} ({{source}})")],
         ),
         graph(
-            "Energy for a TB and month",
+            "Energy per TB and month",
             "watth",
             &[(
                 "max by (node, source) (cadole_node_watt_hours_per_terabyte_month)",
@@ -107,7 +107,7 @@ fn daemons() -> Vec<Panel> {
     vec![
         stat("Daemons that answer", "none", "count(cadole_daemon)"),
         stat("Versions of the software", "none", "count(count by (software) (cadole_daemon))"),
-        stat("First certificate ends in", "s", "min(cadole_certificate_end_timestamp_seconds) - time()"),
+        stat("Next certificate expires in", "s", "min(cadole_certificate_end_timestamp_seconds) - time()"),
         stat("Elections in the last day", "none", "max(changes(cadole_meta_term[1d]))"),
         graph(
             "Requests",
@@ -119,11 +119,12 @@ fn daemons() -> Vec<Panel> {
             "reqps",
             &[("sum by (code) (rate(cadole_request_failures_total[5m]))", "{{code}}")],
         ),
+        // The quantile of a histogram without new samples is NaN. `> 0` keeps these empty series out of the legend.
         graph(
             "Requests: 99th percentile",
             "s",
             &[(
-                "histogram_quantile(0.99, sum by (call, le) (rate(cadole_request_duration_seconds_bucket[5m])))",
+                "histogram_quantile(0.99, sum by (call, le) (rate(cadole_request_duration_seconds_bucket[5m]))) > 0",
                 "{{call}}",
             )],
         ),
@@ -131,7 +132,7 @@ fn daemons() -> Vec<Panel> {
             "Flushes: 99th percentile",
             "s",
             &[(
-                "histogram_quantile(0.99, sum by (instance, target, le) (rate(cadole_flush_duration_seconds_bucket[5m])))",
+                "histogram_quantile(0.99, sum by (instance, target, le) (rate(cadole_flush_duration_seconds_bucket[5m]))) > 0",
                 "{{instance}}, {{target}}",
             )],
         ),
@@ -151,16 +152,23 @@ fn dashboard(name: &str, panels: Vec<Panel>) -> String {
         };
         let place = json!({ "x": x, "y": y, "w": w, "h": h });
         (x, y) = if x + w < COLUMNS { (x + w, y) } else { (0, y + h) };
-        let target = |(name, (query, legend))| json!({ "refId": name, "expr": query, "legendFormat": legend, "datasource": source });
-        let mut steps = vec![json!({ "color": "green", "value": null })];
+        // With a range query, a stat would show its last known value: "0 critical problems" while no leader answers.
+        let instant = kind == "stat";
+        let target = |(name, (query, legend))| {
+            json!({ "refId": name, "expr": query, "legendFormat": legend, "instant": instant, "range": !instant, "datasource": source })
+        };
+        // Only a count of problems that is known to be zero is green.
+        let mut steps = vec![json!({ "color": "text", "value": null })];
         if queries.iter().any(|(query, _)| query.contains("_problems") || query.contains("_up")) {
-            steps.push(json!({ "color": "red", "value": 1 }));
+            steps.extend([json!({ "color": "green", "value": 0 }), json!({ "color": "red", "value": 1 })]);
         }
         let color = if kind == "timeseries" { "palette-classic" } else { "thresholds" };
         json!({
             "id": id, "type": kind, "title": title, "gridPos": place, "datasource": source,
             "fieldConfig": {
-                "defaults": { "unit": unit, "color": { "mode": color }, "thresholds": { "mode": "absolute", "steps": steps } },
+                "defaults": {
+                    "unit": unit, "min": 0, "color": { "mode": color }, "thresholds": { "mode": "absolute", "steps": steps },
+                },
                 "overrides": [],
             },
             "targets": ('A'..).zip(queries).map(target).collect::<Value>(),
