@@ -4,7 +4,7 @@
 //! The carry-less multiplication of vectors is faster: it *folds* a message, which means that it replaces a message by a
 //! shorter one with the same remainder. The crate `crc32c` handles the rest after folding, and processors without the
 //! multiplication.
-//! `docs/internals/decisions/0009-our-own-crc-32c.md` has the measurements.
+//! `docs/internals/decisions/0009-our-own-crc-32c.md` has the reasons, and `docs/internals/benchmarks.md` the measurements.
 
 #[cfg(target_arch = "x86_64")]
 mod fold;
