@@ -12,11 +12,13 @@ use anyhow::{Context, bail};
 use bytes::Bytes;
 use codec::Crc32c;
 use env::{Kv, Kvs};
-use meta::state::open::{OpenOptions, Opened, open_put};
-use meta::state::{Machine, Pending, list, tables};
+use meta::state::db::tables;
+use meta::state::objects::list;
+use meta::state::objects::open_put::{OpenOptions, Opened, open_put};
+use meta::state::{MetaState, Pending};
 use os::kv::{OsKv, OsKvs};
 use proto::limits::{LIST_PAGE_MAX, PARTS_MAX};
-use proto::wire::{self, command::Action, outcome::Outcome as Answer};
+use proto::wire::{self, command::Action, outcome::Outcome};
 use proto::{CommandId, ExtentId, Level, Timestamp};
 
 /// Commands that are written at once, as a busy server does.
@@ -30,7 +32,7 @@ const NOW_MS: u64 = 1_800_000_000_000;
 /// The state of a metadata server, and its store.
 #[derive(Debug)]
 pub struct State {
-    machine: Machine,
+    state: MetaState,
     kv: OsKv,
     pending: Pending,
     commands: usize,
@@ -42,7 +44,7 @@ impl State {
     pub async fn create(dir: PathBuf) -> anyhow::Result<Self> {
         let kv = OsKvs::new(Some(dir)).open("state", &tables::ALL).await?;
         let mut state =
-            Self { machine: Machine::default(), kv, pending: Pending::new(), commands: 0, index: 0 };
+            Self { state: MetaState::default(), kv, pending: Pending::new(), commands: 0, index: 0 };
         state.found()?;
         Ok(state)
     }
@@ -52,16 +54,16 @@ impl State {
     }
 
     /// Applies a command. Its changes are written with those of the next commands.
-    pub fn apply(&mut self, action: Action) -> anyhow::Result<Answer> {
+    pub fn apply(&mut self, action: Action) -> anyhow::Result<Outcome> {
         self.index += 1;
         let command = wire::Command { proposed_ms: NOW_MS, action: Some(action), ..Default::default() };
-        let outcome = self.machine.apply(&self.kv, self.index, command, &mut self.pending)?;
+        let outcome = self.state.apply(&self.kv, self.index, command, &mut self.pending)?;
         self.commands += 1;
         if self.commands >= BATCH {
             self.write()?;
         }
         match outcome.outcome {
-            Some(Answer::Failure(failure)) => bail!("refused: {}", failure.message),
+            Some(Outcome::Failure(failure)) => bail!("refused: {}", failure.message),
             outcome => outcome.context("no outcome"),
         }
     }
@@ -156,7 +158,7 @@ impl State {
         };
         let mut objects = 0;
         loop {
-            let page = list::list_objects(&self.machine, &self.kv, &ask)
+            let page = list::list_objects(&self.state, &self.kv, &ask)
                 .map_err(|error| anyhow::anyhow!("{error:?}"))?;
             objects += page.objects.len() as u64;
             if page.next_token.is_empty() {
@@ -187,7 +189,7 @@ impl State {
         let now = Timestamp::from_millis(NOW_MS);
         let (tried, full_disks) = (BTreeSet::new(), BTreeSet::new());
         let options = OpenOptions { spread: 0, now, tried: &tried, full_disks: &full_disks };
-        let Ok(Opened::Granted(reply)) = open_put(&self.machine, &open, options) else {
+        let Ok(Opened::Granted(reply)) = open_put(&self.state, &open, options) else {
             bail!("no group takes the parts")
         };
         let placement = reply.groups.first().context("no group")?;

@@ -3,26 +3,24 @@
 //! A few metadata servers keep one replicated log. [`state`] applies the log entry by entry, as a pure function of state and
 //! entry. The state has tenants, buckets, objects, the cluster map and its placement groups.
 //!
-//! Reading order: [`state`] (the data), [`raft`] (how the servers agree on it), [`server`] (the service for clients and nodes),
-//! [`liveness`], [`rivals`] and [`heal`] (the leader's own decisions), [`plan`], [`pace`] and [`scrub`] (plans and progress of
-//! tasks), [`whatif`] (failures that have not happened).
+//! | module | holds |
+//! | --- | --- |
+//! | [`state`] | the data, and the commands that change it |
+//! | [`raft`] | consensus among the servers |
+//! | [`server`] | the service for clients and nodes, and the leader's loops |
+//! | [`health`] | failure detection |
+//! | [`heal`] | the leader's decisions about repairs and moves |
+//! | [`planning`] | plans, progress and forecasts of tasks |
 //!
-//! *Deciding* and *waiting* live apart: [`state`], [`liveness`], [`rivals`], [`heal`], [`plan`], [`pace`] and [`scrub`] neither
-//! wait nor read a clock. [`raft`] and [`server`] make no decisions of their own.
+//! Only [`raft`] and [`server`] wait or read a clock. The other modules are plain functions and structs.
 
-mod flapping;
 pub mod heal;
-pub mod liveness;
+pub mod health;
 pub mod options;
-pub mod pace;
-pub mod plan;
+pub mod planning;
 pub mod raft;
-pub mod rivals;
-pub mod scrub;
 pub mod server;
-mod slowness;
 pub mod state;
-pub mod whatif;
 
 pub use options::{Detection, Fullness, Options, RaftTimings, Throttle};
 pub use server::{Observer, Server, StartError, Stopped};

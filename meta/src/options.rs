@@ -157,7 +157,7 @@ impl Options {
             first_grace: Duration::from_hours(72),
             delete_objects_per_s: 5_000,
             follower_reads: false,
-            page_bytes: crate::state::maps::PAGE_BYTES,
+            page_bytes: crate::state::cluster::maps::PAGE_BYTES,
             proposals_in_flight_max: 1024,
             knows: Level::NEWEST,
         }

@@ -176,7 +176,7 @@ fn leadership_goes_to_the_living() {
             scene.servers[at(leader)].take().unwrap().stop().await;
             let took = scene.world.now() - began;
             assert!(took < Duration::from_secs(1), "handed over, not elected: {took:?}");
-            assert!(scene.servers[at(alive)].as_ref().unwrap().standing().unwrap().leads);
+            assert!(scene.servers[at(alive)].as_ref().unwrap().leadership().unwrap().leads);
         });
     }
 }

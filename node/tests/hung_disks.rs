@@ -12,7 +12,7 @@ use node::{DiskOptions, Options};
 use proto::calls::Service;
 use proto::wire::DiskTrouble;
 use proto::wire::request::Call;
-use proto::wire::response::Result as Outcome;
+use proto::wire::response::Result as Reply;
 use proto::{ClusterId, ErrorCode, Failure, NodeId, wire};
 use simdaemons::StorageNode;
 use simhost::{Death, Host, SimEnv, World, WorldOptions, lock};
@@ -52,27 +52,27 @@ impl Handler<SimEnv> for Meta {
         let cluster_id = CLUSTER.to_wire();
         Ok(Answer::new(match incoming.call {
             Call::ClusterInfo(_) => {
-                Outcome::ClusterInfo(wire::ClusterInfoReply { cluster_id, ..Default::default() })
+                Reply::ClusterInfo(wire::ClusterInfoReply { cluster_id, ..Default::default() })
             }
             Call::RegisterNode(call) => {
                 heard.registered = call.disks.into_iter().map(|disk| disk.name).collect();
                 let id = |name: &String| if name == "a" { 1 } else { 2 };
                 let disks = heard.registered.iter().map(id).collect();
-                Outcome::RegisterNode(wire::RegisterNodeReply { cluster_id, disks, ..Default::default() })
+                Reply::RegisterNode(wire::RegisterNodeReply { cluster_id, disks, ..Default::default() })
             }
             Call::Heartbeat(call) if call.waits_for_disks => {
                 heard.has_asked = true;
                 let may_register = heard.may_register;
-                Outcome::Heartbeat(wire::HeartbeatReply { may_register, ..Default::default() })
+                Reply::Heartbeat(wire::HeartbeatReply { may_register, ..Default::default() })
             }
             Call::Heartbeat(call) => {
                 heard.at = self.world.now();
                 heard.troubles = call.disks.iter().map(wire::DiskReport::trouble).collect();
                 heard.disks = call.disks.into_iter().map(|disk| (disk.name, disk.failure)).collect();
-                Outcome::Heartbeat(wire::HeartbeatReply::default())
+                Reply::Heartbeat(wire::HeartbeatReply::default())
             }
-            Call::GetNodeMap(_) => Outcome::GetNodeMap(wire::GetNodeMapReply::default()),
-            Call::TakeWork(_) => Outcome::TakeWork(wire::TakeWorkReply::default()),
+            Call::GetNodeMap(_) => Reply::GetNodeMap(wire::GetNodeMapReply::default()),
+            Call::TakeWork(_) => Reply::TakeWork(wire::TakeWorkReply::default()),
             _ => return Err(Failure::new(ErrorCode::InvalidRequest, "not needed here")),
         }))
     }

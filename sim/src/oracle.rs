@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use env::{KvRead, Order};
 use meta::raft::inspect;
-use meta::state::{Machine, tables};
-use placement::{Duty, Group, SlotState};
+use meta::state::MetaState;
+use meta::state::db::tables;
+use placement::{AdminState, Group, SlotState};
 use proto::limits::GRANT_MS;
 use proto::prost::Message;
 use proto::{DiskId, DiskUuid, ExtentId, GroupId, NodeId, ShardName, SlotIndex, StripeIndex, wire};
@@ -36,7 +37,7 @@ pub struct Metadata {
     /// The stored rows.
     pub rows: Rows,
     /// The state that was loaded from the rows.
-    pub machine: Machine,
+    pub machine: MetaState,
 }
 
 /// A committed extent.
@@ -80,7 +81,7 @@ pub fn rows(cluster: &Cluster) -> Vec<Rows> {
 impl Rows {
     /// Loads the state from the rows. `None` if the rows are invalid.
     pub fn load(self) -> Option<Metadata> {
-        let machine = Machine::load(&self.kv).ok()?;
+        let machine = MetaState::load(&self.kv).ok()?;
         Some(Metadata { rows: self, machine })
     }
 }
@@ -100,7 +101,7 @@ pub fn latest(cluster: &Cluster) -> Option<Metadata> {
 }
 
 impl Metadata {
-    /// All committed extents. Invalid rows are skipped here, because `meta::state::verify` reports them.
+    /// All committed extents. Invalid rows are skipped here, because `meta::state::invariants::verify` reports them.
     pub fn committed(&self) -> Vec<Committed> {
         let rows = self.rows.kv.scan(tables::EXTENTS, &tables::whole_table(), Order::Ascending, usize::MAX);
         rows.unwrap_or_default().into_iter().filter_map(|(key, value)| self.parse(&key, &value)).collect()
@@ -146,7 +147,7 @@ impl Metadata {
     /// The retired disks.
     pub fn retired(&self) -> BTreeSet<DiskUuid> {
         let disks = self.machine.map().disks().values();
-        disks.filter(|disk| disk.duty == Duty::Retired).map(|disk| disk.uuid).collect()
+        disks.filter(|disk| disk.duty == AdminState::Retired).map(|disk| disk.uuid).collect()
     }
 
     /// The uuid of a disk in the map.

@@ -81,7 +81,7 @@ pub fn run_meta(file: &Path) -> anyhow::Result<End> {
 
 /// Sends the newest hash of this server's copy of the audit to syslog, where the cluster cannot change it.
 fn anchor_audit(server: &meta::Server<Host>, socket: &Path) {
-    let totals = server.replica().map(|replica| replica.look(|machine| machine.totals().clone()));
+    let totals = server.replica().map(|replica| replica.read_memory(|state| state.totals().clone()));
     let Some(totals) = totals.filter(|totals| totals.audit_newest > 0) else { return };
     let text = format!(
         "audit of cluster {:x}, anchor {}:{:x}",

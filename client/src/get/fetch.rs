@@ -52,7 +52,7 @@ impl<E: Env> Fetch<E> {
         let deadline = clock.now().after(self.timeout);
         let group = &self.extent.group;
         let slots = SlotMask::first(group.slots()).iter();
-        let standings: Vec<PlaceQuality> = slots.map(|slot| self.standing(slot)).collect();
+        let standings: Vec<PlaceQuality> = slots.map(|slot| self.leadership(slot)).collect();
         let mut read = StripeRead::new(&group.codec, &self.part, &standings);
         let mut reasons = Vec::new();
         let (mut is_stale, mut passing) = (false, SlotMask::EMPTY);
@@ -157,7 +157,7 @@ impl<E: Env> Fetch<E> {
         check(&head, payload, blocks, self.part.shard_bytes, self.tag).map_err(CallError::Failed)
     }
 
-    fn standing(&self, slot: SlotIndex) -> PlaceQuality {
+    fn leadership(&self, slot: SlotIndex) -> PlaceQuality {
         let place = self.extent.group.place(slot);
         if self.extent.missing.contains(slot) {
             PlaceQuality::Missing

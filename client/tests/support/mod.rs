@@ -11,7 +11,7 @@ use env::rpc::{Answer, Handler, Incoming, Local, serve};
 use env::{Env, Net, Spawn};
 use proto::calls::Service;
 use proto::wire::request::Call;
-use proto::wire::response::Result as Outcome;
+use proto::wire::response::Result as Reply;
 use proto::wire::{self, Health, SlotState};
 use proto::{ClusterId, ErrorCode, Failure};
 use simhost::{SimEnv, World, WorldOptions};
@@ -181,7 +181,7 @@ impl State {
         }
         assert_eq!(block_checksums(&payload), call.block_crc32c);
         self.shards.insert((name.group, name.extent, name.stripe, name.slot, call.disk), payload);
-        Ok(Answer::new(Outcome::WriteShard(wire::WriteShardReply {})))
+        Ok(Answer::new(Reply::WriteShard(wire::WriteShardReply {})))
     }
 
     /// Slot 0 of the group is on that disk from now on, with nothing there.
@@ -215,21 +215,21 @@ impl State {
             bytes[0] ^= 1;
             payload = bytes.into();
         }
-        Ok(Answer { payload: vec![payload], ..Answer::new(Outcome::ReadShard(reply)) })
+        Ok(Answer { payload: vec![payload], ..Answer::new(Reply::ReadShard(reply)) })
     }
 
     fn answer(&mut self, call: Call) -> Result<Answer, Failure> {
         let result = match call {
-            Call::ClusterInfo(_) => Outcome::ClusterInfo(wire::ClusterInfoReply {
+            Call::ClusterInfo(_) => Reply::ClusterInfo(wire::ClusterInfoReply {
                 cluster_id: ClusterId(5).to_wire(),
                 ..Default::default()
             }),
-            Call::OpenPut(call) => Outcome::OpenPut(self.open_put(&call)?),
-            Call::GetPlacement(call) => Outcome::GetPlacement(wire::GetPlacementReply {
+            Call::OpenPut(call) => Reply::OpenPut(self.open_put(&call)?),
+            Call::GetPlacement(call) => Reply::GetPlacement(wire::GetPlacementReply {
                 placement: self.groups.get(&call.group).cloned(),
             }),
-            Call::CommitObject(call) => Outcome::CommitObject(self.commit(call)?),
-            Call::GetObject(call) => Outcome::GetObject(self.get(&call)?),
+            Call::CommitObject(call) => Reply::CommitObject(self.commit(call)?),
+            Call::GetObject(call) => Reply::GetObject(self.get(&call)?),
             other => panic!("{other:?}"),
         };
         Ok(Answer { cluster_time_ms: NOW_MS, ..Answer::new(result) })

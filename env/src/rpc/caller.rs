@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use proto::limits::PAYLOAD_BYTES_MAX;
 use proto::wire::request::Call;
-use proto::wire::response::Result as Outcome;
+use proto::wire::response;
 use proto::{ErrorCode, Failure, Identity, Remedy, Request, calls, frame, wire};
 
 use super::hello::{Local, Software};
@@ -36,7 +36,7 @@ pub struct Target {
 #[derive(Debug)]
 pub struct Reply {
     /// The reply itself, never a failure.
-    pub result: Outcome,
+    pub result: response::Result,
     /// The payload of the reply.
     pub payload: Bytes,
     /// Cluster time in milliseconds; 0 when the peer does not know it.
@@ -324,7 +324,7 @@ impl<E: Env> Caller<E> {
         let response: wire::Response = read_header(&mut recv).await.map_err(broken)?;
         let wire::Response { cluster_time_ms, members_version, .. } = response;
         match response.result {
-            Some(Outcome::Failure(failure)) => Err(Failure::from_wire(failure).into()),
+            Some(response::Result::Failure(failure)) => Err(Failure::from_wire(failure).into()),
             Some(_) if response.payload_bytes > PAYLOAD_BYTES_MAX as u64 => {
                 Err(Failure::new(ErrorCode::TooLarge, "the reply's payload is over the limit").into())
             }

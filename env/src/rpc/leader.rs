@@ -6,7 +6,7 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use proto::wire::request::Call;
-use proto::wire::response::Result as Outcome;
+use proto::wire::response;
 use proto::{Detail, ErrorCode, Failure, Request, Role, Timestamp, calls, wire};
 use tracing::debug;
 
@@ -230,7 +230,7 @@ impl<E: Env> Leader<E> {
         let now = self.caller.env().clock().now();
         let mut known = self.known();
         match &reply.result {
-            Outcome::ClusterInfo(info) => {
+            response::Result::ClusterInfo(info) => {
                 self.caller.local().trust().learn(info);
                 known.learn_members(info, now);
                 known.members_version = reply.members_version;

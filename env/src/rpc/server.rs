@@ -9,7 +9,7 @@ use bytes::Bytes;
 use proto::calls::{self, Service};
 use proto::limits::PAYLOAD_BYTES_MAX;
 use proto::wire::request::Call;
-use proto::wire::response::Result as Outcome;
+use proto::wire::response;
 use proto::{ClusterId, ErrorCode, Failure, Identity, Serial, frame, wire};
 use tokio::sync::watch;
 use tracing::{Instrument, debug, info_span, warn};
@@ -54,7 +54,7 @@ pub struct Incoming<E: Env> {
 #[derive(Debug)]
 pub struct Answer {
     /// The reply itself.
-    pub result: Outcome,
+    pub result: response::Result,
     /// The payload of the reply.
     pub payload: Vec<Bytes>,
     /// Cluster time in milliseconds, from metadata servers.
@@ -65,7 +65,7 @@ pub struct Answer {
 
 impl Answer {
     /// A reply without payload, as storage nodes give it.
-    pub fn new(result: Outcome) -> Self {
+    pub fn new(result: response::Result) -> Self {
         Self { result, payload: Vec::new(), cluster_time_ms: 0, members_version: 0 }
     }
 }
@@ -201,7 +201,7 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
             Err(StreamError::Net(error)) => return debug!(%error, "request lost"),
             Err(StreamError::Invalid(failure)) => {
                 debug!(error = %failure, "request refused");
-                Answer::new(Outcome::Failure(failure.to_wire()))
+                Answer::new(response::Result::Failure(failure.to_wire()))
             }
         };
         match self.env.clock().timeout(ANSWER_TIMEOUT, write_answer(&mut send, answer)).await {
@@ -310,8 +310,10 @@ async fn write_answer<S: SendStream>(send: &mut S, answer: Answer) -> Result<(),
         }
         Err(error) => {
             let failure = Failure::new(ErrorCode::TooLarge, error.to_string());
-            let response =
-                wire::Response { result: Some(Outcome::Failure(failure.to_wire())), ..Default::default() };
+            let response = wire::Response {
+                result: Some(response::Result::Failure(failure.to_wire())),
+                ..Default::default()
+            };
             if let Ok(header) = frame::encode(&response) {
                 send.write(header).await?;
             }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::select_all;
 use proto::wire::request::Call;
-use proto::wire::response::Result as Outcome;
+use proto::wire::response;
 use proto::{Role, wire};
 
 use super::caller::Target;
@@ -67,7 +67,7 @@ impl<E: Env> Leader<E> {
         loop {
             let question = Call::ClusterInfo(wire::ClusterInfo {});
             let reply = self.caller().call(&target, question, Vec::new(), QUESTION_TIMEOUT).await;
-            if let Ok(Outcome::ClusterInfo(info)) = reply.map(|reply| reply.result)
+            if let Ok(response::Result::ClusterInfo(info)) = reply.map(|reply| reply.result)
                 && let Some(successor) = successor_of(asked, taken_for, other, &info)
             {
                 return successor;

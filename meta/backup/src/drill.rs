@@ -3,8 +3,9 @@
 use client::{Admin, GetError, GetOptions};
 use env::{Env, Snapshots};
 use meta::raft::Replica;
+use meta::state::invariants::verify;
+use meta::state::objects::get;
 use meta::state::restore::{Census, census};
-use meta::state::{query, verify};
 use proto::text::quoted;
 use proto::{ErrorCode, wire};
 
@@ -42,10 +43,10 @@ pub async fn run<E: Env, K: Snapshots>(
     state: &Replica<K>,
     sample: u64,
 ) -> Result<Evidence, Error> {
-    let mut evidence = state.read(|machine, kv| {
-        let (census, totals) = (census(machine, kv, sample)?, machine.totals());
+    let mut evidence = state.read(|state, kv| {
+        let (census, totals) = (census(state, kv, sample)?, state.totals());
         let are_references_verified = totals.extents <= VERIFIED_EXTENTS_MAX;
-        let mut findings = if are_references_verified { verify::verify(machine, kv)? } else { Vec::new() };
+        let mut findings = if are_references_verified { verify::verify(state, kv)? } else { Vec::new() };
         let (counted, expected) = (
             [census.objects, census.object_bytes, census.extents],
             [totals.objects, totals.object_bytes, totals.extents],
@@ -59,7 +60,7 @@ pub async fn run<E: Env, K: Snapshots>(
     })?;
     for call in std::mem::take(&mut evidence.census.sample) {
         let name = format!("{}/{}/{}", call.tenant, call.bucket, quoted(&call.key));
-        let read = match state.read(|machine, kv| query::get_object(machine, kv, &call)) {
+        let read = match state.read(|state, kv| get::get_object(state, kv, &call)) {
             Ok(answer) => read(admin, call, answer).await.map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),
         };

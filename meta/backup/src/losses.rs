@@ -8,8 +8,9 @@ use env::{Env, Expect, KvRead, Snapshots};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use meta::raft::Replica;
-use meta::state::{Machine, tables};
-use placement::{Duty, Group};
+use meta::state::MetaState;
+use meta::state::db::tables;
+use placement::{AdminState, Group};
 use proto::limits::GRANT_MS;
 use proto::{DiskId, ExtentId, Identity, MetaId, NodeId, ShardName, SlotIndex, StripeIndex, Timestamp, wire};
 
@@ -62,12 +63,12 @@ pub async fn check_empty<E: Env>(caller: &Caller<E>, member: &wire::Member) -> R
 /// # Errors
 ///
 /// When the state cannot be read.
-pub async fn find<E: Env, K: Snapshots>(caller: &Caller<E>, state: &Replica<K>) -> Result<Losses, Error> {
-    let machine = state.look(Clone::clone);
-    let map = machine.map();
-    let has_disks = |node: &&NodeId| map.disks_of(**node).any(|disk| disk.duty != Duty::Retired);
+pub async fn find<E: Env, K: Snapshots>(caller: &Caller<E>, replica: &Replica<K>) -> Result<Losses, Error> {
+    let state = replica.read_memory(Clone::clone);
+    let map = state.map();
+    let has_disks = |node: &&NodeId| map.disks_of(**node).any(|disk| disk.duty != AdminState::Retired);
     let infos = join_all(map.nodes().keys().filter(has_disks).map(async |node| {
-        let answer = async { caller.ask(&target(&machine, *node)?, wire::NodeInfo {}, TIMEOUT).await.ok() };
+        let answer = async { caller.ask(&target(&state, *node)?, wire::NodeInfo {}, TIMEOUT).await.ok() };
         (*node, answer.await)
     }));
     let mut losses = Losses::default();
@@ -78,7 +79,7 @@ pub async fn find<E: Env, K: Snapshots>(caller: &Caller<E>, state: &Replica<K>) 
         }
     }
     let survey =
-        Survey { caller, state, machine: &machine, silent: losses.silent_nodes.iter().copied().collect() };
+        Survey { caller, replica, state: &state, silent: losses.silent_nodes.iter().copied().collect() };
     let mut groups =
         stream::iter(map.groups().values()).map(|group| survey.group(group)).buffered(GROUPS_AT_ONCE);
     while let Some(found) = groups.try_next().await? {
@@ -90,22 +91,22 @@ pub async fn find<E: Env, K: Snapshots>(caller: &Caller<E>, state: &Replica<K>) 
     Ok(losses)
 }
 
-fn target(machine: &Machine, node: NodeId) -> Option<Target> {
-    let address = machine.map().nodes().get(&node)?.address.clone();
+fn target(state: &MetaState, node: NodeId) -> Option<Target> {
+    let address = state.map().nodes().get(&node)?.address.clone();
     Some(Target { address, expect: Expect::Exactly(Identity::Node(node)) })
 }
 
 struct Survey<'a, E: Env, K> {
     caller: &'a Caller<E>,
-    state: &'a Replica<K>,
-    machine: &'a Machine,
+    replica: &'a Replica<K>,
+    state: &'a MetaState,
     silent: BTreeSet<NodeId>,
 }
 
 impl<E: Env, K: Snapshots> Survey<'_, E, K> {
     /// The unknown extents of a group and their bytes, by the disk that has most of them. A disk whose slot has moved has none.
     async fn group(&self, group: &Group) -> Result<Option<(u64, u64)>, Error> {
-        let k = self.machine.map().profiles().get(&group.profile).map_or(1, |profile| profile.k() as u64);
+        let k = self.state.map().profiles().get(&group.profile).map_or(1, |profile| profile.k() as u64);
         let mut most = None;
         for slot in &group.slots {
             most = most.max(self.disk(group, slot.disk).await?);
@@ -115,16 +116,16 @@ impl<E: Env, K: Snapshots> Survey<'_, E, K> {
 
     async fn disk(&self, group: &Group, disk: DiskId) -> Result<Option<(u64, u64)>, Error> {
         let node = self
-            .machine
+            .state
             .map()
             .disks()
             .get(&disk)
             .map(|disk| disk.node)
             .filter(|node| !self.silent.contains(node));
-        let Some(target) = node.and_then(|node| target(self.machine, node)) else { return Ok(None) };
+        let Some(target) = node.and_then(|node| target(self.state, node)) else { return Ok(None) };
         // An extent with an earlier grant cannot have been committed after the state.
         let since =
-            Timestamp::from_millis(self.machine.cluster_time().as_millis().saturating_sub(GRANT_MS + 1));
+            Timestamp::from_millis(self.state.cluster_time().as_millis().saturating_sub(GRANT_MS + 1));
         let mut after = ShardName {
             group: group.id,
             extent: ExtentId::new(since, 0),
@@ -143,7 +144,7 @@ impl<E: Env, K: Snapshots> Survey<'_, E, K> {
                 };
                 if name.extent != after.extent {
                     let key = tables::extent_key(group.id, name.extent);
-                    let row = self.state.read(|_, kv| {
+                    let row = self.replica.read(|_, kv| {
                         kv.get(tables::EXTENTS, &key)?
                             .map_or_else(|| kv.get(tables::GARBAGE, &key), |row| Ok(Some(row)))
                     });

@@ -55,7 +55,7 @@ impl<S: Source> Reader<S> {
         }
         let is_same = match restore.next_index()?.checked_sub(1) {
             Some(last) if last == self.head.index => {
-                Some(restore.replica()?.look(|state| state.totals().clone())) == self.head.totals
+                Some(restore.replica()?.read_memory(|state| state.totals().clone())) == self.head.totals
             }
             // Two backups ran at once, and the other one got further.
             last => last > Some(self.head.index),

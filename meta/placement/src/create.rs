@@ -100,7 +100,11 @@ fn form(
             let mut disks: Vec<DiskId> = picked.collect();
             if disks.len() < profile.slots() {
                 // The room was counted before, so this cannot happen.
-                return Err(refuse(map, profile, Shortage::Room { slots: disks.len(), small: Vec::new() }));
+                return Err(refuse(
+                    map,
+                    profile,
+                    Shortage::MoveLimits { slots: disks.len(), small: Vec::new() },
+                ));
             }
             sort_slots(id, &mut disks);
             let below_policy = check_disks(map, profile, &disks).is_err();
@@ -166,7 +170,7 @@ pub(crate) fn shortage_without(
         Some(Shortage::Domains { needed, healthy: usable_in.len() })
     } else {
         let small = usable_in.into_iter().filter(|(_, usable)| *usable < at_most);
-        Some(Shortage::Room {
+        Some(Shortage::MoveLimits {
             slots: room,
             small: small.map(|(domain, usable)| (domain.to_domain(), usable)).collect(),
         })

@@ -16,7 +16,7 @@
 //! | how does a move change the group? | [`apply_move`], the only gate for moves, and [`slot_rebuilt`] |
 //! | which failures are tolerated at once? | [`tolerance`], [`tolerance_of_written`] |
 //! | where may a new extent go? | [`pick_for_write`] |
-//! | may these disks stop for a while? | [`Standstill`] |
+//! | may these disks stop for a while? | [`StopCheck`] |
 //! | how is a group reached? | [`to_placement`] |
 //! | why does a group have these places? | [`explain`] |
 //!
@@ -86,10 +86,10 @@ pub use moves::{
 pub use outage::{disks_in_dark_racks, disks_in_outage};
 pub use profile::{Profile, ProfileSettings, SmallObjects};
 pub use reach::to_placement;
-pub use rebalance::{Goal, PerDisk, Plan, PlannedMove, Rebalance, Room, Stuck, StuckBy};
+pub use rebalance::{Goal, MoveLimits, PerDisk, Plan, PlannedMove, Rebalance, Stuck, StuckBy};
 pub use reject::{NoLegalPlace, REJECTIONS_MAX, Reason, Rejected, Rejection, Shortage};
 pub use revisions::Difference;
-pub use standstill::Standstill;
+pub use standstill::StopCheck;
 pub use tolerance::{Tolerance, tolerance, tolerance_of_written};
-pub use topology::{ADDRESS_BYTES_MAX, Disk, Duty, Health, Node, REASON_BYTES_MAX};
+pub use topology::{ADDRESS_BYTES_MAX, AdminState, Disk, Health, Node, REASON_BYTES_MAX};
 pub use write::{Avoid, pick_for_write};

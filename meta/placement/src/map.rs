@@ -8,7 +8,7 @@ use crate::domain::{Domain, DomainRef, FailureDomain};
 use crate::group::Group;
 use crate::profile::Profile;
 use crate::revisions::Revisions;
-use crate::topology::{Disk, Duty, Health, Node};
+use crate::topology::{AdminState, Disk, Health, Node};
 use crate::usage::{DiskUse, NodeUse, Writable, count};
 
 /// Nodes, disks, profiles and groups, and the indexes over them.
@@ -239,13 +239,15 @@ impl ClusterMap {
     }
 
     /// The disk's duty. A disk that the map does not know is retired.
-    pub fn disk_duty(&self, disk: DiskId) -> Duty {
-        self.disks.get(&disk).map_or(Duty::Retired, |disk| disk.duty)
+    pub fn disk_duty(&self, disk: DiskId) -> AdminState {
+        self.disks.get(&disk).map_or(AdminState::Retired, |disk| disk.duty)
     }
 
     /// Whether the disk may take a slot: it is up, in service and has a capacity.
     pub fn is_usable(&self, disk: &Disk) -> bool {
-        disk.capacity_bytes > 0 && disk.duty == Duty::InService && self.disk_health(disk.id) == Health::Up
+        disk.capacity_bytes > 0
+            && disk.duty == AdminState::InService
+            && self.disk_health(disk.id) == Health::Up
     }
 
     /// Whether new data may be written to the disk's slots.
@@ -316,7 +318,7 @@ impl ClusterMap {
         self.revisions.changed.insert(id, self.next_version());
         let Some(group) = self.groups.get(&id) else { return };
         let writable = group.slots.iter().all(|slot| self.is_writable(slot.disk));
-        let leaves = group.slots.iter().any(|slot| self.disk_duty(slot.disk) != Duty::InService);
+        let leaves = group.slots.iter().any(|slot| self.disk_duty(slot.disk) != AdminState::InService);
         self.writable.entry(group.profile).or_default().file(group, writable, leaves);
     }
 }

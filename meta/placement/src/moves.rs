@@ -11,7 +11,7 @@ use crate::map::ClusterMap;
 use crate::pool::{Pool, Rule, disk_load};
 use crate::profile::Profile;
 use crate::reject::{NoLegalPlace, Rejected, Shortage};
-use crate::topology::{Duty, Health};
+use crate::topology::{AdminState, Health};
 
 /// One slot moves from one disk to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -192,7 +192,7 @@ fn check_target(map: &ClusterMap, group: &Group, slot: SlotIndex, to: DiskId) ->
     if health == Health::Down || (health == Health::Suspect && !back) {
         return Err(format!("disk {to} is {health}; choose one that is up"));
     }
-    if disk.duty != Duty::InService && !back {
+    if disk.duty != AdminState::InService && !back {
         return Err(format!("disk {to} is {}; choose one in service", disk.duty));
     }
     if disk.capacity_bytes == 0 && !back {

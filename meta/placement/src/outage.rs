@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::{DiskId, Label, NodeId};
 
 use crate::map::ClusterMap;
-use crate::topology::{Disk, Duty, Health};
+use crate::topology::{AdminState, Disk, Health};
 
 /// The state of one rack.
 #[derive(Default)]
@@ -22,7 +22,8 @@ struct Rack {
 ///
 /// A disk is missed if it is down, in service, and has slots.
 pub fn disks_in_outage(map: &ClusterMap, share_max_percent: u8) -> BTreeSet<DiskId> {
-    let is_missed = |disk: &Disk| disk.duty == Duty::InService && map.groups_on(disk.id).next().is_some();
+    let is_missed =
+        |disk: &Disk| disk.duty == AdminState::InService && map.groups_on(disk.id).next().is_some();
     let (down, up): (Vec<&Disk>, Vec<&Disk>) =
         map.disks().values().partition(|disk| map.disk_health(disk.id) == Health::Down);
     let missed: BTreeSet<DiskId> =
@@ -42,7 +43,7 @@ pub fn disks_in_outage(map: &ClusterMap, share_max_percent: u8) -> BTreeSet<Disk
 /// nodes. If only one node is missed, that node has failed, and not the rack.
 pub fn disks_in_dark_racks(map: &ClusterMap, is_missed: impl Fn(&Disk) -> bool) -> BTreeSet<DiskId> {
     let mut racks: BTreeMap<(&Label, &Label), Rack> = BTreeMap::new();
-    for disk in map.disks().values().filter(|disk| disk.duty != Duty::Retired) {
+    for disk in map.disks().values().filter(|disk| disk.duty != AdminState::Retired) {
         let Some(node) = map.nodes().get(&disk.node) else { continue };
         let rack = racks.entry((&node.site, &node.rack)).or_default();
         if map.disk_health(disk.id) != Health::Down {

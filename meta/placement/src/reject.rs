@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::domain::{Domain, FailureDomain};
 use crate::map::ClusterMap;
 use crate::profile::Profile;
-use crate::topology::{Disk, Duty, Health};
+use crate::topology::{AdminState, Disk, Health};
 
 /// Most rejections in one answer. Further ones are only counted.
 pub const REJECTIONS_MAX: usize = 1000;
@@ -32,7 +32,7 @@ pub enum Reason {
     NotUp(Health),
     /// The disk is not in service, so it takes no slots.
     #[error("it is {0}")]
-    NotInService(Duty),
+    NotInService(AdminState),
     /// The disk's capacity is 0.
     #[error("it has no capacity")]
     NoCapacity,
@@ -99,7 +99,7 @@ impl Rejected {
             match domain {
                 _ if kept.contains(&disk.id) => Reason::InGroup,
                 _ if leaving.contains(&disk.id) => Reason::Leaving,
-                _ if disk.duty != Duty::InService => Reason::NotInService(disk.duty),
+                _ if disk.duty != AdminState::InService => Reason::NotInService(disk.duty),
                 _ if health != Health::Up => Reason::NotUp(health),
                 _ if disk.capacity_bytes == 0 => Reason::NoCapacity,
                 Some(domain) if slots >= profile.losses_max() => {
@@ -152,7 +152,7 @@ pub enum Shortage {
         healthy: usize,
     },
     /// There are enough domains, but some of them have fewer than `m` healthy disks, which leaves too little room.
-    Room {
+    MoveLimits {
         /// Number of slots that a group could have.
         slots: usize,
         /// The domains with fewer than `m` healthy disks, and the number of these disks.
@@ -220,7 +220,7 @@ impl fmt::Display for NoLegalPlace {
                 if *healthy == 1 { "is" } else { "are" },
                 kind.count(needed.saturating_sub(*healthy)),
             ),
-            Shortage::Room { slots, small } => {
+            Shortage::MoveLimits { slots, small } => {
                 write!(f, "{wants}: the healthy disks have room for {slots} of them; add disks to")?;
                 for (place, (domain, disks)) in small.iter().take(8).enumerate() {
                     let comma = if place == 0 { "" } else { "," };

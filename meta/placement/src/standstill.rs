@@ -15,7 +15,7 @@ use crate::topology::{Disk, Health};
 
 /// A cluster while some of its disks are stopped.
 #[derive(Clone, Copy, Debug)]
-pub struct Standstill<'a> {
+pub struct StopCheck<'a> {
     /// The cluster.
     pub map: &'a ClusterMap,
     /// Disks that are known to serve, and are not stopped.
@@ -24,7 +24,7 @@ pub struct Standstill<'a> {
     pub full: &'a BTreeSet<DiskId>,
 }
 
-impl Standstill<'_> {
+impl StopCheck<'_> {
     /// Whether the extents of a group that miss the slots in `missing`, as bits, can be read.
     pub fn can_read(&self, profile: &Profile, slots: &[Slot], missing: u32) -> bool {
         let is_there = |slot: &Slot| {

@@ -65,7 +65,7 @@ impl std::fmt::Display for Health {
 /// The duty of a disk, which is independent of its health.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Duty {
+pub enum AdminState {
     /// The disk takes slots.
     #[default]
     InService,
@@ -77,7 +77,7 @@ pub enum Duty {
     Retired,
 }
 
-impl Duty {
+impl AdminState {
     /// From the number in a message.
     ///
     /// # Errors
@@ -119,7 +119,7 @@ impl Duty {
     }
 }
 
-impl std::fmt::Display for Duty {
+impl std::fmt::Display for AdminState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(self.name())
     }
@@ -196,7 +196,7 @@ pub struct Disk {
     /// Why the disk is not up; empty when it is up.
     pub reason: String,
     /// The disk's duty.
-    pub duty: Duty,
+    pub duty: AdminState,
     /// Why the disk is not in service; empty when it is in service.
     pub duty_reason: String,
     /// Extents whose shards were found damaged on the disk since `damaged_since`.
@@ -227,7 +227,7 @@ impl TryFrom<wire::Disk> for Disk {
             capacity_bytes: wire.capacity_bytes,
             health: Health::from_wire(wire.health).map_err(|e| bad(e.to_string()))?,
             reason: wire.reason,
-            duty: Duty::from_wire(wire.duty).map_err(|e| bad(e.to_string()))?,
+            duty: AdminState::from_wire(wire.duty).map_err(|e| bad(e.to_string()))?,
             duty_reason: wire.duty_reason,
             damaged_shards: wire.damaged_shards,
             damaged_since: Timestamp::from_millis(wire.damaged_since_ms),

@@ -15,8 +15,8 @@ use proto::{DiskId, GroupId, SlotIndex, wire};
 use wire::TaskState;
 
 use super::relieve::leaving;
-use super::{Ailing, barred, move_slot};
-use crate::state::Machine;
+use super::{DiskConditions, barred, move_slot};
+use crate::state::MetaState;
 
 /// Slots that one round checks on all disks together, and the least and the most slots that it checks on one disk.
 const SLOTS_MAX: usize = 2048;
@@ -47,25 +47,25 @@ struct Candidate<'a> {
 }
 
 impl Drainer {
-    /// At most `room` moves, at most one for each group, and none for the groups `taken`.
+    /// At most `budget` moves, at most one for each group, and none for the groups `taken`.
     pub(super) fn next(
         &mut self,
-        machine: &Machine,
+        state: &MetaState,
         kv: &impl KvRead,
-        ailing: &Ailing,
+        conditions: &DiskConditions,
         taken: &BTreeSet<u32>,
-        room: usize,
+        budget: usize,
     ) -> Result<Vec<wire::MoveSlot>, StorageError> {
-        let running = machine.tasks().active().filter(|task| task.state() == TaskState::Running);
+        let running = state.tasks().active().filter(|task| task.state() == TaskState::Running);
         let disks = running.flat_map(|task| task.disks.iter().copied().map(DiskId));
-        let map = machine.map();
+        let map = state.map();
         let up = disks.filter(|disk| map.disk_health(*disk) == Health::Up);
         let (failed, draining): (BTreeSet<DiskId>, BTreeSet<DiskId>) =
             up.partition(|disk| map.disk_duty(*disk).is_given_up());
         let mut taken = taken.clone();
-        let mut moves = self.failed.next(machine, kv, ailing, &failed, &mut taken, room)?;
-        let left = room.saturating_sub(moves.len());
-        moves.extend(self.draining.next(machine, kv, ailing, &draining, &mut taken, left)?);
+        let mut moves = self.failed.next(state, kv, conditions, &failed, &mut taken, budget)?;
+        let left = budget.saturating_sub(moves.len());
+        moves.extend(self.draining.next(state, kv, conditions, &draining, &mut taken, left)?);
         Ok(moves)
     }
 }
@@ -73,20 +73,20 @@ impl Drainer {
 impl Cursor {
     fn next(
         &mut self,
-        machine: &Machine,
+        state: &MetaState,
         kv: &impl KvRead,
-        ailing: &Ailing,
+        conditions: &DiskConditions,
         disks: &BTreeSet<DiskId>,
         taken: &mut BTreeSet<u32>,
-        room: usize,
+        budget: usize,
     ) -> Result<Vec<wire::MoveSlot>, StorageError> {
         self.after.retain(|disk, _| disks.contains(disk));
         let (mut candidates, mut leaves) = (Vec::new(), BTreeMap::new());
         let quota = (SLOTS_MAX / disks.len().max(1)).clamp(*SLOTS_PER_DISK.start(), *SLOTS_PER_DISK.end());
         for disk in disks {
-            let under_way = leaving(machine, *disk);
+            let under_way = leaving(state, *disk);
             if under_way < LEAVING_MAX {
-                candidates.extend(self.look_at(machine, *disk).take(quota));
+                candidates.extend(self.look_at(state, *disk).take(quota));
                 leaves.insert(*disk, under_way);
             }
         }
@@ -96,7 +96,7 @@ impl Cursor {
         let (mut moves, mut tries) = (Vec::new(), 0);
         let mut moved = BTreeSet::new();
         for Candidate { disk, group, slot, .. } in candidates {
-            if moves.len() >= room {
+            if moves.len() >= budget {
                 return Ok(moves);
             }
             if tries >= TRIES_MAX {
@@ -107,8 +107,8 @@ impl Cursor {
                 continue;
             }
             tries += 1;
-            let barred = barred(kv, ailing, group)?;
-            if let Ok(to) = relocate_except(machine.map(), group, slot, &barred) {
+            let barred = barred(kv, conditions, group)?;
+            if let Ok(to) = relocate_except(state.map(), group, slot, &barred) {
                 taken.insert(group.id.0);
                 moved.insert(disk);
                 *leaves += 1;
@@ -121,17 +121,17 @@ impl Cursor {
     }
 
     /// Slots on the disk: those behind the last checked ones, then those before them.
-    fn look_at<'a>(&self, machine: &'a Machine, disk: DiskId) -> impl Iterator<Item = Candidate<'a>> {
+    fn look_at<'a>(&self, state: &'a MetaState, disk: DiskId) -> impl Iterator<Item = Candidate<'a>> {
         let after = self.after.get(&disk).copied();
-        let groups = move || machine.map().groups_on(disk);
+        let groups = move || state.map().groups_on(disk);
         let behind = groups().filter(move |group| after.is_none_or(|after| group.id > after));
         let around = groups().filter(move |group| after.is_some_and(|after| group.id <= after));
-        behind.chain(around).filter_map(move |group| candidate(machine, disk, group))
+        behind.chain(around).filter_map(move |group| candidate(state, disk, group))
     }
 }
 
-fn candidate<'a>(machine: &'a Machine, disk: DiskId, group: &'a Group) -> Option<Candidate<'a>> {
-    let map = machine.map();
+fn candidate<'a>(state: &'a MetaState, disk: DiskId, group: &'a Group) -> Option<Candidate<'a>> {
+    let map = state.map();
     let profile = map.profiles().get(&group.profile)?;
     let may_go = |slot: &Slot| slot.disk == disk && slot.state == SlotState::Whole;
     let place = group.slots.iter().position(may_go)?;

@@ -11,7 +11,7 @@ use placement::Growth;
 use proto::{Level, ProfileId, wire};
 use tracing::info;
 
-use crate::state::Machine;
+use crate::state::MetaState;
 
 /// The growth of profiles under one leader.
 #[derive(Clone, Debug, Default)]
@@ -26,17 +26,17 @@ impl Grower {
     /// The next step of the growth. A step that is refused for lack of legal places is tried again in the next round.
     pub(super) fn next(
         &mut self,
-        machine: &Machine,
+        state: &MetaState,
         now: Monotonic,
         settled_after: Option<Duration>,
     ) -> Vec<wire::GrowProfile> {
-        let map = machine.map();
+        let map = state.map();
         let disks = map.disks().values().filter(|disk| map.is_usable(disk)).count();
         if self.disks.take_if(|(known, _)| *known != disks).is_some() {
             self.growing = None;
         }
         let (_, since) = *self.disks.get_or_insert((disks, now));
-        if machine.level() < Level::GROWTH || settled_after.is_none_or(|wait| now.since(since) < wait) {
+        if state.level() < Level::GROWTH || settled_after.is_none_or(|wait| now.since(since) < wait) {
             return Vec::new();
         }
         let growing = self.growing.get_or_insert_with(|| {

@@ -1,49 +1,51 @@
 //! Decisions that follow from the state without a move: the end of tasks, disks that are marked as failed, and shards that no disk will
 //! ever drop.
 
-use placement::{Disk, Duty, Health};
+use placement::{AdminState, Disk, Health};
 use proto::limits::DAMAGED_EXTENTS_MAX;
 use proto::{Timestamp, wire};
 use tracing::warn;
 use wire::command::Action;
 use wire::{TaskKind, TaskState};
 
-use super::Ailing;
-use crate::state::{Machine, damage_is_old};
+use super::DiskConditions;
+use crate::state::{MetaState, damage_is_old};
 
 /// Commands for facts that the state already shows.
-pub(super) fn verdicts(machine: &Machine, now: Timestamp, ailing: &Ailing) -> Vec<Action> {
+pub(super) fn verdicts(state: &MetaState, now: Timestamp, conditions: &DiskConditions) -> Vec<Action> {
     // For the other kinds of tasks, only the leader knows the remaining work.
     let is_of_map = |task: &&wire::Task| !matches!(task.kind(), TaskKind::Rebalance | TaskKind::Scrub);
-    let over = machine.tasks().active().filter(is_of_map);
-    let over = over.filter(|task| machine.is_finished(task));
+    let over = state.tasks().active().filter(is_of_map);
+    let over = over.filter(|task| state.is_finished(task));
     let end = |task: &wire::Task| {
         let state = TaskState::Done.into();
         Action::EndTask(wire::EndTask { id: task.id, state, reason: String::new() })
     };
     let mut verdicts: Vec<Action> = over.map(end).collect();
-    let retired = machine.map().disks().values().filter(|disk| disk.duty == Duty::Retired);
-    let keeps = |disk: &&Disk| machine.work().drops(disk.id).next().is_some();
+    let retired = state.map().disks().values().filter(|disk| disk.duty == AdminState::Retired);
+    let keeps = |disk: &&Disk| state.work().drops(disk.id).next().is_some();
     let forget = |disk: &Disk| Action::ForgetLeftovers(wire::ForgetLeftovers { disk: disk.id.0 });
     verdicts.extend(retired.filter(keeps).map(forget));
-    verdicts.extend(failing(machine, now, ailing).map(Action::FailDisk));
+    verdicts.extend(failing(state, now, conditions).map(Action::FailDisk));
     verdicts
 }
 
 /// A disk that damages its shards again and again. Only one disk is marked as failed at a time, and none while so many disks are
 /// down or failed that the cluster may still need this one.
-fn failing(machine: &Machine, now: Timestamp, ailing: &Ailing) -> Option<wire::FailDisk> {
-    let map = machine.map();
-    let now = now.max(machine.cluster_time());
+fn failing(state: &MetaState, now: Timestamp, conditions: &DiskConditions) -> Option<wire::FailDisk> {
+    let map = state.map();
+    let now = now.max(state.cluster_time());
     let harms = |disk: &&Disk| {
-        disk.duty == Duty::InService && disk.damaged_shards > DAMAGED_EXTENTS_MAX && !damage_is_old(disk, now)
+        disk.duty == AdminState::InService
+            && disk.damaged_shards > DAMAGED_EXTENTS_MAX
+            && !damage_is_old(disk, now)
     };
     let disk = map.disks().values().find(harms)?;
     let in_use = |disk: &&Disk| map.groups_on(disk.id).next().is_some();
     let gone = |disk: &&Disk| disk.duty.is_given_up() || map.disk_health(disk.id) == Health::Down;
     let gone = map.disks().values().filter(gone).filter(in_use).count().saturating_add(1);
-    let disks = map.disks().values().filter(|disk| disk.duty != Duty::Retired).count();
-    if gone.saturating_mul(100) > disks.saturating_mul(usize::from(ailing.share_max_percent)) {
+    let disks = map.disks().values().filter(|disk| disk.duty != AdminState::Retired).count();
+    if gone.saturating_mul(100) > disks.saturating_mul(usize::from(conditions.share_max_percent)) {
         return None;
     }
     let damaged = disk.damaged_shards;
@@ -54,12 +56,12 @@ fn failing(machine: &Machine, now: Timestamp, ailing: &Ailing) -> Option<wire::F
 
 /// Disks that are marked as failed are out as soon as they are down, since the cluster does not wait for their return. Pausing their task
 /// only affects disks that are up: lost slots are reconstructed nevertheless.
-pub(super) fn with_given_up(machine: &Machine, ailing: &Ailing) -> Ailing {
-    let map = machine.map();
+pub(super) fn with_given_up(state: &MetaState, conditions: &DiskConditions) -> DiskConditions {
+    let map = state.map();
     let in_use = |disk: &&Disk| map.groups_on(disk.id).next().is_some();
     let lost =
         |disk: &&Disk| disk.duty.is_given_up() && map.disk_health(disk.id) == Health::Down && in_use(disk);
-    let mut ailing = ailing.clone();
-    ailing.out.extend(map.disks().values().filter(lost).map(|disk| disk.id));
-    ailing
+    let mut conditions = conditions.clone();
+    conditions.out.extend(map.disks().values().filter(lost).map(|disk| disk.id));
+    conditions
 }

@@ -1,7 +1,7 @@
 //! The repairs and moves that need a decision.
 //!
 //! Extents to fill, slots to rebuild and shards to drop need no decision: nodes read them from the tables
-//! ([`take_work`](crate::state::take::take_work)). The healer decides about moves:
+//! ([`assign_work`](crate::state::work::assign::take_work)). The healer decides about moves:
 //!
 //! - Slots on disks that stay away move to other disks ([`replace`]).
 //! - Slots leave drained and failed disks ([`drain`]).
@@ -11,7 +11,7 @@
 //!
 //! It also finds tasks that are finished and disks that are unreliable ([`judge`]), and
 //! adds groups as the cluster grows ([`grow`]). Each round is bounded. It uses the state and
-//! the leader's knowledge of disks ([`Ailing`]), and continues where the previous round ended. A leader that has lost this
+//! the leader's knowledge of disks ([`DiskConditions`]), and continues where the previous round ended. A leader that has lost this
 //! position begins again, without harm.
 
 mod drain;
@@ -36,8 +36,8 @@ use rebalance::Rebalancer;
 use relieve::Reliever;
 use replace::Replacer;
 
-use crate::state::take::can_be_made;
-use crate::state::{Machine, leftover_disks};
+use crate::state::work::assign::can_be_made;
+use crate::state::{MetaState, leftover_disks};
 
 /// Most moves of one round.
 const MOVES_MAX: usize = 16;
@@ -60,7 +60,7 @@ pub struct Healer {
 
 /// The leader's knowledge of disks that is not in the state. It comes from reports and from the leader's own clock.
 #[derive(Clone, Debug, Default)]
-pub struct Ailing {
+pub struct DiskConditions {
     /// The time of this knowledge.
     pub at: Monotonic,
     /// Disks that have been down for long. Their slots move to other disks.
@@ -77,7 +77,7 @@ pub struct Ailing {
     pub settled_after: Option<Duration>,
 }
 
-impl Ailing {
+impl DiskConditions {
     /// Disks that get no slots.
     fn closed(&self) -> impl Iterator<Item = DiskId> {
         self.full.union(&self.unheard).copied()
@@ -98,85 +98,89 @@ impl Healer {
     /// Those of the store.
     pub fn next(
         &mut self,
-        machine: &Machine,
+        state: &MetaState,
         kv: &impl KvRead,
         now: Timestamp,
-        ailing: &Ailing,
+        conditions: &DiskConditions,
     ) -> Result<Vec<Action>, StorageError> {
         let mut actions = Vec::new();
-        if machine.has_expired_commands(now) || machine.has_expired_uploads(now) {
+        if state.has_expired_commands(now) || state.has_expired_uploads(now) {
             actions.push(Action::Tick(wire::Tick {}));
         }
-        actions.extend(judge::verdicts(machine, now, ailing));
+        actions.extend(judge::verdicts(state, now, conditions));
         actions.extend(
-            self.grower.next(machine, ailing.at, ailing.settled_after).into_iter().map(Action::GrowProfile),
+            self.grower
+                .next(state, conditions.at, conditions.settled_after)
+                .into_iter()
+                .map(Action::GrowProfile),
         );
-        let ailing = &judge::with_given_up(machine, ailing);
-        let room = Room::of(machine, &ailing.out);
-        let mut moves = self.replacer.next(machine, kv, ailing, room.repairs)?;
-        let room = room.copies.min(MOVES_MAX.saturating_sub(moves.len())).saturating_add(moves.len());
-        let end = if moves.len() < room { self.copies(machine, kv, ailing, room, &mut moves)? } else { None };
+        let conditions = &judge::with_given_up(state, conditions);
+        let budget = MoveBudget::of(state, &conditions.out);
+        let mut moves = self.replacer.next(state, kv, conditions, budget.repairs)?;
+        let budget = budget.copies.min(MOVES_MAX.saturating_sub(moves.len())).saturating_add(moves.len());
+        let end =
+            if moves.len() < budget { self.copies(state, kv, conditions, budget, &mut moves)? } else { None };
         actions.extend(moves.into_iter().map(Action::MoveSlot));
         actions.extend(end.map(Action::EndTask));
         Ok(actions)
     }
 
-    /// Adds moves of slots that are not lost, until there are `room` moves in all. Also returns the end of a rebalance.
+    /// Adds moves of slots that are not lost, until there are `budget` moves in all. Also returns the end of a rebalance.
     fn copies(
         &mut self,
-        machine: &Machine,
+        state: &MetaState,
         kv: &impl KvRead,
-        ailing: &Ailing,
-        room: usize,
+        conditions: &DiskConditions,
+        budget: usize,
         moves: &mut Vec<wire::MoveSlot>,
     ) -> Result<Option<wire::EndTask>, StorageError> {
-        let left = room.saturating_sub(moves.len());
-        moves.extend(self.drainer.next(machine, kv, ailing, &groups_of(moves), left)?);
-        let left = room.saturating_sub(moves.len());
-        moves.extend(self.reliever.next(machine, kv, ailing, &groups_of(moves), left)?);
-        for group in self.look_at(machine) {
-            if moves.len() >= room {
+        let left = budget.saturating_sub(moves.len());
+        moves.extend(self.drainer.next(state, kv, conditions, &groups_of(moves), left)?);
+        let left = budget.saturating_sub(moves.len());
+        moves.extend(self.reliever.next(state, kv, conditions, &groups_of(moves), left)?);
+        for group in self.look_at(state) {
+            if moves.len() >= budget {
                 break;
             }
             self.after = Some(group.id);
             if moves.iter().all(|to| to.group != group.id.0) {
-                moves.extend(next_move(machine, kv, ailing, group)?);
+                moves.extend(next_move(state, kv, conditions, group)?);
             }
         }
-        let left = room.saturating_sub(moves.len());
-        let (rebalancing, end) = self.rebalancer.next(machine, kv, ailing, &groups_of(moves), left)?;
+        let left = budget.saturating_sub(moves.len());
+        let (rebalancing, end) = self.rebalancer.next(state, kv, conditions, &groups_of(moves), left)?;
         moves.extend(rebalancing);
         Ok(end)
     }
 
     /// Groups below policy: those behind the last checked one, then those before it.
-    fn look_at<'a>(&self, machine: &'a Machine) -> Vec<&'a Group> {
-        let below = machine.groups_below_policy();
+    fn look_at<'a>(&self, state: &'a MetaState) -> Vec<&'a Group> {
+        let below = state.groups_below_policy();
         let behind = self.after.map_or(Bound::Unbounded, Bound::Excluded);
         let before = self.after.map_or(Bound::Excluded(GroupId(0)), Bound::Included);
         let ids = below.range((behind, Bound::Unbounded)).chain(below.range((Bound::Unbounded, before)));
-        ids.take(GROUPS_MAX).filter_map(|id| machine.map().groups().get(id)).collect()
+        ids.take(GROUPS_MAX).filter_map(|id| state.map().groups().get(id)).collect()
     }
 }
 
 /// The number of moves that this round may propose.
-struct Room {
+struct MoveBudget {
     /// Moves of lost slots.
     repairs: usize,
     /// Moves of slots that their disk still has.
     copies: usize,
 }
 
-impl Room {
+impl MoveBudget {
     /// Counts the slots that are rebuilding. Slots on disks that are out and slots of paused tasks make no progress, so they do
     /// not count. Otherwise they would keep other slots, and themselves, from moving.
-    fn of(machine: &Machine, out: &BTreeSet<DiskId>) -> Self {
-        let map = machine.map();
+    fn of(state: &MetaState, out: &BTreeSet<DiskId>) -> Self {
+        let map = state.map();
         let (mut repairs, mut copies) = (0usize, 0usize);
-        for (disk, group) in machine.work().all_rebuilds().filter(|(disk, _)| !out.contains(disk)) {
+        for (disk, group) in state.work().all_rebuilds().filter(|(disk, _)| !out.contains(disk)) {
             let slots = map.groups().get(&group).map_or(&[][..], |group| &group.slots);
             let slot = slots.iter().find(|slot| slot.disk == disk);
-            if slot.is_some_and(|slot| machine.is_paused(slot)) {
+            if slot.is_some_and(|slot| state.is_paused(slot)) {
                 continue;
             }
             let kind = match slot.and_then(Slot::source) {
@@ -196,18 +200,18 @@ fn groups_of(moves: &[wire::MoveSlot]) -> BTreeSet<u32> {
 
 /// The move that brings a group closer to its policy, if one can be made now.
 fn next_move(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
-    ailing: &Ailing,
+    conditions: &DiskConditions,
     group: &Group,
 ) -> Result<Option<wire::MoveSlot>, StorageError> {
     if group.slots.iter().any(|slot| slot.state != SlotState::Whole) {
         return Ok(None);
     }
-    let barred = barred(kv, ailing, group)?;
-    let Legalize::Move(to) = legalize_except(machine.map(), group, &barred) else { return Ok(None) };
+    let barred = barred(kv, conditions, group)?;
+    let Legalize::Move(to) = legalize_except(state.map(), group, &barred) else { return Ok(None) };
     // Nothing can be copied from a disk that is down.
-    if machine.map().disk_health(to.from) == Health::Down && !can_be_made(machine, kv, group)? {
+    if state.map().disk_health(to.from) == Health::Down && !can_be_made(state, kv, group)? {
         return Ok(None);
     }
     Ok(Some(move_slot(group, to)))
@@ -215,8 +219,8 @@ fn next_move(
 
 /// Disks that can take no slot of the group now: disks that are or may be full, and disks that still have to drop shards of the
 /// group. The latter drop them only once the slot is whole, and the slot would wait for the disk.
-fn barred(kv: &impl KvRead, ailing: &Ailing, group: &Group) -> Result<Vec<DiskId>, StorageError> {
-    Ok(leftover_disks(kv, group.id)?.into_iter().chain(ailing.closed()).collect())
+fn barred(kv: &impl KvRead, conditions: &DiskConditions, group: &Group) -> Result<Vec<DiskId>, StorageError> {
+    Ok(leftover_disks(kv, group.id)?.into_iter().chain(conditions.closed()).collect())
 }
 
 fn move_slot(group: &Group, to: Move) -> wire::MoveSlot {

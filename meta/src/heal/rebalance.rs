@@ -9,12 +9,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use env::{KvRead, Monotonic, StorageError};
-use placement::{Goal, Group, Health, PerDisk, PlannedMove, Rebalance, Room};
+use placement::{Goal, Group, Health, MoveLimits, PerDisk, PlannedMove, Rebalance};
 use proto::{DiskId, GroupId, TaskId, wire};
 use wire::{TaskKind, TaskState};
 
-use super::{Ailing, move_slot};
-use crate::state::{Machine, leftover_disks};
+use super::{DiskConditions, move_slot};
+use crate::state::{MetaState, leftover_disks};
 
 /// The planner does not run while at least this many slots of a rebalance are under way.
 const UNDER_WAY_MAX: u64 = 64;
@@ -34,53 +34,52 @@ pub(super) struct Rebalancer {
 }
 
 impl Rebalancer {
-    /// At most `room` moves, at most one for each group, and none for the groups `taken`; or the end of the task.
+    /// At most `budget` moves, at most one for each group, and none for the groups `taken`; or the end of the task.
     pub(super) fn next(
         &mut self,
-        machine: &Machine,
+        state: &MetaState,
         kv: &impl KvRead,
-        ailing: &Ailing,
+        conditions: &DiskConditions,
         taken: &BTreeSet<u32>,
-        room: usize,
+        budget: usize,
     ) -> Result<Next, StorageError> {
-        let Some(task) = running(machine) else {
+        let Some(task) = running(state) else {
             *self = Self::default();
             return Ok((Vec::new(), None));
         };
-        let under_way = machine.work().moving(TaskId(task.id));
-        if room == 0 || under_way >= UNDER_WAY_MAX {
+        let under_way = state.work().moving(TaskId(task.id));
+        if budget == 0 || under_way >= UNDER_WAY_MAX {
             return Ok((Vec::new(), None));
         }
-        let bytes = |group: GroupId| machine.slot_bytes(group);
-        let barred = ailing.closed().collect();
-        let question =
-            Rebalance { map: machine.map(), bytes: &bytes, barred: &barred, goal: Goal::default() };
-        let (moves, blocked) = next_moves(machine, kv, &question, taken, room)?;
+        let bytes = |group: GroupId| state.slot_bytes(group);
+        let barred = conditions.closed().collect();
+        let question = Rebalance { map: state.map(), bytes: &bytes, barred: &barred, goal: Goal::default() };
+        let (moves, blocked) = next_moves(state, kv, &question, taken, budget)?;
         if !moves.is_empty() || under_way > 0 {
             self.idle_since = None;
-            return Ok((moves.iter().filter_map(|planned| move_of(machine, task, planned)).collect(), None));
+            return Ok((moves.iter().filter_map(|planned| move_of(state, task, planned)).collect(), None));
         }
-        let idle = ailing.at.since(*self.idle_since.get_or_insert(ailing.at));
+        let idle = conditions.at.since(*self.idle_since.get_or_insert(conditions.at));
         // Slots that are rebuilding, or shards that must be dropped, may block other moves. The task does not wait for them for
         // ever.
         let is_quiet =
-            machine.slots_rebuilding() == 0 && blocked == Blocked::default() && ailing.unheard.is_empty();
+            state.slots_rebuilding() == 0 && blocked == Blocked::default() && conditions.unheard.is_empty();
         if !is_quiet && idle < IDLE_MAX {
             return Ok((Vec::new(), None));
         }
         let stuck = || question.plan().stuck.map(|stuck| stuck.to_string());
-        let reason = blocked.away.map(|disk| away(machine, disk)).or_else(stuck).unwrap_or_default();
+        let reason = blocked.away.map(|disk| away(state, disk)).or_else(stuck).unwrap_or_default();
         Ok((Vec::new(), Some(wire::EndTask { id: task.id, state: TaskState::Done.into(), reason })))
     }
 }
 
-fn move_of(machine: &Machine, task: &wire::Task, planned: &PlannedMove) -> Option<wire::MoveSlot> {
-    let group = machine.map().groups().get(&planned.group)?;
+fn move_of(state: &MetaState, task: &wire::Task, planned: &PlannedMove) -> Option<wire::MoveSlot> {
+    let group = state.map().groups().get(&planned.group)?;
     Some(wire::MoveSlot { task: task.id, ..move_slot(group, planned.step) })
 }
 
-fn running(machine: &Machine) -> Option<&wire::Task> {
-    let mut running = machine.tasks().active().filter(|task| task.state() == TaskState::Running);
+fn running(state: &MetaState) -> Option<&wire::Task> {
+    let mut running = state.tasks().active().filter(|task| task.state() == TaskState::Running);
     running.find(|task| task.kind() == TaskKind::Rebalance)
 }
 
@@ -93,8 +92,8 @@ struct Blocked {
     away: Option<DiskId>,
 }
 
-fn away(machine: &Machine, disk: DiskId) -> String {
-    let health = machine.map().disk_health(disk);
+fn away(state: &MetaState, disk: DiskId) -> String {
+    let health = state.map().disk_health(disk);
     format!(
         "disk {disk} is {health}, and groups with a slot on such a disk do not move: rebalance again when all disks are up"
     )
@@ -102,11 +101,11 @@ fn away(machine: &Machine, disk: DiskId) -> String {
 
 /// The moves that can begin now, and why there are no more.
 fn next_moves(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     question: &Rebalance<'_>,
     taken: &BTreeSet<u32>,
-    room: usize,
+    budget: usize,
 ) -> Result<(Vec<PlannedMove>, Blocked), StorageError> {
     let (failed, blocked) = (RefCell::new(None), Cell::new(Blocked::default()));
     let is_free = |group: &Group| {
@@ -115,14 +114,14 @@ fn next_moves(
             BTreeSet::new()
         });
         // A disk that answers will soon drop the shards that it keeps. A disk that does not answer gets no slot anyway.
-        let answers = |disk: &DiskId| machine.map().disk_health(*disk) != Health::Down;
+        let answers = |disk: &DiskId| state.map().disk_health(*disk) != Health::Down;
         let is_busy = taken.contains(&group.id.0) || kept.iter().any(answers);
-        let away = group.disks().find(|disk| machine.map().disk_health(*disk) != Health::Up);
+        let away = group.disks().find(|disk| state.map().disk_health(*disk) != Health::Up);
         let before = blocked.get();
         blocked.set(Blocked { is_busy: before.is_busy || is_busy, away: before.away.or(away) });
         !is_busy
     };
-    let moves = question.next_moves(Room { moves: room, per_disk: PER_DISK, is_free: &is_free });
+    let moves = question.next_moves(MoveLimits { moves: budget, per_disk: PER_DISK, is_free: &is_free });
     match failed.take() {
         Some(error) => Err(error),
         None => Ok((moves, blocked.get())),

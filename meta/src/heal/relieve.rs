@@ -15,8 +15,8 @@ use placement::{Health, SlotState, relocate_except};
 use proto::{DiskId, GroupId, SlotIndex, wire};
 use tracing::info;
 
-use super::{Ailing, barred, move_slot};
-use crate::state::Machine;
+use super::{DiskConditions, barred, move_slot};
+use crate::state::MetaState;
 
 /// Slots that one round checks.
 const SLOTS_MAX: usize = 64;
@@ -30,33 +30,33 @@ pub(super) struct Reliever {
 }
 
 impl Reliever {
-    /// At most `room` moves off disks without room, at most one for each group, and none for the groups `taken`.
+    /// At most `budget` moves off disks without room, at most one for each group, and none for the groups `taken`.
     pub(super) fn next(
         &mut self,
-        machine: &Machine,
+        state: &MetaState,
         kv: &impl KvRead,
-        ailing: &Ailing,
+        conditions: &DiskConditions,
         taken: &BTreeSet<u32>,
-        room: usize,
+        budget: usize,
     ) -> Result<Vec<wire::MoveSlot>, StorageError> {
         let mut moves: Vec<(DiskId, wire::MoveSlot)> = Vec::new();
-        for pair @ (disk, group) in self.look_at(ailing) {
-            if moves.len() >= room {
+        for pair @ (disk, group) in self.look_at(conditions) {
+            if moves.len() >= budget {
                 break;
             }
             self.after = Some(pair);
             let leaves = moves.iter().filter(|(from, _)| *from == disk).count();
             let is_taken = taken.contains(&group.0) || moves.iter().any(|(_, other)| other.group == group.0);
-            if !is_taken && leaves + leaving(machine, disk) < LEAVING_MAX {
-                moves.extend(relief(machine, kv, ailing, disk, group)?.map(|to| (disk, to)));
+            if !is_taken && leaves + leaving(state, disk) < LEAVING_MAX {
+                moves.extend(relief(state, kv, conditions, disk, group)?.map(|to| (disk, to)));
             }
         }
         Ok(moves.into_iter().map(|(_, to)| to).collect())
     }
 
     /// Slots without room: those behind the last checked one, then those before it.
-    fn look_at(&self, ailing: &Ailing) -> Vec<(DiskId, GroupId)> {
-        let pairs = || ailing.without_room.iter().copied();
+    fn look_at(&self, conditions: &DiskConditions) -> Vec<(DiskId, GroupId)> {
+        let pairs = || conditions.without_room.iter().copied();
         let behind = pairs().filter(|pair| self.after.is_none_or(|after| *pair > after));
         let around = pairs().filter(|pair| self.after.is_some_and(|after| *pair <= after));
         behind.chain(around).take(SLOTS_MAX).collect()
@@ -64,28 +64,28 @@ impl Reliever {
 }
 
 /// The number of slots that are moving from the disk to other disks.
-pub(super) fn leaving(machine: &Machine, disk: DiskId) -> usize {
-    let groups = machine.map().groups_on(disk);
+pub(super) fn leaving(state: &MetaState, disk: DiskId) -> usize {
+    let groups = state.map().groups_on(disk);
     groups.filter(|group| group.slots.iter().any(|slot| slot.source() == Some(disk))).count()
 }
 
 fn relief(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
-    ailing: &Ailing,
+    conditions: &DiskConditions,
     disk: DiskId,
     group: GroupId,
 ) -> Result<Option<wire::MoveSlot>, StorageError> {
-    let map = machine.map();
+    let map = state.map();
     // The report may be older than the map. And nothing can be copied from a disk that is down.
-    if !machine.work().misses(disk, group) || map.disk_health(disk) != Health::Up {
+    if !state.work().misses(disk, group) || map.disk_health(disk) != Health::Up {
         return Ok(None);
     }
     let Some(group) = map.groups().get(&group) else { return Ok(None) };
     let whole = |slot: &placement::Slot| slot.disk == disk && slot.state == SlotState::Whole;
     let place = group.slots.iter().position(whole).and_then(|place| u8::try_from(place).ok());
     let Some(slot) = place.map(SlotIndex) else { return Ok(None) };
-    let barred = barred(kv, ailing, group)?;
+    let barred = barred(kv, conditions, group)?;
     let Ok(to) = relocate_except(map, group, slot, &barred) else { return Ok(None) };
     info!(group = %group.id, %slot, %disk, to = %to.to, "slot leaves a disk without room for its repair");
     Ok(Some(move_slot(group, to)))

@@ -17,9 +17,9 @@ use env::{KvRead, StorageError};
 use placement::{Group, Health, Slot, relocate_except, tolerance};
 use proto::{DiskId, GroupId, SlotIndex, Timestamp, wire};
 
-use super::{Ailing, barred};
-use crate::state::Machine;
-use crate::state::take::{can_be_made, spare};
+use super::{DiskConditions, barred};
+use crate::state::MetaState;
+use crate::state::work::assign::{can_be_made, spare};
 
 /// Slots that one round checks. Half of them are the most urgent ones, and half are the other slots in turn.
 const SLOTS_MAX: usize = 1024;
@@ -43,35 +43,35 @@ struct Candidate<'a> {
 }
 
 impl Replacer {
-    /// At most `room` moves off the disks that are out, at most one for each group. Slots whose groups have the least tolerance
+    /// At most `budget` moves off the disks that are out, at most one for each group. Slots whose groups have the least tolerance
     /// come first, then those that were lost first. The next search continues behind these slots once none of them can move any
     /// more.
     pub(super) fn next(
         &mut self,
-        machine: &Machine,
+        state: &MetaState,
         kv: &impl KvRead,
-        ailing: &Ailing,
-        room: usize,
+        conditions: &DiskConditions,
+        budget: usize,
     ) -> Result<Vec<wire::MoveSlot>, StorageError> {
-        let out = &ailing.out;
-        if room == 0 || out.is_empty() {
+        let out = &conditions.out;
+        if budget == 0 || out.is_empty() {
             return Ok(Vec::new());
         }
         let mut moves: Vec<wire::MoveSlot> = Vec::new();
-        let slots = self.look_at(machine, out);
+        let slots = self.look_at(state, out);
         let mut candidates: Vec<Candidate<'_>> = Vec::new();
         for (_, disk, group) in &slots {
-            candidates.extend(candidate(machine, kv, out, *disk, *group)?);
+            candidates.extend(candidate(state, kv, out, *disk, *group)?);
         }
         candidates
             .sort_by_key(|Candidate { group, slot, tolerated, since }| (*tolerated, *since, group.id, *slot));
         for Candidate { group, slot, .. } in candidates {
-            if moves.len() >= room {
+            if moves.len() >= budget {
                 return Ok(moves);
             }
             // A group moves only once in a round: the first move raises the epoch, and a second one would name the old epoch.
             if moves.iter().all(|to| to.group != group.id.0) {
-                moves.extend(replacement(machine, kv, ailing, group, slot)?);
+                moves.extend(replacement(state, kv, conditions, group, slot)?);
             }
         }
         self.after = slots.last().copied();
@@ -79,12 +79,12 @@ impl Replacer {
     }
 
     /// Slots on disks that are out: the most urgent ones, then the others, beginning behind the last checked one.
-    fn look_at(&self, machine: &Machine, out: &BTreeSet<DiskId>) -> Vec<Ranked> {
+    fn look_at(&self, state: &MetaState, out: &BTreeSet<DiskId>) -> Vec<Ranked> {
         let of_disk = |disk: &DiskId| {
             let disk = *disk;
             // Slots that cannot be reconstructed come last.
-            let rank = |group: &Group| spare(machine, group).unwrap_or(usize::MAX);
-            machine.map().groups_on(disk).map(move |group| (rank(group), disk, group.id))
+            let rank = |group: &Group| spare(state, group).unwrap_or(usize::MAX);
+            state.map().groups_on(disk).map(move |group| (rank(group), disk, group.id))
         };
         let mut slots: Vec<Ranked> = out.iter().flat_map(of_disk).collect();
         slots.sort_unstable();
@@ -98,13 +98,13 @@ impl Replacer {
 }
 
 fn candidate<'a>(
-    machine: &'a Machine,
+    state: &'a MetaState,
     kv: &impl KvRead,
     out: &BTreeSet<DiskId>,
     disk: DiskId,
     group: GroupId,
 ) -> Result<Option<Candidate<'a>>, StorageError> {
-    let map = machine.map();
+    let map = state.map();
     let Some(group) = map.groups().get(&group) else { return Ok(None) };
     let Some(profile) = map.profiles().get(&group.profile) else { return Ok(None) };
     let place = group.slots.iter().position(|slot| slot.disk == disk);
@@ -114,7 +114,7 @@ fn candidate<'a>(
         Some(source) if map.disk_health(source) != Health::Down => true,
         // The source has the older shards, too, and may return soon.
         Some(source) if !out.contains(&source) => false,
-        _ => can_be_made(machine, kv, group)?,
+        _ => can_be_made(state, kv, group)?,
     };
     let left = tolerance(map, profile, &group.slots, 0);
     let since = map.disks().get(&disk).map_or(Timestamp::ZERO, |disk| disk.down_since);
@@ -122,12 +122,12 @@ fn candidate<'a>(
 }
 
 fn replacement(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
-    ailing: &Ailing,
+    conditions: &DiskConditions,
     group: &Group,
     slot: SlotIndex,
 ) -> Result<Option<wire::MoveSlot>, StorageError> {
-    let barred = barred(kv, ailing, group)?;
-    Ok(relocate_except(machine.map(), group, slot, &barred).ok().map(|to| super::move_slot(group, to)))
+    let barred = barred(kv, conditions, group)?;
+    Ok(relocate_except(state.map(), group, slot, &barred).ok().map(|to| super::move_slot(group, to)))
 }

@@ -19,7 +19,7 @@ use env::Monotonic;
 use placement::ClusterMap;
 use proto::{Detail, Epoch, ErrorCode, Failure, Incarnation, NodeId, wire};
 
-use crate::liveness::Liveness;
+use crate::health::liveness::Liveness;
 use crate::state::shortened;
 
 /// A daemon that has sent nothing for this long is gone. Daemons send a message every 5 s at least.
@@ -31,16 +31,16 @@ const ADDRESS_BYTES_MAX: usize = 256;
 
 /// Refused daemons that send messages for a node: the last one of each node.
 #[derive(Clone, Debug, Default)]
-pub struct Rivals(BTreeMap<NodeId, Rival>);
+pub struct DuplicateNodes(BTreeMap<NodeId, Duplicate>);
 
 #[derive(Clone, Debug)]
-struct Rival {
+struct Duplicate {
     address: String,
     first: Monotonic,
     last: Monotonic,
 }
 
-impl Rivals {
+impl DuplicateNodes {
     /// Whether this registration may be proposed.
     ///
     /// # Errors
@@ -71,7 +71,7 @@ impl Rivals {
             return Err(Failure::new(ErrorCode::AlreadyExists, sentence));
         }
         if is_later {
-            self.0.retain(|id, rival| *id != node || rival.address != register.address);
+            self.0.retain(|id, duplicate| *id != node || duplicate.address != register.address);
             return Ok(());
         }
         let sentence = format!(
@@ -103,23 +103,23 @@ impl Rivals {
         let address = shortened(address, ADDRESS_BYTES_MAX);
         let known = self.0.get(&node).filter(|known| known.address == address && !known.is_gone(now));
         let first = known.map_or(now, |known| known.first);
-        self.0.insert(node, Rival { address, first, last: now });
+        self.0.insert(node, Duplicate { address, first, last: now });
     }
 
     /// The other daemon of a node, for operators. `None` when there is no other one, or it may have ended.
     pub fn of(&self, node: NodeId, liveness: &Liveness, now: Monotonic) -> Option<wire::Rival> {
-        let rival = self.0.get(&node).filter(|rival| !rival.is_gone(now))?;
+        let duplicate = self.0.get(&node).filter(|duplicate| !duplicate.is_gone(now))?;
         let heard_ago = liveness.heard_ago(node, now);
-        let is_beside = heard_ago.is_some_and(|ago| ago < now.since(rival.first) && ago < GONE_AFTER);
-        (rival.last.since(rival.first) >= SPOKE_FOR).then(|| wire::Rival {
-            address: rival.address.clone(),
-            heard_ms_ago: u64::try_from(now.since(rival.last).as_millis()).unwrap_or(u64::MAX),
+        let is_beside = heard_ago.is_some_and(|ago| ago < now.since(duplicate.first) && ago < GONE_AFTER);
+        (duplicate.last.since(duplicate.first) >= SPOKE_FOR).then(|| wire::Rival {
+            address: duplicate.address.clone(),
+            heard_ms_ago: u64::try_from(now.since(duplicate.last).as_millis()).unwrap_or(u64::MAX),
             is_beside,
         })
     }
 }
 
-impl Rival {
+impl Duplicate {
     fn is_gone(&self, now: Monotonic) -> bool {
         now.since(self.last) >= GONE_AFTER
     }
@@ -143,14 +143,14 @@ mod tests {
     struct Leader {
         map: ClusterMap,
         liveness: Liveness,
-        rivals: Rivals,
+        duplicates: DuplicateNodes,
     }
 
     impl Leader {
         fn new(incarnation: u64, address: &str) -> Self {
             let options = Options::new(proto::MetaId(1), "a:1");
-            let (liveness, rivals) = (Liveness::new(&options.detection), Rivals::default());
-            let mut leader = Self { map: ClusterMap::new(), liveness, rivals };
+            let (liveness, duplicates) = (Liveness::new(&options.detection), DuplicateNodes::default());
+            let mut leader = Self { map: ClusterMap::new(), liveness, duplicates };
             leader.take(incarnation, address);
             let disk = wire::Disk {
                 id: 1,
@@ -185,7 +185,7 @@ mod tests {
             let address = address.to_owned();
             let register =
                 wire::RegisterNode { node: NODE.0, incarnation, address, disks, ..Default::default() };
-            match self.rivals.admit(&self.map, &self.liveness, &register, at(seconds)) {
+            match self.duplicates.admit(&self.map, &self.liveness, &register, at(seconds)) {
                 Ok(()) => Admission::Yes,
                 Err(failure) if failure.code == ErrorCode::AlreadyExists => Admission::No,
                 Err(failure) => {
@@ -247,8 +247,8 @@ mod tests {
     fn both_have_to_speak() {
         let mut leader = Leader::new(10, "a:1");
         let reported = |leader: &Leader, seconds| {
-            let rival = leader.rivals.of(NODE, &leader.liveness, at(seconds));
-            rival.map(|rival| (rival.address, rival.is_beside))
+            let duplicate = leader.duplicates.of(NODE, &leader.liveness, at(seconds));
+            duplicate.map(|duplicate| (duplicate.address, duplicate.is_beside))
         };
         leader.beat(true, 100);
         leader.admit(20, "a:2", 0, 100);

@@ -18,14 +18,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use env::Monotonic;
-use placement::{ClusterMap, Disk, Duty, Health, Node, REASON_BYTES_MAX, disks_in_outage};
+use placement::{AdminState, ClusterMap, Disk, Health, Node, REASON_BYTES_MAX, disks_in_outage};
 use proto::limits::NAME_BYTES_MAX;
 use proto::{DiskId, ErrorCode, Failure, GroupId, Incarnation, NodeId, Timestamp, wire};
 use wire::DiskTrouble;
 
-use crate::flapping::Flapping;
+use crate::health::flapping::Flapping;
+use crate::health::slowness::Slowness;
 use crate::options::Detection;
-use crate::slowness::Slowness;
 use crate::state::shortened;
 
 /// Groups without room that are kept for one disk. Further groups are reported later.
@@ -45,8 +45,8 @@ pub struct Liveness {
     down_since: BTreeMap<DiskId, Monotonic>,
     returns: BTreeMap<NodeId, Returns>,
     slowness: Slowness,
-    /// The result of the last call of [`Liveness::outs`].
-    outs: Outs,
+    /// The result of the last call of [`Liveness::out_disks`].
+    out_disks: OutDisks,
 }
 
 /// The silences of a node.
@@ -58,9 +58,9 @@ struct Returns {
     flapping: Flapping,
 }
 
-/// Disks that have been down for long; see [`Liveness::outs`].
+/// Disks that have been down for long; see [`Liveness::out_disks`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Outs {
+pub struct OutDisks {
     /// Disks that are out: their slots move to other disks.
     pub disks: BTreeSet<DiskId>,
     /// Disks that are not out, since their failure looks like an outage. Their slots stay until an operator says that the disks
@@ -110,7 +110,7 @@ impl Liveness {
             down_since: BTreeMap::new(),
             returns: BTreeMap::new(),
             slowness: Slowness::default(),
-            outs: Outs::default(),
+            out_disks: OutDisks::default(),
         }
     }
 
@@ -154,7 +154,7 @@ impl Liveness {
         // A replaced disk has the same name as its successor, which is the newest disk of this name.
         let of_name = |name: &str| {
             let known = map.disks_of(node).filter(|disk| disk.name.as_str() == name);
-            known.filter(|disk| disk.duty != Duty::Retired).map(|disk| disk.id).max()
+            known.filter(|disk| disk.duty != AdminState::Retired).map(|disk| disk.id).max()
         };
         let closed = others.into_iter().filter(|report| !report.failure.is_empty());
         let closed = closed.filter_map(|report| Some((of_name(&report.name)?, DiskFailure::of(&report))));
@@ -321,7 +321,7 @@ impl Liveness {
     ///
     /// A disk without a slot in any group has no data to lose, so it does not count among the disks that are down. Otherwise dead
     /// disks that were replaced would add up over the years.
-    pub fn outs(&mut self, now: Monotonic, map: &ClusterMap, cluster_time: Timestamp) -> Outs {
+    pub fn out_disks(&mut self, now: Monotonic, map: &ClusterMap, cluster_time: Timestamp) -> OutDisks {
         let is_down = |disk: DiskId| map.disk_health(disk) == Health::Down;
         let down: Vec<DiskId> = map.disks().keys().copied().filter(|disk| is_down(*disk)).collect();
         self.down_since.retain(|disk, _| is_down(*disk));
@@ -329,7 +329,7 @@ impl Liveness {
             self.down_since.entry(*disk).or_insert(now);
         }
         let is_used = |disk: &DiskId| map.groups_on(*disk).next().is_some();
-        let is_served = |disk: &DiskId| map.disk_duty(*disk) == Duty::InService;
+        let is_served = |disk: &DiskId| map.disk_duty(*disk) == AdminState::InService;
         let (missed, left): (Vec<DiskId>, Vec<DiskId>) =
             down.into_iter().filter(is_used).partition(is_served);
         let Detection { out_after, down_after, .. } = self.detection;
@@ -351,13 +351,13 @@ impl Liveness {
             &out & &disks_in_outage(map, self.detection.out_share_max_percent)
         };
         let disks = out.difference(&held_back).copied().chain(left.into_iter().filter(is_out)).collect();
-        self.outs = Outs { disks, held_back };
-        self.outs.clone()
+        self.out_disks = OutDisks { disks, held_back };
+        self.out_disks.clone()
     }
 
-    /// The last result of [`outs`](Self::outs).
-    pub fn last_outs(&self) -> &Outs {
-        &self.outs
+    /// The last result of [`out_disks`](Self::outs).
+    pub fn last_out_disks(&self) -> &OutDisks {
+        &self.out_disks
     }
 
     /// Disks that are not down but have not reported to this leader yet. The leader does not know how full they are.
@@ -431,7 +431,7 @@ impl DiskFailure {
 
 /// The change of a disk's own health, by the latest heartbeat of its node.
 fn judge_disk(disk: &Disk, failure: &str, slow: Option<&str>) -> Option<wire::DiskHealth> {
-    if disk.duty == Duty::Retired {
+    if disk.duty == AdminState::Retired {
         return None;
     }
     let (health, reason) = match slow {
@@ -529,7 +529,7 @@ mod tests {
                 capacity_bytes: 1,
                 health: Health::Up,
                 reason: String::new(),
-                duty: placement::Duty::InService,
+                duty: placement::AdminState::InService,
                 duty_reason: String::new(),
                 damaged_shards: 0,
                 damaged_since: proto::Timestamp::ZERO,
@@ -688,9 +688,9 @@ mod tests {
     fn disks_go_out() {
         let (mut liveness, mut map) = (liveness(), map_with_group());
         let mut out = |map: &ClusterMap, seconds| {
-            let outs = liveness.outs(at(seconds), map, Timestamp::ZERO);
-            assert_eq!(outs.held_back, BTreeSet::new(), "at {seconds} s");
-            outs.disks.into_iter().map(|disk| disk.0).collect::<Vec<_>>()
+            let out_disks = liveness.out_disks(at(seconds), map, Timestamp::ZERO);
+            assert_eq!(out_disks.held_back, BTreeSet::new(), "at {seconds} s");
+            out_disks.disks.into_iter().map(|disk| disk.0).collect::<Vec<_>>()
         };
         disk_down(&mut map, 1, Health::Down);
         assert_eq!(out(&map, 100), []);
@@ -717,15 +717,15 @@ mod tests {
         map.put_disk(disk).unwrap();
         let after = |seconds: u64| Timestamp::from_millis(5_000 + seconds * 1_000);
         let mut liveness = liveness();
-        assert_eq!(liveness.outs(at(0), &map, after(59)), outs(&[], &[]));
-        assert_eq!(liveness.outs(at(14), &map, after(73)), outs(&[], &[]));
-        assert_eq!(liveness.outs(at(15), &map, after(59)), outs(&[], &[]));
-        assert_eq!(liveness.outs(at(15), &map, after(60)), outs(&[1], &[]));
+        assert_eq!(liveness.out_disks(at(0), &map, after(59)), out_disks(&[], &[]));
+        assert_eq!(liveness.out_disks(at(14), &map, after(73)), out_disks(&[], &[]));
+        assert_eq!(liveness.out_disks(at(15), &map, after(59)), out_disks(&[], &[]));
+        assert_eq!(liveness.out_disks(at(15), &map, after(60)), out_disks(&[1], &[]));
     }
 
-    fn outs(disks: &[u32], held_back: &[u32]) -> Outs {
+    fn out_disks(disks: &[u32], held_back: &[u32]) -> OutDisks {
         let ids = |disks: &[u32]| disks.iter().copied().map(DiskId).collect();
-        Outs { disks: ids(disks), held_back: ids(held_back) }
+        OutDisks { disks: ids(disks), held_back: ids(held_back) }
     }
 
     /// While too many disks are down at once, none is out. As soon as enough of them are back, the others are out.
@@ -734,12 +734,12 @@ mod tests {
         let (mut liveness, mut map) = (liveness(), map_with_group());
         disk_down(&mut map, 1, Health::Down);
         disk_down(&mut map, 3, Health::Down);
-        assert_eq!(liveness.outs(at(0), &map, Timestamp::ZERO), Outs::default());
-        assert_eq!(liveness.outs(at(60), &map, Timestamp::ZERO), outs(&[], &[1, 3]));
-        assert_eq!(liveness.last_outs(), &outs(&[], &[1, 3]));
+        assert_eq!(liveness.out_disks(at(0), &map, Timestamp::ZERO), OutDisks::default());
+        assert_eq!(liveness.out_disks(at(60), &map, Timestamp::ZERO), out_disks(&[], &[1, 3]));
+        assert_eq!(liveness.last_out_disks(), &out_disks(&[], &[1, 3]));
         disk_down(&mut map, 3, Health::Up);
-        assert_eq!(liveness.outs(at(61), &map, Timestamp::ZERO), outs(&[1], &[]));
-        assert_eq!(liveness.last_outs(), &outs(&[1], &[]));
+        assert_eq!(liveness.out_disks(at(61), &map, Timestamp::ZERO), out_disks(&[1], &[]));
+        assert_eq!(liveness.last_out_disks(), &out_disks(&[1], &[]));
     }
 
     /// A rack that is down as a whole is an outage, however small its part of the cluster, unless there is no bound.
@@ -762,19 +762,19 @@ mod tests {
         }
         let looks = |detection: &Detection, map: &ClusterMap| {
             let mut liveness = Liveness::new(detection);
-            liveness.outs(at(0), map, Timestamp::ZERO);
-            liveness.outs(at(60), map, Timestamp::ZERO)
+            liveness.out_disks(at(0), map, Timestamp::ZERO);
+            liveness.out_disks(at(60), map, Timestamp::ZERO)
         };
         let mut detection = liveness().detection;
-        assert_eq!(looks(&detection, &map), outs(&[], &[1, 2, 3]));
+        assert_eq!(looks(&detection, &map), out_disks(&[], &[1, 2, 3]));
         let mut drained = map.clone();
-        drained.put_disk(Disk { duty: Duty::Draining, ..map.disks()[&DiskId(3)].clone() }).unwrap();
-        assert_eq!(looks(&detection, &drained), outs(&[1, 2, 3], &[]), "its other node is to be left");
+        drained.put_disk(Disk { duty: AdminState::Draining, ..map.disks()[&DiskId(3)].clone() }).unwrap();
+        assert_eq!(looks(&detection, &drained), out_disks(&[1, 2, 3], &[]), "its other node is to be left");
         detection.out_share_max_percent = 100;
-        assert_eq!(looks(&detection, &map), outs(&[1, 2, 3], &[]));
+        assert_eq!(looks(&detection, &map), out_disks(&[1, 2, 3], &[]));
         detection.out_share_max_percent = 50;
         disk_down(&mut map, 3, Health::Up);
-        assert_eq!(looks(&detection, &map), outs(&[1, 2], &[]), "one node has died");
+        assert_eq!(looks(&detection, &map), out_disks(&[1, 2], &[]), "one node has died");
     }
 
     /// Disks that are drained or given up are not part of an outage, and retired disks keep their state.
@@ -785,21 +785,21 @@ mod tests {
             let disk = Disk { duty, health: Health::Down, ..map.disks()[&DiskId(disk)].clone() };
             map.put_disk(disk).unwrap();
         };
-        set(&mut map, 1, Duty::InService);
-        set(&mut map, 3, Duty::InService);
-        liveness.outs(at(0), &map, Timestamp::ZERO);
-        assert_eq!(liveness.outs(at(60), &map, Timestamp::ZERO), outs(&[], &[1, 3]));
-        set(&mut map, 3, Duty::Draining);
-        assert_eq!(liveness.outs(at(61), &map, Timestamp::ZERO), outs(&[1, 3], &[]));
-        set(&mut map, 3, Duty::Failed);
-        assert_eq!(liveness.outs(at(61), &map, Timestamp::ZERO), outs(&[1, 3], &[]));
+        set(&mut map, 1, AdminState::InService);
+        set(&mut map, 3, AdminState::InService);
+        liveness.out_disks(at(0), &map, Timestamp::ZERO);
+        assert_eq!(liveness.out_disks(at(60), &map, Timestamp::ZERO), out_disks(&[], &[1, 3]));
+        set(&mut map, 3, AdminState::Draining);
+        assert_eq!(liveness.out_disks(at(61), &map, Timestamp::ZERO), out_disks(&[1, 3], &[]));
+        set(&mut map, 3, AdminState::Failed);
+        assert_eq!(liveness.out_disks(at(61), &map, Timestamp::ZERO), out_disks(&[1, 3], &[]));
         beat(&mut liveness, &map, 1, 62);
         beat(&mut liveness, &map, 2, 62);
         let up = |set: Option<wire::SetHealth>| {
             set.into_iter().flat_map(|set| set.disks).map(|disk| disk.disk).collect::<Vec<_>>()
         };
         assert_eq!(up(liveness.changes(at(62), &map)), [1, 3]);
-        set(&mut map, 3, Duty::Retired);
+        set(&mut map, 3, AdminState::Retired);
         assert_eq!(up(liveness.changes(at(62), &map)), [1]);
     }
 
@@ -822,7 +822,7 @@ mod tests {
         let set = liveness.changes(at(0), &map).unwrap();
         let reasons: Vec<_> = set.disks.iter().map(|disk| (disk.disk, disk.reason.as_str())).collect();
         assert_eq!(reasons, [(1, UNREPORTED), (2, "in use")]);
-        map.put_disk(Disk { duty: Duty::Retired, ..map.disks()[&DiskId(2)].clone() }).unwrap();
+        map.put_disk(Disk { duty: AdminState::Retired, ..map.disks()[&DiskId(2)].clone() }).unwrap();
         beat(&mut liveness, &map, vec![closed("x")]);
         assert!(liveness.failure(&map, DiskId(1)).is_some());
         beat(&mut liveness, &map, reports(&[1, 2]));

@@ -10,7 +10,7 @@ use std::time::Duration;
 use env::Monotonic;
 use proto::{DiskId, wire};
 
-use crate::flapping::Flapping;
+use crate::health::flapping::Flapping;
 
 /// Operations in the last minute that are needed to judge a disk.
 const OPERATIONS_MIN: u32 = 20;

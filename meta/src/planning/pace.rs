@@ -8,10 +8,10 @@ use placement::Health;
 use proto::{DiskId, NodeId, TaskId, wire};
 use tracing::warn;
 
-use crate::liveness::Liveness;
+use crate::health::liveness::Liveness;
 use crate::options::Throttle;
-use crate::plan::why_stuck;
-use crate::state::Machine;
+use crate::planning::plan::why_stuck;
+use crate::state::MetaState;
 use crate::state::tasks::is_active;
 
 /// Period over which progress is measured …
@@ -32,7 +32,7 @@ pub struct Pace {
 #[derive(Clone, Debug, Default)]
 struct Seen {
     /// Measurements, the oldest first.
-    looks: VecDeque<Look>,
+    samples: VecDeque<Sample>,
     /// Bytes per second that disks reconstruct or copy for the task's slots, as they report. `None` when no slot is under way, or
     /// no disk has reported.
     made_bytes_per_s: Option<u64>,
@@ -41,7 +41,7 @@ struct Seen {
 
 /// The progress of a task at one time.
 #[derive(Clone, Copy, Debug)]
-struct Look {
+struct Sample {
     at: Monotonic,
     slots: u64,
     bytes: u64,
@@ -49,21 +49,21 @@ struct Look {
 
 impl Pace {
     /// Measures the progress of all tasks. `full` disks take no slots.
-    pub fn note(&mut self, now: Monotonic, machine: &Machine, reports: &Liveness, full: &BTreeSet<DiskId>) {
-        let map = machine.map();
+    pub fn note(&mut self, now: Monotonic, state: &MetaState, reports: &Liveness, full: &BTreeSet<DiskId>) {
+        let map = state.map();
         let serving = map.disks().keys().filter(|disk| map.disk_health(**disk) == Health::Up);
         let made =
             serving.filter_map(|disk| reports.report(map, *disk)).map(|report| report.made_bytes_per_s);
         self.made_bytes_per_s_max = self.made_bytes_per_s_max.max(made.fold(0, u64::saturating_add));
-        let tasks = machine.tasks();
+        let tasks = state.tasks();
         self.seen.retain(|task, _| tasks.get(TaskId(*task)).is_some_and(is_active));
         for task in tasks.active() {
             let seen = self.seen.entry(task.id).or_default();
-            if !seen.look(Look { at: now, slots: task.slots_done, bytes: task.bytes_done }) {
+            if !seen.sample(Sample { at: now, slots: task.slots_done, bytes: task.bytes_done }) {
                 continue;
             }
-            seen.made_bytes_per_s = made_bytes_per_s(machine, reports, TaskId(task.id));
-            let stuck = why_stuck(machine, task, full);
+            seen.made_bytes_per_s = made_bytes_per_s(state, reports, TaskId(task.id));
+            let stuck = why_stuck(state, task, full);
             if let Some(reason) = stuck.as_ref().filter(|_| seen.stuck.is_none()) {
                 warn!(task = task.id, reason, "a task stands still");
             }
@@ -90,14 +90,15 @@ impl Pace {
 
 impl Seen {
     /// Returns false when the last measurement is too recent.
-    fn look(&mut self, look: Look) -> bool {
-        if self.looks.back().is_some_and(|last| look.at.since(last.at) < STEP) {
+    fn sample(&mut self, sample: Sample) -> bool {
+        if self.samples.back().is_some_and(|last| sample.at.since(last.at) < STEP) {
             return false;
         }
-        self.looks.push_back(look);
-        while self.looks.len() > 2 && self.looks.front().is_some_and(|first| look.at.since(first.at) > WINDOW)
+        self.samples.push_back(sample);
+        while self.samples.len() > 2
+            && self.samples.front().is_some_and(|first| sample.at.since(first.at) > WINDOW)
         {
-            self.looks.pop_front();
+            self.samples.pop_front();
         }
         true
     }
@@ -105,7 +106,7 @@ impl Seen {
     /// A slot counts only when it is whole, which takes hours for a large slot. So while few slots become whole, the work that
     /// disks report is a better measure.
     fn bytes_per_s(&self) -> Option<u64> {
-        let (first, last) = (self.looks.front()?, self.looks.back()?);
+        let (first, last) = (self.samples.front()?, self.samples.back()?);
         let are_few = last.slots.saturating_sub(first.slots) < SLOTS_MIN;
         if let Some(made) = self.made_bytes_per_s.filter(|_| are_few) {
             return Some(made);
@@ -118,22 +119,22 @@ impl Seen {
 
 /// The part of each disk's work that belongs to the task. It is in proportion to the task's part of the slots that are rebuilding
 /// on the disk.
-fn made_bytes_per_s(machine: &Machine, reports: &Liveness, task: TaskId) -> Option<u64> {
+fn made_bytes_per_s(state: &MetaState, reports: &Liveness, task: TaskId) -> Option<u64> {
     let made = |(disk, slots): (DiskId, u64)| {
-        let report = reports.report(machine.map(), disk)?;
-        let all = u64::try_from(machine.work().rebuilds(disk).count()).unwrap_or(u64::MAX).max(slots).max(1);
+        let report = reports.report(state.map(), disk)?;
+        let all = u64::try_from(state.work().rebuilds(disk).count()).unwrap_or(u64::MAX).max(slots).max(1);
         let part = u128::from(report.made_bytes_per_s).saturating_mul(slots.into()) / u128::from(all);
         u64::try_from(part).ok()
     };
-    machine.work().moving_to(task).filter_map(made).reduce(u64::saturating_add)
+    state.work().moving_to(task).filter_map(made).reduce(u64::saturating_add)
 }
 
 /// The limit for the slots that move to a node; 0 for no limit. A task's limit is divided among the nodes on which its slots are
 /// rebuilding. A node that works for several tasks has the sum of its parts.
-pub fn move_limit(machine: &Machine, node: NodeId, default: &Throttle) -> u64 {
-    let (map, work) = (machine.map(), machine.work());
+pub fn move_limit(state: &MetaState, node: NodeId, default: &Throttle) -> u64 {
+    let (map, work) = (state.map(), state.work());
     let mut sum = None;
-    for task in machine.tasks().active() {
+    for task in state.tasks().active() {
         let nodes =
             || work.moving_to(TaskId(task.id)).filter_map(|(disk, _)| Some(map.disks().get(&disk)?.node));
         let part = match (nodes().filter(|to| *to == node).count(), task.limit_bytes_per_s) {
@@ -162,18 +163,18 @@ mod tests {
     #[test]
     fn paces() {
         let mut seen = Seen::default();
-        let mut look = |second, bytes| {
-            seen.look(Look { at: at(second), slots: bytes, bytes });
-            (seen.bytes_per_s(), seen.looks.len())
+        let mut sample = |second, bytes| {
+            seen.sample(Sample { at: at(second), slots: bytes, bytes });
+            (seen.bytes_per_s(), seen.samples.len())
         };
-        assert_eq!(look(0, 0), (None, 1));
-        assert_eq!(look(1, 100), (None, 1), "too early");
-        assert_eq!(look(10, 1000), (Some(100), 2));
+        assert_eq!(sample(0, 0), (None, 1));
+        assert_eq!(sample(1, 100), (None, 1), "too early");
+        assert_eq!(sample(10, 1000), (Some(100), 2));
         for second in 11..200 {
-            look(second, 1000 + (second - 10) * 7);
+            sample(second, 1000 + (second - 10) * 7);
         }
-        let (rate, looks) = look(200, 1000 + 190 * 7);
-        assert!(rate == Some(7) && looks <= 32, "{rate:?}, {looks} looks");
+        let (rate, samples) = sample(200, 1000 + 190 * 7);
+        assert!(rate == Some(7) && samples <= 32, "{rate:?}, {samples} looks");
     }
 
     /// For a few large slots, the reports of the disks tell the pace. It is neither 0 for hours nor jumps when a slot is whole.
@@ -182,7 +183,7 @@ mod tests {
         let mut seen = Seen { made_bytes_per_s: Some(500), ..Seen::default() };
         for (second, slots, rate) in [(0, 0, 500), (10, 0, 500), (20, 1, 500), (30, SLOTS_MIN, 1 << 30)] {
             let bytes = slots * (30 << 30) / SLOTS_MIN;
-            seen.look(Look { at: at(second), slots, bytes });
+            seen.sample(Sample { at: at(second), slots, bytes });
             assert_eq!(seen.bytes_per_s(), Some(rate), "after {second} s");
         }
     }

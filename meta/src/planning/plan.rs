@@ -6,12 +6,11 @@ use placement::{DiskFill, Goal, Imbalance, Rebalance, RelocateError, can_leave, 
 use proto::{DiskId, Failure, GroupId, NodeId, SlotIndex, TaskId, wire};
 use wire::TaskState;
 
-use crate::liveness::Liveness;
+use crate::health::liveness::Liveness;
 use crate::options::Fullness;
-use crate::state::begin::{Found, Leave, TaskGoal};
-use crate::state::scrub::Scope;
-use crate::state::tasks::describe;
-use crate::state::{Error, Machine};
+use crate::state::tasks::begin::{Leave, TaskGoal};
+use crate::state::tasks::{ExistingTask, Scope, describe};
+use crate::state::{Error, MetaState};
 
 /// Slots of a task that are tested for a place.
 const TRIED_MAX: usize = 16;
@@ -29,12 +28,12 @@ pub struct Fills {
 
 impl Fills {
     /// The bytes that disks have reported to this leader. For a disk without a report, the bytes of its slots count.
-    pub fn of(machine: &Machine, liveness: &Liveness, full_percent: u8) -> Self {
+    pub fn of(state: &MetaState, liveness: &Liveness, full_percent: u8) -> Self {
         let known: BTreeMap<DiskId, u64> = liveness.used_bytes().collect();
-        let of_slots = |disk: DiskId| machine.slots_and_bytes(&[disk]).1;
+        let of_slots = |disk: DiskId| state.slots_and_bytes(&[disk]).1;
         let used = |disk: DiskId| known.get(&disk).copied().unwrap_or_else(|| of_slots(disk));
         Self {
-            used: machine.map().disks().keys().map(|disk| (*disk, used(*disk))).collect(),
+            used: state.map().disks().keys().map(|disk| (*disk, used(*disk))).collect(),
             full: liveness.full_disks(full_percent).collect(),
             full_permille: u32::from(full_percent) * 10,
         }
@@ -52,7 +51,7 @@ impl Default for Fills {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Planned {
     /// The task that exists already, if there is one.
-    pub found: Found,
+    pub found: ExistingTask,
     /// The effects of the task; `None` when it runs already.
     pub plan: Option<wire::TaskPlan>,
     /// Why the task should not begin: for example, a drain that cannot end.
@@ -63,20 +62,20 @@ pub struct Planned {
 ///
 /// # Errors
 ///
-/// Those of [`Machine::find_goal`].
-pub fn plan(machine: &Machine, begin: &wire::BeginTask, fills: &Fills) -> Result<Planned, Error> {
-    let (goal, found) = machine.find_goal(begin)?;
+/// Those of [`MetaState::find_goal`].
+pub fn plan(state: &MetaState, begin: &wire::BeginTask, fills: &Fills) -> Result<Planned, Error> {
+    let (goal, found) = state.find_goal(begin)?;
     let (plan, refused) = match (goal, &found) {
-        (_, Found::Runs(_)) => (None, None),
-        (TaskGoal::Rebalance, _) => (Some(plan_rebalance(machine, fills)), None),
-        (TaskGoal::Scrub(scope), _) => (Some(plan_scrub(machine, scope, fills)), None),
-        (_, Found::TakesOver(task)) => {
-            let disks = machine.tasks().get(*task).map(|task| task.disks.clone()).unwrap_or_default();
+        (_, ExistingTask::Runs(_)) => (None, None),
+        (TaskGoal::Rebalance, _) => (Some(plan_rebalance(state, fills)), None),
+        (TaskGoal::Scrub(scope), _) => (Some(plan_scrub(state, scope, fills)), None),
+        (_, ExistingTask::TakesOver(task)) => {
+            let disks = state.tasks().get(*task).map(|task| task.disks.clone()).unwrap_or_default();
             let disks = disks.into_iter().map(DiskId).collect();
-            (Some(plan_leave(machine, &disks, fills).0), None)
+            (Some(plan_leave(state, &disks, fills).0), None)
         }
-        (_, Found::New(disks)) => {
-            let (plan, shortage) = plan_leave(machine, &disks.iter().copied().collect(), fills);
+        (_, ExistingTask::New(disks)) => {
+            let (plan, shortage) = plan_leave(state, &disks.iter().copied().collect(), fills);
             // A failed disk is given up, and a disk is replaced, even if its slots have no place to go yet.
             let may_wait = matches!(goal, TaskGoal::LeaveDisk(_, Leave::Fail | Leave::Replace(_)));
             (Some(plan), shortage.filter(|_| !may_wait))
@@ -87,12 +86,12 @@ pub fn plan(machine: &Machine, begin: &wire::BeginTask, fills: &Fills) -> Result
 
 /// Why a task that empties disks stands still: there is no place for its next slots, since `full` disks take none. `None` while
 /// slots of the task are under way, or can move.
-pub fn why_stuck(machine: &Machine, task: &wire::Task, full: &BTreeSet<DiskId>) -> Option<String> {
-    if task.state() != TaskState::Running || machine.work().moving(TaskId(task.id)) > 0 {
+pub fn why_stuck(state: &MetaState, task: &wire::Task, full: &BTreeSet<DiskId>) -> Option<String> {
+    if task.state() != TaskState::Running || state.work().moving(TaskId(task.id)) > 0 {
         return None;
     }
-    let map = machine.map();
-    if let Some((disk, group)) = only_copies(machine, task) {
+    let map = state.map();
+    if let Some((disk, group)) = only_copies(state, task) {
         return Some(format!(
             "disk {disk} keeps its shards of group {group}: it may have the last copy of an extent that cannot be reconstructed. See SET_ASIDE in \
              `clusterctl health`"
@@ -124,28 +123,28 @@ pub fn why_stuck(machine: &Machine, task: &wire::Task, full: &BTreeSet<DiskId>) 
 
 /// A disk without slots that still keeps shards of a group, since a slot misses an extent of which this disk may have the last
 /// copy.
-fn only_copies(machine: &Machine, task: &wire::Task) -> Option<(DiskId, GroupId)> {
+fn only_copies(state: &MetaState, task: &wire::Task) -> Option<(DiskId, GroupId)> {
     let disks = task.disks.iter().map(|disk| DiskId(*disk));
-    let mut empty = disks.filter(|disk| machine.map().groups_on(*disk).next().is_none());
-    empty.find_map(|disk| Some((disk, machine.missed_elsewhere(disk)?)))
+    let mut empty = disks.filter(|disk| state.map().groups_on(*disk).next().is_none());
+    empty.find_map(|disk| Some((disk, state.missed_elsewhere(disk)?)))
 }
 
 /// Plans to empty disks. The slots that other tasks still have to move need places, too, and get them first.
 fn plan_leave(
-    machine: &Machine,
+    state: &MetaState,
     disks: &BTreeSet<DiskId>,
     fills: &Fills,
 ) -> (wire::TaskPlan, Option<Failure>) {
     let is_left = |disk: &u32| disks.contains(&DiskId(*disk));
-    let others: Vec<&wire::Task> = machine
+    let others: Vec<&wire::Task> = state
         .tasks()
         .active()
         .filter(|task| !task.disks.is_empty() && !task.disks.iter().any(is_left))
         .collect();
     let left_already = others.iter().flat_map(|task| &task.disks).map(|disk| DiskId(*disk)).collect();
     let ask = |left_already: &BTreeSet<DiskId>| {
-        let bytes = |group: GroupId| machine.slot_bytes(group);
-        can_leave(machine.map(), disks, left_already, &bytes, &fills.used, fills.full_permille)
+        let bytes = |group: GroupId| state.slot_bytes(group);
+        can_leave(state.map(), disks, left_already, &bytes, &fills.used, fills.full_permille)
     };
     match ask(&left_already) {
         Ok(plan) => {
@@ -155,7 +154,7 @@ fn plan_leave(
         }
         Err(error) => {
             let disks: Vec<DiskId> = disks.iter().copied().collect();
-            let (slots, bytes) = machine.slots_and_bytes(&disks);
+            let (slots, bytes) = state.slots_and_bytes(&disks);
             let mut failure = Failure::from(error);
             if let Some((first, more)) = others.split_first()
                 && ask(&BTreeSet::new()).is_ok()
@@ -170,13 +169,12 @@ fn plan_leave(
     }
 }
 
-fn plan_rebalance(machine: &Machine, fills: &Fills) -> wire::TaskPlan {
-    let bytes = |group: GroupId| machine.slot_bytes(group);
-    let question =
-        Rebalance { map: machine.map(), bytes: &bytes, barred: &fills.full, goal: Goal::default() };
+fn plan_rebalance(state: &MetaState, fills: &Fills) -> wire::TaskPlan {
+    let bytes = |group: GroupId| state.slot_bytes(group);
+    let question = Rebalance { map: state.map(), bytes: &bytes, barred: &fills.full, goal: Goal::default() };
     let plan = question.plan();
     let (fullest_disk, fullest_permille) = to_numbers(plan.after.fullest);
-    let node_of = |disk: DiskId| machine.map().disks().get(&disk).map(|disk| disk.node);
+    let node_of = |disk: DiskId| state.map().disks().get(&disk).map(|disk| disk.node);
     let receivers: BTreeSet<NodeId> =
         plan.moves.iter().filter_map(|planned| node_of(planned.step.to)).collect();
     wire::TaskPlan {
@@ -194,12 +192,12 @@ fn plan_rebalance(machine: &Machine, fills: &Fills) -> wire::TaskPlan {
 }
 
 /// Each shard is read once, and once more when parity is compared.
-fn plan_scrub(machine: &Machine, scope: Scope, fills: &Fills) -> wire::TaskPlan {
+fn plan_scrub(state: &MetaState, scope: Scope, fills: &Fills) -> wire::TaskPlan {
     let times = if scope.deep { 2 } else { 1 };
     let mut plan = wire::TaskPlan::default();
-    for disk in machine.disks_to_read(scope) {
+    for disk in state.disks_to_read(scope) {
         let used = fills.used.get(&disk.id).copied().unwrap_or(0);
-        plan.slots = plan.slots.saturating_add(machine.map().slots_on(disk.id));
+        plan.slots = plan.slots.saturating_add(state.map().slots_on(disk.id));
         plan.bytes = plan.bytes.saturating_add(used.saturating_mul(times));
     }
     plan

@@ -11,23 +11,23 @@ use proto::{NodeId, wire};
 use wire::command::Action;
 use wire::{TaskKind, TaskState};
 
-use crate::liveness::Liveness;
-use crate::state::Machine;
-use crate::state::scrub::Scope;
+use crate::health::liveness::Liveness;
+use crate::state::MetaState;
+use crate::state::tasks::Scope;
 
 /// Time between two log entries with the progress.
 const NOTE_EVERY: Duration = Duration::from_secs(5);
 
 /// Remembers when progress was last noted.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Noted(Option<Monotonic>);
+pub struct ScrubRecorder(Option<Monotonic>);
 
 /// The disks of a node that running scrubs read now. Each disk has the same part of a limit, whether other disks still read or
 /// not. So a heartbeat only needs the node's own disks.
-pub fn orders(machine: &Machine, node: NodeId) -> Vec<wire::ScrubOrder> {
+pub fn orders(state: &MetaState, node: NodeId) -> Vec<wire::ScrubOrder> {
     let mut orders = Vec::new();
-    for (task, scope) in running(machine) {
-        let map = machine.map();
+    for (task, scope) in running(state) {
+        let map = state.map();
         let disks: Vec<&placement::Disk> =
             map.disks_of(node).filter(|disk| scope.covers(disk) && map.slots_on(disk.id) > 0).collect();
         let alone = scope.node.is_some() || scope.disk.is_some();
@@ -46,18 +46,18 @@ pub fn orders(machine: &Machine, node: NodeId) -> Vec<wire::ScrubOrder> {
     orders
 }
 
-impl Noted {
+impl ScrubRecorder {
     /// Notes the progress of scrubs from time to time. Ends a scrub when every disk with a slot reports that it has read
     /// everything.
-    pub fn next(&mut self, machine: &Machine, liveness: &Liveness, now: Monotonic) -> Vec<Action> {
+    pub fn next(&mut self, state: &MetaState, liveness: &Liveness, now: Monotonic) -> Vec<Action> {
         let mut actions = Vec::new();
         if self.0.is_some_and(|last| now.since(last) < NOTE_EVERY) {
             return actions;
         }
-        for (task, scope) in running(machine) {
+        for (task, scope) in running(state) {
             self.0 = Some(now);
-            let is_done = machine.disks_to_read(scope).all(|disk| is_read(machine, liveness, task, disk));
-            let mut note = note(machine, liveness, task, scope);
+            let is_done = state.disks_to_read(scope).all(|disk| is_read(state, liveness, task, disk));
+            let mut note = note(state, liveness, task, scope);
             if is_done {
                 // Slots that were read and have moved away since count as read and as part of the total.
                 note.slots_done = note.slots_total.max(task.slots_total);
@@ -75,36 +75,36 @@ impl Noted {
     }
 }
 
-fn running(machine: &Machine) -> impl Iterator<Item = (&wire::Task, Scope)> {
+fn running(state: &MetaState) -> impl Iterator<Item = (&wire::Task, Scope)> {
     let running = |task: &&wire::Task| task.state() == TaskState::Running && task.kind() == TaskKind::Scrub;
-    machine.tasks().active().filter(running).filter_map(|task| Some((task, Scope::of(task)?)))
+    state.tasks().active().filter(running).filter_map(|task| Some((task, Scope::of(task)?)))
 }
 
 /// The disk's report of its reading for this task.
 fn report<'a>(
-    machine: &Machine,
+    state: &MetaState,
     liveness: &'a Liveness,
     task: &wire::Task,
     disk: &placement::Disk,
 ) -> Option<&'a wire::ScrubReport> {
-    let report = liveness.report(machine.map(), disk.id)?.scrub.as_ref()?;
+    let report = liveness.report(state.map(), disk.id)?.scrub.as_ref()?;
     (report.task == task.id).then_some(report)
 }
 
 /// Whether the disk has read everything. A node that does not know its slots yet cannot report that.
-fn is_read(machine: &Machine, liveness: &Liveness, task: &wire::Task, disk: &placement::Disk) -> bool {
-    let slots = machine.map().slots_on(disk.id);
-    machine.map().disk_health(disk.id) != Health::Down
-        && report(machine, liveness, task, disk).is_some_and(|report| {
+fn is_read(state: &MetaState, liveness: &Liveness, task: &wire::Task, disk: &placement::Disk) -> bool {
+    let slots = state.map().slots_on(disk.id);
+    state.map().disk_health(disk.id) != Health::Down
+        && report(state, liveness, task, disk).is_some_and(|report| {
             u64::from(report.groups_total) >= slots && report.groups_done >= report.groups_total
         })
 }
 
-fn note(machine: &Machine, liveness: &Liveness, task: &wire::Task, scope: Scope) -> wire::NoteScrub {
+fn note(state: &MetaState, liveness: &Liveness, task: &wire::Task, scope: Scope) -> wire::NoteScrub {
     let mut note = wire::NoteScrub { id: task.id, ..Default::default() };
-    for disk in machine.disks_to_read(scope) {
-        let Some(report) = report(machine, liveness, task, disk) else {
-            note.slots_total = note.slots_total.saturating_add(machine.map().slots_on(disk.id));
+    for disk in state.disks_to_read(scope) {
+        let Some(report) = report(state, liveness, task, disk) else {
+            note.slots_total = note.slots_total.saturating_add(state.map().slots_on(disk.id));
             continue;
         };
         note.slots_total = note.slots_total.saturating_add(report.groups_total.into());

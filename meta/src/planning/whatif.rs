@@ -6,18 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use env::KvRead;
 use placement::{
-    ClusterMap, Disk, Duty, Goal, Health, Node, Rebalance, Standstill, Tolerance, can_leave, create_groups,
-    disks_in_outage,
+    AdminState, ClusterMap, Disk, Goal, Health, Node, Rebalance, StopCheck, Tolerance, can_leave,
+    create_groups, disks_in_outage,
 };
 use proto::wire::can_stop::Daemons;
 use proto::{DiskId, DiskUuid, GroupId, InvalidInput, NodeId, wire};
 
 use crate::options::Options;
-use crate::plan::Fills;
-use crate::state::can_stop::nodes_meant;
-use crate::state::open::stays_open;
-use crate::state::status::left_of;
-use crate::state::{Error, Machine};
+use crate::planning::plan::Fills;
+use crate::state::cluster::can_stop::nodes_meant;
+use crate::state::cluster::status::left_of;
+use crate::state::objects::open_put::stays_open;
+use crate::state::{Error, MetaState};
 
 /// Most new nodes of one question, and most disks of each.
 const NEW_MAX: usize = 256;
@@ -28,7 +28,7 @@ const NEW_MAX: usize = 256;
 ///
 /// `InvalidRequest` or `StaleNode` for a name that the cluster does not have; those of the store.
 pub fn what_if(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     question: &wire::WhatIf,
     fills: &Fills,
@@ -37,19 +37,19 @@ pub fn what_if(
     if question.new_nodes.len() > NEW_MAX {
         return Err(InvalidInput::new(format!("at most {NEW_MAX} nodes can be added at once")).into());
     }
-    let mut map = machine.map().clone();
+    let mut map = state.map().clone();
     let new_nodes =
         question.new_nodes.iter().map(|new| add_node(&mut map, new)).collect::<Result<Vec<_>, _>>()?;
-    let failed = failed_disks(machine, question)?;
-    for disk in failed.iter().filter_map(|disk| machine.map().disks().get(disk)) {
+    let failed = failed_disks(state, question)?;
+    for disk in failed.iter().filter_map(|disk| state.map().disks().get(disk)) {
         map.put_disk(Disk { health: Health::Down, ..disk.clone() })?;
     }
-    let present = || map.disks().values().filter(|disk| disk.duty != Duty::Retired);
+    let present = || map.disks().values().filter(|disk| disk.duty != AdminState::Retired);
     let (down, serving): (BTreeSet<DiskId>, BTreeSet<DiskId>) =
         present().map(|disk| disk.id).partition(|disk| map.disk_health(*disk) == Health::Down);
     let left = || present().filter(|disk| serving.contains(&disk.id));
     let nodes_left = BTreeSet::from_iter(left().map(|disk| disk.node)).len() as u64;
-    let standstill = Standstill { map: &map, serving: &serving, full: &fills.full };
+    let standstill = StopCheck { map: &map, serving: &serving, full: &fills.full };
     let unwritable = map.profiles().values().filter(|profile| !stays_open(&standstill, profile));
     let move_limits = question.new_nodes.iter().map(|new| options.throttle.moves_to(new.disks as usize));
     let mut reply = wire::WhatIfReply {
@@ -65,8 +65,8 @@ pub fn what_if(
         new_nodes,
         ..Default::default()
     };
-    let unreadable = judge_groups(machine, kv, &map, &down, &mut reply)?;
-    let bytes = |group: GroupId| if unreadable.contains(&group) { 0 } else { machine.slot_bytes(group) };
+    let unreadable = judge_groups(state, kv, &map, &down, &mut reply)?;
+    let bytes = |group: GroupId| if unreadable.contains(&group) { 0 } else { state.slot_bytes(group) };
     match can_leave(&map, &down, &BTreeSet::new(), &bytes, &fills.used, fills.full_permille) {
         Ok(plan) => reply.fullest_permille = plan.fullest.map_or(0, |fullest| fullest.permille),
         Err(shortage) => reply.shortage = shortage.to_string(),
@@ -81,7 +81,7 @@ pub fn what_if(
 
 /// Counts the groups with data by what the failures do to them. Returns the unreadable ones.
 fn judge_groups(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     map: &ClusterMap,
     down: &BTreeSet<DiskId>,
@@ -90,14 +90,14 @@ fn judge_groups(
     let has_places = |profile| create_groups(map, profile, 1, GroupId(u32::MAX - 1)).is_ok();
     let with_places = BTreeSet::from_iter(map.profiles().values().filter(|p| has_places(p)).map(|p| p.id()));
     let (mut unreadable, mut least) = (BTreeSet::new(), None::<Tolerance>);
-    for group in map.groups().values().filter(|group| machine.group_bytes(group.id) > 0) {
+    for group in map.groups().values().filter(|group| state.group_bytes(group.id) > 0) {
         let Some(profile) = map.profiles().get(&group.profile) else { continue };
         let count = |amount: &mut Option<wire::Amount>| {
             let amount = amount.get_or_insert_default();
             amount.groups += 1;
-            amount.bytes = amount.bytes.saturating_add(machine.group_bytes(group.id));
+            amount.bytes = amount.bytes.saturating_add(state.group_bytes(group.id));
         };
-        let left = left_of(machine, kv, map, profile, group)?;
+        let left = left_of(state, kv, map, profile, group)?;
         if !left.readable {
             count(&mut reply.unreadable);
             unreadable.insert(group.id);
@@ -108,7 +108,7 @@ fn judge_groups(
         if lost > 0 {
             count(&mut reply.degraded);
             reply.repair_bytes =
-                reply.repair_bytes.saturating_add(machine.slot_bytes(group.id).saturating_mul(lost));
+                reply.repair_bytes.saturating_add(state.slot_bytes(group.id).saturating_mul(lost));
             if !with_places.contains(&profile.id()) {
                 count(&mut reply.below_policy);
             }
@@ -118,12 +118,12 @@ fn judge_groups(
     Ok(unreadable)
 }
 
-fn failed_disks(machine: &Machine, question: &wire::WhatIf) -> Result<BTreeSet<DiskId>, Error> {
-    let map = machine.map();
+fn failed_disks(state: &MetaState, question: &wire::WhatIf) -> Result<BTreeSet<DiskId>, Error> {
+    let map = state.map();
     let mut nodes = BTreeSet::new();
     let racks = question.failed_racks.iter().cloned().map(Daemons::Rack);
     for daemons in racks.chain(question.failed_nodes.iter().copied().map(Daemons::Node)) {
-        nodes.extend(nodes_meant(machine, &daemons)?);
+        nodes.extend(nodes_meant(state, &daemons)?);
     }
     for site in &question.failed_sites {
         let mut here = map.nodes().values().filter(|node| node.site.as_str() == site).peekable();
@@ -135,12 +135,12 @@ fn failed_disks(machine: &Machine, question: &wire::WhatIf) -> Result<BTreeSet<D
         let unknown = || InvalidInput::new(format!("there is no disk {id}: see `clusterctl disk ls`"));
         disks.push(map.disks().get(&DiskId(*id)).ok_or_else(unknown)?);
     }
-    Ok(disks.into_iter().filter(|disk| disk.duty != Duty::Retired).map(|disk| disk.id).collect())
+    Ok(disks.into_iter().filter(|disk| disk.duty != AdminState::Retired).map(|disk| disk.id).collect())
 }
 
 /// Adds a node to the map, and returns its description with all fields.
 fn add_node(map: &mut ClusterMap, new: &wire::NewNode) -> Result<wire::NewNode, InvalidInput> {
-    let serving = || map.disks().values().filter(|disk| disk.duty == Duty::InService);
+    let serving = || map.disks().values().filter(|disk| disk.duty == AdminState::InService);
     let model = serving().next_back().cloned();
     let model =
         model.ok_or_else(|| InvalidInput::new("the cluster has no disk yet that a new one could be like"))?;

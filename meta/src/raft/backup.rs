@@ -14,11 +14,11 @@ use tokio::sync::Mutex;
 
 use super::handle::{Handle, User, io_error, remove_unused};
 use super::replica::{Replica, TABLES, read_meta};
-use super::root::Root;
+use super::root::RaftStore;
 use super::snapshot::{BACKUP, Rows};
-use super::transfer::known_table;
 use super::{encoding, inspect};
-use crate::state::tables as t;
+use crate::raft::snapshot::transfer::known_table;
+use crate::state::db::tables as t;
 
 /// A page ends once it has this many bytes.
 const PAGE_BYTES: usize = 1024 * 1024;
@@ -34,7 +34,7 @@ const CHECKPOINTS_MAX: usize = 8;
 pub(crate) struct Backups<S: Kvs> {
     stores: S,
     user: User,
-    root: Root<S::Kv>,
+    root: RaftStore<S::Kv>,
     replica: Replica<S::Kv>,
     /// The number of the last checkpoint, and the checkpoints that are still there.
     current: Mutex<(u64, Checkpoints<S::Kv>)>,
@@ -49,7 +49,7 @@ struct Checkpoint<K> {
 }
 
 impl<S: Kvs> Backups<S> {
-    pub(crate) fn new(stores: S, user: User, root: Root<S::Kv>, replica: Replica<S::Kv>) -> Self {
+    pub(crate) fn new(stores: S, user: User, root: RaftStore<S::Kv>, replica: Replica<S::Kv>) -> Self {
         Self { stores, user, root, replica, current: Mutex::default() }
     }
 
@@ -62,7 +62,7 @@ impl<S: Kvs> Backups<S> {
     ) -> Result<wire::BackupHead, Failure> {
         let (kv, index, totals) = {
             let live = self.replica.live();
-            (live.kv.clone(), live.applied_index(), live.machine().totals().clone())
+            (live.kv.clone(), live.applied_index(), live.state().totals().clone())
         };
         let head = |after_index, index, totals| wire::BackupHead {
             after_index,

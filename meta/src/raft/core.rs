@@ -41,10 +41,10 @@ impl<E: DaemonEnv> Core<E> {
         config: Config,
         network: Network<E>,
         log: LogStore<<E::Kvs as env::Kvs>::Kv>,
-        machine: StateMachine<E::Kvs>,
+        state: StateMachine<E::Kvs>,
     ) -> io::Result<Self> {
         let host = host(env.spawn().clone(), env.clock().clone());
-        let starting = Raft::new(id, Arc::new(config), network, log, machine);
+        let starting = Raft::new(id, Arc::new(config), network, log, state);
         let raft = scope(host.clone(), env.rng().u64(), starting).await.map_err(io::Error::other)?;
         Ok(Self { env, host, raft })
     }

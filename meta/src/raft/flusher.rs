@@ -7,9 +7,9 @@ use env::{Kv, Spawn};
 use openraft::storage::IOFlushed;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-use super::flush_times::FlushTimes;
 use super::handle::{Handle, io_error};
 use super::types::TypeConfig;
+use crate::raft::peers::flush_times::FlushTimes;
 
 /// Most writes that may wait for a flush.
 const QUEUE_MAX: usize = 4096;
@@ -53,24 +53,24 @@ impl Flusher {
     }
 
     /// Reserves room in the queue for a write of `bytes` bytes. Waits while too many bytes are unflushed.
-    pub(crate) async fn room(&self, bytes: usize) -> io::Result<Room> {
+    pub(crate) async fn room(&self, bytes: usize) -> io::Result<QueuePermit> {
         let kib = u32::try_from(bytes / 1024).unwrap_or(u32::MAX).clamp(1, QUEUE_KIB_MAX);
-        self.room.clone().acquire_many_owned(kib).await.map(Room).map_err(|_| stopped())
+        self.room.clone().acquire_many_owned(kib).await.map(QueuePermit).map_err(|_| stopped())
     }
 
     /// Calls back when all earlier writes are durable, or have failed.
-    pub(crate) async fn notify(&self, callback: IOFlushed<TypeConfig>, room: Room) -> io::Result<()> {
+    pub(crate) async fn notify(&self, callback: IOFlushed<TypeConfig>, room: QueuePermit) -> io::Result<()> {
         self.submit(Waiter::Raft(callback), room).await
     }
 
     /// Returns when all earlier writes are durable.
-    pub(crate) async fn wait(&self, room: Room) -> io::Result<()> {
+    pub(crate) async fn wait(&self, room: QueuePermit) -> io::Result<()> {
         let (sender, done) = oneshot::channel();
         self.submit(Waiter::Caller(sender), room).await?;
         done.await.map_err(|_| stopped())?
     }
 
-    async fn submit(&self, whom: Waiter, room: Room) -> io::Result<()> {
+    async fn submit(&self, whom: Waiter, room: QueuePermit) -> io::Result<()> {
         let written = Written { whom, _room: room.0 };
         match self.queue.send(written).await {
             Ok(()) => Ok(()),
@@ -83,7 +83,7 @@ impl Flusher {
 }
 
 /// A place in the queue, in bytes.
-pub(crate) struct Room(OwnedSemaphorePermit);
+pub(crate) struct QueuePermit(OwnedSemaphorePermit);
 
 fn stopped() -> io::Error {
     io::Error::other("the log's writer has stopped after an error")

@@ -15,9 +15,9 @@ use proto::prost::Message;
 use proto::{ErrorCode, Failure, Identity, InvalidInput, MetaId, wire};
 
 use super::replica::{Live, Replica, voters_of};
-use super::root::Root;
-use super::spares::Spare;
+use super::root::RaftStore;
 use super::types::{Entry, Membership, SnapshotMeta};
+use crate::raft::snapshot::spares::Spare;
 use crate::state::Error;
 use crate::state::protect::successor::Comparison;
 use crate::state::protect::{Signed, signed};
@@ -33,14 +33,14 @@ type KvOf<E> = <<E as DaemonEnv>::Kvs as Kvs>::Kv;
 pub(crate) struct Guard<E: DaemonEnv> {
     env: E,
     id: MetaId,
-    root: Root<KvOf<E>>,
+    root: RaftStore<KvOf<E>>,
     replica: Replica<KvOf<E>>,
     was_voter: AtomicBool,
     ignored_until: Lock<BTreeMap<u64, Monotonic>>,
 }
 
 impl<E: DaemonEnv> Guard<E> {
-    pub(crate) fn new(env: E, id: MetaId, root: Root<KvOf<E>>, replica: Replica<KvOf<E>>) -> Self {
+    pub(crate) fn new(env: E, id: MetaId, root: RaftStore<KvOf<E>>, replica: Replica<KvOf<E>>) -> Self {
         Self { env, id, root, replica, was_voter: AtomicBool::new(false), ignored_until: Lock::default() }
     }
 
@@ -108,7 +108,7 @@ impl<E: DaemonEnv> Guard<E> {
     ) -> Result<(), Failure> {
         let (own, kv, applied) = {
             let live = self.replica.live();
-            (live.machine().clone(), live.kv.clone(), live.meta().last_log_id)
+            (live.state().clone(), live.kv.clone(), live.meta().last_log_id)
         };
         // openraft ignores a snapshot that is not newer than the state.
         if !self.defends()? || !own.is_protected() || meta.last_log_id <= applied {
@@ -119,11 +119,11 @@ impl<E: DaemonEnv> Guard<E> {
             let is_later = meta.last_log_id.map(|id| id.index) > applied.map(|id| id.index);
             if !is_later
                 || new.meta() != meta
-                || new.machine().protection().voters != voters_of(&meta.last_membership)
+                || new.state().protection().voters != voters_of(&meta.last_membership)
             {
                 return Err(InvalidInput::new("it is not the announced one").into());
             }
-            let mut comparison = Comparison::new(&own, new.machine(), self.env.rng().u128())?;
+            let mut comparison = Comparison::new(&own, new.state(), self.env.rng().u128())?;
             self.verify(&comparison.signed())?;
             while comparison.step(&*kv, &*new.kv)? {
                 self.env.clock().sleep(PAGE_PAUSE).await;
@@ -167,10 +167,10 @@ impl<E: DaemonEnv> Guard<E> {
 }
 
 fn is_approved<K: env::Kv>(live: &Live<K>, membership: &Membership) -> bool {
-    let (machine, before, after) =
-        (live.machine(), live.meta().last_membership.get_joint_config(), membership.get_joint_config());
-    let follows = |after| before.iter().any(|before| machine.approves_voters(before, after));
-    !machine.safeguards().needs_two_persons || !after.is_empty() && after.iter().all(follows)
+    let (state, before, after) =
+        (live.state(), live.meta().last_membership.get_joint_config(), membership.get_joint_config());
+    let follows = |after| before.iter().any(|before| state.approves_voters(before, after));
+    !state.safeguards().needs_two_persons || !after.is_empty() && after.iter().all(follows)
 }
 
 fn unreadable(error: impl Display) -> Failure {

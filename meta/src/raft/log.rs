@@ -18,12 +18,12 @@ use proto::Level;
 use proto::prost::Message;
 
 use super::encoding;
-use super::flush_times::FlushTimes;
 use super::flusher::Flusher;
 use super::handle::{Handle, corrupt, io_error};
 use super::level;
-use super::root::{LOG, META, Root};
+use super::root::{LOG, META, RaftStore};
 use super::types::{Entry, LogId, TypeConfig, Vote};
+use crate::raft::peers::flush_times::FlushTimes;
 
 pub(super) const VOTE: &[u8] = b"vote";
 pub(super) const COMMITTED: &[u8] = b"committed";
@@ -39,7 +39,7 @@ const _: () = assert!(SEND_BYTES_MAX * 2 <= proto::limits::HEADER_BYTES_MAX);
 #[derive(Clone, Debug)]
 pub struct LogStore<K> {
     kv: Handle<K>,
-    root: Root<K>,
+    root: RaftStore<K>,
     flusher: Flusher,
     ends: Arc<Lock<Ends>>,
 }
@@ -53,7 +53,7 @@ struct Ends {
 
 impl<K: Kv> LogStore<K> {
     /// Finds the ends of the log, and starts the task that flushes it.
-    pub(crate) fn open(spawn: &impl Spawn, root: &Root<K>, times: FlushTimes) -> io::Result<Self> {
+    pub(crate) fn open(spawn: &impl Spawn, root: &RaftStore<K>, times: FlushTimes) -> io::Result<Self> {
         let kv = root.kv().clone();
         let purged = read_log_id(&*kv, PURGED)?;
         let last = kv.scan(LOG, &KeyRange::all(), Order::Descending, 1).map_err(io_error)?.pop();

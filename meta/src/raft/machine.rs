@@ -12,11 +12,11 @@ use proto::wire::{self, command::Action};
 
 use super::handle::{User, io_error};
 use super::replica::{Live, Replica, number_of};
-use super::root::Root;
+use super::root::RaftStore;
 use super::runtime;
-use super::snapshot::{BACKUP, Rows, Shelf, SnapshotData, Source};
-use super::spares::{Spare, Spares};
+use super::snapshot::{BACKUP, Rows, SnapshotData, SnapshotStore, Source};
 use super::types::{Entry, LogId, RaftPeer, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::raft::snapshot::spares::{Spare, Spares};
 
 /// Entries applied as one batch.
 const APPLY_ENTRIES_MAX: usize = 64;
@@ -31,9 +31,9 @@ type SnapshotOf<S> =
 /// The state machine, as openraft sees it. Clones share one state.
 #[derive(Clone)]
 pub struct StateMachine<S: Kvs> {
-    root: Root<S::Kv>,
+    root: RaftStore<S::Kv>,
     replica: Replica<S::Kv>,
-    shelf: Arc<Shelf<S>>,
+    snapshots: Arc<SnapshotStore<S>>,
     spares: Spares<S>,
     /// Whether a snapshot at this index has to wait.
     has_to_wait: Arc<dyn Fn(u64) -> bool + Send + Sync>,
@@ -41,7 +41,7 @@ pub struct StateMachine<S: Kvs> {
 
 impl<S: Kvs> StateMachine<S> {
     /// Opens the current state store and the newest snapshot, and removes the remains of an interrupted transfer or backup.
-    pub(crate) async fn open(stores: S, root: Root<S::Kv>, user: &User) -> io::Result<Self> {
+    pub(crate) async fn open(stores: S, root: RaftStore<S::Kv>, user: &User) -> io::Result<Self> {
         let number = root.state_number().map_err(|error| io_error(error.into()))?;
         let mut highest = number;
         for name in stores.list().await.map_err(io_error)? {
@@ -52,12 +52,12 @@ impl<S: Kvs> StateMachine<S> {
             }
         }
         let live = Live::open(&stores, user, number, root.knows()).await?;
-        let shelf = Shelf::open(stores.clone(), user.clone()).await?;
+        let snapshots = SnapshotStore::open(stores.clone(), user.clone()).await?;
         let spares = Spares::new(stores, user.clone(), highest);
         Ok(Self {
             root,
             replica: Replica::new(live),
-            shelf: Arc::new(shelf),
+            snapshots: Arc::new(snapshots),
             spares,
             has_to_wait: Arc::new(|_| false),
         })
@@ -79,11 +79,11 @@ impl<S: Kvs> StateMachine<S> {
     }
 
     async fn take_snapshot(&self) -> io::Result<()> {
-        self.shelf.take(&self.replica).await
+        self.snapshots.take(&self.replica).await
     }
 
     fn current(&self) -> Option<SnapshotOf<S>> {
-        self.shelf.current().map(|(meta, snapshot)| Snapshot { meta, snapshot })
+        self.snapshots.current().map(|(meta, snapshot)| Snapshot { meta, snapshot })
     }
 
     /// Puts the rows of a snapshot into a state store of this server.
@@ -161,11 +161,11 @@ impl<S: Kvs> RaftStateMachine<TypeConfig> for StateMachine<S> {
         if self.current().is_none() {
             self.take_snapshot().await.map_err(|error| complain(&error)).ok()?;
         }
-        Some(Builder { machine: self.clone(), is_required: false })
+        Some(Builder { state: self.clone(), is_required: false })
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder<S> {
-        Builder { machine: self.clone(), is_required: true }
+        Builder { state: self.clone(), is_required: true }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData<S>) -> io::Result<()> {
@@ -212,7 +212,7 @@ fn complain(error: &io::Error) {
 
 /// Makes a snapshot in a task of its own, while entries are applied.
 pub struct Builder<S: Kvs> {
-    machine: StateMachine<S>,
+    state: StateMachine<S>,
     /// A failure ends the server.
     is_required: bool,
 }
@@ -221,10 +221,10 @@ impl<S: Kvs> RaftSnapshotBuilder<TypeConfig> for Builder<S> {
     type SnapshotData = SnapshotData<S>;
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<S>> {
-        match self.machine.take_snapshot().await {
+        match self.state.take_snapshot().await {
             Err(error) if !self.is_required => complain(&error),
             taken => taken?,
         }
-        self.machine.current().ok_or_else(|| io::Error::other("there is no snapshot"))
+        self.state.current().ok_or_else(|| io::Error::other("there is no snapshot"))
     }
 }

@@ -18,10 +18,10 @@ use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use proto::{Identity, InvalidInput, MetaId, Request, Timestamp, wire};
 
 use super::encoding;
-use super::outbox::Outbox;
 use super::peers::Peers;
 use super::snapshot::SnapshotData;
 use super::types::{RaftPeer, TypeConfig, Vote};
+use crate::raft::snapshot::send::Outbox;
 
 /// Makes a client for each member.
 #[derive(Clone)]

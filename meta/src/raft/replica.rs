@@ -22,7 +22,8 @@ use super::encoding;
 use super::handle::{Handle, User, corrupt, io_error};
 use super::level;
 use super::types::{Applied, Entry, LogId, SnapshotMeta, StoredMembership};
-use crate::state::{Machine, Pending, tables};
+use crate::state::db::tables;
+use crate::state::{MetaState, Pending};
 
 /// The last entry that the state has applied, and the membership at that entry.
 pub(crate) const RAFT: Table = "raft";
@@ -56,7 +57,7 @@ pub(crate) struct Live<K> {
     pub(crate) number: u64,
     /// The newest level that this software knows.
     knows: Level,
-    machine: Machine,
+    state: MetaState,
     meta: SnapshotMeta,
 }
 
@@ -84,25 +85,25 @@ impl<K: Kv> Live<K> {
 
     /// Loads the memory from the store.
     pub(crate) fn load(kv: Handle<K>, number: u64, knows: Level) -> io::Result<Self> {
-        let machine = Machine::load(&*kv).map_err(io_error)?;
-        if machine.level() > knows {
+        let state = MetaState::load(&*kv).map_err(io_error)?;
+        if state.level() > knows {
             let sentence = format!(
                 "the state has reached level {}, this version knows level {knows}: upgrade this server",
-                machine.level()
+                state.level()
             );
             return Err(io_error(StorageError::new(StorageErrorKind::Invalid, sentence)));
         }
         let meta = read_meta(&*kv)?;
-        Ok(Self { kv, number, knows, machine, meta })
+        Ok(Self { kv, number, knows, state, meta })
     }
 
     /// The level that the state has reached.
     pub(crate) fn level(&self) -> Level {
-        self.machine.level()
+        self.state.level()
     }
 
-    pub(crate) fn machine(&self) -> &Machine {
-        &self.machine
+    pub(crate) fn state(&self) -> &MetaState {
+        &self.state
     }
 
     pub(crate) fn meta(&self) -> &SnapshotMeta {
@@ -121,13 +122,12 @@ impl<K: Kv> Live<K> {
         let mut last_log_id = self.meta.last_log_id;
         let mut membership = None;
         for Entry { log_id, payload } in entries {
-            let changes_voters =
-                matches!(payload, EntryPayload::Membership(_)) || !self.machine.is_protected();
+            let changes_voters = matches!(payload, EntryPayload::Membership(_)) || !self.state.is_protected();
             let outcome = match payload {
                 EntryPayload::Blank => wire::Outcome::default(),
                 EntryPayload::Normal(proposal) => {
                     let command = level::parse_command(log_id.index, proposal.0, self.knows)?;
-                    self.machine.apply(&*self.kv, log_id.index, command, &mut pending)?
+                    self.state.apply(&*self.kv, log_id.index, command, &mut pending)?
                 }
                 EntryPayload::Membership(changed) => {
                     membership = Some(StoredMembership::new(Some(log_id), changed));
@@ -136,7 +136,7 @@ impl<K: Kv> Live<K> {
             };
             if changes_voters {
                 let voters = voters_of(membership.as_ref().unwrap_or(&self.meta.last_membership));
-                self.machine.follow_voters(&*self.kv, log_id.index, voters, &mut pending)?;
+                self.state.follow_voters(&*self.kv, log_id.index, voters, &mut pending)?;
             }
             last_log_id = Some(log_id);
             outcomes.push(Applied(outcome));
@@ -158,27 +158,27 @@ impl<K: Snapshots> Replica<K> {
 
     /// Asks the machine and the store, both in the state after the same entry. The question rarely waits for a write of the
     /// store, and at most for one. Later entries do not wait for the answer.
-    pub fn read<T>(&self, question: impl FnOnce(&Machine, &K::Snapshot<'_>) -> T) -> T {
+    pub fn read<T>(&self, question: impl FnOnce(&MetaState, &K::Snapshot<'_>) -> T) -> T {
         let parts = || {
             let live = self.live();
-            (live.machine.clone(), live.kv.clone(), live.meta.last_log_id)
+            (live.state.clone(), live.kv.clone(), live.meta.last_log_id)
         };
-        let (machine, kv, applied) = parts();
+        let (state, kv, applied) = parts();
         let rows = kv.snapshot();
         if read_applied(&rows).is_ok_and(|stored| stored == applied.as_ref().map(encoding::log_id)) {
-            return question(&machine, &rows);
+            return question(&state, &rows);
         }
         let settled = self.settle();
-        let (machine, kv, _) = parts();
+        let (state, kv, _) = parts();
         let rows = kv.snapshot();
         drop(settled);
-        question(&machine, &rows)
+        question(&state, &rows)
     }
 
     /// Asks the machine alone. Otherwise like [`read`](Self::read).
-    pub fn look<T>(&self, question: impl FnOnce(&Machine) -> T) -> T {
-        let machine = self.live().machine.clone();
-        question(&machine)
+    pub fn read_memory<T>(&self, question: impl FnOnce(&MetaState) -> T) -> T {
+        let state = self.live().state.clone();
+        question(&state)
     }
 
     /// Waits for a batch that is being written, and holds back further batches. Until the guard is dropped, the memory and the

@@ -17,11 +17,11 @@ use proto::{ClusterId, Level, MetaId, Timestamp, wire};
 use super::handle::{Handle, User, corrupt, io_error};
 use super::log::{COMMITTED, PURGED, VOTE};
 use super::replica::{Live, Replica, TABLES, put_meta, store_name};
-use super::root::{CLUSTER, INVITED, LOG, META, Root, STATE};
+use super::root::{CLUSTER, INVITED, LOG, META, RaftStore, STATE};
 use super::snapshot::place_of;
-use super::transfer::known_table;
 use super::types::{CommittedLeaderId, Entry, LogId, Membership, RaftPeer, StoredMembership};
 use super::{encoding, inspect};
+use crate::raft::snapshot::transfer::known_table;
 
 /// No cluster commits more entries in a millisecond. So an index that follows from the time is higher than any lost one, and no
 /// version of an object gets the number of a lost version.
@@ -33,7 +33,7 @@ const APPLY_ENTRIES: usize = 64;
 pub struct Restore<S: Kvs> {
     stores: S,
     id: MetaId,
-    root: Root<S::Kv>,
+    root: RaftStore<S::Kv>,
     number: u64,
     kv: Handle<S::Kv>,
     /// Loaded when all rows are there.
@@ -84,7 +84,13 @@ impl<S: Kvs> Restore<S> {
         }
     }
 
-    async fn open(stores: S, id: MetaId, root: Root<S::Kv>, user: &User, number: u64) -> io::Result<Self> {
+    async fn open(
+        stores: S,
+        id: MetaId,
+        root: RaftStore<S::Kv>,
+        user: &User,
+        number: u64,
+    ) -> io::Result<Self> {
         let kv = stores.open_for(Purpose::State, &store_name(number), &TABLES).await.map_err(io_error)?;
         Ok(Self { stores, id, root, number, kv: user.holding(kv), replica: None })
     }
@@ -156,7 +162,7 @@ impl<S: Kvs> Restore<S> {
         let members: Vec<_> = if named.is_empty() { voters.collect() } else { named.to_vec() };
         let ids = BTreeSet::from_iter(members.iter().map(|member| member.id));
         let problem =
-            if let Some(id) = live.machine().protection().former_members.iter().find(|id| ids.contains(id)) {
+            if let Some(id) = live.state().protection().former_members.iter().find(|id| ids.contains(id)) {
                 format!("meta-{id} was removed from the cluster, and its id is never used again")
             } else if !ids.contains(&self.id.0) {
                 format!("this server, meta-{}, is not among the members {ids:?}", self.id)
@@ -175,9 +181,9 @@ impl<S: Kvs> Restore<S> {
     /// Those of `members`, and of the stores.
     pub async fn finish(mut self, named: &[wire::Member], now: Timestamp) -> io::Result<()> {
         let members = self.members(named)?;
-        let (machine, next_index) = (self.replica()?.look(Clone::clone), self.next_index()?);
-        let cluster = ClusterId::from_wire(machine.cluster_id()).map_err(corrupt)?;
-        let now = now.max(machine.cluster_time());
+        let (state, next_index) = (self.replica()?.read_memory(Clone::clone), self.next_index()?);
+        let cluster = ClusterId::from_wire(state.cluster_id()).map_err(corrupt)?;
+        let now = now.max(state.cluster_time());
         let voted = inspect::vote(&**self.root.kv())?.map(|vote| vote.leader_id.term);
         let applied = inspect::applied(&*self.kv)?.map(|applied| applied.leader_id.term);
         let term = now.as_millis().max(voted.max(applied).unwrap_or(0) + 1);
@@ -189,8 +195,8 @@ impl<S: Kvs> Restore<S> {
         let voters: Vec<u64> = peers.keys().copied().collect();
         let membership =
             Membership::new(vec![voters.iter().copied().collect()], peers).map_err(io::Error::other)?;
-        let level = machine.level().max(Level::PROTECTION);
-        let mut batch = machine.restored(&*self.kv, index, voters, now).map_err(io_error)?.into_batch();
+        let level = state.level().max(Level::PROTECTION);
+        let mut batch = state.restored(&*self.kv, index, voters, now).map_err(io_error)?.into_batch();
         put_meta(&mut batch, Some(&last), Some(&StoredMembership::new(Some(last), membership)));
         self.kv.write(batch).map_err(io_error)?;
         self.kv.flush().await.map_err(io_error)?;
@@ -216,9 +222,9 @@ impl<S: Kvs> Restore<S> {
 }
 
 /// Opens the store `raft`, which no running server has open. Returns it with the number of a state store that does not exist.
-async fn prepare<S: Kvs>(stores: &S, id: MetaId) -> io::Result<(Root<S::Kv>, User, u64)> {
+async fn prepare<S: Kvs>(stores: &S, id: MetaId) -> io::Result<(RaftStore<S::Kv>, User, u64)> {
     let (user, _closed) = User::first();
-    let root = Root::open(stores, id, &user, &Local::new()).await.map_err(io::Error::other)?;
+    let root = RaftStore::open(stores, id, &user, &Local::new()).await.map_err(io::Error::other)?;
     let number = root.state_number().map_err(io::Error::other)? + 1;
     stores.remove(&store_name(number)).await.map_err(io_error)?;
     Ok((root, user, number))

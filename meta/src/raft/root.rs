@@ -41,14 +41,14 @@ pub(super) const STATE: &[u8] = b"state";
 
 /// The store `raft`. Clones are the same store.
 #[derive(Clone, Debug)]
-pub(crate) struct Root<K> {
+pub(crate) struct RaftStore<K> {
     kv: Handle<K>,
     local: Local,
 }
 
 /// Why this server cannot use a data directory.
 #[derive(Debug, thiserror::Error)]
-pub enum RootError {
+pub enum RaftStoreError {
     /// The store cannot be used.
     #[error("the data directory cannot be used: {0}")]
     Storage(#[from] StorageError),
@@ -76,19 +76,19 @@ pub enum RootError {
     },
 }
 
-impl<K: Kv> Root<K> {
+impl<K: Kv> RaftStore<K> {
     /// Opens the store of server `own`. A new store is assigned to this server. All rows that exist are durable when this
     /// returns. From then on, `local` requires the level that the stores have reached.
     ///
     /// # Errors
     ///
-    /// See [`RootError`].
+    /// See [`RaftStoreError`].
     pub(crate) async fn open<S: Kvs<Kv = K>>(
         stores: &S,
         own: MetaId,
         user: &User,
         local: &Local,
-    ) -> Result<Self, RootError> {
+    ) -> Result<Self, RaftStoreError> {
         let root = Self {
             kv: user.holding(stores.open_for(Purpose::Log, STORE, &[LOG, META]).await?),
             local: local.clone(),
@@ -98,13 +98,13 @@ impl<K: Kv> Root<K> {
                 let level = u32::try_from(found).ok().map(Level::from_wire);
                 let known = root.knows();
                 let level = level.filter(|level| *level <= known);
-                local.require(level.ok_or(RootError::NewerFormat { found, known })?);
+                local.require(level.ok_or(RaftStoreError::NewerFormat { found, known })?);
             }
             None => root.put_durably(FORMAT, format_of(Level::FIRST)).await?,
         }
         match root.number(SERVER)? {
             Some(found) if found == own.0 => {}
-            Some(found) => return Err(RootError::OtherServer { own: own.0, found }),
+            Some(found) => return Err(RaftStoreError::OtherServer { own: own.0, found }),
             None => root.put_durably(SERVER, Bytes::copy_from_slice(&own.0.to_be_bytes())).await?,
         }
         // A process that crashed leaves writes that it had not flushed. Raft takes all existing rows for durable, and
@@ -134,9 +134,9 @@ impl<K: Kv> Root<K> {
     }
 
     /// The cluster that this server belongs to, once known.
-    pub(crate) fn cluster(&self) -> Result<Option<ClusterId>, RootError> {
+    pub(crate) fn cluster(&self) -> Result<Option<ClusterId>, RaftStoreError> {
         let stored = self.kv.get(META, CLUSTER)?;
-        stored.map(|id| ClusterId::from_wire(&id)).transpose().map_err(RootError::Damaged)
+        stored.map(|id| ClusterId::from_wire(&id)).transpose().map_err(RaftStoreError::Damaged)
     }
 
     /// Stores durably that this server belongs to `cluster`.
@@ -145,9 +145,12 @@ impl<K: Kv> Root<K> {
     }
 
     /// The founding that this server began; `None` when it began none.
-    pub(crate) fn founding(&self) -> Result<Option<wire::Bootstrap>, RootError> {
+    pub(crate) fn founding(&self) -> Result<Option<wire::Bootstrap>, RaftStoreError> {
         let stored = self.kv.get(META, FOUNDING)?;
-        stored.map(|bytes| encoding::message("the founding", bytes)).transpose().map_err(RootError::Damaged)
+        stored
+            .map(|bytes| encoding::message("the founding", bytes))
+            .transpose()
+            .map_err(RaftStoreError::Damaged)
     }
 
     /// Stores durably that this server founds `cluster` with these members.
@@ -164,10 +167,10 @@ impl<K: Kv> Root<K> {
     }
 
     /// The members that this server has to invite, since it was restored.
-    pub(crate) fn invited(&self) -> Result<Vec<wire::Member>, RootError> {
+    pub(crate) fn invited(&self) -> Result<Vec<wire::Member>, RaftStoreError> {
         let stored = self.kv.get(META, INVITED)?.unwrap_or_default();
         Ok(encoding::message::<wire::Bootstrap>("the invited members", stored)
-            .map_err(RootError::Damaged)?
+            .map_err(RaftStoreError::Damaged)?
             .members)
     }
 
@@ -193,7 +196,7 @@ impl<K: Kv> Root<K> {
     }
 
     /// Number of the current state store; 0 for a new server.
-    pub(crate) fn state_number(&self) -> Result<u64, RootError> {
+    pub(crate) fn state_number(&self) -> Result<u64, RaftStoreError> {
         Ok(self.number(STATE)?.unwrap_or(0))
     }
 
@@ -205,10 +208,10 @@ impl<K: Kv> Root<K> {
         self.kv.flush().await
     }
 
-    fn number(&self, key: &'static [u8]) -> Result<Option<u64>, RootError> {
+    fn number(&self, key: &'static [u8]) -> Result<Option<u64>, RaftStoreError> {
         let Some(stored) = self.kv.get(META, key)? else { return Ok(None) };
         let bytes = <[u8; 8]>::try_from(&stored[..]).map_err(|_| {
-            RootError::Damaged(InvalidInput::new(format!(
+            RaftStoreError::Damaged(InvalidInput::new(format!(
                 "{} has {} bytes, expected 8",
                 key.escape_ascii(),
                 stored.len()
@@ -229,10 +232,10 @@ fn format_of(level: Level) -> Bytes {
     Bytes::copy_from_slice(&u64::from(level.number()).to_be_bytes())
 }
 
-impl From<RootError> for StorageError {
-    fn from(error: RootError) -> Self {
+impl From<RaftStoreError> for StorageError {
+    fn from(error: RaftStoreError) -> Self {
         match error {
-            RootError::Storage(error) => error,
+            RaftStoreError::Storage(error) => error,
             other => Self::new(StorageErrorKind::Corrupt, other.to_string()),
         }
     }
@@ -247,9 +250,9 @@ mod tests {
     use super::*;
     use crate::raft::tests::{crashed, on_servers};
 
-    async fn open(server: &SimEnv, id: u64, local: &Local) -> Result<Root<SimKv>, RootError> {
+    async fn open(server: &SimEnv, id: u64, local: &Local) -> Result<RaftStore<SimKv>, RaftStoreError> {
         let (user, _closed) = User::first();
-        Root::open(server.kvs(), MetaId(id), &user, local).await
+        RaftStore::open(server.kvs(), MetaId(id), &user, local).await
     }
 
     /// A data directory still belongs to its server after a crash. Another id is refused, and so is damage.
@@ -259,14 +262,14 @@ mod tests {
             drop(open(&server, 1, &Local::new()).await.expect("new"));
             let server = crashed(&server);
             let other = open(&server, 2, &Local::new()).await.map(drop).expect_err("another id");
-            assert!(matches!(other, RootError::OtherServer { own: 2, found: 1 }), "{other}");
+            assert!(matches!(other, RaftStoreError::OtherServer { own: 2, found: 1 }), "{other}");
             let root = open(&server, 1, &Local::new()).await.expect("same id");
             let mut batch = Batch::new();
             batch.put(META, SERVER, &b"x"[..]);
             root.kv.write(batch).expect("write");
             drop(root);
             let damaged = open(&server, 1, &Local::new()).await.map(drop).expect_err("damaged");
-            assert!(matches!(damaged, RootError::Damaged(_)), "{damaged}");
+            assert!(matches!(damaged, RaftStoreError::Damaged(_)), "{damaged}");
         });
     }
 
@@ -283,8 +286,7 @@ mod tests {
             let newest = Level::NEWEST.number();
             for older in (1..newest).map(Level::from_wire).map(Local::knowing) {
                 let refused = open(&server, 1, &older).await.map(drop).expect_err("newer");
-                let is_named =
-                    matches!(refused, RootError::NewerFormat { found, .. } if found == u64::from(newest));
+                let is_named = matches!(refused, RaftStoreError::NewerFormat { found, .. } if found == u64::from(newest));
                 assert!(is_named, "{refused}");
             }
         });

@@ -10,12 +10,12 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::TypeConfigExt;
 use proto::MetaId;
 
-use super::flush_times::FlushTimes;
 use super::handle::User;
 use super::log::LogStore;
 use super::machine::StateMachine;
-use super::root::Root;
+use super::root::RaftStore;
 use super::types::TypeConfig;
+use crate::raft::peers::flush_times::FlushTimes;
 
 /// Opens the log and the state machine as a server does.
 ///
@@ -24,7 +24,7 @@ use super::types::TypeConfig;
 /// Those of the stores.
 pub async fn open<S: Kvs>(stores: S, spawn: &impl Spawn) -> io::Result<(LogStore<S::Kv>, StateMachine<S>)> {
     let (user, _closed) = User::first();
-    let root = Root::open(&stores, MetaId(1), &user, &Local::new()).await.map_err(io::Error::other)?;
+    let root = RaftStore::open(&stores, MetaId(1), &user, &Local::new()).await.map_err(io::Error::other)?;
     let log = LogStore::open(spawn, &root, untimed())?;
     let machine = StateMachine::open(stores, root, &user).await?;
     Ok((log, machine))

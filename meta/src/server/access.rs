@@ -12,7 +12,7 @@ use proto::{ErrorCode, ExtentId, Failure, Identity, Role, Timestamp, wire};
 
 use super::changes::Sender;
 use super::service::{ServerState, Service};
-use crate::state::Machine;
+use crate::state::MetaState;
 use crate::state::protect::signed;
 
 /// Time for the leader to record a report of calls.
@@ -22,7 +22,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// its certificate.
 pub(super) async fn report_calls<E: DaemonEnv>(service: Service<E>) {
     while let Some(shared) = service.shared() {
-        let leader = shared.leader().filter(|_| shared.node.replica().look(Machine::is_protected));
+        let leader = shared.leader().filter(|_| shared.raft.replica().read_memory(MetaState::is_protected));
         let caller = shared.caller.clone();
         drop(shared);
         if let Some(target) = leader {
@@ -35,8 +35,8 @@ pub(super) async fn report_calls<E: DaemonEnv>(service: Service<E>) {
 impl<E: DaemonEnv> ServerState<E> {
     /// A number that changes with the answer to `ClusterInfo`.
     pub(super) fn info_version(&self) -> u64 {
-        let count = |machine: &Machine| machine.revoked().len() + machine.protection().former_members.len();
-        self.node.members_version().wrapping_add(count(self.node.replica().live().machine()) as u64)
+        let count = |state: &MetaState| state.revoked().len() + state.protection().former_members.len();
+        self.raft.members_version().wrapping_add(count(self.raft.replica().live().state()) as u64)
     }
 
     /// Takes over the revocations and removed members of this server's state.
@@ -47,7 +47,7 @@ impl<E: DaemonEnv> ServerState<E> {
     /// Adds to a reply the grants for the shards that it names.
     pub(super) fn add_grants(&self, holder: &Identity, reply: &mut Reply, now: Timestamp) {
         let key = || {
-            let rules = self.node.replica().live().machine().grant_rules();
+            let rules = self.raft.replica().live().state().grant_rules();
             rules.filter(|_| holder.role() == Role::Tenant).map(|rules| GrantKey::new(&rules.key))
         };
         match reply {
@@ -83,7 +83,7 @@ impl<E: DaemonEnv> ServerState<E> {
             .transpose()
             .map_err(busy)?;
         let action = Action::SignChange(sign);
-        self.node.guard().verify(&signed(&action))?;
+        self.raft.guard().verify(&signed(&action))?;
         let reply = self.change(action, sender).await?;
         self.refresh_trust();
         Ok(reply)

@@ -13,7 +13,7 @@ use proto::{Failure, Identity, Level, MetaId, Statement, wire};
 use tracing::warn;
 
 use super::service::{ServerState, failed};
-use crate::state::Machine;
+use crate::state::MetaState;
 use crate::state::protect::testified;
 
 /// The leader's rounds have time signed when the last signatures are this old, so requests need not wait for that.
@@ -35,7 +35,7 @@ pub(super) struct Timekeeping {
 impl<E: DaemonEnv> ServerState<E> {
     /// Signs this server's clock, and that its volume is short of space if it is.
     pub(super) fn witness(&self) -> Result<wire::WitnessReply, Failure> {
-        let time_ms = self.node.own_wall().as_millis();
+        let time_ms = self.raft.own_wall().as_millis();
         let cluster = self.local.cluster().map(|cluster| cluster.to_wire()).unwrap_or_default();
         let sign = |statement: Statement<'_>| {
             let signature = self.env.net().sign(&statement.encode(&cluster));
@@ -50,7 +50,7 @@ impl<E: DaemonEnv> ServerState<E> {
 
     /// The time since this server first saw the signed time of its state. Followers call this, too, since they may lead later.
     pub(super) fn since_witnessed(&self) -> Duration {
-        let Some(signed_ms) = self.node.replica().live().machine().witnessed_ms() else {
+        let Some(signed_ms) = self.raft.replica().live().state().witnessed_ms() else {
             return Duration::ZERO;
         };
         let (now, mut seen) = (self.env.clock().now(), self.timekeeping.seen.lock());
@@ -67,8 +67,8 @@ impl<E: DaemonEnv> ServerState<E> {
         if self.env.clock().now() < *next_attempt {
             return Ok(());
         }
-        self.node.linearize().await?;
-        if !self.node.replica().look(Machine::is_protected) {
+        self.raft.linearize().await?;
+        if !self.raft.replica().read_memory(MetaState::is_protected) {
             let mut key = vec![0; 32];
             self.env.rng().fill(&mut key);
             let grace_ms = millis(self.options.first_grace);
@@ -77,7 +77,7 @@ impl<E: DaemonEnv> ServerState<E> {
         } else if self.is_time_due(age_ms) {
             let clocks =
                 self.genuine(self.ask_voters().await.into_iter().map(|reply| reply.clock), Statement::Clock);
-            if self.node.replica().look(|machine| machine.majority_time(&clocks) > machine.witnessed_ms()) {
+            if self.raft.replica().read_memory(|state| state.majority_time(&clocks) > state.witnessed_ms()) {
                 let elapsed_ms = millis(self.since_witnessed());
                 self.propose(Action::WitnessTime(wire::WitnessTime { clocks, elapsed_ms })).await?;
             }
@@ -89,42 +89,41 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     fn is_time_due(&self, age_ms: u64) -> bool {
-        let now_ms = self.node.median_wall().as_millis();
-        let is_due = |machine: &Machine| {
-            machine.level() >= Level::PROTECTION
-                && machine.witnessed_ms().is_none_or(|signed_ms| now_ms > signed_ms.saturating_add(age_ms))
+        let now_ms = self.raft.median_wall().as_millis();
+        let is_due = |state: &MetaState| {
+            state.level() >= Level::PROTECTION
+                && state.witnessed_ms().is_none_or(|signed_ms| now_ms > signed_ms.saturating_add(age_ms))
         };
-        self.node.standing().leads && is_due(self.node.replica().live().machine())
+        self.raft.leadership().leads && is_due(self.raft.replica().live().state())
     }
 
     /// The command that purges deleted versions, if their grace is over or space is short.
     pub(super) async fn next_purge(&self, term: u64) -> Result<Option<wire::Purge>, Failure> {
-        let (replica, wall) = (self.node.replica(), self.node.wall());
-        let oldest = replica
-            .read(|machine, kv| machine.oldest_deletion_ms(kv))
-            .map_err(|error| failed(error.into()))?;
+        let (replica, wall) = (self.raft.replica(), self.raft.wall());
+        let oldest =
+            replica.read(|state, kv| state.oldest_deletion_ms(kv)).map_err(|error| failed(error.into()))?;
         let Some(oldest_ms) = oldest else { return Ok(None) };
-        if replica.look(|machine| machine.is_grace_over(oldest_ms, wall)) {
+        if replica.read_memory(|state| state.is_grace_over(oldest_ms, wall)) {
             return Ok(Some(wire::Purge::default()));
         }
-        let nodes = replica.look(|machine| self.full_nodes(machine, term));
+        let nodes = replica.read_memory(|state| self.full_nodes(state, term));
         let answers =
             join_all(nodes.iter().map(|node| self.caller.ask(node, wire::WitnessDisks {}, ANSWER_TIMEOUT)))
                 .await;
         let mut full: Vec<_> = answers.into_iter().flatten().map(|reply| reply.full).collect();
-        if self.full_members().len() >= self.node.members().len().min(2) {
+        if self.full_members().len() >= self.raft.members().len().min(2) {
             full.extend(self.ask_voters().await.into_iter().map(|reply| reply.full));
         }
         let full = self.genuine(full, Statement::Full);
-        Ok(replica.look(|machine| machine.proven_full_ms(&full) >= oldest).then_some(wire::Purge { full }))
+        Ok(replica.read_memory(|state| state.proven_full_ms(&full) >= oldest).then_some(wire::Purge { full }))
     }
 
     /// Two nodes with a disk that is short of space. One such node is enough only if there is no other node.
-    pub(super) fn full_nodes(&self, machine: &Machine, term: u64) -> Vec<Target> {
-        let (map, watch) = (machine.map(), self.watch(term));
-        let serving = || map.disks().values().filter(|disk| disk.duty == placement::Duty::InService);
+    pub(super) fn full_nodes(&self, state: &MetaState, term: u64) -> Vec<Target> {
+        let (map, leader_state) = (state.map(), self.leader_state(term));
+        let serving = || map.disks().values().filter(|disk| disk.duty == placement::AdminState::InService);
         let needed = BTreeSet::from_iter(serving().map(|disk| disk.node)).len().min(2);
-        let disks = BTreeSet::from_iter(watch.liveness.full_disks(PURGE_PERCENT));
+        let disks = BTreeSet::from_iter(leader_state.liveness.full_disks(PURGE_PERCENT));
         let full =
             serving().filter(|disk| disks.contains(&disk.id) && map.disk_health(disk.id) != Health::Down);
         let full = BTreeSet::from_iter(full.map(|disk| disk.node));
@@ -144,7 +143,7 @@ impl<E: DaemonEnv> ServerState<E> {
             volume.available_bytes < volume.capacity_bytes / 100 * u64::from(100 - PURGE_PERCENT)
         };
         let members = self
-            .node
+            .raft
             .member_status()
             .into_iter()
             .filter(|status| status.volumes.first().is_some_and(is_full));
@@ -152,7 +151,7 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     async fn ask_voters(&self) -> Vec<wire::WitnessReply> {
-        let voters = self.node.members().into_iter().filter(|member| member.voter);
+        let voters = self.raft.members().into_iter().filter(|member| member.voter);
         let answers = join_all(voters.map(async |wire::Member { id, address, .. }| {
             if id == self.options.id.0 {
                 return self.witness().ok();
@@ -170,7 +169,7 @@ impl<E: DaemonEnv> ServerState<E> {
         statement: fn(u64) -> Statement<'static>,
     ) -> Vec<wire::Testimony> {
         let is_genuine = |testimony: &wire::Testimony| {
-            let verified = self.node.guard().verify(&testified(std::slice::from_ref(testimony), statement));
+            let verified = self.raft.guard().verify(&testified(std::slice::from_ref(testimony), statement));
             verified.inspect_err(|error| warn!(%error, "the testimony of a daemon is left out")).is_ok()
         };
         testimonies.into_iter().flatten().filter(is_genuine).collect()

@@ -16,9 +16,9 @@ impl<E: DaemonEnv> ServerState<E> {
         &self,
         begin: wire::BeginBackup,
     ) -> Result<wire::BeginBackupReply, Failure> {
-        self.node.linearize().await?;
+        self.raft.linearize().await?;
         let head =
-            self.node.backups().begin(begin.after_index, self.node.wall(), self.env.clock().now()).await?;
+            self.raft.backups().begin(begin.after_index, self.raft.wall(), self.env.clock().now()).await?;
         Ok(wire::BeginBackupReply { head: Some(head) })
     }
 
@@ -26,7 +26,7 @@ impl<E: DaemonEnv> ServerState<E> {
         &self,
         read: &wire::ReadBackup,
     ) -> Result<wire::ReadBackupReply, Failure> {
-        let page = self.node.backups().read(read, self.env.clock().now()).await?;
+        let page = self.raft.backups().read(read, self.env.clock().now()).await?;
         Ok(wire::ReadBackupReply { page: Some(page) })
     }
 }

@@ -7,9 +7,10 @@ use proto::wire::outcome::Outcome;
 use proto::wire::response::Result as Reply;
 use proto::{ErrorCode, Failure, Identity, Level, Serial, wire};
 
-use super::service::{ServerState, Watch};
+use super::service::{LeaderState, ServerState};
+use crate::state::objects::rechecks;
 use crate::state::protect::audit::Act;
-use crate::state::{Machine, level, rechecks, refused};
+use crate::state::{MetaState, level, refused};
 
 /// The certificate with which a request was sent.
 pub(super) struct Sender {
@@ -23,7 +24,7 @@ impl<E: DaemonEnv> ServerState<E> {
         match self.propose_asked(action, sender).await? {
             Outcome::Done(_) => Ok(Reply::ReportWork(wire::ReportWorkReply {})),
             Outcome::RegisterNode(reply) => Ok(Reply::RegisterNode(wire::RegisterNodeReply {
-                grants: self.node.replica().look(Machine::grant_rules),
+                grants: self.raft.replica().read_memory(MetaState::grant_rules),
                 ..reply
             })),
             Outcome::Undelete(reply) => Ok(Reply::Undelete(reply)),
@@ -32,7 +33,7 @@ impl<E: DaemonEnv> ServerState<E> {
             Outcome::CreateBucket(reply) => Ok(Reply::CreateBucket(reply)),
             Outcome::CreateProfile(reply) => Ok(Reply::CreateProfile(reply)),
             Outcome::CommitObject(mut reply) => {
-                reply.tolerance.get_or_insert_with(|| self.node.tolerance());
+                reply.tolerance.get_or_insert_with(|| self.raft.tolerance());
                 Ok(Reply::CommitObject(reply))
             }
             Outcome::DeleteObject(reply) => Ok(Reply::DeleteObject(reply)),
@@ -50,29 +51,29 @@ impl<E: DaemonEnv> ServerState<E> {
         register: wire::RegisterNode,
         sender: &Sender,
     ) -> Result<Reply, Failure> {
-        let (standing, now) = (self.node.standing(), self.env.clock().now());
-        if !standing.leads || !self.node.is_followed() {
-            return Err(self.node.not_leader_now());
+        let (leadership, now) = (self.raft.leadership(), self.env.clock().now());
+        if !leadership.leads || !self.raft.is_followed() {
+            return Err(self.raft.not_leader_now());
         }
-        self.node.replica().look(|machine| {
-            let Watch { liveness, rivals, .. } = &mut *self.watch(standing.term);
-            rivals.admit(machine.map(), liveness, &register, now)
+        self.raft.replica().read_memory(|state| {
+            let LeaderState { liveness, duplicates, .. } = &mut *self.leader_state(leadership.term);
+            duplicates.admit(state.map(), liveness, &register, now)
         })?;
         self.change(Action::RegisterNode(logged(register)), sender).await
     }
 
     /// Proposes a requested change. Refuses it when too many changes wait for their commit.
     pub(super) async fn propose_asked(&self, action: Action, sender: &Sender) -> Result<Outcome, Failure> {
-        let _room = self.proposals.try_acquire().map_err(|_| {
+        let _permit = self.proposals.try_acquire().map_err(|_| {
             Failure::new(ErrorCode::Overloaded, "too many changes wait for their commit: ask again later")
         })?;
-        if matches!(action, Action::DeleteObjects(_)) && self.node.standing().leads {
+        if matches!(action, Action::DeleteObjects(_)) && self.raft.leadership().leads {
             self.try_out(&action);
         }
         let action = self.known_to_all(action).await?;
         let by_operator = matches!(sender.identity, Identity::Operator(_));
         let is_audited = Act::of(&action, by_operator, Level::FIRST).is_some()
-            && self.node.replica().look(Machine::is_protected);
+            && self.raft.replica().read_memory(MetaState::is_protected);
         self.propose_for(action, is_audited.then(|| wire::Holder::new(&sender.identity, &sender.serial)))
             .await
     }
@@ -82,11 +83,11 @@ impl<E: DaemonEnv> ServerState<E> {
         if let Action::AddAccessKey(wire::AddAccessKey { key: Some(key), .. }) = &mut action {
             key.rate_limit = None;
         }
-        let is_early = || self.node.replica().look(Machine::level) < Level::RECHECKS;
+        let is_early = || self.raft.replica().read_memory(MetaState::level) < Level::RECHECKS;
         if rechecks::has_assumptions(&action) && is_early() {
-            if !self.node.has_applied_its_term() {
+            if !self.raft.has_applied_its_term() {
                 // A new leader may not have applied the end of the upgrade yet.
-                self.node.linearize().await?;
+                self.raft.linearize().await?;
             }
             if is_early() {
                 rechecks::strip(&mut action);
@@ -106,10 +107,10 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     async fn propose_for(&self, action: Action, caller: Option<wire::Holder>) -> Result<Outcome, Failure> {
-        if self.node.replica().look(|machine| machine.allows(&action)).is_err() {
+        if self.raft.replica().read_memory(|state| state.allows(&action)).is_err() {
             // A follower or a new leader may not have applied the end of the upgrade yet.
-            self.node.linearize().await?;
-            self.node.replica().look(|machine| machine.allows(&action))?;
+            self.raft.linearize().await?;
+            self.raft.replica().read_memory(|state| state.allows(&action))?;
         }
         let needed =
             level::needed(&action).max(if caller.is_some() { Level::PROTECTION } else { Level::FIRST });
@@ -119,7 +120,7 @@ impl<E: DaemonEnv> ServerState<E> {
         } else {
             (needed.number(), SOFTWARE.to_owned())
         };
-        let proposed_ms = self.node.wall().as_millis();
+        let proposed_ms = self.raft.wall().as_millis();
         let command = wire::Command { proposed_ms, level, software, caller, action: Some(action) };
         match self.propose_in_turn(command).await?.outcome {
             Some(Outcome::Failure(failure)) => Err(refused(failure)),

@@ -16,7 +16,8 @@ use proto::{Failure, Level, wire};
 use tokio::sync::RwLock;
 
 use super::service::{ServerState, failed};
-use crate::state::{Machine, uploads};
+use crate::state::MetaState;
+use crate::state::objects::uploads;
 
 /// Uploads share this many gates.
 const GATES: usize = 64;
@@ -37,19 +38,19 @@ impl Gates {
 impl<E: DaemonEnv> ServerState<E> {
     /// Proposes a command. Below level 3, completions of encrypted uploads take turns with the commits of their parts.
     pub(super) async fn propose_in_turn(&self, mut command: wire::Command) -> Result<wire::Outcome, Failure> {
-        let is_early = || self.node.replica().look(Machine::level) < Level::RECHECKS;
+        let is_early = || self.raft.replica().read_memory(MetaState::level) < Level::RECHECKS;
         match &mut command.action {
             Some(Action::CommitObject(wire::CommitObject { part: Some(part), .. })) if is_early() => {
                 let _passing = self.gates.of(&part.upload).read().await;
-                self.node.propose(&command).await
+                self.raft.propose(&command).await
             }
             Some(Action::CompleteUpload(complete)) if is_encrypted(complete) && is_early() => {
                 let _closed = self.gates.of(&complete.upload).write().await;
-                let settled = self.node.settle().await?;
-                self.read_long(|machine, kv| uploads::correct(machine, kv, complete)).map_err(failed)?;
-                self.node.propose_after(settled, &command).await
+                let settled = self.raft.settle().await?;
+                self.read_long(|state, kv| uploads::correct(state, kv, complete)).map_err(failed)?;
+                self.raft.propose_after(settled, &command).await
             }
-            _ => self.node.propose(&command).await,
+            _ => self.raft.propose(&command).await,
         }
     }
 }

@@ -12,7 +12,7 @@ use tracing::debug;
 
 use super::leading::{propose, round_pause};
 use super::service::{ServerState, Service};
-use crate::state::{Machine, Pending};
+use crate::state::{MetaState, Pending};
 
 /// The shortest pause between two turns.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -36,12 +36,12 @@ pub(super) async fn run<E: DaemonEnv>(service: Service<E>) {
 /// Proposes one command for each deletion, and a purge. Returns how long they take at the allowed rate; `None` when there is no
 /// reason to hurry.
 async fn turn<E: DaemonEnv>(shared: &ServerState<E>) -> Result<Option<Duration>, Failure> {
-    let standing = shared.node.standing();
-    if !standing.leads || !shared.node.is_followed() {
+    let leadership = shared.raft.leadership();
+    if !leadership.leads || !shared.raft.is_followed() {
         return Ok(None);
     }
-    let deletions = shared.node.replica().look(Machine::deletions);
-    let purge = shared.next_purge(standing.term).await?;
+    let deletions = shared.raft.replica().read_memory(MetaState::deletions);
+    let purge = shared.next_purge(leadership.term).await?;
     // An early purge does not hurry, since disks need time to report the space that it frees.
     let hurries = purge.as_ref().map_or(!deletions.is_empty(), |purge| purge.full.is_empty());
     let mut cleared = 0;
@@ -54,9 +54,9 @@ async fn turn<E: DaemonEnv>(shared: &ServerState<E>) -> Result<Option<Duration>,
     };
     let removed = cleared.max(purged);
     // Drops are not held back while disks are short of space, since an early purge would go on until their space is free.
-    let has_room = |machine: &Machine| shared.full_nodes(machine, standing.term).is_empty();
-    let batches_drops = hurries && removed >= BULK_VERSIONS && shared.node.replica().look(has_room);
-    shared.watch(standing.term).batches_drops = batches_drops;
+    let has_room = |state: &MetaState| shared.full_nodes(state, leadership.term).is_empty();
+    let batches_drops = hurries && removed >= BULK_VERSIONS && shared.raft.replica().read_memory(has_room);
+    shared.leader_state(leadership.term).batches_drops = batches_drops;
     let millis = (removed * 1000).checked_div(shared.options.delete_objects_per_s);
     let length = Duration::from_millis(millis.unwrap_or(0));
     Ok(Some(if hurries { length } else { length.max(round_pause(&shared.options)) }))
@@ -72,18 +72,18 @@ impl<E: DaemonEnv> ServerState<E> {
     /// Applies an action to a copy of the state, which brings its rows into the cache. So the real `apply` does not wait for
     /// thousands of reads of the disk. Returns the number of versions that were cleared or purged.
     pub(super) fn try_out(&self, action: &Action) -> u64 {
-        let proposed_ms = self.node.wall().as_millis();
+        let proposed_ms = self.raft.wall().as_millis();
         let command = wire::Command { proposed_ms, action: Some(action.clone()), ..Default::default() };
-        let index = self.node.applied_index() + 1;
-        self.read_long(|machine, kv| {
-            let mut copy = machine.clone();
+        let index = self.raft.applied_index() + 1;
+        self.read_long(|state, kv| {
+            let mut copy = state.clone();
             // The real `apply` meets the same error.
             drop(copy.apply(kv, index, command, &mut Pending::new()));
-            let cleared = |machine: &Machine| {
-                machine.tasks().all().map(|task| task.slots_done).fold(0, u64::saturating_add)
+            let cleared = |state: &MetaState| {
+                state.tasks().all().map(|task| task.slots_done).fold(0, u64::saturating_add)
             };
-            let purged = machine.totals().deleted_versions.saturating_sub(copy.totals().deleted_versions);
-            cleared(&copy).saturating_sub(cleared(machine)).max(purged)
+            let purged = state.totals().deleted_versions.saturating_sub(copy.totals().deleted_versions);
+            cleared(&copy).saturating_sub(cleared(state)).max(purged)
         })
     }
 }

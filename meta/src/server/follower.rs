@@ -17,22 +17,22 @@ const TIMEOUT: Duration = Duration::from_millis(750);
 impl<E: DaemonEnv> ServerState<E> {
     /// The leader, as far as this server knows.
     pub(super) fn leader(&self) -> Option<Target> {
-        let leader = self.node.standing().leader?;
-        let member = self.node.members().into_iter().find(|member| MetaId(member.id) == leader)?;
+        let leader = self.raft.leadership().leader?;
+        let member = self.raft.members().into_iter().find(|member| MetaId(member.id) == leader)?;
         Some(Target { address: member.address, expect: Expect::Exactly(Identity::Meta(leader)) })
     }
 
     /// Whether this server is a follower that answers the call itself.
     pub(super) fn reads_as_follower(&self, call: &Call) -> bool {
-        self.options.follower_reads && calls::is_follower_read(call) && !self.node.standing().leads
+        self.options.follower_reads && calls::is_follower_read(call) && !self.raft.leadership().leads
     }
 
     /// Answers a read. Returns the leader's cluster time, too, since the clock of a follower may be wrong.
-    pub(super) async fn read_as_follower(&self, question: &Call) -> Result<(Reply, u64), Failure> {
+    pub(super) async fn read_as_follower(&self, query: &Call) -> Result<(Reply, u64), Failure> {
         self.bootstrapped()?;
         let cluster_time_ms = self.env.clock().timeout(TIMEOUT, self.reach_leader()).await.ok().flatten();
-        let cluster_time_ms = cluster_time_ms.ok_or_else(|| self.node.not_leader_now())?;
-        Ok((self.read_rows(question)?, cluster_time_ms))
+        let cluster_time_ms = cluster_time_ms.ok_or_else(|| self.raft.not_leader_now())?;
+        Ok((self.read_rows(query)?, cluster_time_ms))
     }
 
     /// Waits for the entries that were committed before the call, and returns the cluster time.
@@ -42,7 +42,7 @@ impl<E: DaemonEnv> ServerState<E> {
             async move { caller.ask(&leader?, wire::RaftReadIndex {}, TIMEOUT).await.ok() }
         };
         let committed = self.read_indexes.join(round).await?;
-        self.node.applied(committed.index).await.ok().map(|()| committed.cluster_time_ms)
+        self.raft.applied(committed.index).await.ok().map(|()| committed.cluster_time_ms)
     }
 
     /// The leader's answer to a follower.
@@ -50,7 +50,7 @@ impl<E: DaemonEnv> ServerState<E> {
         if !self.options.follower_reads {
             return Err(Failure::new(ErrorCode::Unavailable, "meta.follower_reads is off on the leader"));
         }
-        let index = self.node.read_index().await?;
+        let index = self.raft.read_index().await?;
         Ok(wire::RaftReadIndexReply { index, cluster_time_ms: self.cluster_time_ms() })
     }
 }

@@ -10,13 +10,13 @@ use proto::wire::command::Action;
 use proto::{DiskId, ErrorCode, Failure, wire};
 use tracing::{debug, error, info, warn};
 
-use super::service::{ServerState, Service, Watch};
-use super::witness::SIGN_AFTER_MS;
-use crate::heal::{Ailing, Healer};
-use crate::liveness::Outs;
+use super::service::{LeaderState, ServerState, Service};
+use crate::heal::{DiskConditions, Healer};
+use crate::health::liveness::OutDisks;
 use crate::options::Options;
-use crate::scrub::Noted;
-use crate::state::expiry::Search;
+use crate::planning::scrub::ScrubRecorder;
+use crate::server::attestations::SIGN_AFTER_MS;
+use crate::state::objects::expiry::Search;
 
 /// Longest pause between two rounds.
 const ROUND_MAX: Duration = Duration::from_secs(1);
@@ -33,7 +33,7 @@ const VOLUMES_WITHIN: Duration = Duration::from_secs(1);
 #[derive(Default)]
 struct Memory {
     healer: Healer,
-    scrubs: Noted,
+    scrubs: ScrubRecorder,
     expiry: Search,
     /// The disks that are out, each of which was logged.
     out: BTreeSet<DiskId>,
@@ -49,23 +49,23 @@ pub(super) async fn lead<E: DaemonEnv>(service: Service<E>) {
     while let Some(shared) = service.shared() {
         volumes_due = look_at_volumes(&shared, volumes_due).await;
         shared.since_witnessed();
-        shared.node.backups().remove_idle(shared.env.clock().now()).await;
+        shared.raft.backups().remove_idle(shared.env.clock().now()).await;
         let version = shared.info_version();
         if trusted.replace(version) != Some(version) {
             shared.refresh_trust();
         }
-        let standing = shared.node.standing();
-        if !standing.leads {
+        let leadership = shared.raft.leadership();
+        if !leadership.leads {
             term = None;
-        } else if term != Some(standing.term) {
-            info!(term = standing.term, "this metadata server leads");
-            term = Some(standing.term);
+        } else if term != Some(leadership.term) {
+            info!(term = leadership.term, "this metadata server leads");
+            term = Some(leadership.term);
             memory = Memory::default();
         }
         let clock = shared.env.clock().clone();
         let (began, mut goes_on) = (clock.now(), false);
         match term {
-            Some(term) if shared.node.is_followed() => match round(&shared, term, &mut memory).await {
+            Some(term) if shared.raft.is_followed() => match round(&shared, term, &mut memory).await {
                 Ok(has_moved) => goes_on = has_moved,
                 Err(failure) if failure.code == ErrorCode::NotLeader => debug!(%failure, "leadership lost"),
                 Err(failure) => warn!(%failure, "a round of the leader broke off; the next one begins anew"),
@@ -98,7 +98,7 @@ async fn look_at_volumes<E: DaemonEnv>(shared: &ServerState<E>, due: Monotonic) 
         return due;
     }
     if let Ok(volumes) = clock.timeout(VOLUMES_WITHIN, shared.env.volumes()).await {
-        shared.node.set_volumes(volumes.into_iter().map(wire::Volume::from).collect());
+        shared.raft.set_volumes(volumes.into_iter().map(wire::Volume::from).collect());
     }
     clock.now().after(VOLUMES_EVERY)
 }
@@ -109,46 +109,47 @@ async fn round<E: DaemonEnv>(
     term: u64,
     memory: &mut Memory,
 ) -> Result<bool, Failure> {
-    if !shared.is_founded() {
+    if !shared.is_bootstrapped() {
         // The founder may have lost leadership before it proposed the cluster's id.
         return match shared.local.cluster() {
             Some(cluster) => shared.found(cluster).await.map(|()| false),
             None => Ok(false),
         };
     }
-    shared.node.settle_membership().await?;
+    shared.raft.settle_membership().await?;
     shared.keep_time(SIGN_AFTER_MS).await?;
     let now = shared.env.clock().now();
     update_health(shared, term).await?;
-    let wall = shared.node.wall();
-    let outs = shared
-        .node
-        .replica()
-        .look(|machine| shared.watch(term).liveness.outs(now, machine.map(), machine.cluster_time()));
-    memory.learn(outs);
+    let wall = shared.raft.wall();
+    let out_disks = shared.raft.replica().read_memory(|state| {
+        shared.leader_state(term).liveness.out_disks(now, state.map(), state.cluster_time())
+    });
+    memory.learn(out_disks);
     let Memory { healer, scrubs, expiry, out, .. } = memory;
-    let ailing = shared.node.replica().look(|machine| {
-        let liveness = &shared.watch(term).liveness;
-        Ailing {
+    let conditions = shared.raft.replica().read_memory(|state| {
+        let liveness = &shared.leader_state(term).liveness;
+        DiskConditions {
             at: now,
             out: out.clone(),
             full: liveness.full_disks(shared.options.fullness.backfill_full_percent).collect(),
-            unheard: liveness.unheard_disks(machine.map()).collect(),
+            unheard: liveness.unheard_disks(state.map()).collect(),
             without_room: liveness.without_room().collect(),
             share_max_percent: shared.options.detection.out_share_max_percent,
             settled_after: Some(shared.options.detection.out_after),
         }
     });
-    shared.node.replica().look(|machine| {
-        let Watch { liveness, pace, .. } = &mut *shared.watch(term);
-        pace.note(now, machine, liveness, &ailing.full);
+    shared.raft.replica().read_memory(|state| {
+        let LeaderState { liveness, pace, .. } = &mut *shared.leader_state(term);
+        pace.note(now, state, liveness, &conditions.full);
     });
     let actions =
-        shared.read_long(|machine, kv| healer.next(machine, kv, wall, &ailing)).map_err(unreadable)?;
-    let noted = shared.node.replica().look(|machine| scrubs.next(machine, &shared.watch(term).liveness, now));
+        shared.read_long(|state, kv| healer.next(state, kv, wall, &conditions)).map_err(unreadable)?;
+    let noted = shared
+        .raft
+        .replica()
+        .read_memory(|state| scrubs.next(state, &shared.leader_state(term).liveness, now));
     let every = shared.options.expiry_every;
-    let expired =
-        shared.read_long(|machine, kv| expiry.next(kv, machine.retention_time_at(wall), now, every));
+    let expired = shared.read_long(|state, kv| expiry.next(kv, state.retention_time_at(wall), now, every));
     let expired = expired.map_err(unreadable)?;
     let (moves, others): (Vec<_>, Vec<_>) = actions
         .into_iter()
@@ -170,8 +171,10 @@ async fn round<E: DaemonEnv>(
 pub(super) async fn update_health<E: DaemonEnv>(shared: &ServerState<E>, term: u64) -> Result<(), Failure> {
     let _alone = shared.updating_health.lock().await;
     let now = shared.env.clock().now();
-    let health =
-        shared.node.replica().look(|machine| shared.watch(term).liveness.changes(now, machine.map()));
+    let health = shared
+        .raft
+        .replica()
+        .read_memory(|state| shared.leader_state(term).liveness.changes(now, state.map()));
     if let Some(health) = health {
         tell(&health);
         propose(shared, Action::SetHealth(health)).await?;
@@ -205,12 +208,12 @@ fn health(wire: i32) -> Health {
 
 impl Memory {
     /// Takes over which disks are out, and logs the changes.
-    fn learn(&mut self, outs: Outs) {
-        for disk in outs.disks.difference(&self.out) {
+    fn learn(&mut self, out_disks: OutDisks) {
+        for disk in out_disks.disks.difference(&self.out) {
             info!(%disk, "disk is out: its slots move to other disks");
         }
-        self.out = outs.disks;
-        let (disks, is_held_back) = (outs.held_back.len(), !outs.held_back.is_empty());
+        self.out = out_disks.disks;
+        let (disks, is_held_back) = (out_disks.held_back.len(), !out_disks.held_back.is_empty());
         if is_held_back && !self.warned_of_outage {
             warn!(
                 disks,

@@ -9,6 +9,7 @@
 //! [`completions`] corrects the salts of encrypted uploads below level 3.
 
 mod access;
+mod attestations;
 mod backups;
 mod changes;
 mod completions;
@@ -18,12 +19,11 @@ mod leading;
 mod moved;
 mod observer;
 mod operations;
-mod questions;
+mod queries;
 mod service;
 mod status;
 mod tasks;
 mod upgrade;
-mod witness;
 
 use std::io;
 use std::sync::{Arc, MutexGuard};
@@ -37,13 +37,13 @@ use proto::{ErrorCode, Failure, InvalidInput};
 use tracing::{info, warn};
 
 use crate::options::Options;
-use crate::raft::addresses::Addresses;
 use crate::raft::handle::{Closed, User};
 use crate::raft::node::Ending;
 use crate::raft::peers::Peers;
-use crate::raft::root::Root;
-pub use crate::raft::root::RootError;
-use crate::raft::{Node, Replica, Standing};
+use crate::raft::peers::addresses::Addresses;
+use crate::raft::root::RaftStore;
+pub use crate::raft::root::RaftStoreError;
+use crate::raft::{Leadership, RaftNode, Replica};
 pub use observer::Observer;
 use service::{ServerState, Service};
 
@@ -67,7 +67,7 @@ pub struct Server<E: DaemonEnv> {
 /// The parts that end with the server.
 struct Running<E: DaemonEnv> {
     tasks: Vec<TaskOf<E>>,
-    node: Node<E>,
+    raft: RaftNode<E>,
     closed: Closed,
 }
 
@@ -79,7 +79,7 @@ pub enum StartError {
     Options(#[from] InvalidInput),
     /// The data directory cannot be used, or belongs to another server.
     #[error(transparent)]
-    Root(#[from] RootError),
+    RaftStore(#[from] RaftStoreError),
     /// The cluster that the stores name cannot be joined.
     #[error(transparent)]
     Cluster(Failure),
@@ -113,7 +113,7 @@ impl<E: DaemonEnv> Server<E> {
         options.check()?;
         let (user, closed) = User::first();
         let local = Local::knowing(options.knows);
-        let root = Root::open(env.kvs(), options.id, &user, &local).await?;
+        let root = RaftStore::open(env.kvs(), options.id, &user, &local).await?;
         if let Some(cluster) = root.cluster()? {
             local.join(cluster).map_err(StartError::Cluster)?;
         }
@@ -126,13 +126,13 @@ impl<E: DaemonEnv> Server<E> {
         let addresses = Addresses::new(moved::reachable(&advertised).unwrap_or_default(), members);
         let peers = Peers { addresses, ..Peers::default() };
         let (id, caller_of) = (options.id, caller.clone());
-        let node = Node::start(env.clone(), id, peers, &options.raft, root.clone(), &user, caller_of);
-        let node = node.await.map_err(StartError::Stores)?;
+        let raft = RaftNode::start(env.clone(), id, peers, &options.raft, root.clone(), &user, caller_of);
+        let raft = raft.await.map_err(StartError::Stores)?;
         drop(user);
         info!(id = %options.id, address, advertised, cluster = ?local.cluster(), "metadata server started");
 
-        let ending = node.ending();
-        let shared = ServerState::new(env.clone(), options, local.clone(), root, node.clone(), caller);
+        let ending = raft.ending();
+        let shared = ServerState::new(env.clone(), options, local.clone(), root, raft.clone(), caller);
         shared.refresh_trust();
         let service = Service::new(Arc::new(shared));
         let observer = Observer::new(service.clone(), local.clone());
@@ -146,7 +146,7 @@ impl<E: DaemonEnv> Server<E> {
         if !invited.is_empty() {
             tasks.push(env.spawn().spawn("meta-invite", backups::invite_members(service.clone(), invited)));
         }
-        let running = Lock::new(Some(Running { tasks, node, closed }));
+        let running = Lock::new(Some(Running { tasks, raft, closed }));
         Ok(Self { env, address, service, observer, ending, running })
     }
 
@@ -163,13 +163,13 @@ impl<E: DaemonEnv> Server<E> {
     /// This server's copy of the state, for tests and for the simulator; `None` once the server has been stopped. The
     /// copy may be behind the leader's. It keeps the stores open, so drop it before [`stop`](Self::stop).
     pub fn replica(&self) -> Option<Replica<<E::Kvs as Kvs>::Kv>> {
-        self.running().as_ref().map(|running| running.node.replica().clone())
+        self.running().as_ref().map(|running| running.raft.replica().clone())
     }
 
     /// Term and leader as this server knows them, which may be out of date; `None` once it has been
     /// stopped.
-    pub fn standing(&self) -> Option<Standing> {
-        self.running().as_ref().map(|running| running.node.standing())
+    pub fn leadership(&self) -> Option<Leadership> {
+        self.running().as_ref().map(|running| running.raft.leadership())
     }
 
     /// Proposes a command as the leader's rounds do, and waits for its result. This is for tests, and for the simulator,
@@ -196,10 +196,10 @@ impl<E: DaemonEnv> Server<E> {
     /// Must not be dropped before it returns: the server would be left half stopped.
     pub async fn stop(&self) {
         let running = self.running().take();
-        let Some(Running { tasks, node, mut closed }) = running else { return };
-        if node.standing().leads
-            && let Some(successor) = node.best_successor()
-            && let Err(error) = node.transfer_leader(successor, HAND_OVER_TIMEOUT).await
+        let Some(Running { tasks, raft, mut closed }) = running else { return };
+        if raft.leadership().leads
+            && let Some(successor) = raft.best_successor()
+            && let Err(error) = raft.transfer_leader(successor, HAND_OVER_TIMEOUT).await
         {
             warn!(%error, "leadership could not be handed over: there will be an election");
         }
@@ -208,8 +208,8 @@ impl<E: DaemonEnv> Server<E> {
             task.abort();
             task.join().await;
         }
-        node.shutdown().await;
-        drop(node);
+        raft.shutdown().await;
+        drop(raft);
         if self.env.clock().timeout(CLOSE_TIMEOUT, closed.wait()).await.is_err() {
             warn!("the stores are still in use: they close when the process ends");
         }

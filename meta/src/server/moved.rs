@@ -1,7 +1,7 @@
 //! Metadata servers that have moved to other addresses.
 //!
 //! The membership has the address of each server, and clients get the list of servers from it. A member that has moved is found
-//! by the address that it reports itself ([`addresses`](crate::raft::addresses)). The leader then corrects the membership.
+//! by the address that it reports itself ([`addresses`](crate::raft::peers::addresses)). The leader then corrects the membership.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -18,7 +18,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// Runs until the service stops.
 pub(super) async fn follow_members<E: DaemonEnv>(service: Service<E>) {
     while let Some(shared) = service.shared() {
-        if shared.node.standing().leads && shared.is_founded() {
+        if shared.raft.leadership().leads && shared.is_bootstrapped() {
             match shared.put_addresses_right().await {
                 Ok(()) => {}
                 Err(error) if error.code == ErrorCode::NotLeader => debug!(%error, "leadership lost"),
@@ -36,7 +36,7 @@ pub(super) async fn follow_members<E: DaemonEnv>(service: Service<E>) {
 
 impl<E: DaemonEnv> ServerState<E> {
     async fn put_addresses_right(&self) -> Result<(), Failure> {
-        for (id, before, now) in self.node.moved() {
+        for (id, before, now) in self.raft.moved() {
             // A member, this server included, may be reachable at both addresses. The address in the membership may be
             // the one that clients reach.
             let is_there = match self.invite(id, &before).await {
@@ -44,10 +44,10 @@ impl<E: DaemonEnv> ServerState<E> {
                 Err(error) => error.code != ErrorCode::Unavailable,
             };
             if is_there {
-                self.node.is_at_home(id);
+                self.raft.is_at_home(id);
                 continue;
             }
-            self.node.set_address(id, now.clone()).await?;
+            self.raft.set_address(id, now.clone()).await?;
             info!(%id, before, now, "a metadata server has moved");
         }
         Ok(())

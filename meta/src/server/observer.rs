@@ -7,8 +7,8 @@ use env::{Clock, DaemonEnv, Elapsed};
 use proto::{ErrorCode, Failure, wire};
 
 use super::service::{ServerState, Service, failed};
-use crate::raft::Standing;
-use crate::state::query;
+use crate::raft::Leadership;
+use crate::state::tenants;
 
 /// How long the leader may take for the status.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,8 +31,8 @@ impl<E: DaemonEnv> Observer<E> {
     }
 
     /// The server's part in Raft, and the last entry that it has applied. `None` once the server has stopped.
-    pub fn standing(&self) -> Option<(Standing, u64)> {
-        self.service.shared().map(|shared| (shared.node.standing(), shared.node.applied_index()))
+    pub fn leadership(&self) -> Option<(Leadership, u64)> {
+        self.service.shared().map(|shared| (shared.raft.leadership(), shared.raft.applied_index()))
     }
 
     /// The status of the cluster and its tenants, as the leader sees them.
@@ -50,9 +50,12 @@ impl<E: DaemonEnv> Observer<E> {
 impl<E: DaemonEnv> ServerState<E> {
     async fn overview(&self) -> Result<(wire::GetStatusReply, Vec<wire::Tenant>), Failure> {
         self.bootstrapped()?;
-        if self.node.standing().leads {
+        if self.raft.leadership().leads {
             let status = self.status(wire::GetStatus::default()).await?;
-            return Ok((status, self.node.replica().look(query::list_tenants).map_err(failed)?.tenants));
+            return Ok((
+                status,
+                self.raft.replica().read_memory(tenants::list_tenants).map_err(failed)?.tenants,
+            ));
         }
         let leader =
             self.leader().ok_or_else(|| unavailable("no majority of the metadata servers answers"))?;

@@ -16,7 +16,8 @@ use tracing::info;
 use super::changes::Sender;
 use super::service::{ServerState, failed};
 use crate::raft::types::RaftPeer;
-use crate::state::{Machine, can_stop};
+use crate::state::MetaState;
+use crate::state::cluster::can_stop;
 
 /// Time between two checks whether the founding is done.
 const FOUNDING_PAUSE: Duration = Duration::from_millis(50);
@@ -31,15 +32,15 @@ const MEMBERS_MAX: usize = 9;
 
 impl<E: DaemonEnv> ServerState<E> {
     pub(super) fn cluster_info(&self) -> wire::ClusterInfoReply {
-        let (revoked, former_members) = self.node.replica().look(|machine| {
-            (machine.revoked().map(Serial::to_wire).collect(), machine.protection().former_members.clone())
+        let (revoked, former_members) = self.raft.replica().read_memory(|state| {
+            (state.revoked().map(Serial::to_wire).collect(), state.protection().former_members.clone())
         });
         wire::ClusterInfoReply {
             revoked,
             former_members,
             cluster_id: self.local.cluster().map(ClusterId::to_wire).unwrap_or_default(),
-            leader_id: self.node.standing().leader.map_or(0, |leader| leader.0),
-            members: self.node.members(),
+            leader_id: self.raft.leadership().leader.map_or(0, |leader| leader.0),
+            members: self.raft.members(),
             follower_reads: self.options.follower_reads,
         }
     }
@@ -50,20 +51,20 @@ impl<E: DaemonEnv> ServerState<E> {
         let members = parse_members(self.options.id, &request)?;
         let cluster = {
             let _joining = self.joining.lock().await;
-            let cluster = self.begin_founding(&request).await?;
+            let cluster = self.begin_bootstrap(&request).await?;
             self.local.join(cluster)?;
             cluster
         };
-        if !self.node.is_initialized().await? {
+        if !self.raft.is_initialized().await? {
             self.invite_all(&members).await?;
-            self.node.initialize(members).await?;
+            self.raft.initialize(members).await?;
         }
-        while !self.is_founded() {
-            if self.node.standing().leads {
+        while !self.is_bootstrapped() {
+            if self.raft.leadership().leads {
                 self.found(cluster).await?;
             } else {
                 // Fails when this server is stopping.
-                self.node.is_initialized().await?;
+                self.raft.is_initialized().await?;
                 self.env.clock().sleep(FOUNDING_PAUSE).await;
             }
         }
@@ -89,13 +90,13 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     /// The id of the cluster that this server founds. The id is durable before any other server learns it.
-    async fn begin_founding(&self, request: &wire::Bootstrap) -> Result<ClusterId, Failure> {
+    async fn begin_bootstrap(&self, request: &wire::Bootstrap) -> Result<ClusterId, Failure> {
         let store = |error: &dyn std::fmt::Display| {
             Failure::new(ErrorCode::Internal, format!("the store \"raft\": {error}"))
         };
-        let founded = |sentence: String| Failure::new(ErrorCode::AlreadyBootstrapped, sentence);
+        let require_bootstrapped = |sentence: String| Failure::new(ErrorCode::AlreadyBootstrapped, sentence);
         let Some(cluster) = self.root.cluster().map_err(|error| store(&error))? else {
-            if self.node.is_initialized().await? {
+            if self.raft.is_initialized().await? {
                 let sentence = "this metadata server has a log but no cluster: its data is damaged";
                 return Err(Failure::new(ErrorCode::Internal, sentence));
             }
@@ -104,18 +105,22 @@ impl<E: DaemonEnv> ServerState<E> {
             return Ok(cluster);
         };
         match self.root.founding().map_err(|error| store(&error))? {
-            None => Err(founded(format!("this metadata server belongs to cluster {cluster} already"))),
-            Some(_) if self.is_founded() => Err(founded(format!("cluster {cluster} is founded already"))),
+            None => Err(require_bootstrapped(format!(
+                "this metadata server belongs to cluster {cluster} already"
+            ))),
+            Some(_) if self.is_bootstrapped() => {
+                Err(require_bootstrapped(format!("cluster {cluster} is founded already")))
+            }
             Some(begun) if begun == *request => Ok(cluster),
-            Some(begun) => Err(founded(format!(
+            Some(begun) => Err(require_bootstrapped(format!(
                 "the founding of cluster {cluster} was begun with other members: {}; repeat it with these",
                 begun.members.iter().map(|m| format!("{}={}", m.id, m.address)).collect::<Vec<_>>().join(" ")
             ))),
         }
     }
 
-    pub(super) fn is_founded(&self) -> bool {
-        self.node.replica().look(|machine| !machine.cluster_id().is_empty())
+    pub(super) fn is_bootstrapped(&self) -> bool {
+        self.raft.replica().read_memory(|state| !state.cluster_id().is_empty())
     }
 
     /// Puts the cluster's id into the state. Nothing happens when the id is there already.
@@ -133,28 +138,28 @@ impl<E: DaemonEnv> ServerState<E> {
     /// Answers whether daemons can be stopped. A yes relies only on what this leader has heard itself in its term.
     pub(super) async fn can_stop(&self, request: wire::CanStop) -> Result<wire::CanStopReply, Failure> {
         let daemons = request.daemons.ok_or_else(|| InvalidInput::new("the question names no daemon"))?;
-        self.node.linearize().await?;
-        let (term, now) = (self.node.standing().term, self.env.clock().now());
+        self.raft.linearize().await?;
+        let (term, now) = (self.raft.leadership().term, self.env.clock().now());
         let mut obstacles = Vec::new();
         if let Daemons::Meta(id) = daemons {
             let silence_max = self.options.detection.suspect_after.as_millis();
             let silence_max_ms = u64::try_from(silence_max).unwrap_or(u64::MAX);
-            let members = self.node.member_status();
+            let members = self.raft.member_status();
             let obstacle =
-                can_stop::majority_without(id, &members, self.node.applied_index(), silence_max_ms);
+                can_stop::majority_without(id, &members, self.raft.applied_index(), silence_max_ms);
             obstacles.extend(obstacle.map_err(failed)?);
-            if self.node.is_membership_joint() {
+            if self.raft.is_membership_joint() {
                 obstacles.push("the membership is being changed: wait until that is done".to_owned());
             }
         }
-        let answered = self.read_at_low_priority(|machine, kv| {
-            let nodes = can_stop::nodes_meant(machine, &daemons)?;
+        let answered = self.read_at_low_priority(|state, kv| {
+            let nodes = can_stop::nodes_meant(state, &daemons)?;
             let heard = {
-                let liveness = &self.watch(term).liveness;
+                let liveness = &self.leader_state(term).liveness;
                 let full = liveness.full_disks(self.options.fullness.full_percent).collect();
-                can_stop::Heard { serving: liveness.serving(machine.map(), now).collect(), full }
+                can_stop::Heard { serving: liveness.serving(state.map(), now).collect(), full }
             };
-            Ok::<_, crate::state::Error>((can_stop::obstacles(machine, kv, &nodes, &heard)?, nodes))
+            Ok::<_, crate::state::Error>((can_stop::obstacles(state, kv, &nodes, &heard)?, nodes))
         });
         let (others, nodes) = answered.map_err(failed)?;
         obstacles.extend(others);
@@ -174,15 +179,15 @@ impl<E: DaemonEnv> ServerState<E> {
         if request.id == 0 {
             return Err(InvalidInput::new("a metadata server's id cannot be 0").into());
         }
-        if !self.node.standing().leads {
-            return Err(self.node.not_leader_now());
+        if !self.raft.leadership().leads {
+            return Err(self.raft.not_leader_now());
         }
         let changing = self.announce(Action::AddMember(request.clone()), sender).await?;
         // Only a server that is not a member yet is invited. A member that does not know its cluster has lost its data.
-        if !self.node.members().iter().any(|member| member.id == request.id) {
+        if !self.raft.members().iter().any(|member| member.id == request.id) {
             self.invite(MetaId(request.id), &request.address).await?;
         }
-        let node = self.node.clone();
+        let node = self.raft.clone();
         let work = async move { node.add_member(MetaId(request.id), request.address).await };
         self.unbroken(changing, work).await.map(|()| wire::AddMemberReply {})
     }
@@ -193,7 +198,7 @@ impl<E: DaemonEnv> ServerState<E> {
         sender: &Sender,
     ) -> Result<wire::RemoveMemberReply, Failure> {
         let changing = self.announce(Action::RemoveMember(request), sender).await?;
-        let node = self.node.clone();
+        let node = self.raft.clone();
         let work = async move { node.remove_member(MetaId(request.id)).await };
         self.unbroken(changing, work).await.map(|()| wire::RemoveMemberReply {})
     }
@@ -203,14 +208,14 @@ impl<E: DaemonEnv> ServerState<E> {
         request: wire::TransferLeader,
         timeout: Duration,
     ) -> Result<wire::TransferLeaderReply, Failure> {
-        self.node.transfer_leader(MetaId(request.to), timeout.min(TRANSFER_TIMEOUT)).await?;
+        self.raft.transfer_leader(MetaId(request.to), timeout.min(TRANSFER_TIMEOUT)).await?;
         Ok(wire::TransferLeaderReply {})
     }
 
     /// Has the state check and record a change of membership. The rule of two persons cannot begin while the result is held.
     async fn announce(&self, action: Action, sender: &Sender) -> Result<OwnedRwLockReadGuard<()>, Failure> {
         let changing = self.changing_members.clone().read_owned().await;
-        if self.node.replica().look(Machine::is_protected) {
+        if self.raft.replica().read_memory(MetaState::is_protected) {
             self.do_asked(action, sender).await?;
         }
         Ok(changing)

@@ -18,16 +18,16 @@ use tracing::{info, warn};
 
 use super::changes::Sender;
 use super::completions::Gates;
-use super::witness::Timekeeping;
-use crate::liveness::Liveness;
+use crate::health::duplicate_nodes::DuplicateNodes;
+use crate::health::liveness::Liveness;
 use crate::options::Options;
-use crate::pace::Pace;
-use crate::raft::Node;
-use crate::raft::root::Root;
+use crate::planning::pace::Pace;
+use crate::raft::RaftNode;
+use crate::raft::root::RaftStore;
 use crate::raft::rounds::Rounds;
-use crate::rivals::Rivals;
-use crate::state::Machine;
-use crate::state::take::Cursors;
+use crate::server::attestations::Timekeeping;
+use crate::state::MetaState;
+use crate::state::work::assign::Cursors;
 
 /// Time for a server to answer an invitation.
 const INVITATION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -49,8 +49,8 @@ pub(super) struct ServerState<E: DaemonEnv> {
     pub(super) env: E,
     pub(super) options: Options,
     pub(super) local: Local,
-    pub(super) root: Root<<E::Kvs as Kvs>::Kv>,
-    pub(super) node: Node<E>,
+    pub(super) root: RaftStore<<E::Kvs as Kvs>::Kv>,
+    pub(super) raft: RaftNode<E>,
     pub(super) caller: Caller<E>,
     pub(super) proposals: Semaphore,
     /// Held while this server founds or joins a cluster.
@@ -69,16 +69,16 @@ pub(super) struct ServerState<E: DaemonEnv> {
     pub(super) read_indexes: Rounds<Option<wire::RaftReadIndexReply>>,
     /// Tells the node maps of this process from those of others.
     pub(super) map_source: u64,
-    watch: Lock<Watch>,
+    leader_state: Lock<LeaderState>,
     /// Whether it was logged that this server has lost its data.
     warned_of_lost_data: AtomicBool,
 }
 
 /// The information that a leader has received in its term.
-pub(super) struct Watch {
+pub(super) struct LeaderState {
     term: u64,
     pub(super) liveness: Liveness,
-    pub(super) rivals: Rivals,
+    pub(super) duplicates: DuplicateNodes,
     pub(super) pace: Pace,
     /// The software of the nodes that have sent heartbeats.
     pub(super) software: BTreeMap<NodeId, Arc<Software>>,
@@ -141,7 +141,7 @@ impl<E: DaemonEnv> Handler<E> for Service<E> {
 
     fn disconnected(&self, peer: &Identity) {
         if let (Identity::Node(node), Some(shared)) = (peer, self.shared()) {
-            shared.watch.lock().liveness.disconnected(*node);
+            shared.leader_state.lock().liveness.disconnected(*node);
         }
     }
 }
@@ -151,11 +151,11 @@ impl<E: DaemonEnv> ServerState<E> {
         env: E,
         options: Options,
         local: Local,
-        root: Root<<E::Kvs as Kvs>::Kv>,
-        node: Node<E>,
+        root: RaftStore<<E::Kvs as Kvs>::Kv>,
+        raft: RaftNode<E>,
         caller: Caller<E>,
     ) -> Self {
-        let watch = Lock::new(Watch::new(0, &options));
+        let leader_state = Lock::new(LeaderState::new(0, &options));
         Self {
             proposals: Semaphore::new(options.proposals_in_flight_max),
             joining: tokio::sync::Mutex::default(),
@@ -168,12 +168,12 @@ impl<E: DaemonEnv> ServerState<E> {
             timekeeping: Timekeeping::default(),
             read_indexes: Rounds::new(),
             map_source: env.rng().u64(),
-            watch,
+            leader_state,
             env,
             options,
             local,
             root,
-            node,
+            raft,
             caller,
         }
     }
@@ -187,24 +187,24 @@ impl<E: DaemonEnv> ServerState<E> {
     /// Reads the state for work that may take long. The work gets a thread of its own, so that no other task waits for it.
     pub(super) fn read_long<T>(
         &self,
-        question: impl FnOnce(&Machine, &<<E::Kvs as Kvs>::Kv as Snapshots>::Snapshot<'_>) -> T,
+        query: impl FnOnce(&MetaState, &<<E::Kvs as Kvs>::Kv as Snapshots>::Snapshot<'_>) -> T,
     ) -> T {
-        self.env.spawn().compute(|| self.node.replica().read(question))
+        self.env.spawn().compute(|| self.raft.replica().read(query))
     }
 
     /// Like [`read_long`](Self::read_long), for a question that may be asked again and again. When the processors are
     /// busy, `apply`, lookups and repairs run first.
     pub(super) fn read_at_low_priority<T: Send>(
         &self,
-        question: impl FnOnce(&Machine, &<<E::Kvs as Kvs>::Kv as Snapshots>::Snapshot<'_>) -> T + Send,
+        query: impl FnOnce(&MetaState, &<<E::Kvs as Kvs>::Kv as Snapshots>::Snapshot<'_>) -> T + Send,
     ) -> T {
-        self.env.spawn().compute_at_low_priority(|| self.node.replica().read(question))
+        self.env.spawn().compute_at_low_priority(|| self.raft.replica().read(query))
     }
 
     /// Cluster time now. It never falls on one server, and is never behind the entries that the server has applied.
     pub(super) fn cluster_time_ms(&self) -> u64 {
-        let applied = self.node.replica().look(|machine| machine.cluster_time());
-        self.node.wall().max(applied).as_millis()
+        let applied = self.raft.replica().read_memory(|state| state.cluster_time());
+        self.raft.wall().max(applied).as_millis()
     }
 
     /// The information that was received in this term, which begins empty. The information of an earlier term is dropped.
@@ -212,25 +212,25 @@ impl<E: DaemonEnv> ServerState<E> {
     /// A caller that also needs the state must begin to read the state first. Waiting for the state with this lock held
     /// can deadlock: other callers hold the state and wait for this lock, and a task that waits to apply entries lets
     /// no new reader in.
-    pub(super) fn watch(&self, term: u64) -> MutexGuard<'_, Watch> {
-        let mut watch = self.watch.lock();
-        if watch.term < term {
-            *watch = Watch::new(term, &self.options);
+    pub(super) fn leader_state(&self, term: u64) -> MutexGuard<'_, LeaderState> {
+        let mut leader_state = self.leader_state.lock();
+        if leader_state.term < term {
+            *leader_state = LeaderState::new(term, &self.options);
         }
-        watch
+        leader_state
     }
 
     /// Drops the information that was received in this term. A leader without a live majority refuses heartbeats, so missing
     /// heartbeats prove nothing. Once it has a majority again, it begins to listen as a new leader does.
     pub(super) fn forget_heartbeats(&self, term: u64) {
-        *self.watch(term) = Watch::new(term, &self.options);
+        *self.leader_state(term) = LeaderState::new(term, &self.options);
     }
 
     async fn answer(self: &Arc<Self>, incoming: Incoming<E>, sender: &Sender) -> Result<Reply, Failure> {
         let Incoming { peer, peer_cluster, peer_software, call, mut payload, timeout, .. } = incoming;
         if let Some(vote) = vote_of(&call) {
             self.invited()?;
-            self.node.guard().check_sender(&peer, vote)?;
+            self.raft.guard().check_sender(&peer, vote)?;
             return self.answer_member(call, &peer, &mut payload).await;
         }
         match call {
@@ -301,7 +301,7 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::Undrain(request) => self.undrain(request, sender).await.map(Reply::Undrain),
             Call::ForgetNode(request) => self.forget_node(request, sender).await.map(Reply::ForgetNode),
 
-            question => self.ask(question).await,
+            query => self.ask(query).await,
         }
     }
 
@@ -314,16 +314,16 @@ impl<E: DaemonEnv> ServerState<E> {
     ) -> Result<Reply, Failure> {
         match call {
             Call::RaftVote(request) => {
-                self.node.heard_address(peer, &request.address);
-                self.node.on_vote(request).await.map(Reply::RaftVote)
+                self.raft.heard_address(peer, &request.address);
+                self.raft.on_vote(request).await.map(Reply::RaftVote)
             }
-            Call::RaftAppend(request) => self.node.on_append(request).await.map(Reply::RaftAppend),
-            Call::RaftOffer(request) => self.node.on_offer(&request).await.map(Reply::RaftOffer),
-            Call::RaftFile(request) => self.node.on_file(request).await.map(Reply::RaftFile),
+            Call::RaftAppend(request) => self.raft.on_append(request).await.map(Reply::RaftAppend),
+            Call::RaftOffer(request) => self.raft.on_offer(&request).await.map(Reply::RaftOffer),
+            Call::RaftFile(request) => self.raft.on_file(request).await.map(Reply::RaftFile),
             Call::RaftSnapshot(request) => {
-                self.node.on_snapshot(request, payload).await.map(Reply::RaftSnapshot)
+                self.raft.on_snapshot(request, payload).await.map(Reply::RaftSnapshot)
             }
-            Call::RaftHandOver(request) => self.node.on_hand_over(request).await.map(Reply::RaftHandOver),
+            Call::RaftHandOver(request) => self.raft.on_hand_over(request).await.map(Reply::RaftHandOver),
             _ => Err(Failure::new(ErrorCode::InvalidRequest, "not a call among metadata servers")),
         }
     }
@@ -433,13 +433,13 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 }
 
-impl Watch {
+impl LeaderState {
     fn new(term: u64, options: &Options) -> Self {
         let liveness = Liveness::new(&options.detection);
         Self {
             term,
             liveness,
-            rivals: Rivals::default(),
+            duplicates: DuplicateNodes::default(),
             pace: Pace::default(),
             software: BTreeMap::new(),
             searches: BTreeMap::new(),

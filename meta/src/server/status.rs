@@ -7,22 +7,23 @@ use env::{Clock, DaemonEnv, KvRead, Monotonic};
 use placement::ClusterMap;
 use proto::{DiskId, Failure, NodeId, wire};
 
-use super::service::{ServerState, Watch, failed};
-use crate::state::maps::fill_page;
-use crate::state::{Error, Machine, status};
+use super::service::{LeaderState, ServerState, failed};
+use crate::state::cluster::maps::fill_page;
+use crate::state::cluster::status;
+use crate::state::{Error, MetaState};
 
 impl<E: DaemonEnv> ServerState<E> {
     pub(super) async fn status(&self, get: wire::GetStatus) -> Result<wire::GetStatusReply, Failure> {
-        self.node.linearize().await?;
-        let (term, after) = (self.node.standing().term, get.after_disk.unwrap_or(0));
-        let reply = self.read_at_low_priority(|machine, kv| {
+        self.raft.linearize().await?;
+        let (term, after) = (self.raft.leadership().term, get.after_disk.unwrap_or(0));
+        let reply = self.read_at_low_priority(|state, kv| {
             let mut reply =
-                if after == 0 { self.summary(machine, kv, term)? } else { wire::GetStatusReply::default() };
+                if after == 0 { self.summary(state, kv, term)? } else { wire::GetStatusReply::default() };
             let mut unreadable = Ok(());
-            let disks = status::disks(machine, after).map_while(|mut disk| {
-                add_report(&self.watch(term), machine.map(), self.env.clock().now(), &mut disk);
+            let disks = status::disks(state, after).map_while(|mut disk| {
+                add_report(&self.leader_state(term), state.map(), self.env.clock().now(), &mut disk);
                 let named =
-                    status::name_objects(machine, kv, &mut disk.report.get_or_insert_default().set_aside);
+                    status::name_objects(state, kv, &mut disk.report.get_or_insert_default().set_aside);
                 named.map_err(|error| unreadable = Err(error)).ok().map(|()| disk)
             });
             let mut room = get.after_disk.map_or(usize::MAX, |_| self.options.page_bytes);
@@ -33,50 +34,53 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     /// The status without the disks.
-    fn summary(&self, machine: &Machine, kv: &impl KvRead, term: u64) -> Result<wire::GetStatusReply, Error> {
+    fn summary(&self, state: &MetaState, kv: &impl KvRead, term: u64) -> Result<wire::GetStatusReply, Error> {
         let mut reply = wire::GetStatusReply {
-            protection: machine.protection_status(),
+            protection: state.protection_status(),
             cluster_time_ms: self.cluster_time_ms(),
             fullness: Some(self.options.fullness.into()),
             out_share_max_percent: self.options.detection.out_share_max_percent.into(),
-            leader_id: self.node.standing().leader.map_or(0, |leader| leader.0),
+            leader_id: self.raft.leadership().leader.map_or(0, |leader| leader.0),
             term,
-            applied_index: self.node.applied_index(),
-            members: self.node.member_status(),
-            ..status::get_status(machine, kv)?
+            applied_index: self.raft.applied_index(),
+            members: self.raft.member_status(),
+            ..status::get_status(state, kv)?
         };
         for node in &mut reply.nodes {
-            add_heartbeat(&self.watch(term), self.env.clock().now(), node);
+            add_heartbeat(&self.leader_state(term), self.env.clock().now(), node);
         }
-        let watch = self.watch(term);
-        reply.made_bytes_per_s_max = watch.pace.made_bytes_per_s_max();
-        let outs = watch.liveness.last_outs();
-        reply.disks_held_back = outs.held_back.iter().map(|disk| disk.0).collect();
-        reply.disks_out = outs.disks.iter().map(|disk| disk.0).collect();
+        let leader_state = self.leader_state(term);
+        reply.made_bytes_per_s_max = leader_state.pace.made_bytes_per_s_max();
+        let out_disks = leader_state.liveness.last_out_disks();
+        reply.disks_held_back = out_disks.held_back.iter().map(|disk| disk.0).collect();
+        reply.disks_out = out_disks.disks.iter().map(|disk| disk.0).collect();
         Ok(reply)
     }
 }
 
-fn add_heartbeat(watch: &Watch, now: Monotonic, status: &mut wire::NodeStatus) {
+fn add_heartbeat(leader_state: &LeaderState, now: Monotonic, status: &mut wire::NodeStatus) {
     let Some(id) = status.node.as_ref().map(|node| NodeId(node.id)) else { return };
-    let heard = watch.liveness.heard_ago(id, now);
+    let heard = leader_state.liveness.heard_ago(id, now);
     status.heard_ms_ago = heard.map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX));
-    status.volumes = watch.liveness.volumes(id).to_vec();
-    status.rival = watch.rivals.of(id, &watch.liveness, now);
-    status.certificate_end_ms = watch.certificate_ends.get(&id).copied().unwrap_or_default();
-    status.power = watch.power.get(&id).copied().flatten();
+    status.volumes = leader_state.liveness.volumes(id).to_vec();
+    status.rival = leader_state.duplicates.of(id, &leader_state.liveness, now);
+    status.certificate_end_ms = leader_state.certificate_ends.get(&id).copied().unwrap_or_default();
+    status.power = leader_state.power.get(&id).copied().flatten();
 }
 
-fn add_report(watch: &Watch, map: &ClusterMap, now: Monotonic, status: &mut wire::DiskStatus) {
+fn add_report(leader_state: &LeaderState, map: &ClusterMap, now: Monotonic, status: &mut wire::DiskStatus) {
     let Some(disk) = &mut status.disk else { return };
     let id = DiskId(disk.id);
-    let mut report = watch.liveness.report(map, id).cloned().or(status.report.take()).unwrap_or_default();
+    let mut report =
+        leader_state.liveness.report(map, id).cloned().or(status.report.take()).unwrap_or_default();
     // The map has the reason from the time when the disk went down. Its node may know more by now.
-    if let Some(failure) = watch.liveness.failure(map, id).filter(|_| disk.duty() != wire::Duty::Retired) {
+    if let Some(failure) =
+        leader_state.liveness.failure(map, id).filter(|_| disk.duty() != wire::Duty::Retired)
+    {
         disk.reason.clone_from(&failure.reason);
         report.failure = failure.reason;
         report.set_trouble(failure.trouble);
-    } else if !disk.reason.is_empty() && watch.liveness.has_just_started(map, NodeId(disk.node), now) {
+    } else if !disk.reason.is_empty() && leader_state.liveness.has_just_started(map, NodeId(disk.node), now) {
         report.set_trouble(wire::DiskTrouble::Opening);
     }
     status.report = Some(report);

@@ -8,11 +8,10 @@ use proto::{DiskId, ErrorCode, Failure, wire};
 
 use super::changes::Sender;
 use super::service::{ServerState, failed};
-use crate::plan::{Fills, plan};
-use crate::state::Machine;
-use crate::state::begin::Found;
-use crate::state::clear::is_deletion;
-use crate::whatif::what_if;
+use crate::planning::plan::{Fills, plan};
+use crate::planning::whatif::what_if;
+use crate::state::MetaState;
+use crate::state::tasks::{ExistingTask, is_deletion};
 
 impl<E: DaemonEnv> ServerState<E> {
     /// Begins a task, or returns the running task that does the same. A drain that could not end is refused, and the
@@ -22,9 +21,9 @@ impl<E: DaemonEnv> ServerState<E> {
         mut begin: wire::BeginTask,
         sender: &Sender,
     ) -> Result<wire::BeginTaskReply, Failure> {
-        self.node.linearize().await?;
+        self.raft.linearize().await?;
         let id = &begin.command_id;
-        let is_carried_out = || self.node.replica().read(|machine, kv| machine.is_carried_out(kv, id));
+        let is_carried_out = || self.raft.replica().read(|state, kv| state.is_carried_out(kv, id));
         if !begin.dry_run && is_carried_out().map_err(failed)? {
             // The request was carried out before, so the answer is its task as it is now.
             let task = self.task_of(Action::BeginTask(begin), sender).await?;
@@ -34,7 +33,7 @@ impl<E: DaemonEnv> ServerState<E> {
             return self.begin_deletion(begin, sender).await;
         }
         let mut planned =
-            self.read_at_low_priority(|machine, _| plan(machine, &begin, &self.fills())).map_err(failed)?;
+            self.read_at_low_priority(|state, _| plan(state, &begin, &self.fills())).map_err(failed)?;
         if let Some(plan) = &mut planned.plan {
             // Nodes have their own limit for the rate at which they read.
             let reads = begin.kind() == TaskKind::Scrub;
@@ -42,7 +41,7 @@ impl<E: DaemonEnv> ServerState<E> {
             plan.limit_bytes_per_s = match &planned.found {
                 _ if reads => limit,
                 // Failed disks are not copied: their shards are reconstructed from others, as fast as all lost shards.
-                Found::New(disks) if self.are_down(disks) => {
+                ExistingTask::New(disks) if self.are_down(disks) => {
                     self.options.throttle.repair_bytes_per_s.saturating_mul(plan.receivers.max(1).into())
                 }
                 _ => self.limit(limit, plan.receivers),
@@ -50,8 +49,10 @@ impl<E: DaemonEnv> ServerState<E> {
         }
         if begin.dry_run {
             let running = match planned.found {
-                Found::Runs(task) => self.node.replica().look(|machine| machine.tasks().get(task).cloned()),
-                Found::TakesOver(_) | Found::New(_) => None,
+                ExistingTask::Runs(task) => {
+                    self.raft.replica().read_memory(|state| state.tasks().get(task).cloned())
+                }
+                ExistingTask::TakesOver(_) | ExistingTask::New(_) => None,
             };
             return Ok(wire::BeginTaskReply { task: running, plan: planned.plan });
         }
@@ -69,7 +70,7 @@ impl<E: DaemonEnv> ServerState<E> {
         begin: wire::BeginTask,
         sender: &Sender,
     ) -> Result<wire::BeginTaskReply, Failure> {
-        let found = self.node.replica().look(|machine| machine.look_at_deletion(&begin));
+        let found = self.raft.replica().read_memory(|state| state.look_at_deletion(&begin));
         // A deletion that will be refused is proposed, too, so that the audit records it.
         let task =
             if begin.dry_run { None } else { Some(self.task_of(Action::BeginTask(begin), sender).await?) };
@@ -104,23 +105,23 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     pub(super) async fn list_tasks(&self) -> Result<wire::ListTasksReply, Failure> {
-        self.node.linearize().await?;
-        let (term, cluster_time_ms) = (self.node.standing().term, self.cluster_time_ms());
-        self.node.replica().look(|machine| {
-            machine.founded()?;
+        self.raft.linearize().await?;
+        let (term, cluster_time_ms) = (self.raft.leadership().term, self.cluster_time_ms());
+        self.raft.replica().read_memory(|state| {
+            state.require_bootstrapped()?;
             Ok(wire::ListTasksReply {
-                tasks: machine.tasks().all().cloned().collect(),
+                tasks: state.tasks().all().cloned().collect(),
                 cluster_time_ms,
-                paces: self.watch(term).pace.all(),
+                paces: self.leader_state(term).pace.all(),
             })
         })
     }
 
-    pub(super) async fn what_if(&self, question: &wire::WhatIf) -> Result<wire::WhatIfReply, Failure> {
+    pub(super) async fn what_if(&self, query: &wire::WhatIf) -> Result<wire::WhatIfReply, Failure> {
         let _turn = self.forecasting.lock().await;
-        self.node.linearize().await?;
+        self.raft.linearize().await?;
         let fills = self.fills();
-        self.read_at_low_priority(|machine, kv| what_if(machine, kv, question, &fills, &self.options))
+        self.read_at_low_priority(|state, kv| what_if(state, kv, query, &fills, &self.options))
             .map_err(failed)
     }
 
@@ -132,9 +133,9 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     fn are_down(&self, disks: &[DiskId]) -> bool {
-        let is_down = |machine: &Machine, disk| machine.map().disk_health(disk) == placement::Health::Down;
-        let all = |machine: &Machine| disks.iter().all(|disk| is_down(machine, *disk));
-        !disks.is_empty() && self.node.replica().look(|machine| all(machine))
+        let is_down = |state: &MetaState, disk| state.map().disk_health(disk) == placement::Health::Down;
+        let all = |state: &MetaState| disks.iter().all(|disk| is_down(state, *disk));
+        !disks.is_empty() && self.raft.replica().read_memory(|state| all(state))
     }
 
     /// The rate at which slots of a task with this limit may move to this number of nodes; 0 nodes stands for all
@@ -143,8 +144,8 @@ impl<E: DaemonEnv> ServerState<E> {
         if asked_bytes_per_s > 0 {
             return asked_bytes_per_s;
         }
-        self.node.replica().look(|machine| {
-            let map = machine.map();
+        self.raft.replica().read_memory(|state| {
+            let map = state.map();
             let up = map.nodes().values().filter(|node| node.health == placement::Health::Up).count();
             let disks = map.disks().values().filter(|disk| map.is_usable(disk)).count();
             let nodes = if receivers == 0 { up as u64 } else { receivers.into() };
@@ -154,8 +155,8 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     fn fills(&self) -> Fills {
-        let term = self.node.standing().term;
+        let term = self.raft.leadership().term;
         let percent = self.options.fullness.backfill_full_percent;
-        self.node.replica().look(|machine| Fills::of(machine, &self.watch(term).liveness, percent))
+        self.raft.replica().read_memory(|state| Fills::of(state, &self.leader_state(term).liveness, percent))
     }
 }

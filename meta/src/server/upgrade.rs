@@ -6,7 +6,7 @@ use std::time::Duration;
 use env::rpc::{CallError, Software, Target};
 use env::{Clock, DaemonEnv, Expect};
 use futures_util::future::join_all;
-use placement::Duty;
+use placement::AdminState;
 use proto::wire::command::Action;
 use proto::wire::request::Call;
 use proto::{ErrorCode, Failure, Identity, Level, MetaId, NodeId, wire};
@@ -20,17 +20,17 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl<E: DaemonEnv> ServerState<E> {
     pub(super) async fn get_upgrade(&self) -> Result<wire::GetUpgradeReply, Failure> {
-        self.node.linearize().await?;
+        self.raft.linearize().await?;
         let asked = self.ask_members().await.into_iter();
         let mut daemons: Vec<_> = asked.map(|(id, answer)| self.describe_member(id, answer)).collect();
         daemons.extend(self.describe_nodes());
-        let level = self.node.replica().look(|machine| machine.level());
+        let level = self.raft.replica().read_memory(|state| state.level());
         let newest_level = self.local.knows().number();
         Ok(wire::GetUpgradeReply { level: level.number(), newest_level, daemons })
     }
 
     /// Raises the level that the cluster has reached, once every daemon is ready. When this server proposes the level,
-    /// its log refuses all older software before any other server hears of the level: see `Root::write_at`.
+    /// its log refuses all older software before any other server hears of the level: see `RaftStore::write_at`.
     pub(super) async fn finalize_upgrade(
         &self,
         sender: &Sender,
@@ -75,7 +75,7 @@ impl<E: DaemonEnv> ServerState<E> {
 
     /// Asks all metadata servers at once which software they run.
     async fn ask_members(&self) -> Vec<(MetaId, Result<Arc<Software>, CallError>)> {
-        join_all(self.node.members().into_iter().map(async |member| {
+        join_all(self.raft.members().into_iter().map(async |member| {
             let id = MetaId(member.id);
             if id == self.options.id {
                 return (id, Ok(Arc::new(self.local.software())));
@@ -90,16 +90,16 @@ impl<E: DaemonEnv> ServerState<E> {
 
     /// The nodes that send heartbeats, and the unresponsive nodes that still have disks in the cluster.
     fn describe_nodes(&self) -> Vec<wire::DaemonVersion> {
-        let (now, term) = (self.env.clock().now(), self.node.standing().term);
-        self.node.replica().look(|machine| {
-            let (map, watch) = (machine.map(), self.watch(term));
+        let (now, term) = (self.env.clock().now(), self.raft.leadership().term);
+        self.raft.replica().read_memory(|state| {
+            let (map, leader_state) = (state.map(), self.leader_state(term));
             let describe = |node: &NodeId| {
                 let daemon = Identity::Node(*node).to_string();
-                let heard = watch.liveness.heard_ago(*node, now);
+                let heard = leader_state.liveness.heard_ago(*node, now);
                 let is_heard = heard.is_some_and(|ago| ago < self.options.detection.down_after);
-                match watch.software.get(node).filter(|_| is_heard) {
+                match leader_state.software.get(node).filter(|_| is_heard) {
                     Some(software) => Some(self.describe(daemon, software)),
-                    None if map.disks_of(*node).all(|disk| disk.duty == Duty::Retired) => None,
+                    None if map.disks_of(*node).all(|disk| disk.duty == AdminState::Retired) => None,
                     None => Some(wire::DaemonVersion {
                         daemon,
                         problem:

@@ -4,20 +4,21 @@
 use env::{KvRead, StorageError};
 use proto::{ErrorCode, Failure, ProfileId, Timestamp, wire};
 use wire::command::Action;
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
+use crate::state::db::tables as t;
+use crate::state::db::tx::row;
 use crate::state::error::{Error, invalid};
 use crate::state::parse::{TIME_MS_MAX, check_age, command_id, is_over};
 use crate::state::protect::audit::Act;
-use crate::state::tx::row;
-use crate::state::{Machine, Pending, Tx, invariants, tables as t};
+use crate::state::{MetaState, Pending, Tx, invariants};
 
 /// Expired outcomes that each command drops. They are more than a command adds, so that outcomes never pile up.
 const DROPPED_PER_COMMAND: usize = 4;
 /// Expired outcomes that a tick drops.
 const DROPPED_PER_TICK: usize = 512;
 
-impl Machine {
+impl MetaState {
     /// Carries out the command at place `index` of the log.
     ///
     /// Reads see `pending` over `kv`. Changes go to `pending`, and to memory. A refusal is an outcome as well, and changes
@@ -63,11 +64,11 @@ impl Machine {
     }
 
     /// Carries out an action unless an action with the same id was carried out before.
-    fn once<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, action: Option<Action>) -> Result<Answer, Error> {
+    fn once<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, action: Option<Action>) -> Result<Outcome, Error> {
         let action = action.ok_or_else(|| invalid("the command has no action"))?;
         self.allows(&action)?;
         if !matches!(action, Action::FoundCluster(_) | Action::Tick(_)) {
-            self.founded()?;
+            self.require_bootstrapped()?;
         }
         let Some(id) = id_of(&action) else { return self.audited(tx, action) };
         let id = command_id(id)?;
@@ -101,7 +102,7 @@ impl Machine {
     }
 
     /// Carries out an action that needs no second person, and records it or its refusal in the audit.
-    fn audited<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, action: Action) -> Result<Answer, Error> {
+    fn audited<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, action: Action) -> Result<Outcome, Error> {
         let caller = tx.caller.clone();
         let act = Act::of(&action, caller.as_ref().is_some_and(wire::Holder::is_operator), self.level());
         let records_itself = matches!(action, Action::SignChange(_) | Action::NoteCalls(_));
@@ -128,9 +129,9 @@ impl Machine {
         done.map(|(answer, _)| answer)
     }
 
-    fn act<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, action: Action) -> Result<Answer, Error> {
+    fn act<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, action: Action) -> Result<Outcome, Error> {
         match action {
-            Action::FoundCluster(found) => self.found_cluster(found),
+            Action::FoundCluster(found) => self.bootstrap(found),
             Action::RegisterNode(register) => self.register_node(tx, register),
             Action::CreateTenant(create) => self.create_tenant(tx, create),
             Action::CreateBucket(create) => self.create_bucket(tx, create),
@@ -173,10 +174,10 @@ impl Machine {
             Action::Purge(purge) => self.purge(tx, purge),
             Action::SignChange(sign) => self.sign_change(tx, sign),
             Action::RejectChange(reject) => self.reject_change(tx, reject.number),
-            Action::AddMember(_) | Action::RemoveMember(_) => Ok(Answer::Done(true)),
+            Action::AddMember(_) | Action::RemoveMember(_) => Ok(Outcome::Done(true)),
             Action::NoteCalls(note) => self.note_calls(tx, note),
             Action::NoteBackup(note) => Ok(self.note_backup(tx, note)),
-            Action::Tick(_) => self.expire_uploads(tx).map(|()| Answer::Done(true)),
+            Action::Tick(_) => self.expire_uploads(tx).map(|()| Outcome::Done(true)),
         }
     }
 
@@ -255,29 +256,29 @@ fn id_of(action: &Action) -> Option<&[u8]> {
 }
 
 /// The stored outcome, if it belongs to an action of this kind.
-fn repeated(action: &Action, stored: wire::CommandRow) -> Result<Answer, Error> {
+fn repeated(action: &Action, stored: wire::CommandRow) -> Result<Outcome, Error> {
     match (action, stored.outcome.and_then(|outcome| outcome.outcome)) {
-        (Action::CommitObject(_), Some(Answer::CommitObject(reply))) => {
-            Ok(Answer::CommitObject(wire::CommitObjectReply { repeated: true, ..reply }))
+        (Action::CommitObject(_), Some(Outcome::CommitObject(reply))) => {
+            Ok(Outcome::CommitObject(wire::CommitObjectReply { repeated: true, ..reply }))
         }
-        (Action::DeleteObject(_), Some(Answer::DeleteObject(reply))) => {
-            Ok(Answer::DeleteObject(wire::DeleteObjectReply { repeated: true, ..reply }))
+        (Action::DeleteObject(_), Some(Outcome::DeleteObject(reply))) => {
+            Ok(Outcome::DeleteObject(wire::DeleteObjectReply { repeated: true, ..reply }))
         }
         (
             Action::CommitObject(_)
             | Action::DeleteObject(_)
             | Action::CompleteUpload(_)
             | Action::CopyObject(_),
-            Some(Answer::Failure(failure)),
+            Some(Outcome::Failure(failure)),
         ) => Err(Error::Refused(refused(failure))),
-        (Action::CreateTenant(_), Some(answer @ Answer::CreateTenant(_)))
-        | (Action::CreateBucket(_), Some(answer @ Answer::CreateBucket(_)))
-        | (Action::CreateProfile(_), Some(answer @ Answer::CreateProfile(_)))
-        | (Action::DeleteObjects(_), Some(answer @ Answer::DeleteObjects(_)))
-        | (Action::CompleteUpload(_), Some(answer @ Answer::CompleteUpload(_)))
-        | (Action::CopyObject(_), Some(answer @ Answer::CopyObject(_)))
-        | (Action::Undelete(_), Some(answer @ Answer::Undelete(_)))
-        | (Action::BeginTask(_) | Action::SetTask(_), Some(answer @ Answer::Task(_)))
+        (Action::CreateTenant(_), Some(answer @ Outcome::CreateTenant(_)))
+        | (Action::CreateBucket(_), Some(answer @ Outcome::CreateBucket(_)))
+        | (Action::CreateProfile(_), Some(answer @ Outcome::CreateProfile(_)))
+        | (Action::DeleteObjects(_), Some(answer @ Outcome::DeleteObjects(_)))
+        | (Action::CompleteUpload(_), Some(answer @ Outcome::CompleteUpload(_)))
+        | (Action::CopyObject(_), Some(answer @ Outcome::CopyObject(_)))
+        | (Action::Undelete(_), Some(answer @ Outcome::Undelete(_)))
+        | (Action::BeginTask(_) | Action::SetTask(_), Some(answer @ Outcome::Task(_)))
         | (
             Action::Undrain(_)
             | Action::ForgetNode(_)
@@ -292,7 +293,7 @@ fn repeated(action: &Action, stored: wire::CommandRow) -> Result<Answer, Error> 
             | Action::SetLock(_)
             | Action::SetBucketLock(_)
             | Action::DeleteAccessKey(_),
-            Some(answer @ Answer::Done(_)),
+            Some(answer @ Outcome::Done(_)),
         ) => Ok(answer),
         _ => Err(invalid(
             "another command was carried out under this command id: make a new id for each command",
@@ -317,5 +318,5 @@ fn refusal(failure: Failure) -> wire::Outcome {
         proto::Detail::None | proto::Detail::Leader { .. } => 0,
     };
     let failure = wire::OutcomeFailure { code: failure.code.number(), message: failure.message, epoch };
-    wire::Outcome { outcome: Some(Answer::Failure(failure)) }
+    wire::Outcome { outcome: Some(Outcome::Failure(failure)) }
 }

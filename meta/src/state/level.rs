@@ -1,14 +1,15 @@
 //! The feature level that the cluster has reached, and the level that each action needs: see [`proto::level`].
 //!
 //! A server that does not know an action stops. So an action may enter the log only when every server knows it: the leader calls
-//! [`Machine::allows`] first.
+//! [`MetaState::allows`] first.
 
 use proto::{ErrorCode, Failure, Level, wire};
 use wire::command::Action;
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
-use crate::state::clear::is_deletion;
-use crate::state::{Machine, rechecks};
+use crate::state::MetaState;
+use crate::state::objects::rechecks;
+use crate::state::tasks::is_deletion;
 
 /// The level that a server must know to carry out an action.
 pub fn needed(action: &Action) -> Level {
@@ -58,7 +59,7 @@ pub fn needed(action: &Action) -> Level {
     }
 }
 
-impl Machine {
+impl MetaState {
     /// The level that the cluster has reached.
     pub fn level(&self) -> Level {
         Level::from_wire(self.totals.level)
@@ -83,10 +84,10 @@ impl Machine {
         Err(Failure::new(ErrorCode::UpgradeNeeded, sentence))
     }
 
-    pub(super) fn raise_level(&mut self, raise: &wire::RaiseLevel) -> Answer {
+    pub(super) fn raise_level(&mut self, raise: &wire::RaiseLevel) -> Outcome {
         let level = Level::from_wire(raise.level).max(self.level());
         // The first level is stored as 0, since a state from before levels has no such field.
         self.totals.level = if level == Level::FIRST { 0 } else { level.number() };
-        Answer::Done(true)
+        Outcome::Done(true)
     }
 }

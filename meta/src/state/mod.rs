@@ -1,12 +1,12 @@
 //! The replicated state machine: the state of the metadata service, and the only code that changes it.
 //!
-//! [`Machine::apply`] is a pure function of the state and a command. It uses no clock, no randomness and no floats, and its only
+//! [`MetaState::apply`] is a pure function of the state and a command. It uses no clock, no randomness and no floats, and its only
 //! I/O is reading the store that it is given. Its changes go into a [`Pending`], which the caller writes together with the index
 //! of the log. Equal logs give equal rows, byte for byte, however the commands are spread over batches and whenever the process
 //! restarts.
 //!
 //! Memory holds the data that every call needs: the cluster map, the counters, tenants, buckets and access keys, tasks, bytes by
-//! group, and which disk has work. Everything else is read from the store. [`Machine::load`] builds the memory from the rows
+//! group, and which disk has work. Everything else is read from the store. [`MetaState::load`] builds the memory from the rows
 //! alone.
 //!
 //! Promises:
@@ -14,61 +14,30 @@
 //! - A refused command changes nothing but cluster time and the audit, and no content of a command causes a panic.
 //! - A command id has one effect and one answer for as long as a command with this id is accepted.
 //! - Counters are exact, and every reference has its counterpart: [`invariants`] checks the changes of each command, and
-//!   [`verify::verify`] checks everything.
+//!   [`invariants::verify::verify`] checks everything.
 //! - A disk drops a shard only after its replacement is recorded as whole.
 //!
-//! Questions ([`query`], [`list`], [`maps`], [`open`], [`take`], [`status`], [`can_stop`]) must see the machine and a store in the same
-//! state. So the caller must not let a question run between an `apply` and the write of its batch.
+//! Queries must see the memory and the store in the same state. So the caller must not let a query run between an `apply` and the
+//! write of its batch.
+//!
+//! Commands and queries are grouped by subject: [`objects`], [`tenants`], [`cluster`], [`work`], [`tasks`] and [`protect`]. [`db`]
+//! has the tables below them.
 //!
 //! Left to others: agreeing on the order of commands, waiting, and access rights.
 
-pub mod access_keys;
 mod apply;
-pub mod batching;
-pub mod begin;
-pub mod can_stop;
-pub(crate) mod clear;
-mod commit;
-mod contents;
-mod copy;
-mod delete;
-mod duty;
+pub mod cluster;
+pub mod db;
 mod error;
-pub mod expiry;
-mod facts;
-mod group_bytes;
 pub mod invariants;
 pub mod level;
-pub mod list;
-pub mod maps;
-mod moves;
-mod noted;
-mod objects;
-pub mod open;
+pub mod objects;
 mod parse;
-mod part;
-mod pending;
-mod profiles;
 pub mod protect;
-pub mod query;
-pub mod quota;
-pub mod rechecks;
-mod register;
-mod report;
 pub mod restore;
-pub mod scrub;
-pub mod status;
-pub mod tables;
-pub mod take;
 pub mod tasks;
-mod tenancy;
-mod topology;
-mod tx;
-mod upkeep;
-pub mod uploads;
-pub mod verify;
-pub mod versions;
-mod work_index;
+pub mod tenants;
+pub mod work;
 
 #[cfg(test)]
 pub(crate) mod testing;
@@ -86,28 +55,28 @@ use proto::{
 };
 
 pub use apply::refused;
+pub use cluster::profiles::SUBSTITUTES_MAX;
+pub use db::pending::{Overlay, Pending};
 pub use error::Error;
 pub use invariants::Invariant;
-pub use pending::{Overlay, Pending};
-pub use profiles::SUBSTITUTES_MAX;
-pub use report::REPORT_ITEMS_MAX;
+pub use work::report::REPORT_ITEMS_MAX;
 
-pub(crate) use duty::damage_is_old;
-pub(crate) use moves::{leftover_disks, to_placement_with_kept};
-pub(crate) use register::shortened;
+pub(crate) use cluster::admin_state::damage_is_old;
+pub(crate) use cluster::moves::{leftover_disks, to_placement_with_kept};
+pub(crate) use cluster::register::shortened;
 
+use crate::state::cluster::group_bytes::GroupBytes;
+use crate::state::cluster::moves::leftovers;
+use crate::state::db::cow::{Part, SharedMap};
+use crate::state::db::tables as t;
+use crate::state::db::tx::{Tx, decode, for_each_row, row};
 use crate::state::error::corrupt;
-use crate::state::group_bytes::GroupBytes;
-use crate::state::moves::leftovers;
-use crate::state::part::{Part, SharedMap};
-use crate::state::tables as t;
 use crate::state::tasks::Tasks;
-use crate::state::tx::{Tx, decode, for_each_row, row};
-use crate::state::work_index::WorkIndex;
+use crate::state::work::index::WorkIndex;
 
 /// The part of the state that is in memory. A clone costs next to nothing.
 #[derive(Clone, Debug, Default)]
-pub struct Machine {
+pub struct MetaState {
     map: Part<ClusterMap>,
     totals: wire::Totals,
     tenants: Part<BTreeMap<String, wire::TenantRow>>,
@@ -122,14 +91,14 @@ pub struct Machine {
     revoked: Part<BTreeSet<Serial>>,
     upkeep: Part<wire::Upkeep>,
     /// For each tenant, the sums over its buckets.
-    usage: Part<BTreeMap<TenantId, quota::Usage>>,
+    usage: Part<BTreeMap<TenantId, tenants::quota::Usage>>,
     /// No command older than this has a row.
     oldest_command: Option<CommandId>,
     /// No upload older than this has a row.
     oldest_upload: Option<CommandId>,
 }
 
-impl Machine {
+impl MetaState {
     /// Reads the state from its rows. An empty store is a cluster that is not founded yet.
     ///
     /// The time grows with the numbers of groups, buckets, incomplete extents and garbage rows, not with the number of objects.
@@ -139,25 +108,25 @@ impl Machine {
     ///
     /// `Corrupt` when rows do not parse or contradict each other; those of the store.
     pub fn load(kv: &impl KvRead) -> Result<Self, StorageError> {
-        let mut machine =
+        let mut state =
             Self { totals: row(kv, t::TOTALS, &t::totals_key())?.unwrap_or_default(), ..Self::default() };
-        machine.load_map(kv)?;
-        machine.load_names(kv)?;
-        machine.load_work(kv)?;
-        machine.load_protection(kv)?;
-        *machine.upkeep = row(kv, t::UPKEEP, &t::totals_key())?.unwrap_or_default();
+        state.load_map(kv)?;
+        state.load_names(kv)?;
+        state.load_work(kv)?;
+        state.load_protection(kv)?;
+        *state.upkeep = row(kv, t::UPKEEP, &t::totals_key())?.unwrap_or_default();
         for_each_row(kv, t::TASKS, t::whole_table(), |_, value| {
-            machine.tasks.remember(decode(t::TASKS, value)?);
+            state.tasks.remember(decode(t::TASKS, value)?);
             Ok(())
         })?;
-        machine.group_bytes = group_bytes::load(kv, machine.totals.group_bytes_kept)?;
+        state.group_bytes = cluster::group_bytes::load(kv, state.totals.group_bytes_kept)?;
         let oldest = |table| {
             let first = kv.scan(table, &t::whole_table(), env::Order::Ascending, 1)?;
             first.first().map(|(key, _)| t::command_of(key)).transpose()
         };
-        machine.oldest_command = oldest(t::COMMANDS)?;
-        machine.oldest_upload = oldest(t::UPLOADS)?;
-        Ok(machine)
+        state.oldest_command = oldest(t::COMMANDS)?;
+        state.oldest_upload = oldest(t::UPLOADS)?;
+        Ok(state)
     }
 
     fn load_map(&mut self, kv: &impl KvRead) -> Result<(), StorageError> {
@@ -194,7 +163,7 @@ impl Machine {
             self.remember_bucket(bucket);
             Ok(())
         })?;
-        *self.usage = quota::sums(&self.buckets);
+        *self.usage = tenants::quota::sums(&self.buckets);
         Ok(())
     }
 
@@ -253,7 +222,7 @@ impl Machine {
         &self.work
     }
 
-    pub(crate) fn founded(&self) -> Result<(), Failure> {
+    pub(crate) fn require_bootstrapped(&self) -> Result<(), Failure> {
         if self.totals.cluster_id.is_empty() {
             let sentence = "the cluster is not founded yet: run `clusterctl meta bootstrap` once";
             return Err(Failure::new(ErrorCode::NotBootstrapped, sentence));
@@ -262,7 +231,7 @@ impl Machine {
     }
 
     pub(crate) fn tenant(&self, name: &str) -> Result<&wire::TenantRow, Failure> {
-        self.founded()?;
+        self.require_bootstrapped()?;
         name.parse::<TenantName>()?;
         self.tenants.get(name).ok_or_else(|| {
             Failure::new(

@@ -7,11 +7,12 @@ use env::{KvRead, StorageError};
 use proto::limits::ORPHANS_KEPT_MS;
 use proto::{BucketId, Level, Timestamp, wire};
 
+use crate::state::db::tables as t;
+use crate::state::db::tx::{decode, for_each_row};
 use crate::state::protect::audit::Act;
-use crate::state::tx::{decode, for_each_row};
-use crate::state::{Machine, Pending, Tx, tables as t};
+use crate::state::{MetaState, Pending, Tx};
 
-impl Machine {
+impl MetaState {
     /// The changes with which this state goes on at the entry `index`, with these voters.
     ///
     /// # Errors
@@ -73,16 +74,16 @@ pub struct Census {
 /// # Errors
 ///
 /// Those of the store.
-pub fn census(machine: &Machine, kv: &impl KvRead, sample: u64) -> Result<Census, StorageError> {
+pub fn census(state: &MetaState, kv: &impl KvRead, sample: u64) -> Result<Census, StorageError> {
     let mut census = Census::default();
-    let stride = (sample > 0).then(|| machine.totals.objects.div_ceil(sample).max(1));
+    let stride = (sample > 0).then(|| state.totals.objects.div_ceil(sample).max(1));
     for_each_row(kv, t::OBJECTS, t::whole_table(), |key, value| {
         let row: wire::ObjectRow = decode(t::OBJECTS, value)?;
         let id = BucketId(t::number_of(&key)?);
-        let is_named = machine.buckets.get(&id).is_some_and(|bucket| bucket.clearing.is_none());
+        let is_named = state.buckets.get(&id).is_some_and(|bucket| bucket.clearing.is_none());
         if is_named
             && stride.is_some_and(|stride| census.objects.is_multiple_of(stride))
-            && let Some((tenant, bucket)) = machine.names_of(id)
+            && let Some((tenant, bucket)) = state.names_of(id)
         {
             let (tenant, bucket, key) = (tenant.to_owned(), bucket.to_owned(), t::object_of(&key)?);
             census.sample.push(wire::GetObject { tenant, bucket, key, markers: true, ..Default::default() });

@@ -11,7 +11,7 @@ use proto::calls::Service;
 use proto::grant::Scope;
 use proto::limits::{BLOCK_BYTES, HINT_BYTES_MAX, LIST_PAGE_MAX, PURGE_PERCENT};
 use proto::wire::request::Call;
-use proto::wire::response::Result as Outcome;
+use proto::wire::response::Result as Reply;
 use proto::{
     DiskId, Epoch, ErrorCode, Failure, GroupId, Identity, InvalidInput, Role, ShardName, Statement,
     TenantTag, wire,
@@ -104,7 +104,7 @@ impl<E: DaemonEnv> ShardService<E> {
             written
         };
         let written = self.0.finish("write-shard", work).await??;
-        Ok(Answer::new(Outcome::WriteShard(acknowledge(&written))))
+        Ok(Answer::new(Reply::WriteShard(acknowledge(&written))))
     }
 
     /// Checks whether the shard may be written. Returns the largest length of a shard, and the code of the group.
@@ -151,7 +151,7 @@ impl<E: DaemonEnv> ShardService<E> {
             let (shard_bytes, digest) = (read.shard_bytes, Some(digest(&read.bytes)));
             let hint = hint_for(peer, read.hint);
             let reply = wire::ReadShardReply { shard_bytes, digest, hint, ..Default::default() };
-            return Ok(Answer::new(Outcome::ReadShard(reply)));
+            return Ok(Answer::new(Reply::ReadShard(reply)));
         }
         let reply = wire::ReadShardReply {
             digest: None,
@@ -160,14 +160,14 @@ impl<E: DaemonEnv> ShardService<E> {
             tenant_tag: read.tenant_tag.0,
             hint: hint_for(peer, read.hint),
         };
-        Ok(Answer { payload: vec![spent.attach(read.bytes)], ..Answer::new(Outcome::ReadShard(reply)) })
+        Ok(Answer { payload: vec![spent.attach(read.bytes)], ..Answer::new(Reply::ReadShard(reply)) })
     }
 
     async fn doubt(&self, call: wire::DoubtShard) -> Result<Answer, Failure> {
         let (name, disk) = (shard_name(call.shard)?, DiskId(call.disk));
         let given_up =
             self.0.finish("doubt-shard", scrub::parity::doubt(self.0.clone(), disk, name)).await??;
-        Ok(Answer::new(Outcome::DoubtShard(wire::DoubtShardReply { given_up })))
+        Ok(Answer::new(Reply::DoubtShard(wire::DoubtShardReply { given_up })))
     }
 
     async fn list(&self, call: wire::ListShards, peer: &Identity) -> Result<Answer, Failure> {
@@ -190,11 +190,11 @@ impl<E: DaemonEnv> ShardService<E> {
             epoch: stat.epoch.0,
         };
         let shards = page.shards.into_iter().map(stat).collect();
-        Ok(Answer::new(Outcome::ListShards(wire::ListShardsReply { shards, more: page.more })))
+        Ok(Answer::new(Reply::ListShards(wire::ListShardsReply { shards, more: page.more })))
     }
 
     async fn info(&self) -> Answer {
-        Answer::new(Outcome::NodeInfo(wire::NodeInfoReply {
+        Answer::new(Reply::NodeInfo(wire::NodeInfoReply {
             node: self.0.options.id.0,
             incarnation: self.0.membership.incarnation().0,
             map_version: self.0.membership.map().version,
@@ -221,7 +221,7 @@ impl<E: DaemonEnv> ShardService<E> {
             let signature = env.net().sign(&Statement::Full(time_ms).encode(&cluster.to_wire()))?;
             full = Some(wire::Testimony { time_ms, signature: Some(signature) });
         }
-        Ok(Answer::new(Outcome::WitnessDisks(wire::WitnessDisksReply { full })))
+        Ok(Answer::new(Reply::WitnessDisks(wire::WitnessDisksReply { full })))
     }
 
     /// Tenants, writers and gateways need a grant, once the cluster requires grants. Operators then write only to recent

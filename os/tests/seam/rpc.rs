@@ -14,7 +14,7 @@ use proto::calls::Service;
 use proto::limits::PAYLOAD_BYTES_MAX;
 use proto::prost::Message;
 use proto::wire::request::Call;
-use proto::wire::response::Result as Outcome;
+use proto::wire::response;
 use proto::{ClusterId, ErrorCode, Failure, Level, Role, frame, wire};
 
 const SECONDS: Duration = Duration::from_secs(20);
@@ -51,17 +51,17 @@ impl Handler<Host> for Echo {
             Call::WriteShard(call) if call.disk == SINK => {
                 let payload = incoming.payload.collect().await?;
                 assert_eq!(payload.len(), 1 << 20);
-                Ok(Answer::new(Outcome::WriteShard(wire::WriteShardReply::default())))
+                Ok(Answer::new(response::Result::WriteShard(wire::WriteShardReply::default())))
             }
             Call::WriteShard(_) => {
                 let mut payload = incoming.payload.collect().await?.to_vec();
                 payload.reverse();
-                let result = Outcome::WriteShard(wire::WriteShardReply::default());
+                let result = response::Result::WriteShard(wire::WriteShardReply::default());
                 Ok(Answer { payload: vec![payload.into()], cluster_time_ms: 7, ..Answer::new(result) })
             }
             Call::ReadShard(call) => {
                 let bytes = usize::try_from(call.blocks).unwrap() * 65_536;
-                let result = Outcome::ReadShard(wire::ReadShardReply::default());
+                let result = response::Result::ReadShard(wire::ReadShardReply::default());
                 Ok(Answer { payload: vec![Bytes::from(vec![7; bytes])], ..Answer::new(result) })
             }
             _ => Err(Failure::new(ErrorCode::NotMine, "not in this test")),
@@ -129,7 +129,7 @@ async fn exchange(connection: &OsConnection, bytes: Bytes) -> Result<Bytes, NetE
 
 fn failure(answer: &Bytes) -> Failure {
     match wire::Response::decode(&answer[4..]).unwrap().result {
-        Some(Outcome::Failure(failure)) => Failure::from_wire(failure),
+        Some(response::Result::Failure(failure)) => Failure::from_wire(failure),
         other => panic!("{other:?}"),
     }
 }
@@ -150,7 +150,7 @@ async fn payloads_go_both_ways() {
             let (first, second) = payload.split_at(length / 3);
             let pieces = vec![Bytes::copy_from_slice(first), Bytes::copy_from_slice(second)];
             let reply = caller.call(&target, write(1), pieces, SECONDS).await.unwrap();
-            assert!(matches!(reply.result, Outcome::WriteShard(_)));
+            assert!(matches!(reply.result, response::Result::WriteShard(_)));
             assert_eq!(reply.cluster_time_ms, 7);
             assert!(reply.payload.iter().rev().eq(payload.iter()), "{length} bytes came back changed");
         })
@@ -204,7 +204,7 @@ async fn broken_requests_are_answered() {
         assert_eq!(failure(&answer).code, expected, "{what}");
         let good = exchange(&connection, request(Some(write(1)), 0)).await.unwrap();
         let good = wire::Response::decode(&good[4..]).unwrap();
-        assert!(matches!(good.result, Some(Outcome::WriteShard(_))), "after {what}: {good:?}");
+        assert!(matches!(good.result, Some(response::Result::WriteShard(_))), "after {what}: {good:?}");
     }
 }
 

@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use meta::Stopped;
-use meta::raft::Standing;
+use meta::raft::Leadership;
 use proto::Failure;
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
@@ -20,7 +20,7 @@ pub type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// A running [`meta::Server`]. Each method corresponds to the server's method with the same name.
 #[expect(missing_docs, reason = "the methods of the server say what they do")]
 pub trait MetaServer: Send + Sync {
-    fn standing(&self) -> Option<Standing>;
+    fn leadership(&self) -> Option<Leadership>;
     fn propose(&self, action: Action) -> Pending<'_, Result<Outcome, Failure>>;
     fn stopped(&self) -> Pending<'_, Stopped>;
     fn stop(&self) -> Pending<'_, ()>;
@@ -49,8 +49,8 @@ pub fn start_node(
 }
 
 impl MetaServer for meta::Server<SimEnv> {
-    fn standing(&self) -> Option<Standing> {
-        self.standing()
+    fn leadership(&self) -> Option<Leadership> {
+        self.leadership()
     }
 
     fn propose(&self, action: Action) -> Pending<'_, Result<Outcome, Failure>> {

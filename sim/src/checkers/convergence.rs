@@ -131,7 +131,7 @@ fn state_amiss(cluster: &Cluster, latest: &oracle::Metadata, worst: Health) -> R
 /// Every responsive disk has dropped the shards that it was asked to drop.
 fn garbage_amiss(latest: &oracle::Metadata) -> Result<(), String> {
     use env::{KvRead, Order};
-    use meta::state::tables;
+    use meta::state::db::tables;
     use proto::prost::Message;
     let rows = latest.rows.kv.scan(tables::GARBAGE, &tables::whole_table(), Order::Ascending, usize::MAX);
     for (_, value) in rows.map_err(|error| error.to_string())? {

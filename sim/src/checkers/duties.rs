@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use placement::{ClusterMap, Duty, Health, Slot};
+use placement::{AdminState, ClusterMap, Health, Slot};
 use proto::{DiskId, GroupId, Timestamp};
 
 use crate::cluster::Cluster;
@@ -17,7 +17,7 @@ pub(super) const NAME: &str = "duties";
 #[derive(Default)]
 pub(super) struct Duties {
     applied: u64,
-    disks: BTreeMap<DiskId, (Duty, String)>,
+    disks: BTreeMap<DiskId, (AdminState, String)>,
     groups: BTreeMap<GroupId, Vec<Slot>>,
 }
 
@@ -44,7 +44,7 @@ impl Duties {
     fn judge(&self, map: &ClusterMap) -> Result<(), String> {
         for (disk, (duty, _)) in &self.disks {
             let now = map.disk_duty(*disk);
-            if *duty == Duty::Retired && now != Duty::Retired {
+            if *duty == AdminState::Retired && now != AdminState::Retired {
                 return Err(format!("disk {disk} was retired, and is {now}"));
             }
         }
@@ -57,7 +57,7 @@ impl Duties {
         }
         for group in map.groups().values() {
             for (place, slot) in group.slots.iter().enumerate() {
-                if let Some(disk) = slot.disks().find(|disk| map.disk_duty(*disk) == Duty::Retired) {
+                if let Some(disk) = slot.disks().find(|disk| map.disk_duty(*disk) == AdminState::Retired) {
                     return Err(format!(
                         "slot {place} of group {} is on disk {disk}, which is retired",
                         group.id
@@ -79,7 +79,7 @@ impl Duties {
 
     /// Returns true if the disk was out of service for the same reason at the last sample.
     fn has_been_away(&self, map: &ClusterMap, disk: DiskId) -> bool {
-        let now = map.disks().get(&disk).filter(|disk| disk.duty != Duty::InService);
+        let now = map.disks().get(&disk).filter(|disk| disk.duty != AdminState::InService);
         let before = self.disks.get(&disk);
         now.zip(before).is_some_and(|(now, (duty, reason))| now.duty == *duty && now.duty_reason == *reason)
     }
@@ -87,10 +87,10 @@ impl Duties {
 
 /// The retired and failed disks, in the form that the rules for requests need.
 fn given_up(map: &ClusterMap) -> GivenUp {
-    let of = |duty: Duty| map.disks().values().filter(move |disk| disk.duty == duty);
+    let of = |duty: AdminState| map.disks().values().filter(move |disk| disk.duty == duty);
     GivenUp {
-        retired: of(Duty::Retired).map(|disk| disk.id.0).collect(),
-        failed: of(Duty::Failed).map(|disk| (disk.id.0, disk.duty_reason.clone())).collect(),
+        retired: of(AdminState::Retired).map(|disk| disk.id.0).collect(),
+        failed: of(AdminState::Failed).map(|disk| (disk.id.0, disk.duty_reason.clone())).collect(),
     }
 }
 

@@ -1,7 +1,7 @@
 //! After a cluster has reached a level, software that does not know this level refuses to open the disks, since it would not
 //! understand their formats.
 
-use placement::{Duty, Health};
+use placement::{AdminState, Health};
 use store::superblock::is_raised;
 
 use crate::cluster::Cluster;
@@ -17,7 +17,9 @@ pub(super) fn check(cluster: &Cluster, latest: &Metadata) {
     let (map, level) = (latest.machine.map(), latest.machine.level());
     let nodes = cluster.nodes();
     let serving = map.disks().values().filter(|disk| {
-        disk.duty != Duty::Retired && map.disk_health(disk.id) == Health::Up && map.slots_on(disk.id) > 0
+        disk.duty != AdminState::Retired
+            && map.disk_health(disk.id) == Health::Up
+            && map.slots_on(disk.id) > 0
     });
     for disk in serving {
         let node = nodes.iter().find(|node| node.id == disk.node);

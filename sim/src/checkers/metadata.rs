@@ -1,6 +1,6 @@
 //! Rows, counters and references of the metadata are consistent on every server.
 
-use meta::state::verify;
+use meta::state::invariants::verify;
 
 use crate::cluster::Cluster;
 use crate::oracle::Metadata;

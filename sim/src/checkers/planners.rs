@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use placement::{
-    ClusterMap, Disk, Duty, FailureDomain, Goal, Group, Health, Legalize, Move, Node, PerDisk, Rebalance,
-    Room, Slot, SlotState, apply_move, can_leave, check_group, create_groups, create_substitutes, explain,
-    legalize, relocate, slot_rebuilt, to_placement, tolerance,
+    AdminState, ClusterMap, Disk, FailureDomain, Goal, Group, Health, Legalize, Move, MoveLimits, Node,
+    PerDisk, Rebalance, Slot, SlotState, apply_move, can_leave, check_group, create_groups,
+    create_substitutes, explain, legalize, relocate, slot_rebuilt, to_placement, tolerance,
 };
 use proto::prost::Message;
 use proto::{DiskId, GroupId, SlotIndex, wire};
@@ -54,9 +54,9 @@ fn strike(map: &mut ClusterMap, draws: &Stream) -> Result<(), String> {
     for disk in disks {
         let disk = match draws.below(4) {
             0 => Disk { health: health(), ..disk },
-            1 => Disk { duty: Duty::Draining, ..disk },
+            1 => Disk { duty: AdminState::Draining, ..disk },
             2 => Disk { capacity_bytes: 0, ..disk },
-            _ => Disk { duty: Duty::Failed, health: Health::Down, ..disk },
+            _ => Disk { duty: AdminState::Failed, health: Health::Down, ..disk },
         };
         map.put_disk(disk).map_err(|error| error.to_string())?;
     }
@@ -149,7 +149,8 @@ fn mend(mut map: ClusterMap) -> Result<(), String> {
         for at in 0..profile.slots() {
             let slot = SlotIndex(u8::try_from(at).unwrap_or(u8::MAX));
             let leaves = group.slots.get(at).is_some_and(|slot| {
-                map.disk_health(slot.disk) == Health::Down || map.disk_duty(slot.disk) != Duty::InService
+                map.disk_health(slot.disk) == Health::Down
+                    || map.disk_duty(slot.disk) != AdminState::InService
             });
             if leaves && let Ok(step) = relocate(&map, &group, slot) {
                 group = make(&map, &group, step)?;
@@ -186,7 +187,7 @@ fn even_out(mut map: ClusterMap, draws: &Stream) -> Result<(), String> {
     let bytes = |group: GroupId| sizes.get(&group).copied().unwrap_or_default();
     let barred = map.disks().keys().filter(|_| draws.chance(50_000)).copied().collect();
     let per_disk = PerDisk { slots: 1 + draws.index(3), small_slots: 4, small_bytes: most / 10 };
-    let room = Room { moves: draws.index(20), per_disk, is_free: &|_| true };
+    let room = MoveLimits { moves: draws.index(20), per_disk, is_free: &|_| true };
     let left = map.disks().keys().filter(|_| draws.chance(100_000)).copied().collect();
     can_leave(&map, &left, &barred, &bytes, &BTreeMap::new(), FULL_PERMILLE)
         .err()

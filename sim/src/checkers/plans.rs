@@ -1,7 +1,7 @@
 //! The plan that an operator sees before a task begins is consistent, in any state of the cluster and at any fullness of its disks.
 
-use meta::plan::{Fills, plan};
-use meta::state::begin::Found;
+use meta::planning::plan::{Fills, plan};
+use meta::state::tasks::ExistingTask;
 use placement::Disk;
 use proto::wire;
 use simhost::Stream;
@@ -42,10 +42,10 @@ fn judge(latest: &Metadata, asked: &wire::BeginTask, fills: &Fills) -> Result<()
     // A task that cannot begin has a reason, and no plan.
     let Ok(planned) = plan(&latest.machine, asked, fills) else { return Ok(()) };
     let Some(told) = &planned.plan else {
-        let runs = matches!(planned.found, Found::Runs(_));
+        let runs = matches!(planned.found, ExistingTask::Runs(_));
         return if runs { Ok(()) } else { Err(format!("no plan: {planned:?}")) };
     };
-    if let Found::New(disks) = &planned.found
+    if let ExistingTask::New(disks) = &planned.found
         && !disks.is_empty()
     {
         let slots: u64 = disks.iter().map(|disk| latest.machine.map().slots_on(*disk)).sum();

@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use env::{KvRead, Order};
 use meta::raft::inspect;
-use meta::state::tables;
+use meta::state::db::tables;
 use proto::MetaId;
 use proto::prost::Message;
 
@@ -40,13 +40,13 @@ impl Raft {
 
     fn leaders(&mut self, cluster: &Cluster) -> Result<(), String> {
         for meta in cluster.metas() {
-            let Some(standing) = meta.server().and_then(|server| server.standing()) else { continue };
-            if !standing.leads {
+            let Some(leadership) = meta.server().and_then(|server| server.leadership()) else { continue };
+            if !leadership.leads {
                 continue;
             }
-            let leader = *self.leaders.entry(standing.term).or_insert(meta.id);
+            let leader = *self.leaders.entry(leadership.term).or_insert(meta.id);
             if leader != meta.id {
-                return Err(format!("term {} has two leaders, {leader} and {}", standing.term, meta.id));
+                return Err(format!("term {} has two leaders, {leader} and {}", leadership.term, meta.id));
             }
         }
         Ok(())

@@ -4,7 +4,7 @@ use proto::prost::Message;
 use proto::{BucketId, GroupId, wire};
 
 use env::KvRead;
-use meta::state::tables;
+use meta::state::db::tables;
 use placement::{ClusterMap, Disk, Group, Health, Node, Slot, SlotState, Tolerance};
 
 use super::epochs::Epochs;

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::{KvRead, Order};
-use meta::state::{Machine, tables};
-use placement::{Duty, SlotState};
+use meta::state::MetaState;
+use meta::state::db::tables;
+use placement::{AdminState, SlotState};
 use proto::prost::Message;
 use proto::wire::{Task, TaskKind, TaskState};
 use proto::{DiskId, TaskId, wire};
@@ -58,7 +59,7 @@ impl Tasks {
         self.leaving = leaving(machine);
     }
 
-    fn compare(&mut self, machine: &Machine, task: &Task) -> Result<(), String> {
+    fn compare(&mut self, machine: &MetaState, task: &Task) -> Result<(), String> {
         let now = leaving(machine);
         let Some(seen) = self.seen.get_mut(&task.id) else {
             if let Some((newest, _)) = self.seen.last_key_value().filter(|(newest, _)| **newest > task.id) {
@@ -113,7 +114,7 @@ fn ending(task: &Task) -> Option<&'static str> {
 }
 
 /// Slots that are leaving each disk, or are not complete on it.
-fn leaving(machine: &Machine) -> BTreeMap<DiskId, u64> {
+fn leaving(machine: &MetaState) -> BTreeMap<DiskId, u64> {
     let mut leaving = BTreeMap::new();
     for slot in machine.map().groups().values().flat_map(|group| &group.slots) {
         let unmade = (slot.state != SlotState::Whole).then_some(slot.disk);
@@ -125,14 +126,14 @@ fn leaving(machine: &Machine) -> BTreeMap<DiskId, u64> {
 }
 
 /// Returns an error if a completed task has not done its work.
-fn is_true(machine: &Machine, task: &Task) -> Result<(), String> {
+fn is_true(machine: &MetaState, task: &Task) -> Result<(), String> {
     if task.slots_done > task.slots_total || task.bytes_done > task.bytes_total {
         return Err("more is done than there is to do".to_owned());
     }
     let map = machine.map();
     let duty = match task.kind() {
-        TaskKind::DrainDisk => Some(Duty::Draining),
-        TaskKind::FailDisk | TaskKind::ReplaceDisk => Some(Duty::Failed),
+        TaskKind::DrainDisk => Some(AdminState::Draining),
+        TaskKind::FailDisk | TaskKind::ReplaceDisk => Some(AdminState::Failed),
         _ => None,
     };
     let has_another = |disk: &&u32| duty.is_some_and(|duty| map.disk_duty(DiskId(**disk)) != duty);
@@ -141,7 +142,7 @@ fn is_true(machine: &Machine, task: &Task) -> Result<(), String> {
     }
     let has_slots = |disk: &&u32| {
         let disk = DiskId(**disk);
-        map.disk_duty(disk) != Duty::InService && map.groups_on(disk).next().is_some()
+        map.disk_duty(disk) != AdminState::InService && map.groups_on(disk).next().is_some()
     };
     // A disk may have returned to service since, and be drained again.
     let is_left_by_another =
@@ -170,11 +171,13 @@ pub(super) fn amiss(latest: &Metadata, disks: &Disks) -> Result<(), String> {
     for (_, value) in rows.map_err(|error| error.to_string())? {
         let row = wire::GarbageRow::decode(value).map_err(|error| error.to_string())?;
         let mut retired = row.slots.iter().map(|slot| DiskId(slot.disk));
-        if let Some(disk) = retired.find(|disk| map.disk_duty(*disk) == Duty::Retired) {
+        if let Some(disk) = retired.find(|disk| map.disk_duty(*disk) == AdminState::Retired) {
             return Err(format!("disk {disk} is retired, and shall drop something"));
         }
     }
-    for disk in map.disks().values().filter(|disk| matches!(disk.duty, Duty::Draining | Duty::Failed)) {
+    for disk in
+        map.disks().values().filter(|disk| matches!(disk.duty, AdminState::Draining | AdminState::Failed))
+    {
         let Some(there) = disks.by_uuid.get(&disk.uuid) else { continue };
         if let Some(shard) = there.shards.keys().find(|shard| latest.grant_is_over(shard.extent)) {
             return Err(format!("disk {} is {} and empty, and still keeps {shard}", disk.id, disk.duty));

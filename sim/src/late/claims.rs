@@ -6,8 +6,8 @@
 //! of the slot, or the slot has moved again.
 
 use env::KvRead;
-use meta::state::tables;
-use placement::{Duty, Group, Slot, SlotState};
+use meta::state::db::tables;
+use placement::{AdminState, Group, Slot, SlotState};
 use proto::prost::Message;
 use proto::wire::request::Call;
 use proto::{DiskId, ExtentId, GroupId, NodeId, SlotIndex, wire};
@@ -129,7 +129,7 @@ pub(super) async fn make(cluster: &Cluster, claim: Claim) {
         wire.may_be_reported(&claim.bit(disk), claim.since)
     });
     // When a disk is retired, its remaining shards are no longer tracked.
-    let is_forgotten = after.machine.map().disk_duty(claim.disk) == Duty::Retired;
+    let is_forgotten = after.machine.map().disk_duty(claim.disk) == AdminState::Retired;
     if is_open(&after, &claim) == Some(false) && !may_be_done && !is_forgotten {
         let text = format!("the metadata service believed what came too late: {claim:?}");
         cluster.findings.report(&cluster.world, Kind::Correctness, FENCING, text);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use placement::{ClusterMap, Duty};
+use placement::{AdminState, ClusterMap};
 use proto::limits::GRANT_MS;
 use proto::{DiskId, DiskUuid, Incarnation, NodeId, wire};
 use simhost::{Death, Host};
@@ -21,11 +21,10 @@ use super::losses::{replace_disk, replace_node};
 use super::topology::settles;
 use super::victims;
 use crate::cluster::{Cluster, NodeHost};
-use crate::late;
-use crate::oracle;
 use crate::plan::NodePlan;
 use crate::process::{Process, lock};
 use crate::verdict::Kind;
+use crate::{late, oracle};
 
 /// Interval between two checks.
 const LOOK: Duration = Duration::from_millis(500);
@@ -176,7 +175,7 @@ fn retire_leavers(cluster: &Cluster, map: &mut ClusterMap, dead: &BTreeSet<DiskI
     let disks: Vec<placement::Disk> = map.disks().values().filter(is_left).cloned().collect();
     for disk in disks {
         // This cannot fail, because the disk's node exists and is unchanged.
-        drop(map.put_disk(placement::Disk { duty: Duty::Retired, ..disk }));
+        drop(map.put_disk(placement::Disk { duty: AdminState::Retired, ..disk }));
     }
 }
 
@@ -210,7 +209,7 @@ fn put_disk(map: &mut ClusterMap, node: NodeId, capacity_bytes: u64) {
     let Some(like) = map.disks().values().next_back().cloned() else { return };
     let id = DiskId(like.id.0.saturating_add(1));
     let uuid = DiskUuid(u128::MAX - u128::from(id.0));
-    let duty = Duty::InService;
+    let duty = AdminState::InService;
     // This fails if the node has never registered. Then none of its disks can be used.
     drop(map.put_disk(placement::Disk { id, uuid, node, capacity_bytes, duty, ..like }));
 }

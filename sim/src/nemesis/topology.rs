@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use placement::{
-    ClusterMap, Duty, Group, Health, Legalize, SlotState, apply_move, create_groups, disks_in_dark_racks,
-    legalize, relocate, slot_rebuilt,
+    AdminState, ClusterMap, Group, Health, Legalize, SlotState, apply_move, create_groups,
+    disks_in_dark_racks, legalize, relocate, slot_rebuilt,
 };
 use proto::{DiskId, GroupId, SlotIndex};
 
@@ -23,7 +23,8 @@ pub(super) fn is_held_back(down: usize, up: usize, share_max_percent: u8) -> boo
 /// disks. Unregistered disks take no slots, but are counted. All dead disks count as in use, because slots may still
 /// move to a disk whose loss is not noticed yet. The loss of a whole rack also counts as an outage.
 pub(super) fn settles(map: &ClusterMap, dead: &BTreeSet<DiskId>, up: usize, share_max_percent: u8) -> bool {
-    let retired = map.disks().values().filter(|disk| disk.duty == Duty::Retired && !dead.contains(&disk.id));
+    let retired =
+        map.disks().values().filter(|disk| disk.duty == AdminState::Retired && !dead.contains(&disk.id));
     if is_held_back(dead.len(), up.saturating_sub(retired.count()), share_max_percent) {
         return false;
     }
@@ -47,7 +48,8 @@ fn healed(map: &ClusterMap, dead: &BTreeSet<DiskId>) -> Option<ClusterMap> {
     }
     for disk in map.disks().values() {
         let health = if dead.contains(&disk.id) { Health::Down } else { Health::Up };
-        let duty = if disk.duty == Duty::InService { Duty::InService } else { Duty::Retired };
+        let duty =
+            if disk.duty == AdminState::InService { AdminState::InService } else { AdminState::Retired };
         healed.put_disk(placement::Disk { health, duty, ..disk.clone() }).ok()?;
     }
     Some(healed)
@@ -74,7 +76,7 @@ fn settle_group(map: &mut ClusterMap, mut group: Group) -> Option<()> {
 }
 
 fn is_to_be_left(map: &ClusterMap, disk: DiskId) -> bool {
-    map.disk_health(disk) == Health::Down || map.disk_duty(disk) != Duty::InService
+    map.disk_health(disk) == Health::Down || map.disk_duty(disk) != AdminState::InService
 }
 
 /// Completes all slots that are being rebuilt on serving disks.
@@ -119,7 +121,7 @@ mod tests {
                 capacity_bytes: 1 << 30,
                 health: Health::Up,
                 reason: String::new(),
-                duty: placement::Duty::InService,
+                duty: placement::AdminState::InService,
                 duty_reason: String::new(),
                 damaged_shards: 0,
                 damaged_since: proto::Timestamp::ZERO,
@@ -178,7 +180,7 @@ mod tests {
             let mut map = map(3, 2, 12);
             for disk in &disks {
                 let disk = map.disks()[&DiskId(*disk)].clone();
-                map.put_disk(Disk { duty: Duty::Draining, ..disk }).unwrap();
+                map.put_disk(Disk { duty: AdminState::Draining, ..disk }).unwrap();
             }
             assert_eq!(settles(&map, &BTreeSet::new(), 6, 25), expected, "without {disks:?}");
         }

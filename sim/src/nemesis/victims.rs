@@ -85,8 +85,8 @@ pub(super) fn disks_of(cluster: &Cluster, node: &NodeHost) -> Vec<DiskAt> {
 /// The metadata server that considers itself the leader. If there are several, the one with the latest term.
 pub(crate) fn leader(cluster: &Cluster) -> Option<Arc<MetaHost>> {
     let term = |meta: &Arc<MetaHost>| {
-        let standing = meta.server()?.standing()?;
-        standing.leads.then_some(standing.term)
+        let leadership = meta.server()?.leadership()?;
+        leadership.leads.then_some(leadership.term)
     };
     metas(cluster)
         .into_iter()

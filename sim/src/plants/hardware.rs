@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use env::kv::Change;
 use env::{Batch, KeyRange};
-use meta::state::tables;
+use meta::state::db::tables;
 use proto::prost::Message;
 use proto::wire;
 use simhost::disk::Damage;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use env::kv::Change;
-use meta::state::tables;
+use meta::state::db::tables;
 use proto::prost::Message;
 use proto::wire;
 use proto::wire::{Duty, SlotState, TaskKind, TaskState};

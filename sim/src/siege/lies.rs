@@ -100,7 +100,11 @@ pub(super) async fn tell(siege: &Siege) {
 impl Siege {
     async fn seize_lead(&self) -> bool {
         for _ in 0..3 {
-            if self.liar.server().and_then(|server| server.standing()).is_some_and(|standing| standing.leads)
+            if self
+                .liar
+                .server()
+                .and_then(|server| server.leadership())
+                .is_some_and(|leadership| leadership.leads)
             {
                 return true;
             }
@@ -309,9 +313,12 @@ impl Siege {
     /// An id of the time that the honest servers have.
     fn command_id(&self) -> Option<bytes::Bytes> {
         let rows = oracle::rows(&self.cluster).into_iter().find(|rows| rows.meta.id != self.liar.id)?;
-        let totals =
-            env::KvRead::get(&rows.kv, meta::state::tables::TOTALS, &meta::state::tables::totals_key())
-                .ok()??;
+        let totals = env::KvRead::get(
+            &rows.kv,
+            meta::state::db::tables::TOTALS,
+            &meta::state::db::tables::totals_key(),
+        )
+        .ok()??;
         Some(
             CommandId::new(
                 Timestamp::from_millis(wire::Totals::decode(totals).ok()?.cluster_time_ms),

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use env::rpc::Target;
 use env::{Batch, DaemonEnv, Expect, KeyRange, Kv, KvRead, Kvs, Order, Table};
 use meta::raft::inspect;
-use meta::state::tables;
+use meta::state::db::tables;
 use proto::prost::Message;
 use proto::{Identity, Request, Role, Statement, frame, wire};
 use simhost::Death;
@@ -81,7 +81,8 @@ impl Siege {
             }
             let meta = &state.rows.meta;
             let term =
-                meta.server().and_then(|server| server.standing()).map_or(0, |standing| standing.term) + 5;
+                meta.server().and_then(|server| server.leadership()).map_or(0, |leadership| leadership.term)
+                    + 5;
             let last = wire::LogId { term, index: state.rows.applied + 1_000 };
             rows.0.insert((RAFT, "applied".into()), last.encode_to_vec().into());
             let request = wire::RaftSnapshot {

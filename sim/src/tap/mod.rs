@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use placement::Duty;
+use placement::AdminState;
 use proto::calls::Access;
 use proto::frame::{self, LENGTH_BYTES};
 use proto::wire;
@@ -27,11 +27,10 @@ use simhost::{HostId, Stream};
 
 use crate::checkers::ReplyChecks;
 use crate::cluster::{Cluster, SECOND_PORT};
-use crate::oracle;
 use crate::plants::Mutation;
-use crate::probes;
 use crate::process::lock;
 use crate::verdict::Kind;
+use crate::{oracle, probes};
 use garble::Garbled;
 pub(crate) use garble::changed;
 use odd_answers::OddAnswers;
@@ -417,7 +416,7 @@ fn is_accepted(reply: &Reply) -> bool {
 fn is_still_failed(cluster: &Cluster, disk: u32, reason: &str) -> bool {
     let Some(metadata) = oracle::latest(cluster) else { return false };
     let known = metadata.machine.map().disks().get(&DiskId(disk));
-    known.is_some_and(|disk| disk.duty == Duty::Failed && disk.duty_reason == reason)
+    known.is_some_and(|disk| disk.duty == AdminState::Failed && disk.duty_reason == reason)
 }
 
 pub(crate) fn parse<M: proto::prost::Message + Default>(bytes: &Bytes) -> Option<M> {

@@ -102,7 +102,7 @@ fn scenario_within(limit: Duration, plan: Plan, story: impl AsyncFnOnce(&Arc<Clu
 
 fn leader_and_followers(cluster: &Cluster) -> (Arc<MetaHost>, Vec<Arc<MetaHost>>) {
     let leads = |meta: &Arc<MetaHost>| {
-        meta.server().and_then(|server| server.standing()).is_some_and(|standing| standing.leads)
+        meta.server().and_then(|server| server.leadership()).is_some_and(|leadership| leadership.leads)
     };
     let (mut leaders, followers): (Vec<_>, Vec<_>) = cluster.metas().into_iter().partition(leads);
     assert_eq!(leaders.len(), 1);

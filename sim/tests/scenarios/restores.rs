@@ -99,8 +99,10 @@ async fn restore(cluster: &Arc<Cluster>, meta: &MetaHost, files: &[Bytes]) -> u6
             caller
                 .local()
                 .join(
-                    proto::ClusterId::from_wire(&state.look(|state| state.totals().cluster_id.clone()))
-                        .unwrap(),
+                    proto::ClusterId::from_wire(
+                        &state.read_memory(|state| state.totals().cluster_id.clone()),
+                    )
+                    .unwrap(),
                 )
                 .unwrap();
             lost = Some(losses::find(&caller, &state).await.unwrap().extents);
@@ -154,7 +156,7 @@ async fn check(cluster: &Arc<Cluster>, restored: &MetaHost, mut objects: Objects
     }
     let latest = metadata(cluster);
     assert!(sim::checkers::metrics::tolerances(cluster, &latest).values().all(|(left, _)| *left == Some(2)));
-    assert_eq!(meta::state::verify::verify(&latest.machine, &latest.rows.kv).unwrap(), [""; 0]);
+    assert_eq!(meta::state::invariants::verify::verify(&latest.machine, &latest.rows.kv).unwrap(), [""; 0]);
 }
 
 /// All servers lose their disks. Since the last backup, objects were put and deleted, and the slots of a failed node have moved.

@@ -13,7 +13,8 @@ use bytes::Bytes;
 use env::kv::Change;
 use env::{Clock, Table};
 use meta::raft::Restore;
-use meta::state::{tables as t, verify};
+use meta::state::db::tables as t;
+use meta::state::invariants::verify;
 use os::clock::OsClock;
 use os::kv::OsKvs;
 use proto::prost::Message;
@@ -51,7 +52,7 @@ pub(crate) async fn run(dir: &Path, objects: Objects) -> anyhow::Result<()> {
     let (began, now) = (Instant::now(), OsClock::new().wall());
     let mut state = Founded::new(DISKS, NODES, now)?;
     state.add_buckets()?;
-    let map = state.machine.map();
+    let map = state.state.map();
     let profile = map.profiles().values().find(|profile| profile.k() > 1).context("no profile")?.id();
     let groups: Vec<GroupId> =
         map.groups().values().filter(|group| group.profile == profile).map(|group| group.id).collect();
@@ -69,7 +70,7 @@ pub(crate) async fn run(dir: &Path, objects: Objects) -> anyhow::Result<()> {
     }
     write_counted(&mut writer, objects, &groups, state)?;
     if objects.0 <= VERIFIED_MAX {
-        let wrong = writer.restore.replica()?.read(|machine, kv| verify::verify(machine, kv))?;
+        let wrong = writer.restore.replica()?.read(|state, kv| verify::verify(state, kv))?;
         ensure!(wrong.is_empty(), "the rows contradict each other: {:?}", &wrong[..wrong.len().min(3)]);
     }
     wait_for_compactions().await?;

@@ -5,7 +5,8 @@ use std::ops::Range;
 use anyhow::bail;
 use bytes::Bytes;
 use env::MemoryKv;
-use meta::state::{Machine, Pending, tables};
+use meta::state::db::tables;
+use meta::state::{MetaState, Pending};
 use proto::wire::{self, command::Action, outcome::Outcome};
 use proto::{CommandId, ExtentId, Level, Timestamp};
 
@@ -22,7 +23,7 @@ const GRACE_MS: u64 = 5_000;
 
 /// A state without objects, which is only in memory.
 pub(crate) struct Founded {
-    pub(crate) machine: Machine,
+    pub(crate) state: MetaState,
     /// All rows.
     pub(crate) pending: Pending,
     pub(crate) empty: MemoryKv,
@@ -34,7 +35,7 @@ impl Founded {
     /// A cluster with these disks and a profile. The profile is that of the first level, so that earlier versions open it.
     pub(crate) fn new(disks: u32, nodes: u32, now: Timestamp) -> anyhow::Result<Self> {
         let empty = MemoryKv::new(&tables::ALL);
-        let mut state = Self { machine: Machine::default(), pending: Pending::new(), empty, now, index: 0 };
+        let mut state = Self { state: MetaState::default(), pending: Pending::new(), empty, now, index: 0 };
         state.apply(Action::FoundCluster(wire::FoundCluster { cluster_id: vec![7; 16].into(), level: 0 }))?;
         for node in 1..=nodes {
             let disk = |number: u32| wire::DiskReport {
@@ -95,7 +96,7 @@ impl Founded {
         self.index += 1;
         let command =
             wire::Command { proposed_ms: self.now.as_millis(), action: Some(action), ..Default::default() };
-        match self.machine.apply(&self.empty, self.index, command, &mut self.pending)?.outcome {
+        match self.state.apply(&self.empty, self.index, command, &mut self.pending)?.outcome {
             Some(Outcome::Failure(failure)) => bail!("a command was refused: {}", failure.message),
             _ => Ok(()),
         }

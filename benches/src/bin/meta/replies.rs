@@ -3,8 +3,9 @@
 use std::time::Instant;
 
 use anyhow::Context;
-use meta::state::maps::{PAGE_BYTES, get_map, get_node_map};
-use meta::state::{Machine, status};
+use meta::state::MetaState;
+use meta::state::cluster::maps::{PAGE_BYTES, get_map, get_node_map};
+use meta::state::cluster::status;
 use proto::prost::Message;
 use proto::wire::{self, command::Action};
 use proto::{ByteSize, Timestamp};
@@ -22,9 +23,9 @@ pub(crate) fn run() -> anyhow::Result<()> {
         let (founded, creation) =
             timed(|| Founded::new(disks, nodes, Timestamp::from_millis(1_800_000_000_000)));
         let mut state = founded?;
-        println!("{disks} disks, {} groups, made in {creation:.0} ms:", state.machine.map().groups().len());
-        let whole = get_map(&state.machine, &wire::GetMap::default(), PAGE_BYTES).encoded_len();
-        let (pages, took) = timed(|| map_pages(&state.machine));
+        println!("{disks} disks, {} groups, made in {creation:.0} ms:", state.state.map().groups().len());
+        let whole = get_map(&state.state, &wire::GetMap::default(), PAGE_BYTES).encoded_len();
+        let (pages, took) = timed(|| map_pages(&state.state));
         let largest = pages.iter().copied().max().unwrap_or(0);
         println!(
             "  map: {} in one reply; {} pages of at most {}, together {took:.0} ms",
@@ -33,9 +34,9 @@ pub(crate) fn run() -> anyhow::Result<()> {
             size(largest)
         );
 
-        let (summary, took) = timed(|| status::get_status(&state.machine, &state.pending.over(&state.empty)));
+        let (summary, took) = timed(|| status::get_status(&state.state, &state.pending.over(&state.empty)));
         let summary = summary.map_err(|error| anyhow::anyhow!("{error:?}"))?.encoded_len();
-        let of_disks: usize = status::disks(&state.machine, 0).map(|disk| reported(disk).encoded_len()).sum();
+        let of_disks: usize = status::disks(&state.state, 0).map(|disk| reported(disk).encoded_len()).sum();
         println!(
             "  status: {} in one reply; {} pages; its sums take {took:.0} ms",
             size(summary + of_disks),
@@ -43,17 +44,17 @@ pub(crate) fn run() -> anyhow::Result<()> {
         );
 
         // A reader has the old map, so `apply` copies it.
-        let before = state.machine.clone();
+        let before = state.state.clone();
         let slow =
             wire::DiskHealth { disk: 1, health: wire::Health::Suspect.into(), reason: "it is slow".into() };
         let (applied, took) = timed(|| {
             state.apply(Action::SetHealth(wire::SetHealth { disks: vec![slow], nodes: Vec::new() }))
         });
         applied?;
-        let (whole, whole_took) = timed(|| node_map(&state.machine, 1, 0));
+        let (whole, whole_took) = timed(|| node_map(&state.state, 1, 0));
         let (all, all_took) = timed(|| {
             (1..=nodes)
-                .map(|node| node_map(&state.machine, node, before.map().version()))
+                .map(|node| node_map(&state.state, node, before.map().version()))
                 .sum::<anyhow::Result<usize>>()
         });
         println!(
@@ -67,10 +68,10 @@ pub(crate) fn run() -> anyhow::Result<()> {
     Ok(())
 }
 
-fn map_pages(machine: &Machine) -> Vec<usize> {
+fn map_pages(state: &MetaState) -> Vec<usize> {
     let (mut page, mut sizes) = (wire::GetMap::first_page().page, Vec::new());
     while page.is_some() {
-        let reply = get_map(machine, &wire::GetMap { page }, PAGE_BYTES);
+        let reply = get_map(state, &wire::GetMap { page }, PAGE_BYTES);
         sizes.push(reply.encoded_len());
         page = reply.next;
     }
@@ -78,11 +79,11 @@ fn map_pages(machine: &Machine) -> Vec<usize> {
 }
 
 /// The bytes of all pages that a node fetches.
-fn node_map(machine: &Machine, node: u32, known_version: u64) -> anyhow::Result<usize> {
+fn node_map(state: &MetaState, node: u32, known_version: u64) -> anyhow::Result<usize> {
     let (mut get, mut bytes) = (wire::GetNodeMap { node, after: 0, known_version, known_source: SOURCE }, 0);
     loop {
         let page =
-            get_node_map(machine, &get, SOURCE, PAGE_BYTES).map_err(|error| anyhow::anyhow!("{error:?}"))?;
+            get_node_map(state, &get, SOURCE, PAGE_BYTES).map_err(|error| anyhow::anyhow!("{error:?}"))?;
         bytes += page.encoded_len();
         if !page.more {
             return Ok(bytes);

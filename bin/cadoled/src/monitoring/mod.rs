@@ -135,10 +135,10 @@ impl Watched {
             metrics.add_flushes(flush_times::DISKS.histogram(), flush_times::STORES.histogram());
         }
         if let Daemon::Meta(observer) = &self.daemon
-            && let Some((standing, applied_index)) = observer.standing()
+            && let Some((leadership, applied_index)) = observer.leadership()
         {
-            metrics.add_raft(standing.leads, standing.term, applied_index);
-            if standing.leads
+            metrics.add_raft(leadership.leads, leadership.term, applied_index);
+            if leadership.leads
                 && let Ok((status, tenants)) = &*self.overview(observer).await
             {
                 metrics.add_cluster(status, tenants);

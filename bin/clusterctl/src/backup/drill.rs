@@ -49,7 +49,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         let mut restore = Restore::empty(OsKvs::new(Some(scratch.path().join("meta"))), MetaId(1)).await?;
         let time_ms = chain.restore_into(&mut restore, &key).await?;
         let (seconds, state) = (began.elapsed().as_secs_f64(), restore.replica()?);
-        let totals = state.look(|machine| machine.totals().clone());
+        let totals = state.read_memory(|state| state.totals().clone());
         if cluster.id().map(|id| id.to_wire()).as_ref() != Some(&totals.cluster_id) {
             bail!("the backups are of another cluster, {}", hex(&totals.cluster_id));
         }

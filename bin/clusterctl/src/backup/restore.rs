@@ -81,7 +81,7 @@ pub(super) async fn recover(session: &Session, server: &Server) -> anyhow::Resul
     server
         .run(session, async |stores, id| {
             let mut restore = Restore::survivor(stores, id).await?;
-            let time_ms = restore.replica()?.look(|machine| machine.cluster_time().as_millis());
+            let time_ms = restore.replica()?.read_memory(|state| state.cluster_time().as_millis());
             Ok((restore, time_ms))
         })
         .await
@@ -139,7 +139,7 @@ impl Server {
         time_ms: u64,
     ) -> anyhow::Result<()> {
         let (members, state) = (restore.members(&self.members)?, restore.replica()?);
-        let totals = state.look(|machine| machine.totals().clone());
+        let totals = state.read_memory(|state| state.totals().clone());
         let caller = Caller::new(host.clone(), Local::new());
         caller.local().join(ClusterId::from_wire(&totals.cluster_id)?)?;
         let spinner = progress::spinner("comparing the state with the storage nodes");

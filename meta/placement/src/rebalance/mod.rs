@@ -72,7 +72,7 @@ pub struct Rebalance<'a> {
 
 /// Limits for the moves that may begin now.
 #[derive(Clone, Copy)]
-pub struct Room<'a> {
+pub struct MoveLimits<'a> {
     /// Most moves in all.
     pub moves: usize,
     /// Limits for the slots that leave one disk, and for the slots that arrive at one disk. Slots that are under way count.
@@ -187,7 +187,7 @@ impl Rebalance<'_> {
     /// A group has only one slot under way at a time. Two kinds of moves wait until no copy is under way, including copies by
     /// other tasks: moves for disks that are beyond the goal because of failure domains or large slots, and moves of slots
     /// without data.
-    pub fn next_moves(&self, room: Room<'_>) -> Vec<PlannedMove> {
+    pub fn next_moves(&self, room: MoveLimits<'_>) -> Vec<PlannedMove> {
         if room.moves == 0 {
             return Vec::new();
         }

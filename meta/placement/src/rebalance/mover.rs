@@ -16,7 +16,7 @@ use super::offer::{Offer, Sweep, Unmoved};
 use super::rule::{Rule, Spread};
 use super::seats::{End, Seats};
 use super::takers::Takers;
-use super::{PlannedMove, Rebalance, Room};
+use super::{MoveLimits, PlannedMove, Rebalance};
 
 /// Most passes over all disks. A further pass is made only while slots move.
 const ROUNDS_MAX: usize = 16;
@@ -57,7 +57,7 @@ impl Load {
 /// Plans the moves; see the module.
 pub(super) struct Mover<'a> {
     ask: &'a Rebalance<'a>,
-    room: Option<Room<'a>>,
+    room: Option<MoveLimits<'a>>,
     seats: Seats,
     measure: Measure,
     /// For each disk, the slots that are leaving it and the slots that are arriving.
@@ -73,7 +73,7 @@ pub(super) struct Mover<'a> {
 
 impl<'a> Mover<'a> {
     /// Reads each slot of the map once.
-    pub(super) fn new(ask: &'a Rebalance<'a>, room: Option<Room<'a>>) -> Self {
+    pub(super) fn new(ask: &'a Rebalance<'a>, room: Option<MoveLimits<'a>>) -> Self {
         let seats = Seats::new(ask.map, ask.barred);
         let mut mover = Self {
             ask,
@@ -319,7 +319,7 @@ impl<'a> Mover<'a> {
     /// Whether no further slot may leave the disk or arrive at it now.
     fn is_full_up(&self, at: usize) -> bool {
         let (leaving, coming) = self.under_way.get(at).copied().unwrap_or_default();
-        let has_room = |room: Room<'_>| {
+        let has_room = |room: MoveLimits<'_>| {
             [leaving, coming].iter().all(|load| room.per_disk.has_room(load.slots, load.bytes))
         };
         self.room.is_some_and(|room| !has_room(room)) || self.is_used_up()

@@ -42,7 +42,7 @@ pub fn rows(plan: &Plan, sites: usize) -> (Vec<Node>, Vec<Disk>) {
                     capacity_bytes: *capacity_bytes,
                     health: *health,
                     reason: String::new(),
-                    duty: placement::Duty::InService,
+                    duty: placement::AdminState::InService,
                     duty_reason: String::new(),
                     damaged_shards: 0,
                     damaged_since: proto::Timestamp::ZERO,

@@ -1,16 +1,16 @@
 //! What a disk is meant for decides who gives it slots, and who writes to it.
 
 use placement::{
-    Avoid, ClusterMap, Disk, Duty, FailureDomain, Health, apply_move, create_groups, create_substitutes,
-    pick_for_write, relocate, slot_rebuilt, to_placement,
+    AdminState, Avoid, ClusterMap, Disk, FailureDomain, Health, apply_move, create_groups,
+    create_substitutes, pick_for_write, relocate, slot_rebuilt, to_placement,
 };
 use proto::{DiskId, GroupId, ProfileId, SlotIndex};
 
 use crate::common::*;
 
-const NOT_IN_SERVICE: [Duty; 3] = [Duty::Draining, Duty::Failed, Duty::Retired];
+const NOT_IN_SERVICE: [AdminState; 3] = [AdminState::Draining, AdminState::Failed, AdminState::Retired];
 
-fn set_duty(map: &mut ClusterMap, disk: u32, duty: Duty) {
+fn set_duty(map: &mut ClusterMap, disk: u32, duty: AdminState) {
     let disk = Disk { duty, ..map.disks()[&DiskId(disk)].clone() };
     map.put_disk(disk).unwrap();
 }
@@ -44,7 +44,7 @@ fn only_disks_in_service_get_slots() {
                 assert!(reasons.iter().any(|reason| refused.contains(reason)), "{duty}: {refused}");
             }
         }
-        set_duty(&mut map, 1, Duty::InService);
+        set_duty(&mut map, 1, AdminState::InService);
         assert!(is_used(&create_groups(&map, &profile, 60, GroupId(100)).unwrap()), "{duty}");
     }
 }
@@ -52,7 +52,7 @@ fn only_disks_in_service_get_slots() {
 /// A slot whose new disk is lost goes back to the disk that is drained: that has all its shards.
 #[test]
 fn back_to_a_disk_that_is_drained() {
-    for duty in [Duty::Draining, Duty::Failed] {
+    for duty in [AdminState::Draining, AdminState::Failed] {
         let mut map = with_groups();
         set_duty(&mut map, 1, duty);
         let group = map.groups_on(DiskId(1)).next().unwrap().clone();
@@ -76,8 +76,8 @@ fn writers_are_sent_elsewhere() {
     let mut map = with_groups();
     let on = |map: &ClusterMap, disk| map.groups_on(DiskId(disk)).map(|group| group.id).collect::<Vec<_>>();
     let (drained, failed) = (on(&map, 1), on(&map, 2));
-    set_duty(&mut map, 1, Duty::Draining);
-    set_duty(&mut map, 2, Duty::Failed);
+    set_duty(&mut map, 1, AdminState::Draining);
+    set_duty(&mut map, 2, AdminState::Failed);
     let all = map.groups().len();
     let picked = pick_for_write(&map, ProfileId(1), &Avoid::default(), all, 7);
     let fit: Vec<_> = map.groups().keys().filter(|group| !failed.contains(group)).copied().collect();
@@ -92,7 +92,7 @@ fn writers_are_sent_elsewhere() {
         let place = placement.places.iter().find(|place| place.disk == disk).unwrap();
         assert_eq!(place.health, health.to_wire(), "disk {disk}");
     }
-    set_duty(&mut map, 1, Duty::InService);
-    set_duty(&mut map, 2, Duty::InService);
+    set_duty(&mut map, 1, AdminState::InService);
+    set_duty(&mut map, 2, AdminState::InService);
     assert_eq!(pick_for_write(&map, ProfileId(1), &Avoid::default(), all, 7).len(), all);
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use placement::{
-    CannotLeave, ClusterMap, Disk, Duty, FailureDomain, Health, Shortage, apply_move, can_leave,
+    AdminState, CannotLeave, ClusterMap, Disk, FailureDomain, Health, Shortage, apply_move, can_leave,
     create_groups, relocate, slot_rebuilt,
 };
 use proptest::prelude::*;
@@ -34,7 +34,7 @@ proptest! {
         let said = can_leave(&map, &disks, &BTreeSet::new(), &|_| 1, &used(&map, 1), 1000);
         for disk in &disks {
             let row = map.disks()[disk].clone();
-            map.put_disk(Disk { duty: Duty::Draining, ..row }).unwrap();
+            map.put_disk(Disk { duty: AdminState::Draining, ..row }).unwrap();
         }
         let mut moved = 0;
         let mut refused = false;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use placement::{ClusterMap, Disk, Duty, Health, Node, disks_in_dark_racks};
+use placement::{AdminState, ClusterMap, Disk, Health, Node, disks_in_dark_racks};
 use proto::{DiskId, NodeId};
 
 use crate::common::{even, map, set_health, set_rack_health};
@@ -32,8 +32,8 @@ fn dark_racks() {
         disks_in_dark_racks(&map, |disk| missed.contains(&disk.id)).len()
     };
     assert_eq!([missed(&[5, 6]), missed(&[5, 7]), missed(&[1, 5])], [0, 2, 0]);
-    map.put_disk(Disk { duty: Duty::Retired, ..map.disks()[&DiskId(7)].clone() }).unwrap();
-    map.put_disk(Disk { duty: Duty::Retired, ..map.disks()[&DiskId(8)].clone() }).unwrap();
+    map.put_disk(Disk { duty: AdminState::Retired, ..map.disks()[&DiskId(7)].clone() }).unwrap();
+    map.put_disk(Disk { duty: AdminState::Retired, ..map.disks()[&DiskId(8)].clone() }).unwrap();
     assert_eq!(dark(&map), [1, 2, 3, 4]);
 }
 
@@ -44,7 +44,7 @@ fn groups_during_a_standstill() {
     let profile = crate::common::profile(1, 4, 2, placement::FailureDomain::Rack);
     for (serving, full, expected) in [(6, 0, true), (6, 1, true), (6, 2, false), (5, 0, false)] {
         let [serving, full] = [serving, full].map(|count| (1..=count).map(DiskId).collect());
-        let then = placement::Standstill { map: &map, serving: &serving, full: &full };
+        let then = placement::StopCheck { map: &map, serving: &serving, full: &full };
         assert_eq!(then.can_form(&profile), expected, "{serving:?} serve, {full:?} are full");
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use placement::{
-    ClusterMap, Disk, Duty, FailureDomain, Goal, Group, Health, PerDisk, Plan, PlannedMove, Profile,
-    Rebalance, Room, SLOTS_PER_DISK, SlotState, StuckBy, apply_move, check_group, create_groups,
+    AdminState, ClusterMap, Disk, FailureDomain, Goal, Group, Health, MoveLimits, PerDisk, Plan, PlannedMove,
+    Profile, Rebalance, SLOTS_PER_DISK, SlotState, StuckBy, apply_move, check_group, create_groups,
     create_substitutes, groups_wanted, slot_rebuilt,
 };
 use proptest::prelude::*;
@@ -128,8 +128,11 @@ fn carry_out_in_rounds(map: &mut ClusterMap, bytes: &Bytes, seed: u64) -> Vec<Pl
     let (mut done, mut under_way) = (Vec::new(), Vec::<PlannedMove>::new());
     for round in 0..100_000u64 {
         let is_free = |_: &Group| true;
-        let room =
-            Room { moves: 24usize.saturating_sub(under_way.len()), per_disk: any_size(2), is_free: &is_free };
+        let room = MoveLimits {
+            moves: 24usize.saturating_sub(under_way.len()),
+            per_disk: any_size(2),
+            is_free: &is_free,
+        };
         let next = ask(map, bytes, &BTreeSet::new(), |ask| ask.next_moves(room));
         let groups: BTreeSet<GroupId> = next.iter().chain(&under_way).map(|planned| planned.group).collect();
         assert_eq!(groups.len(), next.len() + under_way.len(), "two slots of a group at a time");
@@ -327,7 +330,7 @@ proptest! {
         join(&mut map, &after);
         for (disk, draining) in duties.iter().enumerate() {
             if let Some(disk) = map.disks().get(&DiskId(u32::try_from(3 * disk + 1).unwrap())).filter(|_| *draining).cloned() {
-                map.put_disk(Disk { duty: Duty::Draining, ..disk }).unwrap();
+                map.put_disk(Disk { duty: AdminState::Draining, ..disk }).unwrap();
             }
         }
         let bytes: Bytes = map.groups().keys().map(|group| (*group, weights[group.0 as usize % 40] * TB / 200)).collect();
@@ -364,19 +367,19 @@ proptest! {
         join(&mut map, &even(1, 5, 4));
         set_health(&mut map, DiskId(down), Health::Down);
         let is_free = |group: &Group| group.id.0 % 12 != sick;
-        let next = ask(&map, &bytes, &BTreeSet::new(), |ask| ask.next_moves(Room { moves: 50, per_disk: any_size(9), is_free: &is_free }));
+        let next = ask(&map, &bytes, &BTreeSet::new(), |ask| ask.next_moves(MoveLimits { moves: 50, per_disk: any_size(9), is_free: &is_free }));
         prop_assert_eq!(next.len(), 36, "nine for each new disk");
         for planned in next {
             let group = &map.groups()[&planned.group];
             prop_assert!(is_free(group) && group.disks().all(|disk| disk.0 != down));
             prop_assert!(group.slots.iter().all(|slot| slot.state == SlotState::Whole));
         }
-        let none = ask(&map, &bytes, &BTreeSet::new(), |ask| ask.next_moves(Room { moves: 50, per_disk: any_size(0), is_free: &is_free }));
+        let none = ask(&map, &bytes, &BTreeSet::new(), |ask| ask.next_moves(MoveLimits { moves: 50, per_disk: any_size(0), is_free: &is_free }));
         prop_assert_eq!(none, []);
         // Beside one slot others begin only while all are small.
         for (small_bytes, each) in [(1, 1), (u64::MAX, 9)] {
             let per_disk = PerDisk { slots: 1, small_slots: 9, small_bytes };
-            let next = ask(&map, &bytes, &BTreeSet::new(), |ask| ask.next_moves(Room { moves: 50, per_disk, is_free: &is_free }));
+            let next = ask(&map, &bytes, &BTreeSet::new(), |ask| ask.next_moves(MoveLimits { moves: 50, per_disk, is_free: &is_free }));
             prop_assert_eq!(next.len(), 4 * each);
         }
     }

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use placement::{ClusterMap, FailureDomain, Goal, Group, PerDisk, Rebalance, Room, can_leave, create_groups};
+use placement::{
+    ClusterMap, FailureDomain, Goal, Group, MoveLimits, PerDisk, Rebalance, can_leave, create_groups,
+};
 use proto::{DiskId, GroupId};
 
 use crate::common::*;
@@ -51,7 +53,8 @@ fn a_rack_joins() {
     );
     assert_eq!((plan.stuck, plan.after.outside), (None, 0));
     let is_free = |_: &Group| true;
-    let next = timed("next moves", || ask.next_moves(Room { moves: 64, per_disk: TWO, is_free: &is_free }));
+    let next =
+        timed("next moves", || ask.next_moves(MoveLimits { moves: 64, per_disk: TWO, is_free: &is_free }));
     assert_eq!(next.len(), 64);
     let node: BTreeSet<DiskId> = (1..=18).map(DiskId).collect();
     let drain = timed("can a node leave", || {
@@ -78,7 +81,8 @@ fn a_rack_joins_where_sites_bind() {
     let barred = BTreeSet::new();
     let ask = Rebalance { map: &map, bytes: &bytes, barred: &barred, goal: Goal::default() };
     let is_free = |_: &Group| true;
-    let next = timed("next moves", || ask.next_moves(Room { moves: 64, per_disk: TWO, is_free: &is_free }));
+    let next =
+        timed("next moves", || ask.next_moves(MoveLimits { moves: 64, per_disk: TWO, is_free: &is_free }));
     assert_eq!(next.len(), 64);
     let plan = timed("plan", || ask.plan());
     eprintln!("{} moves; {} -> {}", plan.moves.len(), plan.before, plan.after);

@@ -10,9 +10,9 @@ use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest};
 use openraft::storage::Snapshot;
 use proto::{ErrorCode, Failure, InvalidInput, wire};
 
-use super::{Node, stopped};
+use super::{RaftNode, stopped};
 use crate::raft::encoding;
-use crate::raft::reports::Report;
+use crate::raft::peers::reports::Report;
 use crate::raft::snapshot::{SnapshotData, Source};
 use crate::raft::types::TypeConfig;
 
@@ -21,7 +21,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 /// openraft learns of a flush in a task of its own. That task has run after this time.
 const FLUSH_KNOWN: Duration = Duration::from_millis(50);
 
-impl<E: DaemonEnv> Node<E> {
+impl<E: DaemonEnv> RaftNode<E> {
     /// Answers a candidate's request for a vote.
     ///
     /// # Errors

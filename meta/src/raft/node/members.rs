@@ -9,7 +9,7 @@ use openraft::errors::{InitializeError, RaftError};
 use openraft::{ChangeMembers, Instant, RaftMetrics};
 use proto::{ErrorCode, Failure, Identity, InvalidInput, MetaId, wire};
 
-use super::{Node, stopped};
+use super::{RaftNode, stopped};
 use crate::raft::types::{RaftPeer, TypeConfig};
 
 /// Longest address of a member that is kept.
@@ -17,7 +17,7 @@ const ADDRESS_BYTES_MAX: usize = 255;
 /// The time between two looks at the entries that a new member has to apply.
 const LOOK_AT_LAG: Duration = Duration::from_millis(250);
 
-impl<E: DaemonEnv> Node<E> {
+impl<E: DaemonEnv> RaftNode<E> {
     /// Founds a cluster with these members, which must include this server. Has no effect if the cluster exists already.
     ///
     /// # Errors
@@ -109,7 +109,8 @@ impl<E: DaemonEnv> Node<E> {
             let index = added.map_err(|error| self.write_failed(error))?.log_id.index;
             drop(turn);
             // The metrics may not show the new member yet.
-            while self.standing().leads && (self.members_version() < index || self.lag_of(id) > self.lag_max)
+            while self.leadership().leads
+                && (self.members_version() < index || self.lag_of(id) > self.lag_max)
             {
                 self.env.clock().sleep(LOOK_AT_LAG).await;
             }
@@ -142,7 +143,7 @@ impl<E: DaemonEnv> Node<E> {
             let sentence = format!("meta-{id} is the last voter: add another server first");
             return Err(Failure::new(ErrorCode::MembershipRefused, sentence));
         }
-        if member.voter && self.standing().leads {
+        if member.voter && self.leadership().leads {
             self.check_left(id)?;
         }
         let ids = BTreeSet::from([id.0]);
@@ -214,7 +215,7 @@ impl<E: DaemonEnv> Node<E> {
     /// `NotLeader`; `InvalidRequest` when `to` is not a voter; `MembershipRefused` when it does not answer; `Unavailable` when it
     /// has not taken over: then another server leads or will be elected.
     pub async fn transfer_leader(&self, to: MetaId, timeout: Duration) -> Result<(), Failure> {
-        if !self.standing().leads {
+        if !self.leadership().leads {
             return Err(self.not_leader_now());
         }
         let members = self.member_status();

@@ -22,22 +22,22 @@ use openraft::{Config, Instant, RaftMetrics, ReadPolicy, SnapshotPolicy};
 use proto::{Detail, ErrorCode, Failure, MetaId, Timestamp, wire};
 
 use super::backup::Backups;
-use super::clocks::SteadyClock;
 use super::core::Core;
-use super::flush_times::FlushTimes;
 use super::guard::Guard;
 use super::handle::User;
-use super::inbox::Inbox;
 use super::log::LogStore;
 use super::machine::StateMachine;
 use super::network::Network;
 use super::peers::Peers;
 use super::replica::Replica;
-use super::reports::Report;
-use super::root::Root;
+use super::root::RaftStore;
 use super::rounds::Rounds;
 use super::types::{Proposal, TypeConfig};
 use crate::options::RaftTimings;
+use crate::raft::peers::clocks::SteadyClock;
+use crate::raft::peers::flush_times::FlushTimes;
+use crate::raft::peers::reports::Report;
+use crate::raft::snapshot::receive::Inbox;
 
 /// Most entries of one append. The log's reader also limits their bytes.
 const PAYLOAD_ENTRIES_MAX: u64 = 512;
@@ -55,7 +55,7 @@ const LAG_ENTRIES_MAX: u64 = 2_000;
 type Confirmed = Result<Linearizer<TypeConfig>, RaftError<TypeConfig, LinearizableReadError<TypeConfig>>>;
 
 /// One server's part in Raft. Clones share one node.
-pub struct Node<E: DaemonEnv> {
+pub struct RaftNode<E: DaemonEnv> {
     env: E,
     id: MetaId,
     core: Core<E>,
@@ -76,7 +76,7 @@ pub struct Node<E: DaemonEnv> {
     steady: SteadyClock,
 }
 
-impl<E: DaemonEnv> Clone for Node<E> {
+impl<E: DaemonEnv> Clone for RaftNode<E> {
     fn clone(&self) -> Self {
         Self {
             env: self.env.clone(),
@@ -100,7 +100,7 @@ impl<E: DaemonEnv> Clone for Node<E> {
 
 /// The leader, as far as this server knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct Leadership {
     /// The term. Each term has at most one leader.
     pub term: u64,
     /// The leader, if one is known.
@@ -128,14 +128,14 @@ impl Ending {
     }
 }
 
-impl<E: DaemonEnv> Node<E> {
+impl<E: DaemonEnv> RaftNode<E> {
     /// Opens the stores, and takes part in Raft from now on.
     pub(crate) async fn start(
         env: E,
         id: MetaId,
         peers: Peers,
         timings: &RaftTimings,
-        root: Root<<E::Kvs as env::Kvs>::Kv>,
+        root: RaftStore<<E::Kvs as env::Kvs>::Kv>,
         user: &User,
         caller: Caller<E>,
     ) -> io::Result<Self> {
@@ -183,12 +183,12 @@ impl<E: DaemonEnv> Node<E> {
     }
 
     /// The present leader.
-    pub fn standing(&self) -> Standing {
+    pub fn leadership(&self) -> Leadership {
         let metrics = self.core.metrics();
         let metrics = metrics.borrow_watched();
         let leader = metrics.current_leader.map(MetaId);
         let leads = leader == Some(self.id) && metrics.state.is_leader();
-        Standing { term: metrics.current_term, leader, leads }
+        Leadership { term: metrics.current_term, leader, leads }
     }
 
     pub(crate) fn guard(&self) -> &Guard<E> {
@@ -201,11 +201,11 @@ impl<E: DaemonEnv> Node<E> {
 
     /// The wall clock. On the leader this is the median clock, as far as cluster time may follow it now.
     pub fn wall(&self) -> Timestamp {
-        if !self.standing().leads {
+        if !self.leadership().leads {
             return self.own_wall();
         }
         let median = self.median_wall();
-        self.replica().live().machine().limit_time(median)
+        self.replica().live().state().limit_time(median)
     }
 
     /// This server's own wall clock.
@@ -363,7 +363,7 @@ impl<E: DaemonEnv> Node<E> {
 
     /// The error for a request that only the leader can answer.
     pub(crate) fn not_leader_now(&self) -> Failure {
-        let leader = self.standing().leader.filter(|leader| *leader != self.id);
+        let leader = self.leadership().leader.filter(|leader| *leader != self.id);
         self.redirect(leader, None)
     }
 

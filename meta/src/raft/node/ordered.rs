@@ -5,13 +5,13 @@ use openraft::errors::{Fatal, RaftError};
 use openraft::impls::ProgressResponder;
 use proto::{Failure, wire};
 
-use super::{Node, proposal, stopped};
+use super::{RaftNode, proposal, stopped};
 use crate::raft::types::CommittedLeaderId;
 
 /// Proof that this server has applied all its earlier proposals, and all entries of earlier leaders that will ever be applied.
 pub(crate) struct Settled(CommittedLeaderId);
 
-impl<E: DaemonEnv> Node<E> {
+impl<E: DaemonEnv> RaftNode<E> {
     /// Commits an empty entry. Unlike a confirmed read, this also waits for entries that are not committed yet, and for proposals
     /// whose callers have gone away: openraft takes proposals from one queue, in their order.
     pub(crate) async fn settle(&self) -> Result<Settled, Failure> {
@@ -38,6 +38,6 @@ impl<E: DaemonEnv> Node<E> {
     /// Whether this server has applied an entry of the present term, and with it the entries of all earlier leaders.
     pub(crate) fn has_applied_its_term(&self) -> bool {
         let applied = self.replica().live().meta().last_log_id;
-        applied.is_some_and(|applied| applied.leader_id.term >= self.standing().term)
+        applied.is_some_and(|applied| applied.leader_id.term >= self.leadership().term)
     }
 }

@@ -1,10 +1,16 @@
 //! Data about other members that is not replicated. This server keeps it in memory only.
 
-use super::addresses::Addresses;
-use super::catch_up::CatchUps;
-use super::clocks::Clocks;
-use super::reports::Reports;
-use super::volumes::Volumes;
+pub mod addresses;
+pub mod clocks;
+pub mod flush_times;
+pub mod reports;
+pub mod volumes;
+
+use crate::raft::peers::addresses::Addresses;
+use crate::raft::peers::clocks::Clocks;
+use crate::raft::peers::reports::Reports;
+use crate::raft::peers::volumes::Volumes;
+use crate::raft::snapshot::catch_up::CatchUps;
 
 /// Data about other members. Clones share one set.
 #[derive(Clone, Debug, Default)]

@@ -33,14 +33,14 @@ struct CatchUp {
 }
 
 /// An attempt to send a snapshot, until this is dropped.
-pub(super) struct Attempt<'a> {
+pub(in crate::raft) struct Attempt<'a> {
     all: &'a CatchUps,
     member: u64,
 }
 
 impl CatchUps {
     /// Begins an attempt to send the snapshot whose last entry is `index`.
-    pub(super) fn attempt(&self, member: u64, index: u64) -> Attempt<'_> {
+    pub(in crate::raft) fn attempt(&self, member: u64, index: u64) -> Attempt<'_> {
         let mut all = self.0.lock();
         let known = all.entry(member).or_default();
         known.progress.get_or_insert_default();
@@ -49,19 +49,19 @@ impl CatchUps {
     }
 
     /// Notes that the member has the log up to `index`.
-    pub(super) fn matched(&self, member: u64, index: u64) {
+    pub(in crate::raft) fn matched(&self, member: u64, index: u64) {
         if let Some(known) = self.0.lock().get_mut(&member).filter(|known| index > known.needs_after) {
             (known.needs_after, known.progress, known.idle_since) = (index, None, None);
         }
     }
 
     /// The progress of the snapshot that the member is receiving.
-    pub(super) fn progress(&self, member: u64) -> Option<wire::SnapshotProgress> {
+    pub(in crate::raft) fn progress(&self, member: u64) -> Option<wire::SnapshotProgress> {
         self.0.lock().get(&member)?.progress
     }
 
     /// Whether a member still needs the current snapshot, or entries up to `purged`. Forgets the other members.
-    pub(super) fn need_log(&self, purged: u64, now: Monotonic) -> bool {
+    pub(in crate::raft) fn need_log(&self, purged: u64, now: Monotonic) -> bool {
         let mut all = self.0.lock();
         let mut is_needed = false;
         all.retain(|_, known| {
@@ -77,19 +77,19 @@ impl CatchUps {
 }
 
 impl Attempt<'_> {
-    pub(super) fn set_progress(&self, progress: wire::SnapshotProgress) {
+    pub(in crate::raft) fn set_progress(&self, progress: wire::SnapshotProgress) {
         self.change(|known| known.progress = Some(progress));
     }
 
-    pub(super) fn sent(&self, bytes: usize) {
+    pub(in crate::raft) fn sent(&self, bytes: usize) {
         self.change(|known| known.progress.get_or_insert_default().bytes_sent += bytes as u64);
     }
 
-    pub(super) fn installed(self) {
+    pub(in crate::raft) fn installed(self) {
         self.change(|known| (known.progress, known.refusals) = (None, 0));
     }
 
-    pub(super) fn refused(self) {
+    pub(in crate::raft) fn refused(self) {
         self.change(|known| known.refusals += 1);
     }
 

@@ -3,6 +3,12 @@
 //! Opening a store changes its files. So the files that are sent are those of a copy `outgoing-<name of the snapshot>`, which is
 //! never opened, and is removed with its snapshot.
 
+pub mod catch_up;
+pub(super) mod receive;
+pub(super) mod send;
+pub(super) mod spares;
+pub(crate) mod transfer;
+
 use std::fmt;
 use std::io;
 use std::sync::{Arc, Weak};
@@ -12,8 +18,8 @@ use tokio::sync::Mutex;
 
 use super::handle::{Handle, User, io_error, remove_unused};
 use super::replica::{Replica, TABLES, read_meta};
-use super::spares::Spare;
 use super::types::SnapshotMeta;
+use crate::raft::snapshot::spares::Spare;
 
 /// The names of the checkpoints that backups read begin with this.
 pub(super) const BACKUP: &str = "backup-";
@@ -86,7 +92,7 @@ impl<S: Kvs> Checkpoint<S> {
 }
 
 /// The newest snapshot of this server. Older ones are removed.
-pub(crate) struct Shelf<S: Kvs> {
+pub(crate) struct SnapshotStore<S: Kvs> {
     stores: S,
     user: User,
     /// The sequence number of the last snapshot. Held while a snapshot is made.
@@ -104,7 +110,7 @@ pub(super) fn place_of(name: &str) -> Option<SnapshotId> {
     Some((index.parse().ok()?, sequence.parse().ok()?))
 }
 
-impl<S: Kvs> Shelf<S> {
+impl<S: Kvs> SnapshotStore<S> {
     /// Finds the newest snapshot that can be read, and removes all others.
     pub(crate) async fn open(stores: S, user: User) -> io::Result<Self> {
         let mut places: Vec<(SnapshotId, String)> = Vec::new();
@@ -114,12 +120,12 @@ impl<S: Kvs> Shelf<S> {
         places.sort();
         let sequence = places.iter().map(|((_, sequence), _)| *sequence).max().unwrap_or(0);
         let (current, in_use) = Default::default();
-        let shelf = Self { stores, user, sequence: Mutex::new(sequence), current, in_use };
+        let snapshots = Self { stores, user, sequence: Mutex::new(sequence), current, in_use };
         while let Some((_, name)) = places.pop() {
-            let checkpoint = Checkpoint::new(shelf.stores.clone(), shelf.user.clone(), name);
+            let checkpoint = Checkpoint::new(snapshots.stores.clone(), snapshots.user.clone(), name);
             match checkpoint.open().await.and_then(|kv| read_meta(&**kv)) {
                 Ok(meta) => {
-                    shelf.make_current(meta, checkpoint);
+                    snapshots.make_current(meta, checkpoint);
                     break;
                 }
                 // A new snapshot can be made at any time, since the state itself is in another store.
@@ -128,8 +134,8 @@ impl<S: Kvs> Shelf<S> {
                 }
             }
         }
-        shelf.sweep().await?;
-        Ok(shelf)
+        snapshots.sweep().await?;
+        Ok(snapshots)
     }
 
     /// The newest snapshot.

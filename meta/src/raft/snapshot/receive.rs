@@ -1,16 +1,16 @@
 //! The snapshot that is arriving. A transfer that has broken off continues where it was.
 //!
 //! A server that has never been a voter believes its leader, and takes the files of the snapshot. They collect in the store
-//! `incoming-<leader>-<snapshot>`, which outlasts a restart. A server that [defends](super::guard) its state takes rows: it has
+//! `incoming-<leader>-<snapshot>`, which outlasts a restart. A server that [defends](crate::raft::guard) its state takes rows: it has
 //! to check them, and forged files could show the check other rows than later lookups. Rows are lost with a restart.
 
 use env::rpc::{Payload, RecvOf};
 use env::{DaemonEnv, FilePiece, Kvs, Lock};
 use proto::{ErrorCode, Failure, wire};
 
-use super::handle::remove_unused;
 use super::spares::{Spare, Spares};
 use super::transfer::{Receiver, local};
+use crate::raft::handle::remove_unused;
 
 const INCOMING: &str = "incoming-";
 

@@ -7,8 +7,8 @@ use env::{DaemonEnv, Kvs, StoreFile};
 use proto::{ErrorCode, Failure, Request, wire};
 
 use super::catch_up::{Attempt, CatchUps};
-use super::snapshot::SnapshotData;
 use super::transfer::{Chunks, local};
+use crate::raft::snapshot::SnapshotData;
 
 /// The bytes of a file in one call.
 const PIECE_BYTES: usize = 2 << 20;
@@ -17,19 +17,22 @@ const _: () = assert!(PIECE_BYTES * 2 <= proto::limits::HEADER_BYTES_MAX);
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One attempt to send a snapshot.
-pub(super) struct Outbox<'a, E: DaemonEnv> {
-    pub(super) caller: &'a Caller<E>,
-    pub(super) target: Target,
-    pub(super) snapshot: SnapshotData<E::Kvs>,
+pub(in crate::raft) struct Outbox<'a, E: DaemonEnv> {
+    pub(in crate::raft) caller: &'a Caller<E>,
+    pub(in crate::raft) target: Target,
+    pub(in crate::raft) snapshot: SnapshotData<E::Kvs>,
     /// The call that installs the snapshot.
-    pub(super) request: wire::RaftSnapshot,
+    pub(in crate::raft) request: wire::RaftSnapshot,
     /// Time for that call, which includes the member's checks.
-    pub(super) timeout: Duration,
+    pub(in crate::raft) timeout: Duration,
 }
 
 impl<E: DaemonEnv> Outbox<'_, E> {
     /// Returns when the member has installed the snapshot. The log is kept from the member's first answer on.
-    pub(super) async fn send(self, catch_ups: &CatchUps) -> Result<wire::RaftSnapshotReply, CallError> {
+    pub(in crate::raft) async fn send(
+        self,
+        catch_ups: &CatchUps,
+    ) -> Result<wire::RaftSnapshotReply, CallError> {
         let wire::RaftSnapshot { target, vote, last_log_id, .. } = self.request;
         let offer = wire::RaftOffer { target, vote, snapshot_id: self.request.snapshot_id.clone() };
         let had = match self.caller.ask(&self.target, offer, CALL_TIMEOUT).await {

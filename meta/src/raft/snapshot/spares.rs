@@ -6,8 +6,8 @@ use std::sync::{Arc, MutexGuard};
 
 use env::{Kvs, Lock, Purpose};
 
-use super::handle::{Handle, User, io_error, remove_unused};
-use super::replica::{TABLES, store_name};
+use crate::raft::handle::{Handle, User, io_error, remove_unused};
+use crate::raft::replica::{TABLES, store_name};
 
 /// Opens state stores that are not in use yet, each with a number that was never used.
 #[derive(Clone)]
@@ -38,7 +38,7 @@ struct Claim {
 }
 
 impl<S: Kvs> Spares<S> {
-    pub(super) fn new(stores: S, user: User, highest: u64) -> Self {
+    pub(in crate::raft) fn new(stores: S, user: User, highest: u64) -> Self {
         let state = SpareNumbers { highest, abandoned: BTreeSet::new() };
         Self { stores, user, state: Arc::new(Lock::new(state)) }
     }
@@ -48,12 +48,12 @@ impl<S: Kvs> Spares<S> {
     }
 
     /// Notes that the store with this number is no longer needed.
-    pub(super) fn give_up(&self, number: u64) {
+    pub(in crate::raft) fn give_up(&self, number: u64) {
         self.state().abandoned.insert(number);
     }
 
     /// Removes abandoned stores. Stores that are still read stay until the next time.
-    pub(super) async fn sweep(&self) -> io::Result<()> {
+    pub(in crate::raft) async fn sweep(&self) -> io::Result<()> {
         let abandoned = std::mem::take(&mut self.state().abandoned);
         for number in abandoned {
             if !remove_unused(&self.stores, &store_name(number)).await? {
@@ -102,7 +102,7 @@ impl<S: Kvs> Spare<S> {
     }
 
     /// Keeps the store, since it is the current state store from now on.
-    pub(super) fn keep(mut self) {
+    pub(in crate::raft) fn keep(mut self) {
         self.claim.kept = true;
     }
 }

@@ -10,10 +10,10 @@ use bytes::Bytes;
 use env::{Batch, Kv, Kvs, Table};
 use proto::{ErrorCode, Failure, InvalidInput, frame, wire};
 
-use super::handle::Handle;
-use super::replica::TABLES;
-use super::snapshot::Rows;
 use super::spares::{Spare, Spares};
+use crate::raft::handle::Handle;
+use crate::raft::replica::TABLES;
+use crate::raft::snapshot::Rows;
 
 /// A chunk is sent once it has this many bytes. Its last row may exceed the limit.
 const CHUNK_BYTES: usize = 512 * 1024;
@@ -148,13 +148,13 @@ impl<S: Kvs> Receiver<S> {
     }
 }
 
-pub(super) fn known_table(name: &str) -> Result<Table, InvalidInput> {
+pub(in crate::raft) fn known_table(name: &str) -> Result<Table, InvalidInput> {
     TABLES.into_iter().find(|table| *table == name).ok_or_else(|| {
         InvalidInput::new(format!("a snapshot has a table {name:?} that this version does not know"))
     })
 }
 
 /// The failure of a store that a transfer needs.
-pub(super) fn local(error: impl Display) -> Failure {
+pub(in crate::raft) fn local(error: impl Display) -> Failure {
     Failure::new(ErrorCode::Internal, format!("the snapshot's store: {error}"))
 }

@@ -12,12 +12,12 @@ use simhost::kv::{KvDamage, KvFaults, SimKv};
 use super::{crashed, entry, log_id, on_servers};
 use crate::raft::handle::User;
 use crate::raft::log::LogStore;
-use crate::raft::root::{LOG, Root};
+use crate::raft::root::{LOG, RaftStore};
 use crate::raft::testing::untimed;
 use crate::raft::types::{LeaderId, Vote};
 
-async fn open_root(server: &SimEnv, user: &User) -> Root<SimKv> {
-    Root::open(server.kvs(), MetaId(1), user, &Local::new()).await.expect("root")
+async fn open_root(server: &SimEnv, user: &User) -> RaftStore<SimKv> {
+    RaftStore::open(server.kvs(), MetaId(1), user, &Local::new()).await.expect("root")
 }
 
 async fn open(server: &SimEnv) -> LogStore<SimKv> {

@@ -1,7 +1,7 @@
 //! Tests of the log, the state machine and the runtime on simulated servers, whose stores may lose unflushed writes in a crash.
 
 mod log;
-mod questions;
+mod queries;
 mod runtime;
 mod snapshot;
 

@@ -4,21 +4,22 @@ use env::{KeyRange, KvRead, Order};
 
 use super::on_server;
 use super::snapshot::{create_tenant, populated};
-use crate::state::{query, tables};
+use crate::state::db::tables;
+use crate::state::tenants;
 
 /// Entries are applied while a question is still being answered. The question sees memory and rows as they were when it began.
 #[test]
 fn questions_hold_nobody_up() {
     on_server(1, async |server| {
-        let machine = populated(&server, 3).await;
-        let replica = machine.replica();
-        replica.read(|machine, kv| {
+        let state = populated(&server, 3).await;
+        let replica = state.replica();
+        replica.read(|state, kv| {
             replica.apply(vec![create_tenant(4)]).expect("applied");
             let rows = kv.scan(tables::TENANTS, &KeyRange::all(), Order::Ascending, 10).expect("a scan");
             assert_eq!(rows.len(), 3, "rows");
-            assert!(machine.tenant("tenant-4").is_err(), "memory");
+            assert!(state.tenant("tenant-4").is_err(), "memory");
         });
-        assert!(replica.look(|machine| machine.tenant("tenant-4").is_ok()));
+        assert!(replica.read_memory(|state| state.tenant("tenant-4").is_ok()));
     });
 }
 
@@ -28,13 +29,13 @@ fn questions_hold_nobody_up() {
 fn memory_and_rows_agree_beside_writes() {
     const TENANTS: usize = 500;
     on_server(1, async |server| {
-        let machine = populated(&server, 0).await;
-        let replica = machine.replica();
+        let state = populated(&server, 0).await;
+        let replica = state.replica();
         let count = || {
-            replica.read(|machine, kv| {
+            replica.read(|state, kv| {
                 let rows =
                     kv.scan(tables::TENANTS, &KeyRange::all(), Order::Ascending, TENANTS).expect("a scan");
-                assert_eq!(query::list_tenants(machine).expect("a list").tenants.len(), rows.len());
+                assert_eq!(tenants::list_tenants(state).expect("a list").tenants.len(), rows.len());
                 rows.len()
             })
         };

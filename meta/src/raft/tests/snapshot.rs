@@ -12,16 +12,16 @@ use super::{command, crashed, new_server, on_server, on_servers};
 use crate::raft::handle::User;
 use crate::raft::machine::StateMachine;
 use crate::raft::replica::{TABLES, read_meta, store_name};
-use crate::raft::root::Root;
+use crate::raft::root::RaftStore;
+use crate::raft::snapshot::transfer::{Chunks, Receiver};
 use crate::raft::snapshot::{SnapshotData, Source};
-use crate::raft::transfer::{Chunks, Receiver};
 use crate::raft::types::Entry;
 
 type Machine = StateMachine<SimKvs>;
 
 async fn open(server: &SimEnv) -> Machine {
     let (user, _closed) = User::first();
-    let root = Root::open(server.kvs(), MetaId(1), &user, &Local::new()).await.expect("root");
+    let root = RaftStore::open(server.kvs(), MetaId(1), &user, &Local::new()).await.expect("root");
     StateMachine::open(server.kvs().clone(), root, &user).await.expect("machine")
 }
 
@@ -82,7 +82,7 @@ fn snapshot_is_received_and_installed() {
         let snapshot = receive(&follower, sent).await.expect("whole");
         follower.install_snapshot(&meta, snapshot).await.expect("install");
         assert_eq!(rows(&follower), rows(&leader));
-        let tenants = follower.replica().look(crate::state::query::list_tenants);
+        let tenants = follower.replica().read_memory(crate::state::tenants::list_tenants);
         assert_eq!(tenants.expect("founded").tenants.len(), 700);
 
         let server = crashed(&server);

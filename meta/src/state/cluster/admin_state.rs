@@ -1,43 +1,44 @@
 //! The duty of disks: in service, drained, given up, or retired.
 
 use env::KvRead;
-use placement::{Disk, Duty, Health};
+use placement::{AdminState, Disk, Health};
 use proto::limits::DAMAGE_MS;
 use proto::{DiskId, GroupId, NodeId, Timestamp, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
+use crate::state::db::tables as t;
+use crate::state::db::tx::decode;
 use crate::state::error::{Error, broken, invalid};
 use crate::state::tasks::{Ending, describe};
-use crate::state::tx::decode;
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::{MetaState, Tx};
 
 /// Why a retired disk is down.
-pub(super) const RETIRED: &str = "it is retired: take it out of the node's configuration, or format it again, which \
+pub(in crate::state) const RETIRED: &str = "it is retired: take it out of the node's configuration, or format it again, which \
                                   makes a new disk of it";
 /// Garbage rows that one command drops, and garbage rows that it reads.
 const FORGOTTEN_MAX: usize = 512;
 const READ_MAX: usize = 16 * 1024;
 
-impl Machine {
+impl MetaState {
     /// Sets the duty of disks that exist. Retired disks stay retired.
-    pub(super) fn set_duty<K: KvRead>(
+    pub(in crate::state) fn set_duty<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         disks: &[u32],
-        duty: Duty,
+        duty: AdminState,
         reason: &str,
     ) -> Result<(), Error> {
         let mut changed = false;
         for disk in disks {
-            let disk = self.map.disks().get(&DiskId(*disk)).filter(|disk| disk.duty != Duty::Retired);
+            let disk = self.map.disks().get(&DiskId(*disk)).filter(|disk| disk.duty != AdminState::Retired);
             let Some(mut disk) = disk.cloned() else { continue };
             if disk.duty == duty {
                 continue;
             }
-            if duty == Duty::Retired {
+            if duty == AdminState::Retired {
                 (disk.health, disk.reason) = (Health::Down, RETIRED.to_owned());
             }
-            if duty == Duty::InService {
+            if duty == AdminState::InService {
                 (disk.damaged_shards, disk.damaged_since) = (0, Timestamp::ZERO);
             }
             (disk.duty, disk.duty_reason) = (duty, reason.to_owned());
@@ -51,17 +52,17 @@ impl Machine {
 
     /// Brings disks back into service, and cancels the tasks that empty them. For a node, these are the disks that are being
     /// drained: a disk that was given up must be named itself.
-    pub(super) fn undrain<K: KvRead>(
+    pub(in crate::state) fn undrain<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         undrain: &wire::Undrain,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let disks: Vec<Disk> = match (undrain.node, undrain.disk) {
             (node @ 1.., 0) => {
                 let node = self.known_node(node)?;
                 let of_node = |disk: &&Disk| {
                     let task = self.tasks.of_disk(disk.id);
-                    disk.duty == Duty::Draining || task.is_some_and(|task| task.node == node.0)
+                    disk.duty == AdminState::Draining || task.is_some_and(|task| task.node == node.0)
                 };
                 self.map.disks_of(node).filter(of_node).cloned().collect()
             }
@@ -70,7 +71,7 @@ impl Machine {
         };
         let mut cancelled = Vec::new();
         for disk in &disks {
-            if disk.duty == Duty::Retired {
+            if disk.duty == AdminState::Retired {
                 return Err(invalid(format!("disk {} is retired, and is so for good", disk.id)));
             }
             let Some(task) = self.tasks.of_disk(disk.id) else { continue };
@@ -89,21 +90,21 @@ impl Machine {
         for task in cancelled {
             self.finish_task(tx, task, &Ending::cancelled());
         }
-        self.set_duty(tx, &ids, Duty::InService, "")?;
-        Ok(Answer::Done(true))
+        self.set_duty(tx, &ids, AdminState::InService, "")?;
+        Ok(Outcome::Done(true))
     }
 
     /// Retires the disks of a node that is removed for good.
-    pub(super) fn forget_node<K: KvRead>(
+    pub(in crate::state) fn forget_node<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         forget: &wire::ForgetNode,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let id = self.known_node(forget.node)?;
-        let disks = self.map.disks_of(id).filter(|disk| disk.duty != Duty::Retired);
+        let disks = self.map.disks_of(id).filter(|disk| disk.duty != AdminState::Retired);
         let disks: Vec<u32> = disks.map(|disk| disk.id.0).collect();
         if disks.is_empty() {
-            return Ok(Answer::Done(true));
+            return Ok(Outcome::Done(true));
         }
         for disk in &disks {
             let groups = self.map.groups_on(DiskId(*disk)).count();
@@ -134,18 +135,18 @@ impl Machine {
         for task in tasks {
             self.finish_task(tx, task, &Ending::done());
         }
-        self.set_duty(tx, &disks, Duty::Retired, "its node was removed")?;
-        Ok(Answer::Done(true))
+        self.set_duty(tx, &disks, AdminState::Retired, "its node was removed")?;
+        Ok(Outcome::Done(true))
     }
 
     /// Removes a retired disk from the garbage rows: the disk will never be asked to drop anything.
-    pub(super) fn forget_leftovers<K: KvRead>(
+    pub(in crate::state) fn forget_leftovers<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         forget: &wire::ForgetLeftovers,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let disk = self.known_disk(forget.disk)?;
-        if disk.duty != Duty::Retired {
+        if disk.duty != AdminState::Retired {
             return Err(invalid(format!(
                 "disk {} is {}: it may still drop what it kept",
                 disk.id, disk.duty
@@ -167,7 +168,7 @@ impl Machine {
                 }
             }
         }
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     fn forget_in_row<K: KvRead>(
@@ -188,7 +189,7 @@ impl Machine {
     }
 
     /// Updates a garbage row that has fewer slots than before, perhaps none.
-    pub(super) fn put_garbage<K: KvRead>(
+    pub(in crate::state) fn put_garbage<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         group: GroupId,
@@ -206,7 +207,7 @@ impl Machine {
     }
 
     /// Adds `found` to the count of damaged extents of the disk. A count that is a day old begins anew.
-    pub(super) fn count_damage<K: KvRead>(
+    pub(in crate::state) fn count_damage<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         disk: DiskId,
@@ -224,12 +225,12 @@ impl Machine {
         Ok(())
     }
 
-    pub(super) fn known_disk(&self, disk: u32) -> Result<&Disk, Error> {
+    pub(in crate::state) fn known_disk(&self, disk: u32) -> Result<&Disk, Error> {
         let known = self.map.disks().get(&DiskId(disk));
         known.ok_or_else(|| invalid(format!("there is no disk {disk}: see `clusterctl status`")))
     }
 
-    pub(super) fn known_node(&self, node: u32) -> Result<NodeId, Error> {
+    pub(in crate::state) fn known_node(&self, node: u32) -> Result<NodeId, Error> {
         let known = self.map.nodes().get(&NodeId(node)).map(|node| node.id);
         known.ok_or_else(|| invalid(format!("there is no node {node}: see `clusterctl status`")))
     }
@@ -238,8 +239,8 @@ impl Machine {
     ///
     /// A disk that is out of service and down need not drop its shards first: it may be gone for good, and drops them if it
     /// returns. The disk still does not count as empty while it may have the last copy of a shard.
-    pub(super) fn is_empty_disk(&self, disk: DiskId) -> bool {
-        let is_out_of_service = self.map.disk_duty(disk) != Duty::InService;
+    pub(in crate::state) fn is_empty_disk(&self, disk: DiskId) -> bool {
+        let is_out_of_service = self.map.disk_duty(disk) != AdminState::InService;
         let nobody_drops = is_out_of_service && self.map.disk_health(disk) == Health::Down;
         let keeps_any = if nobody_drops {
             self.missed_elsewhere(disk).is_some()

@@ -6,16 +6,16 @@
 use std::collections::BTreeSet;
 
 use env::{KvRead, StorageError};
-use placement::{Group, Legalize, Node, Standstill, legalize};
+use placement::{Group, Legalize, Node, StopCheck, legalize};
 use proto::wire::can_stop::Daemons;
 use proto::wire::{TaskKind, TaskState};
 use proto::{DiskId, ErrorCode, GroupId, NodeId, ProfileId, wire};
 
-use crate::state::clear::is_deletion;
+use crate::state::MetaState;
+use crate::state::cluster::status::missing_of;
 use crate::state::error::{Error, refuse};
-use crate::state::open::stays_open;
-use crate::state::status::missing_of;
-use crate::state::{Machine, tasks};
+use crate::state::objects::open_put::stays_open;
+use crate::state::tasks::{self, is_deletion};
 
 /// Disks that a message names. Of further disks it gives only the number.
 const NAMED_MAX: usize = 5;
@@ -36,8 +36,8 @@ pub struct Heard {
 /// # Errors
 ///
 /// `StaleNode` when no node has this name.
-pub fn nodes_meant(machine: &Machine, daemons: &Daemons) -> Result<BTreeSet<NodeId>, Error> {
-    let nodes = machine.map().nodes();
+pub fn nodes_meant(state: &MetaState, daemons: &Daemons) -> Result<BTreeSet<NodeId>, Error> {
+    let nodes = state.map().nodes();
     let named = |name: &str| -> Result<BTreeSet<NodeId>, Error> {
         let (site, rack) = name.split_once('/').map_or((None, name), |(site, rack)| (Some(site), rack));
         let stands =
@@ -63,44 +63,44 @@ pub fn nodes_meant(machine: &Machine, daemons: &Daemons) -> Result<BTreeSet<Node
 
 /// The obstacles to stopping these storage nodes, a sentence each. Empty when the nodes may stop.
 ///
-/// Visits all groups, as [`get_status`](crate::state::status::get_status) does: call it for an operator, not in a loop.
+/// Visits all groups, as [`get_status`](crate::state::cluster::status::get_status) does: call it for an operator, not in a loop.
 ///
 /// # Errors
 ///
 /// Those of the store.
 pub fn obstacles(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     stopped: &BTreeSet<NodeId>,
     heard: &Heard,
 ) -> Result<Vec<String>, StorageError> {
-    let map = machine.map();
+    let map = state.map();
     let stays = |disk: &&DiskId| map.disks().get(disk).is_some_and(|disk| !stopped.contains(&disk.node));
     let serving: BTreeSet<DiskId> = heard.serving.iter().filter(stays).copied().collect();
-    let now = Standstill { map, serving: &heard.serving, full: &heard.full };
-    let then = Standstill { serving: &serving, ..now };
-    let mut obstacles: Vec<String> = about_to_move(machine).into_iter().collect();
-    obstacles.extend(unreadable(machine, kv, &now, &then)?);
-    obstacles.extend(unwritable(machine, &now, &then));
+    let now = StopCheck { map, serving: &heard.serving, full: &heard.full };
+    let then = StopCheck { serving: &serving, ..now };
+    let mut obstacles: Vec<String> = about_to_move(state).into_iter().collect();
+    obstacles.extend(unreadable(state, kv, &now, &then)?);
+    obstacles.extend(unwritable(state, &now, &then));
     if !obstacles.is_empty() {
-        obstacles.extend(not_counted_on(machine, stopped, &heard.serving));
+        obstacles.extend(not_counted_on(state, stopped, &heard.serving));
     }
     Ok(obstacles)
 }
 
 /// While slots move, their places in a moment are not known.
-fn about_to_move(machine: &Machine) -> Option<String> {
+fn about_to_move(state: &MetaState) -> Option<String> {
     let moves = |task: &&wire::Task| {
         task.state() == TaskState::Running && task.kind() != TaskKind::Scrub && !is_deletion(task.kind())
     };
-    if let Some(task) = machine.tasks().active().find(moves) {
+    if let Some(task) = state.tasks().active().find(moves) {
         let (what, id) = (tasks::describe(task), task.id);
         return Some(format!(
             "{what} moves slots: wait until it has ended, or type `clusterctl task pause {id}`"
         ));
     }
-    let map = machine.map();
-    let mut below = machine.groups_below_policy().iter().filter_map(|group| map.groups().get(group));
+    let map = state.map();
+    let mut below = state.groups_below_policy().iter().filter_map(|group| map.groups().get(group));
     let moving = below.find(|group| matches!(legalize(map, group), Legalize::Move(_)))?;
     Some(format!(
         "group {} and maybe others are on their way to legal places: wait until they are there",
@@ -128,16 +128,16 @@ impl Unreadable {
 }
 
 fn unreadable(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
-    now: &Standstill<'_>,
-    then: &Standstill<'_>,
+    now: &StopCheck<'_>,
+    then: &StopCheck<'_>,
 ) -> Result<Vec<String>, StorageError> {
     let (mut lost_now, mut lost_then) = (Unreadable::default(), Unreadable::default());
-    for group in machine.map().groups().values().filter(|group| machine.group_bytes(group.id) > 0) {
-        let Some(profile) = machine.map().profiles().get(&group.profile) else { continue };
-        let missing = missing_of(machine, kv, group)?;
-        let reads = |left: &Standstill<'_>| {
+    for group in state.map().groups().values().filter(|group| state.group_bytes(group.id) > 0) {
+        let Some(profile) = state.map().profiles().get(&group.profile) else { continue };
+        let missing = missing_of(state, kv, group)?;
+        let reads = |left: &StopCheck<'_>| {
             missing.iter().chain([&0]).all(|missing| left.can_read(profile, &group.slots, *missing))
         };
         match (reads(now), reads(then)) {
@@ -151,10 +151,9 @@ fn unreadable(
     Ok(now.into_iter().chain(then).collect())
 }
 
-fn unwritable(machine: &Machine, now: &Standstill<'_>, then: &Standstill<'_>) -> Vec<String> {
-    let profiles = machine.map().profiles();
-    let used: BTreeSet<ProfileId> =
-        machine.buckets.values().map(|bucket| ProfileId(bucket.profile)).collect();
+fn unwritable(state: &MetaState, now: &StopCheck<'_>, then: &StopCheck<'_>) -> Vec<String> {
+    let profiles = state.map().profiles();
+    let used: BTreeSet<ProfileId> = state.buckets.values().map(|bucket| ProfileId(bucket.profile)).collect();
     let small = used.iter().filter_map(|profile| Some(profiles.get(profile)?.small()?.profile));
     let used: BTreeSet<ProfileId> = used.iter().copied().chain(small).collect();
     let closed =
@@ -172,11 +171,11 @@ fn unwritable(machine: &Machine, now: &Standstill<'_>, then: &Standstill<'_>) ->
 
 /// Disks that are not to be stopped, but cannot be relied on either.
 fn not_counted_on(
-    machine: &Machine,
+    state: &MetaState,
     stopped: &BTreeSet<NodeId>,
     serving: &BTreeSet<DiskId>,
 ) -> Option<String> {
-    let map = machine.map();
+    let map = state.map();
     let used = map.disks().values().filter(|disk| map.groups_on(disk.id).next().is_some());
     let absent = used.filter(|disk| !stopped.contains(&disk.node) && !serving.contains(&disk.id));
     let names: Vec<String> = absent.map(|disk| format!("disk {} of node {}", disk.id, disk.node)).collect();

@@ -9,14 +9,15 @@ use std::collections::BTreeMap;
 use env::{KvRead, StorageError};
 use proto::{GroupId, wire};
 
-use crate::state::part::SharedMap;
-use crate::state::tx::{decode, for_each_row};
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::db::cow::SharedMap;
+use crate::state::db::tables as t;
+use crate::state::db::tx::{decode, for_each_row};
+use crate::state::{MetaState, Tx};
 
 /// Bytes by group. Groups without bytes are left out.
-pub(super) type GroupBytes = SharedMap<GroupId, u64>;
+pub(in crate::state) type GroupBytes = SharedMap<GroupId, u64>;
 
-impl Machine {
+impl MetaState {
     /// Bytes of objects in the group.
     pub fn group_bytes(&self, group: GroupId) -> u64 {
         self.group_bytes.get(&group).copied().unwrap_or_default()
@@ -30,7 +31,7 @@ impl Machine {
     }
 
     /// Counts an extent that is added or removed.
-    pub(super) fn count_bytes<K: KvRead>(
+    pub(in crate::state) fn count_bytes<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         group: GroupId,
@@ -49,7 +50,7 @@ impl Machine {
     }
 
     /// Writes the table, if the state is older than the table.
-    pub(super) fn keep_group_bytes<K: KvRead>(&mut self, tx: &mut Tx<'_, K>) {
+    pub(in crate::state) fn keep_group_bytes<K: KvRead>(&mut self, tx: &mut Tx<'_, K>) {
         if self.totals.group_bytes_kept || self.totals.cluster_id.is_empty() {
             return;
         }
@@ -61,7 +62,7 @@ impl Machine {
 }
 
 /// Reads the bytes from the table, or counts them from the extents when the table does not exist yet.
-pub(super) fn load(kv: &impl KvRead, kept: bool) -> Result<GroupBytes, StorageError> {
+pub(in crate::state) fn load(kv: &impl KvRead, kept: bool) -> Result<GroupBytes, StorageError> {
     let mut all = BTreeMap::<GroupId, u64>::new();
     if kept {
         for_each_row(kv, t::GROUP_BYTES, t::whole_table(), |key, value| {

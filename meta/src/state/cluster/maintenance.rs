@@ -3,14 +3,15 @@
 use env::KvRead;
 use proto::limits::DAY_MS;
 use proto::{Timestamp, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::db::tables as t;
+use crate::state::{MetaState, Tx};
 
 /// Samples of the usage that are kept: those of a month.
 const SAMPLES_MAX: usize = 31;
 
-impl Machine {
+impl MetaState {
     /// Backups, growth and the last restore.
     pub fn upkeep(&self) -> &wire::Upkeep {
         &self.upkeep
@@ -24,17 +25,21 @@ impl Machine {
         keeping.map_or(self.cluster_time(), |last| Timestamp::from_millis(last.state_ms))
     }
 
-    pub(super) fn note_backup<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, note: wire::NoteBackup) -> Answer {
+    pub(in crate::state) fn note_backup<K: KvRead>(
+        &mut self,
+        tx: &mut Tx<'_, K>,
+        note: wire::NoteBackup,
+    ) -> Outcome {
         let now_ms = tx.now.as_millis();
         self.change_upkeep(
             tx,
             |row| if note.is_drill { row.drill_ms = now_ms } else { row.backup_ms = now_ms },
         );
-        Answer::Done(true)
+        Outcome::Done(true)
     }
 
     /// Adds a sample of the usage, if the last one is a day old.
-    pub(super) fn sample_usage<K: KvRead>(&mut self, tx: &mut Tx<'_, K>) {
+    pub(in crate::state) fn sample_usage<K: KvRead>(&mut self, tx: &mut Tx<'_, K>) {
         let time_ms = tx.now.as_millis();
         if self.upkeep.usage.last().is_some_and(|last| time_ms < last.time_ms.saturating_add(DAY_MS)) {
             return;
@@ -48,7 +53,7 @@ impl Machine {
         });
     }
 
-    pub(super) fn change_upkeep<K: KvRead>(
+    pub(in crate::state) fn change_upkeep<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         change: impl FnOnce(&mut wire::Upkeep),

@@ -8,9 +8,9 @@ use proto::limits::HEADER_BYTES_MAX;
 use proto::prost::Message;
 use proto::{DiskId, GroupId, NodeId, wire};
 
-use crate::state::Machine;
+use crate::state::MetaState;
+use crate::state::cluster::{known_node, wrong_map};
 use crate::state::error::Error;
-use crate::state::query::{known_node, wrong_map};
 
 /// A page ends with the row that takes it to this many bytes.
 pub const PAGE_BYTES: usize = HEADER_BYTES_MAX / 4;
@@ -29,8 +29,8 @@ pub(crate) fn fill_page<M: Message>(rows: impl IntoIterator<Item = M>, room: &mu
 }
 
 /// The cluster map, or a page of it with about `page_bytes`.
-pub fn get_map(machine: &Machine, get: &wire::GetMap, page_bytes: usize) -> wire::GetMapReply {
-    let map = machine.map();
+pub fn get_map(state: &MetaState, get: &wire::GetMap, page_bytes: usize) -> wire::GetMapReply {
+    let map = state.map();
     let Some(wire::MapPage { after_group, after_disk }) = get.page else {
         return wire::GetMapReply { map: Some(map.into()), next: None };
     };
@@ -60,13 +60,13 @@ pub fn get_map(machine: &Machine, get: &wire::GetMap, page_bytes: usize) -> wire
 ///
 /// `StaleNode` when there is no such node; `Corrupt`.
 pub fn get_node_map(
-    machine: &Machine,
+    state: &MetaState,
     get: &wire::GetNodeMap,
     source: u64,
     page_bytes: usize,
 ) -> Result<wire::GetNodeMapReply, Error> {
-    let (map, node) = (machine.map(), NodeId(get.node));
-    known_node(machine, node)?;
+    let (map, node) = (state.map(), NodeId(get.node));
+    known_node(state, node)?;
     let difference = map
         .difference(node, get.known_version)
         .filter(|_| get.known_version > 0 && get.known_source == source);
@@ -82,7 +82,7 @@ pub fn get_node_map(
     let placements = groups.iter().filter_map(|group| map.groups().get(group)).map_while(|group| {
         let mut placement = to_placement(map, group).map_err(|error| wrong = Err(wrong_map(error))).ok()?;
         for (place, slot) in placement.places.iter_mut().zip(&group.slots) {
-            place.is_paused = machine.is_paused(slot);
+            place.is_paused = state.is_paused(slot);
         }
         Some(placement)
     });

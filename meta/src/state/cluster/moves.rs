@@ -5,19 +5,20 @@ use std::collections::BTreeSet;
 use env::{KvRead, StorageError};
 use placement::{Group, Health, Slot, SlotState, apply_move, to_placement};
 use proto::{Detail, DiskId, Epoch, ErrorCode, Failure, GroupId, SlotIndex, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
+use crate::state::cluster::wrong_map;
+use crate::state::db::tables as t;
+use crate::state::db::tx::row;
 use crate::state::error::{Error, invalid};
-use crate::state::query::wrong_map;
-use crate::state::tx::row;
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::{MetaState, Tx};
 
-impl Machine {
-    pub(super) fn move_slot<K: KvRead>(
+impl MetaState {
+    pub(in crate::state) fn move_slot<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         to: wire::MoveSlot,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let slot = wire::slot_index(to.slot)?;
         let group = GroupId(to.group);
         let before = self.map.groups().get(&group);
@@ -45,12 +46,12 @@ impl Machine {
         self.put_group(tx, after)?;
         self.abandon(tx, group, slot, &abandoned)?;
         self.map_changed();
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     /// Adds the shards that these disks keep of the slot to the garbage. The disks are not told to drop them while the slot is
     /// rebuilding: until then a disk that returns may have the last copy of a shard.
-    pub(super) fn abandon<K: KvRead>(
+    pub(in crate::state) fn abandon<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         group: GroupId,
@@ -79,7 +80,10 @@ impl Machine {
 }
 
 /// The shards that disks keep of slots that moved away from them.
-pub(super) fn leftovers<K: KvRead>(tx: &Tx<'_, K>, group: GroupId) -> Result<wire::GarbageRow, StorageError> {
+pub(in crate::state) fn leftovers<K: KvRead>(
+    tx: &Tx<'_, K>,
+    group: GroupId,
+) -> Result<wire::GarbageRow, StorageError> {
     Ok(tx.row(t::GARBAGE, &t::extent_key(group, t::WHOLE_SLOT))?.unwrap_or_default())
 }
 
@@ -92,14 +96,14 @@ pub(crate) fn leftover_disks(kv: &impl KvRead, group: GroupId) -> Result<BTreeSe
 /// The places of the group, for readers that search for shards. For a slot that is rebuilding, or that an extent misses, the
 /// answer also names former disks of the slot that are not down and have not dropped their shards.
 pub(crate) fn to_placement_with_kept(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     group: &Group,
 ) -> Result<wire::Placement, Error> {
-    let map = machine.map();
+    let map = state.map();
     let mut placement = to_placement(map, group).map_err(wrong_map)?;
     let is_complete =
-        |slot: &Slot| slot.state == SlotState::Whole && !machine.work().misses(slot.disk, group.id);
+        |slot: &Slot| slot.state == SlotState::Whole && !state.work().misses(slot.disk, group.id);
     if group.slots.iter().all(is_complete) {
         return Ok(placement);
     }

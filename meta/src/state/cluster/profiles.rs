@@ -7,11 +7,12 @@ use placement::{
 };
 use proto::limits::{BLOCK_BYTES, NAME_BYTES_MAX, SMALL_BYTES_MAX_DEFAULT};
 use proto::{ErrorCode, GroupId, Level, ProfileId, ProfileName, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
+use crate::state::db::tables as t;
 use crate::state::error::{Error, broken, invalid, refuse};
-use crate::state::tenancy::{SMALL_SUFFIX, next_id};
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::tenants::{SMALL_SUFFIX, next_id};
+use crate::state::{MetaState, Tx};
 
 /// Most slots per disk. More distinct sets of disks only make it likelier that three failures hit one of them.
 const SLOTS_PER_DISK_MAX: u32 = 1000;
@@ -20,12 +21,12 @@ pub const SUBSTITUTES_MAX: u32 = 64;
 /// Groups that one command adds to a profile that grows.
 const GROWTH_STEP: u32 = 256;
 
-impl Machine {
-    pub(super) fn create_profile<K: KvRead>(
+impl MetaState {
+    pub(in crate::state) fn create_profile<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         create: wire::CreateProfile,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let name: ProfileName = create.name.parse()?;
         let known = self.map.profile_named(name.as_str());
         let ids = match known.and_then(|known| Some((known.small()?.profile, known.id()))) {
@@ -64,7 +65,7 @@ impl Machine {
             None => self.found_profiles(tx, small, main.clone(), slots_per_disk, ids.2)?,
         }
         let groups = self.map.groups().values().filter(|group| group.profile == main.id()).count();
-        Ok(Answer::CreateProfile(wire::CreateProfileReply {
+        Ok(Outcome::CreateProfile(wire::CreateProfileReply {
             profile: Some(wire::Profile::from(&main)),
             groups: u32::try_from(groups).unwrap_or(u32::MAX),
         }))
@@ -98,11 +99,11 @@ impl Machine {
 
     /// Forms groups on the remaining disks, unless enough groups can be written. If the profile refuses groups below its policy,
     /// only legal groups are formed.
-    pub(super) fn form_substitutes<K: KvRead>(
+    pub(in crate::state) fn form_substitutes<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         form: wire::FormSubstitutes,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let id = ProfileId(form.profile);
         let profile = self.profile(id)?;
         if form.groups == 0 || form.groups > SUBSTITUTES_MAX {
@@ -122,15 +123,15 @@ impl Machine {
             let next = after(&made, first)?;
             self.add_groups(tx, made, next)?;
         }
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     /// Forms some of the legal groups that the profile lacks. They go to the disks with the fewest slots, and no data moves.
-    pub(super) fn grow_profile<K: KvRead>(
+    pub(in crate::state) fn grow_profile<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         id: ProfileId,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let profile = self.profile(id)?;
         let count =
             u32::try_from(Growth::of(&self.map, profile).lacking()).unwrap_or(u32::MAX).min(GROWTH_STEP);
@@ -141,7 +142,7 @@ impl Machine {
             let next = after(&made, first)?;
             self.add_groups(tx, made, next)?;
         }
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     fn profile(&self, id: ProfileId) -> Result<&Profile, Error> {

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use env::KvRead;
-use placement::{Disk, Duty, Group, Health, Node, REASON_BYTES_MAX, check_group};
+use placement::{AdminState, Disk, Group, Health, Node, REASON_BYTES_MAX, check_group};
 use proto::{DiskId, DiskUuid, ErrorCode, GroupId, Label, NodeId, Timestamp, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
-use crate::state::duty::RETIRED;
+use crate::state::cluster::admin_state::RETIRED;
 use crate::state::error::{Error, broken, invalid, refuse};
 use crate::state::tasks::describe;
-use crate::state::{Machine, Tx};
+use crate::state::{MetaState, Tx};
 
 /// Most disks of one node.
 const DISKS_MAX: usize = 1024;
@@ -24,12 +24,12 @@ struct Reported {
     failure: String,
 }
 
-impl Machine {
-    pub(super) fn register_node<K: KvRead>(
+impl MetaState {
+    pub(in crate::state) fn register_node<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         register: wire::RegisterNode,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let node = parse_node(&register)?;
         let reported = parse_disks(&register.disks)?;
         let known = self.map.nodes().get(&node.id);
@@ -67,7 +67,7 @@ impl Machine {
         if changed {
             self.map_changed();
         }
-        Ok(Answer::RegisterNode(wire::RegisterNodeReply {
+        Ok(Outcome::RegisterNode(wire::RegisterNodeReply {
             cluster_id: self.totals.cluster_id.clone(),
             disks: disks.into_iter().map(|disk| disk.0).collect(),
             ..Default::default()
@@ -80,7 +80,7 @@ impl Machine {
         let health = if failure.is_empty() { Health::Up } else { Health::Down };
         if let Some(known) = self.map.disk_by_uuid(uuid) {
             let (health, reason) = match known.duty {
-                Duty::Retired => (Health::Down, RETIRED.to_owned()),
+                AdminState::Retired => (Health::Down, RETIRED.to_owned()),
                 _ => (health, failure),
             };
             return Disk { node, name, capacity_bytes, health, reason, ..known.clone() };
@@ -124,7 +124,7 @@ impl Machine {
         tx: &mut Tx<'_, K>,
         node: NodeId,
         new: DiskId,
-    ) -> Option<(Duty, String)> {
+    ) -> Option<(AdminState, String)> {
         // A scrub may be limited to one node, too, but takes no disk out of service.
         let drains = |task: &&wire::Task| task.kind() == wire::TaskKind::DrainNode && task.node == node.0;
         let mut task = self.tasks.active().find(drains)?.clone();
@@ -132,7 +132,7 @@ impl Machine {
         task.disks.push(new.0);
         task.disks.sort_unstable();
         self.put_task(tx, task);
-        Some((Duty::Draining, reason))
+        Some((AdminState::Draining, reason))
     }
 
     /// Marks the node's other disks as down, since no daemon serves them.
@@ -146,7 +146,7 @@ impl Machine {
             self.map.disks_of(node).filter(|disk| !attached.contains(&disk.id)).cloned().collect();
         let mut changed = false;
         for disk in others {
-            let reason = if disk.duty == Duty::Retired { RETIRED } else { NOT_ATTACHED };
+            let reason = if disk.duty == AdminState::Retired { RETIRED } else { NOT_ATTACHED };
             let disk = Disk { health: Health::Down, reason: reason.to_owned(), ..disk };
             changed |= self.put_disk(tx, disk).map_err(broken)?;
         }

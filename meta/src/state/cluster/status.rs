@@ -7,9 +7,10 @@ use env::{KvRead, Order, StorageError};
 use placement::{ClusterMap, Group, Health, Profile, Tolerance, slot_bit, tolerance};
 use proto::{BucketId, DiskId, ExtentId, GroupId, wire};
 
+use crate::state::MetaState;
+use crate::state::db::tables as t;
+use crate::state::db::tx::row;
 use crate::state::error::Error;
-use crate::state::tx::row;
-use crate::state::{Machine, tables as t};
 
 /// Incomplete extents of one group that are checked. In a group with more, a slot that any extent misses counts as lost for all
 /// extents.
@@ -24,24 +25,24 @@ const INCOMPLETE_MAX: usize = 4096;
 /// # Errors
 ///
 /// Those of the store.
-pub fn get_status(machine: &Machine, kv: &impl KvRead) -> Result<wire::GetStatusReply, Error> {
-    let (map, totals) = (machine.map(), machine.totals());
+pub fn get_status(state: &MetaState, kv: &impl KvRead) -> Result<wire::GetStatusReply, Error> {
+    let (map, totals) = (state.map(), state.totals());
     let nodes =
         map.nodes().values().map(|node| wire::NodeStatus { node: Some(node.into()), ..Default::default() });
     let down: Vec<_> =
         map.disks().keys().copied().filter(|disk| map.disk_health(*disk) == Health::Down).collect();
-    let left = Redundancy::of(machine, kv, &down)?;
+    let left = Redundancy::of(state, kv, &down)?;
     Ok(wire::GetStatusReply {
         cluster_id: totals.cluster_id.clone(),
         map_version: map.version(),
         nodes: nodes.collect(),
-        tenants: count(machine.tenants.len()),
-        buckets: count(machine.buckets.len()),
+        tenants: count(state.tenants.len()),
+        buckets: count(state.buckets.len()),
         objects: totals.objects,
         object_bytes: totals.object_bytes,
         groups: count(map.groups().len()),
-        groups_below_policy: count(machine.work().below_policy().len()),
-        slots_rebuilding: count(machine.work().rebuilding()),
+        groups_below_policy: count(state.work().below_policy().len()),
+        slots_rebuilding: count(state.work().rebuilding()),
         extents_incomplete: totals.extents_incomplete,
         slots_missing: totals.slots_missing,
         garbage_extents: totals.garbage_extents,
@@ -50,21 +51,21 @@ pub fn get_status(machine: &Machine, kv: &impl KvRead) -> Result<wire::GetStatus
         groups_unreadable: left.groups_unreadable,
         bytes_by_disks_tolerated: left.bytes,
         bytes_unreadable: left.bytes_unreadable,
-        bytes_rebuilding: bytes_rebuilding(machine),
-        bytes_away: machine.slots_and_bytes(&down).1,
-        upkeep: Some(machine.upkeep().clone()),
+        bytes_rebuilding: bytes_rebuilding(state),
+        bytes_away: state.slots_and_bytes(&down).1,
+        upkeep: Some(state.upkeep().clone()),
         ..Default::default()
     })
 }
 
 /// The disks behind the one with the id `after`. Their reports have only the disk's id and the bytes of its slots.
-pub fn disks(machine: &Machine, after: u32) -> impl Iterator<Item = wire::DiskStatus> {
-    let map = machine.map();
+pub fn disks(state: &MetaState, after: u32) -> impl Iterator<Item = wire::DiskStatus> {
+    let map = state.map();
     map.disks().range((Excluded(DiskId(after)), Unbounded)).map(|(_, disk)| wire::DiskStatus {
         disk: Some(disk.into()),
         report: Some(wire::DiskReport {
             disk: disk.id.0,
-            used_bytes: machine.slots_and_bytes(&[disk.id]).1,
+            used_bytes: state.slots_and_bytes(&[disk.id]).1,
             ..Default::default()
         }),
         slots: u32::try_from(map.slots_on(disk.id)).unwrap_or(u32::MAX),
@@ -76,14 +77,14 @@ pub fn disks(machine: &Machine, after: u32) -> impl Iterator<Item = wire::DiskSt
 /// # Errors
 ///
 /// Those of the store.
-pub fn name_objects(machine: &Machine, kv: &impl KvRead, aside: &mut [wire::SetAside]) -> Result<(), Error> {
+pub fn name_objects(state: &MetaState, kv: &impl KvRead, aside: &mut [wire::SetAside]) -> Result<(), Error> {
     for aside in aside {
         let Some(shard) = &aside.shard else { continue };
         let Ok(extent) = ExtentId::from_wire(&shard.extent) else { continue };
         let row: Option<wire::ExtentRow> = row(kv, t::EXTENTS, &t::extent_key(GroupId(shard.group), extent))?;
         let Some(row) = row else { continue };
-        let Some(bucket) = machine.buckets.get(&BucketId(row.bucket)) else { continue };
-        let tenant = machine.tenants.values().find(|tenant| tenant.id == bucket.tenant);
+        let Some(bucket) = state.buckets.get(&BucketId(row.bucket)) else { continue };
+        let tenant = state.tenants.values().find(|tenant| tenant.id == bucket.tenant);
         let tenant = tenant.map_or("", |tenant| &tenant.name);
         aside.object = format!("{tenant}/{}/{}", bucket.name, row.key.escape_ascii());
     }
@@ -102,19 +103,19 @@ struct Redundancy {
 }
 
 impl Redundancy {
-    fn of(machine: &Machine, kv: &impl KvRead, down: &[DiskId]) -> Result<Self, StorageError> {
-        let (map, mut all) = (machine.map(), Self::default());
+    fn of(state: &MetaState, kv: &impl KvRead, down: &[DiskId]) -> Result<Self, StorageError> {
+        let (map, mut all) = (state.map(), Self::default());
         let on_down_disks = down.iter().flat_map(|disk| map.groups_on(*disk)).map(|group| group.id);
-        let harmed: BTreeSet<GroupId> = on_down_disks.chain(machine.work().unwhole_groups()).collect();
+        let harmed: BTreeSet<GroupId> = on_down_disks.chain(state.work().unwhole_groups()).collect();
         for group in map.groups().values() {
             let Some(profile) = map.profiles().get(&group.profile) else { continue };
             let (disks, readable) = if harmed.contains(&group.id) {
-                let left = left_of(machine, kv, map, profile, group)?;
+                let left = left_of(state, kv, map, profile, group)?;
                 (usize::try_from(left.disks).unwrap_or_default(), left.readable)
             } else {
                 (profile.losses_max(), true)
             };
-            all.add(disks, readable, machine.group_bytes(group.id));
+            all.add(disks, readable, state.group_bytes(group.id));
         }
         Ok(all)
     }
@@ -137,23 +138,23 @@ impl Redundancy {
 
 /// The tolerance of the group's least safe extent, with the disks as they are in `map`.
 pub(crate) fn left_of(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     map: &ClusterMap,
     profile: &Profile,
     group: &Group,
 ) -> Result<Tolerance, StorageError> {
     let of = |missing: u32| tolerance(map, profile, &group.slots, missing);
-    Ok(missing_of(machine, kv, group)?.into_iter().map(of).reduce(Tolerance::min_of).unwrap_or_else(|| of(0)))
+    Ok(missing_of(state, kv, group)?.into_iter().map(of).reduce(Tolerance::min_of).unwrap_or_else(|| of(0)))
 }
 
 /// The slots that single extents of the group miss, as bits. Each combination is in the result once.
-pub(super) fn missing_of(
-    machine: &Machine,
+pub(in crate::state) fn missing_of(
+    state: &MetaState,
     kv: &impl KvRead,
     group: &Group,
 ) -> Result<BTreeSet<u32>, StorageError> {
-    let missed = group.indexed_slots().filter(|(_, slot)| machine.work().misses(slot.disk, group.id));
+    let missed = group.indexed_slots().filter(|(_, slot)| state.work().misses(slot.disk, group.id));
     let any = missed.fold(0, |mask, (index, _)| mask | slot_bit(index));
     if any.count_ones() <= 1 {
         return Ok(BTreeSet::from([any]));
@@ -165,8 +166,8 @@ pub(super) fn missing_of(
     rows.iter().map(|(_, value)| t::mask_of(value)).collect()
 }
 
-fn bytes_rebuilding(machine: &Machine) -> u64 {
-    let bytes = machine.work().all_rebuilds().map(|(_, group)| machine.slot_bytes(group));
+fn bytes_rebuilding(state: &MetaState) -> u64 {
+    let bytes = state.work().all_rebuilds().map(|(_, group)| state.slot_bytes(group));
     bytes.fold(0, u64::saturating_add)
 }
 

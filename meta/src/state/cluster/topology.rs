@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 
 use env::KvRead;
-use placement::{Disk, Duty, Health, Node, REASON_BYTES_MAX};
+use placement::{AdminState, Disk, Health, Node, REASON_BYTES_MAX};
 use proto::{ClusterId, DiskId, ErrorCode, Incarnation, InvalidInput, NodeId, Timestamp, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
+use crate::state::db::tables as t;
 use crate::state::error::{Error, broken, invalid, refuse};
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::{MetaState, Tx};
 
-impl Machine {
-    pub(super) fn found_cluster(&mut self, found: wire::FoundCluster) -> Result<Answer, Error> {
+impl MetaState {
+    pub(in crate::state) fn bootstrap(&mut self, found: wire::FoundCluster) -> Result<Outcome, Error> {
         let id = ClusterId::from_wire(&found.cluster_id)?;
         if id == ClusterId(0) {
             return Err(invalid("the cluster id is 0; make one of random bits"));
@@ -24,16 +25,16 @@ impl Machine {
             let sentence = "the cluster is founded already: to add this server, use `clusterctl meta add`";
             return Err(refuse(ErrorCode::AlreadyBootstrapped, sentence));
         }
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     /// Sets the health of nodes and disks. Items about an unknown one, or about an earlier run of a node, are ignored: the leader
     /// decided on an older state.
-    pub(super) fn set_health<K: KvRead>(
+    pub(in crate::state) fn set_health<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         set: wire::SetHealth,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let mut nodes = BTreeMap::new();
         for item in &set.nodes {
             let health = Health::from_wire(item.health)?;
@@ -53,7 +54,7 @@ impl Machine {
             }
             let disk = self.map.disks().get(&DiskId(item.disk));
             // Retirement is final: no daemon serves a retired disk.
-            if let Some(disk) = disk.filter(|disk| disk.duty != Duty::Retired) {
+            if let Some(disk) = disk.filter(|disk| disk.duty != AdminState::Retired) {
                 let reason = if health == Health::Up { String::new() } else { item.reason.clone() };
                 disks.insert(disk.id, Disk { health, reason, ..disk.clone() });
             }
@@ -73,11 +74,11 @@ impl Machine {
         if changed {
             self.map_changed();
         }
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     /// Puts a node into memory and its table. Returns false when the same row is there already.
-    pub(super) fn put_node<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, node: Node) -> bool {
+    pub(in crate::state) fn put_node<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, node: Node) -> bool {
         if self.map.nodes().get(&node.id) == Some(&node) {
             return false;
         }
@@ -87,7 +88,7 @@ impl Machine {
     }
 
     /// Puts a disk into memory and its table. Returns false when the same row is there already.
-    pub(super) fn put_disk<K: KvRead>(
+    pub(in crate::state) fn put_disk<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         mut disk: Disk,

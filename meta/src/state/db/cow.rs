@@ -7,7 +7,7 @@ use std::sync::Arc;
 /// A part of the state. Clones share one value until one of them is changed. A writer copies a value that others still read
 /// before it changes the value. That is cheap only for a value that is small or rarely changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Part<T>(Arc<T>);
+pub(in crate::state) struct Part<T>(Arc<T>);
 
 impl<T> Deref for Part<T> {
     type Target = T;
@@ -28,49 +28,49 @@ const CHUNK: usize = 32;
 
 /// An ordered map that most commands change. Clones share all entries, and a change copies only a few of them.
 #[derive(Clone)]
-pub(super) struct SharedMap<K: Ord + Clone, V: Clone>(immutable_chunkmap::map::Map<K, V, CHUNK>);
+pub(in crate::state) struct SharedMap<K: Ord + Clone, V: Clone>(immutable_chunkmap::map::Map<K, V, CHUNK>);
 
 impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
-    pub(super) fn len(&self) -> usize {
+    pub(in crate::state) fn len(&self) -> usize {
         self.0.len()
     }
 
-    pub(super) fn get(&self, key: &K) -> Option<&V> {
+    pub(in crate::state) fn get(&self, key: &K) -> Option<&V> {
         self.0.get(key)
     }
 
-    pub(super) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+    pub(in crate::state) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         self.0.get_mut_cow(key)
     }
 
-    pub(super) fn contains_key(&self, key: &K) -> bool {
+    pub(in crate::state) fn contains_key(&self, key: &K) -> bool {
         self.get(key).is_some()
     }
 
-    pub(super) fn insert(&mut self, key: K, value: V) {
+    pub(in crate::state) fn insert(&mut self, key: K, value: V) {
         self.0.insert_cow(key, value);
     }
 
-    pub(super) fn remove(&mut self, key: &K) -> Option<V> {
+    pub(in crate::state) fn remove(&mut self, key: &K) -> Option<V> {
         self.0.remove_cow(key)
     }
 
-    pub(super) fn range<'a>(
+    pub(in crate::state) fn range<'a>(
         &'a self,
         keys: impl RangeBounds<K> + 'a,
     ) -> impl Iterator<Item = (&'a K, &'a V)> {
         self.0.range(keys)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+    pub(in crate::state) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.range(..)
     }
 
-    pub(super) fn keys(&self) -> impl Iterator<Item = &K> {
+    pub(in crate::state) fn keys(&self) -> impl Iterator<Item = &K> {
         self.iter().map(|(key, _)| key)
     }
 
-    pub(super) fn values(&self) -> impl Iterator<Item = &V> {
+    pub(in crate::state) fn values(&self) -> impl Iterator<Item = &V> {
         self.iter().map(|(_, value)| value)
     }
 }

@@ -1,4 +1,4 @@
-//! Rows that a command has read or changed, with their values before the command. The [`invariants`](super::invariants) need
+//! Rows that a command has read or changed, with their values before the command. The [`invariants`](crate::state::invariants) need
 //! these values, and no row is read from the store twice.
 
 use std::cell::RefCell;
@@ -8,10 +8,10 @@ use std::collections::btree_map::Entry;
 use bytes::Bytes;
 use env::{StorageError, Table};
 
-use crate::state::tables as t;
+use crate::state::db::tables as t;
 
 /// Tables that the invariants are about, and that tenants change.
-pub(super) const TABLES: [Table; 10] = [
+pub(in crate::state) const TABLES: [Table; 10] = [
     t::BUCKETS,
     t::BUCKET_SETTINGS,
     t::OBJECTS,
@@ -26,7 +26,7 @@ pub(super) const TABLES: [Table; 10] = [
 
 /// The noted rows of the tables in `TABLES`. Rows of other tables are not noted.
 #[derive(Debug, Default)]
-pub(super) struct Noted(RefCell<BTreeMap<(Table, Bytes), Row>>);
+pub(in crate::state) struct TouchedRows(RefCell<BTreeMap<(Table, Bytes), Row>>);
 
 #[derive(Debug)]
 struct Row {
@@ -36,7 +36,7 @@ struct Row {
 
 /// The value of a row before the command.
 #[derive(Clone, Debug)]
-pub(super) enum Before {
+pub(in crate::state) enum Before {
     /// The value is known; `None` when there was no row.
     Known(Option<Bytes>),
     /// The command changed the row without reading it, and no earlier command has a pending change of it. So the store still has
@@ -44,9 +44,9 @@ pub(super) enum Before {
     Stored,
 }
 
-impl Noted {
+impl TouchedRows {
     /// The value of a row: the noted value when the command has not changed the row, else the result of `read`.
-    pub(super) fn get(
+    pub(in crate::state) fn get(
         &self,
         table: Table,
         key: &[u8],
@@ -69,7 +69,7 @@ impl Noted {
     }
 
     /// Notes a row that the command has read.
-    pub(super) fn note_read(&self, table: Table, key: &Bytes, value: &Bytes) {
+    pub(in crate::state) fn note_read(&self, table: Table, key: &Bytes, value: &Bytes) {
         if TABLES.contains(&table) {
             let row = || Row { before: Before::Known(Some(value.clone())), is_changed: false };
             self.0.borrow_mut().entry((table, key.clone())).or_insert_with(row);
@@ -77,7 +77,7 @@ impl Noted {
     }
 
     /// Notes a row that the command changes. `pending` is the change by earlier commands that is not written yet.
-    pub(super) fn note_change(&mut self, table: Table, key: Bytes, pending: Option<Option<Bytes>>) {
+    pub(in crate::state) fn note_change(&mut self, table: Table, key: Bytes, pending: Option<Option<Bytes>>) {
         if TABLES.contains(&table) {
             let before = pending.map_or(Before::Stored, Before::Known);
             let row = Row { before, is_changed: false };
@@ -86,14 +86,14 @@ impl Noted {
     }
 
     /// Whether the command has changed any row.
-    pub(super) fn has_changes(&self) -> bool {
+    pub(in crate::state) fn has_changes(&self) -> bool {
         self.0.borrow().values().any(|row| row.is_changed)
     }
 
     /// The rows of a table that the command has changed.
-    pub(super) fn changes(&self, table: Table) -> Vec<(Bytes, Before)> {
-        let noted = self.0.borrow();
-        let rows = noted.range((table, Bytes::new())..).take_while(|((other, _), _)| *other == table);
+    pub(in crate::state) fn changes(&self, table: Table) -> Vec<(Bytes, Before)> {
+        let touched = self.0.borrow();
+        let rows = touched.range((table, Bytes::new())..).take_while(|((other, _), _)| *other == table);
         let changed = rows.filter(|(_, row)| row.is_changed);
         changed.map(|((_, key), row)| (key.clone(), row.before.clone())).collect()
     }

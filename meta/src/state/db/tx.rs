@@ -5,9 +5,9 @@ use env::{KeyRange, KvRead, Order, Row, StorageError, Table};
 use proto::prost::Message;
 use proto::{Timestamp, Version, wire};
 
+use crate::state::db::pending::{Overlay, Pending};
+use crate::state::db::touched_rows::{self, Before, TouchedRows};
 use crate::state::error::corrupt;
-use crate::state::noted::{self, Before, Noted};
-use crate::state::pending::{Overlay, Pending};
 
 /// Rows that one scan reads where a whole range is walked.
 pub(crate) const CHUNK: usize = 1024;
@@ -16,7 +16,7 @@ pub(crate) const CHUNK: usize = 1024;
 pub(crate) struct Tx<'a, K> {
     kv: &'a K,
     pending: &'a mut Pending,
-    noted: Noted,
+    touched: TouchedRows,
     /// The version that the command creates, which is its place in the log.
     pub(crate) version: Version,
     /// Cluster time.
@@ -29,7 +29,15 @@ pub(crate) struct Tx<'a, K> {
 
 impl<'a, K: KvRead> Tx<'a, K> {
     pub(crate) fn new(kv: &'a K, pending: &'a mut Pending, index: u64, now: Timestamp) -> Self {
-        Self { kv, pending, noted: Noted::default(), version: Version(index), now, caller: None, contents: 0 }
+        Self {
+            kv,
+            pending,
+            touched: TouchedRows::default(),
+            version: Version(index),
+            now,
+            caller: None,
+            contents: 0,
+        }
     }
 
     /// The store with all pending changes.
@@ -47,7 +55,7 @@ impl<'a, K: KvRead> Tx<'a, K> {
 
     /// The value of a row.
     pub(crate) fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        self.noted.get(table, key, || self.view().get(table, key))
+        self.touched.get(table, key, || self.view().get(table, key))
     }
 
     pub(crate) fn put(&mut self, table: Table, key: Bytes, row: &impl Message) {
@@ -64,12 +72,12 @@ impl<'a, K: KvRead> Tx<'a, K> {
 
     fn set(&mut self, table: Table, key: Bytes, value: Option<Bytes>) {
         let pending = self.pending.set(table, key.clone(), value);
-        self.noted.note_change(table, key, pending);
+        self.touched.note_change(table, key, pending);
     }
 
     /// Whether the command has changed rows that the invariants are about.
     pub(crate) fn has_changes(&self) -> bool {
-        self.noted.has_changes()
+        self.touched.has_changes()
     }
 
     /// Calls `visit` with each row that the command has changed in a table that the invariants are about: its key, the row as it
@@ -79,7 +87,7 @@ impl<'a, K: KvRead> Tx<'a, K> {
         table: Table,
         mut visit: impl FnMut(&Bytes, Option<M>, Option<M>) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
-        for (key, before) in self.noted.changes(table) {
+        for (key, before) in self.touched.changes(table) {
             let before = self.value_before(table, &key, before)?;
             let after = self.view().get(table, &key)?;
             if before != after {
@@ -92,8 +100,8 @@ impl<'a, K: KvRead> Tx<'a, K> {
 
     /// Whether a bucket, its settings, an object or an upload is different from what it was before the command.
     pub(crate) fn has_effect(&self) -> Result<bool, StorageError> {
-        for table in noted::TABLES {
-            for (key, before) in self.noted.changes(table) {
+        for table in touched_rows::TABLES {
+            for (key, before) in self.touched.changes(table) {
                 if self.value_before(table, &key, before)? != self.view().get(table, &key)? {
                     return Ok(true);
                 }
@@ -116,7 +124,7 @@ impl<'a, K: KvRead> Tx<'a, K> {
         limit: usize,
     ) -> Result<Vec<Row>, StorageError> {
         let rows = self.view().scan(table, range, Order::Ascending, limit)?;
-        rows.iter().for_each(|(key, value)| self.noted.note_read(table, key, value));
+        rows.iter().for_each(|(key, value)| self.touched.note_read(table, key, value));
         Ok(rows)
     }
 }

@@ -12,9 +12,10 @@ use bytes::Bytes;
 use env::{KvRead, StorageError};
 use proto::{BucketId, ExtentId, GroupId, wire};
 
+use crate::state::db::tables as t;
 use crate::state::invariants::{Invariant, rows};
 use crate::state::objects::extent_id;
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::{MetaState, Tx};
 
 /// The changes of a bucket's counters by its rows. They are negative when the bucket loses rows.
 #[derive(Debug, Default, PartialEq)]
@@ -51,7 +52,7 @@ fn sides<M>(before: Option<M>, after: Option<M>) -> impl Iterator<Item = (i128, 
 
 /// Checks all changed rows, and that both sides of the books agree.
 pub(super) fn check<K: KvRead>(
-    machine: &Machine,
+    state: &MetaState,
     before: &wire::Totals,
     tx: &Tx<'_, K>,
 ) -> Result<(), StorageError> {
@@ -60,11 +61,11 @@ pub(super) fn check<K: KvRead>(
     books.enter_parts(tx)?;
     tx.for_each_change(t::UPLOADS, |key, before, after| rows::check_upload(tx, key, before, after))?;
     books.enter_contents(tx)?;
-    books.enter_extents(machine, tx)?;
-    books.enter_garbage(machine, tx)?;
+    books.enter_extents(state, tx)?;
+    books.enter_garbage(state, tx)?;
     books.settle_owners()?;
     books.settle_buckets(tx)?;
-    books.settle_totals(before, &machine.totals)
+    books.settle_totals(before, &state.totals)
 }
 
 impl Books {
@@ -134,9 +135,9 @@ impl Books {
         Ok(())
     }
 
-    fn enter_extents<K: KvRead>(&mut self, machine: &Machine, tx: &Tx<'_, K>) -> Result<(), StorageError> {
+    fn enter_extents<K: KvRead>(&mut self, state: &MetaState, tx: &Tx<'_, K>) -> Result<(), StorageError> {
         tx.for_each_change(t::EXTENTS, |key, before: Option<wire::ExtentRow>, after| {
-            rows::check_extent(machine, tx, key, before.as_ref(), after.as_ref())?;
+            rows::check_extent(state, tx, key, before.as_ref(), after.as_ref())?;
             let bytes = self.extents.entry(t::extent_of(key)?).or_default();
             for (sign, row) in sides(before, after) {
                 *bytes -= sign * i128::from(row.length);
@@ -148,10 +149,10 @@ impl Books {
         })
     }
 
-    fn enter_garbage<K: KvRead>(&mut self, machine: &Machine, tx: &Tx<'_, K>) -> Result<(), StorageError> {
+    fn enter_garbage<K: KvRead>(&mut self, state: &MetaState, tx: &Tx<'_, K>) -> Result<(), StorageError> {
         tx.for_each_change(t::GARBAGE, |key, before: Option<wire::GarbageRow>, after| {
             if let Some(row) = &after {
-                rows::check_garbage(machine, tx, key, before.as_ref(), row)?;
+                rows::check_garbage(state, tx, key, before.as_ref(), row)?;
             }
             self.garbage_rows += sides(before, after).map(|(sign, _)| sign).sum::<i128>();
             Ok(())

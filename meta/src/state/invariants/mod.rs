@@ -1,18 +1,19 @@
 //! The invariants of the state, checked before the changes of a command are written.
 //!
 //! [`check`] reads only the rows that a command has changed, as they were before and as they are now. Its cost grows with the
-//! command, never with the cluster. `Machine::put_group` checks the changes of groups when they are made.
+//! command, never with the cluster. `MetaState::put_group` checks the changes of groups when they are made.
 //!
 //! A command that would break an invariant is a bug and not a refusal, since every server would store the same contradiction. So
 //! the error is the same as for a damaged store. The server stops and writes nothing of the command. The message has the number
 //! of the invariant and the values. `docs/invariants.md` explains each number.
 //!
-//! [`verify`](super::verify) checks the same invariants from all rows, for tests and the simulator.
+//! [`verify`](crate::state::invariants::verify) checks the same invariants from all rows, for tests and the simulator.
 
 mod books;
 mod rows;
 #[cfg(test)]
 mod tests;
+pub mod verify;
 
 use std::fmt;
 
@@ -21,7 +22,7 @@ use placement::{Group, Slot};
 use proto::{Level, wire};
 
 use crate::state::error::corrupt;
-use crate::state::{Machine, Tx};
+use crate::state::{MetaState, Tx};
 
 macro_rules! invariants {
     ($($(#[$doc:meta])* $name:ident = $number:literal;)*) => {
@@ -98,12 +99,12 @@ impl fmt::Display for Invariant {
 ///
 /// The first invariant that does not hold; those of the store.
 pub(super) fn check<K: KvRead>(
-    machine: &Machine,
+    state: &MetaState,
     before: &wire::Totals,
     tx: &Tx<'_, K>,
 ) -> Result<(), StorageError> {
-    check_progress(before, &machine.totals)?;
-    if tx.has_changes() { books::check(machine, before, tx) } else { Ok(()) }
+    check_progress(before, &state.totals)?;
+    if tx.has_changes() { books::check(state, before, tx) } else { Ok(()) }
 }
 
 fn check_progress(before: &wire::Totals, after: &wire::Totals) -> Result<(), StorageError> {

@@ -5,11 +5,12 @@ use env::{KvRead, Order, StorageError};
 use placement::Slot;
 use proto::{DiskId, wire};
 
-use crate::state::contents::bytes_of;
+use crate::state::cluster::wrong_map;
+use crate::state::db::tables as t;
 use crate::state::error::corrupt;
 use crate::state::invariants::Invariant;
-use crate::state::query::wrong_map;
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::objects::contents::bytes_of;
+use crate::state::{MetaState, Tx};
 
 /// Checks the size of an object, an older version or a marker.
 pub(super) fn check_object<K: KvRead>(
@@ -63,7 +64,7 @@ fn check_size(found: u64, size: u64, name: impl Fn() -> String) -> Result<(), St
 
 /// Checks an extent that a command has added, changed or removed.
 pub(super) fn check_extent<K: KvRead>(
-    machine: &Machine,
+    state: &MetaState,
     tx: &Tx<'_, K>,
     key: &Bytes,
     before: Option<&wire::ExtentRow>,
@@ -78,8 +79,8 @@ pub(super) fn check_extent<K: KvRead>(
         }
         return Err(Invariant::ExtentGarbage.broken(format_args!("{name} is neither in use nor garbage")));
     };
-    let group = machine.map.groups().get(&id);
-    let profile = group.and_then(|group| machine.map.profiles().get(&group.profile));
+    let group = state.map.groups().get(&id);
+    let profile = group.and_then(|group| state.map.profiles().get(&group.profile));
     let profile = profile.ok_or_else(|| corrupt(format!("{name}: the group or its profile is unknown")))?;
     let (missing, all) = (row.missing, profile.all_slots());
     if missing & !all != 0 {
@@ -108,7 +109,7 @@ pub(super) fn check_extent<K: KvRead>(
 
 /// Checks the slots that disks are told to drop. Earlier entries are only ever removed, so only new ones are checked.
 pub(super) fn check_garbage<K: KvRead>(
-    machine: &Machine,
+    state: &MetaState,
     tx: &Tx<'_, K>,
     key: &Bytes,
     before: Option<&wire::GarbageRow>,
@@ -122,7 +123,7 @@ pub(super) fn check_garbage<K: KvRead>(
         }
         return Ok(());
     }
-    let group = machine.map.groups().get(&id);
+    let group = state.map.groups().get(&id);
     let group = group.ok_or_else(|| corrupt(format!("there is garbage of the unknown group {id}")))?;
     let known = before.map_or(&[][..], |before| &before.slots);
     for entry in after.slots.iter().filter(|entry| !known.contains(entry)) {

@@ -10,10 +10,11 @@ use proto::{Epoch, GroupId};
 use wire::command::Action;
 
 use super::*;
+use crate::state::Pending;
+use crate::state::db::tables as t;
+use crate::state::db::tx::decode;
 use crate::state::testing::TestKv;
 use crate::state::tests::Cluster;
-use crate::state::tx::decode;
-use crate::state::{Pending, tables as t};
 
 /// A cluster with the object `k` of one extent. All rows are written.
 fn cluster() -> Cluster {
@@ -31,11 +32,13 @@ fn first<M: Message + Default>(kv: &impl KvRead, table: env::Table) -> (Bytes, M
 }
 
 /// The error that stops a server whose command has made these changes.
-fn stopped_by(change: impl FnOnce(&mut Machine, &mut Tx<'_, TestKv>) -> Result<(), StorageError>) -> String {
-    let Cluster { mut machine, kv, .. } = cluster();
-    let (mut pending, before) = (Pending::new(), machine.totals.clone());
-    let mut tx = Tx::new(&kv, &mut pending, 100, machine.cluster_time());
-    let outcome = change(&mut machine, &mut tx).and_then(|()| check(&machine, &before, &tx));
+fn stopped_by(
+    change: impl FnOnce(&mut MetaState, &mut Tx<'_, TestKv>) -> Result<(), StorageError>,
+) -> String {
+    let Cluster { mut state, kv, .. } = cluster();
+    let (mut pending, before) = (Pending::new(), state.totals.clone());
+    let mut tx = Tx::new(&kv, &mut pending, 100, state.cluster_time());
+    let outcome = change(&mut state, &mut tx).and_then(|()| check(&state, &before, &tx));
     outcome.expect_err("nothing is wrong").to_string()
 }
 
@@ -60,11 +63,11 @@ fn time_and_counters_go_on() {
         (Invariant::Progress, |totals| totals.cluster_id = Bytes::from_static(&[8; 16])),
     ];
     for (invariant, spoil) in cases {
-        let text = stopped_by(|machine, tx| {
-            (machine.totals.level, machine.totals.next_task) = (3, 9);
-            let before = machine.totals.clone();
-            spoil(&mut machine.totals);
-            check(machine, &before, tx)
+        let text = stopped_by(|state, tx| {
+            (state.totals.level, state.totals.next_task) = (3, 9);
+            let before = state.totals.clone();
+            spoil(&mut state.totals);
+            check(state, &before, tx)
         });
         assert_names(&text, invariant);
     }
@@ -88,10 +91,10 @@ fn groups_are_checked() {
         (Invariant::GroupEpoch, |group| group.slots[0].disk.0 = 99),
     ];
     for (invariant, spoil) in cases {
-        let text = stopped_by(|machine, tx| {
-            let mut group = machine.map().groups()[&GroupId(1)].clone();
+        let text = stopped_by(|state, tx| {
+            let mut group = state.map().groups()[&GroupId(1)].clone();
             spoil(&mut group);
-            machine.put_group(tx, group)
+            state.put_group(tx, group)
         });
         assert_names(&text, invariant);
     }
@@ -104,21 +107,21 @@ fn slots_in_use_are_not_dropped() {
         let slots = vec![wire::GarbageSlot { slot: 0, disk }];
         (t::extent_key(group.id, t::WHOLE_SLOT), wire::GarbageRow { slots, ..Default::default() })
     };
-    let text = stopped_by(|machine, tx| {
-        let group = &machine.map().groups()[&GroupId(1)];
+    let text = stopped_by(|state, tx| {
+        let group = &state.map().groups()[&GroupId(1)];
         let (key, row) = garbage(group, group.slots[0].disk.0);
         tx.put(t::GARBAGE, key, &row);
         Ok(())
     });
     assert_names(&text, Invariant::SlotInUse);
-    let text = stopped_by(|machine, tx| {
-        let mut group = machine.map().groups()[&GroupId(1)].clone();
+    let text = stopped_by(|state, tx| {
+        let mut group = state.map().groups()[&GroupId(1)].clone();
         let used: BTreeSet<u32> = group.disks().map(|disk| disk.0).collect();
-        let free = machine.map().disks().keys().find(|disk| !used.contains(&disk.0)).unwrap();
+        let free = state.map().disks().keys().find(|disk| !used.contains(&disk.0)).unwrap();
         let (key, row) = garbage(&group, free.0);
         tx.put(t::GARBAGE, key, &row);
         (group.slots[0].disk, group.epoch) = (*free, Epoch(2));
-        machine.put_group(tx, group)
+        state.put_group(tx, group)
     });
     assert_names(&text, Invariant::SlotInUse);
 }
@@ -185,7 +188,7 @@ fn objects_are_checked() {
         }),
     ];
     for (invariant, spoil) in cases {
-        let text = stopped_by(|machine, tx| {
+        let text = stopped_by(|state, tx| {
             let (key, mut row) = first::<wire::ObjectRow>(&tx.view(), t::OBJECTS);
             spoil(&mut row);
             if invariant == Invariant::ObjectSize && !row.content.is_empty() {
@@ -193,9 +196,9 @@ fn objects_are_checked() {
                 tx.put(t::CONTENTS, t::content_key(&row.content, row.size), &page);
             }
             if invariant == Invariant::ContentObjects {
-                let found = super::super::objects::Found::read(tx, proto::BucketId(1), b"k")?;
+                let found = super::super::objects::ObjectEntry::read(tx, proto::BucketId(1), b"k")?;
                 let old = found.row.unwrap();
-                machine.retire_extents(tx, &old.extents).map_err(|_| corrupt("refused"))?;
+                state.retire_extents(tx, &old.extents).map_err(|_| corrupt("refused"))?;
             }
             tx.put(t::OBJECTS, key, &row);
             Ok(())
@@ -225,11 +228,11 @@ fn open_uploads_are_listed() {
     batch.put(t::UPLOADS, t::command_key(id), row(b"a").encode_to_vec());
     batch.put(t::OPEN_UPLOADS, t::open_upload_key(1, b"a", id), Bytes::new());
     cluster.kv.write(batch);
-    let (mut pending, before) = (Pending::new(), cluster.machine.totals.clone());
-    let mut tx = Tx::new(&cluster.kv, &mut pending, 100, cluster.machine.cluster_time());
+    let (mut pending, before) = (Pending::new(), cluster.state.totals.clone());
+    let mut tx = Tx::new(&cluster.kv, &mut pending, 100, cluster.state.cluster_time());
     tx.put(t::UPLOADS, t::command_key(id), &row(b"b"));
     tx.put_bytes(t::OPEN_UPLOADS, t::open_upload_key(1, b"b", id), Bytes::new());
-    let text = check(&cluster.machine, &before, &tx).expect_err("two keys list the upload").to_string();
+    let text = check(&cluster.state, &before, &tx).expect_err("two keys list the upload").to_string();
     assert_names(&text, Invariant::UploadListed);
 }
 
@@ -258,8 +261,8 @@ fn counters_follow_the_rows() {
         });
         assert_names(&text, Invariant::Counters);
     }
-    let text = stopped_by(|machine, tx| {
-        machine.totals.slots_missing = 1;
+    let text = stopped_by(|state, tx| {
+        state.totals.slots_missing = 1;
         // Only commands that change rows are checked.
         let (key, mut row) = first::<wire::ExtentRow>(&tx.view(), t::EXTENTS);
         row.version += 1;
@@ -284,7 +287,7 @@ fn damaged_rows_stop_the_server() {
         };
         let action = Some(Action::DeleteObject(delete));
         let command = wire::Command { proposed_ms: cluster.now_ms, action, ..Default::default() };
-        let outcome = cluster.machine.apply(&cluster.kv, 100, command, &mut cluster.pending);
+        let outcome = cluster.state.apply(&cluster.kv, 100, command, &mut cluster.pending);
         outcome.expect_err("the object is deleted").to_string()
     };
     let mut damaged = cluster();
@@ -292,7 +295,7 @@ fn damaged_rows_stop_the_server() {
     let mut batch = Batch::new();
     batch.put(t::BUCKETS, key, wire::BucketRow { objects: 0, ..row }.encode_to_vec());
     damaged.kv.write(batch);
-    damaged.machine = Machine::load(&damaged.kv).unwrap();
+    damaged.state = MetaState::load(&damaged.kv).unwrap();
     assert_names(&deletes(damaged), Invariant::Counters);
 
     let mut damaged = cluster();
@@ -303,7 +306,7 @@ fn damaged_rows_stop_the_server() {
     assert_names(&deletes(damaged), Invariant::ExtentOwner);
 
     let mut damaged = cluster();
-    damaged.machine.usage.clear();
+    damaged.state.usage.clear();
     assert_names(&deletes(damaged), Invariant::Counters);
 }
 

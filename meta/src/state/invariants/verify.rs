@@ -1,17 +1,18 @@
-//! Checks all rows against each other, for tests and the simulator. This reads all rows, and keeps the extents in memory.
+//! Checks all rows against each other, for drills of backups, tests and the simulator. This reads all rows, and keeps the extents in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use env::{KvRead, StorageError};
-use placement::{Duty, check_group};
+use placement::{AdminState, check_group};
 use proto::{BucketId, ExtentId, GroupId, TenantId, wire};
 
-use crate::state::contents::bytes_of;
+use crate::state::db::tables as t;
+use crate::state::db::tx::{decode, for_each_row};
 use crate::state::error::corrupt;
+use crate::state::objects::contents::bytes_of;
 use crate::state::objects::extent_id;
-use crate::state::tx::{decode, for_each_row};
-use crate::state::{Invariant, Machine, tables as t};
+use crate::state::{Invariant, MetaState};
 
 /// Recomputes every counter, follows every reference both ways, and compares memory with the rows. Each discrepancy is a
 /// sentence. An empty result means that the state is consistent.
@@ -19,9 +20,9 @@ use crate::state::{Invariant, Machine, tables as t};
 /// # Errors
 ///
 /// Those of the store, and `Corrupt` when rows do not parse.
-pub fn verify(machine: &Machine, kv: &impl KvRead) -> Result<Vec<String>, StorageError> {
-    let mut check = Check { machine, wrong: Vec::new() };
-    check.memory(&Machine::load(kv)?);
+pub fn verify(state: &MetaState, kv: &impl KvRead) -> Result<Vec<String>, StorageError> {
+    let mut check = Check { state, wrong: Vec::new() };
+    check.memory(&MetaState::load(kv)?);
     check.groups();
     check.duties();
     let mut claims = Claims::new();
@@ -60,7 +61,7 @@ struct Counted {
 }
 
 struct Check<'a> {
-    machine: &'a Machine,
+    state: &'a MetaState,
     wrong: Vec<String>,
 }
 
@@ -83,40 +84,40 @@ impl Check<'_> {
     }
 
     /// Memory has the same content as a state that is loaded from the rows.
-    fn memory(&mut self, loaded: &Machine) {
-        let machine = self.machine;
-        self.expect(|| "totals".into(), &machine.totals, &loaded.totals);
-        self.expect(|| "tenants".into(), &machine.tenants, &loaded.tenants);
-        self.expect(|| "access keys".into(), &machine.access_keys, &loaded.access_keys);
-        for key in machine.access_keys.values() {
-            let known = machine.tenants.contains_key(&key.tenant);
+    fn memory(&mut self, loaded: &MetaState) {
+        let state = self.state;
+        self.expect(|| "totals".into(), &state.totals, &loaded.totals);
+        self.expect(|| "tenants".into(), &state.tenants, &loaded.tenants);
+        self.expect(|| "access keys".into(), &state.access_keys, &loaded.access_keys);
+        for key in state.access_keys.values() {
+            let known = state.tenants.contains_key(&key.tenant);
             self.expect(|| format!("tenant {} of access key {}", key.tenant, key.id), known, true);
         }
-        self.expect(|| "buckets".into(), &machine.buckets, &loaded.buckets);
-        self.expect(|| "usage of tenants".into(), &machine.usage, &loaded.usage);
-        self.expect(|| "bucket names".into(), &machine.bucket_ids, &loaded.bucket_ids);
-        self.expect(|| "index of work".into(), &machine.work, &loaded.work);
-        self.expect(|| "protection".into(), &machine.protection, &loaded.protection);
-        self.expect(|| "signed changes".into(), &machine.requests, &loaded.requests);
-        self.expect(|| "upkeep".into(), &machine.upkeep, &loaded.upkeep);
-        self.expect(|| "revocations".into(), &machine.revoked, &loaded.revoked);
-        self.expect(|| "tasks".into(), &machine.tasks, &loaded.tasks);
-        self.expect(|| "bytes by group".into(), &machine.group_bytes, &loaded.group_bytes);
-        let maps = [machine, loaded].map(|machine| wire::Map::from(machine.map()));
+        self.expect(|| "buckets".into(), &state.buckets, &loaded.buckets);
+        self.expect(|| "usage of tenants".into(), &state.usage, &loaded.usage);
+        self.expect(|| "bucket names".into(), &state.bucket_ids, &loaded.bucket_ids);
+        self.expect(|| "index of work".into(), &state.work, &loaded.work);
+        self.expect(|| "protection".into(), &state.protection, &loaded.protection);
+        self.expect(|| "signed changes".into(), &state.requests, &loaded.requests);
+        self.expect(|| "upkeep".into(), &state.upkeep, &loaded.upkeep);
+        self.expect(|| "revocations".into(), &state.revoked, &loaded.revoked);
+        self.expect(|| "tasks".into(), &state.tasks, &loaded.tasks);
+        self.expect(|| "bytes by group".into(), &state.group_bytes, &loaded.group_bytes);
+        let maps = [state, loaded].map(|state| wire::Map::from(state.map()));
         self.expect(|| "map".into(), &maps[0], &maps[1]);
         let oldest = loaded.oldest_upload;
-        if oldest.is_some() && machine.oldest_upload.is_none_or(|known| Some(known) > oldest) {
-            self.wrong.push(format!("oldest upload: {:?}, the rows have {oldest:?}", machine.oldest_upload));
+        if oldest.is_some() && state.oldest_upload.is_none_or(|known| Some(known) > oldest) {
+            self.wrong.push(format!("oldest upload: {:?}, the rows have {oldest:?}", state.oldest_upload));
         }
         let first = loaded.oldest_command;
-        if first.is_some() && machine.oldest_command.is_none_or(|oldest| Some(oldest) > first) {
-            self.wrong.push(format!("oldest command: {:?}, the rows have {first:?}", machine.oldest_command));
+        if first.is_some() && state.oldest_command.is_none_or(|oldest| Some(oldest) > first) {
+            self.wrong.push(format!("oldest command: {:?}, the rows have {first:?}", state.oldest_command));
         }
     }
 
     /// The flag of each group agrees with the validator.
     fn groups(&mut self) {
-        let map = self.machine.map();
+        let map = self.state.map();
         for group in map.groups().values() {
             let Some(profile) = map.profiles().get(&group.profile) else { continue };
             let below_policy = check_group(map, profile, &group.slots).is_err();
@@ -126,22 +127,22 @@ impl Check<'_> {
 
     /// Retired disks are in no group, and disks that a task empties are not in service.
     fn duties(&mut self) {
-        let map = self.machine.map();
+        let map = self.state.map();
         for disk in map.disks().values() {
             let groups = map.groups_on(disk.id).count();
-            if disk.duty == Duty::Retired {
+            if disk.duty == AdminState::Retired {
                 self.expect(|| format!("groups of retired disk {}", disk.id), groups, 0);
             }
-            let task = self.machine.tasks.of_disk(disk.id);
+            let task = self.state.tasks.of_disk(disk.id);
             self.expect(
                 || format!("disk {} in service, and emptied by a task", disk.id),
-                disk.duty == Duty::InService && task.is_some(),
+                disk.duty == AdminState::InService && task.is_some(),
                 false,
             );
         }
         let slots = map.groups().values().flat_map(|group| &group.slots);
         for task in slots.filter_map(|slot| slot.task) {
-            let known = task.0 < self.machine.totals.next_task;
+            let known = task.0 < self.state.totals.next_task;
             self.expect(|| format!("task {task} of a slot was begun"), known, true);
         }
     }
@@ -193,7 +194,7 @@ impl Check<'_> {
         contents: &mut Contents,
     ) -> Result<(), StorageError> {
         let (mut listed, mut found, mut bytes) = (BTreeSet::new(), BTreeSet::new(), 0_u64);
-        let totals = self.machine.totals();
+        let totals = self.state.totals();
         let unpurged = t::whole_table().from(&t::deletion_key(totals.purged_to_ms, &[]));
         for_each_row(kv, t::DELETIONS, unpurged, |key, _| {
             listed.insert(t::deletion_of(&key)?);
@@ -218,7 +219,7 @@ impl Check<'_> {
 
     /// The records of the audit form a chain.
     fn audit(&mut self, kv: &impl KvRead) -> Result<(), StorageError> {
-        let totals = self.machine.totals();
+        let totals = self.state.totals();
         let (mut number, mut hash) = (totals.audit_dropped, None);
         for_each_row(kv, t::AUDIT, t::whole_table(), |_, value| {
             let record: wire::AuditRecord = decode(t::AUDIT, value)?;
@@ -263,7 +264,7 @@ impl Check<'_> {
         })?;
         self.expect(|| "open uploads".into(), &listed, &open);
         for (bucket, _) in open.values() {
-            let known = self.machine.buckets.contains_key(bucket);
+            let known = self.state.buckets.contains_key(bucket);
             self.expect(|| format!("bucket {bucket} of an upload"), known, true);
         }
         for_each_row(kv, t::PARTS, t::whole_table(), |key, value| {
@@ -338,7 +339,7 @@ impl Check<'_> {
         mut counted: BTreeMap<BucketId, Counted>,
     ) -> Result<(), StorageError> {
         let (mut objects, mut bytes) = (0_u64, 0_u64);
-        for (id, bucket) in self.machine.buckets.iter() {
+        for (id, bucket) in self.state.buckets.iter() {
             let found = counted.remove(id).unwrap_or_default();
             let counts = Counted {
                 objects: bucket.objects,
@@ -351,17 +352,17 @@ impl Check<'_> {
             objects = objects.saturating_add(found.objects);
             bytes = bytes.saturating_add(found.bytes);
             let known = bucket.clearing.is_some()
-                || self.machine.tenants.values().any(|tenant| tenant.id == bucket.tenant);
+                || self.state.tenants.values().any(|tenant| tenant.id == bucket.tenant);
             self.expect(|| format!("tenant {} of bucket {id}", TenantId(bucket.tenant)), known, true);
         }
         self.expect(|| "buckets without a row".into(), counted.len(), 0);
         for_each_row(kv, t::BUCKET_SETTINGS, t::whole_table(), |key, value| {
             decode::<wire::BucketSettings>(t::BUCKET_SETTINGS, value)?;
             let id = BucketId(t::number_of(&key)?);
-            self.expect(|| format!("bucket {id} of settings"), self.machine.buckets.contains_key(&id), true);
+            self.expect(|| format!("bucket {id} of settings"), self.state.buckets.contains_key(&id), true);
             Ok(())
         })?;
-        let totals = self.machine.totals();
+        let totals = self.state.totals();
         let counts = (totals.objects, totals.object_bytes);
         self.expect_held(Invariant::Counters, || "objects and bytes".into(), counts, (objects, bytes));
         Ok(())
@@ -431,7 +432,7 @@ impl Check<'_> {
         self.expect(
             || "bytes of extents by group".into(),
             &bytes.into_iter().collect(),
-            &self.machine.group_bytes,
+            &self.state.group_bytes,
         );
         self.expect_held(
             Invariant::ExtentOwner,
@@ -445,7 +446,7 @@ impl Check<'_> {
             masks.into_keys().collect::<Vec<_>>(),
             Vec::new(),
         );
-        let totals = self.machine.totals();
+        let totals = self.state.totals();
         let incomplete = u64::try_from(incomplete).unwrap_or(u64::MAX);
         self.expect_held(
             Invariant::Counters,
@@ -470,7 +471,7 @@ impl Check<'_> {
                 self.wrong
                     .push(format!("{invariant}: extent {extent} of group {group} is in use and garbage"));
             }
-            let known = self.machine.map().groups().get(&group);
+            let known = self.state.map().groups().get(&group);
             for (slot, disk) in slots.into_iter().filter(|_| extent == t::WHOLE_SLOT) {
                 let index = wire::slot_index(slot)
                     .map_err(|error| corrupt(format!("garbage of group {group}")).because(error))?;
@@ -485,7 +486,7 @@ impl Check<'_> {
             }
             Ok(())
         })?;
-        let counted = self.machine.totals().garbage_extents;
+        let counted = self.state.totals().garbage_extents;
         self.expect_held(Invariant::Counters, || "garbage".into(), counted, count);
         Ok(())
     }

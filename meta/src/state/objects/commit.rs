@@ -9,40 +9,41 @@ use proto::limits::{
     USER_METADATA_BYTES_MAX,
 };
 use proto::{BucketId, Detail, Epoch, ErrorCode, ExtentId, Failure, GroupId, ObjectKey, ProfileId, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
+use crate::state::db::tables as t;
 use crate::state::error::{Error, invalid, refuse};
-use crate::state::objects::Found;
+use crate::state::objects::{ObjectEntry, rechecks, s3_metadata};
 use crate::state::parse::{check_precondition, granted_extent};
-use crate::state::quota::Usage;
-use crate::state::{Machine, Tx, facts, rechecks, tables as t};
+use crate::state::tenants::quota::Usage;
+use crate::state::{MetaState, Tx};
 
 /// An extent that may be committed.
-pub(super) struct NewExtent {
+pub(in crate::state) struct NewExtent {
     id: ExtentId,
     group: GroupId,
     length: u64,
     missing: u32,
 }
 
-impl Machine {
-    pub(super) fn commit_object<K: KvRead>(
+impl MetaState {
+    pub(in crate::state) fn commit_object<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         commit: wire::CommitObject,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         if let Some(part) = &commit.part {
             return self.commit_part(tx, &commit, part);
         }
         let key = ObjectKey::parse(commit.key.clone())?;
         check_attributes(&commit.content_type, &commit.user_metadata)?;
-        commit.s3.as_ref().map_or(Ok(()), facts::check)?;
+        commit.s3.as_ref().map_or(Ok(()), s3_metadata::check)?;
         check_content(&commit)?;
         let bucket = self.bucket(&commit.tenant, &commit.bucket)?;
         self.check_new_lock(bucket, commit.s3.as_ref())?;
         rechecks::check_plain_bucket(tx, bucket, commit.s3.as_ref())?;
         let (bucket_id, profile) = (BucketId(bucket.id), ProfileId(bucket.profile));
-        let found = Found::read(tx, bucket_id, key.as_bytes())?;
+        let found = ObjectEntry::read(tx, bucket_id, key.as_bytes())?;
         check_precondition(commit.precondition.as_ref(), found.version())?;
         let (extents, tolerance) = self.check_extents(tx, &commit, profile)?;
         self.check_quota(bucket_id, Usage::object(commit.size), || {
@@ -63,11 +64,11 @@ impl Machine {
         };
         self.list_extents(tx, &mut row, extents);
         let reply = self.place(tx, bucket_id, key.as_bytes(), found, row)?;
-        Ok(Answer::CommitObject(wire::CommitObjectReply { tolerance, ..reply }))
+        Ok(Outcome::CommitObject(wire::CommitObjectReply { tolerance, ..reply }))
     }
 
     /// The extents of a commit, and the failures that the object tolerates; `None` for an object without extents.
-    pub(super) fn check_extents<K: KvRead>(
+    pub(in crate::state) fn check_extents<K: KvRead>(
         &self,
         tx: &Tx<'_, K>,
         commit: &wire::CommitObject,
@@ -126,7 +127,7 @@ impl Machine {
     }
 
     /// Adds the extents of a new object or part.
-    pub(super) fn add_extents<K: KvRead>(
+    pub(in crate::state) fn add_extents<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         bucket: BucketId,
@@ -199,7 +200,10 @@ fn check_mask(extent: &wire::Extent, id: ExtentId, group: &Group, profile: &Prof
     Ok(())
 }
 
-pub(super) fn check_attributes(content_type: &str, metadata: &BTreeMap<String, String>) -> Result<(), Error> {
+pub(in crate::state) fn check_attributes(
+    content_type: &str,
+    metadata: &BTreeMap<String, String>,
+) -> Result<(), Error> {
     let type_bytes = content_type.len();
     if type_bytes > CONTENT_TYPE_BYTES_MAX {
         return Err(invalid(format!(
@@ -223,7 +227,7 @@ pub(super) fn check_attributes(content_type: &str, metadata: &BTreeMap<String, S
 }
 
 /// Checks that the inline bytes or the extents add up to the size.
-pub(super) fn check_content(commit: &wire::CommitObject) -> Result<(), Error> {
+pub(in crate::state) fn check_content(commit: &wire::CommitObject) -> Result<(), Error> {
     let size = commit.size;
     if size > OBJECT_BYTES_MAX {
         return Err(invalid(format!(

@@ -8,9 +8,10 @@ use bytes::Bytes;
 use env::{KvRead, Order, StorageError};
 use proto::{Level, wire};
 
+use crate::state::db::tables as t;
+use crate::state::db::tx::decode;
 use crate::state::error::{Error, corrupt};
-use crate::state::tx::decode;
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::{MetaState, Tx};
 
 /// Most extents in an object's row. With more, a page of a listing would be slow.
 const IN_ROW_MAX: usize = 32;
@@ -18,13 +19,13 @@ const IN_ROW_MAX: usize = 32;
 const PAGE: usize = 256;
 
 /// The total length of some extents.
-pub(super) fn bytes_of(extents: &[wire::ExtentRef]) -> u64 {
+pub(in crate::state) fn bytes_of(extents: &[wire::ExtentRef]) -> u64 {
     extents.iter().fold(0, |sum, extent| sum.saturating_add(extent.length))
 }
 
-impl Machine {
+impl MetaState {
     /// Lists the extents of a new object.
-    pub(super) fn list_extents<K: KvRead>(
+    pub(in crate::state) fn list_extents<K: KvRead>(
         &self,
         tx: &mut Tx<'_, K>,
         object: &mut wire::ObjectRow,
@@ -38,7 +39,7 @@ impl Machine {
     }
 
     /// Shares the extents of an object with another key. Both rows may change.
-    pub(super) fn share<K: KvRead>(
+    pub(in crate::state) fn share<K: KvRead>(
         tx: &mut Tx<'_, K>,
         from: &mut wire::ObjectRow,
         to: &mut wire::ObjectRow,
@@ -60,7 +61,7 @@ impl Machine {
 
     /// Moves the extents of a version that is no longer reachable to the garbage, unless another object shares them. Returns the
     /// number of extents that were moved.
-    pub(super) fn discard<K: KvRead>(
+    pub(in crate::state) fn discard<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         object: &wire::ObjectRow,
@@ -107,7 +108,7 @@ fn add_content<K: KvRead>(tx: &mut Tx<'_, K>, extents: &[wire::ExtentRef], objec
 
 /// The extents of an object from the one with byte `from` on, and their place in the object. Returns at least `max` extents if
 /// there are that many.
-pub(super) fn extents_from(
+pub(in crate::state) fn extents_from(
     kv: &impl KvRead,
     object: &wire::ObjectRow,
     from: u64,

@@ -2,32 +2,33 @@
 
 use env::KvRead;
 use proto::{BucketId, ErrorCode, ObjectKey, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
-use crate::state::commit::check_attributes;
+use crate::state::db::tables as t;
 use crate::state::error::{Error, refuse};
-use crate::state::objects::Found;
+use crate::state::objects::commit::check_attributes;
+use crate::state::objects::{ObjectEntry, rechecks, s3_metadata};
 use crate::state::parse::check_precondition;
-use crate::state::quota::Usage;
-use crate::state::{Machine, Tx, facts, rechecks, tables as t};
+use crate::state::tenants::quota::Usage;
+use crate::state::{MetaState, Tx};
 
-impl Machine {
+impl MetaState {
     /// Gives the copy the extents of the source. No byte moves.
-    pub(super) fn copy_object<K: KvRead>(
+    pub(in crate::state) fn copy_object<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         copy: wire::CopyObject,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let (from_key, key) = (ObjectKey::parse(copy.from_key)?, ObjectKey::parse(copy.key)?);
         check_attributes(&copy.content_type, &copy.user_metadata)?;
-        copy.s3.as_ref().map_or(Ok(()), facts::check)?;
+        copy.s3.as_ref().map_or(Ok(()), s3_metadata::check)?;
         let from = self.bucket(&copy.tenant, &copy.from_bucket)?;
         let to = self.bucket(&copy.tenant, &copy.bucket)?;
         self.check_new_lock(to, copy.s3.as_ref())?;
         rechecks::check_plain_bucket(tx, to, copy.s3.as_ref())?;
         let (from_bucket, bucket) = (BucketId(from.id), BucketId(to.id));
         let is_coded_alike = from.profile == to.profile;
-        let latest = Found::read(tx, from_bucket, from_key.as_bytes())?;
+        let latest = ObjectEntry::read(tx, from_bucket, from_key.as_bytes())?;
         let older = || t::version_key(from_bucket, from_key.as_bytes(), copy.from_version);
         let source = match latest.row {
             Some(row) if row.version == copy.from_version => Some((t::OBJECTS, latest.table_key, row)),
@@ -41,10 +42,10 @@ impl Machine {
         if let Some(expected) = &copy.expected {
             rechecks::check_source(expected, &old, table == t::OBJECTS)?;
         }
-        let found = Found::read(tx, bucket, key.as_bytes())?;
+        let found = ObjectEntry::read(tx, bucket, key.as_bytes())?;
         check_precondition(copy.precondition.as_ref(), found.version())?;
         if !is_coded_alike && old.inline.is_empty() && old.size > 0 {
-            return Ok(Answer::CopyObject(wire::CopyObjectReply { object: None }));
+            return Ok(Outcome::CopyObject(wire::CopyObjectReply { object: None }));
         }
         self.check_quota(bucket, Usage::object(old.size), || {
             self.replaced(&tx.view(), bucket, key.as_bytes(), found.row.as_ref())
@@ -62,8 +63,8 @@ impl Machine {
         Self::share(tx, &mut old, &mut new)?;
         tx.put(table, table_key, &old);
         // The row is read again, since the copy may replace the source itself.
-        let found = Found::read(tx, bucket, key.as_bytes())?;
+        let found = ObjectEntry::read(tx, bucket, key.as_bytes())?;
         let object = self.place(tx, bucket, key.as_bytes(), found, new)?;
-        Ok(Answer::CopyObject(wire::CopyObjectReply { object: Some(object) }))
+        Ok(Outcome::CopyObject(wire::CopyObjectReply { object: Some(object) }))
     }
 }

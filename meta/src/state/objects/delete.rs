@@ -3,37 +3,37 @@
 use env::KvRead;
 use proto::limits::DELETE_KEYS_MAX;
 use proto::{BucketId, ErrorCode, ObjectKey, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
 use crate::state::error::{Error, invalid};
-use crate::state::objects::Found;
+use crate::state::objects::ObjectEntry;
 use crate::state::parse::check_precondition;
-use crate::state::{Machine, Tx};
+use crate::state::{MetaState, Tx};
 
 /// A batch deletion stops after the object with which it reaches this number of extents.
-pub(super) const EXTENTS_PER_COMMAND: usize = 4_096;
+pub(in crate::state) const EXTENTS_PER_COMMAND: usize = 4_096;
 
-impl Machine {
+impl MetaState {
     /// Removes the object, or one version of it.
-    pub(super) fn delete_object<K: KvRead>(
+    pub(in crate::state) fn delete_object<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         delete: wire::DeleteObject,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let key = ObjectKey::parse(delete.key)?;
         let bucket = BucketId(self.bucket(&delete.tenant, &delete.bucket)?.id);
-        let found = Found::read(tx, bucket, key.as_bytes())?;
+        let found = ObjectEntry::read(tx, bucket, key.as_bytes())?;
         check_precondition(delete.precondition.as_ref(), found.version())?;
         let (reply, _) = self.delete_version(tx, bucket, key.as_bytes(), delete.version, delete.bypass)?;
-        Ok(Answer::DeleteObject(reply))
+        Ok(Outcome::DeleteObject(reply))
     }
 
     /// Deletes many objects, without preconditions. Locked versions stay, and the reply says so.
-    pub(super) fn delete_objects<K: KvRead>(
+    pub(in crate::state) fn delete_objects<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         delete: wire::DeleteObjects,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         if delete.keys.len() > DELETE_KEYS_MAX {
             let sentence =
                 format!("{} keys at once; at most {DELETE_KEYS_MAX} are allowed", delete.keys.len());
@@ -65,6 +65,6 @@ impl Machine {
                 reply.deleted.push(deleted);
             }
         }
-        Ok(Answer::DeleteObjects(reply))
+        Ok(Outcome::DeleteObjects(reply))
     }
 }

@@ -14,14 +14,16 @@ use proto::limits::{
 };
 use proto::{BucketId, CommandId, InvalidInput, Timestamp, wire};
 use wire::ExpiryRule;
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
-use crate::state::delete::EXTENTS_PER_COMMAND;
+use crate::state::db::tables as t;
+use crate::state::db::tx::{decode, row};
 use crate::state::error::Error;
+use crate::state::objects::delete::EXTENTS_PER_COMMAND;
+use crate::state::objects::s3_metadata;
+use crate::state::objects::versions::Versions;
 use crate::state::parse::command_id;
-use crate::state::tx::{decode, row};
-use crate::state::versions::Versions;
-use crate::state::{Machine, Tx, facts, tables as t};
+use crate::state::{MetaState, Tx};
 
 /// Rows that one step of the leader's search reads.
 const ROWS: usize = 2_048;
@@ -37,7 +39,7 @@ const REST: u32 = 20;
 const STEP_MAX: Duration = Duration::from_secs(1);
 
 /// Checks that the rules are valid.
-pub(super) fn check(rules: &[ExpiryRule]) -> Result<(), InvalidInput> {
+pub(in crate::state) fn check(rules: &[ExpiryRule]) -> Result<(), InvalidInput> {
     let wrong = |text: String| Err(InvalidInput::new(text));
     if rules.len() > EXPIRY_RULES_MAX {
         return wrong(format!("{} expiry rules; at most {EXPIRY_RULES_MAX} are allowed", rules.len()));
@@ -56,7 +58,7 @@ pub(super) fn check(rules: &[ExpiryRule]) -> Result<(), InvalidInput> {
         if !ids.insert(id) {
             return wrong(format!("two expiry rules have the id {id:?}: give each its own"));
         }
-        facts::check_tags(&rule.tags, TAGS_MAX)?;
+        s3_metadata::check_tags(&rule.tags, TAGS_MAX)?;
         if rule.older_kept > OLDER_KEPT_MAX {
             return wrong(format!("expiry rule {id:?} keeps more than {OLDER_KEPT_MAX} older versions"));
         }
@@ -70,14 +72,14 @@ pub(super) fn check(rules: &[ExpiryRule]) -> Result<(), InvalidInput> {
 
 /// The place of a version among the versions of its key.
 #[derive(Clone, Copy, Debug)]
-enum Standing {
+enum VersionPosition {
     /// The newest version. `is_alone` tells whether the key has no other version.
     Newest { is_alone: bool },
     /// An older version. `newer` is the number of older versions that are newer than this one.
     Older { newer: usize },
 }
 
-impl Standing {
+impl VersionPosition {
     fn has_expired(self, rule: &ExpiryRule, key: &[u8], row: &wire::ObjectRow, now_ms: u64) -> bool {
         let is_past = |since: u64, after: u64| after > 0 && since.saturating_add(after) <= now_ms;
         let is_of_age = is_past(row.modified_ms, rule.after_ms) || (1..=now_ms).contains(&rule.from_ms);
@@ -127,13 +129,13 @@ fn rules_of(kv: &impl KvRead, bucket: BucketId) -> Result<Vec<ExpiryRule>, Stora
     Ok(settings.unwrap_or_default().expiry)
 }
 
-impl Machine {
+impl MetaState {
     /// Deletes those versions and uploads of a leader's command that have expired.
-    pub(super) fn expire<K: KvRead>(
+    pub(in crate::state) fn expire<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         expire: wire::Expire,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let uploads = expire.uploads.iter().take(UPLOADS_PER_COMMAND).map(|upload| command_id(upload));
         let uploads = uploads.collect::<Result<Vec<_>, _>>()?;
         let bucket = BucketId(expire.bucket);
@@ -146,14 +148,14 @@ impl Machine {
             }
             let latest: Option<wire::ObjectRow> = tx.row(t::OBJECTS, &t::object_key(bucket, &key))?;
             let is_latest = latest.as_ref().is_some_and(|latest| latest.version == version);
-            let (found, standing) = if is_latest {
-                (latest, Standing::Newest { is_alone: false })
+            let (found, position) = if is_latest {
+                (latest, VersionPosition::Newest { is_alone: false })
             } else {
-                let standing = Standing::in_versions(&tx.view(), bucket, &key, version, kept_max)?;
-                (tx.row(t::VERSIONS, &t::version_key(bucket, &key, version))?, standing)
+                let position = VersionPosition::in_versions(&tx.view(), bucket, &key, version, kept_max)?;
+                (tx.row(t::VERSIONS, &t::version_key(bucket, &key, version))?, position)
             };
             let now_ms = self.retention_time().as_millis();
-            let is_due = |row: &_| rules.iter().any(|rule| standing.has_expired(rule, &key, row, now_ms));
+            let is_due = |row: &_| rules.iter().any(|rule| position.has_expired(rule, &key, row, now_ms));
             let Some(row) = found.filter(is_due) else { continue };
             // The latest version of a bucket with object lock only gets a marker.
             if !is_latest && self.release(&row, false).is_err() {
@@ -173,7 +175,7 @@ impl Machine {
                 self.drop_upload(tx, id, &found)?;
             }
         }
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 }
 
@@ -273,18 +275,19 @@ impl Progress {
                 return Ok(true);
             };
             let Some(row) = versions.next(is_latest)? else { return Ok(true) };
-            let standing = if key == self.key {
-                Standing::Older { newer: self.older }
+            let position = if key == self.key {
+                VersionPosition::Older { newer: self.older }
             } else {
                 self.older = 0;
-                Standing::Newest { is_alone: versions.peek()?.is_none_or(|(next, _)| next != key) }
+                VersionPosition::Newest { is_alone: versions.peek()?.is_none_or(|(next, _)| next != key) }
             };
             let stays = !is_latest && (row.lock().is_held() || row.lock().retention_at(now).is_some());
-            if !stays && rules.iter().any(|rule| standing.has_expired(rule, &key, &row, now.as_millis())) {
+            if !stays && rules.iter().any(|rule| position.has_expired(rule, &key, &row, now.as_millis())) {
                 extents = extents.saturating_add(extents_of(&row));
                 expire.versions.push(wire::VersionName { key: key.clone(), version: row.version });
             }
-            self.older = self.older.saturating_add(usize::from(matches!(standing, Standing::Older { .. })));
+            self.older =
+                self.older.saturating_add(usize::from(matches!(position, VersionPosition::Older { .. })));
             (self.key, self.version) = (key, row.version);
         }
         Ok(false)

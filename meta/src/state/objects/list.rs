@@ -9,13 +9,14 @@ use env::{KeyRange, KvRead, Order, Row, StorageError, Table};
 use proto::limits::{KEY_BYTES_MAX, LIST_PAGE_MAX};
 use proto::{BucketId, wire};
 
+use crate::state::MetaState;
+use crate::state::db::tables as t;
+use crate::state::db::tx::decode;
 use crate::state::error::{Error, invalid};
-use crate::state::query::{describe, page_limit};
-use crate::state::tx::decode;
-use crate::state::{Machine, tables as t};
+use crate::state::objects::{describe, page_limit};
 
 /// Rows that one scan reads when the next row may be folded away.
-pub(super) const FOLDING_CHUNK: usize = 32;
+pub(in crate::state) const FOLDING_CHUNK: usize = 32;
 
 /// One page of the keys that begin with a prefix, in byte order.
 ///
@@ -26,11 +27,11 @@ pub(super) const FOLDING_CHUNK: usize = 32;
 ///
 /// `NoSuchTenant`, `NoSuchBucket`, `InvalidRequest`; those of the store.
 pub fn list_objects(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     list: &wire::ListObjects,
 ) -> Result<wire::ListObjectsReply, Error> {
-    let bucket = BucketId(machine.bucket(&list.tenant, &list.bucket)?.id);
+    let bucket = BucketId(state.bucket(&list.tenant, &list.bucket)?.id);
     for (what, bytes) in [("prefix", &list.prefix), ("token", &list.token), ("delimiter", &list.delimiter)] {
         if bytes.len() > KEY_BYTES_MAX {
             return Err(invalid(format!(
@@ -82,7 +83,7 @@ pub fn list_objects(
 }
 
 /// An object without the fields that would make a page too large.
-pub(super) fn briefly(mut object: wire::Object) -> wire::Object {
+pub(in crate::state) fn briefly(mut object: wire::Object) -> wire::Object {
     if let Some(facts) = &mut object.s3 {
         facts.headers.clear();
         facts.tags.clear();
@@ -95,14 +96,14 @@ pub(super) fn briefly(mut object: wire::Object) -> wire::Object {
     object
 }
 
-pub(super) struct Fold {
-    pub(super) prefix: Bytes,
-    pub(super) delimiter: Bytes,
+pub(in crate::state) struct Fold {
+    pub(in crate::state) prefix: Bytes,
+    pub(in crate::state) delimiter: Bytes,
 }
 
 impl Fold {
     /// The key up to the first delimiter after the prefix, delimiter included, if there is one.
-    pub(super) fn of(&self, key: &Bytes) -> Option<Bytes> {
+    pub(in crate::state) fn of(&self, key: &Bytes) -> Option<Bytes> {
         let rest = key.get(self.prefix.len()..).filter(|_| !self.delimiter.is_empty())?;
         let at = rest.windows(self.delimiter.len()).position(|window| window == self.delimiter)?;
         Some(key.slice(..self.prefix.len().saturating_add(at).saturating_add(self.delimiter.len())))
@@ -110,22 +111,22 @@ impl Fold {
 }
 
 /// Reads the rows of a range a chunk at a time, and can skip rows.
-pub(super) struct Cursor<'a, K> {
-    pub(super) kv: &'a K,
-    pub(super) table: Table,
+pub(in crate::state) struct Cursor<'a, K> {
+    pub(in crate::state) kv: &'a K,
+    pub(in crate::state) table: Table,
     /// The part of the range that has not been read.
-    pub(super) range: KeyRange,
-    pub(super) rows: std::vec::IntoIter<Row>,
+    pub(in crate::state) range: KeyRange,
+    pub(in crate::state) rows: std::vec::IntoIter<Row>,
 }
 
 impl<K: KvRead> Cursor<'_, K> {
-    pub(super) fn next(&mut self, chunk: usize) -> Result<Option<Row>, StorageError> {
+    pub(in crate::state) fn next(&mut self, chunk: usize) -> Result<Option<Row>, StorageError> {
         self.peek(chunk)?;
         Ok(self.rows.next())
     }
 
     /// The row that [`next`](Self::next) will return.
-    pub(super) fn peek(&mut self, chunk: usize) -> Result<Option<&Row>, StorageError> {
+    pub(in crate::state) fn peek(&mut self, chunk: usize) -> Result<Option<&Row>, StorageError> {
         if self.rows.as_slice().is_empty() {
             let rows = self.kv.scan(self.table, &self.range, Order::Ascending, chunk)?;
             if let Some((last, _)) = rows.last() {
@@ -137,7 +138,7 @@ impl<K: KvRead> Cursor<'_, K> {
     }
 
     /// Continues behind all keys that begin with `prefix`.
-    pub(super) fn skip(&mut self, prefix: &[u8]) {
+    pub(in crate::state) fn skip(&mut self, prefix: &[u8]) {
         while self.rows.as_slice().first().is_some_and(|(key, _)| key.starts_with(prefix)) {
             self.rows.next();
         }

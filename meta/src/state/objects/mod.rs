@@ -1,21 +1,35 @@
-//! Steps that puts and deletes share: retiring the old version, and updating the counters.
+//! Objects: put, get, copy, delete, list, versions, multipart uploads and expiry. This file has the steps that they share.
+
+pub(super) mod commit;
+pub(super) mod contents;
+pub(super) mod copy;
+pub(super) mod delete;
+pub mod expiry;
+pub mod get;
+pub mod list;
+pub mod open_put;
+pub mod rechecks;
+pub(super) mod s3_metadata;
+pub mod uploads;
+pub mod versions;
 
 use bytes::Bytes;
 use env::{KvRead, StorageError};
 use placement::Group;
-use proto::{BucketId, ExtentId, GroupId, wire};
+use proto::{BucketId, ErrorCode, ExtentId, GroupId, ObjectKey, wire};
 
-use crate::state::error::{Error, corrupt};
-use crate::state::part::SharedMap;
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::db::cow::SharedMap;
+use crate::state::db::tables as t;
+use crate::state::error::{Error, corrupt, refuse};
+use crate::state::{MetaState, Tx};
 
 /// An object's row with its key.
-pub(super) struct Found {
+pub(super) struct ObjectEntry {
     pub(super) table_key: Bytes,
     pub(super) row: Option<wire::ObjectRow>,
 }
 
-impl Found {
+impl ObjectEntry {
     pub(super) fn read<K: KvRead>(
         tx: &Tx<'_, K>,
         bucket: BucketId,
@@ -44,7 +58,7 @@ pub(super) fn extent_id(extent: &wire::ExtentRef) -> Result<ExtentId, StorageErr
     ExtentId::from_wire(&extent.id).map_err(|error| corrupt("an object's extent").because(error))
 }
 
-impl Machine {
+impl MetaState {
     /// Updates the counters for a latest object of `before` bytes that is replaced by one of `after` bytes. `None` stands for no
     /// object.
     pub(super) fn count_object<K: KvRead>(
@@ -142,4 +156,34 @@ fn changed(count: u64, before: Option<u64>, after: Option<u64>) -> u64 {
 fn garbage_slots(group: &Group) -> Vec<wire::GarbageSlot> {
     let places = group.indexed_slots().flat_map(|(index, slot)| slot.disks().map(move |disk| (index, disk)));
     places.map(|(index, disk)| wire::GarbageSlot { slot: index.0.into(), disk: disk.0 }).collect()
+}
+
+/// An object as clients see it.
+pub(super) fn describe(key: &Bytes, row: &wire::ObjectRow) -> wire::Object {
+    wire::Object {
+        key: key.clone(),
+        version: row.version,
+        size: row.size,
+        crc32c: row.crc32c,
+        modified_ms: row.modified_ms,
+        content_type: row.content_type.clone(),
+        user_metadata: row.user_metadata.clone(),
+        s3: row.s3.clone(),
+        named: row.named,
+        is_marker: row.is_marker,
+        is_latest: false,
+    }
+}
+
+/// The limit that the caller asks for. 0 stands for the largest allowed limit.
+pub(super) fn page_limit(asked: u32, at_most: usize) -> usize {
+    match usize::try_from(asked) {
+        Ok(0) | Err(_) => at_most,
+        Ok(asked) => asked.min(at_most),
+    }
+}
+
+/// The error for a key without an object, or without the requested version.
+pub(super) fn no_such_object(bucket: &str, key: &ObjectKey) -> Error {
+    refuse(ErrorCode::NoSuchObject, format!("bucket {bucket} has no object under {key:?}"))
 }

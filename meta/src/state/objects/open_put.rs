@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use placement::{Avoid, Group, Health, Profile, Slot, Standstill, pick_for_write, to_placement};
+use placement::{Avoid, Group, Health, Profile, Slot, StopCheck, pick_for_write, to_placement};
 use proto::limits::{GRANT_MS, INLINE_BYTES_MAX, OBJECT_BYTES_MAX};
 use proto::{DiskId, ErrorCode, GroupId, ProfileId, Timestamp, wire};
 
-use crate::state::Machine;
+use crate::state::MetaState;
+use crate::state::cluster::wrong_map;
 use crate::state::error::{Error, invalid, refuse};
-use crate::state::query::wrong_map;
 
 /// Groups of each kind in an answer: one for the write, and others in case that it fails.
 const CHOICES: usize = 4;
@@ -56,8 +56,8 @@ pub struct OpenOptions<'a> {
 ///
 /// `NoSuchTenant`, `NoSuchBucket`, `InvalidRequest`; `NoLegalPlace` when no group can be written, and `ClusterFull` when the
 /// reason is a lack of room.
-pub fn open_put(machine: &Machine, open: &wire::OpenPut, options: OpenOptions<'_>) -> Result<Opened, Error> {
-    let bucket = machine.bucket(&open.tenant, &open.bucket)?;
+pub fn open_put(state: &MetaState, open: &wire::OpenPut, options: OpenOptions<'_>) -> Result<Opened, Error> {
+    let bucket = state.bucket(&open.tenant, &open.bucket)?;
     if !open.size_unknown && open.bytes_hint > OBJECT_BYTES_MAX {
         let sentence = format!(
             "the object has {} bytes; at most {OBJECT_BYTES_MAX} are allowed: split it",
@@ -68,7 +68,7 @@ pub fn open_put(machine: &Machine, open: &wire::OpenPut, options: OpenOptions<'_
     if open.avoid_groups.len() > AVOID_MAX || open.avoid_disks.len() > AVOID_MAX {
         return Err(invalid(format!("at most {AVOID_MAX} groups and disks can be avoided: start over")));
     }
-    let profile = machine.map().profiles().get(&ProfileId(bucket.profile));
+    let profile = state.map().profiles().get(&ProfileId(bucket.profile));
     let profile =
         profile.ok_or_else(|| wrong_map(proto::InvalidInput::new("a bucket's profile is unknown")))?;
     let small = profile.small();
@@ -79,7 +79,7 @@ pub fn open_put(machine: &Machine, open: &wire::OpenPut, options: OpenOptions<'_
         needs_groups = open.bytes_hint > inline_max && open.bytes_hint > u64::from(small_max);
         needs_small = open.bytes_hint > inline_max && !needs_groups;
     }
-    let granted = options.now.max(machine.cluster_time()).as_millis();
+    let granted = options.now.max(state.cluster_time()).as_millis();
     let mut reply = wire::OpenPutReply {
         granted_ms: granted,
         expires_ms: granted.saturating_add(GRANT_MS),
@@ -104,7 +104,7 @@ pub fn open_put(machine: &Machine, open: &wire::OpenPut, options: OpenOptions<'_
     let mut nowhere = None;
     for (profile, places) in wanted {
         let Some(profile) = profile else { continue };
-        let groups = match choose(machine, profile, &avoid, options) {
+        let groups = match choose(state, profile, &avoid, options) {
             Ok(Choice::Groups(groups)) => groups,
             Ok(Choice::NeedSubstitutes) => return Ok(Opened::NeedSubstitutes { profile }),
             Err(Error::Refused(failure))
@@ -116,7 +116,7 @@ pub fn open_put(machine: &Machine, open: &wire::OpenPut, options: OpenOptions<'_
             Err(error) => return Err(error),
         };
         for group in groups {
-            places.push(to_placement(machine.map(), group).map_err(wrong_map)?);
+            places.push(to_placement(state.map(), group).map_err(wrong_map)?);
         }
     }
     match nowhere {
@@ -131,12 +131,12 @@ enum Choice<'a> {
 }
 
 fn choose<'a>(
-    machine: &'a Machine,
+    state: &'a MetaState,
     profile: ProfileId,
     avoid: &Avoid,
     options: OpenOptions<'_>,
 ) -> Result<Choice<'a>, Error> {
-    let map = machine.map();
+    let map = state.map();
     let profile = map.profiles().get(&profile);
     let profile = profile.ok_or_else(|| wrong_map(proto::InvalidInput::new("a small profile is unknown")))?;
     let full = Avoid { disks: options.full_disks.clone(), ..Avoid::default() };
@@ -168,7 +168,7 @@ fn choose<'a>(
     if !options.tried.contains(&profile.id()) {
         return Ok(Choice::NeedSubstitutes);
     }
-    let groups = good_enough(machine, profile, options.spread);
+    let groups = good_enough(state, profile, options.spread);
     if groups.is_empty() {
         let sentence = format!(
             "no group of profile {} has {} healthy slots: bring disks back, or add some",
@@ -183,7 +183,7 @@ fn choose<'a>(
 /// Whether any client will find a place for a new object under the profile for as long as only the disks of `then` serve.
 ///
 /// Returns false when [`open_put`] might find a place, but need not.
-pub(crate) fn stays_open(then: &Standstill<'_>, profile: &Profile) -> bool {
+pub(crate) fn stays_open(then: &StopCheck<'_>, profile: &Profile) -> bool {
     let groups = || then.map.groups().values().filter(|group| group.profile == profile.id());
     if groups().any(|group| then.is_writable(profile, group)) {
         return true;
@@ -206,10 +206,10 @@ fn has_room(profile: &Profile, group: &Group, full_disks: &BTreeSet<DiskId>) -> 
 
 /// Groups with the most slots on disks that are up, if enough for a commit are not on lost disks. A slow disk is better than no
 /// disk. Only some groups are checked, since each put runs this search while many disks are down.
-fn good_enough<'a>(machine: &'a Machine, profile: &Profile, spread: u64) -> Vec<&'a Group> {
-    let map = machine.map();
+fn good_enough<'a>(state: &'a MetaState, profile: &Profile, spread: u64) -> Vec<&'a Group> {
+    let map = state.map();
     let all = map.groups();
-    let ids = u64::from(machine.totals().next_group.max(1));
+    let ids = u64::from(state.totals().next_group.max(1));
     let start = GroupId(u32::try_from(spread % ids).unwrap_or_default());
     let mut best = Vec::new();
     for (_, group) in all.range(start..).chain(all.range(..start)).take(PROBES_MAX) {

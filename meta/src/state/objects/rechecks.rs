@@ -11,8 +11,9 @@ use proto::prost::Message;
 use proto::wire::command::Action;
 use proto::{ErrorCode, wire};
 
+use crate::state::Tx;
+use crate::state::db::tables as t;
 use crate::state::error::{Error, corrupt, invalid, refuse};
-use crate::state::{Tx, tables as t};
 
 /// Whether the action has fields that only servers of level 3 know.
 pub fn has_assumptions(action: &Action) -> bool {
@@ -42,12 +43,12 @@ pub fn strip(action: &mut Action) {
 }
 
 /// The facts as a row has them.
-pub(super) fn stored(facts: Option<wire::S3Facts>) -> Option<wire::S3Facts> {
+pub(in crate::state) fn stored(facts: Option<wire::S3Facts>) -> Option<wire::S3Facts> {
     facts.map(|facts| wire::S3Facts { assumes_plain_bucket: false, ..facts })
 }
 
 /// Refuses an unencrypted object if its bucket has begun to ask for encryption since the gateway looked.
-pub(super) fn check_plain_bucket<K: KvRead>(
+pub(in crate::state) fn check_plain_bucket<K: KvRead>(
     tx: &Tx<'_, K>,
     bucket: &wire::BucketRow,
     facts: Option<&wire::S3Facts>,
@@ -66,7 +67,7 @@ pub(super) fn check_plain_bucket<K: KvRead>(
 }
 
 /// Refuses a copy whose source is not as the gateway has seen it.
-pub(super) fn check_source(
+pub(in crate::state) fn check_source(
     expected: &wire::SourceExpectation,
     source: &wire::ObjectRow,
     is_latest: bool,
@@ -87,7 +88,7 @@ pub(super) fn check_source(
 /// Compares the facts that a gateway has `made` with the parts that become the object, and takes the salts from these parts.
 ///
 /// A part that is sent again has the same MD5, but its bytes are encrypted with a new salt. `created` are the facts of the upload.
-pub(super) fn completed_facts(
+pub(in crate::state) fn completed_facts(
     created: Option<&wire::S3Facts>,
     parts: &[&wire::PartRow],
     mut made: wire::S3Facts,

@@ -12,17 +12,17 @@ use env::{KeyRange, KvRead, Order, StorageError};
 use proto::checksum::Joined;
 use proto::limits::{COMPLETED_MS, LIST_PAGE_MAX, OBJECT_BYTES_MAX, PARTS_EXTENTS_MAX, PARTS_MAX, UPLOAD_MS};
 use proto::{BucketId, CommandId, ErrorCode, Level, ObjectKey, ProfileId, Timestamp, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
-use crate::state::commit::{check_attributes, check_content};
+use crate::state::db::tables as t;
+use crate::state::db::tx::{decode, row};
 use crate::state::error::{Error, invalid, refuse};
-use crate::state::list::Cursor;
-use crate::state::objects::Found;
+use crate::state::objects::commit::{check_attributes, check_content};
+use crate::state::objects::list::Cursor;
+use crate::state::objects::{ObjectEntry, page_limit, rechecks, s3_metadata};
 use crate::state::parse::{check_precondition, command_id};
-use crate::state::query::page_limit;
-use crate::state::quota::Usage;
-use crate::state::tx::{decode, row};
-use crate::state::{Machine, Tx, facts, rechecks, tables as t};
+use crate::state::tenants::quota::Usage;
+use crate::state::{MetaState, Tx};
 
 /// Uploads that one command aborts.
 const EXPIRED_PER_TICK: usize = 16;
@@ -31,7 +31,7 @@ const EXPIRED_PER_TICK: usize = 16;
 const HIDDEN: &[u8] = b"h";
 
 /// The upload that a request names.
-struct Asked<'a> {
+struct UploadRequest<'a> {
     tenant: &'a str,
     bucket: &'a str,
     key: &'a Bytes,
@@ -40,7 +40,7 @@ struct Asked<'a> {
 
 macro_rules! asked {
     ($request:expr) => {
-        Asked {
+        UploadRequest {
             tenant: &$request.tenant,
             bucket: &$request.bucket,
             key: &$request.key,
@@ -49,20 +49,20 @@ macro_rules! asked {
     };
 }
 
-impl Machine {
+impl MetaState {
     /// Whether there are uploads to abort or to forget at `now`.
     pub fn has_expired_uploads(&self, now: Timestamp) -> bool {
         self.oldest_upload.is_some_and(|oldest| is_old(oldest, now.max(self.cluster_time()), UPLOAD_MS))
     }
 
-    pub(super) fn create_upload<K: KvRead>(
+    pub(in crate::state) fn create_upload<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         create: wire::CreateUpload,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let key = ObjectKey::parse(create.key)?;
         check_attributes(&create.content_type, &create.user_metadata)?;
-        create.s3.as_ref().map_or(Ok(()), facts::check)?;
+        create.s3.as_ref().map_or(Ok(()), s3_metadata::check)?;
         let bucket = self.bucket(&create.tenant, &create.bucket)?;
         self.check_new_lock(bucket, create.s3.as_ref())?;
         rechecks::check_plain_bucket(tx, bucket, create.s3.as_ref())?;
@@ -82,16 +82,16 @@ impl Machine {
         let open = t::open_upload_key(bucket, key.as_bytes(), id);
         tx.put_bytes(t::OPEN_UPLOADS, open, Bytes::from_static(hidden));
         self.oldest_upload = Some(self.oldest_upload.map_or(id, |oldest| oldest.min(id)));
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     /// Commits a part, and replaces an earlier one of the same number.
-    pub(super) fn commit_part<K: KvRead>(
+    pub(in crate::state) fn commit_part<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         commit: &wire::CommitObject,
         part: &wire::PartOf,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         if !(1..=PARTS_MAX).contains(&part.number) {
             return Err(invalid(format!("part {}: parts are numbered from 1 to {PARTS_MAX}", part.number)));
         }
@@ -99,9 +99,13 @@ impl Machine {
         if !commit.inline.is_empty() || commit.precondition.is_some() {
             return Err(invalid("a part has extents, and no bytes of its own and no precondition"));
         }
-        commit.s3.as_ref().map_or(Ok(()), facts::check)?;
-        let asked =
-            Asked { tenant: &commit.tenant, bucket: &commit.bucket, key: &commit.key, upload: &part.upload };
+        commit.s3.as_ref().map_or(Ok(()), s3_metadata::check)?;
+        let asked = UploadRequest {
+            tenant: &commit.tenant,
+            bucket: &commit.bucket,
+            key: &commit.key,
+            upload: &part.upload,
+        };
         let (id, upload) = self.open_upload(&tx.view(), &asked)?;
         let profile = ProfileId(self.bucket(&commit.tenant, &commit.bucket)?.profile);
         let (extents, tolerance) = self.check_extents(tx, commit, profile)?;
@@ -122,7 +126,7 @@ impl Machine {
             extents,
         };
         tx.put(t::PARTS, part_key, &row);
-        Ok(Answer::CommitObject(wire::CommitObjectReply {
+        Ok(Outcome::CommitObject(wire::CommitObjectReply {
             version: tx.version.0,
             modified_ms: row.modified_ms,
             tolerance,
@@ -130,21 +134,21 @@ impl Machine {
         }))
     }
 
-    pub(super) fn complete_upload<K: KvRead>(
+    pub(in crate::state) fn complete_upload<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         complete: &wire::CompleteUpload,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let (id, upload) = find(self, &tx.view(), &asked!(complete))?;
         if let Some(completed) = upload.completed {
             let modified_ms = completed.object.as_ref().map_or(0, |object| object.modified_ms);
             if tx.now.since(Timestamp::from_millis(modified_ms)) > Duration::from_millis(COMPLETED_MS) {
                 return Err(missing(id));
             }
-            return Ok(Answer::CompleteUpload(completed));
+            return Ok(Outcome::CompleteUpload(completed));
         }
         let bucket = BucketId(upload.bucket);
-        let found = Found::read(tx, bucket, &upload.key)?;
+        let found = ObjectEntry::read(tx, bucket, &upload.key)?;
         check_precondition(complete.precondition.as_ref(), found.version())?;
         let mut parts = parts_of(tx, id)?;
         let mut made = complete.s3.clone().unwrap_or_default();
@@ -152,7 +156,7 @@ impl Machine {
             made = rechecked(&upload, &parts, &complete.parts, made)?;
         }
         let facts = with_parts(upload.s3.clone().unwrap_or_default(), made);
-        facts::check(&facts)?;
+        s3_metadata::check(&facts)?;
         let held = bytes_of_parts(&parts);
         let named = take_named(&mut parts, &complete.parts)?;
         self.check_quota(bucket, Usage::object(named.size), || {
@@ -187,21 +191,21 @@ impl Machine {
             ..upload
         };
         tx.put(t::UPLOADS, t::command_key(id), &kept);
-        Ok(Answer::CompleteUpload(completed))
+        Ok(Outcome::CompleteUpload(completed))
     }
 
-    pub(super) fn abort_upload<K: KvRead>(
+    pub(in crate::state) fn abort_upload<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         abort: &wire::AbortUpload,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let (id, upload) = self.open_upload(&tx.view(), &asked!(abort))?;
         self.drop_upload(tx, id, &upload)?;
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     /// Aborts open uploads that are a week old, and removes the rows of completed ones.
-    pub(super) fn expire_uploads<K: KvRead>(&mut self, tx: &mut Tx<'_, K>) -> Result<(), Error> {
+    pub(in crate::state) fn expire_uploads<K: KvRead>(&mut self, tx: &mut Tx<'_, K>) -> Result<(), Error> {
         let Some(oldest) = self.oldest_upload.filter(|oldest| is_old(*oldest, tx.now, UPLOAD_MS)) else {
             return Ok(());
         };
@@ -219,7 +223,7 @@ impl Machine {
         Ok(())
     }
 
-    pub(super) fn drop_upload<K: KvRead>(
+    pub(in crate::state) fn drop_upload<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         id: CommandId,
@@ -244,14 +248,17 @@ impl Machine {
     fn open_upload(
         &self,
         kv: &impl KvRead,
-        asked: &Asked<'_>,
+        asked: &UploadRequest<'_>,
     ) -> Result<(CommandId, wire::UploadRow), Error> {
         let (id, upload) = find(self, kv, asked)?;
         if upload.completed.is_some() { Err(missing(id)) } else { Ok((id, upload)) }
     }
 
     /// Whether a bucket has uploads that are not completed.
-    pub(super) fn has_uploads<K: KvRead>(tx: &Tx<'_, K>, bucket: u32) -> Result<bool, StorageError> {
+    pub(in crate::state) fn has_uploads<K: KvRead>(
+        tx: &Tx<'_, K>,
+        bucket: u32,
+    ) -> Result<bool, StorageError> {
         Ok(!tx.scan(t::OPEN_UPLOADS, &t::rows_of(bucket), 1)?.is_empty())
     }
 }
@@ -268,11 +275,11 @@ fn missing(id: CommandId) -> Error {
 }
 
 fn find(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
-    asked: &Asked<'_>,
+    asked: &UploadRequest<'_>,
 ) -> Result<(CommandId, wire::UploadRow), Error> {
-    let bucket = machine.bucket(asked.tenant, asked.bucket)?.id;
+    let bucket = state.bucket(asked.tenant, asked.bucket)?.id;
     let id = command_id(asked.upload)?;
     let found: Option<wire::UploadRow> = row(kv, t::UPLOADS, &t::command_key(id))?;
     let found = found.filter(|upload| upload.bucket == bucket && upload.key == *asked.key);
@@ -358,15 +365,15 @@ fn rechecked(
 ///
 /// `InvalidRequest` when the parts differ from the facts in the command; those of the store.
 pub fn correct(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     complete: &mut wire::CompleteUpload,
 ) -> Result<(), Error> {
-    let (id, upload) = match machine.open_upload(kv, &asked!(complete)) {
+    let (id, upload) = match state.open_upload(kv, &asked!(complete)) {
         Err(Error::Refused(_)) => return Ok(()),
         found => found?,
     };
-    if machine.is_carried_out(kv, &complete.command_id)? {
+    if state.is_carried_out(kv, &complete.command_id)? {
         return Ok(());
     }
     let parts =
@@ -394,11 +401,11 @@ fn with_parts(created: wire::S3Facts, made: wire::S3Facts) -> wire::S3Facts {
 ///
 /// `NoSuchTenant`, `NoSuchBucket`; those of the store.
 pub fn list_uploads(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     list: &wire::ListUploads,
 ) -> Result<wire::ListUploadsReply, Error> {
-    let bucket = machine.bucket(&list.tenant, &list.bucket)?.id;
+    let bucket = state.bucket(&list.tenant, &list.bucket)?.id;
     let mut range = KeyRange::prefix(&t::object_key(BucketId(bucket), &list.prefix));
     if !list.after_key.is_empty() {
         let after =
@@ -433,11 +440,11 @@ pub fn list_uploads(
 ///
 /// `NoSuchUpload`, `NoSuchBucket`; those of the store.
 pub fn list_parts(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     list: &wire::ListParts,
 ) -> Result<wire::ListPartsReply, Error> {
-    let (id, upload) = machine.open_upload(kv, &asked!(list))?;
+    let (id, upload) = state.open_upload(kv, &asked!(list))?;
     let range = t::rows_of_id(&id.to_bytes()).after(&t::part_key(id, list.after));
     let limit = page_limit(list.limit, LIST_PAGE_MAX);
     let mut rows = kv.scan(t::PARTS, &range, Order::Ascending, limit.saturating_add(1))?;

@@ -9,29 +9,29 @@ use env::{KeyRange, KvRead, Order, StorageError};
 use proto::limits::{KEY_BYTES_MAX, LIST_PAGE_MAX, NULL_VERSION, TAGS_MAX};
 use proto::{BucketId, ObjectKey, wire};
 use wire::Versioning;
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
+use crate::state::db::tables as t;
+use crate::state::db::tx::{decode, row};
 use crate::state::error::{Error, invalid};
-use crate::state::list::{Cursor, FOLDING_CHUNK, Fold, briefly};
-use crate::state::objects::Found;
+use crate::state::objects::list::{Cursor, FOLDING_CHUNK, Fold, briefly};
+use crate::state::objects::{ObjectEntry, describe, no_such_object, page_limit, s3_metadata};
 use crate::state::protect::lock::Released;
-use crate::state::query::{describe, no_such_object, page_limit};
-use crate::state::tx::{decode, row};
-use crate::state::{Machine, Tx, facts, tables as t};
+use crate::state::{MetaState, Tx};
 
-impl Machine {
+impl MetaState {
     /// The versioning of a bucket.
-    pub(super) fn versioning(&self, bucket: BucketId) -> Versioning {
+    pub(in crate::state) fn versioning(&self, bucket: BucketId) -> Versioning {
         self.buckets.get(&bucket).map_or(Versioning::Never, wire::BucketRow::versioning)
     }
 
     /// Puts a new object under a key.
-    pub(super) fn place<K: KvRead>(
+    pub(in crate::state) fn place<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         bucket: BucketId,
         key: &[u8],
-        found: Found,
+        found: ObjectEntry,
         mut new: wire::ObjectRow,
     ) -> Result<wire::CommitObjectReply, Error> {
         let versioning = self.versioning(bucket);
@@ -49,7 +49,7 @@ impl Machine {
     }
 
     /// Deletes the object under a key, or one of its versions. Also returns the number of extents that went to the garbage.
-    pub(super) fn delete_version<K: KvRead>(
+    pub(in crate::state) fn delete_version<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         bucket: BucketId,
@@ -58,7 +58,7 @@ impl Machine {
         bypass: bool,
     ) -> Result<(wire::DeleteObjectReply, usize), Error> {
         let versioning = self.versioning(bucket);
-        let found = Found::read(tx, bucket, key)?;
+        let found = ObjectEntry::read(tx, bucket, key)?;
         let mut reply = wire::DeleteObjectReply { versioning: versioning.into(), ..Default::default() };
         let mut retired = 0;
         if version == 0 {
@@ -114,21 +114,21 @@ impl Machine {
     }
 
     /// Sets the tags of a version.
-    pub(super) fn set_object_tags<K: KvRead>(
+    pub(in crate::state) fn set_object_tags<K: KvRead>(
         &self,
         tx: &mut Tx<'_, K>,
         set: wire::SetObjectTags,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let key = ObjectKey::parse(set.key)?;
         let tags = set.tags.unwrap_or_default().tags;
-        facts::check_tags(&tags, TAGS_MAX)?;
+        s3_metadata::check_tags(&tags, TAGS_MAX)?;
         let bucket = BucketId(self.bucket(&set.tenant, &set.bucket)?.id);
         let found = find_version(&tx.view(), bucket, key.as_bytes(), set.version)?;
         let found = found.filter(|row| !row.is_marker);
         let mut row = found.ok_or_else(|| no_such_object(&set.bucket, &key))?;
         row.s3.get_or_insert_default().tags = tags;
         rewrite_version(tx, bucket, key.as_bytes(), &row)?;
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     /// Moves the latest version to `versions` or deletes it, depending on the bucket's versioning. Returns the number of extents
@@ -186,7 +186,7 @@ impl Machine {
         })
     }
 
-    pub(super) fn drop_older<K: KvRead>(
+    pub(in crate::state) fn drop_older<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         bucket: BucketId,
@@ -227,13 +227,13 @@ impl Machine {
 }
 
 /// Stores a version whose tags or lock have changed. Nothing else of a version can change.
-pub(super) fn rewrite_version<K: KvRead>(
+pub(in crate::state) fn rewrite_version<K: KvRead>(
     tx: &mut Tx<'_, K>,
     bucket: BucketId,
     key: &[u8],
     row: &wire::ObjectRow,
 ) -> Result<(), StorageError> {
-    let latest = Found::read(tx, bucket, key)?;
+    let latest = ObjectEntry::read(tx, bucket, key)?;
     if latest.version() == Some(row.version) {
         tx.put(t::OBJECTS, latest.table_key, row);
     } else {
@@ -243,7 +243,7 @@ pub(super) fn rewrite_version<K: KvRead>(
 }
 
 /// Whether the latest version is kept when another one replaces it.
-pub(super) fn is_kept(versioning: Versioning, latest: &wire::ObjectRow) -> bool {
+pub(in crate::state) fn is_kept(versioning: Versioning, latest: &wire::ObjectRow) -> bool {
     match versioning {
         Versioning::Never => false,
         Versioning::Enabled => true,
@@ -252,7 +252,7 @@ pub(super) fn is_kept(versioning: Versioning, latest: &wire::ObjectRow) -> bool 
 }
 
 /// An older version or a marker.
-pub(super) fn older_version(
+pub(in crate::state) fn older_version(
     kv: &impl KvRead,
     bucket: BucketId,
     key: &[u8],
@@ -272,7 +272,7 @@ pub(super) fn older_version(
 }
 
 /// The newest version that is not the latest object.
-pub(super) fn newest_older(
+pub(in crate::state) fn newest_older(
     kv: &impl KvRead,
     bucket: BucketId,
     key: &[u8],
@@ -282,7 +282,7 @@ pub(super) fn newest_older(
 }
 
 /// The latest object, or the version or marker with this number or without a name.
-pub(super) fn find_version(
+pub(in crate::state) fn find_version(
     kv: &impl KvRead,
     bucket: BucketId,
     key: &[u8],
@@ -309,11 +309,11 @@ pub(super) fn find_version(
 ///
 /// `NoSuchTenant`, `NoSuchBucket`, `InvalidRequest`; those of the store.
 pub fn list_versions(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     list: &wire::ListVersions,
 ) -> Result<wire::ListVersionsReply, Error> {
-    let bucket = BucketId(machine.bucket(&list.tenant, &list.bucket)?.id);
+    let bucket = BucketId(state.bucket(&list.tenant, &list.bucket)?.id);
     if [&list.prefix, &list.delimiter, &list.after_key].iter().any(|bytes| bytes.len() > KEY_BYTES_MAX) {
         return Err(invalid(format!("a prefix, delimiter or key has more than {KEY_BYTES_MAX} bytes")));
     }
@@ -358,7 +358,7 @@ pub fn list_versions(
 }
 
 /// All versions and markers of a bucket, by key, the newest first.
-pub(super) struct Versions<'a, K> {
+pub(in crate::state) struct Versions<'a, K> {
     bucket: BucketId,
     latest: Cursor<'a, K>,
     older: Cursor<'a, K>,
@@ -368,14 +368,14 @@ pub(super) struct Versions<'a, K> {
 
 impl<'a, K: KvRead> Versions<'a, K> {
     /// The versions of the keys that begin with `prefix`.
-    pub(super) fn new(kv: &'a K, bucket: BucketId, prefix: &[u8], chunk: usize) -> Self {
+    pub(in crate::state) fn new(kv: &'a K, bucket: BucketId, prefix: &[u8], chunk: usize) -> Self {
         let range = || KeyRange::prefix(&t::object_key(bucket, prefix));
         let cursor = |table| Cursor { kv, table, range: range(), rows: Vec::new().into_iter() };
         Self { bucket, latest: cursor(t::OBJECTS), older: cursor(t::VERSIONS), chunk }
     }
 
     /// Continues behind a version. 0 stands for all versions of the key.
-    pub(super) fn go_behind(&mut self, key: &[u8], version: u64) {
+    pub(in crate::state) fn go_behind(&mut self, key: &[u8], version: u64) {
         let behind = |range: &mut KeyRange, key: &[u8]| *range = std::mem::take(range).after(key);
         behind(&mut self.latest.range, &t::object_key(self.bucket, key));
         behind(&mut self.older.range, &t::version_key(self.bucket, key, version));
@@ -388,7 +388,7 @@ impl<'a, K: KvRead> Versions<'a, K> {
     }
 
     /// The key of the next version, and whether it is the latest object.
-    pub(super) fn peek(&mut self) -> Result<Option<(Bytes, bool)>, StorageError> {
+    pub(in crate::state) fn peek(&mut self) -> Result<Option<(Bytes, bool)>, StorageError> {
         let latest = self.latest.peek(self.chunk)?.map(|(key, _)| t::object_of(key)).transpose()?;
         let older = self.older.peek(self.chunk)?.map(|(key, _)| t::versioned_object_of(key)).transpose()?;
         Ok(match (latest, older) {
@@ -399,7 +399,10 @@ impl<'a, K: KvRead> Versions<'a, K> {
     }
 
     /// The version that [`peek`](Self::peek) has announced.
-    pub(super) fn next(&mut self, is_latest: bool) -> Result<Option<wire::ObjectRow>, StorageError> {
+    pub(in crate::state) fn next(
+        &mut self,
+        is_latest: bool,
+    ) -> Result<Option<wire::ObjectRow>, StorageError> {
         let cursor = if is_latest { &mut self.latest } else { &mut self.older };
         cursor.next(self.chunk)?.map(|(_, value)| decode(t::VERSIONS, value)).transpose()
     }

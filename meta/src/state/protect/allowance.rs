@@ -10,8 +10,9 @@ use proto::{ByteSize, ErrorCode, Level, TenantId, wire};
 use wire::command::Action;
 
 use super::audit::Act;
+use crate::state::db::tables as t;
 use crate::state::error::{Error, refuse};
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::{MetaState, Tx};
 
 /// For buckets and their settings: some 40 000 ordinary changes, or the largest set of expiry rules.
 pub(in crate::state) const SETTINGS_BYTES_PER_DAY: u64 = 8 << 20;
@@ -38,7 +39,7 @@ pub(in crate::state) struct Allowance {
     is_free: bool,
 }
 
-impl Machine {
+impl MetaState {
     /// The allowance of a change that a tenant has asked for, itself or through a gateway. Operators have no limit.
     pub(in crate::state) fn allowance(
         &self,

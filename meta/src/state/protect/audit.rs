@@ -12,11 +12,12 @@ use proto::text::quoted;
 use proto::time::Period;
 use proto::{ErrorCode, Identity, Level, Timestamp, wire};
 use wire::command::Action;
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
+use crate::state::db::tables as t;
+use crate::state::db::tx::decode;
 use crate::state::error::{Error, invalid};
-use crate::state::tx::decode;
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::{MetaState, Tx};
 
 /// Records are kept at least this long, by retention time.
 const KEPT_MS: u64 = 400 * DAY_MS;
@@ -276,7 +277,7 @@ fn settings(set: &wire::SetBucket, level: Level) -> String {
     .concat()
 }
 
-impl Machine {
+impl MetaState {
     /// Appends the records of an act, once protection has begun.
     pub(in crate::state) fn record<K: KvRead>(
         &mut self,
@@ -337,7 +338,7 @@ impl Machine {
         &mut self,
         tx: &mut Tx<'_, K>,
         note: wire::NoteCalls,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         self.protected()?;
         let is_name =
             |call: &str| call.len() <= 32 && call.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'-'));
@@ -369,7 +370,7 @@ impl Machine {
             self.record(tx, tx.caller.clone(), Act::new("alarm", note.alarm))?;
             self.change_protection(tx, |row| row.alarm = Some(alarm));
         }
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 }
 
@@ -379,11 +380,11 @@ impl Machine {
 ///
 /// Those of the store.
 pub fn list_audit(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     list: &wire::ListAudit,
 ) -> Result<wire::ListAuditReply, Error> {
-    let totals = machine.totals();
+    let totals = state.totals();
     let range = t::whole_table().after(&t::audit_key(list.after.max(totals.audit_dropped)));
     let rows = kv.scan(t::AUDIT, &range, Order::Ascending, PAGE)?.into_iter();
     let records = rows.map(|(_, value)| decode(t::AUDIT, value)).collect::<Result<_, _>>()?;

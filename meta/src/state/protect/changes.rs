@@ -8,14 +8,15 @@ use proto::time::Period;
 use proto::{CommandId, ErrorCode, Identity, InvalidInput, Serial, Timestamp, wire};
 use wire::change_request::Change;
 use wire::command::Action;
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 use wire::{ChangeRequest, TaskKind};
 
 use super::audit::Act;
+use crate::state::db::tables as t;
 use crate::state::error::{Error, invalid, refuse};
 use crate::state::parse::check_age;
-use crate::state::tenancy::next_id;
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::tenants::next_id;
+use crate::state::{MetaState, Tx};
 
 /// Most requests of one operator that wait for approval.
 const WAITING_MAX: usize = 32;
@@ -67,7 +68,7 @@ pub(super) fn signatures_needed(change: &Change, now: wire::Safeguards) -> usize
     1 + usize::from(needs_two)
 }
 
-impl Machine {
+impl MetaState {
     /// The changes that wait for a second signature.
     pub fn waiting_changes(&self) -> impl Iterator<Item = &wire::SignedChange> {
         let open = self.requests.iter().filter(|(id, _)| self.cluster_time() <= ChangeRequest::lapses(**id));
@@ -159,7 +160,7 @@ impl Machine {
         &mut self,
         tx: &mut Tx<'_, K>,
         sign: wire::SignChange,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         self.protected()?;
         let signature = sign.signature.unwrap_or_default();
         let signer = self.operators([&signature], tx.now).pop_first();
@@ -168,7 +169,7 @@ impl Machine {
         })?;
         let (id, mut request) = self.find_request(sign.request, &signer)?;
         let answer =
-            |request: Request| Answer::SignChange(wire::SignChangeReply { change: Some(request.signed) });
+            |request: Request| Outcome::SignChange(wire::SignChangeReply { change: Some(request.signed) });
         let earlier = self.operators(&request.signed.signatures, tx.now);
         if request.signed.is_done() || earlier.contains(&signer) {
             return Ok(answer(request));
@@ -238,7 +239,7 @@ impl Machine {
         &mut self,
         tx: &mut Tx<'_, K>,
         number: u32,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let found = self
             .requests
             .iter()
@@ -248,7 +249,7 @@ impl Machine {
             found.ok_or_else(|| invalid(format!("request {number} does not wait for approval")))?;
         request.signed.is_rejected = true;
         self.put_request(tx, id, request);
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     /// Stores a request, and drops those that have lapsed.

@@ -7,15 +7,16 @@ use bytes::Bytes;
 use env::{KvRead, Order, StorageError};
 use proto::limits::DELETE_KEYS_MAX;
 use proto::{BucketId, Identity, TaskId, Timestamp, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
 use super::audit::Act;
 use super::lock::Released;
-use crate::state::delete::EXTENTS_PER_COMMAND;
+use crate::state::db::tables as t;
 use crate::state::error::{Error, corrupt, invalid};
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::objects::delete::EXTENTS_PER_COMMAND;
+use crate::state::{MetaState, Tx};
 
-impl Machine {
+impl MetaState {
     /// Takes over a version that has left its bucket. Returns the number of extents that went to the garbage.
     pub(in crate::state) fn retire<K: KvRead>(
         &mut self,
@@ -91,7 +92,7 @@ impl Machine {
         &mut self,
         tx: &mut Tx<'_, K>,
         purge: wire::Purge,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         self.protected()?;
         let full_ms = self.proven_full_ms(&purge.full);
         if full_ms.is_none() && !purge.full.is_empty() {
@@ -122,7 +123,7 @@ impl Machine {
             let to = Timestamp::from_millis(self.totals.purged_to_ms);
             self.record(tx, None, Act::new("purge-early", format!("versions {early}, deleted until {to}")))?;
         }
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     fn oldest_deletions(&self, kv: &impl KvRead, limit: usize) -> Result<Vec<(u64, Bytes)>, StorageError> {

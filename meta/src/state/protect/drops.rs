@@ -4,10 +4,11 @@ use env::KvRead;
 use proto::limits::WORK_PAGE_MAX;
 use proto::{ExtentId, GroupId, wire};
 
+use crate::state::MetaState;
+use crate::state::db::tables as t;
+use crate::state::db::tx::row;
 use crate::state::error::{Error, corrupt, invalid};
 use crate::state::parse::is_over;
-use crate::state::tx::row;
-use crate::state::{Machine, tables as t};
 
 /// The stripes of each extent that are needed. The state may be old: an extent that it releases is released in every later
 /// state, since deleted extents never return and cluster time never falls.
@@ -16,21 +17,21 @@ use crate::state::{Machine, tables as t};
 ///
 /// `InvalidRequest`; `Unavailable` before protection has begun; those of the store.
 pub fn confirm_drops(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     confirm: &wire::ConfirmDrops,
 ) -> Result<wire::ConfirmDropsReply, Error> {
-    machine.protected()?;
+    state.protected()?;
     if confirm.extents.len() > WORK_PAGE_MAX {
         return Err(invalid(format!("at most {WORK_PAGE_MAX} extents are confirmed at once")));
     }
-    let profile = |group| machine.map.profiles().get(&machine.map.groups().get(&group)?.profile);
+    let profile = |group| state.map.profiles().get(&state.map.groups().get(&group)?.profile);
     let needed = |name: &wire::ExtentName| -> Result<u32, Error> {
         let (group, extent) = (GroupId(name.group), ExtentId::from_wire(&name.extent)?);
         let key = t::extent_key(group, extent);
         let Some(wire::ExtentRow { length, .. }) = row(kv, t::EXTENTS, &key)? else {
             let is_gone =
-                is_over(extent.granted(), machine.orphan_time()) || kv.get(t::GARBAGE, &key)?.is_some();
+                is_over(extent.granted(), state.orphan_time()) || kv.get(t::GARBAGE, &key)?.is_some();
             return Ok(if is_gone { 0 } else { u32::MAX });
         };
         let profile = profile(group).ok_or_else(|| corrupt(format!("group {group} is unknown")))?;
@@ -48,5 +49,5 @@ pub fn confirm_drops(
         .iter()
         .map(|name| profile(GroupId(name.group)).map(code).unwrap_or_default())
         .collect();
-    Ok(wire::ConfirmDropsReply { stripes_needed, codes, voters: machine.protection.voters.clone() })
+    Ok(wire::ConfirmDropsReply { stripes_needed, codes, voters: state.protection.voters.clone() })
 }

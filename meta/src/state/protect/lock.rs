@@ -1,15 +1,15 @@
-//! Object lock. Each version that leaves its bucket needs a [`Released`], and only [`Machine::release`] makes one.
+//! Object lock. Each version that leaves its bucket needs a [`Released`], and only [`MetaState::release`] makes one.
 
 use env::KvRead;
 use proto::time::Period;
 use proto::{BucketId, ErrorCode, ObjectKey, Timestamp, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 use wire::{Hold, LockMode, Retention};
 
 use crate::state::error::{Error, invalid, refuse};
-use crate::state::query::no_such_object;
-use crate::state::versions::{find_version, rewrite_version};
-use crate::state::{Invariant, Machine, Tx};
+use crate::state::objects::no_such_object;
+use crate::state::objects::versions::{find_version, rewrite_version};
+use crate::state::{Invariant, MetaState, Tx};
 
 /// Proof that no lock keeps the version.
 pub(in crate::state) struct Released<'a>(&'a wire::ObjectRow);
@@ -20,7 +20,7 @@ impl<'a> Released<'a> {
     }
 }
 
-impl Machine {
+impl MetaState {
     /// The one gate. `bypass` overrides a retention in GOVERNANCE mode, and nothing else.
     pub(in crate::state) fn release<'a>(
         &self,
@@ -95,7 +95,7 @@ impl Machine {
         &mut self,
         tx: &mut Tx<'_, K>,
         set: &wire::SetLock,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let key = ObjectKey::parse(set.key.clone())?;
         let bucket = self.bucket(&set.tenant, &set.bucket)?;
         let settings = self.lock_settings(bucket).ok_or_else(|| without_lock(bucket))?;
@@ -121,14 +121,14 @@ impl Machine {
         row.s3.get_or_insert_default().lock = Some(after);
         rewrite_version(tx, bucket, key.as_bytes(), &row)?;
         self.count_lock(tx, bucket, before, after)?;
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     pub(in crate::state) fn set_bucket_lock<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         set: &wire::SetBucketLock,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         self.protected()?;
         let bucket = self.bucket(&set.tenant, &set.bucket)?;
         if bucket.versioning() != wire::Versioning::Enabled {
@@ -149,7 +149,7 @@ impl Machine {
             check_period(default.mode(), default.period_ms, self.longest_ms(lock.longest_retention_ms))?;
         }
         self.count(tx, BucketId(bucket.id), |row| row.lock = Some(lock))?;
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     /// Whether the change weakens the default retention of a bucket, or sets its longest retention. A lower limit makes

@@ -27,10 +27,11 @@ use env::{KvRead, StorageError};
 use proto::limits::DAY_MS;
 use proto::{ErrorCode, Failure, Identity, Serial, Statement, wire};
 use wire::command::Action;
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
-use crate::state::tx::{for_each_row, row};
-use crate::state::{Machine, Pending, Tx, load_rows, tables as t};
+use crate::state::db::tables as t;
+use crate::state::db::tx::{for_each_row, row};
+use crate::state::{MetaState, Pending, Tx, load_rows};
 
 /// The longest retention, until operators set another one.
 const LONGEST_RETENTION_MS: u64 = 400 * DAY_MS;
@@ -61,7 +62,7 @@ pub(crate) fn testified(
         .collect()
 }
 
-impl Machine {
+impl MetaState {
     pub(super) fn load_protection(&mut self, kv: &impl KvRead) -> Result<(), StorageError> {
         *self.protection = row(kv, t::PROTECTION, &t::totals_key())?.unwrap_or_default();
         load_rows(kv, t::CHANGES, |signed| {
@@ -120,7 +121,7 @@ impl Machine {
         &mut self,
         tx: &mut Tx<'_, K>,
         begin: wire::BeginProtection,
-    ) -> Answer {
+    ) -> Outcome {
         if !self.is_protected() {
             let (grace_ms, time_ms) = (begin.grace_ms, tx.now.as_millis());
             self.change_protection(tx, |row| {
@@ -133,7 +134,7 @@ impl Machine {
                 row.time = Some(wire::Witnessed { time_ms, testimonies: Vec::new() });
             });
         }
-        Answer::Done(true)
+        Outcome::Done(true)
     }
 
     /// Takes over the voters, in ascending order, as they are after the entry `index` of the log.

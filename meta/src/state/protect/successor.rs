@@ -21,11 +21,12 @@ use wire::{ChangeRequest, LockMode, ObjectRow};
 
 use super::changes::{Request, signatures_needed};
 use super::{Signed, testified};
-use crate::state::contents::extents_from;
+use crate::state::MetaState;
+use crate::state::db::tables as t;
+use crate::state::db::tx::{CHUNK, decode, row};
 use crate::state::error::{Error, refuse};
+use crate::state::objects::contents::extents_from;
 use crate::state::objects::extent_id;
-use crate::state::tx::{CHUNK, decode, row};
-use crate::state::{Machine, tables as t};
 
 /// The state whose table a pass reads.
 #[derive(Clone, Copy)]
@@ -49,8 +50,8 @@ const PASSES: &[(Side, Table)] = &[
 
 /// The comparison of a server's own state with a snapshot.
 pub struct Comparison<'a> {
-    own: &'a Machine,
-    new: &'a Machine,
+    own: &'a MetaState,
+    new: &'a MetaState,
     /// The shortest grace between the two states.
     grace_ms: u64,
     passes: &'static [(Side, Table)],
@@ -70,7 +71,7 @@ impl<'a> Comparison<'a> {
     /// # Errors
     ///
     /// `Forbidden`, with the difference that commands could not have made.
-    pub fn new(own: &'a Machine, new: &'a Machine, secret: u128) -> Result<Self, Error> {
+    pub fn new(own: &'a MetaState, new: &'a MetaState, secret: u128) -> Result<Self, Error> {
         require(
             new.cluster_id() == own.cluster_id() && new.level() >= own.level() && new.is_protected(),
             "it has no protection",
@@ -81,8 +82,7 @@ impl<'a> Comparison<'a> {
             && found.needs_grants >= weakest.needs_grants
             && found.grace_ms >= weakest.grace_ms;
         require(is_kept, "it weakens protection without signatures")?;
-        let [before, after] =
-            [own, new].map(|machine| BTreeSet::from_iter(machine.protection.voters.clone()));
+        let [before, after] = [own, new].map(|state| BTreeSet::from_iter(state.protection.voters.clone()));
         require(
             !weakest.needs_two_persons || new.approves_voters(&before, &after),
             "it changes the voters without approval",
@@ -93,9 +93,8 @@ impl<'a> Comparison<'a> {
             "it forgets a revocation",
         )?;
         check_time(own, new, released_ms)?;
-        let code = |machine: &'a Machine, group| {
-            machine.map.profiles().get(&machine.map.groups().get(group)?.profile)
-        };
+        let code =
+            |state: &'a MetaState, group| state.map.profiles().get(&state.map.groups().get(group)?.profile);
         require(
             own.map.groups().keys().all(|group| code(own, group) == code(new, group)),
             "it changes the profile of a group",
@@ -296,14 +295,14 @@ fn constant(kv: &impl KvRead, row: &ObjectRow) -> Result<ObjectRow, Error> {
 }
 
 fn changed_requests<'a>(
-    own: &'a Machine,
-    new: &'a Machine,
+    own: &'a MetaState,
+    new: &'a MetaState,
 ) -> impl Iterator<Item = (&'a proto::CommandId, &'a Request)> {
     new.requests.iter().filter(|(id, request)| own.requests.get(id) != Some(request))
 }
 
 /// The weakest settings that signed changes allow between the two states, and the time that they release, if any does.
-fn signed_changes(own: &Machine, new: &Machine) -> Result<(wire::Safeguards, Option<u64>), Error> {
+fn signed_changes(own: &MetaState, new: &MetaState) -> Result<(wire::Safeguards, Option<u64>), Error> {
     let is_kept = |(id, request): (_, &Request)| !request.is_proof() || new.requests.get(id) == Some(request);
     require(own.requests.iter().all(is_kept), "it forgets a signed change")?;
     let mut done: Vec<_> = changed_requests(own, new).filter(|(_, request)| request.is_proof()).collect();
@@ -323,7 +322,7 @@ fn signed_changes(own: &Machine, new: &Machine) -> Result<(wire::Safeguards, Opt
     Ok((weakest, released_ms))
 }
 
-fn check_time(own: &Machine, new: &Machine, released_ms: Option<u64>) -> Result<(), Error> {
+fn check_time(own: &MetaState, new: &MetaState, released_ms: Option<u64>) -> Result<(), Error> {
     let (before, after) = (own.protection(), new.protection());
     let is_signed = |time: &wire::Witnessed| own.seconded_time(&time.testimonies) >= Some(time.time_ms);
     let is_witnessed = after.time == before.time || after.time.as_ref().is_some_and(is_signed);

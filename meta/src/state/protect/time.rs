@@ -12,12 +12,12 @@ use env::KvRead;
 use proto::limits::{DAY_MS, UNWITNESSED_MS_MAX};
 use proto::time::Period;
 use proto::{Identity, Timestamp, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
 use super::audit::Act;
 use crate::state::error::{Error, invalid};
 use crate::state::parse::TIME_MS_MAX;
-use crate::state::{Machine, Tx};
+use crate::state::{MetaState, Tx};
 
 /// Jumps of this length in all count as ordinary time within each [`JUMPS_WINDOW_MS`].
 pub const JUMPS_MS_MAX: u64 = DAY_MS;
@@ -25,7 +25,7 @@ const JUMPS_WINDOW_MS: u64 = 30 * DAY_MS;
 /// The leader measures the time between two commands with at most this error.
 const ELAPSED_ERROR_MS: u64 = 5_000;
 
-impl Machine {
+impl MetaState {
     /// The latest time that a majority has signed; at first the time at which protection began.
     pub fn witnessed_ms(&self) -> Option<u64> {
         self.protection.time.as_ref().map(|time| time.time_ms)
@@ -85,13 +85,13 @@ impl Machine {
         &mut self,
         tx: &mut Tx<'_, K>,
         witness: wire::WitnessTime,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let time_ms =
             self.majority_time(&witness.clocks).filter(|ms| *ms <= TIME_MS_MAX - UNWITNESSED_MS_MAX);
         let time_ms = time_ms.ok_or_else(|| invalid("no majority of the voters has signed this time"))?;
         let step_ms = time_ms.saturating_sub(self.witnessed_ms().unwrap_or_default());
         if step_ms == 0 {
-            return Ok(Answer::Done(true));
+            return Ok(Outcome::Done(true));
         }
         let retention_ms = self.retention_time().as_millis();
         let is_seconded = self.seconded_time(&witness.clocks).is_some();
@@ -113,7 +113,7 @@ impl Machine {
         if is_seconded && held_ms > 0 {
             self.record(tx, None, Act::new("hold-back-time", Period(held_ms)))?;
         }
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 }
 

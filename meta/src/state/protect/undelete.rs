@@ -9,13 +9,14 @@ use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, StorageError, Table};
 use proto::limits::{KEY_BYTES_MAX, WORK_PAGE_MAX};
 use proto::{BucketId, BucketName, ErrorCode, ObjectKey, TenantName, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
+use crate::state::db::tables as t;
+use crate::state::db::tx::{decode, row};
 use crate::state::error::{Error, invalid, refuse};
-use crate::state::list::Cursor;
-use crate::state::objects::Found;
-use crate::state::tx::{decode, row};
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::objects::ObjectEntry;
+use crate::state::objects::list::Cursor;
+use crate::state::{MetaState, Tx};
 
 /// Rows of one key that are read at once.
 const CHUNK: usize = 16;
@@ -27,8 +28,8 @@ struct History {
 }
 
 impl History {
-    fn of(machine: &Machine, tenant: &str, bucket: &str) -> Vec<Self> {
-        let older = machine
+    fn of(state: &MetaState, tenant: &str, bucket: &str) -> Vec<Self> {
+        let older = state
             .bucket(tenant, bucket)
             .ok()
             .map(|row| Self { table: t::VERSIONS, base: t::number_key(row.id) });
@@ -71,7 +72,7 @@ impl History {
 ///
 /// `InvalidRequest`; `WrongBucketState` while the bucket is being deleted; those of the store.
 pub fn find_deleted(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     find: &wire::FindDeleted,
 ) -> Result<wire::FindDeletedReply, Error> {
@@ -81,9 +82,9 @@ pub fn find_deleted(
         return Err(invalid(format!("a prefix or key has more than {KEY_BYTES_MAX} bytes")));
     }
     // Until then, older versions would be found in place of the latest ones.
-    let is_named = |id: &BucketId| machine.names_of(*id) == Some((&find.tenant, &find.bucket));
+    let is_named = |id: &BucketId| state.names_of(*id) == Some((&find.tenant, &find.bucket));
     if let Some(clearing) =
-        machine.buckets.iter().find_map(|(id, row)| row.clearing.as_ref().filter(|_| is_named(id)))
+        state.buckets.iter().find_map(|(id, row)| row.clearing.as_ref().filter(|_| is_named(id)))
     {
         let sentence = format!(
             "task {} is still deleting bucket {}: let it end, then undelete",
@@ -91,8 +92,8 @@ pub fn find_deleted(
         );
         return Err(refuse(ErrorCode::WrongBucketState, sentence));
     }
-    let bucket = machine.bucket(&find.tenant, &find.bucket).ok().map(|row| BucketId(row.id));
-    let histories = History::of(machine, &find.tenant, &find.bucket);
+    let bucket = state.bucket(&find.tenant, &find.bucket).ok().map(|row| BucketId(row.id));
+    let histories = History::of(state, &find.tenant, &find.bucket);
     let prefix = if find.is_key { [&find.prefix[..], &[0]].concat() } else { find.prefix.to_vec() };
     let mut reply = wire::FindDeletedReply { versions: Vec::new(), next_key: find.after_key.clone() };
     for _ in 0..WORK_PAGE_MAX {
@@ -153,13 +154,13 @@ fn copy_of(row: &wire::ObjectRow) -> wire::ObjectRow {
     }
 }
 
-impl Machine {
+impl MetaState {
     /// Quotas do not stand in the way, since the encrypted copies of a tenant's files may have used them up.
     pub(in crate::state) fn undelete<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         undelete: &wire::Undelete,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let keys = undelete.versions.iter().map(|version| ObjectKey::parse(version.key.clone()));
         let count = keys.collect::<Result<BTreeSet<_>, _>>()?.len();
         if count > WORK_PAGE_MAX || count != undelete.versions.len() {
@@ -174,7 +175,7 @@ impl Machine {
                 let place = history.key(key, *version);
                 let old = tx.row::<wire::ObjectRow>(history.table, &place)?.filter(|row| !row.is_marker);
                 let Some(mut old) = old else { continue };
-                let found = Found::read(tx, bucket, key)?;
+                let found = ObjectEntry::read(tx, bucket, key)?;
                 if found.version().unwrap_or_default() != *replaces {
                     continue;
                 }
@@ -186,6 +187,6 @@ impl Machine {
                 restored += 1;
             }
         }
-        Ok(Answer::Undelete(wire::UndeleteReply { restored }))
+        Ok(Outcome::Undelete(wire::UndeleteReply { restored }))
     }
 }

@@ -4,17 +4,15 @@
 //! the leader checks it before it proposes anything.
 
 use env::KvRead;
-use placement::{Duty, REASON_BYTES_MAX};
+use placement::{AdminState, REASON_BYTES_MAX};
 use proto::{DiskId, NodeId, TaskId, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 use wire::{TaskKind, TaskState};
 
-use crate::state::clear::is_deletion;
 use crate::state::error::{Error, invalid};
-use crate::state::scrub::Scope;
-use crate::state::tasks::describe;
-use crate::state::tenancy::next_id;
-use crate::state::{Machine, Tx, shortened};
+use crate::state::tasks::{ExistingTask, Scope, describe, is_deletion};
+use crate::state::tenants::next_id;
+use crate::state::{MetaState, Tx, shortened};
 
 /// Tasks that run or are paused at once.
 const ACTIVE_MAX: usize = 256;
@@ -43,17 +41,6 @@ pub enum Leave {
     Replace(Option<DiskId>),
 }
 
-/// A task that exists already for a goal.
-#[derive(Clone, Debug, PartialEq)]
-pub enum Found {
-    /// The task runs already.
-    Runs(TaskId),
-    /// A task for a weaker reason exists, and the goal takes it over.
-    TakesOver(TaskId),
-    /// There is no such task. A new task would empty these disks.
-    New(Vec<DiskId>),
-}
-
 impl Leave {
     fn kind(self) -> TaskKind {
         match self {
@@ -63,10 +50,10 @@ impl Leave {
         }
     }
 
-    fn duty(self) -> Duty {
+    fn duty(self) -> AdminState {
         match self {
-            Self::Drain => Duty::Draining,
-            Self::Fail | Self::Replace(_) => Duty::Failed,
+            Self::Drain => AdminState::Draining,
+            Self::Fail | Self::Replace(_) => AdminState::Failed,
         }
     }
 
@@ -80,26 +67,26 @@ impl Leave {
     }
 }
 
-impl Machine {
+impl MetaState {
     /// The goal that a request stands for, and the task that exists for it.
     ///
     /// # Errors
     ///
     /// `InvalidRequest` for a node or disk that does not exist or has nothing to move, or when another task conflicts. The
     /// message names that task.
-    pub fn find_goal(&self, begin: &wire::BeginTask) -> Result<(TaskGoal, Found), Error> {
-        self.founded()?;
+    pub fn find_goal(&self, begin: &wire::BeginTask) -> Result<(TaskGoal, ExistingTask), Error> {
+        self.require_bootstrapped()?;
         let goal = self.parse_goal(begin)?;
         let found = match goal {
             TaskGoal::Rebalance => {
                 let running = self.tasks.active().find(|task| task.kind() == TaskKind::Rebalance);
-                running.map_or(Found::New(Vec::new()), |task| Found::Runs(TaskId(task.id)))
+                running.map_or(ExistingTask::New(Vec::new()), |task| ExistingTask::Runs(TaskId(task.id)))
             }
             TaskGoal::DrainNode(node) => self.look_at_node(node)?,
             TaskGoal::LeaveDisk(disk, why) => self.look_at_disk(disk, why)?,
             TaskGoal::Scrub(scope) => self.look_at_scrub(scope)?,
         };
-        if matches!(found, Found::New(_)) && self.tasks.active().count() >= ACTIVE_MAX {
+        if matches!(found, ExistingTask::New(_)) && self.tasks.active().count() >= ACTIVE_MAX {
             return Err(invalid(format!("{ACTIVE_MAX} tasks run at once: wait for some, or cancel them")));
         }
         Ok((goal, found))
@@ -143,7 +130,7 @@ impl Machine {
             return Ok(None);
         }
         let new = self.known_disk(begin.to_disk)?;
-        if begin.to_disk == begin.disk || new.duty != Duty::InService {
+        if begin.to_disk == begin.disk || new.duty != AdminState::InService {
             let sentence =
                 format!("disk {} cannot replace disk {}: name a new one, in service", new.id, begin.disk);
             return Err(invalid(sentence));
@@ -151,11 +138,11 @@ impl Machine {
         Ok(Some(new.id))
     }
 
-    fn look_at_node(&self, node: NodeId) -> Result<Found, Error> {
+    fn look_at_node(&self, node: NodeId) -> Result<ExistingTask, Error> {
         let mut disks = Vec::new();
-        for disk in self.map.disks_of(node).filter(|disk| disk.duty != Duty::Retired) {
+        for disk in self.map.disks_of(node).filter(|disk| disk.duty != AdminState::Retired) {
             match self.tasks.of_disk(disk.id) {
-                Some(task) if task.node == node.0 => return Ok(Found::Runs(TaskId(task.id))),
+                Some(task) if task.node == node.0 => return Ok(ExistingTask::Runs(TaskId(task.id))),
                 Some(task) if task.kind() == TaskKind::DrainDisk => return Err(in_the_way(task)),
                 // Another task empties the disk already, for a stronger reason.
                 Some(_) => {}
@@ -166,37 +153,37 @@ impl Machine {
         if disks.is_empty() {
             return Err(invalid(format!("node {node} has no disk in service: there is nothing to drain")));
         }
-        Ok(Found::New(disks))
+        Ok(ExistingTask::New(disks))
     }
 
-    fn look_at_disk(&self, disk: DiskId, why: Leave) -> Result<Found, Error> {
+    fn look_at_disk(&self, disk: DiskId, why: Leave) -> Result<ExistingTask, Error> {
         if let Some(task) = self.tasks.of_disk(disk) {
             return match Leave::of(task) {
-                Some(Leave::Replace(_)) if why >= Leave::Fail => Ok(Found::Runs(TaskId(task.id))),
-                Some(known) if known == why => Ok(Found::Runs(TaskId(task.id))),
-                Some(known) if known < why => Ok(Found::TakesOver(TaskId(task.id))),
+                Some(Leave::Replace(_)) if why >= Leave::Fail => Ok(ExistingTask::Runs(TaskId(task.id))),
+                Some(known) if known == why => Ok(ExistingTask::Runs(TaskId(task.id))),
+                Some(known) if known < why => Ok(ExistingTask::TakesOver(TaskId(task.id))),
                 // One disk of a node that is being drained has failed. Its slots leave it anyway, only sooner.
                 None if why == Leave::Fail && self.map.disk_duty(disk).is_given_up() => {
-                    Ok(Found::Runs(TaskId(task.id)))
+                    Ok(ExistingTask::Runs(TaskId(task.id)))
                 }
-                None if why == Leave::Fail => Ok(Found::TakesOver(TaskId(task.id))),
+                None if why == Leave::Fail => Ok(ExistingTask::TakesOver(TaskId(task.id))),
                 _ => Err(in_the_way(task)),
             };
         }
         match self.map.disk_duty(disk) {
-            Duty::Retired => Err(invalid(format!("disk {disk} is retired: it has nothing to leave"))),
-            Duty::Failed if why == Leave::Drain => {
+            AdminState::Retired => Err(invalid(format!("disk {disk} is retired: it has nothing to leave"))),
+            AdminState::Failed if why == Leave::Drain => {
                 Err(invalid(format!("disk {disk} has failed, and its slots have left it: replace it")))
             }
-            _ => Ok(Found::New(vec![disk])),
+            _ => Ok(ExistingTask::New(vec![disk])),
         }
     }
 
-    pub(super) fn begin_task<K: KvRead>(
+    pub(in crate::state) fn begin_task<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         begin: &wire::BeginTask,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         if begin.dry_run {
             return Err(invalid("a dry run changes nothing: it is no command"));
         }
@@ -205,19 +192,19 @@ impl Machine {
         }
         let (goal, found) = self.find_goal(begin)?;
         let task = match found {
-            Found::Runs(task) => self.tasks.known(task)?.clone(),
-            Found::TakesOver(task) => self.take_over(tx, &begin.reason, goal, task)?,
-            Found::New(disks) => self.new_task(tx, begin, goal, &disks)?,
+            ExistingTask::Runs(task) => self.tasks.known(task)?.clone(),
+            ExistingTask::TakesOver(task) => self.take_over(tx, &begin.reason, goal, task)?,
+            ExistingTask::New(disks) => self.new_task(tx, begin, goal, &disks)?,
         };
-        Ok(Answer::Task(task))
+        Ok(Outcome::Task(task))
     }
 
     /// The cluster itself gives up a disk.
-    pub(super) fn fail_disk<K: KvRead>(
+    pub(in crate::state) fn fail_disk<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         fail: wire::FailDisk,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let kind = TaskKind::FailDisk.into();
         let begin = wire::BeginTask { kind, disk: fail.disk, reason: fail.reason, ..Default::default() };
         self.begin_task(tx, &begin)
@@ -250,13 +237,13 @@ impl Machine {
 
     /// Called when the drain of a node with these disks is cancelled. Disks that were given up meanwhile are still emptied, each
     /// by a task of its own from now on. Returns the other disks.
-    pub(super) fn keep_given_up<K: KvRead>(
+    pub(in crate::state) fn keep_given_up<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         disks: &[u32],
     ) -> Result<Vec<u32>, Error> {
         let (given_up, others): (Vec<u32>, Vec<u32>) =
-            disks.iter().partition(|disk| self.map.disk_duty(DiskId(**disk)) == Duty::Failed);
+            disks.iter().partition(|disk| self.map.disk_duty(DiskId(**disk)) == AdminState::Failed);
         let ids = u32::try_from(given_up.len()).ok().and_then(|new| self.totals.next_task.checked_add(new));
         ids.ok_or_else(|| invalid("the ids of tasks are used up"))?;
         for disk in given_up {
@@ -296,7 +283,7 @@ impl Machine {
             ..Default::default()
         };
         task.disks.sort_unstable();
-        let mut duty = Duty::Draining;
+        let mut duty = AdminState::Draining;
         if let TaskGoal::LeaveDisk(_, why) = goal {
             duty = why.duty();
             if let Leave::Replace(Some(new)) = why {

@@ -7,24 +7,20 @@ use bytes::Bytes;
 use env::KvRead;
 use proto::limits::DELETE_KEYS_MAX;
 use proto::{BucketId, TaskId, TenantId, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 use wire::{TaskKind, TaskState};
 
-use crate::state::delete::EXTENTS_PER_COMMAND;
+use crate::state::db::tables as t;
+use crate::state::db::tx::decode;
 use crate::state::error::Error;
+use crate::state::objects::delete::EXTENTS_PER_COMMAND;
 use crate::state::objects::row_of;
-use crate::state::tasks::{Ending, is_active};
-use crate::state::tenancy::next_id;
-use crate::state::tx::decode;
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::tasks::{Ending, is_active, is_deletion};
+use crate::state::tenants::next_id;
+use crate::state::{MetaState, Tx};
 
 /// Uploads that one command aborts. Each may have thousands of parts.
 const UPLOADS_PER_COMMAND: usize = 16;
-
-/// Whether tasks of this kind delete a bucket or a tenant.
-pub(crate) fn is_deletion(kind: TaskKind) -> bool {
-    matches!(kind, TaskKind::DeleteBucket | TaskKind::DeleteTenant)
-}
 
 /// The numbers of rows that a command has deleted.
 #[derive(Default)]
@@ -34,7 +30,7 @@ struct Deleted {
     extents: usize,
 }
 
-impl Machine {
+impl MetaState {
     /// Commands that continue the running deletions of buckets.
     pub(crate) fn deletions(&self) -> Vec<wire::Clear> {
         let is_running = |task: &&wire::Task| task.state() == TaskState::Running && is_deletion(task.kind());
@@ -57,11 +53,11 @@ impl Machine {
         Ok((rows.into_iter().map(|row| BucketId(row.id)).collect(), versions, bytes))
     }
 
-    pub(super) fn begin_deletion<K: KvRead>(
+    pub(in crate::state) fn begin_deletion<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         begin: &wire::BeginTask,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let (buckets, versions, bytes) = self.look_at_deletion(begin)?;
         let (id, next) = next_id(self.totals.next_task, "tasks")?;
         for bucket in buckets {
@@ -88,23 +84,23 @@ impl Machine {
         };
         self.totals.next_task = next;
         self.put_task(tx, task.clone());
-        Ok(Answer::Task(task))
+        Ok(Outcome::Task(task))
     }
 
     /// Deletes some rows of a task's buckets. The task ends when no row is left.
-    pub(super) fn clear<K: KvRead>(
+    pub(in crate::state) fn clear<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         clear: &wire::Clear,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let task = self.tasks.get(TaskId(clear.task)).filter(|task| is_active(task)).cloned();
         let Some(mut task) = task.filter(|task| is_deletion(task.kind())) else {
-            return Ok(Answer::Done(true));
+            return Ok(Outcome::Done(true));
         };
         let is_meant = |row: &&wire::BucketRow| row.clearing.as_ref().is_some_and(|it| it.task == task.id);
         let Some(row) = self.buckets.values().find(is_meant) else {
             self.finish_task(tx, task.id, &Ending::done());
-            return Ok(Answer::Done(true));
+            return Ok(Outcome::Done(true));
         };
         let (bucket, mut clearing) = (BucketId(row.id), row.clearing.clone().unwrap_or_default());
         let mut deleted = Deleted::default();
@@ -114,7 +110,7 @@ impl Machine {
         if deleted.versions == 0 && uploads == 0 {
             tx.delete(t::BUCKETS, t::number_key(bucket.0));
             self.buckets.remove(&bucket);
-            return Ok(Answer::Done(true));
+            return Ok(Outcome::Done(true));
         }
         let row = row_of(&mut self.buckets, bucket)?;
         row.clearing = Some(clearing);
@@ -122,7 +118,7 @@ impl Machine {
         task.slots_done = task.slots_done.saturating_add(deleted.versions);
         task.bytes_done = task.bytes_done.saturating_add(deleted.bytes);
         self.put_task(tx, task);
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     fn clear_objects<K: KvRead>(

@@ -5,18 +5,21 @@
 //! task that empties disks counts every slot that leaves them, whatever moved the slot. The task is done when a check of the map
 //! finds the disks empty.
 
+pub mod begin;
+pub(crate) mod delete_bucket;
+pub mod scrub;
+
 use std::collections::BTreeMap;
 
 use env::{KvRead, StorageError};
-use placement::{Duty, Health, REASON_BYTES_MAX, Slot};
-use proto::{DiskId, GroupId, TaskId, wire};
-use wire::outcome::Outcome as Answer;
+use placement::{AdminState, Disk, Health, REASON_BYTES_MAX, Slot};
+use proto::{DiskId, GroupId, NodeId, TaskId, wire};
+use wire::outcome::Outcome;
 use wire::{TaskKind, TaskState};
 
-use crate::state::clear::is_deletion;
+use crate::state::db::tables as t;
 use crate::state::error::{Error, corrupt, invalid};
-use crate::state::scrub::Scope;
-use crate::state::{Machine, Tx, shortened, tables as t};
+use crate::state::{MetaState, Tx, shortened};
 
 /// Finished tasks that are kept for operators.
 const ENDED_MAX: usize = 100;
@@ -25,6 +28,50 @@ const ENDED_MAX: usize = 100;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Tasks {
     rows: BTreeMap<u32, wire::Task>,
+}
+
+/// The disks that a scrub reads, and how.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Scope {
+    /// Only the disks of this node are read.
+    pub node: Option<NodeId>,
+    /// Only this disk is read.
+    pub disk: Option<DiskId>,
+    /// Parity is compared with data, too.
+    pub deep: bool,
+}
+
+impl Scope {
+    /// The scope of a task; `None` when the task is not a scrub.
+    pub fn of(task: &wire::Task) -> Option<Self> {
+        let scrub = task.scrub.as_ref()?;
+        let node = Some(NodeId(task.node)).filter(|node| node.0 > 0);
+        let disk = Some(DiskId(scrub.disk)).filter(|disk| disk.0 > 0);
+        Some(Self { node, disk, deep: scrub.deep })
+    }
+
+    /// Whether the scrub reads the disk.
+    pub fn covers(&self, disk: &Disk) -> bool {
+        disk.duty != AdminState::Retired
+            && self.node.is_none_or(|node| node == disk.node)
+            && self.disk.is_none_or(|only| only == disk.id)
+    }
+}
+
+/// A task that exists already for a goal.
+#[derive(Clone, Debug, PartialEq)]
+pub enum ExistingTask {
+    /// The task runs already.
+    Runs(TaskId),
+    /// A task for a weaker reason exists, and the goal takes it over.
+    TakesOver(TaskId),
+    /// There is no such task. A new task would empty these disks.
+    New(Vec<DiskId>),
+}
+
+/// Whether tasks of this kind delete a bucket or a tenant.
+pub(crate) fn is_deletion(kind: TaskKind) -> bool {
+    matches!(kind, TaskKind::DeleteBucket | TaskKind::DeleteTenant)
 }
 
 /// The final state of a task, with its reason.
@@ -100,7 +147,7 @@ pub(crate) fn describe(task: &wire::Task) -> String {
     format!("task {} ({what})", task.id)
 }
 
-impl Machine {
+impl MetaState {
     /// The tasks of operators and of the cluster itself.
     pub fn tasks(&self) -> &Tasks {
         &self.tasks
@@ -141,7 +188,7 @@ impl Machine {
         &mut self,
         tx: &mut Tx<'_, K>,
         set: &wire::SetTask,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let task = self.tasks.rows.get(&set.id);
         let mut task = task
             .ok_or_else(|| invalid(format!("there is no task {}: see `clusterctl task ls`", set.id)))?
@@ -158,7 +205,7 @@ impl Machine {
         };
         if !is_active(&task) {
             if wanted == task.state() && set.limit_bytes_per_s.is_none() {
-                return Ok(Answer::Task(task));
+                return Ok(Outcome::Task(task));
             }
             let sentence = format!("{} has ended ({}): begin a new one", describe(&task), state_name(&task));
             return Err(invalid(sentence));
@@ -179,8 +226,8 @@ impl Machine {
             }
             self.put_task(tx, task);
             self.finish_task(tx, id, &Ending::cancelled());
-            self.set_duty(tx, &disks, Duty::InService, "")?;
-            return Ok(Answer::Task(self.tasks.rows.get(&id).cloned().unwrap_or_default()));
+            self.set_duty(tx, &disks, AdminState::InService, "")?;
+            return Ok(Outcome::Task(self.tasks.rows.get(&id).cloned().unwrap_or_default()));
         }
         if task.state() != wanted {
             // Nodes learn of the change with the map.
@@ -190,7 +237,7 @@ impl Machine {
         if self.tasks.rows.get(&task.id) != Some(&task) {
             self.put_task(tx, task.clone());
         }
-        Ok(Answer::Task(task))
+        Ok(Outcome::Task(task))
     }
 
     /// Ends a task that has no work left. The leader has found that, and this function checks it again.
@@ -198,9 +245,9 @@ impl Machine {
         &mut self,
         tx: &mut Tx<'_, K>,
         end: &wire::EndTask,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let task = self.tasks.rows.get(&end.id).filter(|task| is_active(task));
-        let Some(task) = task.cloned() else { return Ok(Answer::Done(true)) };
+        let Some(task) = task.cloned() else { return Ok(Outcome::Done(true)) };
         let state = match end.state() {
             TaskState::Done if self.is_finished(&task) => TaskState::Done,
             TaskState::Done => return Err(invalid(format!("{} is not done", describe(&task)))),
@@ -214,9 +261,9 @@ impl Machine {
                 0 => format!("task {}: replaced", task.id),
                 new => format!("task {}: replaced by disk {new}", task.id),
             };
-            self.set_duty(tx, &task.disks, Duty::Retired, &reason)?;
+            self.set_duty(tx, &task.disks, AdminState::Retired, &reason)?;
         }
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     /// Whether the disks of the task are empty, and all slots that it moved are whole. For a rebalance, only the leader can tell

@@ -4,45 +4,16 @@
 //! task's row has the progress, so that a new leader never reports less than the one before.
 
 use env::KvRead;
-use placement::{Disk, Duty};
-use proto::{DiskId, NodeId, wire};
-use wire::outcome::Outcome as Answer;
+use placement::Disk;
+use proto::{DiskId, wire};
+use wire::outcome::Outcome;
 use wire::{TaskKind, TaskState};
 
-use crate::state::begin::Found;
 use crate::state::error::{Error, invalid};
-use crate::state::tasks::{describe, is_active};
-use crate::state::{Machine, Tx};
+use crate::state::tasks::{ExistingTask, Scope, describe, is_active};
+use crate::state::{MetaState, Tx};
 
-/// The disks that a scrub reads, and how.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Scope {
-    /// Only the disks of this node are read.
-    pub node: Option<NodeId>,
-    /// Only this disk is read.
-    pub disk: Option<DiskId>,
-    /// Parity is compared with data, too.
-    pub deep: bool,
-}
-
-impl Scope {
-    /// The scope of a task; `None` when the task is not a scrub.
-    pub fn of(task: &wire::Task) -> Option<Self> {
-        let scrub = task.scrub.as_ref()?;
-        let node = Some(NodeId(task.node)).filter(|node| node.0 > 0);
-        let disk = Some(DiskId(scrub.disk)).filter(|disk| disk.0 > 0);
-        Some(Self { node, disk, deep: scrub.deep })
-    }
-
-    /// Whether the scrub reads the disk.
-    pub fn covers(&self, disk: &Disk) -> bool {
-        disk.duty != Duty::Retired
-            && self.node.is_none_or(|node| node == disk.node)
-            && self.disk.is_none_or(|only| only == disk.id)
-    }
-}
-
-impl Machine {
+impl MetaState {
     /// The disks of a scope that have a slot to read.
     pub fn disks_to_read(&self, scope: Scope) -> impl Iterator<Item = &Disk> {
         let disks = self.map.disks().values().filter(move |disk| scope.covers(disk));
@@ -50,14 +21,14 @@ impl Machine {
     }
 
     /// Looks for a scrub that reads the disks already. Each disk is read for one task at a time.
-    pub(super) fn look_at_scrub(&self, scope: Scope) -> Result<Found, Error> {
+    pub(in crate::state) fn look_at_scrub(&self, scope: Scope) -> Result<ExistingTask, Error> {
         if self.disks_to_read(scope).next().is_none() {
             return Err(invalid("there is nothing to read: none of these disks has a slot of any group"));
         }
         for task in self.tasks.active() {
             let Some(other) = Scope::of(task) else { continue };
             if (other.node, other.disk) == (scope.node, scope.disk) && other.deep >= scope.deep {
-                return Ok(Found::Runs(proto::TaskId(task.id)));
+                return Ok(ExistingTask::Runs(proto::TaskId(task.id)));
             }
             if self.disks_to_read(scope).any(|disk| other.covers(disk)) {
                 return Err(invalid(format!(
@@ -67,15 +38,15 @@ impl Machine {
                 )));
             }
         }
-        Ok(Found::New(Vec::new()))
+        Ok(ExistingTask::New(Vec::new()))
     }
 
     /// Takes over the progress of a scrub from the leader. Progress never falls, and the scrub ends when all slots are read.
-    pub(super) fn note_scrub<K: KvRead>(
+    pub(in crate::state) fn note_scrub<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         note: &wire::NoteScrub,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let task = self.tasks.get(proto::TaskId(note.id)).filter(|task| is_active(task));
         let Some(before) = task.filter(|task| task.kind() == TaskKind::Scrub) else {
             return Err(invalid(format!("task {} is no scrub that is under way", note.id)));
@@ -88,11 +59,11 @@ impl Machine {
         if task != *before {
             self.put_task(tx, task);
         }
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     /// Adds `found` damaged or wrong extents on a disk to the result of the scrub that reads the disk.
-    pub(super) fn count_found<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, disk: DiskId, found: u32) {
+    pub(in crate::state) fn count_found<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, disk: DiskId, found: u32) {
         let Some(disk) = self.map.disks().get(&disk).filter(|_| found > 0) else { return };
         let reads = |task: &&wire::Task| {
             task.state() == TaskState::Running && Scope::of(task).is_some_and(|scope| scope.covers(disk))

@@ -5,22 +5,23 @@
 use env::KvRead;
 use proto::limits::{ACCESS_KEY_BYTES_MAX, GRANTS_MAX, KEY_BYTES_MAX};
 use proto::{BucketName, ErrorCode, InvalidInput, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
+use crate::state::db::tables as t;
 use crate::state::error::{Error, invalid, refuse};
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::{MetaState, Tx};
 
 /// Longest description of a key.
 const DESCRIPTION_BYTES_MAX: usize = 255;
 /// Longest sealed secret.
 const SECRET_BYTES_MAX: usize = 512;
 
-impl Machine {
-    pub(super) fn add_access_key<K: KvRead>(
+impl MetaState {
+    pub(in crate::state) fn add_access_key<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         add: wire::AddAccessKey,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let key = add.key.ok_or_else(|| invalid("the request has no access key"))?;
         check(&key)?;
         self.tenant(&key.tenant)?;
@@ -31,21 +32,21 @@ impl Machine {
         let key = wire::AccessKey { created_ms: tx.now.as_millis(), rate_limit: None, ..key };
         tx.put(t::ACCESS_KEYS, t::access_key(&key.id), &key);
         self.access_keys.insert(key.id.clone(), key);
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
-    pub(super) fn delete_access_key<K: KvRead>(
+    pub(in crate::state) fn delete_access_key<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         delete: &wire::DeleteAccessKey,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         self.access_key(&delete.id)?;
         self.forget_access_key(tx, &delete.id);
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     /// Removes the access keys of a tenant that is deleted.
-    pub(super) fn forget_access_keys<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, tenant: &str) {
+    pub(in crate::state) fn forget_access_keys<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, tenant: &str) {
         let own = self.access_keys.values().filter(|key| key.tenant == tenant);
         for id in own.map(|key| key.id.clone()).collect::<Vec<_>>() {
             self.forget_access_key(tx, &id);
@@ -99,9 +100,9 @@ fn check(key: &wire::AccessKey) -> Result<(), InvalidInput> {
 /// # Errors
 ///
 /// `NoSuchAccessKey`.
-pub fn get(machine: &Machine, get: &wire::GetAccessKey) -> Result<wire::GetAccessKeyReply, Error> {
-    let key = machine.access_key(&get.id)?;
-    let rate_limit = machine.tenants.get(&key.tenant).and_then(|tenant| tenant.rate_limit);
+pub fn get(state: &MetaState, get: &wire::GetAccessKey) -> Result<wire::GetAccessKeyReply, Error> {
+    let key = state.access_key(&get.id)?;
+    let rate_limit = state.tenants.get(&key.tenant).and_then(|tenant| tenant.rate_limit);
     Ok(wire::GetAccessKeyReply { key: Some(wire::AccessKey { rate_limit, ..key.clone() }) })
 }
 
@@ -110,12 +111,11 @@ pub fn get(machine: &Machine, get: &wire::GetAccessKey) -> Result<wire::GetAcces
 /// # Errors
 ///
 /// `NoSuchTenant`.
-pub fn list(machine: &Machine, list: &wire::ListAccessKeys) -> Result<wire::ListAccessKeysReply, Error> {
+pub fn list(state: &MetaState, list: &wire::ListAccessKeys) -> Result<wire::ListAccessKeysReply, Error> {
     if !list.tenant.is_empty() {
-        machine.tenant(&list.tenant)?;
+        state.tenant(&list.tenant)?;
     }
-    let asked =
-        machine.access_keys.values().filter(|key| list.tenant.is_empty() || key.tenant == list.tenant);
+    let asked = state.access_keys.values().filter(|key| list.tenant.is_empty() || key.tenant == list.tenant);
     let without_secret =
         |key: &wire::AccessKey| wire::AccessKey { sealed_secret: bytes::Bytes::new(), ..key.clone() };
     Ok(wire::ListAccessKeysReply { keys: asked.map(without_secret).collect() })

@@ -1,24 +1,31 @@
 //! Tenants and buckets.
 
+pub mod access_keys;
+mod list;
+pub mod quota;
+
 use env::KvRead;
 use proto::limits::CORS_BYTES_MAX;
 use proto::prost::Message;
 use proto::{BucketId, BucketName, ErrorCode, ProfileId, ProfileName, TenantId, TenantName, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
+pub use list::{get_cors_rules, list_buckets, list_tenants};
+
+use crate::state::db::tables as t;
 use crate::state::error::{Error, invalid, refuse};
-use crate::state::objects::row_of;
-use crate::state::{Machine, Tx, expiry, facts, quota, tables as t};
+use crate::state::objects::{expiry, row_of, s3_metadata};
+use crate::state::{MetaState, Tx};
 
 /// Suffix of the names of profiles that serve only the small objects of another profile.
 pub(super) const SMALL_SUFFIX: &str = ".small";
 
-impl Machine {
+impl MetaState {
     pub(super) fn create_tenant<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         create: wire::CreateTenant,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let name: TenantName = create.tenant.parse()?;
         if !self.tenants.contains_key(name.as_str()) {
             let (id, next) = next_id(self.totals.next_tenant, "tenants")?;
@@ -29,14 +36,14 @@ impl Machine {
             self.tenants.insert(row.name.clone(), row);
         }
         let row = self.tenant(name.as_str())?;
-        Ok(Answer::CreateTenant(wire::CreateTenantReply { tenant: Some(self.describe_tenant(row)) }))
+        Ok(Outcome::CreateTenant(wire::CreateTenantReply { tenant: Some(self.describe_tenant(row)) }))
     }
 
     pub(super) fn create_bucket<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         create: wire::CreateBucket,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let tenant = TenantId(self.tenant(&create.tenant)?.id);
         let name: BucketName = create.bucket.parse()?;
         let profile = self.profile_for_bucket(&create.profile)?;
@@ -71,14 +78,14 @@ impl Machine {
             }
         }
         let row = self.bucket(&create.tenant, name.as_str())?;
-        Ok(Answer::CreateBucket(wire::CreateBucketReply { bucket: Some(self.describe_bucket(row)) }))
+        Ok(Outcome::CreateBucket(wire::CreateBucketReply { bucket: Some(self.describe_bucket(row)) }))
     }
 
     pub(super) fn delete_bucket<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         delete: &wire::DeleteBucket,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let row = self.bucket(&delete.tenant, &delete.bucket)?;
         if row.objects > 0 {
             let sentence = format!("bucket {} has {} objects: remove them first", row.name, row.objects);
@@ -102,18 +109,18 @@ impl Machine {
         if let Some(row) = self.buckets.remove(&BucketId(id)) {
             self.bucket_ids.remove(&(TenantId(row.tenant), row.name));
         }
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     pub(super) fn set_bucket<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         set: wire::SetBucket,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let id = BucketId(self.bucket(&set.tenant, &set.bucket)?.id);
         let key = t::number_key(id.0);
         let tags = set.tags.map(|tags| tags.tags);
-        tags.as_ref().map_or(Ok(()), |tags| facts::check_tags(tags, facts::BUCKET_TAGS_MAX))?;
+        tags.as_ref().map_or(Ok(()), |tags| s3_metadata::check_tags(tags, s3_metadata::BUCKET_TAGS_MAX))?;
         let rules = set.expiry.map(|expiry| expiry.rules);
         rules.as_ref().map_or(Ok(()), |rules| expiry::check(rules))?;
         let cors = set.cors.map(|cors| cors.rules);
@@ -156,14 +163,14 @@ impl Machine {
         } else {
             tx.put(t::BUCKET_SETTINGS, key, &settings);
         }
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     pub(super) fn set_tenant<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         set: &wire::SetTenant,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let mut row = self.tenant(&set.tenant)?.clone();
         if let Some(quota) = set.quota {
             quota::set(&mut row.quota, quota);
@@ -173,14 +180,14 @@ impl Machine {
         }
         tx.put(t::TENANTS, t::number_key(row.id), &row);
         self.tenants.insert(row.name.clone(), row);
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     pub(super) fn delete_tenant<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         delete: &wire::DeleteTenant,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let row = self.tenant(&delete.tenant)?;
         let buckets = self.buckets_of(TenantId(row.id)).count();
         if buckets > 0 {
@@ -188,7 +195,7 @@ impl Machine {
             return Err(refuse(ErrorCode::NotEmpty, sentence));
         }
         self.forget_tenant(tx, &delete.tenant)?;
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     /// Removes the row of a tenant and its access keys.

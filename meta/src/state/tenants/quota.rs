@@ -10,38 +10,39 @@ use env::{KvRead, StorageError};
 use proto::limits::{NO_QUOTA, NULL_VERSION};
 use proto::{BucketId, ByteSize, ErrorCode, TenantId, wire};
 
+use crate::state::db::cow::SharedMap;
+use crate::state::db::tables as t;
+use crate::state::db::tx::row;
 use crate::state::error::{Error, refuse};
 use crate::state::objects::row_of;
+use crate::state::objects::versions::{is_kept, older_version};
 use crate::state::parse::command_id;
-use crate::state::part::SharedMap;
-use crate::state::tx::row;
-use crate::state::versions::{is_kept, older_version};
-use crate::state::{Invariant, Machine, Tx, tables as t};
+use crate::state::{Invariant, MetaState, Tx};
 
 /// The number of objects with their older versions and markers, and all their bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Usage {
-    pub(super) objects: u64,
-    pub(super) bytes: u64,
+pub(in crate::state) struct Usage {
+    pub(in crate::state) objects: u64,
+    pub(in crate::state) bytes: u64,
 }
 
 impl Usage {
-    pub(super) fn of(bucket: &wire::BucketRow) -> Self {
+    pub(in crate::state) fn of(bucket: &wire::BucketRow) -> Self {
         let bytes = bucket.bytes.saturating_add(bucket.older_bytes).saturating_add(bucket.upload_bytes);
         Self { objects: bucket.objects.saturating_add(bucket.older_versions), bytes }
     }
 
-    pub(super) fn object(bytes: u64) -> Self {
+    pub(in crate::state) fn object(bytes: u64) -> Self {
         Self { objects: 1, bytes }
     }
 
     /// A part of an upload is not an object yet.
-    pub(super) fn part(bytes: u64) -> Self {
+    pub(in crate::state) fn part(bytes: u64) -> Self {
         Self { objects: 0, bytes }
     }
 
     #[must_use]
-    pub(super) fn plus(self, other: Self) -> Self {
+    pub(in crate::state) fn plus(self, other: Self) -> Self {
         Self {
             objects: self.objects.saturating_add(other.objects),
             bytes: self.bytes.saturating_add(other.bytes),
@@ -57,7 +58,7 @@ impl Usage {
 }
 
 /// Applies the limits that a request changes.
-pub(super) fn set(kept: &mut Option<wire::Quota>, changes: wire::Quota) {
+pub(in crate::state) fn set(kept: &mut Option<wire::Quota>, changes: wire::Quota) {
     let old = kept.take().unwrap_or_default();
     let new = wire::Quota {
         bytes: changed(old.bytes, changes.bytes),
@@ -67,12 +68,12 @@ pub(super) fn set(kept: &mut Option<wire::Quota>, changes: wire::Quota) {
 }
 
 /// A limit after a request: an absent value keeps it, and `NO_QUOTA` lifts it.
-pub(super) fn changed(old: Option<u64>, new: Option<u64>) -> Option<u64> {
+pub(in crate::state) fn changed(old: Option<u64>, new: Option<u64>) -> Option<u64> {
     new.map_or(old, |new| Some(new).filter(|limit| *limit != NO_QUOTA))
 }
 
 /// The sums by tenant. A tenant without usage is left out.
-pub(super) fn sums(buckets: &SharedMap<BucketId, wire::BucketRow>) -> BTreeMap<TenantId, Usage> {
+pub(in crate::state) fn sums(buckets: &SharedMap<BucketId, wire::BucketRow>) -> BTreeMap<TenantId, Usage> {
     let mut sums: BTreeMap<TenantId, Usage> = BTreeMap::new();
     for bucket in buckets.values() {
         let sum = sums.entry(TenantId(bucket.tenant)).or_default();
@@ -82,9 +83,9 @@ pub(super) fn sums(buckets: &SharedMap<BucketId, wire::BucketRow>) -> BTreeMap<T
     sums
 }
 
-impl Machine {
+impl MetaState {
     /// Changes the counters of a bucket and of its tenant.
-    pub(super) fn count<K: KvRead>(
+    pub(in crate::state) fn count<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         bucket: BucketId,
@@ -127,7 +128,7 @@ impl Machine {
 
     /// Refuses a commit that takes the bucket or its tenant over a quota. The commit adds `comes` and frees `goes`. A commit that
     /// adds no more than it frees is never refused.
-    pub(super) fn check_quota(
+    pub(in crate::state) fn check_quota(
         &self,
         bucket: BucketId,
         comes: Usage,
@@ -155,7 +156,7 @@ impl Machine {
     }
 
     /// The usage of those versions that a new version under the key replaces for good.
-    pub(super) fn replaced(
+    pub(in crate::state) fn replaced(
         &self,
         kv: &impl KvRead,
         bucket: BucketId,
@@ -192,20 +193,20 @@ fn exceeded(name: &str, used: &dyn std::fmt::Display, limit: &dyn std::fmt::Disp
 /// # Errors
 ///
 /// `QuotaExceeded`, `NoSuchBucket`, `InvalidRequest`; those of the store.
-pub fn check_open(machine: &Machine, kv: &impl KvRead, open: &wire::OpenPut) -> Result<(), Error> {
+pub fn check_open(state: &MetaState, kv: &impl KvRead, open: &wire::OpenPut) -> Result<(), Error> {
     if open.key.is_empty() {
         return Ok(());
     }
-    let bucket = BucketId(machine.bucket(&open.tenant, &open.bucket)?.id);
+    let bucket = BucketId(state.bucket(&open.tenant, &open.bucket)?.id);
     let bytes = open.bytes_hint.max(1);
     if let Some(part) = &open.part {
         let key = t::part_key(command_id(&part.upload)?, part.number);
         let before =
             || Ok(Usage::part(row::<wire::PartRow>(kv, t::PARTS, &key)?.map_or(0, |part| part.size)));
-        return machine.check_quota(bucket, Usage::part(bytes), before);
+        return state.check_quota(bucket, Usage::part(bytes), before);
     }
     let latest = || row(kv, t::OBJECTS, &t::object_key(bucket, &open.key));
-    machine.check_quota(bucket, Usage::object(bytes), || {
-        machine.replaced(kv, bucket, &open.key, latest()?.as_ref())
+    state.check_quota(bucket, Usage::object(bytes), || {
+        state.replaced(kv, bucket, &open.key, latest()?.as_ref())
     })
 }

@@ -24,16 +24,16 @@ fn rules(count: usize, after_ms: u64) -> Vec<wire::ExpiryRule> {
 impl Cluster {
     /// Returns the code of the refusal, if there is one, and the new records.
     fn asked_by(&mut self, identity: &str, action: Action) -> (Option<ErrorCode>, Vec<wire::AuditRecord>) {
-        let list = wire::ListAudit { after: self.machine.totals().audit_newest };
+        let list = wire::ListAudit { after: self.state.totals().audit_newest };
         let caller = Some(wire::Holder { identity: identity.into(), serial: "1".into() });
         let command =
             wire::Command { proposed_ms: self.now_ms, caller, action: Some(action), ..Default::default() };
         let code = match self.apply_command(command) {
-            Answer::Failure(failure) => Some(ErrorCode::from_number(failure.code)),
+            Outcome::Failure(failure) => Some(ErrorCode::from_number(failure.code)),
             _ => None,
         };
         self.flush();
-        (code, list_audit(&self.machine, &self.kv, &list).unwrap().records)
+        (code, list_audit(&self.state, &self.kv, &list).unwrap().records)
     }
 
     fn change(
@@ -155,7 +155,7 @@ fn a_flood_of_changes_is_refused() {
     assert!(bytes > SETTINGS_BYTES_PER_DAY * 9 / 10, "{bytes}");
     assert_eq!((refusal.0, &refusal.1[0].refusal[..]), (Some(ErrorCode::QuotaExceeded), "quota-exceeded"));
     let list = wire::ListBuckets { tenant: "t".into(), bucket: "b".into() };
-    let stored = crate::state::query::list_buckets(&cluster.machine, &cluster.kv, &list).unwrap();
+    let stored = crate::state::tenants::list_buckets(&cluster.state, &cluster.kv, &list).unwrap();
     assert_eq!(stored.buckets[0].expiry[0].after_ms, after_ms - 1);
 
     let hold = cluster.hold();

@@ -9,19 +9,19 @@ use wire::can_stop::Daemons;
 
 use super::model::{RACKS, Run, steps};
 use super::*;
-use crate::state::can_stop::{Heard, majority_without, nodes_meant, obstacles};
+use crate::state::cluster::can_stop::{Heard, majority_without, nodes_meant, obstacles};
 
 fn ask(cluster: &Cluster, stopped: &[u32]) -> Vec<String> {
-    let map = cluster.machine.map();
+    let map = cluster.state.map();
     let serving = map.disks().keys().copied().filter(|disk| map.disk_health(*disk) == Health::Up);
     let heard = Heard { serving: serving.collect(), full: BTreeSet::new() };
     let stopped = stopped.iter().copied().map(NodeId).collect();
-    obstacles(&cluster.machine, &cluster.pending.over(&cluster.kv), &stopped, &heard).unwrap()
+    obstacles(&cluster.state, &cluster.pending.over(&cluster.kv), &stopped, &heard).unwrap()
 }
 
 /// The nodes that have the slots of a group.
 fn nodes_of(cluster: &Cluster, group: u32) -> Vec<u32> {
-    let map = cluster.machine.map();
+    let map = cluster.state.map();
     map.groups()[&GroupId(group)].slots.iter().map(|slot| map.disks()[&slot.disk].node.0).collect()
 }
 
@@ -40,7 +40,7 @@ impl Run {
 
     /// Objects with a stripe that has too few shards on disks that are up, without those of the node. This searches each shard.
     fn lost_without(&self, node: u32) -> Vec<u8> {
-        let (map, written) = (self.cluster.machine.map(), self.written());
+        let (map, written) = (self.cluster.state.map(), self.written());
         let serves = |disk: DiskId| map.disk_health(disk) == Health::Up && map.disks()[&disk].node.0 != node;
         let is_lost = |extent: &wire::Extent| {
             let group = &map.groups()[&GroupId(extent.group)];
@@ -62,7 +62,7 @@ impl Run {
         let cluster = &mut self.cluster;
         cluster.flush();
         let mut then = Cluster::empty();
-        (then.machine, then.kv, then.index) = (cluster.machine.clone(), cluster.kv.clone(), cluster.index);
+        (then.state, then.kv, then.index) = (cluster.state.clone(), cluster.kv.clone(), cluster.index);
         then.now_ms = cluster.now_ms;
         then.set_node(node, Health::Down);
         then.open(60_000).is_some() && then.open(1 << 20).is_some()
@@ -136,7 +136,7 @@ fn obstacles_are_named() {
 fn names_are_found() {
     let cluster = Cluster::with_racks(3);
     let meant = |daemons| {
-        nodes_meant(&cluster.machine, &daemons).map(|nodes| nodes.into_iter().map(|node| node.0).collect())
+        nodes_meant(&cluster.state, &daemons).map(|nodes| nodes.into_iter().map(|node| node.0).collect())
     };
     let rack = |name: &str| Daemons::Rack(name.to_owned());
     for (daemons, expected) in [

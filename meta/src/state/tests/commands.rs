@@ -36,9 +36,9 @@ fn commands_that_are_none() {
         },
     ] {
         let answer = cluster.apply_command(command);
-        assert!(matches!(answer, Answer::Failure(_)), "{answer:?}");
+        assert!(matches!(answer, Outcome::Failure(_)), "{answer:?}");
     }
-    assert_eq!(cluster.machine.cluster_time().as_millis(), START_MS);
+    assert_eq!(cluster.state.cluster_time().as_millis(), START_MS);
 }
 
 /// Registering assigns disks their ids by uuid, once. A restart changes only the incarnation. An older incarnation is refused. A
@@ -46,22 +46,22 @@ fn commands_that_are_none() {
 #[test]
 fn registering() {
     let mut cluster = Cluster::with_racks(3);
-    let disks = |answer: Answer| match answer {
-        Answer::RegisterNode(reply) => reply.disks,
+    let disks = |answer: Outcome| match answer {
+        Outcome::RegisterNode(reply) => reply.disks,
         answer => panic!("{answer:?}"),
     };
-    let version = cluster.machine.map().version();
+    let version = cluster.state.map().version();
     assert_eq!(disks(cluster.done(Action::RegisterNode(register(2, 1)))), [3, 4]);
-    assert_eq!(cluster.machine.map().version(), version, "nothing new, no new version");
+    assert_eq!(cluster.state.map().version(), version, "nothing new, no new version");
     cluster.set_node(2, Health::Down);
     assert_eq!(disks(cluster.done(Action::RegisterNode(register(2, 5)))), [3, 4]);
-    assert_eq!(cluster.machine.map().disk_health(proto::DiskId(3)), Health::Up);
+    assert_eq!(cluster.state.map().disk_health(proto::DiskId(3)), Health::Up);
     cluster.refused(Action::RegisterNode(register(2, 4)), ErrorCode::StaleNode, "incarnation 5");
 
     let mut moved = register(3, 2);
     moved.disks.push(register(2, 5).disks.remove(1));
     assert_eq!(disks(cluster.done(Action::RegisterNode(moved))), [5, 6, 4]);
-    assert_eq!(cluster.machine.map().disks()[&proto::DiskId(4)].node, NodeId(3));
+    assert_eq!(cluster.state.map().disks()[&proto::DiskId(4)].node, NodeId(3));
     cluster.verify();
 
     let mut fewer = register(3, 3);
@@ -69,7 +69,7 @@ fn registering() {
     fewer.disks[0].failure = "é".repeat(600);
     cluster.done(Action::RegisterNode(fewer));
     for disk in [4, 5, 6] {
-        let disk = &cluster.machine.map().disks()[&proto::DiskId(disk)];
+        let disk = &cluster.state.map().disks()[&proto::DiskId(disk)];
         assert_eq!(disk.health, Health::Down);
         assert!((1..=1024).contains(&disk.reason.len()));
     }
@@ -101,10 +101,10 @@ fn wrong_registrations() {
 #[test]
 fn names_are_idempotent() {
     let mut cluster = Cluster::with_racks(3);
-    let groups = cluster.machine.map().groups().len();
+    let groups = cluster.state.map().groups().len();
     let again = cluster.profile("rs-2-1");
     cluster.done(again);
-    assert_eq!(cluster.machine.map().groups().len(), groups);
+    assert_eq!(cluster.state.map().groups().len(), groups);
     let bucket = cluster.bucket("b", "rs-2-1");
     cluster.done(bucket);
     let Action::CreateProfile(mut other) = cluster.profile("rs-2-1") else { unreachable!() };
@@ -229,7 +229,7 @@ fn groups_of_other_profiles_are_refused() {
     let other = cluster.profile("other");
     cluster.done(other);
     let mut bad = cluster.extents("k", &[100_000]).unwrap();
-    bad.extents[0].group = cluster.machine.map().groups().last_key_value().unwrap().0.0;
+    bad.extents[0].group = cluster.state.map().groups().last_key_value().unwrap().0.0;
     cluster.refused(Action::CommitObject(bad), ErrorCode::InvalidRequest, "does not belong");
 }
 
@@ -244,7 +244,7 @@ fn repetition_has_no_second_effect() {
     cluster.commit(overwrite);
     let again = cluster.commit(put.clone());
     assert_eq!(again, wire::CommitObjectReply { repeated: true, ..first });
-    assert_eq!(cluster.machine.totals().object_bytes, 3);
+    assert_eq!(cluster.state.totals().object_bytes, 3);
     let delete = wire::DeleteObject {
         tenant: "t".into(),
         bucket: "b".into(),
@@ -259,7 +259,7 @@ fn repetition_has_no_second_effect() {
         let answer = cluster.done(Action::DeleteObject(delete));
         assert_eq!(
             answer,
-            Answer::DeleteObject(wire::DeleteObjectReply { existed: true, repeated, ..Default::default() })
+            Outcome::DeleteObject(wire::DeleteObjectReply { existed: true, repeated, ..Default::default() })
         );
     }
     // A new command cannot take the extents of an old one.
@@ -276,12 +276,12 @@ fn outcomes_are_dropped_in_time() {
     cluster.commit(put.clone());
     cluster.now_ms += 60 * MINUTE_MS;
     assert!(cluster.commit(put.clone()).repeated);
-    assert!(!cluster.machine.has_expired_commands(Timestamp::from_millis(cluster.now_ms)));
+    assert!(!cluster.state.has_expired_commands(Timestamp::from_millis(cluster.now_ms)));
     cluster.now_ms += 1;
-    assert!(cluster.machine.has_expired_commands(Timestamp::from_millis(cluster.now_ms)));
+    assert!(cluster.state.has_expired_commands(Timestamp::from_millis(cluster.now_ms)));
     cluster.done(Action::Tick(wire::Tick {}));
     cluster.flush();
-    assert!(!cluster.kv.tables.contains_key(crate::state::tables::COMMANDS));
+    assert!(!cluster.kv.tables.contains_key(crate::state::db::tables::COMMANDS));
     cluster.refused(Action::CommitObject(put), ErrorCode::CommandExpired, "look at the result");
     cluster.verify();
 }
@@ -305,7 +305,7 @@ fn refused_conditions_are_final() {
     };
     cluster.done(Action::DeleteObject(delete));
     let late = cluster.apply(Action::CommitObject(put));
-    let Answer::Failure(failure) = late else { panic!("{late:?}") };
+    let Outcome::Failure(failure) = late else { panic!("{late:?}") };
     assert_eq!(failure.code, ErrorCode::PreconditionFailed.number());
     cluster.verify();
 }
@@ -345,7 +345,7 @@ fn preconditions() {
     for existed in [true, false] {
         let delete = delete(&mut cluster, None);
         let reply = wire::DeleteObjectReply { existed, ..Default::default() };
-        assert_eq!(cluster.done(delete), Answer::DeleteObject(reply));
+        assert_eq!(cluster.done(delete), Outcome::DeleteObject(reply));
     }
     cluster.verify();
 }
@@ -354,7 +354,7 @@ fn preconditions() {
 #[test]
 fn health() {
     let mut cluster = Cluster::with_racks(3);
-    let version = cluster.machine.map().version();
+    let version = cluster.state.map().version();
     let set = |node, incarnation, health| {
         let nodes = vec![wire::NodeHealth { node, incarnation, health }];
         Action::SetHealth(wire::SetHealth { nodes, disks: vec![] })
@@ -362,9 +362,9 @@ fn health() {
     cluster.done(set(1, 9, 3));
     cluster.done(set(99, 1, 3));
     cluster.done(set(1, 1, 1));
-    assert_eq!(cluster.machine.map().version(), version);
+    assert_eq!(cluster.state.map().version(), version);
     cluster.done(set(1, 1, 3));
-    assert_eq!(cluster.machine.map().version(), version + 1);
+    assert_eq!(cluster.state.map().version(), version + 1);
     cluster.refused(set(1, 1, 7), ErrorCode::InvalidRequest, "health 7");
     let disks = vec![wire::DiskHealth { disk: 3, health: 3, reason: "x".repeat(1025) }];
     let long = Action::SetHealth(wire::SetHealth { nodes: vec![], disks });

@@ -6,8 +6,8 @@ use env::Monotonic;
 use proto::DiskId;
 
 use super::*;
-use crate::state::expiry::Search;
-use crate::state::list::briefly;
+use crate::state::objects::expiry::Search;
+use crate::state::objects::list::briefly;
 
 /// The numbers of small and other groups for a put of unknown size, while the first disks are full.
 fn offered(cluster: &Cluster, bucket: &str, full: u32) -> Option<(usize, usize)> {
@@ -16,7 +16,7 @@ fn offered(cluster: &Cluster, bucket: &str, full: u32) -> Option<(usize, usize)>
     let (tried, full_disks) = (BTreeSet::new(), (1..=full).map(DiskId).collect());
     let now = Timestamp::from_millis(cluster.now_ms);
     match open_put(
-        &cluster.machine,
+        &cluster.state,
         &open,
         OpenOptions { spread: 0, now, tried: &tried, full_disks: &full_disks },
     ) {

@@ -7,17 +7,18 @@ use proto::{ErrorCode, Level, Timestamp, wire};
 use wire::command::Action;
 
 use super::{Cluster, register};
-use crate::heal::{Ailing, Healer};
+use crate::heal::{DiskConditions, Healer};
 
 const SETTLED_AFTER: Duration = Duration::from_mins(10);
 
 /// Applies the rounds of a leader in this minute, until they propose nothing more. Returns the number of steps.
 fn grow(cluster: &mut Cluster, healer: &mut Healer, minute: u64) -> usize {
     let at = Monotonic::new(Duration::from_mins(minute));
-    let (ailing, mut steps) = (Ailing { at, settled_after: Some(SETTLED_AFTER), ..Ailing::default() }, 0);
+    let (conditions, mut steps) =
+        (DiskConditions { at, settled_after: Some(SETTLED_AFTER), ..DiskConditions::default() }, 0);
     loop {
         let actions = healer
-            .next(&cluster.machine, &cluster.pending.over(&cluster.kv), Timestamp::ZERO, &ailing)
+            .next(&cluster.state, &cluster.pending.over(&cluster.kv), Timestamp::ZERO, &conditions)
             .unwrap();
         if actions.is_empty() {
             return steps;
@@ -37,7 +38,7 @@ fn raise_level(cluster: &mut Cluster) {
 
 /// The fewest and the most slots of the profile on a disk.
 fn slots(cluster: &Cluster, profile: &str) -> (u64, u64) {
-    let map = cluster.machine.map();
+    let map = cluster.state.map();
     let slots =
         map.disks().keys().map(|disk| map.profile_slots_on(map.profile_named(profile).unwrap().id(), *disk));
     (slots.clone().min().unwrap(), slots.max().unwrap())
@@ -50,7 +51,7 @@ fn six_disks_become_290() {
     raise_level(&mut cluster);
     let Action::CreateProfile(create) = cluster.profile("large") else { unreachable!() };
     cluster.done(Action::CreateProfile(wire::CreateProfile { slots_per_disk: 0, ..create }));
-    let before = cluster.machine.map().groups().clone();
+    let before = cluster.state.map().groups().clone();
     add_nodes(&mut cluster, 4..=100);
     assert_eq!(grow(&mut cluster, &mut healer, 0), 0);
     add_nodes(&mut cluster, 101..=145);
@@ -62,16 +63,16 @@ fn six_disks_become_290() {
     assert!(grow(&mut cluster, &mut healer, 19) > 0);
     let (fewest, most) = slots(&cluster, "large");
     assert!(fewest >= 99 && most <= 101, "{fewest} to {most} slots");
-    let groups = cluster.machine.map().groups();
+    let groups = cluster.state.map().groups();
     assert!(
         before.iter().all(|(id, group)| groups[id] == *group)
             && groups.values().all(|group| !group.below_policy)
     );
     cluster.verify();
 
-    let version = cluster.machine.map().version();
+    let version = cluster.state.map().version();
     cluster.done(Action::GrowProfile(wire::GrowProfile { profile: 4 }));
-    assert_eq!(cluster.machine.map().version(), version, "a repeated command adds nothing");
+    assert_eq!(cluster.state.map().version(), version, "a repeated command adds nothing");
     add_nodes(&mut cluster, 146..=160);
     assert_eq!(
         grow(&mut cluster, &mut healer, 20) + grow(&mut cluster, &mut healer, 60),
@@ -89,7 +90,7 @@ fn an_old_profile_keeps_its_number_of_slots() {
     cluster.refused(Action::GrowProfile(wire::GrowProfile { profile: 2 }), ErrorCode::UpgradeNeeded, "level");
     raise_level(&mut cluster);
     assert!(grow(&mut cluster, &mut healer, 61) > 0);
-    let map = cluster.machine.map();
+    let map = cluster.state.map();
     let profile = map.profile_named("rs-2-1").unwrap().id();
     assert_eq!(map.disks().keys().map(|disk| map.profile_slots_on(profile, *disk)).sum::<u64>(), 3 * 60);
 }

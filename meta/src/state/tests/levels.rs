@@ -11,15 +11,15 @@ fn raise(level: u32) -> Action {
 #[test]
 fn levels_rise() {
     let mut cluster = Cluster::with_racks(3);
-    assert_eq!(cluster.machine.level(), Level::FIRST);
+    assert_eq!(cluster.state.level(), Level::FIRST);
     let command_id = cluster.command_id();
     let rm = Action::DeleteTenant(wire::DeleteTenant { tenant: "t".into(), command_id });
     cluster.refused(rm.clone(), ErrorCode::UpgradeNeeded, "clusterctl upgrade finalize");
     cluster.done(raise(1));
-    assert_eq!(cluster.machine.totals().level, 0);
+    assert_eq!(cluster.state.totals().level, 0);
     cluster.done(raise(2));
     cluster.done(raise(1));
-    assert_eq!(cluster.machine.level(), Level::REMOVAL);
+    assert_eq!(cluster.state.level(), Level::REMOVAL);
     cluster.refused(rm, ErrorCode::NotEmpty, "1 buckets");
     cluster.verify();
 }
@@ -32,7 +32,7 @@ fn clusters_begin_at_a_level() {
         |level| Action::FoundCluster(wire::FoundCluster { cluster_id: Bytes::from_static(&[7; 16]), level });
     cluster.done(found(2));
     cluster.done(found(0));
-    assert_eq!(cluster.machine.level(), Level::REMOVAL);
+    assert_eq!(cluster.state.level(), Level::REMOVAL);
 }
 
 /// Only an empty bucket or tenant is removed. The command may be repeated, and the name may be used again for another bucket.
@@ -73,7 +73,7 @@ fn empty_buckets_and_tenants_are_removed() {
     let command_id = cluster.command_id();
     cluster.done(Action::CreateTenant(wire::CreateTenant { tenant: "t".into(), command_id }));
     let bucket = cluster.bucket("b", "rs-2-1");
-    let Answer::CreateBucket(made) = cluster.done(bucket) else { panic!("no bucket") };
+    let Outcome::CreateBucket(made) = cluster.done(bucket) else { panic!("no bucket") };
     assert_eq!(made.bucket.map(|bucket| bucket.id), Some(2));
     cluster.verify();
 }

@@ -210,7 +210,7 @@ message!($kind, tenant: "t", bucket: "b", command_id: id $(, $field: $value)*)
             .iter()
             .filter_map(|(key, version)| Some((*version, self.cluster.read(key.clone(), *version)?)))
             .collect();
-        let held_ms = self.cluster.machine.protection().held_back_ms;
+        let held_ms = self.cluster.state.protection().held_back_ms;
         let caller = self.pick(&["operator/alice", "gateway/s3", "tenant/t"]);
         let proposed_ms = self.pick(&[self.cluster.now_ms, FUTURE_MS]);
         let caller = message!(Holder, identity: caller);
@@ -222,7 +222,7 @@ message!($kind, tenant: "t", bucket: "b", command_id: id $(, $field: $value)*)
             | Action::DeleteObjects(wire::DeleteObjects { bypass, .. }) => bypass,
             Action::SignChange(wire::SignChange { request, .. }) => {
                 self.request = request;
-                self.true_ms += held_ms - self.cluster.machine.protection().held_back_ms;
+                self.true_ms += held_ms - self.cluster.state.protection().held_back_ms;
                 matches!(wire::ChangeRequest::parse(&self.request), Ok((_, Change::SetLock(set))) if set.bypass)
             }
             Action::CreateUpload(create) => {
@@ -236,7 +236,7 @@ message!($kind, tenant: "t", bucket: "b", command_id: id $(, $field: $value)*)
         self.versions.extend(
             new.into_iter().filter(|(key, version)| self.cluster.read(key.clone(), *version).is_some()),
         );
-        (name, if let Answer::Failure(failure) = answer { Some(failure.code) } else { None })
+        (name, if let Outcome::Failure(failure) = answer { Some(failure.code) } else { None })
     }
 
     /// A locked version can still be read, its extents are still needed, and its lock is no weaker.
@@ -282,7 +282,7 @@ fn no_action_releases_a_locked_version() {
     let mut outcomes = BTreeMap::<_, u32>::new();
     for seed in 0..proptest::test_runner::Config::default().cases {
         eprintln!("seed {seed}");
-        let (mut run, mut earlier) = (Run::new(seed.into()), Vec::<(Machine, TestKv)>::new());
+        let (mut run, mut earlier) = (Run::new(seed.into()), Vec::<(MetaState, TestKv)>::new());
         for _ in 0..8 {
             (0..25).for_each(|_| *outcomes.entry(run.step()).or_default() += 1);
             let (step_ms, elapsed_ms) =
@@ -292,11 +292,11 @@ fn no_action_releases_a_locked_version() {
             cluster.step_clocks(step_ms, elapsed_ms);
             cluster.verify();
             cluster.flush();
-            for (machine, kv) in &earlier {
-                let mut comparison = Comparison::new(machine, &cluster.machine, 7).unwrap();
+            for (state, kv) in &earlier {
+                let mut comparison = Comparison::new(state, &cluster.state, 7).unwrap();
                 while comparison.step(kv, &cluster.kv).unwrap() {}
             }
-            earlier.push((cluster.machine.clone(), cluster.kv.clone()));
+            earlier.push((cluster.state.clone(), cluster.kv.clone()));
         }
     }
     for name in ["DeleteObject", "SetLock", "SignChange", "BeginTask"] {

@@ -6,8 +6,8 @@ use placement::Health;
 use proto::wire;
 
 use super::Cluster;
-use crate::state::Machine;
-use crate::state::maps::{get_map, get_node_map};
+use crate::state::MetaState;
+use crate::state::cluster::maps::{get_map, get_node_map};
 
 const SOURCE: u64 = 7;
 
@@ -17,52 +17,47 @@ pub(super) struct NodeMaps(BTreeMap<u32, (u64, BTreeMap<u32, wire::Placement>)>)
 
 impl NodeMaps {
     /// Some nodes fetch a difference, and must then have their whole map. The others skip this version.
-    pub(super) fn follow(&mut self, machine: &Machine) {
-        let nodes = machine.map().nodes().keys().map(|node| node.0);
-        for node in nodes.filter(|node| machine.map().version().is_multiple_of(u64::from(node % 3 + 1))) {
+    pub(super) fn follow(&mut self, state: &MetaState) {
+        let nodes = state.map().nodes().keys().map(|node| node.0);
+        for node in nodes.filter(|node| state.map().version().is_multiple_of(u64::from(node % 3 + 1))) {
             let (version, groups) = self.0.entry(node).or_default();
-            let reply = fetch(machine, node, *version, SOURCE);
+            let reply = fetch(state, node, *version, SOURCE);
             groups.retain(|group, _| reply.is_difference && !reply.gone.contains(group));
             groups.extend(reply.placements.into_iter().map(|placement| (placement.group, placement)));
             *version = reply.map_version;
             assert_eq!(
                 Vec::from_iter(groups.values().cloned()),
-                fetch(machine, node, 0, 0).placements,
+                fetch(state, node, 0, 0).placements,
                 "node {node}"
             );
         }
     }
 }
 
-fn fetch(machine: &Machine, node: u32, known_version: u64, known_source: u64) -> wire::GetNodeMapReply {
-    get_node_map(
-        machine,
-        &wire::GetNodeMap { node, after: 0, known_version, known_source },
-        SOURCE,
-        usize::MAX,
-    )
-    .unwrap()
+fn fetch(state: &MetaState, node: u32, known_version: u64, known_source: u64) -> wire::GetNodeMapReply {
+    get_node_map(state, &wire::GetNodeMap { node, after: 0, known_version, known_source }, SOURCE, usize::MAX)
+        .unwrap()
 }
 
 /// A difference has only the changed groups. A map from another process, or from before a start, is replaced as a whole.
 #[test]
 fn differences_are_small() {
     let mut cluster = Cluster::with_racks(9);
-    let before = cluster.machine.map().version();
-    assert_eq!(fetch(&cluster.machine, 1, before, SOURCE).placements, []);
+    let before = cluster.state.map().version();
+    assert_eq!(fetch(&cluster.state, 1, before, SOURCE).placements, []);
     cluster.set_node(2, Health::Suspect);
-    let whole = fetch(&cluster.machine, 1, 0, 0).placements;
+    let whole = fetch(&cluster.state, 1, 0, 0).placements;
     let shared = whole.iter().filter(|group| group.places.iter().any(|place| place.node == 2));
-    let difference = fetch(&cluster.machine, 1, before, SOURCE);
+    let difference = fetch(&cluster.state, 1, before, SOURCE);
     assert!(difference.is_difference && difference.placements.len() < whole.len());
     assert!(difference.placements.iter().eq(shared));
 
     cluster.flush();
-    let restarted = Machine::load(&cluster.kv).unwrap();
-    for (machine, version, source) in
-        [(&cluster.machine, before, 8), (&cluster.machine, before + 9, SOURCE), (&restarted, before, SOURCE)]
+    let restarted = MetaState::load(&cluster.kv).unwrap();
+    for (state, version, source) in
+        [(&cluster.state, before, 8), (&cluster.state, before + 9, SOURCE), (&restarted, before, SOURCE)]
     {
-        let reply = fetch(machine, 1, version, source);
+        let reply = fetch(state, 1, version, source);
         assert_eq!((reply.is_difference, &reply.placements), (false, &whole));
     }
 }
@@ -70,14 +65,14 @@ fn differences_are_small() {
 /// The pages of the map add up to the whole map, whatever their size.
 #[test]
 fn pages_add_up() {
-    let machine = Cluster::with_racks(5).machine;
-    let whole = get_map(&machine, &wire::GetMap::default(), 1).map.unwrap();
+    let state = Cluster::with_racks(5).state;
+    let whole = get_map(&state, &wire::GetMap::default(), 1).map.unwrap();
     for (page_bytes, pages) in [(1, whole.groups.len() + whole.disks.len()), (usize::MAX, 1)] {
         let (mut map, mut page) =
             (wire::Map { version: whole.version, ..Default::default() }, wire::GetMap::first_page().page);
         for _ in 0..pages {
             assert!(page.is_some());
-            let reply = get_map(&machine, &wire::GetMap { page }, page_bytes);
+            let reply = get_map(&state, &wire::GetMap { page }, page_bytes);
             map.add_page(reply.map.unwrap());
             page = reply.next;
         }

@@ -10,7 +10,7 @@ mod locks;
 mod maps;
 mod model;
 mod protection;
-mod questions;
+mod queries;
 mod rechecks;
 mod repair;
 mod tasks;
@@ -23,21 +23,22 @@ use bytes::Bytes;
 use placement::Health;
 use proto::{CommandId, ErrorCode, ExtentId, Level, NodeId, Timestamp, wire};
 use wire::command::Action;
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
-use crate::state::batching::Batching;
-use crate::state::open::{OpenOptions, Opened, open_put};
-use crate::state::take::Cursors;
+use crate::state::db::tables;
+use crate::state::invariants::verify::verify;
+use crate::state::objects::open_put::{OpenOptions, Opened, open_put};
 use crate::state::testing::TestKv;
-use crate::state::verify::verify;
-use crate::state::{Machine, Pending, tables, take};
+use crate::state::work::assign::{self, Cursors};
+use crate::state::work::batching::Batching;
+use crate::state::{MetaState, Pending};
 
 pub(super) const MINUTE_MS: u64 = 60_000;
 pub(super) const START_MS: u64 = 1_000 * MINUTE_MS;
 
 /// One machine over one store, with pending changes.
 pub(super) struct Cluster {
-    pub(super) machine: Machine,
+    pub(super) state: MetaState,
     pub(super) kv: TestKv,
     pub(super) pending: Pending,
     pub(super) index: u64,
@@ -50,7 +51,7 @@ impl Cluster {
     /// A cluster that is not founded.
     pub(super) fn empty() -> Self {
         Self {
-            machine: Machine::default(),
+            state: MetaState::default(),
             kv: TestKv::default(),
             pending: Pending::new(),
             index: 0,
@@ -164,7 +165,7 @@ impl Cluster {
             let spread = u64::try_from(self.random()).unwrap().wrapping_mul(0x9e37_79b9_7f4a_7c15);
             let now = Timestamp::from_millis(self.now_ms);
             let options = OpenOptions { spread, now, tried: &tried, full_disks: &full_disks };
-            match open_put(&self.machine, open, options) {
+            match open_put(&self.state, open, options) {
                 Ok(Opened::Granted(reply)) => {
                     return reply.groups.into_iter().chain(reply.small_groups).next();
                 }
@@ -180,22 +181,22 @@ impl Cluster {
         }
     }
 
-    pub(super) fn apply(&mut self, action: Action) -> Answer {
+    pub(super) fn apply(&mut self, action: Action) -> Outcome {
         let command = wire::Command { proposed_ms: self.now_ms, action: Some(action), ..Default::default() };
         self.apply_command(command)
     }
 
-    pub(super) fn apply_command(&mut self, command: wire::Command) -> Answer {
+    pub(super) fn apply_command(&mut self, command: wire::Command) -> Outcome {
         self.index += 1;
         self.log.push((self.index, command.clone()));
-        let outcome = self.machine.apply(&self.kv, self.index, command, &mut self.pending).unwrap();
+        let outcome = self.state.apply(&self.kv, self.index, command, &mut self.pending).unwrap();
         outcome.outcome.unwrap()
     }
 
-    pub(super) fn done(&mut self, action: Action) -> Answer {
+    pub(super) fn done(&mut self, action: Action) -> Outcome {
         let what = format!("{action:?}");
         let answer = self.apply(action);
-        assert!(!matches!(answer, Answer::Failure(_)), "{what}: {answer:?}");
+        assert!(!matches!(answer, Outcome::Failure(_)), "{what}: {answer:?}");
         answer
     }
 
@@ -203,15 +204,15 @@ impl Cluster {
     /// change the state.
     pub(super) fn refused(&mut self, action: Action, code: ErrorCode, part: &str) {
         self.flush();
-        let (rows, before) = (self.kv.clone(), format!("{:?}", self.machine));
+        let (rows, before) = (self.kv.clone(), format!("{:?}", self.state));
         match self.apply(action) {
-            Answer::Failure(failure) => {
+            Outcome::Failure(failure) => {
                 assert_eq!(failure.code, code.number(), "{failure:?}");
                 assert!(failure.message.contains(part), "{:?} lacks {part:?}", failure.message);
             }
             answer => panic!("expected {code:?} ({part}), got {answer:?}"),
         }
-        assert_eq!(format!("{:?}", self.machine), before, "{part}: a refusal changed memory");
+        assert_eq!(format!("{:?}", self.state), before, "{part}: a refusal changed memory");
         self.flush();
         let mut found = self.kv.clone();
         if code == ErrorCode::PreconditionFailed {
@@ -225,7 +226,7 @@ impl Cluster {
 
     pub(super) fn commit(&mut self, commit: wire::CommitObject) -> wire::CommitObjectReply {
         match self.done(Action::CommitObject(commit)) {
-            Answer::CommitObject(reply) => reply,
+            Outcome::CommitObject(reply) => reply,
             answer => panic!("{answer:?}"),
         }
     }
@@ -237,12 +238,12 @@ impl Cluster {
 
     /// Checks all counters and references, in memory and in the rows.
     pub(super) fn verify(&self) {
-        let wrong = verify(&self.machine, &self.pending.over(&self.kv)).unwrap();
+        let wrong = verify(&self.state, &self.pending.over(&self.kv)).unwrap();
         assert!(wrong.is_empty(), "{wrong:#?}");
     }
 
     pub(super) fn set_node(&mut self, node: u32, health: Health) {
-        let incarnation = self.machine.map().nodes()[&NodeId(node)].incarnation.0;
+        let incarnation = self.state.map().nodes()[&NodeId(node)].incarnation.0;
         let node = wire::NodeHealth { node, incarnation, health: health.to_wire() };
         self.done(Action::SetHealth(wire::SetHealth { nodes: vec![node], disks: vec![] }));
     }
@@ -255,7 +256,7 @@ impl Cluster {
     /// The next work of a node.
     pub(super) fn take_behind(&self, node: u32, limit: u32, cursors: &mut Cursors) -> wire::TakeWorkReply {
         let take = wire::TakeWork { node, limit, ..Default::default() };
-        take::take_work(&self.machine, &self.pending.over(&self.kv), &take, cursors, Batching::Off).unwrap()
+        assign::assign_work(&self.state, &self.pending.over(&self.kv), &take, cursors, Batching::Off).unwrap()
     }
 
     /// Does all work that a node is given, until there is none. Returns the number of pieces.

@@ -7,8 +7,8 @@ use proto::{DiskId, GroupId};
 use wire::precondition::Condition;
 
 use super::*;
-use crate::heal::{Ailing, Healer};
-use crate::state::query;
+use crate::heal::{DiskConditions, Healer};
+use crate::state::objects::get;
 
 pub(super) const RACKS: u32 = 4;
 
@@ -92,7 +92,7 @@ type Model = BTreeMap<u8, (u64, u64, Vec<Bytes>)>;
 pub(super) struct Run {
     pub(super) cluster: Cluster,
     model: Model,
-    pub(super) sent: Vec<(Action, Answer)>,
+    pub(super) sent: Vec<(Action, Outcome)>,
     healer: Healer,
     node_maps: super::maps::NodeMaps,
     /// The finished slots and bytes of each task.
@@ -119,7 +119,7 @@ impl Run {
             }
             Step::Lose { pick, slot } => self.lose(pick, slot),
             Step::Move { pick, slot, disk } => {
-                let groups = cluster.machine.map().groups();
+                let groups = cluster.state.map().groups();
                 let group = groups.values().nth(pick % groups.len()).unwrap();
                 let to =
                     wire::MoveSlot { group: group.id.0, slot, epoch: group.epoch.0, to_disk: disk, task: 0 };
@@ -148,14 +148,14 @@ impl Run {
             Step::Undrain { disk } => self.undrain(disk),
             Step::Node { node, health } => cluster.set_node(node, health),
             Step::Restart { node } => {
-                let incarnation = cluster.machine.map().nodes()[&NodeId(node)].incarnation.0 + 1;
+                let incarnation = cluster.state.map().nodes()[&NodeId(node)].incarnation.0 + 1;
                 cluster.done(Action::RegisterNode(register(node, incarnation)));
             }
             Step::Wait { minutes } => cluster.now_ms += minutes * MINUTE_MS,
             Step::Write => cluster.flush(),
             Step::Reload => {
                 cluster.flush();
-                cluster.machine = Machine::load(&cluster.kv).unwrap();
+                cluster.state = MetaState::load(&cluster.kv).unwrap();
             }
         }
     }
@@ -190,12 +190,12 @@ impl Run {
         let object = (put.size, put.extents.iter().map(|extent| extent.id.clone()).collect());
         let answer = self.cluster.apply(Action::CommitObject(put.clone()));
         match &answer {
-            Answer::CommitObject(reply) => {
+            Outcome::CommitObject(reply) => {
                 assert!(holds && !reply.repeated, "{answer:?}");
                 self.model.insert(key, (reply.version, object.0, object.1));
                 self.sent.push((Action::CommitObject(put), answer));
             }
-            Answer::Failure(failure) => {
+            Outcome::Failure(failure) => {
                 assert_eq!(
                     (holds, failure.code),
                     (false, ErrorCode::PreconditionFailed.number()),
@@ -218,12 +218,12 @@ impl Run {
         });
         let answer = self.cluster.apply(delete.clone());
         match &answer {
-            Answer::DeleteObject(reply) => {
+            Outcome::DeleteObject(reply) => {
                 assert!(holds);
                 assert_eq!(reply.existed, self.model.remove(&key).is_some());
                 self.sent.push((delete, answer));
             }
-            Answer::Failure(failure) => assert!(!holds, "{failure:?}"),
+            Outcome::Failure(failure) => assert!(!holds, "{failure:?}"),
             answer => panic!("{answer:?}"),
         }
     }
@@ -232,13 +232,13 @@ impl Run {
     fn repeat(&mut self, back: usize) {
         let Some((action, first)) = self.sent.iter().rev().nth(back).cloned() else { return };
         match (self.cluster.apply(action), first) {
-            (Answer::CommitObject(again), Answer::CommitObject(first)) => {
+            (Outcome::CommitObject(again), Outcome::CommitObject(first)) => {
                 assert_eq!(again, wire::CommitObjectReply { repeated: true, ..first });
             }
-            (Answer::DeleteObject(again), Answer::DeleteObject(first)) => {
+            (Outcome::DeleteObject(again), Outcome::DeleteObject(first)) => {
                 assert_eq!(again, wire::DeleteObjectReply { repeated: true, ..first });
             }
-            (Answer::Failure(failure), _) => assert_eq!(failure.code, ErrorCode::CommandExpired.number()),
+            (Outcome::Failure(failure), _) => assert_eq!(failure.code, ErrorCode::CommandExpired.number()),
             (again, _) => panic!("{again:?}"),
         }
     }
@@ -246,7 +246,7 @@ impl Run {
     fn undrain(&mut self, disk: u32) {
         let command_id = self.cluster.command_id();
         let undrain = wire::Undrain { node: 0, disk, command_id };
-        if let Answer::Failure(_) = self.cluster.apply(Action::Undrain(undrain)) {
+        if let Outcome::Failure(_) = self.cluster.apply(Action::Undrain(undrain)) {
             let (node, command_id) = (disk.div_ceil(2), self.cluster.command_id());
             self.cluster.apply(Action::Undrain(wire::Undrain { node, disk: 0, command_id }));
         }
@@ -259,9 +259,9 @@ impl Run {
         let reply = self.get(*key).unwrap();
         let Some(extent) = reply.extents.first().filter(|extent| extent.missing == 0) else { return };
         let disk =
-            self.cluster.machine.map().groups()[&GroupId(extent.group)].slots.get(slot).map(|slot| slot.disk);
+            self.cluster.state.map().groups()[&GroupId(extent.group)].slots.get(slot).map(|slot| slot.disk);
         let Some(disk) = disk else { return };
-        let node = self.cluster.machine.map().disks()[&disk].node.0;
+        let node = self.cluster.state.map().disks()[&disk].node.0;
         let lost = wire::SlotFilled {
             group: extent.group,
             extent: extent.id.clone(),
@@ -275,16 +275,17 @@ impl Run {
 
     /// The disks that are down. They are out, as if they had been down for long.
     fn down(&self) -> BTreeSet<DiskId> {
-        let map = self.cluster.machine.map();
+        let map = self.cluster.state.map();
         map.disks().keys().copied().filter(|disk| map.disk_health(*disk) == Health::Down).collect()
     }
 
     fn heal(&mut self, out: &BTreeSet<DiskId>) {
         let cluster = &mut self.cluster;
         let now = Timestamp::from_millis(cluster.now_ms);
-        let ailing = Ailing { out: out.clone(), share_max_percent: 25, ..Ailing::default() };
+        let conditions =
+            DiskConditions { out: out.clone(), share_max_percent: 25, ..DiskConditions::default() };
         let actions =
-            self.healer.next(&cluster.machine, &cluster.pending.over(&cluster.kv), now, &ailing).unwrap();
+            self.healer.next(&cluster.state, &cluster.pending.over(&cluster.kv), now, &conditions).unwrap();
         actions.into_iter().for_each(|action| drop(cluster.apply(action)));
     }
 
@@ -297,13 +298,13 @@ impl Run {
             ..Default::default()
         };
         let cluster = &self.cluster;
-        query::get_object(&cluster.machine, &cluster.pending.over(&cluster.kv), &get).ok()
+        get::get_object(&cluster.state, &cluster.pending.over(&cluster.kv), &get).ok()
     }
 
     fn check(&mut self) {
         self.cluster.verify();
-        self.node_maps.follow(&self.cluster.machine);
-        for task in self.cluster.machine.tasks().all() {
+        self.node_maps.follow(&self.cluster.state);
+        for task in self.cluster.state.tasks().all() {
             let now = (task.slots_done, task.bytes_done);
             let before = self.progress.insert(task.id, now).unwrap_or_default();
             assert!(before.0 <= now.0 && before.1 <= now.1, "progress fell from {before:?}: {task:?}");
@@ -317,7 +318,7 @@ impl Run {
             });
             assert_eq!(found.as_ref(), self.model.get(&key), "key {key}");
         }
-        for disk in self.cluster.machine.map().disks().keys() {
+        for disk in self.cluster.state.map().disks().keys() {
             assert_ne!(*disk, DiskId(0));
         }
     }
@@ -334,17 +335,17 @@ impl Run {
     /// Faults have stopped. Everything must recover without help, except for tasks that an operator has paused.
     pub(super) fn settle(&mut self) {
         (1..=RACKS).for_each(|node| self.cluster.set_node(node, Health::Up));
-        let tasks: Vec<u32> = self.cluster.machine.tasks().active().map(|task| task.id).collect();
+        let tasks: Vec<u32> = self.cluster.state.tasks().active().map(|task| task.id).collect();
         tasks.into_iter().for_each(|id| self.step(Step::Set { id, state: wire::TaskState::Running }));
         self.heal_and_work(30);
         self.check();
         // Some drains cannot end, since too few disks are in service.
         (1..=2 * RACKS).for_each(|disk| self.undrain(disk));
         self.heal_and_work(60);
-        let totals = self.cluster.machine.totals();
+        let totals = self.cluster.state.totals();
         assert_eq!((totals.slots_missing, totals.garbage_extents), (0, 0), "{totals:?}");
-        assert_eq!(self.cluster.machine.slots_rebuilding(), 0);
-        assert!(self.cluster.machine.groups_below_policy().is_empty());
+        assert_eq!(self.cluster.state.slots_rebuilding(), 0);
+        assert!(self.cluster.state.groups_below_policy().is_empty());
     }
 }
 
@@ -364,10 +365,10 @@ proptest! {
         run.check();
         run.cluster.flush();
 
-        let (mut machine, mut kv) = (Machine::default(), TestKv::default());
+        let (mut state, mut kv) = (MetaState::default(), TestKv::default());
         for (index, command) in run.cluster.log {
             let mut pending = Pending::new();
-            machine.apply(&kv, index, command, &mut pending).unwrap();
+            state.apply(&kv, index, command, &mut pending).unwrap();
             kv.write(pending.into_batch());
         }
         prop_assert_eq!(kv, run.cluster.kv);

@@ -5,8 +5,8 @@ use proto::prost::Message;
 use wire::change_request::Change;
 
 use super::*;
+use crate::state::objects::get;
 use crate::state::protect::{audit, drops, undelete};
-use crate::state::query;
 
 /// The state machine takes signatures for genuine.
 fn signature(identity: &str) -> Option<wire::Signature> {
@@ -31,10 +31,7 @@ impl Cluster {
             grant_key: "key".into(),
             grace_ms: 3 * DAY_MS,
         }));
-        cluster
-            .machine
-            .follow_voters(&cluster.kv, cluster.index, vec![1, 2, 3], &mut cluster.pending)
-            .unwrap();
+        cluster.state.follow_voters(&cluster.kv, cluster.index, vec![1, 2, 3], &mut cluster.pending).unwrap();
         cluster
     }
 
@@ -84,7 +81,7 @@ impl Cluster {
     pub(super) fn undeletion(&mut self, as_of_ms: u64) -> wire::Undelete {
         let find =
             wire::FindDeleted { tenant: "t".into(), bucket: "b".into(), as_of_ms, ..Default::default() };
-        let versions = undelete::find_deleted(&self.machine, &self.pending.over(&self.kv), &find)
+        let versions = undelete::find_deleted(&self.state, &self.pending.over(&self.kv), &find)
             .unwrap_or_default()
             .versions;
         wire::Undelete { tenant: find.tenant, bucket: find.bucket, command_id: self.command_id(), versions }
@@ -101,17 +98,17 @@ impl Cluster {
     pub(super) fn read(&self, key: Bytes, version: u64) -> Option<wire::GetObjectReply> {
         let get =
             wire::GetObject { tenant: "t".into(), bucket: "b".into(), key, version, ..Default::default() };
-        query::get_object(&self.machine, &self.pending.over(&self.kv), &get).ok()
+        get::get_object(&self.state, &self.pending.over(&self.kv), &get).ok()
     }
 
     pub(super) fn needs(&self, extent: &wire::ExtentName) -> bool {
         let confirm = wire::ConfirmDrops { extents: vec![extent.clone()] };
-        drops::confirm_drops(&self.machine, &self.pending.over(&self.kv), &confirm).unwrap().stripes_needed
+        drops::confirm_drops(&self.state, &self.pending.over(&self.kv), &confirm).unwrap().stripes_needed
             != [0]
     }
 
     fn records(&self) -> Vec<wire::AuditRecord> {
-        audit::list_audit(&self.machine, &self.pending.over(&self.kv), &wire::ListAudit { after: 0 })
+        audit::list_audit(&self.state, &self.pending.over(&self.kv), &wire::ListAudit { after: 0 })
             .unwrap()
             .records
     }
@@ -119,7 +116,7 @@ impl Cluster {
     /// The code of a refusal. Unlike [`Self::refused`], this allows a record in the audit.
     fn refusal(&mut self, action: Action) -> u32 {
         match self.apply(action) {
-            Answer::Failure(failure) => failure.code,
+            Outcome::Failure(failure) => failure.code,
             answer => panic!("{answer:?}"),
         }
     }
@@ -135,7 +132,7 @@ fn one_server_gains_five_minutes() {
             wire::WitnessTime { clocks: testimonies(&signers, cluster.now_ms), elapsed_ms: u64::MAX };
         cluster.refused(Action::WitnessTime(witness), ErrorCode::InvalidRequest, "no majority");
     }
-    assert_eq!(cluster.machine.cluster_time().as_millis(), START_MS + UNWITNESSED_MS_MAX);
+    assert_eq!(cluster.state.cluster_time().as_millis(), START_MS + UNWITNESSED_MS_MAX);
 }
 
 /// Many small jumps gain no more than one large jump. Operators can release the time.
@@ -143,9 +140,9 @@ fn one_server_gains_five_minutes() {
 fn a_source_of_time_gains_one_day() {
     let mut cluster = Cluster::protected();
     (0..100).for_each(|_| cluster.step_clocks(DAY_MS / 2, 0));
-    assert!(cluster.machine.retention_time().as_millis() < START_MS + DAY_MS + 15 * MINUTE_MS);
-    cluster.ask_for(Change::ReleaseTimeMs(cluster.machine.protection().held_back_ms));
-    assert_eq!(cluster.machine.retention_time().as_millis(), cluster.now_ms);
+    assert!(cluster.state.retention_time().as_millis() < START_MS + DAY_MS + 15 * MINUTE_MS);
+    cluster.ask_for(Change::ReleaseTimeMs(cluster.state.protection().held_back_ms));
+    assert_eq!(cluster.state.retention_time().as_millis(), cluster.now_ms);
 }
 
 /// An undelete restores the objects of any time within the grace, including those that an undelete has replaced.
@@ -216,27 +213,27 @@ fn two_persons_are_two_operators_within_a_day() {
     }
     cluster.done(Action::RejectChange(wire::RejectChange { number: 3 }));
     assert_eq!(cluster.refusal(by(&rejected, "operator/bob")), ErrorCode::InvalidRequest.number());
-    assert_eq!(cluster.machine.safeguards().grace_ms, 3 * DAY_MS);
+    assert_eq!(cluster.state.safeguards().grace_ms, 3 * DAY_MS);
     cluster.pass(DAY_MS);
     cluster.done(by(&timely, "operator/bob"));
-    assert_eq!(cluster.machine.safeguards().grace_ms, 2);
+    assert_eq!(cluster.state.safeguards().grace_ms, 2);
     cluster.ask_for(Change::GraceMs(DAY_MS));
     cluster.done(by(&timely, "operator/bob"));
     cluster.pass(1);
     assert_eq!(cluster.refusal(by(&late, "operator/bob")), ErrorCode::CommandExpired.number());
-    assert_eq!(cluster.machine.safeguards().grace_ms, DAY_MS, "a request is carried out once");
+    assert_eq!(cluster.state.safeguards().grace_ms, DAY_MS, "a request is carried out once");
 }
 
 #[test]
 fn one_operator_cannot_fill_the_list_of_revocations() {
     let (mut cluster, half) = (Cluster::protected(), proto::limits::REVOKED_MAX / 2);
     (0..=half).for_each(|number| drop(cluster.ask_for(Change::Revoke(number.to_string().into()))));
-    assert_eq!(cluster.machine.revoked().len(), half);
+    assert_eq!(cluster.state.revoked().len(), half);
     let request = cluster.request(Change::Revoke("operator/alice".into()));
     for signer in ["operator/bob", "operator/carol"] {
         cluster.done(Action::SignChange(sign(&request, signer)));
     }
-    assert_eq!(cluster.machine.revoked().len(), half + 1);
+    assert_eq!(cluster.state.revoked().len(), half + 1);
 }
 
 /// All servers must write the same records, so their texts are frozen.

@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::state::{Error, list, maps, query, status};
+use crate::state::cluster::{maps, status};
+use crate::state::objects::{get, list};
+use crate::state::{Error, tenants};
 
 fn get(cluster: &Cluster, key: &str, head: bool) -> Result<wire::GetObjectReply, Error> {
     let key = Bytes::copy_from_slice(key.as_bytes());
     let get = wire::GetObject { tenant: "t".into(), bucket: "b".into(), key, head, ..Default::default() };
-    query::get_object(&cluster.machine, &cluster.pending.over(&cluster.kv), &get)
+    get::get_object(&cluster.state, &cluster.pending.over(&cluster.kv), &get)
 }
 
 /// An object reads back with the committed data, its places, and the failures that it tolerates now.
@@ -50,29 +52,29 @@ fn numbers_agree() {
         cluster.commit(put);
     }
     let view = cluster.pending.over(&cluster.kv);
-    let tenants = query::list_tenants(&cluster.machine).unwrap().tenants;
+    let tenants = tenants::list_tenants(&cluster.state).unwrap().tenants;
     assert_eq!((tenants[0].buckets, tenants[0].objects, tenants[0].bytes), (1, 3, 510_000));
     let list = wire::ListBuckets { tenant: "t".into(), ..Default::default() };
-    let bucket = &query::list_buckets(&cluster.machine, &cluster.kv, &list).unwrap().buckets[0];
+    let bucket = &tenants::list_buckets(&cluster.state, &cluster.kv, &list).unwrap().buckets[0];
     assert_eq!((bucket.objects, bucket.bytes, &bucket.profile[..]), (3, 510_000, "rs-2-1"));
     let mut found = 0;
-    for group in cluster.machine.map().groups().keys() {
+    for group in cluster.state.map().groups().keys() {
         let mut after = Bytes::new();
         loop {
             let list = wire::ListGroupExtents { group: group.0, after, limit: 1, not_before_ms: 0 };
-            let page = query::list_group_extents(&cluster.machine, &view, &list).unwrap();
-            assert_eq!(page.cluster_time_ms, cluster.machine.cluster_time().as_millis());
+            let page = get::list_group_extents(&cluster.state, &view, &list).unwrap();
+            assert_eq!(page.cluster_time_ms, cluster.state.cluster_time().as_millis());
             found += page.extents.len();
             let Some(last) = page.extents.last().filter(|_| page.more) else { break };
             after = last.id.clone();
         }
     }
-    let status = status::get_status(&cluster.machine, &cluster.pending.over(&cluster.kv)).unwrap();
+    let status = status::get_status(&cluster.state, &cluster.pending.over(&cluster.kv)).unwrap();
     assert_eq!((found, status.extents, status.objects), (6, 6, 3));
     assert_eq!(status.groups_by_disks_tolerated, [0, status.groups]);
     let map_of = |node, after, bytes_max| {
         maps::get_node_map(
-            &cluster.machine,
+            &cluster.state,
             &wire::GetNodeMap { node, after, ..Default::default() },
             1,
             bytes_max,
@@ -80,7 +82,7 @@ fn numbers_agree() {
     };
     let placements = (1..=3).map(|node| map_of(node, 0, usize::MAX).unwrap().placements.len());
     // Each group has one disk of each node.
-    let slots = cluster.machine.map().groups().values().map(|group| group.slots.len());
+    let slots = cluster.state.map().groups().values().map(|group| group.slots.len());
     assert_eq!(placements.sum::<usize>(), slots.sum::<usize>());
     assert!(map_of(9, 0, usize::MAX).is_err());
     let (mut pages, mut after) = (Vec::new(), 0);
@@ -114,7 +116,7 @@ fn grants() {
         let full_disks = BTreeSet::from([proto::DiskId(1)]);
         let now = Timestamp::from_millis(START_MS + 5);
         let options = OpenOptions { spread: 3, now, tried: &BTreeSet::new(), full_disks: &full_disks };
-        match open_put(&cluster.machine, &open, options) {
+        match open_put(&cluster.state, &open, options) {
             Ok(Opened::Granted(reply)) => *reply,
             other => panic!("{other:?}"),
         }
@@ -151,13 +153,13 @@ fn a_full_cluster_refuses_puts() {
         let full_disks: BTreeSet<_> = full.iter().copied().map(proto::DiskId).collect();
         let now = Timestamp::from_millis(START_MS + 5);
         let options = OpenOptions { spread: 3, now, tried: &BTreeSet::new(), full_disks: &full_disks };
-        match open_put(&cluster.machine, &open, options) {
+        match open_put(&cluster.state, &open, options) {
             Ok(Opened::Granted(reply)) => Ok(reply.groups.len()),
             Err(Error::Refused(failure)) => Err((failure.code, failure.message)),
             other => panic!("{other:?}"),
         }
     };
-    let disks: Vec<u32> = cluster.machine.map().disks().keys().map(|disk| disk.0).collect();
+    let disks: Vec<u32> = cluster.state.map().disks().keys().map(|disk| disk.0).collect();
     assert!(open(&disks[..1]).is_ok());
     let (code, message) = open(&disks).unwrap_err();
     assert_eq!(code, proto::ErrorCode::ClusterFull);
@@ -202,7 +204,7 @@ proptest! {
                 token,
                 limit,
             };
-            let page = list::list_objects(&cluster.machine, &cluster.pending.over(&cluster.kv), &list).unwrap();
+            let page = list::list_objects(&cluster.state, &cluster.pending.over(&cluster.kv), &list).unwrap();
             let text = |bytes: &Bytes| String::from_utf8(bytes.to_vec()).unwrap();
             let mut entries: Vec<_> = page.objects.iter().map(|object| (false, text(&object.key))).collect();
             entries.extend(page.prefixes.iter().map(|prefix| (true, text(prefix))));

@@ -3,7 +3,9 @@
 use proto::limits::NO_QUOTA;
 
 use super::*;
-use crate::state::{access_keys, level, query, rechecks, uploads};
+use crate::state::level;
+use crate::state::objects::{get, rechecks, uploads};
+use crate::state::tenants::{self, access_keys};
 
 const PART_BYTES: u64 = 100_000;
 
@@ -72,12 +74,7 @@ impl Cluster {
     fn facts(&self, key: &'static str) -> wire::S3Facts {
         let (tenant, bucket) = ("t".into(), "b".into());
         let get = wire::GetObject { tenant, bucket, key: key.into(), head: true, ..Default::default() };
-        query::get_object(&self.machine, &self.pending.over(&self.kv), &get)
-            .unwrap()
-            .object
-            .unwrap()
-            .s3
-            .unwrap()
+        get::get_object(&self.state, &self.pending.over(&self.kv), &get).unwrap().object.unwrap().s3.unwrap()
     }
 
     fn salts_after(&mut self, complete: wire::CompleteUpload) -> Vec<u64> {
@@ -87,7 +84,7 @@ impl Cluster {
     }
 
     fn correct(&self, complete: &mut wire::CompleteUpload) -> Result<(), crate::state::Error> {
-        uploads::correct(&self.machine, &self.pending.over(&self.kv), complete)
+        uploads::correct(&self.state, &self.pending.over(&self.kv), complete)
     }
 
     fn set(&mut self, set: wire::SetBucket) {
@@ -244,12 +241,12 @@ fn rate_limits_reach_the_gateways() {
     ] {
         let set = cluster.rate_limit(changes.0, changes.1);
         cluster.done(set);
-        let (machine, kv) = (&cluster.machine, cluster.pending.over(&cluster.kv));
+        let (state, kv) = (&cluster.state, cluster.pending.over(&cluster.kv));
         let list = wire::ListBuckets { tenant: "t".into(), bucket: "b".into() };
         let found = [
-            query::list_tenants(machine).unwrap().tenants[0].rate_limit,
-            query::list_buckets(machine, &kv, &list).unwrap().buckets[0].rate_limit,
-            access_keys::get(machine, &wire::GetAccessKey { id: "AKIA".into() })
+            tenants::list_tenants(state).unwrap().tenants[0].rate_limit,
+            tenants::list_buckets(state, &kv, &list).unwrap().buckets[0].rate_limit,
+            access_keys::get(state, &wire::GetAccessKey { id: "AKIA".into() })
                 .unwrap()
                 .key
                 .unwrap()

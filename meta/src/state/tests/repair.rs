@@ -3,9 +3,9 @@
 use proto::limits::WORK_PAGE_MAX;
 
 use super::*;
-use crate::heal::{Ailing, Healer};
-use crate::state::batching::Batching;
-use crate::state::take::Cursors;
+use crate::heal::{DiskConditions, Healer};
+use crate::state::work::assign::Cursors;
+use crate::state::work::batching::Batching;
 
 /// A node fills the missing slot of a commit. Only a report that fits the state counts.
 #[test]
@@ -16,7 +16,7 @@ fn fills() {
     let reply = cluster.commit(put);
     assert_eq!(reply.tolerance.unwrap().disks, 0);
     cluster.verify();
-    let node = (1..=3).find(|node| take::has_work(&cluster.machine, NodeId(*node))).unwrap();
+    let node = (1..=3).find(|node| assign::has_work(&cluster.state, NodeId(*node))).unwrap();
     let work = cluster.take(node, 0);
     assert_eq!((work.fills.len(), work.fills[0].slot, work.fills[0].missing), (1, 1, 2));
     let good = report(node, work);
@@ -31,12 +31,12 @@ fn fills() {
         let mut bad = good.clone();
         spoil(&mut bad);
         cluster.done(Action::ReportWork(bad));
-        assert_eq!(cluster.machine.totals().slots_missing, 1);
+        assert_eq!(cluster.state.totals().slots_missing, 1);
     }
     for _ in 0..2 {
         cluster.done(Action::ReportWork(good.clone()));
-        assert_eq!(cluster.machine.totals().slots_missing, 0);
-        assert!(!take::has_work(&cluster.machine, NodeId(node)));
+        assert_eq!(cluster.state.totals().slots_missing, 0);
+        assert!(!assign::has_work(&cluster.state, NodeId(node)));
         cluster.verify();
     }
 }
@@ -49,10 +49,10 @@ fn losses() {
     let put = cluster.extents("k", &[100_000]).unwrap();
     let extent = put.extents[0].clone();
     cluster.commit(put);
-    let slots = cluster.machine.map().groups()[&proto::GroupId(extent.group)].slots.clone();
+    let slots = cluster.state.map().groups()[&proto::GroupId(extent.group)].slots.clone();
     let lose = |cluster: &mut Cluster, slot: usize| {
         let disk = slots[slot].disk;
-        let node = cluster.machine.map().disks()[&disk].node.0;
+        let node = cluster.state.map().disks()[&disk].node.0;
         let lost = wire::SlotFilled {
             group: extent.group,
             extent: extent.id.clone(),
@@ -67,7 +67,7 @@ fn losses() {
     let node = lose(&mut cluster, 0);
     assert_eq!(cluster.take(node, 0).fills.len(), 1);
     let second = lose(&mut cluster, 1);
-    assert_eq!(cluster.machine.totals().slots_missing, 2);
+    assert_eq!(cluster.state.totals().slots_missing, 2);
     assert_eq!((cluster.take(node, 0).fills.len(), cluster.take(second, 0).fills.len()), (1, 1));
 }
 
@@ -80,13 +80,13 @@ fn drops() {
     cluster.set_node(2, Health::Down);
     let over = cluster.inline("k", b"abc");
     cluster.commit(over);
-    assert_eq!(cluster.machine.totals().garbage_extents, 2);
+    assert_eq!(cluster.state.totals().garbage_extents, 2);
     cluster.verify();
     assert_eq!((cluster.work(1), cluster.work(3)), (2, 2));
-    assert_eq!(cluster.machine.totals().garbage_extents, 2);
+    assert_eq!(cluster.state.totals().garbage_extents, 2);
     cluster.verify();
     assert_eq!(cluster.work(2), 2);
-    assert_eq!(cluster.machine.totals().garbage_extents, 0);
+    assert_eq!(cluster.state.totals().garbage_extents, 0);
     cluster.verify();
 }
 
@@ -115,9 +115,9 @@ fn moves() {
     let put = cluster.extents("k", &[100_000]).unwrap();
     let group = proto::GroupId(put.extents[0].group);
     cluster.commit(put.clone());
-    let before = cluster.machine.map().groups()[&group].clone();
-    let to = cluster.machine.map().disks().keys().copied().find(|disk| {
-        let node = |disk: proto::DiskId| cluster.machine.map().disks()[&disk].node;
+    let before = cluster.state.map().groups()[&group].clone();
+    let to = cluster.state.map().disks().keys().copied().find(|disk| {
+        let node = |disk: proto::DiskId| cluster.state.map().disks()[&disk].node;
         before.slots.iter().all(|slot| node(slot.disk) != node(*disk))
     });
     let (from, to) = (before.slots[0].disk, to.unwrap());
@@ -144,8 +144,8 @@ fn moves() {
     let done = report(node(to), work);
     cluster.done(Action::ReportWork(done.clone()));
     cluster.done(Action::ReportWork(done));
-    assert_eq!(cluster.machine.slots_rebuilding(), 0);
-    assert_eq!(cluster.machine.totals().garbage_extents, 1);
+    assert_eq!(cluster.state.slots_rebuilding(), 0);
+    assert_eq!(cluster.state.totals().garbage_extents, 1);
     cluster.verify();
     cluster.refused(move_to(2, from, 0), ErrorCode::InvalidRequest, "still has to drop");
     let work = cluster.take(node(from), 0);
@@ -156,7 +156,7 @@ fn moves() {
     let old = wire::DropExtent { epoch: 1, ..work.drops[0].clone() };
     let old = wire::ReportWork { node: node(from), dropped: vec![old], ..Default::default() };
     cluster.done(Action::ReportWork(old));
-    assert_eq!(cluster.machine.totals().garbage_extents, 1, "of before the move");
+    assert_eq!(cluster.state.totals().garbage_extents, 1, "of before the move");
     assert_eq!(cluster.work(node(from)), 1);
     cluster.done(move_to(2, from, 0));
     cluster.verify();
@@ -169,7 +169,7 @@ fn deletes_reach_the_source_of_a_move() {
     let put = cluster.extents("k", &[100_000]).unwrap();
     let extent = put.extents[0].clone();
     cluster.commit(put);
-    let group = cluster.machine.map().groups()[&proto::GroupId(extent.group)].clone();
+    let group = cluster.state.map().groups()[&proto::GroupId(extent.group)].clone();
     let from = group.slots[0].disk.0;
     let used: Vec<u32> = group.slots.iter().map(|slot| slot.disk.0.div_ceil(2)).collect();
     let to_disk = (1..=4).find(|node| !used.contains(node)).unwrap() * 2;
@@ -188,8 +188,8 @@ fn deletes_reach_the_source_of_a_move() {
 #[test]
 fn an_abandoned_disk_drops_last() {
     let mut cluster = Cluster::with_racks(4);
-    let group = cluster.machine.map().groups().values().next().unwrap().clone();
-    let node = |cluster: &Cluster, disk| cluster.machine.map().disks()[&disk].node.0;
+    let group = cluster.state.map().groups().values().next().unwrap().clone();
+    let node = |cluster: &Cluster, disk| cluster.state.map().disks()[&disk].node.0;
     let from = group.slots[0].disk;
     let used: Vec<u32> = group.slots.iter().map(|slot| node(&cluster, slot.disk)).collect();
     let to = (1..=4).find(|node| !used.contains(node)).unwrap();
@@ -209,7 +209,7 @@ fn an_abandoned_disk_drops_last() {
     let all = wire::DropExtent { group: group.id.0, extent: Bytes::new(), slot: 0, disk: from.0, epoch: 2 };
     let early = wire::ReportWork { node: old, dropped: vec![all.clone()], ..Default::default() };
     cluster.done(Action::ReportWork(early));
-    assert_eq!(cluster.machine.totals().garbage_extents, 1);
+    assert_eq!(cluster.state.totals().garbage_extents, 1);
     assert_eq!(cluster.work(to), 1);
     assert_eq!(cluster.take(old, 0).drops, [all]);
     assert_eq!(cluster.work(old), 1);
@@ -224,7 +224,7 @@ fn the_only_copy_is_kept() {
     let put = cluster.extents("k", &[100_000]).unwrap();
     let extent = put.extents[0].clone();
     cluster.commit(put);
-    let group = cluster.machine.map().groups()[&proto::GroupId(extent.group)].clone();
+    let group = cluster.state.map().groups()[&proto::GroupId(extent.group)].clone();
     let node = |disk: proto::DiskId| disk.0.div_ceil(2);
     let from = group.slots[0].disk;
     let used: Vec<u32> = group.slots.iter().map(|slot| node(slot.disk)).collect();
@@ -247,7 +247,7 @@ fn the_only_copy_is_kept() {
     done.lost = vec![slot_of(0, to_disk)];
     cluster.done(Action::ReportWork(done));
     cluster.verify();
-    assert_eq!(cluster.machine.slots_rebuilding(), 0);
+    assert_eq!(cluster.state.slots_rebuilding(), 0);
     assert_eq!(cluster.take(node(from), 0).drops, []);
     let fill = cluster.take(to, 0).fills.remove(0);
     let kept = fill.placement.unwrap().places[0].kept.iter().map(|kept| kept.disk).collect::<Vec<_>>();
@@ -276,7 +276,9 @@ fn what_waits_hides_nothing() {
     let take = |waiting: Vec<wire::WaitingWork>| {
         let take = wire::TakeWork { node, limit: 2, waiting };
         let rows = cluster.pending.over(&cluster.kv);
-        take::take_work(&cluster.machine, &rows, &take, &mut Cursors::default(), Batching::Off).unwrap().fills
+        assign::assign_work(&cluster.state, &rows, &take, &mut Cursors::default(), Batching::Off)
+            .unwrap()
+            .fills
     };
     let first = take(Vec::new()).remove(0);
     let group = first.placement.unwrap().group;
@@ -291,36 +293,41 @@ fn what_waits_hides_nothing() {
 fn substitutes_come_and_go() {
     let mut cluster = Cluster::with_racks(3);
     cluster.set_node(3, Health::Down);
-    let groups = cluster.machine.map().groups().len();
+    let groups = cluster.state.map().groups().len();
     for key in ["a", "b", "c"] {
         let put = cluster.extents(key, &[100_000]).unwrap();
         assert_eq!(put.extents[0].missing, 0);
         assert_eq!(cluster.commit(put).tolerance.unwrap(), wire::Tolerance { disks: 1, nodes: 0, racks: 0 });
     }
-    assert_eq!(cluster.machine.map().groups().len(), groups + 4);
-    assert_eq!(cluster.machine.groups_below_policy().len(), 4);
+    assert_eq!(cluster.state.map().groups().len(), groups + 4);
+    assert_eq!(cluster.state.groups_below_policy().len(), 4);
     cluster.verify();
     let mut healer = Healer::new();
     let now = Timestamp::from_millis(cluster.now_ms);
     assert_eq!(
-        healer.next(&cluster.machine, &cluster.pending.over(&cluster.kv), now, &Ailing::default()).unwrap(),
+        healer
+            .next(&cluster.state, &cluster.pending.over(&cluster.kv), now, &DiskConditions::default())
+            .unwrap(),
         []
     );
     cluster.set_node(3, Health::Up);
-    let moves =
-        healer.next(&cluster.machine, &cluster.pending.over(&cluster.kv), now, &Ailing::default()).unwrap();
+    let moves = healer
+        .next(&cluster.state, &cluster.pending.over(&cluster.kv), now, &DiskConditions::default())
+        .unwrap();
     assert_eq!(moves.len(), 4);
     moves.into_iter().for_each(|action| drop(cluster.done(action)));
     assert_eq!(
-        healer.next(&cluster.machine, &cluster.pending.over(&cluster.kv), now, &Ailing::default()).unwrap(),
+        healer
+            .next(&cluster.state, &cluster.pending.over(&cluster.kv), now, &DiskConditions::default())
+            .unwrap(),
         []
     );
     // The nodes work twice, since a slot that is rebuilt on one node becomes garbage on another one.
     for node in [1, 2, 3, 1, 2, 3] {
         cluster.work(node);
     }
-    assert_eq!(cluster.machine.groups_below_policy().len(), 0);
-    assert_eq!(cluster.machine.totals().garbage_extents, 0);
+    assert_eq!(cluster.state.groups_below_policy().len(), 0);
+    assert_eq!(cluster.state.totals().garbage_extents, 0);
     cluster.verify();
 }
 
@@ -339,7 +346,7 @@ fn both_kinds_of_substitutes() {
     let (mut tried, full_disks, now) = (BTreeSet::new(), BTreeSet::new(), Timestamp::ZERO);
     let reply = loop {
         let options = OpenOptions { spread: 1, now, tried: &tried, full_disks: &full_disks };
-        match open_put(&cluster.machine, &open, options).unwrap() {
+        match open_put(&cluster.state, &open, options).unwrap() {
             Opened::Granted(reply) => break reply,
             Opened::NeedSubstitutes { profile } => {
                 assert!(tried.insert(profile), "profile {profile} was asked for twice");
@@ -374,9 +381,9 @@ fn legal_groups_are_formed_for_all() {
     };
     assert!(open(&mut cluster).is_none(), "two racks are too few");
     cluster.done(Action::RegisterNode(register(4, 1)));
-    let groups = cluster.machine.map().groups().len();
+    let groups = cluster.state.map().groups().len();
     let placement = open(&mut cluster).unwrap();
-    assert!(!placement.below_policy && cluster.machine.map().groups().len() > groups);
+    assert!(!placement.below_policy && cluster.state.map().groups().len() > groups);
     assert!(placement.places.iter().all(|place| place.node != 1));
     cluster.verify();
 }
@@ -420,11 +427,12 @@ fn other_disk(disk: proto::DiskId) -> u32 {
 /// moves.
 fn replace(cluster: &mut Cluster, out: &[u32], nodes: &[u32]) -> usize {
     let (mut healer, mut moves) = (Healer::new(), 0);
-    let out = Ailing { out: out.iter().copied().map(proto::DiskId).collect(), ..Ailing::default() };
+    let out =
+        DiskConditions { out: out.iter().copied().map(proto::DiskId).collect(), ..DiskConditions::default() };
     loop {
         let now = Timestamp::from_millis(cluster.now_ms);
         let view = cluster.pending.over(&cluster.kv);
-        let actions = healer.next(&cluster.machine, &view, now, &out).unwrap();
+        let actions = healer.next(&cluster.state, &view, now, &out).unwrap();
         if actions.is_empty() {
             return moves;
         }
@@ -439,7 +447,7 @@ fn replace(cluster: &mut Cluster, out: &[u32], nodes: &[u32]) -> usize {
 }
 
 fn groups_on(cluster: &Cluster, disk: u32) -> usize {
-    cluster.machine.map().groups_on(proto::DiskId(disk)).count()
+    cluster.state.map().groups_on(proto::DiskId(disk)).count()
 }
 
 /// A group without extents has nothing to reconstruct. Its slots move however few of its disks are left.
@@ -450,7 +458,7 @@ fn groups_without_extents_are_not_kept_back() {
     cluster.set_node(5, Health::Down);
     let out = [7, 8, 9, 10];
     let on_both = |group: &placement::Group| group.disks().filter(|disk| out.contains(&disk.0)).count() == 2;
-    assert!(cluster.machine.map().groups().values().any(on_both), "no group has less than k slots left");
+    assert!(cluster.state.map().groups().values().any(on_both), "no group has less than k slots left");
     assert!(replace(&mut cluster, &out, &[1, 2, 3]) > 0);
     assert_eq!(out.map(|disk| groups_on(&cluster, disk)), [0; 4]);
 }
@@ -468,8 +476,8 @@ fn disks_that_stay_away_are_replaced() {
     assert_eq!(replace(&mut cluster, &[], &[1, 2, 3, 4]), 0);
     assert_eq!(replace(&mut cluster, &[9, 10], &[1, 2, 3, 4]), slots);
     assert_eq!((groups_on(&cluster, 9), groups_on(&cluster, 10)), (0, 0));
-    assert_eq!(cluster.machine.slots_rebuilding(), 0);
-    assert_eq!(cluster.machine.totals().garbage_extents, slots as u64);
+    assert_eq!(cluster.state.slots_rebuilding(), 0);
+    assert_eq!(cluster.state.totals().garbage_extents, slots as u64);
     // The next disk is replaced, too. The garbage on the first one does not prevent that.
     cluster.set_node(4, Health::Down);
     assert!(replace(&mut cluster, &[7, 8, 9, 10], &[1, 2, 3]) > 0);
@@ -478,7 +486,7 @@ fn disks_that_stay_away_are_replaced() {
         cluster.set_node(node, Health::Up);
         cluster.work(node);
     }
-    assert_eq!(cluster.machine.totals().garbage_extents, 0);
+    assert_eq!(cluster.state.totals().garbage_extents, 0);
     cluster.verify();
 }
 
@@ -490,20 +498,20 @@ fn replacements_are_replaced() {
     cluster.set_node(5, Health::Down);
     // No node works, so all slots stay rebuilding.
     let moved = replace(&mut cluster, &[9, 10], &[]);
-    assert_eq!(cluster.machine.slots_rebuilding(), moved);
+    assert_eq!(cluster.state.slots_rebuilding(), moved);
     cluster.set_node(5, Health::Up);
     cluster.set_node(4, Health::Down);
-    let stranded = cluster.machine.work().rebuilds(proto::DiskId(7)).count();
+    let stranded = cluster.state.work().rebuilds(proto::DiskId(7)).count();
     assert!(stranded > 0, "the case has no slot to move on");
     replace(&mut cluster, &[7, 8], &[1, 2, 3, 5]);
     assert_eq!((groups_on(&cluster, 7), groups_on(&cluster, 8)), (0, 0));
     for node in [1, 2, 3, 5] {
         cluster.work(node);
     }
-    assert_eq!(cluster.machine.slots_rebuilding(), 0);
+    assert_eq!(cluster.state.slots_rebuilding(), 0);
     cluster.verify();
 
-    let group = cluster.machine.map().groups().values().next().unwrap().clone();
+    let group = cluster.state.map().groups().values().next().unwrap().clone();
     let slot = group.slots[0];
     let used: Vec<u32> = group.slots.iter().map(|slot| slot.disk.0.div_ceil(2)).collect();
     let to = [1, 2, 3, 5].into_iter().find(|node| !used.contains(node)).unwrap();
@@ -511,7 +519,7 @@ fn replacements_are_replaced() {
     cluster.done(Action::MoveSlot(wire::MoveSlot { group, slot: 0, epoch, to_disk, task: 0 }));
     cluster.set_node(to, Health::Down);
     replace(&mut cluster, &[to_disk], &[]);
-    assert_eq!(cluster.machine.map().groups()[&proto::GroupId(group)].slots[0].disk, slot.disk);
+    assert_eq!(cluster.state.map().groups()[&proto::GroupId(group)].slots[0].disk, slot.disk);
     cluster.verify();
 }
 
@@ -523,7 +531,7 @@ fn the_last_shards_are_waited_for() {
     let extent = put.extents[0].clone();
     cluster.commit(put);
     let group = proto::GroupId(extent.group);
-    let slots = cluster.machine.map().groups()[&group].slots.clone();
+    let slots = cluster.state.map().groups()[&group].slots.clone();
     let node = |slot: usize| slots[slot].disk.0.div_ceil(2);
     let lost =
         wire::SlotFilled { group: group.0, extent: extent.id, slot: 1, disk: slots[1].disk.0, epoch: 1 };
@@ -533,7 +541,7 @@ fn the_last_shards_are_waited_for() {
     let out = [slots[0].disk.0];
     replace(&mut cluster, &out, &[]);
     assert_eq!(
-        cluster.machine.map().groups()[&group].slots[0].disk,
+        cluster.state.map().groups()[&group].slots[0].disk,
         slots[0].disk,
         "moved off the last shards"
     );
@@ -541,7 +549,7 @@ fn the_last_shards_are_waited_for() {
     assert!(cluster.work(node(1)) > 0);
     cluster.set_node(node(0), Health::Down);
     replace(&mut cluster, &out, &[]);
-    assert_ne!(cluster.machine.map().groups()[&group].slots[0].disk, slots[0].disk);
+    assert_ne!(cluster.state.map().groups()[&group].slots[0].disk, slots[0].disk);
     cluster.verify();
 }
 
@@ -553,7 +561,7 @@ fn leftovers_do_not_wait_for_lost_disks() {
     let put = cluster.extents("k", &[100_000]).unwrap();
     let (group, extent) = (proto::GroupId(put.extents[0].group), put.extents[0].id.clone());
     cluster.commit(put);
-    let slots = cluster.machine.map().groups()[&group].slots.clone();
+    let slots = cluster.state.map().groups()[&group].slots.clone();
     let node = |disk: proto::DiskId| disk.0.div_ceil(2);
     let home = slots[0].disk;
     let away = (1..=4).find(|other| slots.iter().all(|slot| node(slot.disk) != *other)).unwrap();
@@ -577,9 +585,9 @@ fn leftovers_do_not_wait_for_lost_disks() {
     let beside = other_disk(home);
     let moves = |cluster: &Cluster| {
         let ids = |disks: &[u32]| disks.iter().copied().map(proto::DiskId).collect();
-        let ailing = Ailing { out: ids(&out), full: ids(&[beside]), ..Ailing::default() };
+        let conditions = DiskConditions { out: ids(&out), full: ids(&[beside]), ..DiskConditions::default() };
         let view = cluster.pending.over(&cluster.kv);
-        let moves = Healer::new().next(&cluster.machine, &view, Timestamp::ZERO, &ailing).unwrap();
+        let moves = Healer::new().next(&cluster.state, &view, Timestamp::ZERO, &conditions).unwrap();
         let of_group = |action: &Action| matches!(action, Action::MoveSlot(to) if to.group == group.0);
         moves.into_iter().filter(of_group).collect::<Vec<_>>()
     };
@@ -589,7 +597,7 @@ fn leftovers_do_not_wait_for_lost_disks() {
     assert_eq!(moves(&cluster), [Action::MoveSlot(to)]);
     cluster.done(Action::MoveSlot(to));
     assert!(cluster.work(node(home)) > 0);
-    assert_eq!(cluster.machine.slots_rebuilding(), 0);
+    assert_eq!(cluster.state.slots_rebuilding(), 0);
     cluster.verify();
 }
 
@@ -597,7 +605,7 @@ fn leftovers_do_not_wait_for_lost_disks() {
 #[test]
 fn sources_are_waited_for() {
     let mut cluster = Cluster::with_racks(5);
-    let group = cluster.machine.map().groups().values().find(|group| group.slots.len() == 3).unwrap().clone();
+    let group = cluster.state.map().groups().values().find(|group| group.slots.len() == 3).unwrap().clone();
     let node = |disk: proto::DiskId| disk.0.div_ceil(2);
     let from = group.slots[0].disk;
     let used: Vec<u32> = group.slots.iter().map(|slot| node(slot.disk)).collect();
@@ -607,7 +615,7 @@ fn sources_are_waited_for() {
     cluster.set_node(to, Health::Down);
     cluster.set_node(node(from), Health::Down);
     replace(&mut cluster, &[to_disk], &[]);
-    let disk = |cluster: &Cluster| cluster.machine.map().groups()[&group.id].slots[0].disk;
+    let disk = |cluster: &Cluster| cluster.state.map().groups()[&group.id].slots[0].disk;
     assert_eq!(disk(&cluster).0, to_disk);
     replace(&mut cluster, &[to_disk, from.0], &[]);
     assert!(![to_disk, from.0].contains(&disk(&cluster).0), "{}", disk(&cluster));
@@ -627,10 +635,15 @@ fn the_worst_come_first() {
     let view = cluster.pending.over(&cluster.kv);
     let mut healer = Healer::new();
     let actions = healer
-        .next(&cluster.machine, &view, Timestamp::ZERO, &Ailing { out: out.clone(), ..Ailing::default() })
+        .next(
+            &cluster.state,
+            &view,
+            Timestamp::ZERO,
+            &DiskConditions { out: out.clone(), ..DiskConditions::default() },
+        )
         .unwrap();
     assert!((1..=16).contains(&actions.len()), "{}", actions.len());
-    let map = cluster.machine.map();
+    let map = cluster.state.map();
     let moved: BTreeSet<u32> = actions
         .iter()
         .map(|action| match action {
@@ -657,21 +670,21 @@ fn moves_do_not_hold_up_repair() {
     many.slots_per_disk = 200;
     cluster.done(Action::CreateProfile(many));
     let lost = [11, 12].map(proto::DiskId);
-    let groups: Vec<_> = cluster.machine.map().groups().values().cloned().collect();
+    let groups: Vec<_> = cluster.state.map().groups().values().cloned().collect();
     let mut moves = 0;
     for group in groups.iter().filter(|group| !lost.contains(&group.slots[0].disk)) {
-        let to = placement::relocate(cluster.machine.map(), group, proto::SlotIndex(0)).unwrap();
+        let to = placement::relocate(cluster.state.map(), group, proto::SlotIndex(0)).unwrap();
         if moves < 256 && !lost.contains(&to.to) {
             let (group, epoch, to_disk) = (group.id.0, group.epoch.0, to.to.0);
             cluster.done(Action::MoveSlot(wire::MoveSlot { group, slot: 0, epoch, to_disk, task: 0 }));
             moves += 1;
         }
     }
-    assert_eq!((moves, cluster.machine.slots_rebuilding()), (256, 256));
+    assert_eq!((moves, cluster.state.slots_rebuilding()), (256, 256));
     cluster.set_node(6, Health::Down);
-    let ailing = Ailing { out: lost.into(), ..Ailing::default() };
+    let conditions = DiskConditions { out: lost.into(), ..DiskConditions::default() };
     let view = cluster.pending.over(&cluster.kv);
-    let moves = Healer::new().next(&cluster.machine, &view, Timestamp::ZERO, &ailing).unwrap();
+    let moves = Healer::new().next(&cluster.state, &view, Timestamp::ZERO, &conditions).unwrap();
     assert_eq!(moves.len(), 16);
 }
 
@@ -690,16 +703,16 @@ fn the_worst_of_many_come_first() {
     cluster.set_node(6, Health::Down);
     cluster.set_node(7, Health::Down);
     let on = |group: &placement::Group, disks: [u32; 2]| group.disks().any(|disk| disks.contains(&disk.0));
-    let groups = cluster.machine.map().groups().values();
+    let groups = cluster.state.map().groups().values();
     let worst = groups.filter(|group| on(group, [11, 12]) && on(group, [13, 14]));
     let worst: BTreeSet<u32> = worst.map(|group| group.id.0).collect();
     assert!((1..=16).contains(&worst.len()), "{}", worst.len());
-    let ailing = Ailing { out: [11, 12].map(proto::DiskId).into(), ..Ailing::default() };
+    let conditions = DiskConditions { out: [11, 12].map(proto::DiskId).into(), ..DiskConditions::default() };
     let (mut healer, mut moved) = (Healer::new(), BTreeSet::new());
     // Some groups of the first profile tolerate no further loss either.
     for _ in 0..2 {
         let view = cluster.pending.over(&cluster.kv);
-        for action in healer.next(&cluster.machine, &view, Timestamp::ZERO, &ailing).unwrap() {
+        for action in healer.next(&cluster.state, &view, Timestamp::ZERO, &conditions).unwrap() {
             let Action::MoveSlot(to) = &action else { panic!("{action:?}") };
             moved.insert(to.group);
             cluster.done(action);
@@ -711,7 +724,7 @@ fn the_worst_of_many_come_first() {
 /// Puts an object with this many extents, all in one group. They miss the group's slot on the disk.
 fn put_without(cluster: &mut Cluster, key: &str, extents: u64, disk: u32) {
     let mut put = cluster.extents(key, &[100_000]).unwrap();
-    let groups = cluster.machine.map().groups_on(proto::DiskId(disk));
+    let groups = cluster.state.map().groups_on(proto::DiskId(disk));
     let group = groups.filter(|group| group.slots.len() == 3).last().unwrap().clone();
     let slot = group.disks().position(|other| other.0 == disk).unwrap();
     let (group, epoch) = (group.id.0, group.epoch.0);
@@ -757,9 +770,9 @@ fn what_is_left_undone_hides_nothing() {
         let work = cluster.take_behind(node, 0, &mut cursors);
         cluster.done(Action::ReportWork(report(node, work)));
     }
-    let has_work = |node| take::has_work(&cluster.machine, NodeId(node));
+    let has_work = |node| assign::has_work(&cluster.state, NodeId(node));
     assert_eq!([has_work(2), has_work(3)], [false; 2]);
-    assert_eq!(cluster.machine.totals().garbage_extents, 4500, "they wait for the first node");
+    assert_eq!(cluster.state.totals().garbage_extents, 4500, "they wait for the first node");
     put(&mut cluster, "new", 1);
     let mut cursors = Cursors::default();
     let mut drops = |node| cluster.take_behind(node, 0, &mut cursors).drops.len();
@@ -778,18 +791,18 @@ fn slots_leave_full_disks() {
     put.extents[0].missing = 1;
     let group = proto::GroupId(put.extents[0].group);
     cluster.commit(put);
-    let slots = cluster.machine.map().groups()[&group].slots.clone();
+    let slots = cluster.state.map().groups()[&group].slots.clone();
     let node = |disk: proto::DiskId| disk.0.div_ceil(2);
     let (from, used) = (slots[0].disk, [node(slots[0].disk), node(slots[1].disk), node(slots[2].disk)]);
     let free = (1..=4).find(|node| !used.contains(node)).unwrap();
     let next = |cluster: &Cluster, full: &[u32]| {
-        let ailing = Ailing {
+        let conditions = DiskConditions {
             full: full.iter().copied().chain([from.0]).map(proto::DiskId).collect(),
             without_room: slots.iter().map(|slot| (slot.disk, group)).collect(),
-            ..Ailing::default()
+            ..DiskConditions::default()
         };
         let view = cluster.pending.over(&cluster.kv);
-        Healer::new().next(&cluster.machine, &view, Timestamp::ZERO, &ailing).unwrap()
+        Healer::new().next(&cluster.state, &view, Timestamp::ZERO, &conditions).unwrap()
     };
     let beside = other_disk(from);
     assert_eq!(next(&cluster, &[free * 2 - 1, free * 2, beside]), []);
@@ -799,7 +812,7 @@ fn slots_leave_full_disks() {
     moves.into_iter().for_each(|action| drop(cluster.done(action)));
     assert_eq!(next(&cluster, &[]), [], "it is on its way");
     assert!(cluster.work(free) > 0);
-    assert_eq!((cluster.machine.slots_rebuilding(), cluster.machine.totals().slots_missing), (0, 0));
+    assert_eq!((cluster.state.slots_rebuilding(), cluster.state.totals().slots_missing), (0, 0));
     assert_eq!(cluster.work(node(from)), 1, "the full disk drops what it had");
     cluster.verify();
 }
@@ -809,7 +822,7 @@ fn slots_leave_full_disks() {
 #[test]
 fn strays_become_garbage() {
     let mut cluster = Cluster::with_racks(4);
-    let group = cluster.machine.map().groups().values().next().unwrap().clone();
+    let group = cluster.state.map().groups().values().next().unwrap().clone();
     let used: Vec<u32> = group.slots.iter().map(|slot| slot.disk.0).collect();
     let apart = (1..=8).find(|disk| !used.contains(disk)).unwrap();
     let stray = |disk: u32, slot| wire::DropExtent { group: group.id.0, disk, slot, ..Default::default() };
@@ -818,10 +831,10 @@ fn strays_become_garbage() {
     cluster.done(report(node % 4 + 1, vec![stray(apart, 0)]));
     cluster.done(report(used[0].div_ceil(2), vec![stray(used[0], 0)]));
     cluster.done(report(node, vec![stray(apart, 20), wire::DropExtent { group: 9999, ..stray(apart, 0) }]));
-    assert_eq!(cluster.machine.totals().garbage_extents, 0);
+    assert_eq!(cluster.state.totals().garbage_extents, 0);
     for _ in 0..2 {
         cluster.done(report(node, vec![stray(apart, 0)]));
-        assert_eq!(cluster.machine.totals().garbage_extents, 1);
+        assert_eq!(cluster.state.totals().garbage_extents, 1);
         cluster.verify();
     }
     let drops = |cluster: &mut Cluster, node, disk, slot| {

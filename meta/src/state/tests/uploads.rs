@@ -3,7 +3,7 @@
 use wire::precondition::Condition;
 
 use super::*;
-use crate::state::{query, uploads};
+use crate::state::objects::{get, uploads};
 
 impl Cluster {
     fn upload(&mut self, key: &str) -> Bytes {
@@ -57,7 +57,7 @@ impl Cluster {
             extents_max,
             ..Default::default()
         };
-        query::get_object(&self.machine, &self.pending.over(&self.kv), &get)
+        get::get_object(&self.state, &self.pending.over(&self.kv), &get)
     }
 
     fn copy(&mut self, from: &str, to: &str) -> wire::CopyObject {
@@ -110,7 +110,7 @@ fn parts_become_an_object() {
     let info = object.object.unwrap();
     assert_eq!((info.size, info.content_type.as_str()), (650_000, "text/plain"));
     assert_eq!(info.s3.unwrap().storage_class, "COLD");
-    assert_eq!(cluster.machine.totals().garbage_extents, 2, "part 9, and the first part 3");
+    assert_eq!(cluster.state.totals().garbage_extents, 2, "part 9, and the first part 3");
 
     let again = wire::CompleteUpload { command_id: cluster.command_id(), ..complete.clone() };
     assert_eq!(cluster.done(Action::CompleteUpload(again.clone())), first);
@@ -139,7 +139,7 @@ fn uploads_are_given_up() {
             after_upload,
             ..Default::default()
         };
-        uploads::list_uploads(&cluster.machine, &cluster.pending.over(&cluster.kv), &list).unwrap()
+        uploads::list_uploads(&cluster.state, &cluster.pending.over(&cluster.kv), &list).unwrap()
     };
     let page = list(&cluster, None);
     assert_eq!((page.uploads.len(), page.more), (2, true));
@@ -161,9 +161,9 @@ fn uploads_are_given_up() {
     let again = abort(&mut cluster, &uploads[0]);
     cluster.refused(Action::AbortUpload(again), ErrorCode::NoSuchUpload, "aborted");
     cluster.verify();
-    assert!(!cluster.machine.has_expired_uploads(Timestamp::from_millis(cluster.now_ms)));
+    assert!(!cluster.state.has_expired_uploads(Timestamp::from_millis(cluster.now_ms)));
     cluster.now_ms += 8 * 24 * 60 * MINUTE_MS;
-    assert!(cluster.machine.has_expired_uploads(Timestamp::from_millis(cluster.now_ms)));
+    assert!(cluster.state.has_expired_uploads(Timestamp::from_millis(cluster.now_ms)));
     cluster.done(Action::Tick(wire::Tick {}));
     cluster.verify();
     assert_eq!(list(&cluster, None).uploads, []);
@@ -210,7 +210,7 @@ fn copies_share_extents() {
     cluster.done(Action::CopyObject(renewed));
     cluster.verify();
     assert_eq!(cluster.get("a", 0, 0).unwrap().extents, cluster.get("b", 0, 0).unwrap().extents);
-    assert_eq!((cluster.machine.totals().extents, cluster.machine.totals().objects), (2, 2));
+    assert_eq!((cluster.state.totals().extents, cluster.state.totals().objects), (2, 2));
     let if_absent = Some(wire::Precondition { condition: Some(Condition::IfAbsent(true)) });
     let refused = wire::CopyObject { precondition: if_absent, ..cluster.copy("a", "b") };
     cluster.refused(Action::CopyObject(refused), ErrorCode::PreconditionFailed, "expected no object");
@@ -224,7 +224,7 @@ fn copies_share_extents() {
         };
         cluster.done(Action::DeleteObjects(delete));
         cluster.verify();
-        assert_eq!(cluster.machine.totals().extents, left);
+        assert_eq!(cluster.state.totals().extents, left);
     }
     let small = cluster.inline("s", b"abc");
     cluster.commit(small);
@@ -274,6 +274,7 @@ fn access_keys() {
     cluster.done(Action::DeleteTenant(delete));
     cluster.verify();
     assert!(
-        crate::state::access_keys::get(&cluster.machine, &wire::GetAccessKey { id: "AKIA".into() }).is_err()
+        crate::state::tenants::access_keys::get(&cluster.state, &wire::GetAccessKey { id: "AKIA".into() })
+            .is_err()
     );
 }

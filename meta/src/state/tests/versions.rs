@@ -9,8 +9,8 @@ use proto::limits::{NO_QUOTA, NULL_VERSION};
 use wire::{ExpiryRule, Quota, Versioning};
 
 use super::*;
-use crate::state::expiry::Search;
-use crate::state::{list, query, versions};
+use crate::state::objects::expiry::Search;
+use crate::state::objects::{get, list, versions};
 
 const KEYS: [&str; 4] = ["a", "a/b", "a/c", "d"];
 
@@ -252,18 +252,18 @@ impl Run {
         let (tenant, bucket) = ("t".to_owned(), "b".to_owned());
         let command_id = self.cluster.command_id();
         let begin = wire::BeginTask { kind, tenant, bucket, command_id, ..Default::default() };
-        let Answer::Task(task) = self.cluster.done(Action::BeginTask(begin)) else { panic!("no task") };
+        let Outcome::Task(task) = self.cluster.done(Action::BeginTask(begin)) else { panic!("no task") };
         let versions = self.keys.values().flatten().count() as u64;
         assert_eq!(task.slots_total, versions);
-        assert!(self.cluster.machine.bucket("t", "b").is_err());
-        while let Some(clear) = self.cluster.machine.deletions().pop() {
+        assert!(self.cluster.state.bucket("t", "b").is_err());
+        while let Some(clear) = self.cluster.state.deletions().pop() {
             self.cluster.done(Action::Clear(clear));
             self.cluster.verify();
             self.cluster.flush();
         }
-        let done = self.cluster.machine.tasks().get(proto::TaskId(task.id)).cloned().unwrap();
+        let done = self.cluster.state.tasks().get(proto::TaskId(task.id)).cloned().unwrap();
         assert_eq!((done.state(), done.slots_done), (wire::TaskState::Done, versions));
-        assert_eq!(self.cluster.machine.totals().objects, 0);
+        assert_eq!(self.cluster.state.totals().objects, 0);
     }
 
     fn delete(&mut self, key: usize, version: u64) -> wire::DeleteObjectReply {
@@ -276,7 +276,7 @@ impl Run {
             ..Default::default()
         };
         match self.cluster.done(Action::DeleteObject(delete)) {
-            Answer::DeleteObject(reply) => reply,
+            Outcome::DeleteObject(reply) => reply,
             answer => panic!("{answer:?}"),
         }
     }
@@ -320,7 +320,7 @@ impl Run {
             self.cluster.refused(Action::CopyObject(copy), ErrorCode::QuotaExceeded, "has no room");
             return;
         }
-        let Answer::CopyObject(wire::CopyObjectReply { object: Some(reply) }) =
+        let Outcome::CopyObject(wire::CopyObjectReply { object: Some(reply) }) =
             self.cluster.done(Action::CopyObject(copy))
         else {
             panic!("the bucket codes its objects alike")
@@ -407,7 +407,7 @@ impl Run {
             Step::Expire { rule, minutes } => self.expire_after(rule, minutes),
             Step::Reload => {
                 self.cluster.flush();
-                self.cluster.machine = Machine::load(&self.cluster.kv).unwrap();
+                self.cluster.state = MetaState::load(&self.cluster.kv).unwrap();
             }
         }
     }
@@ -436,7 +436,7 @@ impl Run {
                     markers,
                     ..Default::default()
                 };
-                query::get_object(&self.cluster.machine, &kv, &get).ok().and_then(|reply| reply.object)
+                get::get_object(&self.cluster.state, &kv, &get).ok().and_then(|reply| reply.object)
             };
             for version in versions {
                 let found = get(if version.is_named { version.number } else { NULL_VERSION }, true).unwrap();
@@ -456,7 +456,7 @@ impl Run {
             assert_eq!(latest(false), object.map(|version| version.number));
         }
         let all = wire::ListObjects { tenant: "t".into(), bucket: "b".into(), ..Default::default() };
-        let objects = list::list_objects(&self.cluster.machine, &kv, &all).unwrap().objects;
+        let objects = list::list_objects(&self.cluster.state, &kv, &all).unwrap().objects;
         let latest = self.keys.values().filter_map(|versions| versions.first());
         let latest: Vec<u64> =
             latest.filter(|latest| !latest.is_marker).map(|latest| latest.number).collect();
@@ -478,7 +478,7 @@ fn listed(cluster: &Cluster, limit: u32) -> Vec<(String, u64, bool, bool)> {
     let mut ask = wire::ListVersions { tenant: "t".into(), bucket: "b".into(), limit, ..Default::default() };
     let mut all = Vec::new();
     loop {
-        let page = versions::list_versions(&cluster.machine, &kv, &ask).unwrap();
+        let page = versions::list_versions(&cluster.state, &kv, &ask).unwrap();
         assert!(page.versions.len() <= limit as usize);
         all.extend(page.versions.into_iter().map(|found| {
             (String::from_utf8(found.key.to_vec()).unwrap(), found.version, found.is_marker, found.is_latest)
@@ -525,10 +525,10 @@ fn versions_fold() {
         limit: 3,
         ..Default::default()
     };
-    let first = versions::list_versions(&run.cluster.machine, &kv, &ask).unwrap();
+    let first = versions::list_versions(&run.cluster.state, &kv, &ask).unwrap();
     assert_eq!((first.versions.len(), &first.prefixes[..]), (2, &[Bytes::from("a/")][..]));
     (ask.after_key, ask.after_version) = (first.next_key, first.next_version);
-    let rest = versions::list_versions(&run.cluster.machine, &kv, &ask).unwrap();
+    let rest = versions::list_versions(&run.cluster.state, &kv, &ask).unwrap();
     assert_eq!((rest.versions.len(), rest.prefixes.len(), rest.next_key.is_empty()), (2, 0, true));
 }
 

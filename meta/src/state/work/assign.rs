@@ -10,11 +10,13 @@ use placement::{Group, Health, Slot, SlotState, slot_bit};
 use proto::limits::{WAITING_MAX, WORK_PAGE_MAX};
 use proto::{DiskId, GroupId, NodeId, SlotIndex, wire};
 
-use crate::state::batching::Batching;
+use crate::state::cluster::{known_node, wrong_map};
+use crate::state::db::tables as t;
+use crate::state::db::tx::{decode, row};
 use crate::state::error::{Error, corrupt};
-use crate::state::query::{known_node, page_limit, wrong_map};
-use crate::state::tx::{decode, row};
-use crate::state::{Machine, tables as t, to_placement_with_kept};
+use crate::state::objects::page_limit;
+use crate::state::work::batching::Batching;
+use crate::state::{MetaState, to_placement_with_kept};
 
 /// Rows of one group that one search reads. The limit keeps a group whose work is for other nodes from delaying the other groups.
 /// The next search continues behind these rows.
@@ -38,19 +40,19 @@ impl Cursors {
         self.0.is_empty()
     }
 
-    fn forget_done(&mut self, machine: &Machine) {
-        let drops = |disk, group| machine.work().drops(disk).any(|(other, _)| other == group);
+    fn forget_done(&mut self, state: &MetaState) {
+        let drops = |disk, group| state.work().drops(disk).any(|(other, _)| other == group);
         self.0.retain(|(table, disk, group), _| match *table {
             t::GARBAGE => drops(*disk, *group),
-            _ => machine.work().misses(*disk, *group),
+            _ => state.work().misses(*disk, *group),
         });
     }
 }
 
-/// Whether [`take_work`] may have work for the node, by the data in memory. The answer may be yes for work that has to wait.
-pub fn has_work(machine: &Machine, node: NodeId) -> bool {
-    let mut disks = working_disks(machine, node);
-    disks.any(|disk| machine.work().has_any(disk))
+/// Whether [`assign_work`] may have work for the node, by the data in memory. The answer may be yes for work that has to wait.
+pub fn has_work(state: &MetaState, node: NodeId) -> bool {
+    let mut disks = working_disks(state, node);
+    disks.any(|disk| state.work().has_any(disk))
 }
 
 /// The next work for the node's healthy disks, at most `limit` pieces (0: as many as fit a reply).
@@ -66,42 +68,42 @@ pub fn has_work(machine: &Machine, node: NodeId) -> bool {
 /// # Errors
 ///
 /// `StaleNode` when there is no such node; those of the store.
-pub fn take_work(
-    machine: &Machine,
+pub fn assign_work(
+    state: &MetaState,
     kv: &impl KvRead,
     request: &wire::TakeWork,
     cursors: &mut Cursors,
     batching: Batching,
 ) -> Result<wire::TakeWorkReply, Error> {
     let node = NodeId(request.node);
-    known_node(machine, node)?;
-    cursors.forget_done(machine);
+    known_node(state, node)?;
+    cursors.forget_done(state);
     let limit = page_limit(request.limit, WORK_PAGE_MAX);
     let key = |work: &wire::WaitingWork| (DiskId(work.disk), GroupId(work.group), work.extent.clone());
     let waiting: Waiting = request.waiting.iter().take(WAITING_MAX).map(key).collect();
     let mut reply = wire::TakeWorkReply::default();
-    let work = machine.work();
-    let disks = least_first(machine, node, |disk| work.fills(disk).map(|(_, count)| count).sum());
+    let work = state.work();
+    let disks = least_first(state, node, |disk| work.fills(disk).map(|(_, count)| count).sum());
     share_out(disks, limit.div_ceil(2), &mut reply.fills, |disk, limit, fills| {
-        take_fills(machine, kv, disk, limit, (cursors, &waiting), fills)
+        take_fills(state, kv, disk, limit, (cursors, &waiting), fills)
     })?;
-    let disks = least_first(machine, node, |disk| work.rebuilds(disk).map(|_| 1_u64).sum());
+    let disks = least_first(state, node, |disk| work.rebuilds(disk).map(|_| 1_u64).sum());
     let left = limit.saturating_sub(reply.fills.len());
     share_out(disks, left.div_ceil(2), &mut reply.rebuilds, |disk, limit, rebuilds| {
-        take_rebuilds(machine, kv, disk, limit, &waiting, rebuilds)
+        take_rebuilds(state, kv, disk, limit, &waiting, rebuilds)
     })?;
     let due = |disk| work.drops(disk).filter(|(group, count)| batching.is_due(*group, *count));
-    let disks = least_first(machine, node, |disk| due(disk).map(|(_, count)| count).sum());
+    let disks = least_first(state, node, |disk| due(disk).map(|(_, count)| count).sum());
     let left = left.saturating_sub(reply.rebuilds.len());
     share_out(disks, left, &mut reply.drops, |disk, limit, drops| {
-        take_drops(machine, kv, disk, due(disk), limit, cursors, drops)
+        take_drops(state, kv, disk, due(disk), limit, cursors, drops)
     })?;
     Ok(reply)
 }
 
 /// The node's disks that have work, those with the least work first.
-fn least_first(machine: &Machine, node: NodeId, amount: impl Fn(DiskId) -> u64) -> Vec<DiskId> {
-    let amounts = working_disks(machine, node).map(|disk| (amount(disk), disk));
+fn least_first(state: &MetaState, node: NodeId, amount: impl Fn(DiskId) -> u64) -> Vec<DiskId> {
+    let amounts = working_disks(state, node).map(|disk| (amount(disk), disk));
     let mut disks: Vec<(u64, DiskId)> = amounts.filter(|(amount, _)| *amount > 0).collect();
     disks.sort_unstable();
     disks.into_iter().map(|(_, disk)| disk).collect()
@@ -127,12 +129,12 @@ fn share_out<T>(
 }
 
 /// The node's disks that can work. The node itself is up, since it sent the request, but a failed disk cannot work.
-fn working_disks(machine: &Machine, node: NodeId) -> impl Iterator<Item = DiskId> {
-    machine.map().disks_of(node).filter(|disk| disk.health != Health::Down).map(|disk| disk.id)
+fn working_disks(state: &MetaState, node: NodeId) -> impl Iterator<Item = DiskId> {
+    state.map().disks_of(node).filter(|disk| disk.health != Health::Down).map(|disk| disk.id)
 }
 
 fn take_fills(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     disk: DiskId,
     limit: usize,
@@ -142,20 +144,20 @@ fn take_fills(
     // Without enough sources, a slot can be filled only when its shard was taken for lost and is whole all the same.
     let mut without_sources = Vec::new();
     let mut groups = Vec::new();
-    for (id, count) in machine.work().fills(disk) {
+    for (id, count) in state.work().fills(disk) {
         // Groups that cannot be read come last.
-        groups.push((spare(machine, group_of(machine, id)?).unwrap_or(usize::MAX), id, count));
+        groups.push((spare(state, group_of(state, id)?).unwrap_or(usize::MAX), id, count));
     }
     groups.sort_unstable();
     for (_, id, count) in groups {
         if fills.len() >= limit {
             return Ok(());
         }
-        let group = group_of(machine, id)?;
+        let group = group_of(state, id)?;
         let Some((index, _)) = group.slot_on(disk) else { continue };
-        let readable = readable(machine, group);
-        let profile = machine.map().profiles().get(&group.profile);
-        let placement = to_placement_with_kept(machine, kv, group)?;
+        let readable = readable(state, group);
+        let profile = state.map().profiles().get(&group.profile);
+        let placement = to_placement_with_kept(state, kv, group)?;
         let mut search = Search::new(kv, cursors, (t::INCOMPLETE, disk, id), count);
         while let Some((key, value)) = search.next()? {
             let missing = t::mask_of(&value)?;
@@ -193,9 +195,9 @@ fn take_fills(
 
 /// The number of further slots that the group may lose now. Slots that only single extents miss are not counted as lost. `None`
 /// when the group cannot be read.
-pub(crate) fn spare(machine: &Machine, group: &Group) -> Option<usize> {
-    let profile = machine.map().profiles().get(&group.profile)?;
-    let readable = readable(machine, group);
+pub(crate) fn spare(state: &MetaState, group: &Group) -> Option<usize> {
+    let profile = state.map().profiles().get(&group.profile)?;
+    let readable = readable(state, group);
     let count = usize::try_from(readable.count_ones()).unwrap_or_default();
     match count.checked_sub(profile.slots_needed()) {
         // With local groups, fewer slots may be enough.
@@ -206,8 +208,8 @@ pub(crate) fn spare(machine: &Machine, group: &Group) -> Option<usize> {
 
 /// Slots whose shards can be read now, apart from shards that are recorded as missing. For a slot that moves, the source has the
 /// shards from before the move, and only the new disk has later ones. So both disks have to be up.
-pub(crate) fn readable(machine: &Machine, group: &Group) -> u32 {
-    let up = |disk: DiskId| machine.map().disk_health(disk) != Health::Down;
+pub(crate) fn readable(state: &MetaState, group: &Group) -> u32 {
+    let up = |disk: DiskId| state.map().disk_health(disk) != Health::Down;
     let has_all = |slot: &Slot| match slot.state {
         SlotState::Whole => up(slot.disk),
         SlotState::Rebuilding { source } => up(slot.disk) && source.is_some_and(up),
@@ -217,10 +219,10 @@ pub(crate) fn readable(machine: &Machine, group: &Group) -> u32 {
 
 /// Whether every extent has enough shards on disks that are not down. A slot that some extent misses counts for no extent. A
 /// group without extents has nothing to reconstruct.
-pub(crate) fn can_be_made(machine: &Machine, kv: &impl KvRead, group: &Group) -> Result<bool, StorageError> {
-    let Some(profile) = machine.map().profiles().get(&group.profile) else { return Ok(false) };
-    let readable = readable(machine, group);
-    let missing = group.indexed_slots().filter(|(_, slot)| machine.work().misses(slot.disk, group.id));
+pub(crate) fn can_be_made(state: &MetaState, kv: &impl KvRead, group: &Group) -> Result<bool, StorageError> {
+    let Some(profile) = state.map().profiles().get(&group.profile) else { return Ok(false) };
+    let readable = readable(state, group);
+    let missing = group.indexed_slots().filter(|(_, slot)| state.work().misses(slot.disk, group.id));
     if profile.can_read(readable & !missing.map(|(index, _)| slot_bit(index)).sum::<u32>()) {
         return Ok(true);
     }
@@ -231,16 +233,16 @@ pub(crate) fn can_be_made(machine: &Machine, kv: &impl KvRead, group: &Group) ->
 /// Whether an extent misses the slot and cannot be reconstructed from the slots that are in reach. Then a former disk may have
 /// the last copy of its shard. The answer is also yes when there are too many extents to check.
 pub(crate) fn misses_for_good(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     group: &Group,
     index: SlotIndex,
 ) -> Result<bool, StorageError> {
-    if !group.slot(index).is_ok_and(|slot| machine.work().misses(slot.disk, group.id)) {
+    if !group.slot(index).is_ok_and(|slot| state.work().misses(slot.disk, group.id)) {
         return Ok(false);
     }
-    let Some(profile) = machine.map().profiles().get(&group.profile) else { return Ok(true) };
-    let readable = readable(machine, group);
+    let Some(profile) = state.map().profiles().get(&group.profile) else { return Ok(true) };
+    let readable = readable(state, group);
     let rows = kv.scan(t::INCOMPLETE, &t::rows_of(group.id.0), Order::Ascending, ROWS_PER_GROUP_MAX)?;
     let mut found = rows.len() == ROWS_PER_GROUP_MAX;
     for (_, value) in &rows {
@@ -251,7 +253,7 @@ pub(crate) fn misses_for_good(
 }
 
 fn take_rebuilds(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     disk: DiskId,
     limit: usize,
@@ -259,26 +261,26 @@ fn take_rebuilds(
     rebuilds: &mut Vec<wire::RebuildSlot>,
 ) -> Result<(), Error> {
     let mut groups = Vec::new();
-    for id in machine.work().rebuilds(disk) {
-        let group = group_of(machine, id)?;
+    for id in state.work().rebuilds(disk) {
+        let group = group_of(state, id)?;
         if waiting.contains(&(disk, id, Bytes::new()))
-            || group.slots.iter().any(|slot| slot.disk == disk && machine.is_paused(slot))
+            || group.slots.iter().any(|slot| slot.disk == disk && state.is_paused(slot))
         {
             continue;
         }
         // Slots that must be reconstructed come before slots that are only copied.
         let has_source = group.slots.iter().any(|slot| slot.disk == disk && slot.source().is_some());
-        groups.push((spare(machine, group).unwrap_or(usize::MAX), has_source, id));
+        groups.push((spare(state, group).unwrap_or(usize::MAX), has_source, id));
     }
     groups.sort_unstable();
     for (_, _, id) in groups {
         if rebuilds.len() >= limit {
             return Ok(());
         }
-        let group = group_of(machine, id)?;
+        let group = group_of(state, id)?;
         let Some((index, _)) = group.slot_on(disk) else { continue };
         rebuilds.push(wire::RebuildSlot {
-            placement: Some(to_placement_with_kept(machine, kv, group)?),
+            placement: Some(to_placement_with_kept(state, kv, group)?),
             slot: index.0.into(),
         });
     }
@@ -286,7 +288,7 @@ fn take_rebuilds(
 }
 
 fn take_drops(
-    machine: &Machine,
+    state: &MetaState,
     kv: &impl KvRead,
     disk: DiskId,
     groups: impl Iterator<Item = (GroupId, u64)>,
@@ -308,7 +310,7 @@ fn take_drops(
             for slot in row.slots.iter().filter(|slot| slot.disk == disk.0) {
                 search.found();
                 let index = wire::slot_index(slot.slot).map_err(wrong_map)?;
-                if whole && !machine.may_drop_slot(kv, group, index)? {
+                if whole && !state.may_drop_slot(kv, group, index)? {
                     continue;
                 }
                 drops.push(wire::DropExtent {
@@ -316,7 +318,7 @@ fn take_drops(
                     extent: if whole { Bytes::new() } else { extent.to_wire() },
                     slot: slot.slot,
                     disk: disk.0,
-                    epoch: if whole { group_of(machine, group)?.epoch.0 } else { 0 },
+                    epoch: if whole { group_of(state, group)?.epoch.0 } else { 0 },
                 });
             }
         }
@@ -325,8 +327,8 @@ fn take_drops(
     Ok(())
 }
 
-fn group_of(machine: &Machine, group: GroupId) -> Result<&Group, StorageError> {
-    machine.map().groups().get(&group).ok_or_else(|| corrupt(format!("group {group} is unknown")))
+fn group_of(state: &MetaState, group: GroupId) -> Result<&Group, StorageError> {
+    state.map().groups().get(&group).ok_or_else(|| corrupt(format!("group {group} is unknown")))
 }
 
 /// Reads the rows of a group from the place where the last search stopped, and continues with the rows before that place. The

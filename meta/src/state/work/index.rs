@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use placement::{Group, SlotState};
 use proto::{DiskId, GroupId, TaskId, wire};
 
-use crate::state::part::{Part, SharedMap};
+use crate::state::db::cow::{Part, SharedMap};
 
 type Counts = SharedMap<(DiskId, GroupId), u64>;
 

@@ -6,14 +6,15 @@
 use std::collections::BTreeMap;
 
 use env::{KvRead, StorageError};
-use placement::{Disk, Duty, Group, Health, Slot, SlotState, slot_bit, slot_rebuilt};
+use placement::{AdminState, Disk, Group, Health, Slot, SlotState, slot_bit, slot_rebuilt};
 use proto::limits::WORK_PAGE_MAX;
 use proto::{DiskId, Epoch, ExtentId, GroupId, NodeId, SlotIndex, wire};
-use wire::outcome::Outcome as Answer;
+use wire::outcome::Outcome;
 
+use crate::state::db::tables as t;
 use crate::state::error::{Error, broken, invalid};
-use crate::state::take::{can_be_made, misses_for_good};
-use crate::state::{Machine, Tx, tables as t};
+use crate::state::work::assign::{can_be_made, misses_for_good};
+use crate::state::{MetaState, Tx};
 
 /// Most items of one report, of all kinds together.
 pub const REPORT_ITEMS_MAX: usize = 4 * WORK_PAGE_MAX;
@@ -27,12 +28,12 @@ struct Item {
     epoch: Epoch,
 }
 
-impl Machine {
-    pub(super) fn report_work<K: KvRead>(
+impl MetaState {
+    pub(in crate::state) fn report_work<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         report: wire::ReportWork,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Outcome, Error> {
         let items = [
             report.dropped.len(),
             report.filled.len(),
@@ -82,12 +83,12 @@ impl Machine {
         if changed {
             self.map_changed();
         }
-        Ok(Answer::Done(true))
+        Ok(Outcome::Done(true))
     }
 
     /// The items that are about the node's own disks. Items about retired disks are ignored.
     fn of_node(&self, node: NodeId, items: Vec<Item>) -> Vec<Item> {
-        let speaks_for = |disk: &Disk| disk.node == node && disk.duty != Duty::Retired;
+        let speaks_for = |disk: &Disk| disk.node == node && disk.duty != AdminState::Retired;
         items.into_iter().filter(|item| self.map.disks().get(&item.disk).is_some_and(speaks_for)).collect()
     }
 
@@ -118,7 +119,7 @@ impl Machine {
     /// They may when the slot is whole, and every extent that it misses can be reconstructed without them. They also may when the
     /// slot's disk and its source are down and the other slots have enough shards to reconstruct it: then a former disk may be
     /// the only one that is left to take the slot.
-    pub(super) fn may_drop_slot(
+    pub(in crate::state) fn may_drop_slot(
         &self,
         kv: &impl KvRead,
         group: GroupId,

@@ -1,7 +1,7 @@
 //! Invented commands about the existing nodes, disks, groups and tasks.
 
 use bytes::Bytes;
-use meta::state::Machine;
+use meta::state::MetaState;
 use proto::limits::NULL_VERSION;
 use proto::{CommandId, Timestamp, wire};
 use simhost::Stream;
@@ -23,7 +23,7 @@ fn any<T: Clone + Default>(all: impl Iterator<Item = T>, draws: &Stream) -> T {
 }
 
 /// A command that may be valid.
-pub(super) fn command(machine: &Machine, now: Timestamp, draws: &Stream) -> wire::Command {
+pub(super) fn command(machine: &MetaState, now: Timestamp, draws: &Stream) -> wire::Command {
     let map = machine.map();
     let disk = || any(map.disks().keys().map(|disk| disk.0), draws);
     let node = || any(map.nodes().keys().map(|node| node.0), draws);
@@ -119,7 +119,7 @@ fn begin(node: u32, disk: u32, to_disk: u32, command_id: bytes::Bytes, draws: &S
     wire::BeginTask { kind, node, disk, to_disk, command_id, ..Default::default() }
 }
 
-fn health(machine: &Machine, node: u32, disk: u32, draws: &Stream) -> wire::SetHealth {
+fn health(machine: &MetaState, node: u32, disk: u32, draws: &Stream) -> wire::SetHealth {
     let drawn = || number(draws.between(1, HEALTHS));
     let known = machine.map().nodes().get(&proto::NodeId(node));
     let incarnation = known.map(|node| node.incarnation.0).unwrap_or_default();
@@ -129,7 +129,7 @@ fn health(machine: &Machine, node: u32, disk: u32, draws: &Stream) -> wire::SetH
     }
 }
 
-fn movement(machine: &Machine, to_disk: u32, task: u32, draws: &Stream) -> wire::MoveSlot {
+fn movement(machine: &MetaState, to_disk: u32, task: u32, draws: &Stream) -> wire::MoveSlot {
     let group = any(machine.map().groups().values().map(Some), draws);
     let (group, epoch, slots) =
         group.map_or((0, 0, 0), |group| (group.id.0, group.epoch.0, group.slots.len()));
@@ -143,7 +143,7 @@ fn movement(machine: &Machine, to_disk: u32, task: u32, draws: &Stream) -> wire:
 }
 
 /// A node that starts again, perhaps in another rack, without one of its disks, or with one of another node.
-fn registration(machine: &Machine, node: u32, draws: &Stream) -> wire::RegisterNode {
+fn registration(machine: &MetaState, node: u32, draws: &Stream) -> wire::RegisterNode {
     let map = machine.map();
     let Some(known) = map.nodes().get(&proto::NodeId(node)) else { return wire::RegisterNode::default() };
     let any_node = || any(map.nodes().values().map(Some), draws).unwrap_or(known);

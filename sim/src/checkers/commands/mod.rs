@@ -9,10 +9,13 @@ mod invented;
 use env::kv::Change;
 use env::{Batch, KeyRange, Kv, KvRead, Order, StorageError};
 use meta::raft::{encoding, inspect};
-use meta::state::batching::Batching;
-use meta::state::can_stop::Heard;
-use meta::state::take::{Cursors, take_work};
-use meta::state::{Error, Machine, Pending, can_stop, status, tables, verify};
+use meta::state::cluster::can_stop::{self, Heard};
+use meta::state::cluster::status;
+use meta::state::db::tables;
+use meta::state::invariants::verify;
+use meta::state::work::assign::{Cursors, assign_work};
+use meta::state::work::batching::Batching;
+use meta::state::{Error, MetaState, Pending};
 use placement::Node;
 use proto::prost::Message;
 use proto::wire;
@@ -69,7 +72,7 @@ fn carry_out(latest: &Rows, draws: &Stream) -> Result<(), String> {
     let commands = commands(latest);
     let rows = latest.kv.scratch();
     forget_commands(&rows).map_err(|error| error.to_string())?;
-    let mut machine = Machine::load(&rows).map_err(|error| error.to_string())?;
+    let mut machine = MetaState::load(&rows).map_err(|error| error.to_string())?;
     for index in (latest.applied + 1..).take(COMMANDS) {
         if draws.chance(INVENTED_PPM) {
             let command = invented::command(&machine, machine.cluster_time(), draws);
@@ -109,7 +112,7 @@ fn misread(rows: &ScratchKv, draws: &Stream) -> Result<(), String> {
     let mut batch = Batch::new();
     batch.put(table, key, changed(&value, draws));
     rows.write(batch).map_err(|error| error.to_string())?;
-    let problem = match Machine::load(rows) {
+    let problem = match MetaState::load(rows) {
         Ok(machine) => verify::verify(&machine, rows).err(),
         Err(error) => Some(error),
     };
@@ -123,7 +126,7 @@ fn misread(rows: &ScratchKv, draws: &Stream) -> Result<(), String> {
 
 /// Executes a command, and checks that a refusal changes nothing.
 pub(super) fn apply(
-    machine: &mut Machine,
+    machine: &mut MetaState,
     rows: &ScratchKv,
     index: u64,
     command: wire::Command,
@@ -161,13 +164,13 @@ fn is_of_allowance(rows: &ScratchKv, change: &Change) -> bool {
 }
 
 /// The queries of nodes and operators.
-fn ask(machine: &Machine, rows: &ScratchKv, draws: &Stream) -> Result<(), Error> {
+fn ask(machine: &MetaState, rows: &ScratchKv, draws: &Stream) -> Result<(), Error> {
     let limit = [0, 1, 3, 1_000][draws.index(4)];
     for node in machine.map().nodes().keys() {
         let (take, mut cursors) =
             (wire::TakeWork { node: node.0, limit, waiting: Vec::new() }, Cursors::default());
         for _ in 0..PAGES {
-            take_work(machine, rows, &take, &mut cursors, Batching::Off)?;
+            assign_work(machine, rows, &take, &mut cursors, Batching::Off)?;
         }
     }
     let nodes: Vec<&Node> = machine.map().nodes().values().collect();

@@ -18,7 +18,8 @@ pub(super) fn all(latest: &Metadata, id: &dyn Fn() -> Bytes) -> Vec<Action> {
 }
 
 fn of_tasks(latest: &Metadata, id: &dyn Fn() -> Bytes) -> Vec<Action> {
-    let disk = latest.machine.map().disks().values().find(|disk| disk.duty == placement::Duty::InService);
+    let disk =
+        latest.machine.map().disks().values().find(|disk| disk.duty == placement::AdminState::InService);
     let disk = disk.map_or(NOBODY, |disk| disk.id.0);
     let kind = wire::TaskKind::Rebalance.into();
     let tasks = latest.machine.tasks().all().map(|task| match task.state() {
@@ -32,7 +33,8 @@ fn of_tasks(latest: &Metadata, id: &dyn Fn() -> Bytes) -> Vec<Action> {
             Action::SetTask(wire::SetTask { id: task.id, state, limit_bytes_per_s: None, command_id })
         }
     });
-    let retired = latest.machine.map().disks().values().filter(|disk| disk.duty == placement::Duty::Retired);
+    let retired =
+        latest.machine.map().disks().values().filter(|disk| disk.duty == placement::AdminState::Retired);
     let retired = retired.map(|disk| {
         Action::Undrain(wire::Undrain { disk: disk.id.0, command_id: id(), ..Default::default() })
     });

@@ -11,8 +11,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::{KvRead, Monotonic};
-use meta::state::expiry::Search;
-use meta::state::{Machine, access_keys, query, refused, tables, uploads, verify, versions};
+use meta::state::db::tables;
+use meta::state::invariants::verify;
+use meta::state::objects::expiry::Search;
+use meta::state::objects::{uploads, versions};
+use meta::state::tenants::{self, access_keys};
+use meta::state::{MetaState, refused};
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
 use proto::{CommandId, ErrorCode, Failure, Level, Timestamp, wire};
@@ -54,7 +58,7 @@ pub(super) fn check(cluster: &Cluster, latest: &Metadata) {
 
 /// The copy of the metadata, and the expected content of the bucket.
 struct Tenancy {
-    machine: Machine,
+    machine: MetaState,
     rows: ScratchKv,
     index: u64,
     draws: Stream,
@@ -193,7 +197,7 @@ impl Tenancy {
     /// Deletes the tenant with all its data. The task cannot be cancelled.
     fn end(&mut self) -> Checked {
         let list = wire::ListBuckets { tenant: NAME.to_owned(), ..Default::default() };
-        let buckets = query::list_buckets(&self.machine, &self.rows, &list)?.buckets;
+        let buckets = tenants::list_buckets(&self.machine, &self.rows, &list)?.buckets;
         let bucket = buckets.iter().find(|bucket| bucket.name == NAME).ok_or("the bucket is not listed")?.id;
         let kind = wire::TaskKind::DeleteTenant.into();
         let begin =

@@ -1,6 +1,6 @@
 //! Operators' tasks that consist of a single command.
 
-use placement::Duty;
+use placement::AdminState;
 use proto::wire::request::Call;
 use proto::wire::{TaskKind, TaskState};
 use proto::{DiskId, NodeId, wire};
@@ -18,7 +18,7 @@ const SOME_PPM: u32 = 600_000;
 /// Drains a node or a disk.
 pub(in super::super) fn drain(strike: &Strike<'_>) -> Outcome {
     let Some(metadata) = oracle::latest(strike.cluster) else { return Outcome::Nobody };
-    let Some(disk) = strike.pick(&disks_in(&metadata.machine, |duty| duty != Duty::Retired)) else {
+    let Some(disk) = strike.pick(&disks_in(&metadata.machine, |duty| duty != AdminState::Retired)) else {
         return Outcome::Nobody;
     };
     let limit_bytes_per_s = limit(strike);
@@ -46,7 +46,7 @@ pub(in super::super) fn fail_disk(strike: &Strike<'_>) -> Outcome {
     if let Err(outcome) = may_give_up(&metadata.machine) {
         return outcome;
     }
-    let not_given_up = |duty: Duty| !duty.is_given_up();
+    let not_given_up = |duty: AdminState| !duty.is_given_up();
     let Some(disk) = strike.pick(&disks_in(&metadata.machine, not_given_up)) else { return Outcome::Nobody };
     let kind = TaskKind::FailDisk.into();
     let reason = "it makes noise".to_owned();
@@ -62,7 +62,7 @@ pub(in super::super) fn rebalance(strike: &Strike<'_>) -> Outcome {
 /// Scrubs all disks, or only some.
 pub(in super::super) fn scrub(strike: &Strike<'_>) -> Outcome {
     let Some(metadata) = oracle::latest(strike.cluster) else { return Outcome::Nobody };
-    let disk = strike.pick(&disks_in(&metadata.machine, |duty| duty != Duty::Retired));
+    let disk = strike.pick(&disks_in(&metadata.machine, |duty| duty != AdminState::Retired));
     let disk = disk.filter(|_| strike.draws.chance(SOME_PPM));
     let node = disk.and_then(|disk| node_of(&metadata, disk)).filter(|_| strike.draws.chance(NODE_PPM));
     let scrub = wire::BeginTask {
@@ -105,7 +105,7 @@ pub(in super::super) fn set_task(strike: &Strike<'_>) -> Outcome {
 /// Returns drained disks to service, even before the drain has ended.
 pub(in super::super) fn undrain(strike: &Strike<'_>) -> Outcome {
     let Some(metadata) = oracle::latest(strike.cluster) else { return Outcome::Nobody };
-    let leaving = |duty| matches!(duty, Duty::Draining | Duty::Failed);
+    let leaving = |duty| matches!(duty, AdminState::Draining | AdminState::Failed);
     let Some(disk) = strike.pick(&disks_in(&metadata.machine, leaving)) else { return Outcome::Nobody };
     let node = node_of(&metadata, disk).filter(|_| strike.draws.chance(NODE_PPM));
     let undrain = match node {

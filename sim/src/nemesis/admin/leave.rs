@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use placement::Duty;
+use placement::AdminState;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::wire::{TaskKind, TaskState};
@@ -44,7 +44,7 @@ pub(in super::super) fn replace_disk(strike: &Strike<'_>) -> Outcome {
     if let Err(outcome) = may_give_up(&metadata.machine) {
         return outcome;
     }
-    let Some(disk) = strike.pick(&disks_in(&metadata.machine, |duty| duty != Duty::Retired)) else {
+    let Some(disk) = strike.pick(&disks_in(&metadata.machine, |duty| duty != AdminState::Retired)) else {
         return Outcome::Nobody;
     };
     let begin = replacement(disk, limit(strike));
@@ -91,7 +91,7 @@ fn lost_disks(cluster: &Cluster, metadata: &oracle::Metadata) -> Vec<(DiskId, No
     let map = metadata.machine.map();
     let known = |(node, path): (NodeId, String)| {
         let named = |disk: &&placement::Disk| disk.name.to_string() == path.trim_start_matches('/');
-        let in_use = |disk: &&placement::Disk| disk.duty != Duty::Retired;
+        let in_use = |disk: &&placement::Disk| disk.duty != AdminState::Retired;
         let disk = map.disks_of(node).filter(named).filter(in_use).last()?;
         Some((disk.id, node, path))
     };
@@ -127,7 +127,7 @@ async fn ended(cluster: &Cluster, task: TaskId) -> Option<TaskState> {
 /// Replaces a retired disk with a new one.
 fn swap(cluster: &Arc<Cluster>, disk: DiskId) {
     let Some(metadata) = oracle::latest(cluster) else { return };
-    if metadata.machine.map().disk_duty(disk) != Duty::Retired {
+    if metadata.machine.map().disk_duty(disk) != AdminState::Retired {
         return;
     }
     let Some(at) = place_of(cluster, &metadata.machine, disk) else { return };

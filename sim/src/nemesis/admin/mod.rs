@@ -12,8 +12,8 @@ mod leave;
 mod order;
 mod upgrade;
 
-use meta::state::Machine;
-use placement::Duty;
+use meta::state::MetaState;
+use placement::AdminState;
 use proto::wire::request::Call;
 use proto::{DiskId, wire};
 
@@ -51,14 +51,14 @@ fn begin(strike: &Strike<'_>, what: &str, begin: wire::BeginTask) -> Outcome {
 }
 
 /// The disks whose duty satisfies `is_wanted`.
-fn disks_in(machine: &Machine, is_wanted: impl Fn(Duty) -> bool) -> Vec<DiskId> {
+fn disks_in(machine: &MetaState, is_wanted: impl Fn(AdminState) -> bool) -> Vec<DiskId> {
     machine.map().disks().values().filter(|disk| is_wanted(disk.duty)).map(|disk| disk.id).collect()
 }
 
 /// Refuses if too few disks would remain in service without one more disk.
-fn may_give_up(machine: &Machine) -> Result<(), Outcome> {
+fn may_give_up(machine: &MetaState) -> Result<(), Outcome> {
     let map = machine.map();
-    let known = map.disks().values().filter(|disk| disk.duty != Duty::Retired).count();
+    let known = map.disks().values().filter(|disk| disk.duty != AdminState::Retired).count();
     let left = map.disks().values().filter(|disk| map.is_usable(disk)).count().saturating_sub(1);
     if left.saturating_mul(100) < known.saturating_mul(IN_SERVICE_MIN_PERCENT) {
         return Err(Outcome::Refused(format!("{left} of {known} disks would be left in service")));
@@ -67,7 +67,7 @@ fn may_give_up(machine: &Machine) -> Result<(), Outcome> {
 }
 
 /// The machine and the place of a disk, if it is present.
-fn place_of(cluster: &Cluster, machine: &Machine, disk: DiskId) -> Option<DiskAt> {
+fn place_of(cluster: &Cluster, machine: &MetaState, disk: DiskId) -> Option<DiskAt> {
     let uuid = machine.map().disks().get(&disk)?.uuid;
     let disks = oracle::disks(cluster);
     let there = disks.by_uuid.get(&uuid)?;

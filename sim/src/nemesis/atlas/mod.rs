@@ -44,7 +44,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::{FileName, KvRead, Order};
-use meta::state::tables;
+use meta::state::db::tables;
 use placement::{Profile, Slot, SlotState};
 use proto::{DiskId, DiskUuid, ExtentId, GroupId, MetaId, NodeId, ShardName, SlotIndex, StripeIndex};
 use simhost::DiskDevice;

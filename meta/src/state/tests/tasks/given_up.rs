@@ -1,7 +1,7 @@
 //! Tests of disks that are given up while another task runs or is paused.
 
 use super::*;
-use crate::plan::{Fills, plan};
+use crate::planning::plan::{Fills, plan};
 
 /// Node 5 starts without its second disk.
 fn without_disk_10(cluster: &mut Cluster) {
@@ -23,12 +23,12 @@ fn a_disk_of_a_drained_node_fails() {
         assert_eq!((failed.id, failed.kind()), (drain.id, TaskKind::DrainNode));
         assert_eq!(
             (duty(&cluster, 9), duty(&cluster, 10)),
-            (placement::Duty::Draining, placement::Duty::Failed)
+            (placement::AdminState::Draining, placement::AdminState::Failed)
         );
     }
     let replace = begin(&mut cluster, TaskKind::ReplaceDisk, 0, 10);
     cluster.refused(replace, ErrorCode::InvalidRequest, "in the way");
-    heal(&mut cluster, &ailing(), &ALL);
+    heal(&mut cluster, &conditions(), &ALL);
     let done = task(&cluster, drain.id);
     assert_eq!((done.state(), done.slots_done), (TaskState::Done, drain.slots_total));
     assert_eq!((groups_on(&cluster, 9), groups_on(&cluster, 10)), (0, 0));
@@ -44,7 +44,7 @@ fn a_failed_disk_outlives_the_drain() {
         puts(&mut cluster, 12);
         begun(&mut cluster, TaskKind::DrainNode, 5, 0);
         cluster.done(Action::FailDisk(wire::FailDisk { disk: 10, reason: reason.clone() }));
-        let before = cluster.machine.map().disks()[&DiskId(10)].clone();
+        let before = cluster.state.map().disks()[&DiskId(10)].clone();
         assert!(before.duty_reason.contains(&reason), "{before:?}");
         let off =
             if cancels { set(&mut cluster, 1, TaskState::Cancelled) } else { undrain(&mut cluster, 5, 0) };
@@ -52,24 +52,24 @@ fn a_failed_disk_outlives_the_drain() {
             cluster.done(off.clone());
         }
         assert_eq!(task(&cluster, 1).state(), TaskState::Cancelled);
-        assert_eq!(duty(&cluster, 9), placement::Duty::InService);
-        assert_eq!(cluster.machine.map().disks()[&DiskId(10)], before);
+        assert_eq!(duty(&cluster, 9), placement::AdminState::InService);
+        assert_eq!(cluster.state.map().disks()[&DiskId(10)], before);
         let own = task(&cluster, 2);
         assert_eq!(
             (own.kind(), own.disks.as_slice(), own.state()),
             (TaskKind::FailDisk, &[10][..], TaskState::Running)
         );
         assert!(own.reason.contains(&reason), "{own:?}");
-        assert_eq!(cluster.machine.tasks().all().count(), 2);
+        assert_eq!(cluster.state.tasks().all().count(), 2);
         cluster.verify();
-        heal(&mut cluster, &ailing(), &ALL);
+        heal(&mut cluster, &conditions(), &ALL);
         assert_eq!((groups_on(&cluster, 10), task(&cluster, 2).state()), (0, TaskState::Done));
         let node = undrain(&mut cluster, 5, 0);
         cluster.done(node);
-        assert_eq!(duty(&cluster, 10), placement::Duty::Failed);
+        assert_eq!(duty(&cluster, 10), placement::AdminState::Failed);
         let named = undrain(&mut cluster, 0, 10);
         cluster.done(named);
-        assert_eq!(duty(&cluster, 10), placement::Duty::InService);
+        assert_eq!(duty(&cluster, 10), placement::AdminState::InService);
     }
 }
 
@@ -82,9 +82,9 @@ fn a_pause_stops_no_repair() {
     begun(&mut cluster, TaskKind::FailDisk, 0, 10);
     let paused = set(&mut cluster, 1, TaskState::Paused);
     cluster.done(paused);
-    assert_eq!(heal(&mut cluster, &ailing(), &ALL), 0);
+    assert_eq!(heal(&mut cluster, &conditions(), &ALL), 0);
     without_disk_10(&mut cluster);
-    assert_eq!(heal(&mut cluster, &ailing(), &ALL), slots);
+    assert_eq!(heal(&mut cluster, &conditions(), &ALL), slots);
     assert_eq!(groups_on(&cluster, 10), 0);
     cluster.verify();
 }
@@ -95,15 +95,15 @@ fn dead_disks_hinder_no_rebalance() {
     let mut cluster = Cluster::with_racks(4);
     puts(&mut cluster, 40);
     cluster.set_node(4, Health::Down);
-    let out = Ailing { out: [7, 8].map(DiskId).into(), ..ailing() };
+    let out = DiskConditions { out: [7, 8].map(DiskId).into(), ..conditions() };
     assert!(heal(&mut cluster, &out, &[1, 2, 3]) > 0);
-    assert!(cluster.machine.totals().garbage_extents > 0, "nothing is kept anywhere");
+    assert!(cluster.state.totals().garbage_extents > 0, "nothing is kept anywhere");
     cluster.done(Action::RegisterNode(register(5, 1)));
     begun(&mut cluster, TaskKind::Rebalance, 0, 0);
     assert!(heal(&mut cluster, &out, &[1, 2, 3, 5]) > 0);
     assert_eq!(task(&cluster, 1).state(), TaskState::Done);
     let Action::BeginTask(again) = begin(&mut cluster, TaskKind::Rebalance, 0, 0) else { unreachable!() };
-    let left = plan(&cluster.machine, &again, &Fills::default()).unwrap().plan.unwrap();
+    let left = plan(&cluster.state, &again, &Fills::default()).unwrap().plan.unwrap();
     assert_eq!((left.slots, left.bytes), (0, 0), "{left:?}");
 }
 
@@ -115,13 +115,13 @@ fn what_was_begun_is_remembered() {
     let Action::BeginTask(asked) = replace.clone() else { unreachable!() };
     let is_known = |cluster: &Cluster| {
         let view = cluster.pending.over(&cluster.kv);
-        cluster.machine.is_carried_out(&view, &asked.command_id).unwrap()
+        cluster.state.is_carried_out(&view, &asked.command_id).unwrap()
     };
     assert!(!is_known(&cluster));
     let begun = answered(&mut cluster, replace.clone());
-    heal(&mut cluster, &ailing(), &ALL);
-    assert_eq!(duty(&cluster, 10), placement::Duty::Retired);
-    assert!(plan(&cluster.machine, &asked, &Fills::default()).is_err(), "nobody would begin it now");
+    heal(&mut cluster, &conditions(), &ALL);
+    assert_eq!(duty(&cluster, 10), placement::AdminState::Retired);
+    assert!(plan(&cluster.state, &asked, &Fills::default()).is_err(), "nobody would begin it now");
     assert!(is_known(&cluster));
     assert_eq!(answered(&mut cluster, replace), begun);
 }

@@ -9,7 +9,7 @@ use proto::{DiskId, TaskId};
 use wire::{TaskKind, TaskState};
 
 use super::*;
-use crate::heal::{Ailing, Healer};
+use crate::heal::{DiskConditions, Healer};
 
 fn begin(cluster: &mut Cluster, kind: TaskKind, node: u32, disk: u32) -> Action {
     let command_id = cluster.command_id();
@@ -23,7 +23,7 @@ fn begun(cluster: &mut Cluster, kind: TaskKind, node: u32, disk: u32) -> wire::T
 
 fn answered(cluster: &mut Cluster, action: Action) -> wire::Task {
     match cluster.done(action) {
-        Answer::Task(task) => task,
+        Outcome::Task(task) => task,
         answer => panic!("{answer:?}"),
     }
 }
@@ -39,28 +39,28 @@ fn undrain(cluster: &mut Cluster, node: u32, disk: u32) -> Action {
 }
 
 fn task(cluster: &Cluster, id: u32) -> wire::Task {
-    cluster.machine.tasks().get(TaskId(id)).unwrap().clone()
+    cluster.state.tasks().get(TaskId(id)).unwrap().clone()
 }
 
-fn duty(cluster: &Cluster, disk: u32) -> placement::Duty {
-    cluster.machine.map().disk_duty(DiskId(disk))
+fn duty(cluster: &Cluster, disk: u32) -> placement::AdminState {
+    cluster.state.map().disk_duty(DiskId(disk))
 }
 
 fn groups_on(cluster: &Cluster, disk: u32) -> usize {
-    cluster.machine.map().groups_on(DiskId(disk)).count()
+    cluster.state.map().groups_on(DiskId(disk)).count()
 }
 
-fn ailing() -> Ailing {
-    Ailing { share_max_percent: 25, ..Ailing::default() }
+fn conditions() -> DiskConditions {
+    DiskConditions { share_max_percent: 25, ..DiskConditions::default() }
 }
 
 /// Carries out the healer's commands and the nodes' work until nothing is left to do. Returns the number of moves.
-fn heal(cluster: &mut Cluster, ailing: &Ailing, nodes: &[u32]) -> usize {
+fn heal(cluster: &mut Cluster, conditions: &DiskConditions, nodes: &[u32]) -> usize {
     let (mut healer, mut moves, mut quiet) = (Healer::new(), 0, 0);
     for _ in 0..500 {
         let now = Timestamp::from_millis(cluster.now_ms);
         let view = cluster.pending.over(&cluster.kv);
-        let actions = healer.next(&cluster.machine, &view, now, ailing).unwrap();
+        let actions = healer.next(&cluster.state, &view, now, conditions).unwrap();
         quiet = if actions.is_empty() { quiet + 1 } else { 0 };
         moves += actions.iter().filter(|action| matches!(action, Action::MoveSlot(_))).count();
         actions.into_iter().for_each(|action| drop(cluster.done(action)));
@@ -104,19 +104,19 @@ fn a_node_is_drained() {
     let begun = begun(&mut cluster, TaskKind::DrainNode, 5, 0);
     assert_eq!((begun.id, begun.disks.as_slice(), begun.slots_total), (1, &[9, 10][..], slots));
     assert!(begun.bytes_total > 0, "no group there holds anything");
-    assert_eq!(duty(&cluster, 9), placement::Duty::Draining);
+    assert_eq!(duty(&cluster, 9), placement::AdminState::Draining);
     cluster.flush();
-    cluster.machine = Machine::load(&cluster.kv).unwrap();
-    assert_eq!(heal(&mut cluster, &ailing(), &ALL), usize::try_from(slots).unwrap());
+    cluster.state = MetaState::load(&cluster.kv).unwrap();
+    assert_eq!(heal(&mut cluster, &conditions(), &ALL), usize::try_from(slots).unwrap());
     let done = task(&cluster, 1);
     assert_eq!((done.state(), done.slots_done, done.bytes_done), (TaskState::Done, slots, begun.bytes_total));
     assert_eq!((groups_on(&cluster, 9), groups_on(&cluster, 10)), (0, 0));
-    assert_eq!(cluster.machine.totals().garbage_extents, 0);
-    assert_eq!(duty(&cluster, 10), placement::Duty::Draining, "it stays empty");
+    assert_eq!(cluster.state.totals().garbage_extents, 0);
+    assert_eq!(duty(&cluster, 10), placement::AdminState::Draining, "it stays empty");
     for _ in 0..2 {
         let back = undrain(&mut cluster, 5, 0);
         cluster.done(back);
-        assert_eq!(duty(&cluster, 10), placement::Duty::InService);
+        assert_eq!(duty(&cluster, 10), placement::AdminState::InService);
     }
     let profile = cluster.profile("next");
     cluster.done(profile);
@@ -138,7 +138,7 @@ fn tasks_are_begun_once() {
     let failed = begun(&mut cluster, TaskKind::FailDisk, 0, 9);
     assert_eq!(
         (failed.id, failed.kind(), duty(&cluster, 9)),
-        (1, TaskKind::FailDisk, placement::Duty::Failed)
+        (1, TaskKind::FailDisk, placement::AdminState::Failed)
     );
     let weaker = begin(&mut cluster, TaskKind::DrainDisk, 0, 9);
     cluster.refused(weaker, ErrorCode::InvalidRequest, "task 1 (disk 9 has failed)");
@@ -187,7 +187,7 @@ fn wrong_tasks() {
     cluster.refused(end(TaskState::Failed), ErrorCode::InvalidRequest, "cannot end so");
     for nobody in [(0, 0), (1, 1), (9, 0), (0, 99)] {
         let bad = undrain(&mut cluster, nobody.0, nobody.1);
-        assert!(matches!(cluster.apply(bad), Answer::Failure(_)), "{nobody:?}");
+        assert!(matches!(cluster.apply(bad), Outcome::Failure(_)), "{nobody:?}");
     }
     let cancel = set(&mut cluster, 1, TaskState::Cancelled);
     cluster.done(cancel);
@@ -208,10 +208,10 @@ fn pause_resume_cancel() {
     let mut cluster = Cluster::with_racks(5);
     begun(&mut cluster, TaskKind::DrainNode, 5, 0);
     let paused = set(&mut cluster, 1, TaskState::Paused);
-    let version = cluster.machine.map().version();
+    let version = cluster.state.map().version();
     assert_eq!(answered(&mut cluster, paused.clone()).state(), TaskState::Paused);
-    assert!(cluster.machine.map().version() > version, "a changed map tells the nodes of the task");
-    assert_eq!(heal(&mut cluster, &ailing(), &ALL), 0);
+    assert!(cluster.state.map().version() > version, "a changed map tells the nodes of the task");
+    assert_eq!(heal(&mut cluster, &conditions(), &ALL), 0);
     let resumed = set(&mut cluster, 1, TaskState::Running);
     cluster.done(resumed);
     // The command arrives late and a second time: it gets its old answer, and has no effect.
@@ -219,7 +219,7 @@ fn pause_resume_cancel() {
     assert_eq!(task(&cluster, 1).state(), TaskState::Running);
     let now = Timestamp::from_millis(cluster.now_ms);
     let view = cluster.pending.over(&cluster.kv);
-    let moves = Healer::new().next(&cluster.machine, &view, now, &ailing()).unwrap();
+    let moves = Healer::new().next(&cluster.state, &view, now, &conditions()).unwrap();
     assert!(!moves.is_empty());
     moves.into_iter().for_each(|action| drop(cluster.done(action)));
     let rebuilds =
@@ -229,8 +229,8 @@ fn pause_resume_cancel() {
     cluster.done(paused);
     assert_eq!(rebuilds(&cluster), 0, "it goes on copying");
     let map = (1..=5).map(|node| {
-        crate::state::maps::get_node_map(
-            &cluster.machine,
+        crate::state::cluster::maps::get_node_map(
+            &cluster.state,
             &wire::GetNodeMap { node, ..Default::default() },
             1,
             usize::MAX,
@@ -255,8 +255,8 @@ fn pause_resume_cancel() {
     let cancelled = set(&mut cluster, 1, TaskState::Cancelled);
     let cancelled = answered(&mut cluster, cancelled);
     assert_eq!((cancelled.state(), cancelled.slots_done), (TaskState::Cancelled, moved));
-    assert_eq!(duty(&cluster, 9), placement::Duty::InService);
-    assert_eq!(heal(&mut cluster, &ailing(), &ALL), 0);
+    assert_eq!(duty(&cluster, 9), placement::AdminState::InService);
+    assert_eq!(heal(&mut cluster, &conditions(), &ALL), 0);
 }
 
 /// One command replaces a dead disk. Its slots are reconstructed on other disks at once, and the new disk with its name is noted.
@@ -274,13 +274,16 @@ fn a_dead_disk_is_replaced() {
     swapped.disks[1].uuid = Bytes::from_static(&[9; 16]);
     cluster.done(Action::RegisterNode(swapped));
     assert_eq!(task(&cluster, 1).to_disk, 11);
-    let out = ailing();
+    let out = conditions();
     assert_eq!(heal(&mut cluster, &out, &ALL), usize::try_from(slots).unwrap());
     let done = task(&cluster, 1);
     assert_eq!((done.state(), done.slots_done), (TaskState::Done, slots));
-    let old = cluster.machine.map().disks()[&DiskId(10)].clone();
-    assert_eq!((old.duty, &old.duty_reason[..]), (placement::Duty::Retired, "task 1: replaced by disk 11"));
-    assert_eq!(cluster.machine.totals().garbage_extents, 0, "nobody waits for what it kept");
+    let old = cluster.state.map().disks()[&DiskId(10)].clone();
+    assert_eq!(
+        (old.duty, &old.duty_reason[..]),
+        (placement::AdminState::Retired, "task 1: replaced by disk 11")
+    );
+    assert_eq!(cluster.state.totals().garbage_extents, 0, "nobody waits for what it kept");
     // The old disk is attached again. It belongs to no group.
     let mut both = register(5, 4);
     both.disks.push(wire::DiskReport {
@@ -292,8 +295,8 @@ fn a_dead_disk_is_replaced() {
     cluster.done(Action::RegisterNode(both));
     let up = wire::DiskHealth { disk: 10, health: Health::Up.to_wire(), reason: String::new() };
     cluster.done(Action::SetHealth(wire::SetHealth { nodes: vec![], disks: vec![up] }));
-    let old = cluster.machine.map().disks()[&DiskId(10)].clone();
-    assert_eq!((old.health, old.duty), (Health::Down, placement::Duty::Retired));
+    let old = cluster.state.map().disks()[&DiskId(10)].clone();
+    assert_eq!((old.health, old.duty), (Health::Down, placement::AdminState::Retired));
     assert!(old.reason.contains("format it again"), "{}", old.reason);
     let refused = undrain(&mut cluster, 0, 10);
     cluster.refused(refused, ErrorCode::InvalidRequest, "for good");
@@ -309,7 +312,7 @@ fn the_last_to_have_it_is_waited_for() {
     let mut cluster = Cluster::with_racks(5);
     puts(&mut cluster, 12);
     cluster.set_node(5, Health::Down);
-    let out = Ailing { out: [9, 10].map(DiskId).into(), ..ailing() };
+    let out = DiskConditions { out: [9, 10].map(DiskId).into(), ..conditions() };
     heal(&mut cluster, &out, &[1, 2, 3, 4]);
     lose_one_of(&mut cluster, 10);
     let replace = begun(&mut cluster, TaskKind::ReplaceDisk, 0, 10).id;
@@ -330,13 +333,13 @@ fn the_last_to_have_it_is_waited_for() {
 /// A slot loses its shards of an extent of which this disk still has to drop shards.
 fn lose_one_of(cluster: &mut Cluster, disk: u32) {
     let view = cluster.pending.over(&cluster.kv);
-    let kept = cluster.machine.work().drops(DiskId(disk)).find_map(|(group, _)| {
+    let kept = cluster.state.work().drops(DiskId(disk)).find_map(|(group, _)| {
         let list = wire::ListGroupExtents { group: group.0, ..Default::default() };
-        let found = crate::state::query::list_group_extents(&cluster.machine, &view, &list).unwrap();
+        let found = crate::state::objects::get::list_group_extents(&cluster.state, &view, &list).unwrap();
         Some((group, found.extents.first()?.id.clone()))
     });
     let (group, extent) = kept.expect("it keeps no extent");
-    let group = &cluster.machine.map().groups()[&group];
+    let group = &cluster.state.map().groups()[&group];
     let (disk, epoch) = (group.slots[0].disk.0, group.epoch.0);
     let lost = vec![wire::SlotFilled { group: group.id.0, extent, slot: 0, disk, epoch }];
     cluster.done(Action::ReportWork(wire::ReportWork { node: disk.div_ceil(2), lost, ..Default::default() }));
@@ -350,17 +353,17 @@ fn a_drained_node_dies() {
     puts(&mut cluster, 12);
     let begun = begun(&mut cluster, TaskKind::DrainNode, 5, 0);
     cluster.set_node(5, Health::Down);
-    assert_eq!(heal(&mut cluster, &ailing(), &[1, 2, 3, 4]), 0, "it may come back");
+    assert_eq!(heal(&mut cluster, &conditions(), &[1, 2, 3, 4]), 0, "it may come back");
     assert_eq!(task(&cluster, 1).state(), TaskState::Running);
-    let out = Ailing { out: [9, 10].map(DiskId).into(), ..ailing() };
+    let out = DiskConditions { out: [9, 10].map(DiskId).into(), ..conditions() };
     heal(&mut cluster, &out, &[1, 2, 3, 4]);
     let moved = task(&cluster, 1);
     assert_eq!((moved.slots_done, moved.state()), (begun.slots_total, TaskState::Done));
-    assert!(cluster.machine.totals().garbage_extents > 0, "it kept nothing");
+    assert!(cluster.state.totals().garbage_extents > 0, "it kept nothing");
     cluster.set_node(5, Health::Up);
-    heal(&mut cluster, &ailing(), &ALL);
-    assert_eq!(cluster.machine.totals().garbage_extents, 0);
-    assert_eq!((duty(&cluster, 9), groups_on(&cluster, 9)), (placement::Duty::Draining, 0));
+    heal(&mut cluster, &conditions(), &ALL);
+    assert_eq!(cluster.state.totals().garbage_extents, 0);
+    assert_eq!((duty(&cluster, 9), groups_on(&cluster, 9)), (placement::AdminState::Draining, 0));
 }
 
 /// A node that is gone is removed once it has no slot. Its tasks end, and the cluster does not wait for it to drop its shards.
@@ -369,9 +372,9 @@ fn a_node_is_forgotten() {
     let mut cluster = Cluster::with_racks(5);
     puts(&mut cluster, 12);
     cluster.set_node(5, Health::Down);
-    let out = Ailing { out: [9, 10].map(DiskId).into(), ..ailing() };
+    let out = DiskConditions { out: [9, 10].map(DiskId).into(), ..conditions() };
     heal(&mut cluster, &out, &[1, 2, 3, 4]);
-    assert!(cluster.machine.totals().garbage_extents > 0, "it kept nothing");
+    assert!(cluster.state.totals().garbage_extents > 0, "it kept nothing");
     begun(&mut cluster, TaskKind::DrainNode, 5, 0);
     let forget = |cluster: &mut Cluster, node| {
         let command_id = cluster.command_id();
@@ -387,8 +390,8 @@ fn a_node_is_forgotten() {
     }
     assert_eq!(task(&cluster, 1).state(), TaskState::Done);
     heal(&mut cluster, &out, &[1, 2, 3, 4]);
-    assert_eq!(cluster.machine.totals().garbage_extents, 0);
-    assert_eq!(duty(&cluster, 9), placement::Duty::Retired);
+    assert_eq!(cluster.state.totals().garbage_extents, 0);
+    assert_eq!(duty(&cluster, 9), placement::AdminState::Retired);
 }
 
 /// A command that is repeated late gets its old answer and has no effect.
@@ -400,10 +403,10 @@ fn late_commands_change_nothing() {
     let back = undrain(&mut cluster, 0, 9);
     cluster.done(back.clone());
     cluster.done(first);
-    assert_eq!(duty(&cluster, 9), placement::Duty::InService);
+    assert_eq!(duty(&cluster, 9), placement::AdminState::InService);
     begun(&mut cluster, TaskKind::DrainDisk, 0, 9);
     cluster.done(back);
-    assert_eq!(duty(&cluster, 9), placement::Duty::Draining);
+    assert_eq!(duty(&cluster, 9), placement::AdminState::Draining);
     let forget = Action::ForgetLeftovers(wire::ForgetLeftovers { disk: 9 });
     cluster.refused(forget, ErrorCode::InvalidRequest, "may still drop");
     cluster.verify();
@@ -425,12 +428,15 @@ fn new_disks_of_a_drained_node() {
     let mut cluster = Cluster::with_racks(5);
     begun(&mut cluster, TaskKind::DrainNode, 5, 0);
     with_another_disk(&mut cluster, 2, 9);
-    assert_eq!((duty(&cluster, 11), task(&cluster, 1).disks), (placement::Duty::Draining, vec![9, 10, 11]));
+    assert_eq!(
+        (duty(&cluster, 11), task(&cluster, 1).disks),
+        (placement::AdminState::Draining, vec![9, 10, 11])
+    );
     let back = undrain(&mut cluster, 5, 0);
     cluster.done(back);
     assert_eq!(
         (duty(&cluster, 11), task(&cluster, 1).state()),
-        (placement::Duty::InService, TaskState::Cancelled)
+        (placement::AdminState::InService, TaskState::Cancelled)
     );
     cluster.verify();
 }
@@ -442,14 +448,15 @@ fn damage_is_counted() {
     let mut cluster = Cluster::with_racks(5);
     puts(&mut cluster, 60);
     let (group, slot) = {
-        let groups = cluster.machine.map().groups().values();
-        let fullest = groups.max_by_key(|group| cluster.machine.group_bytes(group.id)).unwrap();
+        let groups = cluster.state.map().groups().values();
+        let fullest = groups.max_by_key(|group| cluster.state.group_bytes(group.id)).unwrap();
         (fullest.clone(), fullest.slots[0].disk)
     };
     let list = wire::ListGroupExtents { group: group.id.0, ..Default::default() };
     let view = cluster.pending.over(&cluster.kv);
-    let extents = crate::state::query::list_group_extents(&cluster.machine, &view, &list).unwrap().extents;
-    let node = cluster.machine.map().disks()[&slot].node.0;
+    let extents =
+        crate::state::objects::get::list_group_extents(&cluster.state, &view, &list).unwrap().extents;
+    let node = cluster.state.map().disks()[&slot].node.0;
     let damaged = |extents: &[wire::Extent], node| {
         let item = |extent: &wire::Extent| wire::SlotFilled {
             group: group.id.0,
@@ -461,12 +468,12 @@ fn damage_is_counted() {
         let damaged = extents.iter().map(item).collect();
         Action::ReportWork(wire::ReportWork { node, damaged, ..Default::default() })
     };
-    let count = |cluster: &Cluster| cluster.machine.map().disks()[&slot].damaged_shards;
+    let count = |cluster: &Cluster| cluster.state.map().disks()[&slot].damaged_shards;
     cluster.done(damaged(&extents[..1], node % 5 + 1));
     assert_eq!(count(&cluster), 0, "another node's disk");
     for _ in 0..2 {
         cluster.done(damaged(&extents[..1], node));
-        assert_eq!((count(&cluster), cluster.machine.totals().slots_missing), (1, 1));
+        assert_eq!((count(&cluster), cluster.state.totals().slots_missing), (1, 1));
     }
     cluster.work(node);
     cluster.done(damaged(&extents[..1], node));
@@ -482,10 +489,10 @@ fn damage_is_counted() {
     }
     assert_eq!(count(&cluster), 17);
     let verdict = |cluster: &Cluster, share_max_percent| {
-        let ailing = Ailing { share_max_percent, ..Ailing::default() };
+        let conditions = DiskConditions { share_max_percent, ..DiskConditions::default() };
         let now = Timestamp::from_millis(cluster.now_ms);
         let view = cluster.pending.over(&cluster.kv);
-        let actions = Healer::new().next(&cluster.machine, &view, now, &ailing).unwrap();
+        let actions = Healer::new().next(&cluster.state, &view, now, &conditions).unwrap();
         actions.into_iter().find(|action| matches!(action, Action::FailDisk(_)))
     };
     assert_eq!(verdict(&cluster, 9), None, "one of ten is more");
@@ -493,14 +500,14 @@ fn damage_is_counted() {
     for _ in 0..2 {
         assert_eq!(answered(&mut cluster, fail.clone()).id, 1);
     }
-    let disk = cluster.machine.map().disks()[&slot].clone();
-    assert_eq!(disk.duty, placement::Duty::Failed);
+    let disk = cluster.state.map().disks()[&slot].clone();
+    assert_eq!(disk.duty, placement::AdminState::Failed);
     assert!(disk.duty_reason.contains("17 extents"), "{}", disk.duty_reason);
-    heal(&mut cluster, &ailing(), &ALL);
+    heal(&mut cluster, &conditions(), &ALL);
     assert_eq!((groups_on(&cluster, slot.0), task(&cluster, 1).state()), (0, TaskState::Done));
     let back = undrain(&mut cluster, 0, slot.0);
     cluster.done(back);
-    assert_eq!((duty(&cluster, slot.0), count(&cluster)), (placement::Duty::InService, 0));
+    assert_eq!((duty(&cluster, slot.0), count(&cluster)), (placement::AdminState::InService, 0));
     cluster.verify();
 }
 
@@ -512,10 +519,10 @@ fn failed_disks_come_first() {
     begun(&mut cluster, TaskKind::FailDisk, 0, 9);
     let now = Timestamp::from_millis(cluster.now_ms);
     let view = cluster.pending.over(&cluster.kv);
-    let moves = Healer::new().next(&cluster.machine, &view, now, &ailing()).unwrap();
+    let moves = Healer::new().next(&cluster.state, &view, now, &conditions()).unwrap();
     let from = |action: &Action| match action {
         Action::MoveSlot(to) => {
-            let group = &cluster.machine.map().groups()[&proto::GroupId(to.group)];
+            let group = &cluster.state.map().groups()[&proto::GroupId(to.group)];
             group.slots[to.slot as usize].disk.0
         }
         action => panic!("{action:?}"),
@@ -534,13 +541,13 @@ fn a_rebalance_ends() {
     cluster.done(Action::RegisterNode(register(5, 1)));
     assert_eq!(groups_on(&cluster, 9), 0);
     begun(&mut cluster, TaskKind::Rebalance, 0, 0);
-    let moves = heal(&mut cluster, &ailing(), &ALL);
+    let moves = heal(&mut cluster, &conditions(), &ALL);
     let done = task(&cluster, 1);
     assert!(moves > 0 && groups_on(&cluster, 9) > 0 && groups_on(&cluster, 10) > 0);
     assert_eq!((done.state(), done.slots_done), (TaskState::Done, u64::try_from(moves).unwrap()));
     assert!(done.bytes_done > 0 && done.bytes_total == done.bytes_done);
     begun(&mut cluster, TaskKind::Rebalance, 0, 0);
-    assert_eq!(heal(&mut cluster, &ailing(), &ALL), 0, "it is even already");
+    assert_eq!(heal(&mut cluster, &conditions(), &ALL), 0, "it is even already");
     assert_eq!(task(&cluster, 2).state(), TaskState::Done);
 }
 
@@ -548,11 +555,11 @@ fn a_rebalance_ends() {
 /// not. A task that runs already has no plan.
 #[test]
 fn plans() {
-    use crate::plan::{Fills, Planned, plan};
-    use crate::state::begin::Found;
+    use crate::planning::plan::{Fills, Planned, plan};
+    use crate::state::tasks::ExistingTask;
     let asked = |cluster: &mut Cluster, kind, node, disk, fills: &Fills| -> Planned {
         let Action::BeginTask(asked) = begin(cluster, kind, node, disk) else { unreachable!() };
-        plan(&cluster.machine, &asked, fills).unwrap()
+        plan(&cluster.state, &asked, fills).unwrap()
     };
     let fills = Fills::default();
     let mut small = Cluster::with_racks(3);
@@ -567,7 +574,7 @@ fn plans() {
     puts(&mut cluster, 12);
     let drain = asked(&mut cluster, TaskKind::DrainNode, 5, 0, &fills);
     let (found, planned) = (drain.found, drain.plan.unwrap());
-    assert_eq!((found, drain.refused), (Found::New(vec![DiskId(9), DiskId(10)]), None));
+    assert_eq!((found, drain.refused), (ExistingTask::New(vec![DiskId(9), DiskId(10)]), None));
     let full =
         Fills { used: (1..=10).map(|disk| (DiskId(disk), (1 << 40) / 10 * 9)).collect(), ..fills.clone() };
     let refused = asked(&mut cluster, TaskKind::DrainNode, 5, 0, &full);
@@ -576,8 +583,8 @@ fn plans() {
     let begun = begun(&mut cluster, TaskKind::DrainNode, 5, 0);
     assert_eq!((planned.slots, planned.bytes), (begun.slots_total, begun.bytes_total));
     let again = asked(&mut cluster, TaskKind::DrainNode, 5, 0, &fills);
-    assert_eq!((again.found, again.plan), (Found::Runs(TaskId(1)), None));
-    heal(&mut cluster, &ailing(), &ALL);
+    assert_eq!((again.found, again.plan), (ExistingTask::Runs(TaskId(1)), None));
+    heal(&mut cluster, &conditions(), &ALL);
     let back = undrain(&mut cluster, 5, 0);
     cluster.done(back);
     let even = asked(&mut cluster, TaskKind::Rebalance, 0, 0, &fills).plan.unwrap();
@@ -600,9 +607,9 @@ fn drained_disks_have_no_successor() {
 fn slots_share_the_bytes() {
     let mut cluster = Cluster::with_racks(3);
     puts(&mut cluster, 1);
-    let groups = cluster.machine.map().groups().keys();
+    let groups = cluster.state.map().groups().keys();
     let bytes: Vec<u64> =
-        groups.map(|group| cluster.machine.slot_bytes(*group)).filter(|bytes| *bytes > 0).collect();
+        groups.map(|group| cluster.state.slot_bytes(*group)).filter(|bytes| *bytes > 0).collect();
     assert_eq!(bytes, [50_000]);
 }
 
@@ -610,12 +617,12 @@ fn slots_share_the_bytes() {
 #[test]
 fn addresses_change_the_map() {
     let mut cluster = Cluster::with_racks(3);
-    let before = cluster.machine.map().version();
+    let before = cluster.state.map().version();
     cluster.done(Action::RegisterNode(register(3, 1)));
-    assert_eq!(cluster.machine.map().version(), before, "nothing is new");
+    assert_eq!(cluster.state.map().version(), before, "nothing is new");
     cluster
         .done(Action::RegisterNode(wire::RegisterNode { address: "elsewhere:1".into(), ..register(3, 2) }));
-    assert!(cluster.machine.map().version() > before);
+    assert!(cluster.state.map().version() > before);
 }
 
 /// Only the last hundred finished tasks are kept. All running tasks are kept, whatever their age.
@@ -628,7 +635,7 @@ fn old_tasks_are_forgotten() {
         let cancel = set(&mut cluster, id, TaskState::Cancelled);
         cluster.done(cancel);
     }
-    let ids: Vec<u32> = cluster.machine.tasks().all().map(|task| task.id).collect();
+    let ids: Vec<u32> = cluster.state.tasks().all().map(|task| task.id).collect();
     assert_eq!((ids.len(), ids[0], ids[1], ids[100]), (101, 1, 21, 120));
     cluster.verify();
 }
@@ -638,28 +645,28 @@ fn old_tasks_are_forgotten() {
 #[test]
 fn limits_are_divided() {
     use crate::options::Throttle;
-    use crate::pace::move_limit;
+    use crate::planning::pace::move_limit;
     let mut cluster = Cluster::with_racks(5);
     let default = Throttle { repair_bytes_per_s: 5, move_bytes_per_s: 1000, move_bytes_per_s_per_disk: 0 };
     let of = |cluster: &Cluster, default: &Throttle| {
-        ALL.map(|node| move_limit(&cluster.machine, NodeId(node), default))
+        ALL.map(|node| move_limit(&cluster.state, NodeId(node), default))
     };
     assert_eq!(of(&cluster, &default), [1000; 5]);
     begun(&mut cluster, TaskKind::DrainNode, 5, 0);
     let now = Timestamp::from_millis(cluster.now_ms);
     let view = cluster.pending.over(&cluster.kv);
-    let moves = Healer::new().next(&cluster.machine, &view, now, &ailing()).unwrap();
+    let moves = Healer::new().next(&cluster.state, &view, now, &conditions()).unwrap();
     moves.into_iter().for_each(|action| drop(cluster.done(action)));
     assert_eq!(of(&cluster, &default), [1000; 5]);
     let nodes: BTreeSet<u32> = cluster
-        .machine
+        .state
         .work()
         .moving_to(TaskId(1))
-        .map(|(disk, _)| cluster.machine.map().disks()[&disk].node.0)
+        .map(|(disk, _)| cluster.state.map().disks()[&disk].node.0)
         .collect();
     let receiving = ALL.map(|node| {
-        let disks = cluster.machine.work().moving_to(TaskId(1));
-        disks.filter(|(disk, _)| cluster.machine.map().disks()[disk].node.0 == node).count() as u64
+        let disks = cluster.state.work().moving_to(TaskId(1));
+        disks.filter(|(disk, _)| cluster.state.map().disks()[disk].node.0 == node).count() as u64
     });
     assert!(receiving.contains(&2) && receiving.contains(&0), "{receiving:?}");
     let by_disk = Throttle { move_bytes_per_s_per_disk: 700, ..default };
@@ -689,10 +696,10 @@ fn older_states_are_counted() {
     let bytes: u64 = rows.values().map(|value| tables::bytes_of(value).unwrap()).sum();
     assert_eq!(bytes, 500_000);
     cluster.kv.tables.remove(tables::GROUP_BYTES);
-    let totals = wire::Totals { group_bytes_kept: false, ..cluster.machine.totals().clone() };
+    let totals = wire::Totals { group_bytes_kept: false, ..cluster.state.totals().clone() };
     let row = proto::prost::Message::encode_to_vec(&totals).into();
     cluster.kv.tables.get_mut(tables::TOTALS).unwrap().insert(tables::totals_key(), row);
-    cluster.machine = Machine::load(&cluster.kv).unwrap();
+    cluster.state = MetaState::load(&cluster.kv).unwrap();
     cluster.verify();
     cluster.done(Action::Tick(wire::Tick {}));
     cluster.flush();

@@ -5,10 +5,10 @@ use std::time::Duration;
 use env::Monotonic;
 
 use super::*;
-use crate::liveness::Liveness;
+use crate::health::liveness::Liveness;
 use crate::options::Detection;
-use crate::pace::Pace;
-use crate::plan::{Fills, plan};
+use crate::planning::pace::Pace;
+use crate::planning::plan::{Fills, plan};
 
 /// Reports in which each disk has made this many bytes in each second of the last minute.
 fn reports(cluster: &Cluster, made_bytes_per_s: u64) -> Liveness {
@@ -19,7 +19,7 @@ fn reports(cluster: &Cluster, made_bytes_per_s: u64) -> Liveness {
         out_after: 60 * second,
         out_share_max_percent: 50,
     });
-    let map = cluster.machine.map();
+    let map = cluster.state.map();
     for node in map.nodes().values() {
         let report = |disk: &placement::Disk| wire::DiskReport {
             disk: disk.id.0,
@@ -36,7 +36,7 @@ fn reports(cluster: &Cluster, made_bytes_per_s: u64) -> Liveness {
 fn one_round(cluster: &mut Cluster) {
     let now = Timestamp::from_millis(cluster.now_ms);
     let view = cluster.pending.over(&cluster.kv);
-    let moves = Healer::new().next(&cluster.machine, &view, now, &ailing()).unwrap();
+    let moves = Healer::new().next(&cluster.state, &view, now, &conditions()).unwrap();
     moves.into_iter().for_each(|action| drop(cluster.done(action)));
 }
 
@@ -47,19 +47,15 @@ fn disks_tell_the_pace() {
     let mut cluster = Cluster::with_racks(5);
     let paces = |cluster: &Cluster| {
         let mut pace = Pace::default();
-        pace.note(Monotonic::default(), &cluster.machine, &reports(cluster, 6000), &BTreeSet::new());
+        pace.note(Monotonic::default(), &cluster.state, &reports(cluster, 6000), &BTreeSet::new());
         pace.all().into_iter().map(|pace| pace.bytes_per_s).collect::<Vec<_>>()
     };
     begun(&mut cluster, TaskKind::DrainDisk, 0, 1);
     assert_eq!(paces(&cluster), [], "nothing is known yet");
     begun(&mut cluster, TaskKind::FailDisk, 0, 9);
     one_round(&mut cluster);
-    let making = cluster
-        .machine
-        .map()
-        .disks()
-        .keys()
-        .filter(|disk| cluster.machine.work().rebuilds(**disk).count() > 0);
+    let making =
+        cluster.state.map().disks().keys().filter(|disk| cluster.state.work().rebuilds(**disk).count() > 0);
     let making = u64::try_from(making.count()).unwrap();
     let paces = paces(&cluster);
     assert!(paces.len() == 2 && paces.iter().all(|rate| *rate > 0), "{paces:?}");
@@ -72,13 +68,13 @@ fn who_stands_still_says_why() {
     let mut cluster = Cluster::with_racks(3);
     begun(&mut cluster, TaskKind::DrainNode, 3, 0);
     // Small objects have two slots, which find places in the other racks.
-    assert!(heal(&mut cluster, &ailing(), &ALL[..3]) > 0);
+    assert!(heal(&mut cluster, &conditions(), &ALL[..3]) > 0);
     let (mut pace, mut second) = (Pace::default(), 0);
     let mut stuck = |cluster: &Cluster, full: &[u32]| {
         second += 10;
         let now = Monotonic::new(Duration::from_secs(second));
         let full = full.iter().copied().map(DiskId).collect();
-        pace.note(now, &cluster.machine, &reports(cluster, 0), &full);
+        pace.note(now, &cluster.state, &reports(cluster, 0), &full);
         pace.all().into_iter().map(|pace| pace.stuck).collect::<String>()
     };
     let reason = stuck(&cluster, &[]);
@@ -99,7 +95,7 @@ fn drains_take_room_from_one_another() {
     let refused = |cluster: &mut Cluster, node, free: u64| {
         let Action::BeginTask(asked) = begin(cluster, TaskKind::DrainNode, node, 0) else { unreachable!() };
         let used = (1..=12).map(|disk| (DiskId(disk), (1 << 40) / 10 * 9 - free)).collect();
-        plan(&cluster.machine, &asked, &Fills { used, ..Fills::default() }).unwrap().refused
+        plan(&cluster.state, &asked, &Fills { used, ..Fills::default() }).unwrap().refused
     };
     let mut free = 0;
     while [5, 6].iter().any(|node| refused(&mut cluster, *node, free).is_some()) {
@@ -120,7 +116,7 @@ fn few_slots_leave_at_once() {
         cluster.done(profile);
     }
     let leaving = |cluster: &Cluster| {
-        let slots = cluster.machine.map().groups().values().flat_map(|group| &group.slots);
+        let slots = cluster.state.map().groups().values().flat_map(|group| &group.slots);
         slots.filter(|slot| slot.source() == Some(DiskId(9))).count()
     };
     assert!(groups_on(&cluster, 9) > 9, "{} slots", groups_on(&cluster, 9));

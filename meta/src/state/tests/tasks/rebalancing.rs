@@ -6,10 +6,10 @@ use env::Monotonic;
 use proto::{Incarnation, MetaId};
 
 use super::*;
-use crate::liveness::Liveness;
+use crate::health::liveness::Liveness;
 use crate::options::Options;
-use crate::plan::Fills;
-use crate::state::status;
+use crate::planning::plan::Fills;
+use crate::state::cluster::status;
 
 const NODES: [u32; 4] = [1, 2, 3, 4];
 
@@ -28,20 +28,20 @@ fn uneven() -> Cluster {
 fn disks_that_are_away_are_waited_for() {
     let mut cluster = uneven();
     cluster.set_node(2, Health::Suspect);
-    heal(&mut cluster, &ailing(), &NODES);
+    heal(&mut cluster, &conditions(), &NODES);
     assert_eq!(task(&cluster, 1).state(), TaskState::Running);
     let mut healer = Healer::new();
     let mut next = |seconds| {
-        let ailing = Ailing { at: Monotonic::new(Duration::from_secs(seconds)), ..ailing() };
+        let conditions = DiskConditions { at: Monotonic::new(Duration::from_secs(seconds)), ..conditions() };
         let now = Timestamp::from_millis(cluster.now_ms);
-        healer.next(&cluster.machine, &cluster.pending.over(&cluster.kv), now, &ailing).unwrap()
+        healer.next(&cluster.state, &cluster.pending.over(&cluster.kv), now, &conditions).unwrap()
     };
     assert_eq!((next(0), next(599)), (vec![], vec![]));
     let end = next(600);
     let [Action::EndTask(end)] = &end[..] else { panic!("{end:?}") };
     assert!(end.reason.contains("is suspect, and groups with a slot on such a disk do not move"), "{end:?}");
     cluster.set_node(2, Health::Up);
-    assert!(heal(&mut cluster, &ailing(), &NODES) > 0);
+    assert!(heal(&mut cluster, &conditions(), &NODES) > 0);
     assert_eq!((task(&cluster, 1).state(), &task(&cluster, 1).reason[..]), (TaskState::Done, ""));
 }
 
@@ -49,23 +49,23 @@ fn disks_that_are_away_are_waited_for() {
 #[test]
 fn unheard_disks_take_nothing() {
     let mut cluster = uneven();
-    let unheard = cluster.machine.map().disks().keys().copied().collect();
-    assert_eq!(heal(&mut cluster, &Ailing { unheard, ..ailing() }, &NODES), 0);
+    let unheard = cluster.state.map().disks().keys().copied().collect();
+    assert_eq!(heal(&mut cluster, &DiskConditions { unheard, ..conditions() }, &NODES), 0);
     assert_eq!(task(&cluster, 1).state(), TaskState::Running);
-    assert!(heal(&mut cluster, &ailing(), &NODES) > 0);
+    assert!(heal(&mut cluster, &conditions(), &NODES) > 0);
 }
 
 /// Until a disk reports to a leader, plans and the status count the bytes of its slots.
 #[test]
 fn unheard_disks_are_not_empty() {
     let cluster = uneven();
-    let of_slots = |disk| cluster.machine.slots_and_bytes(&[DiskId(disk)]).1;
+    let of_slots = |disk| cluster.state.slots_and_bytes(&[DiskId(disk)]).1;
     let disk = (1..=6).find(|disk| of_slots(*disk) > 0).unwrap();
     let mut liveness = Liveness::new(&Options::new(MetaId(1), "").detection);
-    let map = cluster.machine.map();
-    let used = |liveness: &Liveness| Fills::of(&cluster.machine, liveness, 90).used[&DiskId(disk)];
+    let map = cluster.state.map();
+    let used = |liveness: &Liveness| Fills::of(&cluster.state, liveness, 90).used[&DiskId(disk)];
     assert_eq!((used(&liveness), liveness.unheard_disks(map).count()), (of_slots(disk), 8));
-    let reports = status::disks(&cluster.machine, 0).filter_map(|disk| disk.report);
+    let reports = status::disks(&cluster.state, 0).filter_map(|disk| disk.report);
     assert_eq!(
         reports.map(|report| report.used_bytes).collect::<Vec<_>>(),
         [1, 2, 3, 4, 5, 6, 7, 8].map(of_slots)

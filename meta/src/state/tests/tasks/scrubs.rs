@@ -3,9 +3,9 @@
 use env::Monotonic;
 
 use super::*;
-use crate::liveness::Liveness;
+use crate::health::liveness::Liveness;
 use crate::options::Detection;
-use crate::scrub::{Noted, orders};
+use crate::planning::scrub::{ScrubRecorder, orders};
 
 fn scrub(cluster: &mut Cluster, node: u32, disk: u32, deep: bool) -> Action {
     let Action::BeginTask(begin) = begin(cluster, TaskKind::Scrub, node, disk) else { unreachable!() };
@@ -32,13 +32,13 @@ fn progress_is_kept() {
     assert_eq!((task(&cluster, 1).slots_done, task(&cluster, 1).slots_total), (5, 8));
     cluster.refused(end(1), ErrorCode::InvalidRequest, "is not done");
     cluster.flush();
-    cluster.machine = Machine::load(&cluster.kv).unwrap();
+    cluster.state = MetaState::load(&cluster.kv).unwrap();
     cluster.done(note(1, 8, 8));
     cluster.done(end(1));
     let done = task(&cluster, 1);
     assert_eq!((done.state(), done.bytes_done), (TaskState::Done, 80));
     cluster.refused(note(1, 9, 9), ErrorCode::InvalidRequest, "no scrub");
-    assert_eq!(duty(&cluster, 1), placement::Duty::InService);
+    assert_eq!(duty(&cluster, 1), placement::AdminState::InService);
     cluster.verify();
 }
 
@@ -71,13 +71,13 @@ fn new_disks_of_a_node_that_is_read() {
     let action = scrub(&mut cluster, 5, 0, false);
     assert_eq!(answered(&mut cluster, action).id, 1);
     with_another_disk(&mut cluster, 2, 9);
-    assert_eq!((duty(&cluster, 11), task(&cluster, 1).disks), (placement::Duty::InService, vec![]));
+    assert_eq!((duty(&cluster, 11), task(&cluster, 1).disks), (placement::AdminState::InService, vec![]));
     let drain = begun(&mut cluster, TaskKind::DrainNode, 5, 0);
     assert_eq!((drain.id, drain.disks), (2, vec![9, 10, 11]));
     with_another_disk(&mut cluster, 3, 8);
     assert_eq!(
         (duty(&cluster, 12), task(&cluster, 2).disks),
-        (placement::Duty::Draining, vec![9, 10, 11, 12])
+        (placement::AdminState::Draining, vec![9, 10, 11, 12])
     );
     assert_eq!(task(&cluster, 1).disks, []);
     cluster.verify();
@@ -91,9 +91,9 @@ fn damage_is_found() {
     let put = cluster.extents("k", &[100_000]).unwrap();
     let extent = put.extents[0].clone();
     cluster.commit(put);
-    let group = cluster.machine.map().groups()[&proto::GroupId(extent.group)].clone();
+    let group = cluster.state.map().groups()[&proto::GroupId(extent.group)].clone();
     let disk = group.slots[0].disk;
-    let node = cluster.machine.map().disks()[&disk].node.0;
+    let node = cluster.state.map().disks()[&disk].node.0;
     for disk in 1..=6 {
         let action = scrub(&mut cluster, 0, disk, false);
         answered(&mut cluster, action);
@@ -115,13 +115,13 @@ fn damage_is_found() {
     assert_eq!(found[usize::try_from(disk.0).unwrap() - 1], 1);
 
     let other = group.slots[1].disk;
-    let node = cluster.machine.map().disks()[&other].node.0;
+    let node = cluster.state.map().disks()[&other].node.0;
     let misfit = wire::SlotFilled { slot: 1, disk: other.0, ..misfit };
     let report = wire::ReportWork { node, misfits: vec![misfit], ..Default::default() };
     cluster.done(Action::ReportWork(report.clone()));
     cluster.done(Action::ReportWork(report));
     assert_eq!(task(&cluster, other.0).scrub.unwrap().damaged, 1);
-    let counted = [disk, other].map(|disk| cluster.machine.map().disks()[&disk].damaged_shards);
+    let counted = [disk, other].map(|disk| cluster.state.map().disks()[&disk].damaged_shards);
     assert_eq!(counted, [1, 0]);
     cluster.verify();
 }
@@ -141,12 +141,12 @@ fn leaders_follow_reports() {
         out_share_max_percent: 50,
     };
     let mut liveness = Liveness::new(&detection);
-    let (mut noted, mut second) = (Noted::default(), 0);
+    let (mut recorder, mut second) = (ScrubRecorder::default(), 0);
     let bytes_done = std::cell::Cell::new(0);
     let mut hear = |cluster: &Cluster, task: u32, done: &dyn Fn(u32) -> bool| {
         second += 10;
         let at = Monotonic::new(std::time::Duration::from_secs(second));
-        let map = cluster.machine.map();
+        let map = cluster.state.map();
         for node in map.nodes().values() {
             let report = |disk: &placement::Disk| {
                 let groups_total = u32::try_from(map.slots_on(disk.id)).unwrap();
@@ -164,9 +164,9 @@ fn leaders_follow_reports() {
             let reports = map.disks_of(node.id).map(report).collect();
             liveness.heard(map, node.id, node.incarnation, at, reports).unwrap();
         }
-        let limits = orders(&cluster.machine, proto::NodeId(1));
+        let limits = orders(&cluster.state, proto::NodeId(1));
         let limits: Vec<u64> = limits.iter().map(|order| order.bytes_per_s).collect();
-        (noted.next(&cluster.machine, &liveness, at), limits)
+        (recorder.next(&cluster.state, &liveness, at), limits)
     };
     assert_eq!(hear(&cluster, 0, &|_| true), (vec![], vec![100, 100]), "of another task");
     let (actions, _) = hear(&cluster, 1, &|disk| disk > 2);
@@ -196,7 +196,6 @@ fn empty_disks_are_not_read() {
     cluster.done(Action::RegisterNode(more));
     let asked = scrub(&mut cluster, 0, 0, false);
     answered(&mut cluster, asked);
-    let ordered: Vec<u32> =
-        orders(&cluster.machine, proto::NodeId(3)).iter().map(|order| order.disk).collect();
+    let ordered: Vec<u32> = orders(&cluster.state, proto::NodeId(3)).iter().map(|order| order.disk).collect();
     assert_eq!(ordered, [5, 6]);
 }

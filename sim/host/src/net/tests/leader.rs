@@ -43,7 +43,7 @@ impl Handler<SimEnv> for Meta {
                 |(id, address): (u64, &String)| wire::Member { id, address: address.clone(), voter: true };
             let members = members.map(member).collect();
             let cluster_id = ClusterId(5).to_wire();
-            return Ok(Answer::new(Outcome::ClusterInfo(wire::ClusterInfoReply {
+            return Ok(Answer::new(Reply::ClusterInfo(wire::ClusterInfoReply {
                 cluster_id,
                 leader_id,
                 members,
@@ -61,7 +61,7 @@ impl Handler<SimEnv> for Meta {
             return Err(Failure::new(ErrorCode::NotLeader, "another one leads").with(hint));
         }
         self.world.sleep(takes).await;
-        Ok(Answer::new(Outcome::DeleteObject(wire::DeleteObjectReply::default())))
+        Ok(Answer::new(Reply::DeleteObject(wire::DeleteObjectReply::default())))
     }
 }
 

@@ -17,7 +17,7 @@ use env::rpc::{Answer, Caller, Handler, Incoming, Local, Target, serve};
 use env::{Connection, Env, Expect, Listener, Net, NetError, RecvStream, SendStream, Spawn};
 use proto::calls::Service;
 use proto::wire::request::Call;
-use proto::wire::response::Result as Outcome;
+use proto::wire::response::Result as Reply;
 use proto::{ClusterId, Failure, Role, wire};
 
 use super::{NetFaults, SimConnection};
@@ -172,7 +172,7 @@ impl Handler<SimEnv> for Echo {
         }
         let mut payload = incoming.payload.collect().await?.to_vec();
         payload.reverse();
-        let result = Outcome::WriteShard(wire::WriteShardReply::default());
+        let result = Reply::WriteShard(wire::WriteShardReply::default());
         Ok(Answer { payload: vec![payload.into()], ..Answer::new(result) })
     }
 }

@@ -1,0 +1,6 @@
+//! Failure detection: the leader's view of nodes and disks, from their heartbeats.
+
+pub mod duplicate_nodes;
+pub(crate) mod flapping;
+pub mod liveness;
+pub(crate) mod slowness;

@@ -1,0 +1,6 @@
+//! Plans, progress and forecasts of long-running work. Nothing here changes the state.
+
+pub mod pace;
+pub mod plan;
+pub mod scrub;
+pub mod whatif;

@@ -1,0 +1,75 @@
+//! Listings of tenants and buckets, with their settings.
+
+use env::KvRead;
+use proto::{TenantId, wire};
+
+use crate::state::MetaState;
+use crate::state::db::tables as t;
+use crate::state::db::tx::row;
+use crate::state::error::Error;
+
+/// The buckets of a tenant, by name, or one bucket with all of its settings.
+///
+/// # Errors
+///
+/// `NoSuchTenant`, `NoSuchBucket`, `InvalidRequest`; those of the store.
+pub fn list_buckets(
+    state: &MetaState,
+    kv: &impl KvRead,
+    list: &wire::ListBuckets,
+) -> Result<wire::ListBucketsReply, Error> {
+    let tenant = state.tenant(&list.tenant)?;
+    let (tenant, rate_limit) = (TenantId(tenant.id), tenant.rate_limit);
+    if !list.bucket.is_empty() {
+        let bucket = state.describe_bucket(state.bucket(&list.tenant, &list.bucket)?);
+        let settings = row(kv, t::BUCKET_SETTINGS, &t::number_key(bucket.id))?;
+        let wire::BucketSettings { tags, expiry, cors, encrypts, public_access, is_owner_enforced } =
+            settings.unwrap_or_default();
+        let bucket = wire::Bucket {
+            tags,
+            expiry,
+            cors,
+            encrypts,
+            public_access,
+            is_owner_enforced,
+            rate_limit,
+            ..bucket
+        };
+        return Ok(wire::ListBucketsReply { buckets: vec![bucket] });
+    }
+    let buckets = state.buckets_of(tenant).map(|row| state.describe_bucket(row)).collect();
+    Ok(wire::ListBucketsReply { buckets })
+}
+
+/// The CORS rules of all buckets of this name, for every tenant.
+///
+/// # Errors
+///
+/// Those of the store.
+pub fn get_cors_rules(
+    state: &MetaState,
+    kv: &impl KvRead,
+    get: &wire::GetCorsRules,
+) -> Result<wire::GetCorsRulesReply, Error> {
+    let mut reply = wire::GetCorsRulesReply::default();
+    for tenant in state.tenants.values() {
+        if let Some(bucket) = state.bucket_ids.get(&(TenantId(tenant.id), get.bucket.clone())) {
+            let settings = row(kv, t::BUCKET_SETTINGS, &t::number_key(bucket.0))?;
+            reply
+                .rules
+                .extend(settings.map_or_else(Vec::new, |settings: wire::BucketSettings| settings.cors));
+        }
+    }
+    Ok(reply)
+}
+
+/// All tenants, by name.
+///
+/// # Errors
+///
+/// `NotBootstrapped`.
+pub fn list_tenants(state: &MetaState) -> Result<wire::ListTenantsReply, Error> {
+    state.require_bootstrapped()?;
+    let tenants = state.tenants.values().map(|row| state.describe_tenant(row)).collect();
+    Ok(wire::ListTenantsReply { tenants })
+}
