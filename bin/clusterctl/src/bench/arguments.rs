@@ -231,10 +231,10 @@ mod tests {
         }
     }
 
-    /// `docs/tasks.md` names every workload, and no option that does not exist.
+    /// `docs/clusterctl.md` names every workload, and no option that does not exist.
     #[test]
     fn the_page_is_right() {
-        let page = include_str!("../../../../docs/tasks.md");
+        let page = include_str!("../../../../docs/clusterctl.md");
         let section = page.split("\n## ").find(|section| section.starts_with("Measure the cluster"));
         let words = section.expect("a section").split(|c: char| !c.is_ascii_alphabetic() && c != '-');
         let named: Vec<&str> =
