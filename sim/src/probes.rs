@@ -64,7 +64,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("a leader was elected", "the log says: this metadata server leads"),
     (
         "a leader lost its place in the middle of a round",
-        "the log says: a round of the leader broke off; the next one begins anew",
+        "the log says: a round of the leader failed; the next one starts over",
     ),
     ("a slow object took several parts", "the log says: an object came so slowly that it took several parts"),
     ("a disk was far slower than its peers", "the log says: disk is slow: clients avoid it"),
@@ -191,7 +191,7 @@ pub const ALL: &[(&str, &str)] = &[
 const LOGS: &[(&str, &str)] = &[
     ("this metadata server leads", "a leader was elected"),
     (
-        "a round of the leader broke off; the next one begins anew",
+        "a round of the leader failed; the next one starts over",
         "a leader lost its place in the middle of a round",
     ),
     ("disk is slow: clients avoid it", "a disk was far slower than its peers"),

@@ -48,7 +48,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<b
 fn answer(answer: Result<wire::CanStopReply, client::Error>) -> Result<wire::CanStopReply, client::Error> {
     match answer {
         Err(error) if error.code() == Some(ErrorCode::UpgradeNeeded) => {
-            let text = "the leader runs an older version that cannot tell: make sure yourself that `clusterctl status` finds \
+            let text = "the leader runs an older version that cannot tell: make sure that `clusterctl status` finds \
                         nothing wrong, and upgrade the metadata servers first";
             Ok(wire::CanStopReply { yes: false, obstacles: vec![text.to_owned()], nodes: Vec::new() })
         }

@@ -43,7 +43,7 @@ pub(crate) async fn add_member(admin: &Admin<os::Host>, id: MetaId, address: &st
         }
         if !std::mem::replace(&mut is_told, true) {
             let text = format!(
-                "meta-{id} receives the state; if you interrupt this, repeat the command to make it a voter"
+                "meta-{id} is receiving the state; if you interrupt this, repeat the command to make it a voter"
             );
             spinner.suspend(|| note(&text));
         }
@@ -54,7 +54,7 @@ pub(crate) async fn add_member(admin: &Admin<os::Host>, id: MetaId, address: &st
 
 fn activity(snapshot: Option<wire::SnapshotProgress>, lag: u64) -> String {
     match snapshot.map(|progress| (progress.bytes_sent, progress.bytes_total)) {
-        None => format!("has {lag} entries of the log to apply"),
+        None => format!("has {lag} log entries to apply"),
         Some((sent, 0)) => format!("has received {}", size(sent)),
         Some((sent, total)) if sent < total => format!("has received {} of {}", size(sent), size(total)),
         Some((_, total)) => format!("verifies {}", size(total)),

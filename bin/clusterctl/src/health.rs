@@ -1,6 +1,6 @@
 //! `clusterctl health`: one line for each problem, with a stable code. docs/health.md explains each code.
 //!
-//! The command prints *healthy* only if every group was verified within the period of an audit. Otherwise it prints what is
+//! The command prints *healthy* only if every group was verified within the scrub interval. Otherwise it prints what is
 //! not known.
 
 use monitor::health::{Problem, not_known};
@@ -51,8 +51,8 @@ pub(crate) fn verdict(problems: &[Problem], not_known: &[String]) -> String {
         lines.push(table(&["problem", "what", "next"], &[], problems.iter().map(row).collect()));
     } else if not_known.is_empty() {
         lines.push(
-            "healthy: no shard is missing, every node and disk answers, and every group was verified within the period of \
-             an audit"
+            "healthy: no shard is missing, every node and disk answers, and every group was verified within the \
+             scrub interval"
                 .to_owned(),
         );
     } else {

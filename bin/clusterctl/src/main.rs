@@ -68,8 +68,9 @@ struct Arguments {
     command: Command,
 }
 
-const EXIT_CODES: &str = "Exit status: 0 done; 1 failed, or not all is whole or saved; 2 wrong usage; 3 no such tenant, bucket or object; \
-                          4 status or health found a problem; 5 can-stop says no; 6 the change waits for a second operator";
+const EXIT_CODES: &str = "Exit status: 0 done; 1 failed, or some data is damaged or not saved; 2 wrong usage; \
+                          3 no such tenant, bucket or object; 4 status or health found a problem; 5 can-stop says no; \
+                          6 the change needs a second operator's approval";
 /// After this time without an answer, the operator is told which servers are asked.
 const SILENT_MAX: Duration = Duration::from_secs(2);
 
@@ -93,7 +94,7 @@ enum Command {
     CanStop(can_stop::Command),
     /// Show what failures or new nodes would do: what is unreadable, how long the repair takes, when the disks are full.
     Whatif(whatif::Arguments),
-    /// Show the power of each storage node, and the energy for a TB and month.
+    /// Show the power of each storage node, and the energy per TB and month.
     Energy,
     /// Storage nodes.
     #[command(subcommand)]
@@ -112,7 +113,7 @@ enum Command {
     /// Scrub disks: read and verify all shards, and show the progress.
     #[command(subcommand)]
     Scrub(scrub::Command),
-    /// Running drains, replacements, rebalances and scrubs, and those that ended lately.
+    /// Running drains, replacements, rebalances and scrubs, and those that ended recently.
     #[command(subcommand)]
     Task(TaskCommand),
     /// Placement groups.
@@ -148,15 +149,15 @@ enum Command {
     Undelete(protect::undelete::Arguments),
     /// Show or change how the cluster protects stored data.
     Protect(protect::Arguments),
-    /// Approve the request of another operator, or list the requests that wait.
+    /// Approve the request of another operator, or list the pending requests.
     Approve(protect::approval::Arguments),
-    /// The records of administrative acts.
+    /// The audit log of administrative actions.
     #[command(subcommand)]
     Audit(protect::audit::Command),
     /// Revoke certificates.
     #[command(subcommand)]
     Cert(protect::cert::Command),
-    /// Measure the cluster's speed with objects of its own for some seconds.
+    /// Measure the cluster's speed for a few seconds, with temporary objects.
     Bench(bench::Arguments),
     /// Inspect and verify disks that no daemon serves, and save objects from them.
     #[command(subcommand)]
@@ -194,7 +195,7 @@ enum NodeCommand {
     Rm {
         /// Id of the node.
         node: u32,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long, short)]
         yes: bool,
     },
@@ -220,7 +221,7 @@ enum DiskCommand {
     Replace {
         /// Id of the disk.
         disk: u32,
-        /// Id of the new disk, if it is registered already.
+        /// Id of the new disk, if it is already registered.
         #[arg(long, value_name = "DISK")]
         new: Option<u32>,
         #[command(flatten)]
@@ -244,7 +245,7 @@ enum RebalanceCommand {
     Status,
     /// Pause: no further moves begin.
     Pause,
-    /// Go on.
+    /// Resume.
     Resume,
     /// Cancel. Slots that have moved stay on their new disks.
     Cancel,
@@ -264,7 +265,7 @@ enum TaskCommand {
         /// Id of the task.
         id: u32,
     },
-    /// Go on.
+    /// Resume.
     Resume {
         /// Id of the task.
         id: u32,
@@ -338,7 +339,7 @@ enum TenantCommand {
         /// Name of the tenant.
         name: TenantName,
     },
-    /// Limit what it stores.
+    /// Set the quota.
     Quota {
         /// Name of the tenant.
         name: TenantName,
@@ -373,7 +374,7 @@ enum BucketCommand {
         #[arg(long)]
         profile: ProfileName,
     },
-    /// Limit what it stores.
+    /// Set the quota.
     Quota {
         /// Name of the bucket.
         name: BucketName,
@@ -419,7 +420,7 @@ impl Session {
         let (cluster, configured) = self.connect_as().await?;
         let tenant = self.tenant.clone().or(configured);
         let tenant = tenant.ok_or_else(|| {
-            anyhow::anyhow!("no tenant is given: add --tenant NAME, or set tenant in the configuration")
+            anyhow::anyhow!("no tenant is specified: add --tenant NAME, or set tenant in the configuration")
         })?;
         Ok(cluster.tenant(tenant))
     }
@@ -430,8 +431,8 @@ impl Session {
     ///
     /// When the configuration has no S3 settings.
     pub(crate) fn s3(&self) -> anyhow::Result<cadole::S3> {
-        let missing = "the configuration has no [s3] with sealing_key: name there the file that the S3 gateways have, or make one with \
-                       `clusterctl s3 sealing-key FILE`";
+        let missing = "the configuration has no [s3] with sealing_key: set it to the file that the S3 gateways use, or \
+                       create one with `clusterctl s3 sealing-key FILE`";
         self.configuration()?.s3.ok_or_else(|| anyhow::anyhow!(missing))
     }
 

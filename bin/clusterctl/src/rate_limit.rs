@@ -14,10 +14,10 @@ use crate::usage::Limit;
 /// Rate limits on the command line.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct RateLimits {
-    /// The most requests per second: 500, or none.
+    /// The maximum number of requests per second: 500, or none.
     #[arg(long, value_name = "COUNT")]
     requests: Option<Limit<NonZeroU64>>,
-    /// The most bytes per second, uploads and downloads together: 50MB, or none.
+    /// The maximum number of bytes per second, uploads and downloads together: 50MB, or none.
     #[arg(long, value_name = "SIZE")]
     bytes: Option<Limit<Rate>>,
 }

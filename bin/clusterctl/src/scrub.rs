@@ -26,7 +26,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         long: Long,
     },
-    /// Show the progress and the rate of each disk, and since when it is known to be whole.
+    /// Show the progress and the rate of each disk, and when it was last verified.
     Status,
 }
 

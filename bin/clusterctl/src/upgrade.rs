@@ -15,7 +15,7 @@ pub(crate) enum Command {
     Status,
     /// Enable the features of the new version, once every daemon runs it. A downgrade is impossible afterwards.
     Finalize {
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long, short)]
         yes: bool,
     },

@@ -21,7 +21,7 @@ pub(crate) struct Asked {
     /// Show the buckets of all tenants.
     #[arg(long, conflicts_with = "name")]
     buckets: bool,
-    /// Print CSV for spreadsheets. A name that a spreadsheet would take for a number, a date or a formula begins with an apostrophe.
+    /// Print CSV for spreadsheets. A name that a spreadsheet would read as a number, a date or a formula begins with an apostrophe.
     #[arg(long)]
     csv: bool,
 }
@@ -30,10 +30,10 @@ pub(crate) struct Asked {
 #[derive(Clone, Copy, Debug, clap::Args)]
 #[group(required = true, multiple = true)]
 pub(crate) struct Limits {
-    /// The most bytes of objects, older versions and parts of uploads together: 9TB, or none.
+    /// The maximum size of objects, older versions and parts of uploads together: 9TB, or none.
     #[arg(long, value_name = "SIZE")]
     bytes: Option<Limit<ByteSize>>,
-    /// The most objects, older versions and delete markers together: 1000000, or none.
+    /// The maximum number of objects, older versions and delete markers together: 1000000, or none.
     #[arg(long, value_name = "COUNT")]
     objects: Option<Limit<u64>>,
 }
@@ -216,7 +216,7 @@ fn text(name: &str) -> String {
 /// When the tenant does not exist, or no metadata server answers.
 pub(crate) async fn show(session: &Session, asked: &Asked) -> anyhow::Result<()> {
     if asked.csv && session.format == Format::Json {
-        bail!("--csv and --json exclude each other");
+        bail!("--csv and --json cannot be used together");
     }
     let cluster = session.connect().await?;
     let mut all = Vec::new();

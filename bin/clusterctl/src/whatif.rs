@@ -14,10 +14,10 @@ use crate::task::Rate;
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
 pub(crate) struct Arguments {
-    /// What fails: disk=11,12, node=3, rack=r2 or site=dijon. Several fail at once.
+    /// The failures: disk=11,12, node=3, rack=r2 or site=dijon. Several fail at once.
     #[arg(long, value_name = "KIND=NAMES", group = "change")]
     fail: Vec<Failed>,
-    /// What is added: node, or node,rack=r4,disks=12,size=20TB,count=2. Default: like the newest node, in the smallest rack.
+    /// The new nodes: node, or node,rack=r4,disks=12,size=20TB,count=2. Default: like the newest node, in the smallest rack.
     #[arg(long, value_name = "node[,…]", group = "change")]
     add: Vec<Added>,
     /// The rate of the whole cluster, for example 800MB/s. Default: the measured one.

@@ -1,7 +1,7 @@
 //! The repairs and moves that need a decision.
 //!
 //! Extents to fill, slots to rebuild and shards to drop need no decision: nodes read them from the tables
-//! ([`assign_work`](crate::state::work::assign::take_work)). The healer decides about moves:
+//! ([`assign_work`](crate::state::work::assign::assign_work)). The healer decides about moves:
 //!
 //! - Slots on disks that stay away move to other disks ([`replace`]).
 //! - Slots leave drained and failed disks ([`drain`]).

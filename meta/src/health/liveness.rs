@@ -3,8 +3,8 @@
 //!
 //! [`Liveness`] is a plain structure of the leader. Only the changes that it proposes are replicated. A new leader has received
 //! no heartbeat yet: silence counts from its first check, and it never rates a node better than the map does before it has heard
-//! from the node itself. A node that has registered anew counts as just heard. The map has the time since which each disk is
-//! down, so its slots do not wait anew under each leader. A new leader only gives the disk time to return, as long as it takes to
+//! from the node itself. A node that has registered again counts as just heard. The map has the time since which each disk is
+//! down, so its slots do not wait again under each leader. A new leader only gives the disk time to return, as long as it takes to
 //! find a node down.
 //!
 //! A node is suspect without any silence when there are two signs that its process has ended: the leader has lost its connection,
@@ -682,7 +682,7 @@ mod tests {
         map
     }
 
-    /// A disk is out when it was down at each check for long enough. After a return, the time begins anew. A disk without slots
+    /// A disk is out when it was down at each check for long enough. After a return, the time starts over. A disk without slots
     /// is never out.
     #[test]
     fn disks_go_out() {

@@ -22,7 +22,7 @@ const STEP: Duration = Duration::from_secs(2);
 /// From this number of slots on that became whole within the period, these slots alone tell the pace.
 const SLOTS_MIN: u64 = 16;
 
-/// The leader's measurements of active tasks. They are not replicated, so a new leader begins anew.
+/// The leader's measurements of active tasks. They are not replicated, so a new leader starts over.
 #[derive(Clone, Debug, Default)]
 pub struct Pace {
     seen: BTreeMap<u32, Seen>,

@@ -1,7 +1,7 @@
 //! The leader's part in scrubs: it tells nodes which disks to read, and writes the progress to the state.
 //!
 //! Disks report everything that they have read since the task began, even after a change of leader. So this module only remembers
-//! when progress was last noted.
+//! when progress was last recorded.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::state::tasks::Scope;
 /// Time between two log entries with the progress.
 const NOTE_EVERY: Duration = Duration::from_secs(5);
 
-/// Remembers when progress was last noted.
+/// Remembers when progress was last recorded.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ScrubRecorder(Option<Monotonic>);
 

@@ -19,10 +19,10 @@ use crate::state::cluster::status::left_of;
 use crate::state::objects::open_put::stays_open;
 use crate::state::{Error, MetaState};
 
-/// Most new nodes of one question, and most disks of each.
+/// The maximum number of new nodes in one query, and of disks in each.
 const NEW_MAX: usize = 256;
 
-/// Answers the question. Disks that are down already count as failed, too. Visits all groups.
+/// Answers the query. Disks that are down already count as failed, too. Visits all groups.
 ///
 /// # Errors
 ///

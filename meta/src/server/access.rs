@@ -1,4 +1,4 @@
-//! The server's part in access control: revocations, grants, signed changes, and the report of calls to the audit.
+//! The server's part in access control: revocations, grants, signed changes, and the report of calls to the audit log.
 
 use std::time::Duration;
 

@@ -162,7 +162,7 @@ impl<E: DaemonEnv> ServerState<E> {
         answers.await.into_iter().flatten().collect()
     }
 
-    /// Leaves out forged testimonies, for which followers would blame the leader.
+    /// Leaves out forged attestations, for which followers would blame the leader.
     fn genuine(
         &self,
         testimonies: impl IntoIterator<Item = Option<wire::Testimony>>,
@@ -170,7 +170,7 @@ impl<E: DaemonEnv> ServerState<E> {
     ) -> Vec<wire::Testimony> {
         let is_genuine = |testimony: &wire::Testimony| {
             let verified = self.raft.guard().verify(&testified(std::slice::from_ref(testimony), statement));
-            verified.inspect_err(|error| warn!(%error, "the testimony of a daemon is left out")).is_ok()
+            verified.inspect_err(|error| warn!(%error, "the signed timestamp of a daemon is ignored")).is_ok()
         };
         testimonies.into_iter().flatten().filter(is_genuine).collect()
     }

@@ -45,7 +45,7 @@ pub(super) async fn invite_members<E: DaemonEnv>(service: Service<E>, mut waitin
                         warn!(%error, id, "this server will invite the member again after a restart");
                     }
                 }
-                Err(error) if !was_logged => warn!(%error, "the restored cluster waits for a member"),
+                Err(error) if !was_logged => warn!(%error, "the restored cluster is waiting for a member"),
                 Err(_) => {}
             }
         }

@@ -4,7 +4,7 @@
 //! part of the upload is committed between its reading of the parts and the command:
 //!
 //! 1. It closes the upload's gate, which each commit of a part holds while it is proposed.
-//! 2. It [settles](crate::raft::Node::settle) its log. A part whose caller has gone away has left the gate, but is applied now.
+//! 2. It [settles](crate::raft::RaftNode::settle) its log. A part whose caller has gone has left the gate, but is applied now.
 //! 3. It reads the parts, and proposes the command only in the same term, since the gate does not hold other leaders back.
 //!
 //! A completion whose caller goes away opens the gate. Its command is then either in front of all later parts, or never proposed.

@@ -25,7 +25,7 @@ pub(super) async fn run<E: DaemonEnv>(service: Service<E>) {
         let clock = shared.env.clock().clone();
         let began = clock.now();
         let turn =
-            turn(&shared).await.inspect_err(|failure| debug!(%failure, "a turn of deletions broke off"));
+            turn(&shared).await.inspect_err(|failure| debug!(%failure, "a round of deletions was aborted"));
         let length = turn.ok().flatten().unwrap_or_else(|| round_pause(&shared.options));
         // The state is not held during the pause, so that a stopping server need not wait.
         drop(shared);

@@ -68,7 +68,7 @@ pub(super) async fn lead<E: DaemonEnv>(service: Service<E>) {
             Some(term) if shared.raft.is_followed() => match round(&shared, term, &mut memory).await {
                 Ok(has_moved) => goes_on = has_moved,
                 Err(failure) if failure.code == ErrorCode::NotLeader => debug!(%failure, "leadership lost"),
-                Err(failure) => warn!(%failure, "a round of the leader broke off; the next one begins anew"),
+                Err(failure) => warn!(%failure, "a round of the leader failed; the next one starts over"),
             },
             Some(term) => shared.forget_heartbeats(term),
             None => {}
@@ -110,7 +110,7 @@ async fn round<E: DaemonEnv>(
     memory: &mut Memory,
 ) -> Result<bool, Failure> {
     if !shared.is_bootstrapped() {
-        // The founder may have lost leadership before it proposed the cluster's id.
+        // The bootstrapping server may have lost leadership before it proposed the cluster's id.
         return match shared.local.cluster() {
             Some(cluster) => shared.found(cluster).await.map(|()| false),
             None => Ok(false),
@@ -195,7 +195,7 @@ fn tell(changes: &wire::SetHealth) {
     for disk in &changes.disks {
         let (id, reason) = (disk.disk, &disk.reason);
         match health(disk.health) {
-            Health::Up => info!(disk = id, "disk is well again"),
+            Health::Up => info!(disk = id, "disk is healthy again"),
             Health::Suspect => warn!(disk = id, reason, "disk is slow: clients avoid it"),
             Health::Down => warn!(disk = id, reason, "disk does not serve"),
         }
@@ -217,8 +217,8 @@ impl Memory {
         if is_held_back && !self.warned_of_outage {
             warn!(
                 disks,
-                "so many disks are down at once, or a whole rack, that it is taken for an outage: their slots stay; \
-                 drain nodes that are gone for good"
+                "many disks or a whole rack are down, which counts as an outage: their slots are not moved; \
+                 drain nodes that are permanently lost"
             );
         }
         self.warned_of_outage = is_held_back;

@@ -1,11 +1,11 @@
 //! A metadata server: its start and end, and how others reach it.
 //!
-//! [`service`] answers requests. [`changes`] has the requests that go through the log, [`questions`] those that are answered from
+//! [`service`] answers requests. [`changes`] has the requests that go through the log, [`queries`] those that are answered from
 //! the state, [`operations`] those about the servers themselves, [`tasks`] those about long-running tasks, and [`upgrade`] those
 //! about versions. [`leading`] is the work that the leader does on its own, and [`moved`] keeps the addresses of members right.
-//! [`witness`] collects the signatures that time and early purges need, and [`access`] has revocations, grants and reports of calls.
-//! [`backups`] serves backups, and [`observer`] the metrics and the status page. [`status`] joins the state with the
-//! reports of nodes, [`deleting`] empties deleted buckets, and [`follower`] answers reads on followers.
+//! [`attestations`] collects the signatures that time and early purges need, and [`access`] has revocations, capability
+//! tokens and reports of calls. [`backups`] serves backups, and [`observer`] the metrics and the status page. [`status`] joins
+//! the state with the reports of nodes, [`deleting`] empties deleted buckets, and [`follower`] answers reads on followers.
 //! [`completions`] corrects the salts of encrypted uploads below level 3.
 
 mod access;

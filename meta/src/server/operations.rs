@@ -1,4 +1,4 @@
-//! Requests about the servers themselves: founding a cluster, its members, and whether daemons can stop.
+//! Requests about the servers themselves: bootstrapping a cluster, its members, and whether daemons can stop.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -19,15 +19,15 @@ use crate::raft::types::RaftPeer;
 use crate::state::MetaState;
 use crate::state::cluster::can_stop;
 
-/// Time between two checks whether the founding is done.
+/// Time between two checks whether the bootstrap is done.
 const FOUNDING_PAUSE: Duration = Duration::from_millis(50);
-/// How long a founding waits for members that do not answer yet.
+/// How long a bootstrap waits for members that do not answer yet.
 const INVITATIONS_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time for a change of membership, which continues when its caller is gone.
 const MEMBERSHIP_TIMEOUT: Duration = Duration::from_millis(TIMEOUT_MS_MAX);
 /// Longest wait for a new leader.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Largest number of members with which a cluster may be founded.
+/// Largest number of members with which a cluster may be bootstrapped.
 const MEMBERS_MAX: usize = 9;
 
 impl<E: DaemonEnv> ServerState<E> {
@@ -45,7 +45,7 @@ impl<E: DaemonEnv> ServerState<E> {
         }
     }
 
-    /// Founds a cluster. This is the only act that makes a cluster id. A founding that broke off is completed when it
+    /// Bootstraps a cluster. Nothing else creates a cluster id. An interrupted bootstrap is completed when it
     /// is requested again with the same members.
     pub(super) async fn bootstrap(&self, request: wire::Bootstrap) -> Result<wire::BootstrapReply, Failure> {
         let members = parse_members(self.options.id, &request)?;
@@ -89,7 +89,7 @@ impl<E: DaemonEnv> ServerState<E> {
         Ok(())
     }
 
-    /// The id of the cluster that this server founds. The id is durable before any other server learns it.
+    /// The id of the cluster that this server bootstraps. The id is durable before any other server learns it.
     async fn begin_bootstrap(&self, request: &wire::Bootstrap) -> Result<ClusterId, Failure> {
         let store = |error: &dyn std::fmt::Display| {
             Failure::new(ErrorCode::Internal, format!("the store \"raft\": {error}"))
@@ -106,14 +106,14 @@ impl<E: DaemonEnv> ServerState<E> {
         };
         match self.root.founding().map_err(|error| store(&error))? {
             None => Err(require_bootstrapped(format!(
-                "this metadata server belongs to cluster {cluster} already"
+                "this metadata server already belongs to cluster {cluster}"
             ))),
             Some(_) if self.is_bootstrapped() => {
-                Err(require_bootstrapped(format!("cluster {cluster} is founded already")))
+                Err(require_bootstrapped(format!("cluster {cluster} is already bootstrapped")))
             }
             Some(begun) if begun == *request => Ok(cluster),
             Some(begun) => Err(require_bootstrapped(format!(
-                "the founding of cluster {cluster} was begun with other members: {}; repeat it with these",
+                "the bootstrap of cluster {cluster} was begun with other members: {}; repeat it with these",
                 begun.members.iter().map(|m| format!("{}={}", m.id, m.address)).collect::<Vec<_>>().join(" ")
             ))),
         }
@@ -129,7 +129,7 @@ impl<E: DaemonEnv> ServerState<E> {
         let level = if level == Level::FIRST { 0 } else { level.number() };
         let found = Action::FoundCluster(wire::FoundCluster { cluster_id: cluster.to_wire(), level });
         match self.propose(found).await {
-            // Leadership has changed, so the new leader founds the cluster.
+            // Leadership has changed, so the new leader bootstraps the cluster.
             Err(failure) if failure.code == ErrorCode::NotLeader => Ok(()),
             result => result.map(drop),
         }
@@ -137,7 +137,7 @@ impl<E: DaemonEnv> ServerState<E> {
 
     /// Answers whether daemons can be stopped. A yes relies only on what this leader has heard itself in its term.
     pub(super) async fn can_stop(&self, request: wire::CanStop) -> Result<wire::CanStopReply, Failure> {
-        let daemons = request.daemons.ok_or_else(|| InvalidInput::new("the question names no daemon"))?;
+        let daemons = request.daemons.ok_or_else(|| InvalidInput::new("the request names no daemon"))?;
         self.raft.linearize().await?;
         let (term, now) = (self.raft.leadership().term, self.env.clock().now());
         let mut obstacles = Vec::new();
@@ -235,14 +235,14 @@ impl<E: DaemonEnv> ServerState<E> {
                 drop(sender.send(result));
             }
         });
-        let given_up = |_| Failure::new(ErrorCode::Unavailable, "the change took too long and was given up");
+        let given_up = |_| Failure::new(ErrorCode::Unavailable, "the change took too long and was abandoned");
         result.await.map_err(given_up)?
     }
 }
 
 fn parse_members(own: MetaId, request: &wire::Bootstrap) -> Result<BTreeMap<u64, RaftPeer>, InvalidInput> {
     if request.members.len() > MEMBERS_MAX {
-        return Err(InvalidInput::new(format!("a cluster is founded with at most {MEMBERS_MAX} servers")));
+        return Err(InvalidInput::new(format!("a new cluster may have at most {MEMBERS_MAX} servers")));
     }
     let mut members = BTreeMap::new();
     for member in &request.members {
@@ -254,12 +254,12 @@ fn parse_members(own: MetaId, request: &wire::Bootstrap) -> Result<BTreeMap<u64,
             )));
         }
         if members.insert(member.id, RaftPeer { address: member.address.clone() }).is_some() {
-            return Err(InvalidInput::new(format!("member {} is named twice", member.id)));
+            return Err(InvalidInput::new(format!("member {} is listed twice", member.id)));
         }
     }
     if !members.contains_key(&own.0) {
         return Err(InvalidInput::new(format!(
-            "this server, meta-{own}, is not among the members: name it too"
+            "this server, meta-{own}, is not among the members: add it to the list"
         )));
     }
     Ok(members)
@@ -270,14 +270,14 @@ fn check_address(address: &str) -> Result<(), InvalidInput> {
     if address.len() <= 255 && port.and_then(|port| port.parse::<u16>().ok()).is_some_and(|port| port != 0) {
         return Ok(());
     }
-    Err(InvalidInput::new(format!("{address:?} is no address: expected host:port")))
+    Err(InvalidInput::new(format!("{address:?} is not a valid address: expected host:port")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// A founding must name this server, and each member once, with an address that others can reach.
+    /// A bootstrap request must name this server, and each member once, with an address that others can reach.
     #[test]
     fn members_are_checked() {
         let member = |id, address: &str, voter| wire::Member { id, address: address.into(), voter };

@@ -52,7 +52,7 @@ impl<E: DaemonEnv> ServerState<E> {
         Ok(wire::FinalizeUpgradeReply { level: newest.number() })
     }
 
-    /// The newest level that all members know, for a cluster that is being founded. The first level if a member does not answer.
+    /// The newest level that all members know, for the bootstrap of a cluster. The first level if a member does not answer.
     pub(super) async fn common_level(&self) -> Level {
         let asked = self.ask_members().await.into_iter();
         let levels = asked.map(|(_, answer)| answer.map_or(Level::FIRST, |software| software.level));
@@ -103,7 +103,7 @@ impl<E: DaemonEnv> ServerState<E> {
                     None => Some(wire::DaemonVersion {
                         daemon,
                         problem:
-                            "has sent no heartbeat lately: start it, or remove it with `clusterctl node rm`"
+                            "has sent no heartbeat recently: start it, or remove it with `clusterctl node rm`"
                                 .to_owned(),
                         ..Default::default()
                     }),

@@ -1,9 +1,9 @@
-//! Errors of commands and questions.
+//! Errors of commands and queries.
 
 use env::{StorageError, StorageErrorKind};
 use proto::{ErrorCode, Failure, InvalidInput};
 
-/// Why a command or a question has no result.
+/// Why a command or a query has no result.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A refusal, which is an answer for the caller.

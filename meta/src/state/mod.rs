@@ -11,7 +11,7 @@
 //!
 //! Promises:
 //!
-//! - A refused command changes nothing but cluster time and the audit, and no content of a command causes a panic.
+//! - A refused command changes nothing but cluster time and the audit log, and no content of a command causes a panic.
 //! - A command id has one effect and one answer for as long as a command with this id is accepted.
 //! - Counters are exact, and every reference has its counterpart: [`invariants`] checks the changes of each command, and
 //!   [`invariants::verify::verify`] checks everything.
@@ -99,7 +99,7 @@ pub struct MetaState {
 }
 
 impl MetaState {
-    /// Reads the state from its rows. An empty store is a cluster that is not founded yet.
+    /// Reads the state from its rows. An empty store is a cluster that is not bootstrapped yet.
     ///
     /// The time grows with the numbers of groups, buckets, incomplete extents and garbage rows, not with the number of objects.
     /// Only a state from before bytes were counted by group costs more: then all extents are read once.
@@ -198,7 +198,7 @@ impl MetaState {
         Timestamp::from_millis(self.totals.cluster_time_ms)
     }
 
-    /// 16 bytes; empty before the cluster is founded.
+    /// 16 bytes; empty before the cluster is bootstrapped.
     pub fn cluster_id(&self) -> &[u8] {
         &self.totals.cluster_id
     }

@@ -61,11 +61,11 @@ pub struct Census {
     pub objects: u64,
     /// Their sizes.
     pub object_bytes: u64,
-    /// The objects that lie in the metadata alone.
+    /// The objects that are stored only in the metadata.
     pub inline_objects: u64,
     /// Rows of extents.
     pub extents: u64,
-    /// Questions for objects that are spread evenly over the index.
+    /// Queries for objects that are spread evenly over the index.
     pub sample: Vec<wire::GetObject>,
 }
 

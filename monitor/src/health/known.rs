@@ -6,8 +6,8 @@ use crate::text::{count, duration};
 
 use crate::summary::served_disks;
 
-/// Lists disks that are not known to be whole: some group on the disk was not read within the period of an audit. An audit
-/// may be late by a quarter of its period.
+/// Lists disks that are not known to be whole: some group on the disk was not read within the scrub interval. A scrub
+/// may be late by a quarter of its interval.
 pub fn not_known(status: &wire::GetStatusReply) -> Vec<String> {
     let (mut unread, mut groups) = (Vec::new(), 0u64);
     let (mut late, mut oldest_s) = (Vec::new(), 0);
@@ -30,7 +30,7 @@ pub fn not_known(status: &wire::GetStatusReply) -> Vec<String> {
     });
     let late = named(&late).map(|disks| {
         format!(
-            "whether {disks} whole: some groups were last verified {} ago, longer than the period of an audit",
+            "whether {disks} whole: some groups were last verified {} ago, longer than the scrub interval",
             duration(oldest_s)
         )
     });
@@ -78,10 +78,7 @@ mod tests {
             ]
         );
         let late = not_known(&status(1, 874_000));
-        assert!(
-            late[0].ends_with("last verified 2 min 6 s ago, longer than the period of an audit"),
-            "{late:?}"
-        );
+        assert!(late[0].ends_with("last verified 2 min 6 s ago, longer than the scrub interval"), "{late:?}");
         let mut two = status(1, 0);
         two.disks.extend(status(1, 0).disks);
         assert!(not_known(&two)[0].starts_with("whether 2 disks are whole: 6 groups"), "{two:?}");

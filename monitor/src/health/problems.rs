@@ -54,7 +54,7 @@ impl List {
 fn redundancy(status: &wire::GetStatusReply, list: &mut List) {
     if status.groups_unreadable > 0 {
         let groups = count(status.groups_unreadable, "group");
-        let text = format!("{groups} with {} cannot be read whole", size(status.bytes_unreadable));
+        let text = format!("{groups} with {} cannot be read completely", size(status.bytes_unreadable));
         list.add(
             "UNREADABLE",
             Subject::Cluster,
@@ -104,7 +104,7 @@ fn nodes(status: &wire::GetStatusReply, list: &mut List) {
                 "NODE_UNSTEADY",
                 Subject::Node(node.id),
                 text,
-                "if it goes on, check the log, the power supply and the network of the node",
+                "if this continues, check the log, the power supply and the network of the node",
             );
         } else if keeps && health(node.health) != "up" {
             let text = format!("node {} in rack {} is {}", node.id, node.rack, health(node.health));

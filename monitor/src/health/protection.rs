@@ -25,7 +25,7 @@ pub(super) fn protection(status: &wire::GetStatusReply) -> Vec<Problem> {
         code: "TIME_HELD_BACK",
         subject: Subject::Cluster,
         text: format!(
-            "cluster time has jumped: retentions, graces and expiry rules end {} late",
+            "cluster time has jumped: retentions, grace periods and expiry rules end {} late",
             duration(protection.held_back_ms / 1000)
         ),
         next: format!(
@@ -37,7 +37,7 @@ pub(super) fn protection(status: &wire::GetStatusReply) -> Vec<Problem> {
         code: "PURGED_EARLY",
         subject: Subject::Cluster,
         text: format!(
-            "deleted objects were purged before the end of their grace, since disks were over {PURGE_PERCENT} % full"
+            "deleted objects were purged before the end of their grace period, because disks were over {PURGE_PERCENT} % full"
         ),
         next: "add disks, or find the tenant that fills them: clusterctl usage".to_owned(),
     });
@@ -52,6 +52,6 @@ pub(super) fn backup(status: &wire::GetStatusReply) -> Option<Problem> {
         code: "BACKUP_OLD",
         subject: Subject::Cluster,
         text: format!("the newest backup of the metadata is {} old", duration(age_ms / 1000)),
-        next: "find out why the timer cadole-backup fails, or type clusterctl meta backup".to_owned(),
+        next: "find out why the timer cadole-backup fails, or run clusterctl meta backup".to_owned(),
     })
 }

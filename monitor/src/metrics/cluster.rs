@@ -26,7 +26,7 @@ impl Metrics {
         );
         self.gauge(
             "drill_age_seconds",
-            "The time since a drill has proved a restore.",
+            "The time since the last successful restore drill.",
             age(status, upkeep.drill_ms),
         );
     }
@@ -56,7 +56,7 @@ impl Metrics {
         for (name, help, value) in [
             (
                 "unreadable_bytes",
-                "Bytes of objects in groups that cannot be read whole.",
+                "Bytes of objects in groups that cannot be read completely.",
                 status.bytes_unreadable,
             ),
             (
@@ -65,13 +65,17 @@ impl Metrics {
                 status.groups_below_policy,
             ),
             ("slots_rebuilding", "Slots that are being copied or reconstructed.", status.slots_rebuilding),
-            ("extents_incomplete", "Extents that miss shards.", status.extents_incomplete),
+            ("extents_incomplete", "Extents with missing shards.", status.extents_incomplete),
             (
                 "repair_remaining_bytes",
                 "Bytes of the slots that are being rebuilt, or on disks that are down.",
                 repair_bytes(status),
             ),
-            ("repair_bytes_per_second", "The rate at which all disks make shards.", made_bytes_per_s(status)),
+            (
+                "repair_bytes_per_second",
+                "The rate at which all disks rebuild shards.",
+                made_bytes_per_s(status),
+            ),
         ] {
             self.gauge(name, help, Some(value as f64));
         }
@@ -109,7 +113,7 @@ impl Metrics {
         };
         self.gauges(
             "tenant_bytes",
-            "Bytes that count for the tenant's quota.",
+            "Bytes that count towards the tenant's quota.",
             of_tenants(|tenant| Some(tenant_bytes(tenant))),
         );
         self.gauges("tenant_objects", "Objects of the tenant.", of_tenants(|tenant| Some(tenant.objects)));

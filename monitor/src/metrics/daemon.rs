@@ -18,7 +18,7 @@ impl Metrics {
         );
         metrics.gauge(
             "certificate_end_timestamp_seconds",
-            "The end of the daemon's certificate.",
+            "The expiry time of the daemon's certificate.",
             Some(seconds(certificate_end.as_millis())),
         );
         metrics.histograms(

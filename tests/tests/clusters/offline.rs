@@ -241,7 +241,7 @@ fn damage_is_found(cluster: &TestCluster) {
     let extract = |to: &str| ctl(cluster, &["extract", "--shard", name, "--to", to], &all[..1]);
     extract(&one.to_string_lossy()).ok();
     assert_eq!(fs::read(&one).expect("read").len() as u64, shard["bytes"].as_u64().expect("a number"));
-    extract(&one.to_string_lossy()).failed_with(&["exists: name another file"]);
+    extract(&one.to_string_lossy()).failed_with(&["exists: specify a different file"]);
 
     damage(&file, offset);
     let found = ctl(cluster, &["check", "--json"], &all);

@@ -181,7 +181,7 @@ async fn encrypted_objects_need_their_key() {
     };
     let other = home.join("other.key");
     fs::write(&other, "0a".repeat(32)).expect("written");
-    salvage("nothing", &other).failed_with(&["another sealing key"]);
+    salvage("nothing", &other).failed_with(&["a different sealing key"]);
     salvage("saved", &s3.cluster.path().join("s3-1/sealing.key")).ok();
     same(&home.join("tree/large"), &home.join("saved/demo/sealed/large"));
 }

@@ -32,7 +32,7 @@ pub(crate) struct Arguments {
     /// The number of objects to read from the storage nodes.
     #[arg(long, value_name = "OBJECTS", default_value_t = 100)]
     sample: u64,
-    /// A directory with room for the restored metadata, which are removed afterwards.
+    /// A directory with space for the restored metadata, which is removed afterwards.
     #[arg(long, value_name = "DIR", default_value = "/var/tmp")]
     scratch: PathBuf,
 }
@@ -42,7 +42,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     let chain = Chain::find(session, &arguments.from, arguments.in_cluster).await?;
     let scratch = tempfile::Builder::new().prefix("cadole-drill-").tempdir_in(&arguments.scratch);
     let scratch = scratch.with_context(|| {
-        format!("cannot write to {}: name another --scratch", arguments.scratch.display())
+        format!("cannot write to {}: use a different --scratch", arguments.scratch.display())
     })?;
     let drilling = async {
         let began = Instant::now();
@@ -51,7 +51,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         let (seconds, state) = (began.elapsed().as_secs_f64(), restore.replica()?);
         let totals = state.read_memory(|state| state.totals().clone());
         if cluster.id().map(|id| id.to_wire()).as_ref() != Some(&totals.cluster_id) {
-            bail!("the backups are of another cluster, {}", hex(&totals.cluster_id));
+            bail!("the backups belong to another cluster, {}", hex(&totals.cluster_id));
         }
         let spinner = progress::spinner("checking the rows, and reading objects");
         let evidence = backup::drill::run(&cluster.admin(), &state, arguments.sample).await?;

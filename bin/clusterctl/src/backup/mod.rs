@@ -33,9 +33,9 @@ pub(crate) enum Command {
     Backup(Backup),
     /// Restore a backup into a scratch directory, check it, and read objects with it. The cluster is not changed.
     Drill(drill::Arguments),
-    /// Restore a backup into empty metadata servers. Type this on the machine of one of them, which must be stopped.
+    /// Restore a backup into empty metadata servers. Run this on the host of one of them, which must be stopped.
     Restore(restore::FromBackup),
-    /// Go on from the only metadata server that still has data. Type this on its machine, while it is stopped.
+    /// Recover from the only metadata server that still has data. Run this on its host, while it is stopped.
     Recover(restore::Server),
 }
 
@@ -60,7 +60,7 @@ pub(crate) struct Backup {
     /// Make a full backup if the last one is this old. 0s always makes one.
     #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_period)]
     full_every: Period,
-    /// Remove the backups that no state of this last period needs.
+    /// Keep the backups that are needed to restore any state within this period, and remove the others.
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = parse_period)]
     keep: Period,
 }
@@ -84,8 +84,11 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<s
 impl KeyFile {
     fn read(&self) -> anyhow::Result<BackupKey> {
         let file = self.key_file.display();
-        let text = os::text::read(&self.key_file)
-            .with_context(|| format!("cannot read {file}: name the key with --key-file; `clusterctl meta backup-key` makes a new one"))?;
+        let text = os::text::read(&self.key_file).with_context(|| {
+            format!(
+                "cannot read {file}: specify the key with --key-file; `clusterctl meta backup-key` makes one"
+            )
+        })?;
         text.parse().with_context(|| file.to_string())
     }
 }
@@ -104,7 +107,7 @@ fn make_key(session: &Session, file: &Path) -> anyhow::Result<()> {
 async fn back_up(session: &Session, arguments: &Backup) -> anyhow::Result<()> {
     let (began, key, cluster) = (Instant::now(), arguments.key.read()?, session.connect().await?);
     let digits =
-        Name::digits(&cluster.id().ok_or_else(|| anyhow!("the cluster is not founded yet"))?.to_wire());
+        Name::digits(&cluster.id().ok_or_else(|| anyhow!("the cluster is not bootstrapped yet"))?.to_wire());
     let place = Place::open(session, &arguments.to, arguments.in_cluster).await?;
     let mut names = place.names().await?;
     names.retain(|name| name.cluster == digits);
@@ -124,7 +127,7 @@ async fn back_up(session: &Session, arguments: &Backup) -> anyhow::Result<()> {
     let (head, name) = (writer.head().clone(), Name::of(writer.head()));
     if names.last().is_some_and(|last| *last > name) {
         bail!(
-            "{} has a backup with a later time than the cluster's: move that backup away",
+            "{} has a backup that is dated after the cluster's current time: move that backup elsewhere",
             arguments.to.display()
         );
     }
@@ -163,7 +166,7 @@ async fn back_up(session: &Session, arguments: &Backup) -> anyhow::Result<()> {
 async fn note_backup(admin: &client::Admin<os::Host>, is_drill: bool) -> anyhow::Result<()> {
     match admin.note_backup(wire::NoteBackup { is_drill }).await {
         Err(error) if error.code() != Some(ErrorCode::UpgradeNeeded) => {
-            Err(error).context("it has succeeded, but the cluster has not recorded that")
+            Err(error).context("the operation succeeded, but the cluster has not recorded it")
         }
         _ => Ok(()),
     }

@@ -141,7 +141,7 @@ impl Chain {
             }
         }
         if names.first().map(|name| &name.cluster) != names.last().map(|name| &name.cluster) {
-            bail!("{} has backups of several clusters: name the file of the last backup", path.display());
+            bail!("{} has backups of several clusters: specify the file of the last backup", path.display());
         }
         let chain = Name::chain(&names).ok_or_else(|| {
             anyhow!("there is no full backup in {}; its name would end with .full", path.display())
@@ -162,7 +162,7 @@ impl Chain {
             reader
                 .restore_into(restore)
                 .await
-                .with_context(|| format!("{name} cannot be restored (name an earlier file instead)"))?;
+                .with_context(|| format!("{name} cannot be restored (specify an earlier file instead)"))?;
             bar.inc(1);
         }
         bar.finish_and_clear();

@@ -47,7 +47,7 @@ pub(crate) struct Server {
     /// Only show what would be lost.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
 }
@@ -118,10 +118,12 @@ impl Server {
 
     fn config(&self) -> anyhow::Result<Config> {
         let file = self.server.display();
-        let text = os::text::read(&self.server)
-            .with_context(|| format!("cannot read {file}: name the server's configuration with --server"))?;
-        let mut config: Config = toml::from_str(&text)
-            .map_err(|error| anyhow!("{file} is not that of a metadata server: {}", error.message()))?;
+        let text = os::text::read(&self.server).with_context(|| {
+            format!("cannot read {file}: specify the server's configuration with --server")
+        })?;
+        let mut config: Config = toml::from_str(&text).map_err(|error| {
+            anyhow!("{file} is not the configuration of a metadata server: {}", error.message())
+        })?;
         for path in
             [&mut config.tls.ca, &mut config.tls.certificate, &mut config.tls.key, &mut config.meta.data]
         {
@@ -154,7 +156,7 @@ impl Server {
             for member in members.iter().filter(|member| member.id != id.0) {
                 losses::check_empty(&caller, member).await?;
             }
-            ask(session, self.yes, "give up these changes, and go on from this state?", "add --yes")?;
+            ask(session, self.yes, "discard these changes, and continue from this state?", "add --yes")?;
             restore.finish(&self.members, host.clock().wall()).await?;
         }
         let json = json!({
@@ -178,7 +180,7 @@ fn plan(totals: &wire::Totals, time_ms: u64, members: &[String], losses: &Losses
         format!("cluster  {}", hex(&totals.cluster_id)),
         format!("state    of {}: {}, {}", time(time_ms), count(totals.objects, "object"), size(totals.object_bytes)),
         format!("members  {}", members.join(" ")),
-        "lost     every later change: puts, deletes, locks, access keys, revocations and records of the audit".to_owned(),
+        "lost     every later change: puts, deletes, locks, access keys, revocations and audit log records".to_owned(),
         match losses.extents {
             0 => "         the disks have no extent that this state lacks; objects of up to 4 KiB leave no trace there".to_owned(),
             extents => format!(

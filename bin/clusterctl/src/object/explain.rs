@@ -60,7 +60,7 @@ fn explain_extent(map: &ClusterMap, extent: &wire::Extent) -> Result<(Value, Str
     });
     let mut text = format!("\nextent {}, {}, in {explanation}", hex(&extent.id), size(extent.length));
     if !missing.is_empty() {
-        text += &format!("\nslots that miss shards of this extent, which are repaired first: {missing:?}");
+        text += &format!("\nslots that lack shards of this extent, which are repaired first: {missing:?}");
     }
     Ok((value, text))
 }

@@ -19,7 +19,7 @@ pub(crate) struct Arguments {
     /// List all objects below the prefix, not only the next level.
     #[arg(long, short)]
     recursive: bool,
-    /// The most entries to list.
+    /// The maximum number of entries to list.
     #[arg(long)]
     limit: Option<usize>,
 }

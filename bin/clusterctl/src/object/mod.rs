@@ -35,7 +35,7 @@ pub(crate) enum Command {
         /// BUCKET/KEY.
         object: Path,
     },
-    /// Delete objects. With --recursive: delete all objects below a prefix. A missing object is no error.
+    /// Delete objects. With --recursive: delete all objects below a prefix. A missing object is not an error.
     Rm(remove::Arguments),
     /// Show the place of each shard of an object, and the reason for it.
     Explain {

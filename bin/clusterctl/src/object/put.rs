@@ -34,7 +34,7 @@ pub(crate) struct Arguments {
     /// Store all files below a directory. The key of each file is PREFIX/ and its path.
     #[arg(long, short)]
     recursive: bool,
-    /// Store only if there is no such object. With --recursive, files that have an object already are skipped. Use this to
+    /// Store only if there is no such object. With --recursive, files whose objects already exist are skipped. Use this to
     /// continue an interrupted run.
     #[arg(long, conflicts_with = "if_version")]
     if_absent: bool,
@@ -279,7 +279,7 @@ impl Summary {
             line += &format!("; each other file tolerates at least: {disks}, {racks}");
         }
         if self.existed > 0 {
-            line += &format!("; skipped {} that have an object already", count(self.existed, "file"));
+            line += &format!("; skipped {} whose objects already exist", count(self.existed, "file"));
         }
         if !left_out.is_empty() {
             let entries = if left_out.len() == 1 {
@@ -299,7 +299,7 @@ impl Summary {
         }
         if left_out.len() > LEFT_OUT_NAMED {
             note(&format!(
-                "clusterctl: {} more were left out: --json names all",
+                "clusterctl: {} more were left out: --json lists them all",
                 left_out.len() - LEFT_OUT_NAMED
             ));
         }

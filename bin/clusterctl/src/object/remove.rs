@@ -30,7 +30,7 @@ pub(crate) struct Arguments {
     /// Delete all objects below a prefix. The command counts them and asks first.
     #[arg(long, short)]
     recursive: bool,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long, short, requires = "recursive")]
     yes: bool,
 }

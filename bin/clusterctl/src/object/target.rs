@@ -30,7 +30,7 @@ impl FileTarget {
     /// When they cannot be created.
     pub(super) fn create(path: &Path, attributes: Attributes) -> anyhow::Result<Self> {
         if path.is_dir() {
-            bail!("{} is a directory: name a file", path.display());
+            bail!("{} is a directory: specify a file", path.display());
         }
         // A symbolic link stays, and its target is replaced.
         let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
@@ -84,7 +84,7 @@ pub(super) fn file_for(target: &Path, key: &ObjectKey) -> anyhow::Result<PathBuf
     match key.as_str().rsplit('/').next() {
         None | Some("" | "." | "..") => {
             bail!(
-                "{} is a directory, and the end of the key cannot be a file name: name a file",
+                "{} is a directory, and the end of the key cannot be a file name: specify a file",
                 target.display()
             )
         }

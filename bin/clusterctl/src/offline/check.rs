@@ -163,7 +163,7 @@ impl Checked<'_> {
         let mut found = count(damaged as u64, "damaged place");
         if damaged < self.damage.len() {
             found.push_str(
-                "; the end of the log is incomplete: a crash interrupted a write before its acknowledgement, or the disk \
+                "; the end of the log is incomplete: a crash interrupted a write before it was acknowledged, or the disk \
                  lost data later",
             );
         }

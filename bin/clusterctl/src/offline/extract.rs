@@ -54,7 +54,7 @@ async fn extract_one(
 ) -> anyhow::Result<bool> {
     let read = disk.store.read(name, 0, 0, PRIORITY).await?;
     if write(&read, to)? == Finished::Exists {
-        bail!("{} exists: name another file", to.display());
+        bail!("{} exists: specify a different file", to.display());
     }
     let hint = ObjectHint::decode(read.hint).ok();
     let value = json!({

@@ -29,7 +29,7 @@ pub(crate) enum Command {
     Check(check::Arguments),
     /// Copy shards into files.
     Extract(extract::Arguments),
-    /// Save objects without any metadata, from the hints in their shards. Exit status 1 if an object that was found
+    /// Save objects without any metadata, from the back-references in their shards. Exit status 1 if an object that was found
     /// cannot be saved.
     Salvage(salvage::Arguments),
 }

@@ -131,7 +131,7 @@ impl Verifier {
         let facts = stream.s3_object().facts.clone();
         let encryption = facts.encryption.unwrap_or_default();
         let cipher = Cipher::open(&self.sealing, &encryption)
-            .context("it was encrypted with another sealing key than the configured one")?;
+            .context("it was encrypted with a different sealing key from the configured one")?;
         let sizes =
             facts.part_sizes.iter().flat_map(|alike| std::iter::repeat_n(alike.size, alike.parts as usize));
         let (mut md5s, mut unread) = (Md5::new(), bytes::Bytes::new());

@@ -25,7 +25,7 @@ pub(crate) async fn list(session: &Session) -> anyhow::Result<()> {
 
 fn list_text(tasks: &wire::ListTasksReply) -> String {
     if tasks.tasks.is_empty() {
-        return "no task is running, and no task has ended lately".to_owned();
+        return "no task is running, and no task has ended recently".to_owned();
     }
     let row = |task: &wire::Task| {
         let left = if is_active(task) { progress(task, pace(tasks, task.id)) } else { progress(task, None) };

@@ -26,7 +26,7 @@ pub(crate) struct Long {
     /// Only show the plan.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
     /// The rate at which all nodes together may copy or read, for example 200MB/s. 0 means the cluster's default.
@@ -40,13 +40,13 @@ pub(crate) struct Long {
 /// Options to delete a bucket or tenant together with its contents.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Deletion {
-    /// Also delete all objects in it. They can be restored only during their grace.
+    /// Also delete all objects in it. They can be restored only during their grace period.
     #[arg(long)]
     pub(crate) with_objects: bool,
     /// Only show what would be deleted.
     #[arg(long, requires = "with_objects")]
     dry_run: bool,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long, short, requires = "with_objects")]
     yes: bool,
     /// Do not wait until it is done.

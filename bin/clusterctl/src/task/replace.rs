@@ -98,7 +98,7 @@ fn steps(old: &wire::Disk, has_new: bool) -> String {
         lines.push(format!("  2. stop the daemon of node {node} and remove the disk {pull}"));
         lines.push(format!(
             "  3. mount the new disk, empty, at the path of {name} in the node's configuration, and start the daemon: it \
-             takes the disk into use by itself"
+             begins to use the disk automatically"
         ));
     }
     lines.push("  4. the new disk registers and gets a new id; this command waits".to_owned());
@@ -133,7 +133,7 @@ async fn wait_for_new(
         if let Some(new) = new
             && find(&map, new)?.duty() != Duty::Unspecified
         {
-            bail!("disk {new} is not in service: name another one with --new");
+            bail!("disk {new} is not in service: specify a different one with --new");
         }
         if !std::mem::replace(&mut is_announced, true) {
             say(session, "waiting for the new disk; you can interrupt this command and run it again");

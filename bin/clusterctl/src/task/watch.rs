@@ -47,7 +47,7 @@ pub(super) async fn watch(session: &Session, admin: &Admin<Host>, id: u32) -> an
         };
         failures = 0;
         let Some(task) = tasks.tasks.iter().find(|task| task.id == id) else {
-            bail!("task {id} has ended long ago and is no longer listed: see `clusterctl task ls`");
+            bail!("task {id} ended long ago and is no longer listed: see `clusterctl task ls`");
         };
         shown.show(task, pace(&tasks, id));
         match task.state() {

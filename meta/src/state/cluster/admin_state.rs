@@ -1,4 +1,4 @@
-//! The duty of disks: in service, drained, given up, or retired.
+//! The administrative state of disks: in service, draining, failed or retired.
 
 use env::KvRead;
 use placement::{AdminState, Disk, Health};
@@ -20,7 +20,7 @@ const FORGOTTEN_MAX: usize = 512;
 const READ_MAX: usize = 16 * 1024;
 
 impl MetaState {
-    /// Sets the duty of disks that exist. Retired disks stay retired.
+    /// Sets the administrative state of disks that exist. Retired disks stay retired.
     pub(in crate::state) fn set_duty<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
@@ -206,7 +206,7 @@ impl MetaState {
         }
     }
 
-    /// Adds `found` to the count of damaged extents of the disk. A count that is a day old begins anew.
+    /// Adds `found` to the count of damaged extents of the disk. A count that is a day old starts over.
     pub(in crate::state) fn count_damage<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,

@@ -31,7 +31,7 @@ pub struct Heard {
     pub full: BTreeSet<DiskId>,
 }
 
-/// The storage nodes that the question is about. Empty when the question is about a metadata server.
+/// The storage nodes that the query is about. Empty when the query is about a metadata server.
 ///
 /// # Errors
 ///

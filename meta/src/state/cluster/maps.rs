@@ -1,4 +1,4 @@
-//! Questions about the cluster map: its pages for operators, and the part of each node.
+//! Queries about the cluster map: its pages for operators, and the part of each node.
 
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};

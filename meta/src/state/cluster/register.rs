@@ -74,7 +74,7 @@ impl MetaState {
         }))
     }
 
-    /// The disk under its known id, or a new disk. A known disk keeps its duty, and a retired disk stays down.
+    /// The disk under its known id, or a new disk. A known disk keeps its administrative state, and a retired disk stays down.
     fn identify<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, node: NodeId, reported: Reported) -> Disk {
         let Reported { uuid, name, capacity_bytes, failure } = reported;
         let health = if failure.is_empty() { Health::Up } else { Health::Down };

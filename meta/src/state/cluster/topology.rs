@@ -1,4 +1,4 @@
-//! The founding of the cluster, and the health of nodes and disks.
+//! The bootstrap of the cluster, and the health of nodes and disks.
 
 use std::collections::BTreeMap;
 

@@ -101,7 +101,7 @@ pub const PROTECTION: Table = "protection";
 pub const CHANGES: Table = "changes";
 /// Revoked certificates.
 pub const REVOKED: Table = "revoked";
-/// The records of the audit.
+/// The records of the audit log.
 pub const AUDIT: Table = "audit";
 /// Backups, growth and the last restore.
 pub const UPKEEP: Table = "upkeep";

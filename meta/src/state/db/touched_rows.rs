@@ -24,7 +24,7 @@ pub(in crate::state) const TABLES: [Table; 10] = [
     t::GARBAGE,
 ];
 
-/// The noted rows of the tables in `TABLES`. Rows of other tables are not noted.
+/// The rows that a command has touched in the tables in `TABLES`. Rows of other tables are not tracked.
 #[derive(Debug, Default)]
 pub(in crate::state) struct TouchedRows(RefCell<BTreeMap<(Table, Bytes), Row>>);
 
@@ -45,7 +45,7 @@ pub(in crate::state) enum Before {
 }
 
 impl TouchedRows {
-    /// The value of a row: the noted value when the command has not changed the row, else the result of `read`.
+    /// The value of a row: the recorded value when the command has not changed the row, else the result of `read`.
     pub(in crate::state) fn get(
         &self,
         table: Table,

@@ -217,7 +217,7 @@ impl Check<'_> {
         Ok(())
     }
 
-    /// The records of the audit form a chain.
+    /// The records of the audit log form a chain.
     fn audit(&mut self, kv: &impl KvRead) -> Result<(), StorageError> {
         let totals = self.state.totals();
         let (mut number, mut hash) = (totals.audit_dropped, None);

@@ -42,7 +42,7 @@ pub fn strip(action: &mut Action) {
     }
 }
 
-/// The facts as a row has them.
+/// The S3 metadata as it is stored in a row.
 pub(in crate::state) fn stored(facts: Option<wire::S3Facts>) -> Option<wire::S3Facts> {
     facts.map(|facts| wire::S3Facts { assumes_plain_bucket: false, ..facts })
 }
@@ -85,9 +85,9 @@ pub(in crate::state) fn check_source(
     Err(refuse(ErrorCode::PreconditionFailed, format!("the source of the copy {change}: copy it again")))
 }
 
-/// Compares the facts that a gateway has `made` with the parts that become the object, and takes the salts from these parts.
+/// Compares the S3 metadata that a gateway has `made` with the parts that become the object, and takes the salts from these parts.
 ///
-/// A part that is sent again has the same MD5, but its bytes are encrypted with a new salt. `created` are the facts of the upload.
+/// A part that is sent again has the same MD5, but its bytes are encrypted with a new salt. `created` is the upload's S3 metadata.
 pub(in crate::state) fn completed_facts(
     created: Option<&wire::S3Facts>,
     parts: &[&wire::PartRow],
@@ -105,7 +105,7 @@ pub(in crate::state) fn completed_facts(
         return Err(differs("another encryption"));
     }
     let mut salts: Vec<u64> = parts.iter().flat_map(|part| salts_of(part)).copied().collect();
-    // An object that came in one request has no parts in its facts, and the salt 0.
+    // An object that came in one request has no parts in its S3 metadata, and the salt 0.
     if made.parts == 0 {
         salts.retain(|salt| *salt != 0);
     } else if made.parts as usize != parts.len() {

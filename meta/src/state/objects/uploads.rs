@@ -344,7 +344,7 @@ fn has_md5(part: &wire::PartRow, md5: &[u8]) -> bool {
     part.s3.as_ref().map_or(&[][..], |facts| &facts.md5) == md5
 }
 
-/// The facts of a completion, checked against the parts. A list that names a wrong part is left to [`take_named`].
+/// The S3 metadata of a completion, checked against the parts. A list that names a wrong part is left to [`take_named`].
 fn rechecked(
     upload: &wire::UploadRow,
     parts: &BTreeMap<u32, wire::PartRow>,
@@ -363,7 +363,7 @@ fn rechecked(
 ///
 /// # Errors
 ///
-/// `InvalidRequest` when the parts differ from the facts in the command; those of the store.
+/// `InvalidRequest` when the parts differ from the S3 metadata in the command, and the errors of the store.
 pub fn correct(
     state: &MetaState,
     kv: &impl KvRead,

@@ -267,7 +267,7 @@ impl MetaState {
     }
 
     /// Whether the disks of the task are empty, and all slots that it moved are whole. For a rebalance, only the leader can tell
-    /// what is left to move. A scrub is finished when all its slots are noted as read.
+    /// what is left to move. A scrub is finished when all its slots are recorded as read.
     pub(crate) fn is_finished(&self, task: &wire::Task) -> bool {
         if task.kind() == TaskKind::Scrub {
             return task.slots_done >= task.slots_total;

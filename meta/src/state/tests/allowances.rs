@@ -1,4 +1,4 @@
-//! Tenants cannot add to the audit without a bound, and no record hides a rule.
+//! Tenants cannot add to the audit log without a bound, and no record hides a rule.
 
 use proto::limits::DAY_MS;
 

@@ -4,7 +4,7 @@ use super::*;
 
 type Spoil<T> = fn(&mut T);
 
-/// Before the founding, no other command is accepted. A second founding with the same cluster id changes nothing, and one with
+/// Before the bootstrap, no other command is accepted. A second bootstrap with the same cluster id changes nothing, and one with
 /// another id is refused.
 #[test]
 fn founding() {

@@ -1,4 +1,4 @@
-//! Questions and commands at the edges of their rules.
+//! Queries and commands at the edges of their rules.
 
 use std::time::Duration;
 

@@ -24,7 +24,7 @@ fn levels_rise() {
     cluster.verify();
 }
 
-/// A cluster may begin at any level. Repeating the founding changes nothing.
+/// A cluster may begin at any level. Repeating the bootstrap changes nothing.
 #[test]
 fn clusters_begin_at_a_level() {
     let mut cluster = Cluster::empty();

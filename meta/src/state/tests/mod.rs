@@ -36,7 +36,7 @@ use crate::state::{MetaState, Pending};
 pub(super) const MINUTE_MS: u64 = 60_000;
 pub(super) const START_MS: u64 = 1_000 * MINUTE_MS;
 
-/// One machine over one store, with pending changes.
+/// One `MetaState` over one store, with pending changes.
 pub(super) struct Cluster {
     pub(super) state: MetaState,
     pub(super) kv: TestKv,
@@ -48,7 +48,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// A cluster that is not founded.
+    /// A cluster that is not bootstrapped.
     pub(super) fn empty() -> Self {
         Self {
             state: MetaState::default(),
@@ -134,7 +134,7 @@ impl Cluster {
         }
     }
 
-    /// A commit with extents of these lengths, in groups that the machine offers. Forms substitutes if they are needed.
+    /// A commit with extents of these lengths, in groups that the state offers. Forms substitutes if they are needed.
     pub(super) fn extents(&mut self, key: &str, lengths: &[u64]) -> Option<wire::CommitObject> {
         let mut commit = wire::CommitObject { size: lengths.iter().sum(), ..self.inline(key, b"") };
         for length in lengths {

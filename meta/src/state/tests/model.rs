@@ -353,7 +353,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
     /// For any commands, the answers are those of the model, all counters and references are right after each step, and no task
-    /// loses progress. Everything is repaired once faults stop. Another machine with other batches has the same rows.
+    /// loses progress. Everything is repaired once faults stop. Another state with other batches has the same rows.
     #[test]
     fn like_the_model(steps in steps()) {
         let mut run = Run::new();

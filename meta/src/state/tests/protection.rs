@@ -1,4 +1,4 @@
-//! Time, the grace of deleted versions, two persons, and the audit.
+//! Time, the grace period of deleted versions, the two-person rule, and the audit log.
 
 use proto::limits::{DAY_MS, UNWITNESSED_MS_MAX};
 use proto::prost::Message;
@@ -8,7 +8,7 @@ use super::*;
 use crate::state::objects::get;
 use crate::state::protect::{audit, drops, undelete};
 
-/// The state machine takes signatures for genuine.
+/// The state machine assumes that signatures are genuine.
 fn signature(identity: &str) -> Option<wire::Signature> {
     let holder = wire::Holder { identity: identity.into(), serial: identity.to_owned().into() };
     Some(wire::Signature { holder: Some(holder), certificate_end_ms: u64::MAX, ..Default::default() })
@@ -113,7 +113,7 @@ impl Cluster {
             .records
     }
 
-    /// The code of a refusal. Unlike [`Self::refused`], this allows a record in the audit.
+    /// The code of a refusal. Unlike [`Self::refused`], this allows a record in the audit log.
     fn refusal(&mut self, action: Action) -> u32 {
         match self.apply(action) {
             Outcome::Failure(failure) => failure.code,

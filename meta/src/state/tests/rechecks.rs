@@ -31,7 +31,7 @@ impl Cluster {
         wire::CreateUpload { tenant, bucket, key, command_id, s3, ..Default::default() }
     }
 
-    /// Sends parts with these numbers and facts, and returns a completion of the parts 1 and 2.
+    /// Sends parts with these numbers and S3 metadata, and returns a completion of the parts 1 and 2.
     fn sent(&mut self, parts: &[(u32, Option<wire::S3Facts>)], made: wire::S3Facts) -> wire::CompleteUpload {
         let create = self.creation(Some(encrypted(&[])));
         let upload = create.command_id.clone();
@@ -165,7 +165,7 @@ fn a_completion_must_match_its_parts() {
     assert_eq!(cluster.salts_after(wire::CompleteUpload { s3: Some(other_kind), ..complete }), [10, 21]);
 }
 
-/// A long put is stored in parts without facts, and all its bytes have the salt 0.
+/// A long put is stored in parts without S3 metadata, and all its bytes have the salt 0.
 #[test]
 fn a_hidden_upload_has_no_salts() {
     let mut cluster = at(Level::RECHECKS);

@@ -24,7 +24,7 @@ const ROWS_PER_GROUP_MAX: usize = 4096;
 const CHUNK: usize = 256;
 
 /// The places at which searches stopped among rows that are the work of other disks, such as a disk that is down and leaves its
-/// deletions undone. It does no harm to lose them: the searches then begin anew.
+/// deletions undone. It does no harm to lose them: the searches then start over.
 #[derive(Clone, Debug, Default)]
 pub struct Cursors(BTreeMap<Queue, Bytes>);
 

@@ -110,7 +110,7 @@ fn parse(tag: TenantTag, hint: &Bytes) -> Result<Arc<ObjectHint>, String> {
         return Err(format!("it names tenant {}, but another tenant wrote it", hint.tenant));
     }
     if hint.local_groups().is_none() {
-        return Err(format!("it names matrix {} of the code, which this version does not know", hint.matrix));
+        return Err(format!("it uses code matrix {}, which this version does not support", hint.matrix));
     }
     Ok(Arc::new(hint))
 }

@@ -29,7 +29,7 @@ pub(super) fn decrypted(
     let sealing = sealing
         .context("an S3 gateway encrypted it: give the sealing key of the gateways with --sealing-key")?;
     let cipher = Cipher::open(sealing, &encryption)
-        .context("it was encrypted with another sealing key than the given one")?;
+        .context("it was encrypted with a different sealing key from the given one")?;
     let salt = encryption.salts.first().copied().unwrap_or_default();
     let mut offset = encryption.from.saturating_add(part.in_put);
     for piece in &mut pieces {

@@ -259,7 +259,7 @@ fn pause_resume_cancel() {
     assert_eq!(heal(&mut cluster, &conditions(), &ALL), 0);
 }
 
-/// One command replaces a dead disk. Its slots are reconstructed on other disks at once, and the new disk with its name is noted.
+/// One command replaces a dead disk. Its slots are reconstructed on other disks at once, and the task records the new disk.
 /// The old disk is retired for good, with all its shards.
 #[test]
 fn a_dead_disk_is_replaced() {
@@ -441,7 +441,7 @@ fn new_disks_of_a_drained_node() {
     cluster.verify();
 }
 
-/// A damaged extent counts once until it is repaired. After a day, the count begins anew. A disk with too many damaged extents is
+/// A damaged extent counts once until it is repaired. After a day, the count starts over. A disk with too many damaged extents is
 /// given up, unless too many disks are gone already.
 #[test]
 fn damage_is_counted() {
