@@ -1,5 +1,5 @@
-//! The client library for services: it puts, gets, deletes and lists objects. It also has the calls of
-//! operators.
+//! The client logic: put, get, delete, list and the calls of operators. It is generic over `env`, so it also runs
+//! in the simulator. Services use the crate `cadole`, which binds it to the real machine.
 //!
 //! A [`Cluster`] is reached through its metadata servers. A cluster has [`Tenant`]s, a tenant has [`Bucket`]s,
 //! and a bucket has objects under keys. [`Admin`] is for operators. Objects are immutable: a put creates a new

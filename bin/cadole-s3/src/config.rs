@@ -4,16 +4,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail};
-use cadoled::config::{DEFAULT_LOG, Log, Monitor, parse};
+use daemon::config::{DEFAULT_LOG, Log, Monitor, parse};
 use os::CredentialPaths;
 use proto::{BucketName, ByteSize, ProfileName, check_address};
 use s3::{Limits, Settings};
 use s3s::host::SingleDomain;
 use serde::Deserialize;
-
-#[cfg(test)]
-#[path = "../../cadoled/src/config/page.rs"]
-mod page;
 
 /// TOML. An unknown key is an error. `docs/configuration.md` explains each key; a test holds the page to the code.
 #[derive(Clone, Debug, Deserialize)]
@@ -131,8 +127,11 @@ impl Config {
 mod tests {
     use std::fs;
 
+    use daemon::config::page;
+
     use super::*;
 
+    const PAGE: &str = include_str!("../../../docs/configuration.md");
     const GOOD: &str = "listen = \"127.0.0.1:9000\"\nmetas = [\"h:1\"]\nprofile = \"rs-4-2\"\nsealing_key = \"s3.key\"\n\
                         [tls]\nca = \"ca\"\ncertificate = \"c\"\nkey = \"k\"\n";
 
@@ -173,7 +172,7 @@ mod tests {
         };
         let keys = "listen = 'a:1'\nmetas = ['a:2']\nprofile = 'rs-4-2'\nsealing_key = 's3.key'\n\
                     tls = { ca = 'ca', certificate = 'c', key = 'k' }\n";
-        page::check("## `cadole-s3`: gateways", keys, read);
-        page::check("### `[https]`", &format!("{keys}[https]\ncertificate = 'c'\nkey = 'k'\n"), read);
+        page::check(PAGE, "## `cadole-s3`: gateways", keys, read);
+        page::check(PAGE, "### `[https]`", &format!("{keys}[https]\ncertificate = 'c'\nkey = 'k'\n"), read);
     }
 }

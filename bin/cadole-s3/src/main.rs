@@ -20,13 +20,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use cadoled::daemon::runtime;
-use cadoled::logging::{complain, init_log};
-use cadoled::monitoring::{Daemon, Monitoring};
-use cadoled::renewals::Renewals;
-use cadoled::signals::Signals;
 use clap::{CommandFactory, Parser};
 use client::Cluster;
+use daemon::logging::{init_log, print_fatal};
+use daemon::monitoring::Monitoring;
+use daemon::renewals::Renewals;
+use daemon::runtime;
+use daemon::signals::Signals;
 use env::rpc::Local;
 use os::http::Server;
 use os::{Host, HostOptions};
@@ -63,7 +63,7 @@ fn main() -> ExitCode {
     match run(&arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            complain(&format!("cadole-s3: {}", with_causes(error.as_ref())));
+            print_fatal(&format!("cadole-s3: {}", with_causes(error.as_ref())));
             ExitCode::FAILURE
         }
     }
@@ -103,7 +103,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
         let monitoring = Monitoring::bind(&config.monitor, &host).await?;
         let cluster = Cluster::connect(host.clone(), client::Options::new(config.metas.clone())).await?;
         let local = cluster.local().clone();
-        monitoring.serve(&host, &local, Daemon::Gateway);
+        monitoring.serve(&host, &local, ());
         let settings = config.settings()?;
         let server = server.with_limits(connection_limits(&settings.limits, local.clone()));
         let service = Front::new(Gateway::new(host.clone(), cluster, sealing, settings), &config, local);
@@ -113,7 +113,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
             tokio::select! {
                 biased;
                 () = signals.stop() => {}
-                never = renewals.take(&host, config.authority.as_deref(), || {}) => match never {},
+                never = renewals.run(&host, config.authority.as_deref(), || {}) => match never {},
             }
         };
         server.serve(service, stop, GRACE).await;

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand, ValueEnum};
+use daemon::config::Log;
+use daemon::logging::init_log;
+use daemon::renewals::Renewals;
+use daemon::runtime;
+use daemon::signals::Signals;
 use os::ca::{Authority, Token};
 use proto::{Identity, InvalidInput, NodeId, check_address};
 
-use crate::config::{Config, Log};
-use crate::daemon::runtime;
-use crate::logging::init_log;
-use crate::renewals::Renewals;
-use crate::signals::Signals;
+use crate::config::Config;
 
 pub(crate) const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// The validity of a certificate, unless the operator chooses another.

@@ -6,6 +6,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use daemon::logging::{filter, init_log};
+use daemon::monitoring::Monitoring;
+use daemon::renewals::Renewals;
+use daemon::runtime;
+use daemon::signals::Signals;
 use env::Env;
 use os::{Host, HostOptions};
 use proto::Identity;
@@ -13,11 +18,8 @@ use rustix::fs::{Access, access};
 use tracing::{error, info, warn};
 
 use crate::config::Config;
-use crate::logging::{filter, init_log};
-use crate::monitoring::{Daemon, Monitoring};
+use crate::monitoring::{ObservedMeta, ObservedNode};
 use crate::power;
-use crate::renewals::Renewals;
-use crate::signals::Signals;
 
 /// A clean stop may take this long. After that the process ends anyway.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,14 +61,14 @@ pub fn run_meta(file: &Path) -> anyhow::Result<End> {
         host.net().use_tcp(config.network.tcp);
         let monitoring = Monitoring::bind(&config.monitor, &host).await?;
         let server = meta::Server::start(host.clone(), meta.options()?).await?;
-        monitoring.serve(&host, server.observer().local(), Daemon::Meta(server.observer()));
+        monitoring.serve(&host, server.observer().local(), ObservedMeta::new(server.observer()));
         info!(id = %meta.id, address = server.address(), "metadata server started");
         let mut signals = Signals::ready()?;
         let anchor = || anchor_audit(&server, meta.syslog.as_deref().unwrap_or(Path::new("/dev/log")));
         let end = tokio::select! {
             biased;
             () = signals.stop() => End::Stopped,
-            never = renewals.take(&host, config.network.authority.as_deref(), anchor) => match never {},
+            never = renewals.run(&host, config.network.authority.as_deref(), anchor) => match never {},
             reason = server.stopped() => {
                 error!(?reason, "metadata server cannot go on; see the reason, mend the machine, start it again");
                 End::Failed
@@ -123,13 +125,13 @@ pub fn run_node(file: &Path) -> anyhow::Result<End> {
         host.net().use_tcp(config.network.tcp);
         let monitoring = Monitoring::bind(&config.monitor, &host).await?;
         let server = node::Server::start(host.clone(), node.options()?).await?;
-        monitoring.serve(&host, server.local(), Daemon::Node);
+        monitoring.serve(&host, server.local(), ObservedNode);
         info!(id = %node.id, address = server.address(), "storage node started");
         let mut signals = Signals::ready()?;
         tokio::select! {
             biased;
             () = signals.stop() => {}
-            never = renewals.take(&host, config.network.authority.as_deref(), || {}) => match never {},
+            never = renewals.run(&host, config.network.authority.as_deref(), || {}) => match never {},
             never = power::follow(&config.power, node.disks.len(), |power| server.set_power(power)) => match never {},
         }
         if tokio::time::timeout(STOP_TIMEOUT, server.stop()).await.is_err() {
@@ -199,15 +201,6 @@ fn check_data(data: &Path) -> anyhow::Result<()> {
     }
     access(there, Access::WRITE_OK | Access::EXEC_OK)
         .with_context(|| format!("data is {}, and {} cannot be written to", data.display(), there.display()))
-}
-
-/// The runtime of a daemon.
-///
-/// # Errors
-///
-/// When the system refuses to create threads.
-pub fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_multi_thread().enable_all().build().context("cannot start the runtime")
 }
 
 #[cfg(test)]

@@ -8,8 +8,8 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use cadoled::arguments::{Arguments, Command, ConfigCommand};
-use cadoled::daemon::{self, End};
-use cadoled::{ca, dev, init, logging};
+use cadoled::daemon::{End, check, run_meta, run_node};
+use cadoled::{ca, dev, init};
 use clap::{CommandFactory, Parser};
 use proto::text::with_causes;
 
@@ -26,7 +26,7 @@ fn main() -> ExitCode {
         Ok(End::Stopped) => ExitCode::SUCCESS,
         Ok(End::Failed) => ExitCode::from(EXIT_FAILED),
         Err(error) => {
-            logging::complain(&format!("cadoled: {}", with_causes(error.as_ref())));
+            daemon::logging::print_fatal(&format!("cadoled: {}", with_causes(error.as_ref())));
             ExitCode::FAILURE
         }
     }
@@ -34,13 +34,13 @@ fn main() -> ExitCode {
 
 fn run(command: Command) -> anyhow::Result<End> {
     let said = match command {
-        Command::Meta { config } => return daemon::run_meta(&config),
-        Command::Node { config } => return daemon::run_node(&config),
+        Command::Meta { config } => return run_meta(&config),
+        Command::Node { config } => return run_node(&config),
         Command::Init(arguments) => init::run(&arguments)?,
         Command::Join { config, token_file } => ca::join(&config, &token_file)?,
         Command::Dev(arguments) => dev::run(&arguments)?,
         Command::Ca(command) => ca::run(&command)?,
-        Command::Config(ConfigCommand::Check { file }) => daemon::check(&file)?,
+        Command::Config(ConfigCommand::Check { file }) => check(&file)?,
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Arguments::command(), "cadoled", &mut script);

@@ -9,10 +9,11 @@ use clap::error::ErrorKind;
 
 const PROGRAMS: [&str; 2] = ["cadoled", "clusterctl"];
 /// The crates whose messages operators see.
-const CRATES: [&str; 12] = [
+const CRATES: [&str; 13] = [
     "bin/cadole-s3",
     "bin/cadoled",
     "bin/clusterctl",
+    "bin/daemon",
     "client",
     "env",
     "meta",

@@ -15,8 +15,9 @@ use crate::config::{Log, LogFormat};
 ///
 /// When the filter is invalid.
 pub fn filter(log: &Log) -> anyhow::Result<EnvFilter> {
-    EnvFilter::try_new(&log.level)
-        .with_context(|| format!("log.level {:?} is no filter: write for example \"info\"", log.level))
+    EnvFilter::try_new(&log.level).with_context(|| {
+        format!("log.level {:?} is not a valid filter: use, for example, \"info\"", log.level)
+    })
 }
 
 /// Starts the log with the configured level and format.
@@ -38,8 +39,8 @@ pub fn init_log(log: &Log) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes the last words of a program that fails.
-pub fn complain(text: &str) {
+/// Writes the error message of a program that is about to exit.
+pub fn print_fatal(text: &str) {
     let line = format!("{text}\n");
     // A failed write to standard error cannot be reported anywhere.
     let _ = if is_journal() {

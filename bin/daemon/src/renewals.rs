@@ -1,4 +1,4 @@
-//! Keeps the certificate of a running daemon fresh.
+//! Renews and reloads the certificate of a running daemon.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -13,6 +13,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{info, warn};
 
 use crate::signals::notify;
+
+/// The target of the log lines. It is the same in all daemons.
+const LOG: &str = "cadoled::renewals";
 
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -32,7 +35,7 @@ impl Renewals {
 
     /// Reads the files at each signal, and has the `authority` renew the certificate in time. `hourly` is called each hour and
     /// at each signal. Never returns.
-    pub async fn take(&mut self, host: &Host, authority: Option<&str>, hourly: impl Fn()) -> Infallible {
+    pub async fn run(&mut self, host: &Host, authority: Option<&str>, hourly: impl Fn()) -> Infallible {
         loop {
             let credentials = host.net().credentials();
             if let Some(authority) =
@@ -41,7 +44,7 @@ impl Renewals {
                 match os::ca::renew(authority, &credentials).await {
                     Ok(()) => reload(host).await,
                     Err(error) => {
-                        warn!(%error, "the certificate was not renewed: this is tried again each hour")
+                        warn!(target: LOG, %error, "cannot renew the certificate; retrying every hour")
                     }
                 }
             }
@@ -65,9 +68,9 @@ fn is_due(certificate: &Certificate, now: Timestamp) -> bool {
 async fn reload(host: &Host) {
     match host.renew_certificate().await {
         Ok(true) => {}
-        Ok(false) => info!("the certificate on disk is the one in use"),
+        Ok(false) => info!(target: LOG, "the certificate on disk is already in use"),
         Err(error) => {
-            warn!(%error, "the certificate on disk is of no use: this process goes on with the one it has")
+            warn!(target: LOG, %error, "the certificate on disk is of no use: this process goes on with the one it has")
         }
     }
 }

@@ -5,6 +5,9 @@ use sd_notify::NotifyState;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{info, warn};
 
+/// The target of the log lines. It is the same in all daemons.
+const LOG: &str = "cadoled::signals";
+
 /// The signals that stop a daemon.
 pub struct Signals {
     interrupt: Signal,
@@ -32,7 +35,7 @@ impl Signals {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}
         }
-        info!("told to stop");
+        info!(target: LOG, "told to stop");
         notify(&[NotifyState::Stopping]);
     }
 }
@@ -40,6 +43,6 @@ impl Signals {
 /// Tells systemd the state of the daemon. Without `NOTIFY_SOCKET` nothing is sent.
 pub(crate) fn notify(state: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(state) {
-        warn!(%error, "systemd was not told the state of the daemon");
+        warn!(target: LOG, %error, "cannot notify systemd of the state of the daemon");
     }
 }

@@ -472,7 +472,7 @@ async fn wrong_configurations_are_named() {
         ("node-1", "path = \"disk-0\"", "path = \"disk-7\"", &["disk-7", "not a directory"]),
         ("node-1", "only_mounted = false", "only_mounted = true", &["disk-0", "nothing is mounted"]),
         ("node-1", "127.0.0.1:", "0.0.0.0:", &["node.advertise"]),
-        ("node-1", "level = \"info\"", "level = \"info,meta=loud\"", &["is no filter"]),
+        ("node-1", "level = \"info\"", "level = \"info,meta=loud\"", &["is not a valid filter"]),
         ("meta-1", "data = ", "dta = ", &["did you mean `data`?"]),
         ("meta-1", "down_after_ms = 5000", "down_after_ms = 50", &["down_after_ms"]),
         ("meta-1", "127.0.0.1:", "127.0.0.1;", &["host:port"]),

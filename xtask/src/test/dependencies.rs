@@ -18,6 +18,7 @@ const VERSION: &str = "0.20.2";
 /// When a dependency breaks a rule, or `cargo deny` is missing and cannot be installed.
 pub(super) fn check() -> anyhow::Result<()> {
     check_features()?;
+    check_gateway()?;
     let program = tools::of_cargo("cargo-deny", VERSION)?;
     deny(&program, &["--locked", "check", "bans", "licenses", "sources"])?;
     let databases = cargo_home().map(|home| home.join("advisory-dbs"));
@@ -40,6 +41,21 @@ fn check_features() -> anyhow::Result<()> {
     anyhow::ensure!(
         twice.is_empty(),
         "tests enable more features of {twice:?}: add these features to tests/Cargo.toml, too"
+    );
+    Ok(())
+}
+
+/// The gateway is stateless: it must not link the other daemons, RocksDB or Raft.
+fn check_gateway() -> anyhow::Result<()> {
+    const BANNED: [&str; 6] =
+        ["cadole-cadoled", "cadole-meta", "cadole-node", "librocksdb-sys", "openraft", "rocksdb"];
+    let tree = ["tree", "--package=cadole-gateway", "--prefix=none", "--format={p}"];
+    let lines = run::output(run::cargo_command().args(tree))?;
+    let names = lines.lines().filter_map(|line| line.split(' ').next());
+    let found: BTreeSet<_> = names.filter(|name| BANNED.contains(name)).collect();
+    anyhow::ensure!(
+        found.is_empty(),
+        "the gateway depends on {found:?}: `cargo tree --package cadole-gateway --invert NAME` shows why"
     );
     Ok(())
 }

@@ -13,6 +13,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
+use daemon::config::{Log, Monitor, parse};
 use os::CredentialPaths;
 use os::ca::Authority;
 use proto::{Identity, Label, MetaId, NodeId};
@@ -20,7 +21,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::ca::issue_into;
-use crate::config::{Config, Disk, Log, Meta, Monitor, Network, Node, Power, parse};
+use crate::config::{Config, Disk, Meta, Network, Node, Power};
 use crate::dev::ports;
 
 /// The name in the operator certificate of the development cluster.

@@ -61,7 +61,7 @@ struct ShapeArguments {
     #[arg(long, default_value_t = 7101)]
     base_port: u16,
     /// Log filter for the daemons of a new cluster.
-    #[arg(long, default_value = crate::config::DEFAULT_LOG)]
+    #[arg(long, default_value = daemon::config::DEFAULT_LOG)]
     log: String,
 }
 

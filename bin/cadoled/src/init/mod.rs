@@ -17,7 +17,7 @@ use clap::Args;
 use os::CredentialPaths;
 use proto::{Label, OperatorName};
 
-use crate::daemon;
+use crate::daemon::{check, check_listen};
 use files::{Disk, Files};
 use invitation::{HostName, Invitation, Machine};
 
@@ -91,7 +91,7 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<String> {
         return runtime.block_on(first::run(arguments, &files));
     };
     arguments.storage.check(machine, &files)?;
-    daemon::check_listen(&machine.host.listen(0))
+    check_listen(&machine.host.listen(0))
         .with_context(|| format!("this is the token of {}", machine.host))?;
     for token in tokens {
         let paths = CredentialPaths::of(&files.certs(), &token.identity);
@@ -118,7 +118,7 @@ fn start(files: &Files, machine: &Machine) -> anyhow::Result<String> {
     let mut lines = Vec::new();
     for daemon in &machine.daemons {
         let (file, role) = files.config(daemon);
-        daemon::check(&file)?;
+        check(&file)?;
         if has_systemd {
             let unit = format!("cadole-{role}.service");
             let status = Command::new("systemctl")

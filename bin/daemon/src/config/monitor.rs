@@ -1,4 +1,4 @@
-//! The sections `[monitor]` and `[power]`.
+//! The section `[monitor]`.
 
 use std::path::{Path, PathBuf};
 
@@ -19,7 +19,8 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    pub(super) fn resolve(&mut self, base: &Path) {
+    /// Resolves relative paths against `base`.
+    pub fn resolve(&mut self, base: &Path) {
         for path in [&mut self.page_certificate, &mut self.page_key].into_iter().flatten() {
             *path = base.join(&*path);
         }
@@ -29,7 +30,7 @@ impl Monitor {
     ///
     /// # Errors
     ///
-    /// When an address is none, or a key would have no effect.
+    /// When an address is invalid, or a key would have no effect.
     pub fn check(&self, has_page: bool) -> Result<(), InvalidInput> {
         for (key, address) in [("monitor.metrics", &self.metrics), ("monitor.page", &self.page)] {
             address.iter().try_for_each(|address| check_address(key, address))?;
@@ -40,25 +41,8 @@ impl Monitor {
             }
             (_, None, None) | (Some(_), Some(_), Some(_)) => Ok(()),
             _ => Err(InvalidInput::new(
-                "monitor.page_certificate and monitor.page_key need each other, and monitor.page",
+                "monitor.page_certificate and monitor.page_key must be set together, and they require monitor.page",
             )),
         }
-    }
-}
-
-/// Where a storage node reads its power, and the model for the parts that it cannot measure.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(deny_unknown_fields, default)]
-#[allow(missing_docs, reason = "docs/configuration.md explains each key")]
-pub struct Power {
-    pub sysfs: PathBuf,
-    pub processor_watts: u16,
-    pub disk_watts: u16,
-    pub other_watts: u16,
-}
-
-impl Default for Power {
-    fn default() -> Self {
-        Self { sysfs: "/sys".into(), processor_watts: 60, disk_watts: 8, other_watts: 50 }
     }
 }

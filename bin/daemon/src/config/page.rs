@@ -1,5 +1,7 @@
-//! Compares `docs/configuration.md` with the code: each table has exactly one row for every key of the code, with the
-//! same default and range.
+//! Lets the tests of each daemon compare `docs/configuration.md` with its code: each table has exactly one row for every key
+//! of the code, with the same default and range.
+
+#![allow(clippy::expect_used, clippy::panic, reason = "only tests call this module")]
 
 use std::collections::BTreeSet;
 
@@ -8,12 +10,15 @@ use proto::ByteSize;
 /// A row of a table: key, default, range.
 type Row<'a> = (&'a str, &'a str, &'a str);
 
-/// Compares the table below `heading` with the keys, defaults and ranges that `read` accepts.
+/// Compares the table below `heading` in `page` with the keys, defaults and ranges that `read` accepts.
 ///
 /// `read` returns a configuration in its `Debug` form, or the error. `file` contains only the required keys and ends
 /// with the section of the table, with one key on each line.
-pub(crate) fn check(heading: &str, file: &str, read: impl Fn(&str) -> Result<String, String>) {
-    let page = include_str!("../../../../docs/configuration.md");
+///
+/// # Panics
+///
+/// When the page and the code differ.
+pub fn check(page: &str, heading: &str, file: &str, read: impl Fn(&str) -> Result<String, String>) {
     let (_, section) = page.split_once(&format!("\n{heading}\n")).expect(heading);
     let table = section.lines().skip_while(|line| !line.starts_with('|')).take_while(|line| !line.is_empty());
     let rows: Vec<Row<'_>> = table.skip(2).map(row).collect();
@@ -53,7 +58,7 @@ pub(crate) fn check(heading: &str, file: &str, read: impl Fn(&str) -> Result<Str
 
 fn row(line: &str) -> Row<'_> {
     let cells: Vec<_> = line.trim_matches('|').split(" | ").map(str::trim).collect();
-    let [key, default, range, _meaning] = cells[..] else { panic!("{line:?} has not four cells") };
+    let [key, default, range, _meaning] = cells[..] else { panic!("{line:?} does not have four cells") };
     (code(key).unwrap_or_else(|| panic!("{line:?} does not begin with a key")), default, range)
 }
 

@@ -1,4 +1,4 @@
-//! Who may read the metrics and the page.
+//! Access control for the metrics and the status page.
 
 use std::net::IpAddr;
 
@@ -36,7 +36,7 @@ pub(super) fn check<B>(
     }
     match request.extensions().get::<Certificate>() {
         Some(Certificate { not_before, not_after, .. }) if !(*not_before..=*not_after).contains(&now) => {
-            Err(format!("the certificate is valid from {not_before} to {not_after}, and it is {now}: `cadoled ca issue` makes a new one"))
+            Err(format!("the certificate is valid from {not_before} to {not_after}, and it is {now}: `cadoled ca issue` issues a new one"))
         }
         Some(Certificate { identity: identity @ (Identity::Viewer(_) | Identity::Operator(_)), serial, .. }) => {
             trust.check(identity, serial).map_err(|failure| failure.message)

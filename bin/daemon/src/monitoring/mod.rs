@@ -4,7 +4,7 @@ mod access;
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context;
 use env::rpc::Local;
@@ -16,31 +16,32 @@ use hyper::header::{
 };
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
-use meta::Observer;
 use monitor::metrics::{self, Metrics};
 use monitor::page::{self, Language};
+use os::Host;
 use os::http::Server;
-use os::{Host, flush_times};
-use proto::{Failure, wire};
-use tokio::sync::Mutex;
+use proto::Failure;
 use tracing::info;
 
 use crate::config::Monitor;
 
-/// A status is used this long, so that many readers cost the leader no more than one.
-const FRESH_FOR: Duration = Duration::from_secs(2);
+/// The target of the log lines. It is the same in all daemons.
+const LOG: &str = "cadoled::monitoring";
 
-type Overview = Arc<Result<(wire::GetStatusReply, Vec<wire::Tenant>), Failure>>;
+/// The metrics and the page that only one kind of daemon has. The gateway has neither, and passes `()`.
+pub trait Observed: Send + Sync + 'static {
+    /// Adds to the metrics that every daemon has.
+    fn add_metrics(&self, _metrics: &mut Metrics) -> impl Future<Output = ()> + Send {
+        async {}
+    }
 
-/// The kind of a daemon, with the parts that only this kind has.
-pub enum Daemon {
-    /// An S3 gateway.
-    Gateway,
-    /// A storage node.
-    Node,
-    /// A metadata server.
-    Meta(Observer<Host>),
+    /// Renders the status page as HTML, or returns `None` if this daemon has no page.
+    fn page(&self, _language: Language) -> impl Future<Output = Option<Result<String, Failure>>> + Send {
+        async { None }
+    }
 }
+
+impl Observed for () {}
 
 #[derive(Clone, Copy, Debug)]
 enum Site {
@@ -51,11 +52,10 @@ enum Site {
 /// The sockets of the metrics and the page.
 pub struct Monitoring(Vec<(Site, Server)>);
 
-struct Watched {
+struct Handler<D> {
     host: Host,
     local: Local,
-    daemon: Daemon,
-    last: Mutex<Option<(Instant, Overview)>>,
+    daemon: D,
 }
 
 impl Monitoring {
@@ -74,56 +74,56 @@ impl Monitoring {
             let Some(address) = address else { continue };
             let server = Server::bind_for_members(address, files, &host.net().credentials()).await;
             let server = server.with_context(|| format!("monitor.{key}: cannot serve {address}"))?;
-            info!(site = key, address = %server.address(), https = server.is_https(), "monitoring is served");
+            info!(target: LOG, site = key, address = %server.address(), https = server.is_https(), "monitoring server started");
             servers.push((site, server));
         }
         Ok(Self(servers))
     }
 
     /// Answers requests until the process ends. `local` has the daemon's revocations and requests.
-    pub fn serve(self, host: &Host, local: &Local, daemon: Daemon) {
-        let watched =
-            Arc::new(Watched { host: host.clone(), local: local.clone(), daemon, last: Mutex::default() });
+    pub fn serve(self, host: &Host, local: &Local, daemon: impl Observed) {
+        let handler = Arc::new(Handler { host: host.clone(), local: local.clone(), daemon });
         for (site, server) in self.0 {
-            let (watched, is_https) = (watched.clone(), server.is_https());
+            let (handler, is_https) = (handler.clone(), server.is_https());
             let service = service_fn(move |request| {
-                let watched = watched.clone();
-                async move { Ok::<_, Infallible>(watched.answer(site, is_https, request).await) }
+                let handler = handler.clone();
+                async move { Ok::<_, Infallible>(handler.answer(site, is_https, request).await) }
             });
             tokio::spawn(server.serve(service, std::future::pending(), Duration::ZERO));
         }
     }
 }
 
-impl Watched {
+impl<D: Observed> Handler<D> {
     async fn answer(&self, site: Site, is_https: bool, request: Request<Incoming>) -> Response<String> {
         if let Err(reason) = access::check(&request, is_https, self.local.trust(), self.host.clock().wall()) {
             return plain(StatusCode::FORBIDDEN, &reason);
         }
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
-            let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "nothing can be changed here");
+            let mut response = plain(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are allowed");
             response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
             return response;
         }
-        match (site, request.uri().path(), &self.daemon) {
-            (Site::Metrics, "/metrics", _) => match self.metrics().await.encode() {
+        match (site, request.uri().path()) {
+            (Site::Metrics, "/metrics") => match self.metrics().await.encode() {
                 Ok(text) => respond(StatusCode::OK, metrics::CONTENT_TYPE, text),
                 Err(error) => plain(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
             },
-            (Site::Metrics, ..) => plain(StatusCode::NOT_FOUND, "the metrics are at /metrics"),
-            (Site::Page, "/", Daemon::Meta(observer)) => {
+            (Site::Metrics, _) => plain(StatusCode::NOT_FOUND, "the metrics are at /metrics"),
+            (Site::Page, "/") => {
                 let accepted = request.headers().get(ACCEPT_LANGUAGE).and_then(|value| value.to_str().ok());
                 let language =
                     Language::choose(request.uri().query().unwrap_or_default(), accepted.unwrap_or_default());
-                let (status, html) = match &*self.overview(observer).await {
-                    Ok((status, tenants)) => (StatusCode::OK, page::render(language, status, tenants)),
-                    Err(failure) => {
+                let (status, html) = match self.daemon.page(language).await {
+                    Some(Ok(html)) => (StatusCode::OK, html),
+                    Some(Err(failure)) => {
                         (StatusCode::SERVICE_UNAVAILABLE, page::render_unknown(language, &failure.message))
                     }
+                    None => return plain(StatusCode::NOT_FOUND, "only metadata servers serve the page"),
                 };
                 respond(status, "text/html; charset=utf-8", html)
             }
-            (Site::Page, ..) => plain(StatusCode::NOT_FOUND, "the page is at /"),
+            (Site::Page, _) => plain(StatusCode::NOT_FOUND, "the page is at /"),
         }
     }
 
@@ -131,29 +131,8 @@ impl Watched {
         let credentials = self.host.net().credentials();
         let mut metrics =
             Metrics::of_daemon(credentials.identity(), credentials.not_after(), self.local.requests());
-        if !matches!(self.daemon, Daemon::Gateway) {
-            metrics.add_flushes(flush_times::DISKS.histogram(), flush_times::STORES.histogram());
-        }
-        if let Daemon::Meta(observer) = &self.daemon
-            && let Some((leadership, applied_index)) = observer.leadership()
-        {
-            metrics.add_raft(leadership.leads, leadership.term, applied_index);
-            if leadership.leads
-                && let Ok((status, tenants)) = &*self.overview(observer).await
-            {
-                metrics.add_cluster(status, tenants);
-            }
-        }
+        self.daemon.add_metrics(&mut metrics).await;
         metrics
-    }
-
-    async fn overview(&self, observer: &Observer<Host>) -> Overview {
-        let mut last = self.last.lock().await;
-        if let Some((_, overview)) = last.as_ref().filter(|(time, _)| time.elapsed() < FRESH_FOR) {
-            return overview.clone();
-        }
-        let overview = Arc::new(observer.overview().await);
-        last.insert((Instant::now(), overview)).1.clone()
     }
 }
 

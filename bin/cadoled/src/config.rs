@@ -12,16 +12,11 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use daemon::config::{Log, Monitor, check_address, parse};
 use os::CredentialPaths;
 use os::disk::EngineChoice;
 use proto::{ByteSize, InvalidInput, Label, MetaId, NodeId};
 use serde::{Deserialize, Serialize};
-
-mod monitor;
-#[cfg(test)]
-mod page;
-
-pub use monitor::{Monitor, Power};
 
 /// A daemon is either a metadata server or a storage node.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -63,37 +58,25 @@ impl Default for Network {
     }
 }
 
-fn is_default<T: Default + PartialEq>(section: &T) -> bool {
-    *section == T::default()
-}
-
-/// openraft warns at each heartbeat to an unreachable peer. The daemon itself reports such peers more clearly.
-pub const DEFAULT_LOG: &str = "info,openraft=error";
-
-/// The log settings.
-#[derive(Clone, Debug, Deserialize, Serialize)]
+/// The power sensors of a storage node, and the model for the parts that it cannot measure.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Log {
-    /// `error`, `warn`, `info`, `debug`, or a filter such as `info,meta=debug`.
-    pub level: String,
-    /// `text`: one line for operators. `json`: one JSON object for programs.
-    pub format: LogFormat,
+#[allow(missing_docs, reason = "docs/configuration.md explains each key")]
+pub struct Power {
+    pub sysfs: PathBuf,
+    pub processor_watts: u16,
+    pub disk_watts: u16,
+    pub other_watts: u16,
 }
 
-impl Default for Log {
+impl Default for Power {
     fn default() -> Self {
-        Self { level: DEFAULT_LOG.to_owned(), format: LogFormat::Text }
+        Self { sysfs: "/sys".into(), processor_watts: 60, disk_watts: 8, other_watts: 50 }
     }
 }
 
-/// The format of log lines.
-#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum LogFormat {
-    /// For operators.
-    Text,
-    /// For programs.
-    Json,
+fn is_default<T: Default + PartialEq>(section: &T) -> bool {
+    *section == T::default()
 }
 
 /// A metadata server.
@@ -359,35 +342,6 @@ fn check_reachable(section: &str, listen: &str, advertise: Option<&str>) -> Resu
     }
 }
 
-fn check_address(key: &str, address: &str) -> Result<(), InvalidInput> {
-    proto::check_address(address).map_err(|error| InvalidInput::new(format!("{key}: {error}")))
-}
-
-/// Parses TOML. The error names the line and, for an unknown key, the most similar known key.
-///
-/// # Errors
-///
-/// A text for the user, with the line.
-pub fn parse<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, String> {
-    toml::from_str(text).map_err(|error| {
-        let hint =
-            suggestion(error.message()).map(|key| format!("did you mean `{key}`?")).unwrap_or_default();
-        format!("{error}{hint}")
-    })
-}
-
-/// Returns the expected key that is most similar to the unknown one. Serde writes "unknown field `a`, expected one of
-/// `b`, `c`".
-fn suggestion(message: &str) -> Option<&str> {
-    let mut quoted = message.split('`').skip(1).step_by(2);
-    let unknown = quoted.next().filter(|_| message.starts_with("unknown"))?;
-    quoted
-        .map(|known| (strsim::damerau_levenshtein(unknown, known), known))
-        .min()
-        .filter(|(distance, _)| *distance <= 3)
-        .map(|(_, known)| known)
-}
-
 /// Converts a number of bytes to the machine's word size.
 fn in_memory(bytes: u64) -> usize {
     usize::try_from(bytes).unwrap_or(usize::MAX)
@@ -490,8 +444,11 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
+    use daemon::config::page;
+
     use super::*;
 
+    const PAGE: &str = include_str!("../../../docs/configuration.md");
     const NODE: &str = r#"
         [tls]
         ca = "ca.crt"
@@ -596,7 +553,7 @@ mod tests {
             ("[[node.disk]]", format!("{tls}{node}[[node.disk]]\nname = 'd'\npath = 'd'\n")),
         ] {
             let read = |text: &str| check(text).map(|config| format!("{config:?}"));
-            page::check(&format!("### `{section}`"), &file, read);
+            page::check(PAGE, &format!("### `{section}`"), &file, read);
         }
     }
 }
