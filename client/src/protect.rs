@@ -4,7 +4,8 @@ use bytes::Bytes;
 use env::{Env, Net};
 use proto::prost::Message;
 use proto::wire::change_request::Change;
-use proto::{ClusterId, ObjectKey, Statement, wire};
+use proto::wire::command::Action;
+use proto::{ClusterId, ErrorCode, Failure, ObjectKey, Statement, calls, wire};
 
 use crate::{Admin, Bucket, Error};
 
@@ -80,6 +81,37 @@ impl<E: Env> Bucket<E> {
 }
 
 impl<E: Env> Admin<E> {
+    /// Checks that one operator may make the change with a plain command. Unlike a refused command, the check leaves no record
+    /// in the audit log. Servers before 0.3.0 cannot check, and let every change pass.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`]; `ApprovalNeeded` when two operators have to sign the change.
+    pub async fn check_change(&self, change: Change) -> Result<(), Error> {
+        let request = Some(wire::ChangeRequest { id: Bytes::new(), change: Some(change) });
+        match self.session.ask(wire::CheckChange { request }).await {
+            Err(error) if error.code() == Some(ErrorCode::UpgradeNeeded) => Ok(()),
+            checked => checked.map(drop),
+        }
+    }
+
+    /// Makes the change with a plain command, without a signature. Returns the task of a deletion.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`]; `ApprovalNeeded` when the change has to be signed: see [`request_change`](Self::request_change).
+    pub async fn make_change(&self, change: &Change) -> Result<Option<wire::Task>, Error> {
+        let call = change.command(self.session.command_id().to_wire()).and_then(Action::into_call);
+        let unsigned = || Failure::new(ErrorCode::ApprovalNeeded, "a setting of protection has to be signed");
+        let call = call.ok_or_else(|| Error::Refused(unsigned()))?;
+        let name = calls::rule(&call).name;
+        let reply = self.session.leader.call(call, self.session.limit(None)).await;
+        Ok(match reply.map_err(|error| Error::of_call(name, error))?.result {
+            wire::response::Result::BeginTask(begun) => begun.task,
+            _ => None,
+        })
+    }
+
     /// Signs a new change. The cluster carries it out at once, unless it needs a second person.
     ///
     /// # Errors

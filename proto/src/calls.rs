@@ -1,5 +1,6 @@
 //! The table of all calls: the reply, the service that answers, and the roles that may send the call.
 
+use crate::commands::table::with_commands;
 use crate::error::{ErrorCode, Failure};
 use crate::identity::Identity;
 use crate::limits::{SNAPSHOT_TIMEOUT_MS_MAX, TIMEOUT_MS_MAX};
@@ -103,6 +104,7 @@ macro_rules! blank {
 }
 
 macro_rules! calls {
+    ({ $($others:tt)* } $($commands:tt)*) => { calls! { $($others)* $($commands)* } };
     ($($call:ident -> $reply:ident, $name:literal, $service:ident, $speaker:ident, [$($role:ident),*];)*) => {
         /// The rule of a call.
         pub fn rule(call: &Call) -> Rule {
@@ -142,9 +144,10 @@ macro_rules! calls {
     };
 }
 
-// A call that is missing in this table does not compile. The columns are: request, reply, name, the service that
+// The calls that are not commands. A call that is neither here nor in `commands/table.rs` does not compile.
+// The columns are: request, reply, name, the service that
 // answers, the field with the tenant or node in whose name the call is made, and the roles that may send the call.
-calls! {
+with_commands!({
     WriteShard -> WriteShardReply, "write-shard", Shard, nobody, [Writer, Tenant, Gateway, Operator];
     ReadShard -> ReadShardReply, "read-shard", Shard, nobody, [Writer, Tenant, Gateway, Operator, Node];
     ListShards -> ListShardsReply, "list-shards", Shard, nobody, [Meta, Node, Operator];
@@ -153,66 +156,36 @@ calls! {
 
     ClusterInfo -> ClusterInfoReply, "cluster-info", Meta, nobody, [Viewer, Writer, Tenant, Gateway, Operator, Node, Meta];
     OpenPut -> OpenPutReply, "open-put", Meta, tenant, [Writer, Tenant, Gateway, Operator];
-    CommitObject -> CommitObjectReply, "commit-object", Meta, tenant, [Writer, Tenant, Gateway, Operator];
     GetObject -> GetObjectReply, "get-object", Meta, tenant, [Writer, Tenant, Gateway, Operator];
-    DeleteObject -> DeleteObjectReply, "delete-object", Meta, tenant, [Tenant, Gateway, Operator];
     ListObjects -> ListObjectsReply, "list-objects", Meta, tenant, [Writer, Tenant, Gateway, Operator];
-    CreateBucket -> CreateBucketReply, "create-bucket", Meta, tenant, [Tenant, Gateway, Operator];
     ListBuckets -> ListBucketsReply, "list-buckets", Meta, tenant, [Writer, Tenant, Gateway, Operator];
     GetPlacement -> GetPlacementReply, "get-placement", Meta, nobody, [Writer, Tenant, Gateway, Operator, Node];
-    DeleteBucket -> DeleteBucketReply, "delete-bucket", Meta, tenant, [Tenant, Gateway, Operator];
-    DeleteObjects -> DeleteObjectsReply, "delete-objects", Meta, tenant, [Tenant, Gateway, Operator];
     GetAccessKey -> GetAccessKeyReply, "get-access-key", Meta, nobody, [Gateway];
     GetCorsRules -> GetCorsRulesReply, "get-cors-rules", Meta, nobody, [Gateway];
-    CreateUpload -> CreateUploadReply, "create-upload", Meta, tenant, [Writer, Tenant, Gateway, Operator];
-    CompleteUpload -> CompleteUploadReply, "complete-upload", Meta, tenant, [Writer, Tenant, Gateway, Operator];
-    AbortUpload -> AbortUploadReply, "abort-upload", Meta, tenant, [Tenant, Gateway, Operator];
     ListUploads -> ListUploadsReply, "list-uploads", Meta, tenant, [Tenant, Gateway, Operator];
     ListParts -> ListPartsReply, "list-parts", Meta, tenant, [Writer, Tenant, Gateway, Operator];
-    CopyObject -> CopyObjectReply, "copy-object", Meta, tenant, [Writer, Tenant, Gateway, Operator];
     ListVersions -> ListVersionsReply, "list-versions", Meta, tenant, [Writer, Tenant, Gateway, Operator];
-    SetBucket -> SetBucketReply, "set-bucket", Meta, tenant, [Tenant, Gateway, Operator];
-    SetObjectTags -> SetObjectTagsReply, "set-object-tags", Meta, tenant, [Tenant, Gateway, Operator];
 
-    RegisterNode -> RegisterNodeReply, "register-node", Meta, node, [Node];
     Heartbeat -> HeartbeatReply, "heartbeat", Meta, node, [Node];
     GetNodeMap -> GetNodeMapReply, "get-node-map", Meta, node, [Node];
     TakeWork -> TakeWorkReply, "take-work", Meta, node, [Node];
-    ReportWork -> ReportWorkReply, "report-work", Meta, node, [Node];
     ListGroupExtents -> ListGroupExtentsReply, "list-group-extents", Meta, nobody, [Node, Operator];
 
     Bootstrap -> BootstrapReply, "bootstrap", Meta, nobody, [Operator];
-    CreateTenant -> CreateTenantReply, "create-tenant", Meta, nobody, [Operator];
     ListTenants -> ListTenantsReply, "list-tenants", Meta, nobody, [Viewer, Operator, Meta];
-    CreateProfile -> CreateProfileReply, "create-profile", Meta, nobody, [Operator];
     GetMap -> GetMapReply, "get-map", Meta, nobody, [Viewer, Operator];
     GetStatus -> GetStatusReply, "get-status", Meta, nobody, [Viewer, Operator, Meta];
-    AddMember -> AddMemberReply, "add-member", Meta, nobody, [Operator];
-    RemoveMember -> RemoveMemberReply, "remove-member", Meta, nobody, [Operator];
     TransferLeader -> TransferLeaderReply, "transfer-leader", Meta, nobody, [Operator];
-    BeginTask -> BeginTaskReply, "begin-task", Meta, nobody, [Operator];
     ListTasks -> ListTasksReply, "list-tasks", Meta, nobody, [Viewer, Operator];
-    SetTask -> SetTaskReply, "set-task", Meta, nobody, [Operator];
-    Undrain -> UndrainReply, "undrain", Meta, nobody, [Operator];
-    ForgetNode -> ForgetNodeReply, "forget-node", Meta, nobody, [Operator];
     CanStop -> CanStopReply, "can-stop", Meta, nobody, [Viewer, Operator];
     GetUpgrade -> GetUpgradeReply, "get-upgrade", Meta, nobody, [Viewer, Operator];
     FinalizeUpgrade -> FinalizeUpgradeReply, "finalize-upgrade", Meta, nobody, [Operator];
-    SetTenant -> SetTenantReply, "set-tenant", Meta, nobody, [Operator];
-    DeleteTenant -> DeleteTenantReply, "delete-tenant", Meta, nobody, [Operator];
-    AddAccessKey -> AddAccessKeyReply, "add-access-key", Meta, nobody, [Operator];
-    DeleteAccessKey -> DeleteAccessKeyReply, "delete-access-key", Meta, nobody, [Operator];
     ListAccessKeys -> ListAccessKeysReply, "list-access-keys", Meta, nobody, [Operator];
 
-    SetLock -> SetLockReply, "set-lock", Meta, tenant, [Tenant, Gateway, Operator];
-    SetBucketLock -> SetBucketLockReply, "set-bucket-lock", Meta, tenant, [Tenant, Gateway, Operator];
     FindDeleted -> FindDeletedReply, "find-deleted", Meta, tenant, [Operator];
-    Undelete -> UndeleteReply, "undelete", Meta, tenant, [Operator];
-    SignChange -> SignChangeReply, "sign-change", Meta, nobody, [Operator];
     ListChanges -> ListChangesReply, "list-changes", Meta, nobody, [Operator];
-    RejectChange -> RejectChangeReply, "reject-change", Meta, nobody, [Operator];
+    CheckChange -> CheckChangeReply, "check-change", Meta, nobody, [Operator];
     ListAudit -> ListAuditReply, "list-audit", Meta, nobody, [Operator];
-    NoteCalls -> NoteCallsReply, "note-calls", Meta, nobody, [Node, Meta];
     ConfirmDrops -> ConfirmDropsReply, "confirm-drops", Meta, nobody, [Node];
     Witness -> WitnessReply, "witness", Meta, nobody, [Meta];
     WitnessDisks -> WitnessDisksReply, "witness-disks", Shard, nobody, [Meta];
@@ -220,7 +193,6 @@ calls! {
     // A metadata server has all these data itself, so the timer of backups needs no operator's certificate.
     BeginBackup -> BeginBackupReply, "begin-backup", Meta, nobody, [Operator, Meta];
     ReadBackup -> ReadBackupReply, "read-backup", Meta, nobody, [Operator, Meta];
-    NoteBackup -> NoteBackupReply, "note-backup", Meta, nobody, [Operator, Meta];
     WhatIf -> WhatIfReply, "what-if", Meta, nobody, [Viewer, Operator];
 
     RaftVote -> RaftVoteReply, "raft-vote", Meta, nobody, [Meta];
@@ -231,7 +203,7 @@ calls! {
     RaftOffer -> RaftOfferReply, "raft-offer", Meta, nobody, [Meta];
     RaftFile -> RaftFileReply, "raft-file", Meta, nobody, [Meta];
     RaftReadIndex -> RaftReadIndexReply, "raft-read-index", Meta, nobody, [Meta];
-}
+});
 
 /// The options of calls that fewer roles may use than the call itself, with these roles.
 fn restriction(call: &Call) -> Option<(&'static str, &'static [Access])> {

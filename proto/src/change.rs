@@ -6,13 +6,17 @@
 use std::fmt;
 use std::time::Duration;
 
+use bytes::Bytes;
 use prost::Message;
 
 use crate::limits::{APPROVAL_MS, NULL_VERSION};
 use crate::text::quoted;
 use crate::time::Period;
 use crate::wire::change_request::Change;
-use crate::wire::{AccessKey, ChangeRequest, SetBucketLock, SetLock, SignedChange};
+use crate::wire::command::Action;
+use crate::wire::{
+    self, AccessKey, BeginTask, ChangeRequest, SetBucketLock, SetLock, SignedChange, TaskKind,
+};
 use crate::{CommandId, InvalidInput, Serial, Timestamp};
 
 impl ChangeRequest {
@@ -39,9 +43,62 @@ impl ChangeRequest {
 }
 
 impl Change {
+    /// The command that makes the change, whether one operator sends it or two have signed it. `None` for the settings of
+    /// protection, which are always signed.
+    pub fn command(&self, command_id: Bytes) -> Option<Action> {
+        let deletion = |kind: TaskKind, tenant, bucket, command_id| {
+            Action::BeginTask(BeginTask {
+                kind: kind.into(),
+                tenant,
+                bucket,
+                command_id,
+                ..Default::default()
+            })
+        };
+        Some(match self.clone() {
+            Self::AddMember(add) => Action::AddMember(add),
+            Self::RemoveMember(remove) => Action::RemoveMember(remove),
+            Self::DeleteTenant(delete) => {
+                deletion(TaskKind::DeleteTenant, delete.tenant, String::new(), command_id)
+            }
+            Self::DeleteBucket(delete) => {
+                deletion(TaskKind::DeleteBucket, delete.tenant, delete.bucket, command_id)
+            }
+            Self::SetBucketLock(set) => Action::SetBucketLock(SetBucketLock { command_id, ..set }),
+            Self::SetLock(set) => Action::SetLock(SetLock { command_id, ..set }),
+            Self::AddAccessKey(key) => {
+                Action::AddAccessKey(wire::AddAccessKey { key: Some(key), command_id })
+            }
+            Self::NeedsTwoPersons(_)
+            | Self::NeedsGrants(_)
+            | Self::GraceMs(_)
+            | Self::LongestRetentionMs(_)
+            | Self::ReleaseTimeMs(_)
+            | Self::Revoke(_) => return None,
+        })
+    }
+
     /// A rate limit belongs to a tenant. It is no part of a new access key, and servers of level 2 refuse it there.
     fn is_shown(&self) -> bool {
         !matches!(self, Self::AddAccessKey(AccessKey { rate_limit: Some(_), .. }))
+    }
+}
+
+impl TaskKind {
+    /// Whether tasks of this kind delete a bucket or a tenant.
+    pub fn is_deletion(self) -> bool {
+        matches!(self, Self::DeleteBucket | Self::DeleteTenant)
+    }
+}
+
+impl BeginTask {
+    /// The signed form of a task that deletes a bucket or a tenant.
+    pub fn deletion(&self) -> Option<Change> {
+        let (tenant, bucket, command_id) = (self.tenant.clone(), self.bucket.clone(), Bytes::new());
+        self.kind().is_deletion().then(|| match self.kind() {
+            TaskKind::DeleteTenant => Change::DeleteTenant(wire::DeleteTenant { tenant, command_id }),
+            _ => Change::DeleteBucket(wire::DeleteBucket { tenant, bucket, command_id }),
+        })
     }
 }
 
@@ -152,7 +209,7 @@ impl fmt::Display for AccessKey {
     }
 }
 
-fn path(tenant: &str, bucket: &str) -> String {
+pub(crate) fn path(tenant: &str, bucket: &str) -> String {
     quoted(format!("{tenant}/{bucket}"))
 }
 

@@ -3332,6 +3332,16 @@ pub struct SignChangeReply {
     #[prost(message, optional, tag = "1")]
     pub change: ::core::option::Option<SignedChange>,
 }
+/// Asks whether one operator may make the change with a plain command. Fails with `approval-needed` if not. The call changes
+/// nothing, and its failure is not recorded in the audit log.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckChange {
+    /// The id is not needed.
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<ChangeRequest>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckChangeReply {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SignedChange {
     #[prost(uint32, tag = "1")]
@@ -4657,7 +4667,7 @@ pub struct Request {
     pub payload_bytes: u64,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 160, 161, 162, 163"
+        tags = "20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 160, 161, 162, 163"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -4821,6 +4831,8 @@ pub mod request {
         NoteCalls(super::NoteCalls),
         #[prost(message, tag = "151")]
         ConfirmDrops(super::ConfirmDrops),
+        #[prost(message, tag = "152")]
+        CheckChange(super::CheckChange),
         /// Backups and what-if analysis.
         #[prost(message, tag = "160")]
         BeginBackup(super::BeginBackup),
@@ -4845,7 +4857,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 160, 161, 162, 163"
+        tags = "10, 20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 160, 161, 162, 163"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -5005,6 +5017,8 @@ pub mod response {
         NoteCalls(super::NoteCallsReply),
         #[prost(message, tag = "151")]
         ConfirmDrops(super::ConfirmDropsReply),
+        #[prost(message, tag = "152")]
+        CheckChange(super::CheckChangeReply),
         #[prost(message, tag = "160")]
         BeginBackup(super::BeginBackupReply),
         #[prost(message, tag = "161")]

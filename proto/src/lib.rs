@@ -9,6 +9,7 @@ pub mod audit;
 pub mod calls;
 mod change;
 pub mod checksum;
+pub mod commands;
 pub mod error;
 mod expiry;
 pub mod frame;

@@ -46,7 +46,7 @@ use wire::change_request::Change;
 
 use crate::health::Verdict;
 use crate::output::Format;
-use crate::protect::approval::{Waits, or_request};
+use crate::protect::approval::{self, Waits};
 use crate::task::{Deletion, Long, Rate};
 
 #[derive(Debug, Parser)]
@@ -672,12 +672,10 @@ async fn meta(session: &Session, command: MetaCommand) -> anyhow::Result<ExitCod
         }
         MetaCommand::Ls => {}
         MetaCommand::Add { member: wire::Member { id, address, .. } } => {
-            let added = catch_up::add_member(&session.connect().await?.admin(), MetaId(id), &address).await;
-            or_request(session, added, Change::AddMember(wire::AddMember { id, address }), false).await?;
+            approval::request(session, Change::AddMember(wire::AddMember { id, address }), false).await?;
         }
         MetaCommand::Rm { id } => {
-            let removed = session.connect().await?.admin().remove_member(MetaId(id)).await;
-            or_request(session, removed, Change::RemoveMember(wire::RemoveMember { id }), false).await?;
+            approval::request(session, Change::RemoveMember(wire::RemoveMember { id }), false).await?;
         }
         MetaCommand::Lead { id } => session.connect().await?.admin().transfer_leader(MetaId(id)).await?,
     }

@@ -1,9 +1,11 @@
 //! Tenants, buckets, profiles and metadata servers.
 
+use proto::wire::change_request::Change;
 use proto::{BucketName, ByteSize, ErrorCode, ProfileName, TenantName, check_address, wire};
 use serde_json::{Value, json};
 
 use crate::output::{count, domain, note, size, table};
+use crate::protect::approval;
 use crate::status::time;
 use crate::task::{self, Deletion};
 use crate::{Session, rate_limit};
@@ -180,22 +182,32 @@ pub(crate) async fn remove_tenant(
     if deletion.with_objects {
         return task::delete(session, name, None, deletion).await;
     }
-    let removed = session.connect().await?.admin().delete_tenant(name).await;
-    suggest_more(&removed, &format!("tenant rm {name}"));
-    removed?;
+    let change = Change::DeleteTenant(wire::DeleteTenant { tenant: name.to_string(), ..Default::default() });
+    let admin = session.connect().await?.admin();
+    remove_empty(session, change, admin.delete_tenant(name), &format!("tenant rm {name}")).await?;
     session
         .format
         .print(&json!({ "tenant": name.as_str(), "removed": true }), || format!("tenant {name} is removed"));
     Ok(())
 }
 
-fn suggest_more(removed: &Result<(), client::Error>, command: &str) {
+/// Runs `remove` unless it needs two operators. Their signed `change` would delete all objects too, so it is only suggested.
+async fn remove_empty(
+    session: &Session,
+    change: Change,
+    remove: impl Future<Output = Result<(), client::Error>>,
+    command: &str,
+) -> anyhow::Result<()> {
+    let admin = session.connect().await?.admin();
+    let checked = approval::check(session, &admin, &change).await;
+    let removed = if checked.is_ok() { remove.await } else { checked };
     if removed
         .as_ref()
         .is_err_and(|error| matches!(error.code(), Some(ErrorCode::NotEmpty | ErrorCode::ApprovalNeeded)))
     {
         note(&format!("clusterctl: to delete it with all its objects: clusterctl {command} --with-objects"));
     }
+    Ok(removed?)
 }
 
 /// Removes an empty bucket, or a bucket with all its objects.
@@ -212,9 +224,18 @@ pub(crate) async fn remove_bucket(
     if deletion.with_objects {
         return task::delete(session, tenant.name(), Some(name), deletion).await;
     }
-    let removed = tenant.delete_bucket(name).await;
-    suggest_more(&removed, &format!("bucket rm {name}"));
-    removed?;
+    let delete = wire::DeleteBucket {
+        tenant: tenant.name().to_string(),
+        bucket: name.to_string(),
+        ..Default::default()
+    };
+    remove_empty(
+        session,
+        Change::DeleteBucket(delete),
+        tenant.delete_bucket(name),
+        &format!("bucket rm {name}"),
+    )
+    .await?;
     session
         .format
         .print(&json!({ "bucket": name.as_str(), "removed": true }), || format!("bucket {name} is removed"));

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use env::{Clock, DaemonEnv, Kvs, Lock, Monotonic, Net, Rng};
 use openraft::EntryPayload;
+use proto::commands::Signed;
 use proto::prost::Message;
 use proto::{ErrorCode, Failure, Identity, InvalidInput, MetaId, wire};
 
@@ -20,7 +21,6 @@ use super::types::{Entry, Membership, SnapshotMeta};
 use crate::raft::snapshot::spares::Spare;
 use crate::state::Error;
 use crate::state::protect::successor::Comparison;
-use crate::state::protect::{Signed, signed};
 
 /// How long a server is ignored after a lie.
 const IGNORED_FOR: Duration = Duration::from_secs(60);
@@ -80,7 +80,7 @@ impl<E: DaemonEnv> Guard<E> {
                     let action = wire::Command::decode(proposal.0.clone()).unwrap_or_default().action;
                     action
                         .iter()
-                        .try_for_each(|action| self.verify(&signed(action)))
+                        .try_for_each(|action| self.verify(&action.signatures()))
                         .map_err(|error| lie(&error))?;
                 }
                 EntryPayload::Membership(membership) => {

@@ -7,13 +7,13 @@ use env::{Clock, DaemonEnv};
 use proto::grant::{GrantKey, Scope};
 use proto::wire::change_request::Change;
 use proto::wire::command::Action;
+use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
-use proto::{ErrorCode, ExtentId, Failure, Identity, Role, Timestamp, wire};
+use proto::{ErrorCode, ExtentId, Failure, Identity, InvalidInput, Role, Timestamp, wire};
 
 use super::changes::Sender;
 use super::service::{ServerState, Service};
 use crate::state::MetaState;
-use crate::state::protect::signed;
 
 /// Time for the leader to record a report of calls.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -82,10 +82,28 @@ impl<E: DaemonEnv> ServerState<E> {
             .then(|| self.changing_members.try_write())
             .transpose()
             .map_err(busy)?;
-        let action = Action::SignChange(sign);
-        self.raft.guard().verify(&signed(&action))?;
-        let reply = self.change(action, sender).await?;
+        self.raft.guard().verify(&Action::SignChange(sign.clone()).signatures())?;
+        let reply = self.command(Call::SignChange(sign), sender).await?;
         self.refresh_trust();
         Ok(reply)
+    }
+
+    pub(super) async fn list_changes(&self) -> Result<wire::ListChangesReply, Failure> {
+        let mut changes: Vec<_> =
+            self.read_memory(|state| Ok(state.waiting_changes().cloned().collect())).await?;
+        changes.sort_by_key(|change| change.number);
+        Ok(wire::ListChangesReply { changes })
+    }
+
+    pub(super) async fn check_change(
+        &self,
+        check: wire::CheckChange,
+    ) -> Result<wire::CheckChangeReply, Failure> {
+        let change = check.request.and_then(|request| request.change);
+        let change =
+            change.ok_or_else(|| InvalidInput::new("the request names no change that this version knows"))?;
+        self.read_memory(|state| Ok(state.check_change(&change, true)?))
+            .await
+            .map(|()| wire::CheckChangeReply {})
     }
 }

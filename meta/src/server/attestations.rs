@@ -7,6 +7,7 @@ use env::rpc::Target;
 use env::{Clock, DaemonEnv, Expect, Lock, Monotonic, Net, Rng};
 use futures_util::future::join_all;
 use placement::Health;
+use proto::commands::attested;
 use proto::limits::{PURGE_PERCENT, UNWITNESSED_MS_MAX};
 use proto::wire::command::Action;
 use proto::{Failure, Identity, Level, MetaId, Statement, wire};
@@ -14,7 +15,6 @@ use tracing::warn;
 
 use super::service::{ServerState, failed};
 use crate::state::MetaState;
-use crate::state::protect::testified;
 
 /// The leader's rounds have time signed when the last signatures are this old, so requests need not wait for that.
 pub(super) const SIGN_AFTER_MS: u64 = UNWITNESSED_MS_MAX - 60_000;
@@ -169,7 +169,7 @@ impl<E: DaemonEnv> ServerState<E> {
         statement: fn(u64) -> Statement<'static>,
     ) -> Vec<wire::Testimony> {
         let is_genuine = |testimony: &wire::Testimony| {
-            let verified = self.raft.guard().verify(&testified(std::slice::from_ref(testimony), statement));
+            let verified = self.raft.guard().verify(&attested(std::slice::from_ref(testimony), statement));
             verified.inspect_err(|error| warn!(%error, "the signed timestamp of a daemon is ignored")).is_ok()
         };
         testimonies.into_iter().flatten().filter(is_genuine).collect()

@@ -1,16 +1,17 @@
 //! Requests that change something: proposed, committed, applied, answered.
 
 use env::{Clock, DaemonEnv};
+use proto::commands::AuditContext;
 use proto::level::SOFTWARE;
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
+use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{ErrorCode, Failure, Identity, Level, Serial, wire};
 
 use super::service::{LeaderState, ServerState};
 use crate::state::objects::rechecks;
-use crate::state::protect::audit::Act;
-use crate::state::{MetaState, level, refused};
+use crate::state::{MetaState, refused};
 
 /// The certificate with which a request was sent.
 pub(super) struct Sender {
@@ -19,30 +20,20 @@ pub(super) struct Sender {
 }
 
 impl<E: DaemonEnv> ServerState<E> {
-    /// Proposes the change that a request asks for, and returns its result.
-    pub(super) async fn change(&self, action: Action, sender: &Sender) -> Result<Reply, Failure> {
-        match self.propose_asked(action, sender).await? {
-            Outcome::Done(_) => Ok(Reply::ReportWork(wire::ReportWorkReply {})),
-            Outcome::RegisterNode(reply) => Ok(Reply::RegisterNode(wire::RegisterNodeReply {
-                grants: self.raft.replica().read_memory(MetaState::grant_rules),
-                ..reply
-            })),
-            Outcome::Undelete(reply) => Ok(Reply::Undelete(reply)),
-            Outcome::SignChange(reply) => Ok(Reply::SignChange(reply)),
-            Outcome::CreateTenant(reply) => Ok(Reply::CreateTenant(reply)),
-            Outcome::CreateBucket(reply) => Ok(Reply::CreateBucket(reply)),
-            Outcome::CreateProfile(reply) => Ok(Reply::CreateProfile(reply)),
-            Outcome::CommitObject(mut reply) => {
-                reply.tolerance.get_or_insert_with(|| self.raft.tolerance());
-                Ok(Reply::CommitObject(reply))
-            }
-            Outcome::DeleteObject(reply) => Ok(Reply::DeleteObject(reply)),
-            Outcome::DeleteObjects(reply) => Ok(Reply::DeleteObjects(reply)),
-            Outcome::CompleteUpload(reply) => Ok(Reply::CompleteUpload(reply)),
-            Outcome::CopyObject(reply) => Ok(Reply::CopyObject(reply)),
-            Outcome::Task(_) => Err(Failure::new(ErrorCode::Internal, "a change was answered with a task")),
-            Outcome::Failure(failure) => Err(refused(failure)),
+    /// Proposes the command that a call asks for, and returns its reply.
+    pub(super) async fn command(&self, call: Call, sender: &Sender) -> Result<Reply, Failure> {
+        let internal = |text| Failure::new(ErrorCode::Internal, text);
+        let (action, to_reply) =
+            Action::from_call(call).ok_or_else(|| internal("the call is not a command"))?;
+        let outcome = self.propose_asked(action, sender).await?;
+        let mut reply =
+            to_reply(outcome).ok_or_else(|| internal("the outcome belongs to another command"))?;
+        if let Reply::CommitObject(commit) = &mut reply {
+            commit.tolerance.get_or_insert_with(|| self.raft.tolerance());
+        } else if let Reply::RegisterNode(registered) = &mut reply {
+            registered.grants = self.raft.replica().read_memory(MetaState::grant_rules);
         }
+        Ok(reply)
     }
 
     /// Registers a node, if the daemon that asks may be this node.
@@ -59,7 +50,7 @@ impl<E: DaemonEnv> ServerState<E> {
             let LeaderState { liveness, duplicates, .. } = &mut *self.leader_state(leadership.term);
             duplicates.admit(state.map(), liveness, &register, now)
         })?;
-        self.change(Action::RegisterNode(logged(register)), sender).await
+        self.command(Call::RegisterNode(logged(register)), sender).await
     }
 
     /// Proposes a requested change. Refuses it when too many changes wait for their commit.
@@ -72,7 +63,7 @@ impl<E: DaemonEnv> ServerState<E> {
         }
         let action = self.known_to_all(action).await?;
         let by_operator = matches!(sender.identity, Identity::Operator(_));
-        let is_audited = Act::of(&action, by_operator, Level::FIRST).is_some()
+        let is_audited = action.audit(AuditContext { by_operator, level: Level::FIRST }).is_some()
             && self.raft.replica().read_memory(MetaState::is_protected);
         self.propose_for(action, is_audited.then(|| wire::Holder::new(&sender.identity, &sender.serial)))
             .await
@@ -84,7 +75,7 @@ impl<E: DaemonEnv> ServerState<E> {
             key.rate_limit = None;
         }
         let is_early = || self.raft.replica().read_memory(MetaState::level) < Level::RECHECKS;
-        if rechecks::has_assumptions(&action) && is_early() {
+        if action.level() >= Level::RECHECKS && is_early() {
             if !self.raft.has_applied_its_term() {
                 // A new leader may not have applied the end of the upgrade yet.
                 self.raft.linearize().await?;
@@ -94,11 +85,6 @@ impl<E: DaemonEnv> ServerState<E> {
             }
         }
         Ok(action)
-    }
-
-    /// Proposes a requested change whose only result is that it was done.
-    pub(super) async fn do_asked(&self, action: Action, sender: &Sender) -> Result<(), Failure> {
-        self.propose_asked(action, sender).await.map(drop)
     }
 
     /// Proposes an action at the present cluster time. An action that is refused when it is applied is an error, too.
@@ -112,8 +98,7 @@ impl<E: DaemonEnv> ServerState<E> {
             self.raft.linearize().await?;
             self.raft.replica().read_memory(|state| state.allows(&action))?;
         }
-        let needed =
-            level::needed(&action).max(if caller.is_some() { Level::PROTECTION } else { Level::FIRST });
+        let needed = action.level().max(if caller.is_some() { Level::PROTECTION } else { Level::FIRST });
         let (level, software) = if needed == Level::FIRST {
             // Servers that do not know levels write commands like this.
             (0, String::new())

@@ -32,7 +32,7 @@ impl<E: DaemonEnv> ServerState<E> {
         self.bootstrapped()?;
         let cluster_time_ms = self.env.clock().timeout(TIMEOUT, self.reach_leader()).await.ok().flatten();
         let cluster_time_ms = cluster_time_ms.ok_or_else(|| self.raft.not_leader_now())?;
-        Ok((self.read_rows(query)?, cluster_time_ms))
+        Ok((self.read_objects(query)?, cluster_time_ms))
     }
 
     /// Waits for the entries that were committed before the call, and returns the cluster time.

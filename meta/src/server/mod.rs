@@ -1,6 +1,6 @@
 //! A metadata server: its start and end, and how others reach it.
 //!
-//! [`service`] answers requests. [`changes`] has the requests that go through the log, [`queries`] those that are answered from
+//! [`dispatch`] passes each call on. [`changes`] has the calls that go through the log, [`queries`] those that are answered from
 //! the state, [`operations`] those about the servers themselves, [`tasks`] those about long-running tasks, and [`upgrade`] those
 //! about versions. [`leading`] is the work that the leader does on its own, and [`moved`] keeps the addresses of members right.
 //! [`attestations`] collects the signatures that time and early purges need, and [`access`] has revocations, capability
@@ -14,6 +14,7 @@ mod backups;
 mod changes;
 mod completions;
 mod deleting;
+mod dispatch;
 mod follower;
 mod leading;
 mod moved;

@@ -216,7 +216,7 @@ impl<E: DaemonEnv> ServerState<E> {
     async fn announce(&self, action: Action, sender: &Sender) -> Result<OwnedRwLockReadGuard<()>, Failure> {
         let changing = self.changing_members.clone().read_owned().await;
         if self.raft.replica().read_memory(MetaState::is_protected) {
-            self.do_asked(action, sender).await?;
+            self.propose_asked(action, sender).await?;
         }
         Ok(changing)
     }

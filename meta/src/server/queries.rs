@@ -4,21 +4,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use env::rpc::Software;
-use env::{Clock, DaemonEnv, KvRead, Rng};
+use env::{Clock, DaemonEnv, Rng};
 use proto::wire::command::Action;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
-use proto::{DiskId, ErrorCode, Failure, Incarnation, NodeId, calls, wire};
+use proto::{DiskId, ErrorCode, Failure, Incarnation, NodeId, wire};
 
 use super::leading::update_health;
-use super::service::{LeaderState, ServerState, failed};
+use super::service::{LeaderState, Rows, ServerState, failed};
 use crate::planning::pace::move_limit;
 use crate::planning::scrub;
 use crate::state::cluster::maps;
 use crate::state::objects::open_put::{OpenOptions, Opened, open_put};
-use crate::state::objects::{get, list, uploads, versions};
-use crate::state::protect::{audit, drops, undelete};
-use crate::state::tenants::{self, access_keys, quota};
+use crate::state::objects::{get, list, versions};
+use crate::state::tenants::quota;
 use crate::state::work::assign;
 use crate::state::work::batching::Batching;
 use crate::state::{Error, MetaState};
@@ -27,73 +26,51 @@ use crate::state::{Error, MetaState};
 const SUBSTITUTES: u32 = 8;
 
 impl<E: DaemonEnv> ServerState<E> {
-    pub(super) async fn ask(&self, query: Call) -> Result<Reply, Failure> {
-        match query {
-            Call::OpenPut(request) => self.open_put(&request).await.map(Reply::OpenPut),
-            Call::TakeWork(request) => self.assign_work(&request).await.map(Reply::TakeWork),
-            Call::GetMap(get) => {
-                self.raft.linearize().await?;
-                Ok(Reply::GetMap(
-                    self.read_long(|state, _| maps::get_map(state, &get, self.options.page_bytes)),
-                ))
-            }
-            Call::GetNodeMap(get) => {
-                self.raft.linearize().await?;
-                let page = self.read_long(|state, _| {
-                    maps::get_node_map(state, &get, self.map_source, self.options.page_bytes)
-                });
-                page.map(Reply::GetNodeMap).map_err(failed)
-            }
-            Call::GetPlacement(get) => {
-                self.read_memory(|state| get::get_placement(state, &get)).await.map(Reply::GetPlacement)
-            }
-            Call::ListChanges(_) => {
-                let mut changes: Vec<_> =
-                    self.read_memory(|state| Ok(state.waiting_changes().cloned().collect())).await?;
-                changes.sort_by_key(|change| change.number);
-                Ok(Reply::ListChanges(wire::ListChangesReply { changes }))
-            }
-            // Each server answers this question by itself.
-            Call::ConfirmDrops(confirm) => self
-                .raft
-                .replica()
-                .read(|state, kv| drops::confirm_drops(state, kv, &confirm))
-                .map(Reply::ConfirmDrops)
-                .map_err(failed),
-            Call::ListTenants(_) => self.read_memory(tenants::list_tenants).await.map(Reply::ListTenants),
-            Call::GetAccessKey(get) => {
-                self.read_memory(|state| access_keys::get(state, &get)).await.map(Reply::GetAccessKey)
-            }
-            Call::ListAccessKeys(list) => {
-                self.read_memory(|state| access_keys::list(state, &list)).await.map(Reply::ListAccessKeys)
-            }
-            query => {
-                if let Call::ListGroupExtents(list) = &query {
-                    self.reach(list.not_before_ms).await?;
-                }
-                // A follower may have shown entries that this server has not applied yet.
-                if calls::is_follower_read(&query) && !self.options.follower_reads {
-                    self.raft.linearize_alone().await?;
-                } else {
-                    self.raft.linearize().await?;
-                }
-                self.read_rows(&query)
-            }
-        }
+    /// Answers a query that reads a range of rows, after all changes that were committed before.
+    pub(super) async fn scan<T>(
+        &self,
+        query: impl FnOnce(&MetaState, &Rows<'_, E>) -> Result<T, Error>,
+    ) -> Result<T, Failure> {
+        self.raft.linearize().await?;
+        self.read_long(query).map_err(failed)
     }
 
-    /// Answers from the rows as they are now. All questions but a lookup read a range, in which any number of rows may be deleted.
-    pub(super) fn read_rows(&self, query: &Call) -> Result<Reply, Failure> {
-        let answered = match query {
+    /// Answers a read that followers may answer, too.
+    pub(super) async fn read_as_leader(&self, query: &Call) -> Result<Reply, Failure> {
+        // A follower may have shown entries that this server has not applied yet.
+        if self.options.follower_reads {
+            self.raft.linearize().await?;
+        } else {
+            self.raft.linearize_alone().await?;
+        }
+        self.read_objects(query)
+    }
+
+    /// Answers from the rows as they are now. A client may list a whole bucket page after page, across all its deleted keys, so
+    /// listings have a low priority.
+    pub(super) fn read_objects(&self, query: &Call) -> Result<Reply, Failure> {
+        let listed = match query {
             Call::GetObject(get) => return self.look_up(get),
-            // A client may list a whole bucket page after page, across all its deleted keys. Other scans keep the usual priority,
-            // because they are short or a repair waits for them.
-            Call::ListObjects(_) | Call::ListVersions(_) | Call::FindDeleted(_) => {
-                self.read_at_low_priority(|state, kv| answer(state, kv, query))
-            }
-            _ => self.read_long(|state, kv| answer(state, kv, query)),
+            Call::ListObjects(list) => self
+                .read_at_low_priority(|state, kv| list::list_objects(state, kv, list))
+                .map(Reply::ListObjects),
+            Call::ListVersions(list) => self
+                .read_at_low_priority(|state, kv| versions::list_versions(state, kv, list))
+                .map(Reply::ListVersions),
+            _ => return Err(Failure::new(ErrorCode::InvalidRequest, "this call does not read objects")),
         };
-        answered.map_err(failed)
+        listed.map_err(failed)
+    }
+
+    pub(super) async fn get_map(&self, get: &wire::GetMap) -> Result<wire::GetMapReply, Failure> {
+        self.scan(|state, _| Ok(maps::get_map(state, get, self.options.page_bytes))).await
+    }
+
+    pub(super) async fn get_node_map(
+        &self,
+        get: &wire::GetNodeMap,
+    ) -> Result<wire::GetNodeMapReply, Failure> {
+        self.scan(|state, _| maps::get_node_map(state, get, self.map_source, self.options.page_bytes)).await
     }
 
     fn look_up(&self, get: &wire::GetObject) -> Result<Reply, Failure> {
@@ -106,14 +83,17 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     /// Answers from the memory of the state, after all changes that were committed before. No snapshot of the store is taken.
-    async fn read_memory<T>(&self, query: impl FnOnce(&MetaState) -> Result<T, Error>) -> Result<T, Failure> {
+    pub(super) async fn read_memory<T>(
+        &self,
+        query: impl FnOnce(&MetaState) -> Result<T, Error>,
+    ) -> Result<T, Failure> {
         self.raft.linearize().await?;
         self.raft.replica().read_memory(query).map_err(failed)
     }
 
     /// Moves cluster time on to the leader's clock, if that reaches `wanted_ms`. Cluster time stands still while
     /// nothing else is committed.
-    async fn reach(&self, wanted_ms: u64) -> Result<(), Failure> {
+    pub(super) async fn reach(&self, wanted_ms: u64) -> Result<(), Failure> {
         let reached_ms = self.raft.replica().read_memory(|state| state.cluster_time()).as_millis();
         if reached_ms < wanted_ms && wanted_ms <= self.raft.wall().as_millis() {
             self.propose(Action::Tick(wire::Tick {})).await?;
@@ -158,7 +138,7 @@ impl<E: DaemonEnv> ServerState<E> {
         })
     }
 
-    async fn assign_work(&self, request: &wire::TakeWork) -> Result<wire::TakeWorkReply, Failure> {
+    pub(super) async fn assign_work(&self, request: &wire::TakeWork) -> Result<wire::TakeWorkReply, Failure> {
         self.raft.linearize().await?;
         let (node, term) = (NodeId(request.node), self.raft.leadership().term);
         // The cursors are taken out, so that heartbeats do not wait for the tables.
@@ -174,7 +154,7 @@ impl<E: DaemonEnv> ServerState<E> {
         Ok(reply)
     }
 
-    async fn open_put(&self, request: &wire::OpenPut) -> Result<wire::OpenPutReply, Failure> {
+    pub(super) async fn open_put(&self, request: &wire::OpenPut) -> Result<wire::OpenPutReply, Failure> {
         self.raft.linearize().await?;
         if self.raft.replica().read_memory(|state| state.is_limited(request)) {
             let checked = self.raft.replica().read(|state, kv| quota::check_open(state, kv, request));
@@ -211,20 +191,5 @@ impl<E: DaemonEnv> ServerState<E> {
             }
             tried.insert(profile);
         }
-    }
-}
-
-fn answer(state: &MetaState, kv: &impl KvRead, query: &Call) -> Result<Reply, Error> {
-    match query {
-        Call::ListObjects(list) => list::list_objects(state, kv, list).map(Reply::ListObjects),
-        Call::ListBuckets(list) => tenants::list_buckets(state, kv, list).map(Reply::ListBuckets),
-        Call::ListVersions(list) => versions::list_versions(state, kv, list).map(Reply::ListVersions),
-        Call::ListUploads(list) => uploads::list_uploads(state, kv, list).map(Reply::ListUploads),
-        Call::ListParts(list) => uploads::list_parts(state, kv, list).map(Reply::ListParts),
-        Call::FindDeleted(find) => undelete::find_deleted(state, kv, find).map(Reply::FindDeleted),
-        Call::ListAudit(list) => audit::list_audit(state, kv, list).map(Reply::ListAudit),
-        Call::GetCorsRules(get) => tenants::get_cors_rules(state, kv, get).map(Reply::GetCorsRules),
-        Call::ListGroupExtents(list) => get::list_group_extents(state, kv, list).map(Reply::ListGroupExtents),
-        _ => Err(Failure::new(ErrorCode::InvalidRequest, "a metadata server does not answer this").into()),
     }
 }

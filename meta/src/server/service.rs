@@ -1,16 +1,13 @@
-//! Answers requests.
+//! The service of a metadata server, and the state that its requests share.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use env::rpc::{Answer, CallError, Caller, Handler, Incoming, Local, Payload, RecvOf, Software, Target};
+use env::rpc::{Answer, CallError, Caller, Handler, Incoming, Local, Software, Target};
 use env::{DaemonEnv, Expect, Kvs, Lock, Rng, Snapshots, Spawn};
 use proto::calls::{Service as ServiceKind, forbid_overwrite};
-use proto::limits::UNWITNESSED_MS_MAX;
-use proto::wire::command::Action;
-use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{ClusterId, ErrorCode, Failure, Identity, MetaId, NodeId, Timestamp, wire};
 use tokio::sync::{Notify, Semaphore};
@@ -31,6 +28,9 @@ use crate::state::work::assign::Cursors;
 
 /// Time for a server to answer an invitation.
 const INVITATION_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The rows of the state at one moment.
+pub(super) type Rows<'a, E> = <<<E as DaemonEnv>::Kvs as Kvs>::Kv as Snapshots>::Snapshot<'a>;
 
 /// The service, which can be stopped while connections still hold it. Clones are the same service.
 pub(super) struct Service<E: DaemonEnv> {
@@ -129,7 +129,7 @@ impl<E: DaemonEnv> Handler<E> for Service<E> {
         let result = match shared.answer(incoming, &sender).await {
             Err(failure) if must_be_new && failure.code == ErrorCode::PreconditionFailed => {
                 let text = format!(
-                    "the key has an object, and {} may replace none: take another key",
+                    "an object with this key exists, and {} may not overwrite objects; use a different key",
                     sender.identity
                 );
                 return Err(Failure::new(ErrorCode::Forbidden, text));
@@ -185,10 +185,7 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     /// Reads the state for work that may take long. The work gets a thread of its own, so that no other task waits for it.
-    pub(super) fn read_long<T>(
-        &self,
-        query: impl FnOnce(&MetaState, &<<E::Kvs as Kvs>::Kv as Snapshots>::Snapshot<'_>) -> T,
-    ) -> T {
+    pub(super) fn read_long<T>(&self, query: impl FnOnce(&MetaState, &Rows<'_, E>) -> T) -> T {
         self.env.spawn().compute(|| self.raft.replica().read(query))
     }
 
@@ -196,7 +193,7 @@ impl<E: DaemonEnv> ServerState<E> {
     /// busy, `apply`, lookups and repairs run first.
     pub(super) fn read_at_low_priority<T: Send>(
         &self,
-        query: impl FnOnce(&MetaState, &<<E::Kvs as Kvs>::Kv as Snapshots>::Snapshot<'_>) -> T + Send,
+        query: impl FnOnce(&MetaState, &Rows<'_, E>) -> T + Send,
     ) -> T {
         self.env.spawn().compute_at_low_priority(|| self.raft.replica().read(query))
     }
@@ -226,156 +223,6 @@ impl<E: DaemonEnv> ServerState<E> {
         *self.leader_state(term) = LeaderState::new(term, &self.options);
     }
 
-    async fn answer(self: &Arc<Self>, incoming: Incoming<E>, sender: &Sender) -> Result<Reply, Failure> {
-        let Incoming { peer, peer_cluster, peer_software, call, mut payload, timeout, .. } = incoming;
-        if let Some(vote) = vote_of(&call) {
-            self.invited()?;
-            self.raft.guard().check_sender(&peer, vote)?;
-            return self.answer_member(call, &peer, &mut payload).await;
-        }
-        match call {
-            Call::Bootstrap(_) | Call::ClusterInfo(_) | Call::RaftJoin(_) => {}
-            Call::Witness(_) | Call::ConfirmDrops(_) | Call::Heartbeat(_) => self.bootstrapped()?,
-            _ => {
-                self.bootstrapped()?;
-                self.keep_time(UNWITNESSED_MS_MAX).await?;
-            }
-        }
-        match call {
-            Call::RaftReadIndex(_) => self.read_index().await.map(Reply::RaftReadIndex),
-            Call::RaftJoin(_) => self.join(peer_cluster).await.map(Reply::RaftJoin),
-
-            Call::Bootstrap(request) => self.bootstrap(request).await.map(Reply::Bootstrap),
-            Call::ClusterInfo(_) => Ok(Reply::ClusterInfo(self.cluster_info())),
-            Call::GetStatus(request) => self.status(request).await.map(Reply::GetStatus),
-            Call::CanStop(request) => self.can_stop(request).await.map(Reply::CanStop),
-            Call::WhatIf(request) => self.what_if(&request).await.map(Reply::WhatIf),
-            Call::BeginBackup(request) => self.begin_backup(request).await.map(Reply::BeginBackup),
-            Call::ReadBackup(request) => self.read_backup(&request).await.map(Reply::ReadBackup),
-            Call::AddMember(request) => self.add_member(request, sender).await.map(Reply::AddMember),
-            Call::RemoveMember(request) => self.remove_member(request, sender).await.map(Reply::RemoveMember),
-            Call::TransferLeader(request) => {
-                self.transfer_leader(request, timeout).await.map(Reply::TransferLeader)
-            }
-
-            Call::GetUpgrade(_) => self.get_upgrade().await.map(Reply::GetUpgrade),
-            Call::FinalizeUpgrade(_) => self.finalize_upgrade(sender).await.map(Reply::FinalizeUpgrade),
-
-            Call::CommitObject(request) => self.change(Action::CommitObject(request), sender).await,
-            Call::DeleteObject(request) => self.change(Action::DeleteObject(request), sender).await,
-            Call::CreateBucket(request) => self.change(Action::CreateBucket(request), sender).await,
-            Call::CreateTenant(request) => self.change(Action::CreateTenant(request), sender).await,
-            Call::CreateProfile(request) => self.change(Action::CreateProfile(request), sender).await,
-            Call::RegisterNode(request) => self.register(request, sender).await,
-            Call::DeleteBucket(_)
-            | Call::DeleteTenant(_)
-            | Call::SetBucket(_)
-            | Call::SetObjectTags(_)
-            | Call::CreateUpload(_)
-            | Call::AbortUpload(_)
-            | Call::AddAccessKey(_)
-            | Call::SetTenant(_)
-            | Call::SetLock(_)
-            | Call::SetBucketLock(_)
-            | Call::RejectChange(_)
-            | Call::NoteCalls(_)
-            | Call::NoteBackup(_)
-            | Call::DeleteAccessKey(_) => self.change_without_result(call, sender).await,
-            Call::Undelete(request) => self.change(Action::Undelete(request), sender).await,
-            Call::SignChange(request) => self.sign_change(request, sender).await,
-            Call::Witness(_) => self.witness().map(Reply::Witness),
-            Call::DeleteObjects(request) => self.change(Action::DeleteObjects(request), sender).await,
-            Call::CompleteUpload(request) => self.change(Action::CompleteUpload(request), sender).await,
-            Call::CopyObject(request) => self.change(Action::CopyObject(request), sender).await,
-            // Heartbeats do not go through Raft, since they do not change the state.
-            Call::Heartbeat(request) => self.heartbeat(request, peer_software).map(Reply::Heartbeat),
-            Call::ReportWork(request) => {
-                let reply = self.change(Action::ReportWork(request), sender).await?;
-                self.work_done.notify_one();
-                Ok(reply)
-            }
-
-            Call::BeginTask(request) => self.begin_task(request, sender).await.map(Reply::BeginTask),
-            Call::ListTasks(_) => self.list_tasks().await.map(Reply::ListTasks),
-            Call::SetTask(request) => self.set_task(request, sender).await.map(Reply::SetTask),
-            Call::Undrain(request) => self.undrain(request, sender).await.map(Reply::Undrain),
-            Call::ForgetNode(request) => self.forget_node(request, sender).await.map(Reply::ForgetNode),
-
-            query => self.ask(query).await,
-        }
-    }
-
-    /// Answers another member of the Raft group.
-    async fn answer_member(
-        &self,
-        call: Call,
-        peer: &Identity,
-        payload: &mut Payload<RecvOf<E>>,
-    ) -> Result<Reply, Failure> {
-        match call {
-            Call::RaftVote(request) => {
-                self.raft.heard_address(peer, &request.address);
-                self.raft.on_vote(request).await.map(Reply::RaftVote)
-            }
-            Call::RaftAppend(request) => self.raft.on_append(request).await.map(Reply::RaftAppend),
-            Call::RaftOffer(request) => self.raft.on_offer(&request).await.map(Reply::RaftOffer),
-            Call::RaftFile(request) => self.raft.on_file(request).await.map(Reply::RaftFile),
-            Call::RaftSnapshot(request) => {
-                self.raft.on_snapshot(request, payload).await.map(Reply::RaftSnapshot)
-            }
-            Call::RaftHandOver(request) => self.raft.on_hand_over(request).await.map(Reply::RaftHandOver),
-            _ => Err(Failure::new(ErrorCode::InvalidRequest, "not a call among metadata servers")),
-        }
-    }
-
-    /// Carries out a change whose reply holds no result.
-    async fn change_without_result(&self, call: Call, sender: &Sender) -> Result<Reply, Failure> {
-        let (action, reply) = match call {
-            Call::DeleteBucket(request) => {
-                (Action::DeleteBucket(request), Reply::DeleteBucket(wire::DeleteBucketReply {}))
-            }
-            Call::DeleteTenant(request) => {
-                (Action::DeleteTenant(request), Reply::DeleteTenant(wire::DeleteTenantReply {}))
-            }
-            Call::SetBucket(request) => {
-                (Action::SetBucket(request), Reply::SetBucket(wire::SetBucketReply {}))
-            }
-            Call::SetObjectTags(request) => {
-                (Action::SetObjectTags(request), Reply::SetObjectTags(wire::SetObjectTagsReply {}))
-            }
-            Call::CreateUpload(request) => {
-                (Action::CreateUpload(request), Reply::CreateUpload(wire::CreateUploadReply {}))
-            }
-            Call::AbortUpload(request) => {
-                (Action::AbortUpload(request), Reply::AbortUpload(wire::AbortUploadReply {}))
-            }
-            Call::AddAccessKey(request) => {
-                (Action::AddAccessKey(request), Reply::AddAccessKey(wire::AddAccessKeyReply {}))
-            }
-            Call::SetTenant(request) => {
-                (Action::SetTenant(request), Reply::SetTenant(wire::SetTenantReply {}))
-            }
-            Call::DeleteAccessKey(request) => {
-                (Action::DeleteAccessKey(request), Reply::DeleteAccessKey(wire::DeleteAccessKeyReply {}))
-            }
-            Call::SetLock(request) => (Action::SetLock(request), Reply::SetLock(wire::SetLockReply {})),
-            Call::SetBucketLock(request) => {
-                (Action::SetBucketLock(request), Reply::SetBucketLock(wire::SetBucketLockReply {}))
-            }
-            Call::RejectChange(request) => {
-                (Action::RejectChange(request), Reply::RejectChange(wire::RejectChangeReply {}))
-            }
-            Call::NoteCalls(request) => {
-                (Action::NoteCalls(request), Reply::NoteCalls(wire::NoteCallsReply {}))
-            }
-            Call::NoteBackup(request) => {
-                (Action::NoteBackup(request), Reply::NoteBackup(wire::NoteBackupReply {}))
-            }
-            _ => return Err(Failure::new(ErrorCode::InvalidRequest, "not a change without a result")),
-        };
-        self.do_asked(action, sender).await.map(|_| reply)
-    }
-
     pub(super) fn bootstrapped(&self) -> Result<(), Failure> {
         if self.local.cluster().is_some() {
             return Ok(());
@@ -387,7 +234,7 @@ impl<E: DaemonEnv> ServerState<E> {
         Err(Failure::new(ErrorCode::NotBootstrapped, sentence))
     }
 
-    fn invited(&self) -> Result<(), Failure> {
+    pub(super) fn invited(&self) -> Result<(), Failure> {
         let known = self.bootstrapped();
         if known.is_err() && !self.warned_of_lost_data.swap(true, Ordering::Relaxed) {
             warn!(
@@ -401,7 +248,7 @@ impl<E: DaemonEnv> ServerState<E> {
 
     /// A server without a cluster joins the cluster of the metadata server that invites it. A server with a cluster has
     /// already refused servers of other clusters at the greeting.
-    async fn join(&self, peer_cluster: Option<ClusterId>) -> Result<wire::RaftJoinReply, Failure> {
+    pub(super) async fn join(&self, peer_cluster: Option<ClusterId>) -> Result<wire::RaftJoinReply, Failure> {
         let wrong = |text: &str| Failure::new(ErrorCode::WrongCluster, text);
         let peer = peer_cluster.ok_or_else(|| wrong("the peer does not say which cluster it belongs to"))?;
         let _joining = self.joining.lock().await;
@@ -447,19 +294,6 @@ impl LeaderState {
             certificate_ends: BTreeMap::new(),
             power: BTreeMap::new(),
         }
-    }
-}
-
-/// The vote in whose name a member of the Raft group calls; `None` for other calls.
-fn vote_of(call: &Call) -> Option<Option<wire::Vote>> {
-    match call {
-        Call::RaftVote(wire::RaftVote { vote, .. })
-        | Call::RaftAppend(wire::RaftAppend { vote, .. })
-        | Call::RaftOffer(wire::RaftOffer { vote, .. })
-        | Call::RaftFile(wire::RaftFile { vote, .. })
-        | Call::RaftSnapshot(wire::RaftSnapshot { vote, .. })
-        | Call::RaftHandOver(wire::RaftHandOver { from_leader: vote, .. }) => Some(*vote),
-        _ => None,
     }
 }
 

@@ -11,7 +11,7 @@ use super::service::{ServerState, failed};
 use crate::planning::plan::{Fills, plan};
 use crate::planning::whatif::what_if;
 use crate::state::MetaState;
-use crate::state::tasks::{ExistingTask, is_deletion};
+use crate::state::tasks::ExistingTask;
 
 impl<E: DaemonEnv> ServerState<E> {
     /// Begins a task, or returns the running task that does the same. A drain that could not end is refused, and the
@@ -26,10 +26,10 @@ impl<E: DaemonEnv> ServerState<E> {
         let is_carried_out = || self.raft.replica().read(|state, kv| state.is_carried_out(kv, id));
         if !begin.dry_run && is_carried_out().map_err(failed)? {
             // The request was carried out before, so the answer is its task as it is now.
-            let task = self.task_of(Action::BeginTask(begin), sender).await?;
+            let task = self.task_of(begin, sender).await?;
             return Ok(wire::BeginTaskReply { task: Some(task), plan: None });
         }
-        if is_deletion(begin.kind()) {
+        if begin.kind().is_deletion() {
             return self.begin_deletion(begin, sender).await;
         }
         let mut planned =
@@ -61,7 +61,7 @@ impl<E: DaemonEnv> ServerState<E> {
         }
         let counted = planned.plan.as_ref().map(|plan| (plan.slots, plan.bytes)).unwrap_or_default();
         (begin.slots_total, begin.bytes_total) = counted;
-        let task = self.task_of(Action::BeginTask(begin), sender).await?;
+        let task = self.task_of(begin, sender).await?;
         Ok(wire::BeginTaskReply { task: Some(task), plan: planned.plan })
     }
 
@@ -72,36 +72,11 @@ impl<E: DaemonEnv> ServerState<E> {
     ) -> Result<wire::BeginTaskReply, Failure> {
         let found = self.raft.replica().read_memory(|state| state.look_at_deletion(&begin));
         // A deletion that will be refused is proposed, too, so that the audit records it.
-        let task =
-            if begin.dry_run { None } else { Some(self.task_of(Action::BeginTask(begin), sender).await?) };
+        let task = if begin.dry_run { None } else { Some(self.task_of(begin, sender).await?) };
         let (_, slots, bytes) =
             if task.is_some() { found.unwrap_or_default() } else { found.map_err(failed)? };
         let plan = Some(wire::TaskPlan { slots, bytes, ..Default::default() });
         Ok(wire::BeginTaskReply { task, plan })
-    }
-
-    pub(super) async fn set_task(
-        &self,
-        set: wire::SetTask,
-        sender: &Sender,
-    ) -> Result<wire::SetTaskReply, Failure> {
-        Ok(wire::SetTaskReply { task: Some(self.task_of(Action::SetTask(set), sender).await?) })
-    }
-
-    pub(super) async fn undrain(
-        &self,
-        undrain: wire::Undrain,
-        sender: &Sender,
-    ) -> Result<wire::UndrainReply, Failure> {
-        self.do_asked(Action::Undrain(undrain), sender).await.map(|()| wire::UndrainReply {})
-    }
-
-    pub(super) async fn forget_node(
-        &self,
-        forget: wire::ForgetNode,
-        sender: &Sender,
-    ) -> Result<wire::ForgetNodeReply, Failure> {
-        self.do_asked(Action::ForgetNode(forget), sender).await.map(|()| wire::ForgetNodeReply {})
     }
 
     pub(super) async fn list_tasks(&self) -> Result<wire::ListTasksReply, Failure> {
@@ -125,8 +100,8 @@ impl<E: DaemonEnv> ServerState<E> {
             .map_err(failed)
     }
 
-    async fn task_of(&self, action: Action, sender: &Sender) -> Result<wire::Task, Failure> {
-        match self.propose_asked(action, sender).await? {
+    async fn task_of(&self, begin: wire::BeginTask, sender: &Sender) -> Result<wire::Task, Failure> {
+        match self.propose_asked(Action::BeginTask(begin), sender).await? {
             Outcome::Task(task) => Ok(task),
             _ => Err(Failure::new(ErrorCode::Internal, "a task was answered with something else")),
         }

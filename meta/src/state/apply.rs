@@ -1,8 +1,9 @@
-//! Applies one command: cluster time, the founding of the cluster, and repeated commands. The actions themselves have a file
-//! each.
+//! Applies one command: cluster time, the founding of the cluster, and repeated commands. The table in
+//! [`proto::commands`] names the handler of each command.
 
 use env::{KvRead, StorageError};
-use proto::{ErrorCode, Failure, ProfileId, Timestamp, wire};
+use proto::commands::AuditContext;
+use proto::{ErrorCode, Failure, Timestamp, wire};
 use wire::command::Action;
 use wire::outcome::Outcome;
 
@@ -51,7 +52,7 @@ impl MetaState {
             _ => DROPPED_PER_COMMAND,
         };
         let outcome = match self.once(&mut tx, command.action) {
-            Ok(answer) => wire::Outcome { outcome: Some(answer) },
+            Ok(result) => wire::Outcome { outcome: Some(result) },
             Err(Error::Refused(failure)) => refusal(failure),
             Err(Error::Storage(error)) => return Err(error),
         };
@@ -70,25 +71,25 @@ impl MetaState {
         if !matches!(action, Action::FoundCluster(_) | Action::Tick(_)) {
             self.require_bootstrapped()?;
         }
-        let Some(id) = id_of(&action) else { return self.audited(tx, action) };
+        let Some(id) = action.command_id() else { return self.audited(tx, action) };
         let id = command_id(id)?;
         if let Some(stored) = tx.row::<wire::CommandRow>(t::COMMANDS, &t::command_key(id))? {
             return repeated(&action, stored);
         }
         check_age(id, tx.now)?;
-        let answer = self.audited(tx, action);
-        let outcome = match &answer {
-            Ok(answer) => wire::Outcome { outcome: Some(answer.clone()) },
+        let result = self.audited(tx, action);
+        let outcome = match &result {
+            Ok(result) => wire::Outcome { outcome: Some(result.clone()) },
             // The caller takes this refusal for the end of the command, so an earlier attempt that arrives late must not find the
             // condition true.
             Err(Error::Refused(failure)) if failure.code == ErrorCode::PreconditionFailed => {
                 refusal(failure.clone())
             }
-            Err(_) => return answer,
+            Err(_) => return result,
         };
         tx.put(t::COMMANDS, t::command_key(id), &wire::CommandRow { outcome: Some(outcome) });
         self.oldest_command = Some(self.oldest_command.map_or(id, |oldest| oldest.min(id)));
-        answer
+        result
     }
 
     /// Whether the state remembers that a command with this id was carried out.
@@ -101,84 +102,46 @@ impl MetaState {
         Ok(found.is_some())
     }
 
-    /// Carries out an action that needs no second person, and records it or its refusal in the audit.
+    /// Applies an action that needs no second operator, and records it or its refusal in the audit log.
     fn audited<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, action: Action) -> Result<Outcome, Error> {
         let caller = tx.caller.clone();
-        let act = Act::of(&action, caller.as_ref().is_some_and(wire::Holder::is_operator), self.level());
-        let records_itself = matches!(action, Action::SignChange(_) | Action::NoteCalls(_));
-        let allowance = self.allowance(&action, caller.as_ref());
-        let usage =
-            allowance.as_ref().zip(act.as_ref()).map(|(allowance, act)| self.usage_after(allowance, act));
+        let by_operator = caller.as_ref().is_some_and(wire::Holder::is_operator);
+        let Some(text) = action.audit(AuditContext { by_operator, level: self.level() }) else {
+            self.check_approval(&action, caller.as_ref())?;
+            return self.handle(tx, action);
+        };
+        let charge = text.charged_to.and_then(|to| self.allowance(&action, to, caller.as_ref()));
+        let act = Act::new(text.name, text.detail);
+        let usage = charge.as_ref().map(|charge| self.usage_after(charge, &act));
         let done = usage.transpose().and_then(|usage| {
-            self.check_persons(&action, caller.as_ref())?;
-            Ok((self.act(tx, action)?, usage))
+            self.check_approval(&action, caller.as_ref())?;
+            Ok((self.handle(tx, action)?, usage))
         });
-        match (act, &done, &allowance) {
-            (Some(act), Ok((_, Some(usage))), Some(allowance)) => {
-                self.record_change(tx, allowance, *usage, act)?
+        match (&done, &charge) {
+            (Ok((_, Some(usage))), Some(charge)) => self.record_change(tx, charge, *usage, act)?,
+            (Ok(_), _) if !text.only_if_refused => self.record(tx, caller, act)?,
+            (Err(Error::Refused(failure)), Some(charge)) => {
+                self.record_refusal(tx, &charge.tenant, caller, act.refused(failure.code))?
             }
-            (Some(act), Ok(_), _) if !records_itself => self.record(tx, caller, act)?,
-            (Some(act), Err(Error::Refused(failure)), Some(allowance)) => {
-                self.record_refused_change(tx, allowance, act.refused(failure.code))?
-            }
-            (Some(act), Err(Error::Refused(failure)), None) if caller.is_some() => {
+            (Err(Error::Refused(failure)), None) if caller.is_some() => {
                 self.record(tx, caller, act.refused(failure.code))?
             }
             _ => {}
         }
-        done.map(|(answer, _)| answer)
+        done.map(|(outcome, _)| outcome)
     }
 
-    fn act<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, action: Action) -> Result<Outcome, Error> {
-        match action {
-            Action::FoundCluster(found) => self.bootstrap(found),
-            Action::RegisterNode(register) => self.register_node(tx, register),
-            Action::CreateTenant(create) => self.create_tenant(tx, create),
-            Action::CreateBucket(create) => self.create_bucket(tx, create),
-            Action::CreateProfile(create) => self.create_profile(tx, create),
-            Action::CommitObject(commit) => self.commit_object(tx, commit),
-            Action::DeleteObject(delete) => self.delete_object(tx, delete),
-            Action::ReportWork(report) => self.report_work(tx, report),
-            Action::SetHealth(health) => self.set_health(tx, health),
-            Action::FormSubstitutes(form) => self.form_substitutes(tx, form),
-            Action::GrowProfile(grow) => self.grow_profile(tx, ProfileId(grow.profile)),
-            Action::MoveSlot(to) => self.move_slot(tx, to),
-            Action::BeginTask(begin) => self.begin_task(tx, &begin),
-            Action::SetTask(set) => self.set_task(tx, &set),
-            Action::Undrain(undrain) => self.undrain(tx, &undrain),
-            Action::ForgetNode(forget) => self.forget_node(tx, &forget),
-            Action::EndTask(end) => self.end_task(tx, &end),
-            Action::FailDisk(fail) => self.fail_disk(tx, fail),
-            Action::ForgetLeftovers(forget) => self.forget_leftovers(tx, &forget),
-            Action::NoteScrub(note) => self.note_scrub(tx, &note),
-            Action::RaiseLevel(raise) => Ok(self.raise_level(&raise)),
-            Action::DeleteBucket(delete) => self.delete_bucket(tx, &delete),
-            Action::DeleteTenant(delete) => self.delete_tenant(tx, &delete),
-            Action::DeleteObjects(delete) => self.delete_objects(tx, delete),
-            Action::AddAccessKey(add) => self.add_access_key(tx, add),
-            Action::DeleteAccessKey(delete) => self.delete_access_key(tx, &delete),
-            Action::CreateUpload(create) => self.create_upload(tx, create),
-            Action::CompleteUpload(complete) => self.complete_upload(tx, &complete),
-            Action::AbortUpload(abort) => self.abort_upload(tx, &abort),
-            Action::CopyObject(copy) => self.copy_object(tx, copy),
-            Action::SetBucket(set) => self.set_bucket(tx, set),
-            Action::SetObjectTags(set) => self.set_object_tags(tx, set),
-            Action::SetTenant(set) => self.set_tenant(tx, &set),
-            Action::Expire(expire) => self.expire(tx, expire),
-            Action::Clear(clear) => self.clear(tx, &clear),
-            Action::BeginProtection(begin) => Ok(self.begin_protection(tx, begin)),
-            Action::WitnessTime(witness) => self.witness_time(tx, witness),
-            Action::SetLock(set) => self.set_lock(tx, &set),
-            Action::SetBucketLock(set) => self.set_bucket_lock(tx, &set),
-            Action::Undelete(undelete) => self.undelete(tx, &undelete),
-            Action::Purge(purge) => self.purge(tx, purge),
-            Action::SignChange(sign) => self.sign_change(tx, sign),
-            Action::RejectChange(reject) => self.reject_change(tx, reject.number),
-            Action::AddMember(_) | Action::RemoveMember(_) => Ok(Outcome::Done(true)),
-            Action::NoteCalls(note) => self.note_calls(tx, note),
-            Action::NoteBackup(note) => Ok(self.note_backup(tx, note)),
-            Action::Tick(_) => self.expire_uploads(tx).map(|()| Outcome::Done(true)),
-        }
+    pub(super) fn handle<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, action: Action) -> Result<Outcome, Error> {
+        proto::call_handler!(self, tx, action)
+    }
+
+    fn tick<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, _: wire::Tick) -> Result<Outcome, Error> {
+        self.expire_uploads(tx).map(|()| Outcome::Done(true))
+    }
+
+    /// The command is only checked and recorded. An entry of Raft itself changes the membership.
+    fn permit_membership_change<K, C>(&mut self, _: &mut Tx<'_, K>, _: C) -> Result<Outcome, Error> {
+        Ok(Outcome::Done(true))
     }
 
     /// Drops outcomes of commands that are no longer accepted, the oldest first.
@@ -202,102 +165,21 @@ impl MetaState {
     }
 }
 
-fn id_of(action: &Action) -> Option<&[u8]> {
-    match action {
-        Action::CreateTenant(create) => Some(&create.command_id),
-        Action::CreateBucket(create) => Some(&create.command_id),
-        Action::CreateProfile(create) => Some(&create.command_id),
-        Action::CommitObject(commit) => Some(&commit.command_id),
-        Action::DeleteObject(delete) => Some(&delete.command_id),
-        Action::BeginTask(begin) => Some(&begin.command_id),
-        Action::SetTask(set) => Some(&set.command_id),
-        Action::Undrain(undrain) => Some(&undrain.command_id),
-        Action::ForgetNode(forget) => Some(&forget.command_id),
-        Action::DeleteBucket(delete) => Some(&delete.command_id),
-        Action::DeleteTenant(delete) => Some(&delete.command_id),
-        Action::DeleteObjects(delete) => Some(&delete.command_id),
-        Action::AddAccessKey(add) => Some(&add.command_id),
-        Action::CreateUpload(create) => Some(&create.command_id),
-        Action::CompleteUpload(complete) => Some(&complete.command_id),
-        Action::AbortUpload(abort) => Some(&abort.command_id),
-        Action::CopyObject(copy) => Some(&copy.command_id),
-        Action::SetBucket(set) => Some(&set.command_id),
-        Action::SetObjectTags(set) => Some(&set.command_id),
-        Action::SetTenant(set) => Some(&set.command_id),
-        Action::SetLock(set) => Some(&set.command_id),
-        Action::SetBucketLock(set) => Some(&set.command_id),
-        Action::Undelete(undelete) => Some(&undelete.command_id),
-        Action::DeleteAccessKey(delete) => Some(&delete.command_id),
-        Action::FoundCluster(_)
-        | Action::RegisterNode(_)
-        | Action::ReportWork(_)
-        | Action::SetHealth(_)
-        | Action::FormSubstitutes(_)
-        | Action::GrowProfile(_)
-        | Action::MoveSlot(_)
-        | Action::EndTask(_)
-        | Action::FailDisk(_)
-        | Action::ForgetLeftovers(_)
-        | Action::NoteScrub(_)
-        | Action::RaiseLevel(_)
-        | Action::Expire(_)
-        | Action::Clear(_)
-        | Action::BeginProtection(_)
-        | Action::WitnessTime(_)
-        | Action::Purge(_)
-        | Action::SignChange(_)
-        | Action::RejectChange(_)
-        | Action::AddMember(_)
-        | Action::RemoveMember(_)
-        | Action::NoteCalls(_)
-        | Action::NoteBackup(_)
-        | Action::Tick(_) => None,
-    }
-}
-
 /// The stored outcome, if it belongs to an action of this kind.
 fn repeated(action: &Action, stored: wire::CommandRow) -> Result<Outcome, Error> {
-    match (action, stored.outcome.and_then(|outcome| outcome.outcome)) {
-        (Action::CommitObject(_), Some(Outcome::CommitObject(reply))) => {
+    let outcome =
+        stored.outcome.and_then(|outcome| outcome.outcome).filter(|outcome| action.can_have(outcome));
+    let other =
+        || invalid("another command was carried out under this command id: make a new id for each command");
+    match outcome.ok_or_else(other)? {
+        Outcome::Failure(failure) => Err(Error::Refused(refused(failure))),
+        Outcome::CommitObject(reply) => {
             Ok(Outcome::CommitObject(wire::CommitObjectReply { repeated: true, ..reply }))
         }
-        (Action::DeleteObject(_), Some(Outcome::DeleteObject(reply))) => {
+        Outcome::DeleteObject(reply) => {
             Ok(Outcome::DeleteObject(wire::DeleteObjectReply { repeated: true, ..reply }))
         }
-        (
-            Action::CommitObject(_)
-            | Action::DeleteObject(_)
-            | Action::CompleteUpload(_)
-            | Action::CopyObject(_),
-            Some(Outcome::Failure(failure)),
-        ) => Err(Error::Refused(refused(failure))),
-        (Action::CreateTenant(_), Some(answer @ Outcome::CreateTenant(_)))
-        | (Action::CreateBucket(_), Some(answer @ Outcome::CreateBucket(_)))
-        | (Action::CreateProfile(_), Some(answer @ Outcome::CreateProfile(_)))
-        | (Action::DeleteObjects(_), Some(answer @ Outcome::DeleteObjects(_)))
-        | (Action::CompleteUpload(_), Some(answer @ Outcome::CompleteUpload(_)))
-        | (Action::CopyObject(_), Some(answer @ Outcome::CopyObject(_)))
-        | (Action::Undelete(_), Some(answer @ Outcome::Undelete(_)))
-        | (Action::BeginTask(_) | Action::SetTask(_), Some(answer @ Outcome::Task(_)))
-        | (
-            Action::Undrain(_)
-            | Action::ForgetNode(_)
-            | Action::DeleteBucket(_)
-            | Action::DeleteTenant(_)
-            | Action::AddAccessKey(_)
-            | Action::CreateUpload(_)
-            | Action::AbortUpload(_)
-            | Action::SetBucket(_)
-            | Action::SetObjectTags(_)
-            | Action::SetTenant(_)
-            | Action::SetLock(_)
-            | Action::SetBucketLock(_)
-            | Action::DeleteAccessKey(_),
-            Some(answer @ Outcome::Done(_)),
-        ) => Ok(answer),
-        _ => Err(invalid(
-            "another command was carried out under this command id: make a new id for each command",
-        )),
+        outcome => Ok(outcome),
     }
 }
 

@@ -30,7 +30,7 @@ pub mod cluster;
 pub mod db;
 mod error;
 pub mod invariants;
-pub mod level;
+mod level;
 pub mod objects;
 mod parse;
 pub mod protect;

@@ -31,14 +31,15 @@ fn run_as(cluster: &TestCluster, holder: &str, line: &str) -> Said {
 }
 
 /// One operator requests a change and cannot approve it. Another one sees the same text, and approves it.
-fn together(cluster: &TestCluster, line: &str) {
+fn together(cluster: &TestCluster, line: &str) -> Said {
     let asked = cluster.run(&format!("--json {line}"));
     assert_eq!(asked.code, WAITS, "{line}: {asked:?}");
     let (approve, change) =
         (format!("approve {} --yes", asked.json()["request"]), asked.json()["change"].take());
     run_as(cluster, "operator/developer", &approve).failed_with(&["another operator"]);
     let approved = run_as(cluster, "operator/bob", &approve).ok();
-    assert!([asked, approved].iter().all(|said| said.err.contains(change.as_str().expect("a text"))));
+    assert!([&asked, &approved].iter().all(|said| said.err.contains(change.as_str().expect("a text"))));
+    approved
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -64,6 +65,9 @@ async fn operators_protect_and_restore() {
     }
     let audit = cluster.run("audit export").ok().out;
     assert!(audit.contains("[2, 3, 4]") && audit.contains("operator/developer and operator/bob"), "{audit}");
+    // The service was refused a weaker lock. The requests of the operators were legitimate, and leave no refusal.
+    let refusals: Vec<_> = audit.lines().filter(|record| record.contains("approval-needed")).collect();
+    assert!(matches!(refusals[..], [only] if only.contains("tenant/demo")), "{refusals:?}");
     let file = cluster.path().join("audit.jsonl");
     let verify = |text: &str| {
         std::fs::write(&file, text).expect("written");
@@ -104,7 +108,10 @@ async fn recover_from_ransomware(cluster: &TestCluster) {
     cluster.run("undelete files/other").ok();
     are_whole().await;
 
-    together(cluster, "tenant rm demo --with-objects --yes");
+    cluster.run("tenant rm demo").failed_with(&["two operators", "--with-objects"]);
+    let approved = together(cluster, "tenant rm demo --with-objects --yes").out;
+    let (_, show) = approved.trim().rsplit_once("clusterctl ").expect("the command that shows the task");
+    assert!(show.starts_with("task show ") && cluster.run(show).ok().out.contains("demo"), "{approved}");
     eventually("the tenant's objects are deleted", async || {
         (cluster.run("undelete files --dry-run").code == Some(0)).then_some(())
     })

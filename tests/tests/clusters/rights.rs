@@ -240,7 +240,7 @@ async fn writers_only_add(cluster: &TestCluster) {
         let replaced = put(&bucket, &name, Content::new(2, size)).await.expect_err("an old key").to_string();
         let deleted = bucket.delete(&key(&name), Default::default()).await.expect_err("a delete").to_string();
         assert!(
-            replaced.contains("may replace none") && deleted.contains("does not allow"),
+            replaced.contains("may not overwrite objects") && deleted.contains("does not allow"),
             "{replaced}; {deleted}"
         );
         assert_eq!(content.difference(&get(&bucket, &name).await.expect("read")), None);

@@ -1,21 +1,25 @@
-//! Signed changes, and `clusterctl approve`.
+//! Changes that may need two operators, and `clusterctl approve`. Every command that makes such a change calls [`submit`].
 
 use std::fmt;
 use std::io::{IsTerminal, stdin};
 
 use anyhow::{Context, bail};
+use bytes::Bytes;
+use client::Admin;
+use os::Host;
 use proto::wire::change_request::Change;
-use proto::wire::{ChangeRequest, SignedChange};
+use proto::wire::command::Action;
+use proto::wire::{ChangeRequest, SignedChange, Task};
 use proto::{ErrorCode, MetaId, Timestamp};
 use serde_json::{Value, json};
 
+use crate::Session;
 use crate::output::{Format, note, table};
 use crate::question::ask;
-use crate::{Session, code_of};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// The number of the request. Without it, the requests that wait are listed.
+    /// The number of the request. Without it, the pending requests are listed.
     id: Option<u32>,
     /// Reject the request instead. Its author may do that, too.
     #[arg(long, requires = "id")]
@@ -41,17 +45,41 @@ impl std::error::Error for Waits {}
 pub(crate) struct Request {
     signed: SignedChange,
     change: Change,
-    lapses: Timestamp,
+    expires: Timestamp,
+    /// The task of a deletion that has begun.
+    task: Option<Task>,
 }
 
 impl Request {
     fn parse(signed: SignedChange) -> anyhow::Result<Self> {
         let (id, change) = ChangeRequest::parse(&signed.request)?;
-        Ok(Self { signed, change, lapses: ChangeRequest::lapses(id) })
+        Ok(Self { signed, change, expires: ChangeRequest::lapses(id), task: None })
+    }
+
+    /// Does the steps that follow the last signature: it changes the membership, or finds the task of a deletion.
+    async fn complete(admin: &Admin<Host>, signed: SignedChange) -> anyhow::Result<Self> {
+        let mut request = Self::parse(signed)?;
+        match request.change.command(Bytes::new()).filter(|_| request.signed.is_done()) {
+            Some(Action::AddMember(_) | Action::RemoveMember(_)) => {
+                make(admin, &request.change).await.context(
+                    "the request is approved, but the membership has not changed; one operator can now repeat the command",
+                )?;
+            }
+            Some(Action::BeginTask(begin)) => {
+                // The deletion has begun, so a failure of this query must not fail the command.
+                let tasks = admin.tasks().await.map(|listed| listed.tasks).unwrap_or_default().into_iter();
+                let same = tasks.filter(|task| {
+                    (task.kind, &task.tenant, &task.bucket) == (begin.kind, &begin.tenant, &begin.bucket)
+                });
+                request.task = same.max_by_key(|task| task.id);
+            }
+            _ => {}
+        }
+        Ok(request)
     }
 
     /// Shows and signs a new request. The operator has typed the change, so only a terminal is asked once more.
-    pub(crate) async fn sign(session: &Session, change: Change, yes: bool) -> anyhow::Result<Self> {
+    async fn sign(session: &Session, admin: &Admin<Host>, change: Change, yes: bool) -> anyhow::Result<Self> {
         note(&format!("you sign: {change}"));
         ask(
             session,
@@ -59,23 +87,30 @@ impl Request {
             "sign it?",
             "add --yes",
         )?;
-        Self::parse(session.connect().await?.admin().request_change(change).await?)
+        Self::complete(admin, admin.request_change(change).await?).await
     }
 
     pub(crate) fn to_json(&self) -> Value {
         json!({
             "request": self.signed.number, "change": self.change.to_string(), "signed_by": self.signed.signers(),
-            "done": self.signed.is_done(), "lapses_ms": self.lapses.as_millis(),
+            "done": self.signed.is_done(), "lapses_ms": self.expires.as_millis(),
+            "task": self.task.as_ref().map(|task| task.id),
         })
     }
 
     pub(crate) fn to_text(&self) -> String {
-        let (number, lapses) = (self.signed.number, self.lapses);
+        let (number, expires) = (self.signed.number, self.expires);
+        if let Some(Task { id, .. }) = self.task {
+            return format!(
+                "request {number} is approved: {}\nthe deletion has begun: clusterctl task show {id}",
+                self.change
+            );
+        }
         if self.signed.is_done() {
             return format!("request {number} is carried out: {}", self.change);
         }
         format!(
-            "nothing has changed yet; until {lapses}, another operator can type: clusterctl approve {number}"
+            "nothing has changed yet; until {expires}, another operator can type: clusterctl approve {number}"
         )
     }
 
@@ -90,23 +125,53 @@ impl Request {
     }
 }
 
-/// Signs a change, and prints the result.
-pub(crate) async fn request(session: &Session, change: Change, yes: bool) -> anyhow::Result<()> {
-    Request::sign(session, change, yes).await?.report(session)
+/// A change that was submitted.
+pub(crate) enum Submitted {
+    /// A plain command has made the change. A deletion has a task.
+    Made(Option<Box<Task>>),
+    /// The change was signed, and may be pending.
+    Signed(Box<Request>),
 }
 
-/// Requests the change if the `result` of the plain call says that it takes two operators.
-pub(crate) async fn or_request(
-    session: &Session,
-    result: Result<(), impl Into<anyhow::Error>>,
-    change: Change,
-    yes: bool,
-) -> anyhow::Result<()> {
-    match result.map_err(Into::into) {
-        Err(error) if code_of(&error) == Some(ErrorCode::ApprovalNeeded) && session.is_operator() => {
-            request(session, change, yes).await
+/// Makes the change with a plain command if the cluster allows that, and signs a request otherwise.
+pub(crate) async fn submit(session: &Session, change: Change, yes: bool) -> anyhow::Result<Submitted> {
+    let admin = session.connect().await?.admin();
+    if change.command(Bytes::new()).is_some() {
+        let plain = async {
+            check(session, &admin, &change).await?;
+            make(&admin, &change).await
+        };
+        match plain.await {
+            Err(error) if error.code() == Some(ErrorCode::ApprovalNeeded) && session.is_operator() => {}
+            made => return Ok(Submitted::Made(made?.map(Box::new))),
         }
-        result => result,
+    }
+    Ok(Submitted::Signed(Box::new(Request::sign(session, &admin, change, yes).await?)))
+}
+
+/// Fails with `ApprovalNeeded` if the change needs two operators, without leaving a refusal in the audit log.
+pub(crate) async fn check(
+    session: &Session,
+    admin: &Admin<Host>,
+    change: &Change,
+) -> Result<(), client::Error> {
+    if session.is_operator() { admin.check_change(change.clone()).await } else { Ok(()) }
+}
+
+/// Like [`submit`], but prints a signed request, and fails with [`Waits`] if it is pending. Returns the task of a deletion.
+pub(crate) async fn request(session: &Session, change: Change, yes: bool) -> anyhow::Result<Option<Task>> {
+    match submit(session, change, yes).await? {
+        Submitted::Made(task) => Ok(task.map(|task| *task)),
+        Submitted::Signed(request) => request.report(session).map(|()| request.task),
+    }
+}
+
+async fn make(admin: &Admin<Host>, change: &Change) -> Result<Option<Task>, client::Error> {
+    match change {
+        Change::AddMember(add) => {
+            crate::catch_up::add_member(admin, MetaId(add.id), &add.address).await.map(|()| None)
+        }
+        _ => admin.make_change(change).await,
     }
 }
 
@@ -127,33 +192,23 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         return Ok(());
     };
     let found = waiting.into_iter().find(|request| request.signed.number == id);
-    let Request { signed, change, .. } = found
-        .with_context(|| format!("request {id} does not wait; `clusterctl approve` lists those that do"))?;
+    let Request { signed, change, .. } = found.with_context(|| {
+        format!("request {id} is not pending; `clusterctl approve` lists the pending requests")
+    })?;
     if signed.signers().contains(&session.identity()?.to_string().as_str()) {
         bail!("you have signed request {id} already: another operator has to approve it");
     }
     note(&format!("{} has signed, and you sign: {change}", signed.signers().join(" and ")));
     ask(session, arguments.yes, "sign it?", &format!("clusterctl approve {id} --yes"))?;
-    let request = Request::parse(admin.sign_change(signed.request).await?)?;
-    let made = match change {
-        Change::AddMember(add) if request.signed.is_done() => {
-            crate::catch_up::add_member(&admin, MetaId(add.id), &add.address).await
-        }
-        Change::RemoveMember(remove) if request.signed.is_done() => {
-            admin.remove_member(MetaId(remove.id)).await
-        }
-        _ => Ok(()),
-    };
-    made.context("the request is approved, but the membership has not changed; one operator can now repeat the command")?;
-    request.report(session)
+    Request::complete(&admin, admin.sign_change(signed.request).await?).await?.report(session)
 }
 
 fn list(session: &Session, waiting: &[Request]) {
-    let row = |Request { signed, change, lapses }: &Request| {
-        vec![signed.number.to_string(), signed.signers().join(", "), lapses.to_string(), change.to_string()]
+    let row = |Request { signed, change, expires, .. }: &Request| {
+        vec![signed.number.to_string(), signed.signers().join(", "), expires.to_string(), change.to_string()]
     };
     session.format.print(&waiting.iter().map(Request::to_json).collect(), || match waiting {
-        [] => "no request waits".to_owned(),
-        _ => table(&["request", "signed by", "lapses", "change"], &[0], waiting.iter().map(row).collect()),
+        [] => "no request is pending".to_owned(),
+        _ => table(&["request", "signed by", "expires", "change"], &[0], waiting.iter().map(row).collect()),
     });
 }

@@ -39,7 +39,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
                 );
                 serial
             };
-            approval::request(session, Change::Revoke(serial.to_wire()), yes).await
+            approval::request(session, Change::Revoke(serial.to_wire()), yes).await.map(drop)
         }
         Command::Revoked => {
             let admin = session.connect().await?.admin();

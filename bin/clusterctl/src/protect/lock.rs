@@ -7,7 +7,7 @@ use proto::wire::change_request::Change;
 use proto::{BucketName, ErrorCode, Failure, Timestamp, wire};
 use serde_json::{Value, json};
 
-use super::approval::or_request;
+use super::approval;
 use super::{parse_period, parse_time};
 use crate::Session;
 use crate::object::Path;
@@ -132,7 +132,6 @@ async fn set(
     // A request names its version, since another one may be the latest by the time of the approval.
     let (found, _) = bucket.describe(&key, ::s3::versions::parse(target.version_id.as_deref())?).await?;
     let version = if found.is_named { found.info.version.0 } else { proto::limits::NULL_VERSION };
-    let bucket = bucket.bypassing_governance(bypass);
     let change = wire::SetLock {
         tenant: bucket.tenant().to_string(),
         bucket: bucket.name().to_string(),
@@ -143,13 +142,7 @@ async fn set(
         bypass,
         ..Default::default()
     };
-    or_request(
-        session,
-        bucket.set_lock(&key, version, retention, hold).await,
-        Change::SetLock(change),
-        target.yes,
-    )
-    .await?;
+    approval::request(session, Change::SetLock(change), target.yes).await?;
     print_versions(session, &[bucket.describe(&key, version).await?.0]);
     Ok(())
 }
@@ -181,8 +174,7 @@ async fn set_bucket(session: &Session, settings: &BucketSettings) -> anyhow::Res
             .await?;
         crate::output::note("the bucket keeps older versions from now on, until an expiry rule deletes them");
     }
-    let result = bucket.set_object_lock(set.default_retention, set.longest_retention_ms).await;
-    or_request(session, result, Change::SetBucketLock(set), settings.yes).await?;
+    approval::request(session, Change::SetBucketLock(set), settings.yes).await?;
     show_bucket(session, &settings.name).await
 }
 

@@ -73,7 +73,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
             Change::ReleaseTimeMs(protection.held_back_ms)
         }
     };
-    approval::request(session, change, arguments.yes).await
+    approval::request(session, change, arguments.yes).await.map(drop)
 }
 
 fn show(session: &Session, protection: &wire::ProtectionStatus) {

@@ -14,12 +14,12 @@ use os::rng::OsRng;
 use proto::limits::DAY_MS;
 use proto::wire::change_request::Change;
 use proto::wire::{AccessKey, Grant, Right};
-use proto::{BucketName, ErrorCode, Timestamp};
+use proto::{BucketName, Timestamp};
 use serde_json::{Value, json};
 
 use crate::Session;
 use crate::output::table;
-use crate::protect::approval::Request;
+use crate::protect::approval::{self, Request, Submitted};
 use crate::question::shell_word;
 use crate::status::time;
 
@@ -169,11 +169,9 @@ async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
     let expires_ms =
         if new.days == 0 { 0 } else { cluster.now().as_millis() + new.days.saturating_mul(DAY_MS) };
     let key = AccessKey { description: new.description.clone(), expires_ms, ..key };
-    let request = match cluster.admin().add_access_key(key.clone()).await {
-        Err(error) if error.code() == Some(ErrorCode::ApprovalNeeded) => {
-            Some(Request::sign(session, Change::AddAccessKey(key.clone()), false).await?)
-        }
-        added => added.map(|()| None)?,
+    let request = match approval::submit(session, Change::AddAccessKey(key.clone()), false).await? {
+        Submitted::Made(_) => None,
+        Submitted::Signed(request) => Some(*request),
     };
     let mut told = key_json(&key);
     told["request"] = json!(request.as_ref().map(Request::to_json));

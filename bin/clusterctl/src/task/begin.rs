@@ -3,16 +3,15 @@
 use anyhow::bail;
 use client::Admin;
 use os::Host;
-use proto::wire::change_request::Change;
 use proto::{BucketName, ByteSize, DiskId, NodeId, TenantName, printable, wire};
 use serde_json::{Value, json};
 use wire::{Duty, TaskKind};
 
 use super::watch::watch;
-use super::{Deletion, Long, is_deletion, to_json, unit, what};
+use super::{Deletion, Long, to_json, unit, what};
 use crate::Session;
 use crate::output::{Format, count, duration, note, size};
-use crate::protect::approval::or_request;
+use crate::protect::approval;
 use crate::question::ask;
 
 /// Drains the disks of a node.
@@ -101,21 +100,13 @@ pub(crate) async fn delete(
     let begin = wire::BeginTask { tenant: tenant.to_string(), bucket, ..of_kind(kind) };
     let Deletion { dry_run, yes, no_wait, .. } = *deletion;
     let long = Long { dry_run, yes, no_wait, limit: None };
-    let (tenant, bucket) = (begin.tenant.clone(), begin.bucket.clone());
-    let change = match kind {
-        TaskKind::DeleteBucket => {
-            Change::DeleteBucket(wire::DeleteBucket { tenant, bucket, ..Default::default() })
-        }
-        _ => Change::DeleteTenant(wire::DeleteTenant { tenant, ..Default::default() }),
-    };
-    let result = run(
+    run(
         session,
         begin,
         &long,
         "the space is free when the grace of the objects is over; `clusterctl protect` shows it",
     )
-    .await;
-    or_request(session, result, change, yes).await
+    .await
 }
 
 fn of_kind(kind: TaskKind) -> wire::BeginTask {
@@ -152,7 +143,7 @@ async fn run(session: &Session, begin: wire::BeginTask, long: &Long, next: &str)
             );
         }
         let done = format!("{}, {}", count(ended.slots_done, unit(ended.kind())), size(ended.bytes_done));
-        let did = if is_deletion(ended.kind()) { "deleted" } else { "moved" };
+        let did = if ended.kind().is_deletion() { "deleted" } else { "moved" };
         format!("task {} ({}) is done: {done} {did}{about}\n{next}", ended.id, what(&ended))
     });
     Ok(())
@@ -203,7 +194,12 @@ pub(super) async fn begin_or_find(
     }
     say(session, &plan_text(kind, &plan));
     ask(session, long.yes, "continue?", "read the plan with --dry-run, then add --yes")?;
-    let begun = admin.begin_task(begin).await?;
+    let begun = match begin.deletion() {
+        Some(change) => {
+            wire::BeginTaskReply { task: approval::request(session, change, long.yes).await?, plan: None }
+        }
+        None => admin.begin_task(begin).await?,
+    };
     let task =
         begun.task.ok_or_else(|| anyhow::anyhow!("the cluster began no task: see `clusterctl task ls`"))?;
     say(session, &format!("task {} ({}) begins", task.id, what(&task)));
@@ -251,7 +247,7 @@ pub(super) fn plan_text(kind: TaskKind, plan: &wire::TaskPlan) -> String {
     } else {
         let does = match kind {
             TaskKind::Scrub => "reads",
-            kind if is_deletion(kind) => "deletes",
+            kind if kind.is_deletion() => "deletes",
             _ => "moves",
         };
         lines.push(format!("{does:<10}{}, {}", count(plan.slots, unit(kind)), size(plan.bytes)));
@@ -265,7 +261,7 @@ pub(super) fn plan_text(kind: TaskKind, plan: &wire::TaskPlan) -> String {
         let (disk, fill) = (plan.fullest_disk, percent(plan.fullest_permille));
         lines.push(format!("fullest   disk {disk}, {fill} after the task"));
     }
-    if plan.slots > 0 && !is_deletion(kind) {
+    if plan.slots > 0 && !kind.is_deletion() {
         lines.push(format!("takes     {}", time_text(kind, plan)));
     }
     if !plan.stuck.is_empty() {

@@ -139,11 +139,7 @@ fn what(task: &wire::Task) -> String {
 
 /// The unit in which tasks of this kind count their progress.
 fn unit(kind: TaskKind) -> &'static str {
-    if is_deletion(kind) { "version" } else { "slot" }
-}
-
-fn is_deletion(kind: TaskKind) -> bool {
-    matches!(kind, TaskKind::DeleteBucket | TaskKind::DeleteTenant)
+    if kind.is_deletion() { "version" } else { "slot" }
 }
 
 /// `4, drain of node 3: 12 of 80 slots, …`.

@@ -55,7 +55,7 @@ impl MetaState {
     pub(in crate::state) fn undrain<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        undrain: &wire::Undrain,
+        undrain: wire::Undrain,
     ) -> Result<Outcome, Error> {
         let disks: Vec<Disk> = match (undrain.node, undrain.disk) {
             (node @ 1.., 0) => {
@@ -98,7 +98,7 @@ impl MetaState {
     pub(in crate::state) fn forget_node<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        forget: &wire::ForgetNode,
+        forget: wire::ForgetNode,
     ) -> Result<Outcome, Error> {
         let id = self.known_node(forget.node)?;
         let disks = self.map.disks_of(id).filter(|disk| disk.duty != AdminState::Retired);
@@ -143,7 +143,7 @@ impl MetaState {
     pub(in crate::state) fn forget_leftovers<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        forget: &wire::ForgetLeftovers,
+        forget: wire::ForgetLeftovers,
     ) -> Result<Outcome, Error> {
         let disk = self.known_disk(forget.disk)?;
         if disk.duty != AdminState::Retired {

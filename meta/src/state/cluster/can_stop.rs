@@ -15,7 +15,7 @@ use crate::state::MetaState;
 use crate::state::cluster::status::missing_of;
 use crate::state::error::{Error, refuse};
 use crate::state::objects::open_put::stays_open;
-use crate::state::tasks::{self, is_deletion};
+use crate::state::tasks::{self};
 
 /// Disks that a message names. Of further disks it gives only the number.
 const NAMED_MAX: usize = 5;
@@ -91,7 +91,7 @@ pub fn obstacles(
 /// While slots move, their places in a moment are not known.
 fn about_to_move(state: &MetaState) -> Option<String> {
     let moves = |task: &&wire::Task| {
-        task.state() == TaskState::Running && task.kind() != TaskKind::Scrub && !is_deletion(task.kind())
+        task.state() == TaskState::Running && task.kind() != TaskKind::Scrub && !task.kind().is_deletion()
     };
     if let Some(task) = state.tasks().active().find(moves) {
         let (what, id) = (tasks::describe(task), task.id);

@@ -6,7 +6,7 @@ use proto::{Timestamp, wire};
 use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
-use crate::state::{MetaState, Tx};
+use crate::state::{Error, MetaState, Tx};
 
 /// Samples of the usage that are kept: those of a month.
 const SAMPLES_MAX: usize = 31;
@@ -29,13 +29,13 @@ impl MetaState {
         &mut self,
         tx: &mut Tx<'_, K>,
         note: wire::NoteBackup,
-    ) -> Outcome {
+    ) -> Result<Outcome, Error> {
         let now_ms = tx.now.as_millis();
         self.change_upkeep(
             tx,
             |row| if note.is_drill { row.drill_ms = now_ms } else { row.backup_ms = now_ms },
         );
-        Outcome::Done(true)
+        Ok(Outcome::Done(true))
     }
 
     /// Adds a sample of the usage, if the last one is a day old.

@@ -130,9 +130,9 @@ impl MetaState {
     pub(in crate::state) fn grow_profile<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        id: ProfileId,
+        grow: wire::GrowProfile,
     ) -> Result<Outcome, Error> {
-        let profile = self.profile(id)?;
+        let profile = self.profile(ProfileId(grow.profile))?;
         let count =
             u32::try_from(Growth::of(&self.map, profile).lacking()).unwrap_or(u32::MAX).min(GROWTH_STEP);
         if count > 0 {

@@ -12,7 +12,11 @@ use crate::state::error::{Error, broken, invalid, refuse};
 use crate::state::{MetaState, Tx};
 
 impl MetaState {
-    pub(in crate::state) fn bootstrap(&mut self, found: wire::FoundCluster) -> Result<Outcome, Error> {
+    pub(in crate::state) fn bootstrap<K>(
+        &mut self,
+        tx: &mut Tx<'_, K>,
+        found: wire::FoundCluster,
+    ) -> Result<Outcome, Error> {
         let id = ClusterId::from_wire(&found.cluster_id)?;
         if id == ClusterId(0) {
             return Err(invalid("the cluster id is 0; make one of random bits"));
@@ -20,7 +24,7 @@ impl MetaState {
         if self.totals.cluster_id.is_empty() {
             self.totals.cluster_id = found.cluster_id;
             self.totals.group_bytes_kept = true;
-            self.raise_level(&wire::RaiseLevel { level: found.level });
+            self.raise_level(tx, wire::RaiseLevel { level: found.level })?;
         } else if self.totals.cluster_id != found.cluster_id {
             let sentence = "the cluster is founded already: to add this server, use `clusterctl meta add`";
             return Err(refuse(ErrorCode::AlreadyBootstrapped, sentence));

@@ -15,20 +15,7 @@ use crate::state::Tx;
 use crate::state::db::tables as t;
 use crate::state::error::{Error, corrupt, invalid, refuse};
 
-/// Whether the action has fields that only servers of level 3 know.
-pub fn has_assumptions(action: &Action) -> bool {
-    let facts = match action {
-        Action::CopyObject(copy) if copy.expected.is_some() => return true,
-        Action::CommitObject(wire::CommitObject { s3, .. })
-        | Action::CreateUpload(wire::CreateUpload { s3, .. })
-        | Action::CompleteUpload(wire::CompleteUpload { s3, .. })
-        | Action::CopyObject(wire::CopyObject { s3, .. }) => s3,
-        _ => return false,
-    };
-    facts.as_ref().is_some_and(|facts| facts.assumes_plain_bucket)
-}
-
-/// Removes the fields that [`has_assumptions`] looks for.
+/// Removes the fields that only servers of level 3 know.
 pub fn strip(action: &mut Action) {
     if let Action::CopyObject(copy) = action {
         copy.expected = None;

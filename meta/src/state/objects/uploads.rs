@@ -137,7 +137,7 @@ impl MetaState {
     pub(in crate::state) fn complete_upload<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        complete: &wire::CompleteUpload,
+        complete: wire::CompleteUpload,
     ) -> Result<Outcome, Error> {
         let (id, upload) = find(self, &tx.view(), &asked!(complete))?;
         if let Some(completed) = upload.completed {
@@ -197,7 +197,7 @@ impl MetaState {
     pub(in crate::state) fn abort_upload<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        abort: &wire::AbortUpload,
+        abort: wire::AbortUpload,
     ) -> Result<Outcome, Error> {
         let (id, upload) = self.open_upload(&tx.view(), &asked!(abort))?;
         self.drop_upload(tx, id, &upload)?;

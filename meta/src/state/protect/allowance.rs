@@ -4,6 +4,7 @@
 //! refused, so nothing is carried out without a record. A refusal that does not fit is not recorded, and the audit says so once.
 
 use env::{KvRead, StorageError};
+use proto::commands::Allowance;
 use proto::limits::DAY_MS;
 use proto::text::quoted;
 use proto::{ByteSize, ErrorCode, Level, TenantId, wire};
@@ -23,18 +24,11 @@ const LOCK_BYTES_PER_VERSION: u64 = 1 << 10;
 /// For refused changes and forbidden calls.
 pub(in crate::state) const REFUSAL_BYTES_PER_DAY: u64 = 256 << 10;
 
-/// The kinds of changes that have an allowance each.
-#[derive(Clone, Copy, Debug)]
-enum Kind {
-    Settings,
-    Locks,
-}
-
 /// The allowance that pays for the record of a change.
 #[derive(Debug)]
-pub(in crate::state) struct Allowance {
-    tenant: String,
-    kind: Kind,
+pub(in crate::state) struct Charge {
+    pub(in crate::state) tenant: String,
+    kind: Allowance,
     /// The change creates a bucket that exists. Programs do so at each start, and it never leaves a record unless it is refused.
     is_free: bool,
 }
@@ -44,38 +38,29 @@ impl MetaState {
     pub(in crate::state) fn allowance(
         &self,
         action: &Action,
+        (tenant, kind): (String, Allowance),
         caller: Option<&wire::Holder>,
-    ) -> Option<Allowance> {
+    ) -> Option<Charge> {
         if self.level() < Level::TENANT_LIMITS || caller.is_none_or(wire::Holder::is_operator) {
             return None;
         }
-        let (tenant, kind) = match action {
-            Action::CreateBucket(wire::CreateBucket { tenant, .. })
-            | Action::SetBucket(wire::SetBucket { tenant, .. })
-            | Action::SetBucketLock(wire::SetBucketLock { tenant, .. })
-            | Action::DeleteBucket(wire::DeleteBucket { tenant, .. }) => (tenant, Kind::Settings),
-            Action::SetLock(wire::SetLock { tenant, .. })
-            | Action::DeleteObject(wire::DeleteObject { tenant, .. })
-            | Action::DeleteObjects(wire::DeleteObjects { tenant, .. }) => (tenant, Kind::Locks),
-            _ => return None,
-        };
         let is_free =
-            matches!(action, Action::CreateBucket(create) if self.bucket(tenant, &create.bucket).is_ok());
-        Some(Allowance { tenant: tenant.clone(), kind, is_free })
+            matches!(action, Action::CreateBucket(create) if self.bucket(&tenant, &create.bucket).is_ok());
+        Some(Charge { tenant, kind, is_free })
     }
 
     /// The usage of the tenant after the act is recorded. Refuses an act that does not fit.
     pub(in crate::state) fn usage_after(
         &self,
-        allowance: &Allowance,
+        allowance: &Charge,
         act: &Act,
     ) -> Result<wire::AuditUsage, Error> {
         let mut usage = self.audit_usage(self.tenant(&allowance.tenant)?);
         let (used, limit, changes) = match allowance.kind {
-            Kind::Settings => {
+            Allowance::Settings => {
                 (&mut usage.settings_bytes, SETTINGS_BYTES_PER_DAY, "buckets and their settings")
             }
-            Kind::Locks => {
+            Allowance::Locks => {
                 let for_versions = usage.versions_max.saturating_mul(LOCK_BYTES_PER_VERSION);
                 (&mut usage.lock_bytes, LOCK_BYTES_PER_DAY.saturating_add(for_versions), "locks")
             }
@@ -97,7 +82,7 @@ impl MetaState {
     pub(in crate::state) fn record_change<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        allowance: &Allowance,
+        allowance: &Charge,
         usage: wire::AuditUsage,
         act: Act,
     ) -> Result<(), StorageError> {
@@ -108,18 +93,8 @@ impl MetaState {
         self.record(tx, tx.caller.clone(), act)
     }
 
-    /// Records a refused change.
-    pub(in crate::state) fn record_refused_change<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        allowance: &Allowance,
-        act: Act,
-    ) -> Result<(), StorageError> {
-        self.record_refusal(tx, &allowance.tenant, tx.caller.clone(), act)
-    }
-
     /// Records a refusal while the tenant's allowance lasts. A tenant that does not exist has none.
-    pub(super) fn record_refusal<K: KvRead>(
+    pub(in crate::state) fn record_refusal<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
         tenant: &str,

@@ -1,15 +1,17 @@
-//! Changes that operators sign, and the rule of two persons.
+//! Changes that operators sign, and the two-person rule.
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use env::KvRead;
+use proto::commands::Approval;
 use proto::limits::REVOKED_MAX;
 use proto::time::Period;
-use proto::{CommandId, ErrorCode, Identity, InvalidInput, Serial, Timestamp, wire};
+use proto::{CommandId, ErrorCode, Failure, Identity, InvalidInput, Serial, Timestamp, wire};
+use wire::ChangeRequest;
 use wire::change_request::Change;
 use wire::command::Action;
 use wire::outcome::Outcome;
-use wire::{ChangeRequest, TaskKind};
 
 use super::audit::Act;
 use crate::state::db::tables as t;
@@ -68,6 +70,12 @@ pub(super) fn signatures_needed(change: &Change, now: wire::Safeguards) -> usize
     1 + usize::from(needs_two)
 }
 
+fn approval_needed(act: &str) -> Failure {
+    let text =
+        format!("{act} takes two operators: one requests it with `clusterctl`, and another one approves it");
+    Failure::new(ErrorCode::ApprovalNeeded, text)
+}
+
 impl MetaState {
     /// The changes that wait for a second signature.
     pub fn waiting_changes(&self) -> impl Iterator<Item = &wire::SignedChange> {
@@ -93,53 +101,58 @@ impl MetaState {
         self.requests.values().filter(|request| request.signed.is_done()).map(|request| &request.change)
     }
 
-    /// Refuses an action that needs two persons.
-    pub(in crate::state) fn check_persons(
+    /// Refuses an action that needs two operators.
+    pub(in crate::state) fn check_approval(
         &self,
         action: &Action,
         caller: Option<&wire::Holder>,
-    ) -> Result<(), Error> {
+    ) -> Result<(), Failure> {
         if !self.safeguards().needs_two_persons {
             return Ok(());
         }
-        let has_lock = |tenant, bucket| self.bucket(tenant, bucket).is_ok_and(|bucket| bucket.lock.is_some());
-        let may_bypass = |key: &wire::AccessKey| {
-            key.grants.iter().flat_map(wire::Grant::rights).any(|right| right == wire::Right::Bypass)
-        };
-        let act = match action {
-            Action::DeleteTenant(_) => "deleting a tenant",
-            Action::BeginTask(begin) if begin.kind() == TaskKind::DeleteTenant => "deleting a tenant",
-            Action::BeginTask(begin)
-                if begin.kind() == TaskKind::DeleteBucket && has_lock(&begin.tenant, &begin.bucket) =>
-            {
-                "deleting a bucket with object lock"
-            }
-            Action::DeleteBucket(delete) if has_lock(&delete.tenant, &delete.bucket) => {
-                "deleting a bucket with object lock"
-            }
-            Action::SetBucketLock(set) if self.weakens_bucket_lock(set) => {
-                "this change of a bucket's object lock"
-            }
-            Action::AddAccessKey(add) if add.key.as_ref().is_some_and(may_bypass) => {
-                "an access key that bypasses locks"
-            }
-            Action::AddMember(add) if !self.may_add(add.id) => "adding a metadata server",
-            Action::RemoveMember(remove) if !self.may_remove(remove.id) => "removing a metadata server",
-            Action::SetLock(wire::SetLock { bypass: true, .. })
-            | Action::DeleteObject(wire::DeleteObject { bypass: true, .. })
-            | Action::DeleteObjects(wire::DeleteObjects { bypass: true, .. })
-                if caller.is_none_or(wire::Holder::is_operator) =>
-            {
-                "weakening a lock"
-            }
-            _ => return Ok(()),
-        };
-        Err(refuse(
-            ErrorCode::ApprovalNeeded,
-            format!(
-                "{act} takes two operators: one requests it with `clusterctl`, and another one approves it"
+        let by_operator = caller.is_none_or(wire::Holder::is_operator);
+        match action.approval() {
+            Approval::TwoOperators(change) => self.check_change(&change, by_operator),
+            Approval::UnlockFirst if by_operator => Err(approval_needed("weakening a lock")),
+            Approval::UnlockFirst | Approval::None | Approval::Signatures(_) => Ok(()),
+        }
+    }
+
+    /// Checks that one sender may make the change with a plain command.
+    ///
+    /// # Errors
+    ///
+    /// `ApprovalNeeded`.
+    pub fn check_change(&self, change: &Change, by_operator: bool) -> Result<(), Failure> {
+        let (weakens_protection, act) = match change {
+            Change::DeleteTenant(_) => (true, "deleting a tenant"),
+            Change::DeleteBucket(delete) => (
+                self.bucket(&delete.tenant, &delete.bucket).is_ok_and(|bucket| bucket.lock.is_some()),
+                "deleting a bucket with object lock",
             ),
-        ))
+            Change::SetBucketLock(set) => {
+                (self.weakens_bucket_lock(set), "this change of a bucket's object lock")
+            }
+            // A gateway bypasses a lock only for an access key that two operators have approved.
+            Change::SetLock(set) => (set.bypass && by_operator, "weakening a lock"),
+            Change::AddAccessKey(key) => (
+                key.grants.iter().flat_map(wire::Grant::rights).any(|right| right == wire::Right::Bypass),
+                "an access key that bypasses locks",
+            ),
+            Change::AddMember(add) => (!self.may_add(add.id), "adding a metadata server"),
+            Change::RemoveMember(remove) => (!self.may_remove(remove.id), "removing a metadata server"),
+            Change::NeedsTwoPersons(_)
+            | Change::NeedsGrants(_)
+            | Change::GraceMs(_)
+            | Change::LongestRetentionMs(_)
+            | Change::ReleaseTimeMs(_)
+            | Change::Revoke(_) => (self.operators_needed(change) > 1, "this setting"),
+        };
+        if weakens_protection && self.safeguards().needs_two_persons {
+            Err(approval_needed(act))
+        } else {
+            Ok(())
+        }
     }
 
     /// The different operators whose signatures count at `now`.
@@ -176,8 +189,8 @@ impl MetaState {
         }
         tx.caller.clone_from(&signature.holder);
         request.signed.signatures.push(signature);
-        if earlier.len() + 1 >= self.persons_needed(&request.change) {
-            self.carry_out(tx, request.change.clone())?;
+        if earlier.len() + 1 >= self.operators_needed(&request.change) {
+            self.carry_out(tx, &request.change)?;
             request.signed.done_index = tx.version.0;
         }
         let (number, signers) = (request.signed.number, request.signed.signers().join(" and "));
@@ -192,9 +205,9 @@ impl MetaState {
         Ok(answer(request))
     }
 
-    /// The second half of the list of revocations takes two persons. Otherwise a stolen certificate could fill the list, and
+    /// The second half of the list of revocations takes two operators. Otherwise a stolen certificate could fill the list, and
     /// could then not be revoked itself.
-    fn persons_needed(&self, change: &Change) -> usize {
+    fn operators_needed(&self, change: &Change) -> usize {
         match change {
             Change::Revoke(_) if self.revoked.len() >= REVOKED_MAX / 2 => 2,
             _ => signatures_needed(change, self.safeguards()),
@@ -202,7 +215,7 @@ impl MetaState {
     }
 
     /// The known request with these bytes, or a new one.
-    fn find_request(&self, request: bytes::Bytes, signer: &Identity) -> Result<(CommandId, Request), Error> {
+    fn find_request(&self, request: Bytes, signer: &Identity) -> Result<(CommandId, Request), Error> {
         if request.len() > REQUEST_BYTES_MAX {
             return Err(invalid(format!("the request has more than {REQUEST_BYTES_MAX} bytes")));
         }
@@ -225,7 +238,7 @@ impl MetaState {
                 let name = signer.to_string();
                 let waiting =
                     self.waiting_changes().filter(|signed| signed.signers().contains(&name.as_str()));
-                if waiting.count() >= WAITING_MAX && self.persons_needed(&new.change) > 1 {
+                if waiting.count() >= WAITING_MAX && self.operators_needed(&new.change) > 1 {
                     return Err(invalid(format!(
                         "{WAITING_MAX} requests of {signer} wait already: have some approved, or reject them"
                     )));
@@ -238,15 +251,14 @@ impl MetaState {
     pub(in crate::state) fn reject_change<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        number: u32,
+        wire::RejectChange { number }: wire::RejectChange,
     ) -> Result<Outcome, Error> {
         let found = self
             .requests
             .iter()
             .find(|(_, request)| request.signed.number == number && !request.signed.is_done());
         let found = found.map(|(id, request)| (*id, request.clone()));
-        let (id, mut request) =
-            found.ok_or_else(|| invalid(format!("request {number} does not wait for approval")))?;
+        let (id, mut request) = found.ok_or_else(|| invalid(format!("request {number} is not pending")))?;
         request.signed.is_rejected = true;
         self.put_request(tx, id, request);
         Ok(Outcome::Done(true))
@@ -265,32 +277,21 @@ impl MetaState {
         }
     }
 
-    fn carry_out<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, change: Change) -> Result<(), Error> {
-        let deletion = |kind: TaskKind, tenant, bucket| wire::BeginTask {
-            kind: kind.into(),
-            tenant,
-            bucket,
-            ..Default::default()
-        };
+    /// Applies a change that has all its signatures.
+    fn carry_out<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, change: &Change) -> Result<(), Error> {
         let mut safeguards = self.safeguards();
         match change {
-            Change::NeedsTwoPersons(is_on) => safeguards.needs_two_persons = is_on,
-            Change::NeedsGrants(is_on) => safeguards.needs_grants = is_on,
-            Change::GraceMs(ms) => safeguards.grace_ms = ms,
-            Change::LongestRetentionMs(ms) => safeguards.longest_retention_ms = ms,
-            Change::ReleaseTimeMs(ms) => self.release_time(tx, ms)?,
-            Change::Revoke(serial) => self.revoke(tx, Serial::new(&serial))?,
-            Change::AddMember(_) | Change::RemoveMember(_) => {}
-            Change::DeleteTenant(delete) => drop(
-                self.begin_deletion(tx, &deletion(TaskKind::DeleteTenant, delete.tenant, String::new()))?,
-            ),
-            Change::DeleteBucket(delete) => drop(
-                self.begin_deletion(tx, &deletion(TaskKind::DeleteBucket, delete.tenant, delete.bucket))?,
-            ),
-            Change::SetBucketLock(set) => drop(self.set_bucket_lock(tx, &set)?),
-            Change::SetLock(set) => drop(self.set_lock(tx, &set)?),
-            Change::AddAccessKey(key) => {
-                drop(self.add_access_key(tx, wire::AddAccessKey { key: Some(key), ..Default::default() })?)
+            Change::NeedsTwoPersons(is_on) => safeguards.needs_two_persons = *is_on,
+            Change::NeedsGrants(is_on) => safeguards.needs_grants = *is_on,
+            Change::GraceMs(ms) => safeguards.grace_ms = *ms,
+            Change::LongestRetentionMs(ms) => safeguards.longest_retention_ms = *ms,
+            Change::ReleaseTimeMs(ms) => self.release_time(tx, *ms)?,
+            Change::Revoke(serial) => self.revoke(tx, Serial::new(serial))?,
+            // The signed request has the id, and is applied only once.
+            change => {
+                let command =
+                    change.command(Bytes::new()).ok_or_else(|| invalid("the change has no command"))?;
+                self.handle(tx, command)?;
             }
         }
         self.change_protection(tx, |row| row.safeguards = Some(safeguards));

@@ -94,7 +94,7 @@ impl MetaState {
     pub(in crate::state) fn set_lock<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        set: &wire::SetLock,
+        set: wire::SetLock,
     ) -> Result<Outcome, Error> {
         let key = ObjectKey::parse(set.key.clone())?;
         let bucket = self.bucket(&set.tenant, &set.bucket)?;
@@ -127,7 +127,7 @@ impl MetaState {
     pub(in crate::state) fn set_bucket_lock<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        set: &wire::SetBucketLock,
+        set: wire::SetBucketLock,
     ) -> Result<Outcome, Error> {
         self.protected()?;
         let bucket = self.bucket(&set.tenant, &set.bucket)?;

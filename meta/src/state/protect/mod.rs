@@ -11,7 +11,7 @@
 //! | [`drops`] | a node learns from each server which shards are still needed |
 //! | [`successor`] | a snapshot achieves nothing that commands could not |
 //!
-//! The state machine takes signatures for genuine. Each server verifies them before it stores an entry: see [`signed`].
+//! The state machine takes signatures for genuine. Each server verifies them before it stores an entry: see [`Approval::Signatures`](proto::commands::Approval).
 
 pub(super) mod allowance;
 pub mod audit;
@@ -25,42 +25,15 @@ pub mod undelete;
 
 use env::{KvRead, StorageError};
 use proto::limits::DAY_MS;
-use proto::{ErrorCode, Failure, Identity, Serial, Statement, wire};
-use wire::command::Action;
+use proto::{ErrorCode, Failure, Identity, Serial, wire};
 use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
 use crate::state::db::tx::{for_each_row, row};
-use crate::state::{MetaState, Pending, Tx, load_rows};
+use crate::state::{Error, MetaState, Pending, Tx, load_rows};
 
 /// The longest retention, until operators set another one.
 const LONGEST_RETENTION_MS: u64 = 400 * DAY_MS;
-
-/// A signature with its statement.
-pub type Signed<'a> = (Statement<'a>, &'a wire::Signature);
-
-/// The signatures that the state machine relies on when it carries out the action.
-pub fn signed(action: &Action) -> Vec<Signed<'_>> {
-    match action {
-        Action::WitnessTime(witness) => testified(&witness.clocks, Statement::Clock),
-        Action::Purge(purge) => testified(&purge.full, Statement::Full),
-        Action::SignChange(sign) => {
-            sign.signature.iter().map(|signature| (Statement::Change(&sign.request), signature)).collect()
-        }
-        _ => Vec::new(),
-    }
-}
-
-/// The signatures of testimonies of one kind.
-pub(crate) fn testified(
-    testimonies: &[wire::Testimony],
-    statement: fn(u64) -> Statement<'static>,
-) -> Vec<Signed<'_>> {
-    testimonies
-        .iter()
-        .filter_map(|testimony| Some((statement(testimony.time_ms), testimony.signature.as_ref()?)))
-        .collect()
-}
 
 impl MetaState {
     pub(super) fn load_protection(&mut self, kv: &impl KvRead) -> Result<(), StorageError> {
@@ -121,7 +94,7 @@ impl MetaState {
         &mut self,
         tx: &mut Tx<'_, K>,
         begin: wire::BeginProtection,
-    ) -> Outcome {
+    ) -> Result<Outcome, Error> {
         if !self.is_protected() {
             let (grace_ms, time_ms) = (begin.grace_ms, tx.now.as_millis());
             self.change_protection(tx, |row| {
@@ -134,7 +107,7 @@ impl MetaState {
                 row.time = Some(wire::Witnessed { time_ms, testimonies: Vec::new() });
             });
         }
-        Outcome::Done(true)
+        Ok(Outcome::Done(true))
     }
 
     /// Takes over the voters, in ascending order, as they are after the entry `index` of the log.

@@ -14,13 +14,13 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, Table};
+use proto::commands::{Signed, attested};
 use proto::text::quoted;
 use proto::{BucketId, ErrorCode, GroupId, Statement, wire};
 use wire::change_request::Change;
 use wire::{ChangeRequest, LockMode, ObjectRow};
 
 use super::changes::{Request, signatures_needed};
-use super::{Signed, testified};
 use crate::state::MetaState;
 use crate::state::db::tables as t;
 use crate::state::db::tx::{CHUNK, decode, row};
@@ -124,7 +124,7 @@ impl<'a> Comparison<'a> {
                 found
                     .iter()
                     .filter(|_| known != found)
-                    .flat_map(|found| testified(&found.testimonies, statement)),
+                    .flat_map(|found| attested(&found.testimonies, statement)),
             );
         }
         for (_, Request { signed: change, .. }) in changed_requests(self.own, self.new) {

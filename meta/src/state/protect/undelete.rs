@@ -159,7 +159,7 @@ impl MetaState {
     pub(in crate::state) fn undelete<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        undelete: &wire::Undelete,
+        undelete: wire::Undelete,
     ) -> Result<Outcome, Error> {
         let keys = undelete.versions.iter().map(|version| ObjectKey::parse(version.key.clone()));
         let count = keys.collect::<Result<BTreeSet<_>, _>>()?.len();

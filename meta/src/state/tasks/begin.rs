@@ -10,7 +10,7 @@ use wire::outcome::Outcome;
 use wire::{TaskKind, TaskState};
 
 use crate::state::error::{Error, invalid};
-use crate::state::tasks::{ExistingTask, Scope, describe, is_deletion};
+use crate::state::tasks::{ExistingTask, Scope, describe};
 use crate::state::tenants::next_id;
 use crate::state::{MetaState, Tx, shortened};
 
@@ -182,19 +182,19 @@ impl MetaState {
     pub(in crate::state) fn begin_task<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        begin: &wire::BeginTask,
+        begin: wire::BeginTask,
     ) -> Result<Outcome, Error> {
         if begin.dry_run {
             return Err(invalid("a dry run changes nothing: it is no command"));
         }
-        if is_deletion(begin.kind()) {
-            return self.begin_deletion(tx, begin);
+        if begin.kind().is_deletion() {
+            return self.begin_deletion(tx, &begin);
         }
-        let (goal, found) = self.find_goal(begin)?;
+        let (goal, found) = self.find_goal(&begin)?;
         let task = match found {
             ExistingTask::Runs(task) => self.tasks.known(task)?.clone(),
             ExistingTask::TakesOver(task) => self.take_over(tx, &begin.reason, goal, task)?,
-            ExistingTask::New(disks) => self.new_task(tx, begin, goal, &disks)?,
+            ExistingTask::New(disks) => self.new_task(tx, &begin, goal, &disks)?,
         };
         Ok(Outcome::Task(task))
     }
@@ -207,7 +207,7 @@ impl MetaState {
     ) -> Result<Outcome, Error> {
         let kind = TaskKind::FailDisk.into();
         let begin = wire::BeginTask { kind, disk: fail.disk, reason: fail.reason, ..Default::default() };
-        self.begin_task(tx, &begin)
+        self.begin_task(tx, begin)
     }
 
     fn take_over<K: KvRead>(

@@ -15,7 +15,7 @@ use crate::state::db::tx::decode;
 use crate::state::error::Error;
 use crate::state::objects::delete::EXTENTS_PER_COMMAND;
 use crate::state::objects::row_of;
-use crate::state::tasks::{Ending, is_active, is_deletion};
+use crate::state::tasks::{Ending, is_active};
 use crate::state::tenants::next_id;
 use crate::state::{MetaState, Tx};
 
@@ -33,7 +33,7 @@ struct Deleted {
 impl MetaState {
     /// Commands that continue the running deletions of buckets.
     pub(crate) fn deletions(&self) -> Vec<wire::Clear> {
-        let is_running = |task: &&wire::Task| task.state() == TaskState::Running && is_deletion(task.kind());
+        let is_running = |task: &&wire::Task| task.state() == TaskState::Running && task.kind().is_deletion();
         self.tasks.active().filter(is_running).map(|task| wire::Clear { task: task.id }).collect()
     }
 
@@ -91,10 +91,10 @@ impl MetaState {
     pub(in crate::state) fn clear<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        clear: &wire::Clear,
+        clear: wire::Clear,
     ) -> Result<Outcome, Error> {
         let task = self.tasks.get(TaskId(clear.task)).filter(|task| is_active(task)).cloned();
-        let Some(mut task) = task.filter(|task| is_deletion(task.kind())) else {
+        let Some(mut task) = task.filter(|task| task.kind().is_deletion()) else {
             return Ok(Outcome::Done(true));
         };
         let is_meant = |row: &&wire::BucketRow| row.clearing.as_ref().is_some_and(|it| it.task == task.id);

@@ -69,11 +69,6 @@ pub enum ExistingTask {
     New(Vec<DiskId>),
 }
 
-/// Whether tasks of this kind delete a bucket or a tenant.
-pub(crate) fn is_deletion(kind: TaskKind) -> bool {
-    matches!(kind, TaskKind::DeleteBucket | TaskKind::DeleteTenant)
-}
-
 /// The final state of a task, with its reason.
 pub(super) struct Ending {
     state: TaskState,
@@ -187,7 +182,7 @@ impl MetaState {
     pub(super) fn set_task<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        set: &wire::SetTask,
+        set: wire::SetTask,
     ) -> Result<Outcome, Error> {
         let task = self.tasks.rows.get(&set.id);
         let mut task = task
@@ -210,7 +205,7 @@ impl MetaState {
             let sentence = format!("{} has ended ({}): begin a new one", describe(&task), state_name(&task));
             return Err(invalid(sentence));
         }
-        if is_deletion(task.kind()) && wanted == TaskState::Cancelled {
+        if task.kind().is_deletion() && wanted == TaskState::Cancelled {
             let sentence = format!(
                 "{} cannot be undone: `clusterctl task pause {}` keeps what is left from being deleted",
                 describe(&task),
@@ -244,7 +239,7 @@ impl MetaState {
     pub(super) fn end_task<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        end: &wire::EndTask,
+        end: wire::EndTask,
     ) -> Result<Outcome, Error> {
         let task = self.tasks.rows.get(&end.id).filter(|task| is_active(task));
         let Some(task) = task.cloned() else { return Ok(Outcome::Done(true)) };
@@ -273,7 +268,7 @@ impl MetaState {
             return task.slots_done >= task.slots_total;
         }
         // A deletion ends itself.
-        if is_deletion(task.kind()) {
+        if task.kind().is_deletion() {
             return false;
         }
         self.work.moving(TaskId(task.id)) == 0

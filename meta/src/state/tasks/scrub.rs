@@ -45,7 +45,7 @@ impl MetaState {
     pub(in crate::state) fn note_scrub<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        note: &wire::NoteScrub,
+        note: wire::NoteScrub,
     ) -> Result<Outcome, Error> {
         let task = self.tasks.get(proto::TaskId(note.id)).filter(|task| is_active(task));
         let Some(before) = task.filter(|task| task.kind() == TaskKind::Scrub) else {

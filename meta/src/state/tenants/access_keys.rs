@@ -38,7 +38,7 @@ impl MetaState {
     pub(in crate::state) fn delete_access_key<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        delete: &wire::DeleteAccessKey,
+        delete: wire::DeleteAccessKey,
     ) -> Result<Outcome, Error> {
         self.access_key(&delete.id)?;
         self.forget_access_key(tx, &delete.id);

@@ -84,7 +84,7 @@ impl MetaState {
     pub(super) fn delete_bucket<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        delete: &wire::DeleteBucket,
+        delete: wire::DeleteBucket,
     ) -> Result<Outcome, Error> {
         let row = self.bucket(&delete.tenant, &delete.bucket)?;
         if row.objects > 0 {
@@ -169,7 +169,7 @@ impl MetaState {
     pub(super) fn set_tenant<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        set: &wire::SetTenant,
+        set: wire::SetTenant,
     ) -> Result<Outcome, Error> {
         let mut row = self.tenant(&set.tenant)?.clone();
         if let Some(quota) = set.quota {
@@ -186,7 +186,7 @@ impl MetaState {
     pub(super) fn delete_tenant<K: KvRead>(
         &mut self,
         tx: &mut Tx<'_, K>,
-        delete: &wire::DeleteTenant,
+        delete: wire::DeleteTenant,
     ) -> Result<Outcome, Error> {
         let row = self.tenant(&delete.tenant)?;
         let buckets = self.buckets_of(TenantId(row.id)).count();

@@ -4,6 +4,7 @@ mod allowances;
 mod can_stop;
 mod commands;
 mod edges;
+mod garbage;
 mod growth;
 mod levels;
 mod locks;

@@ -373,22 +373,4 @@ proptest! {
         }
         prop_assert_eq!(kv, run.cluster.kv);
     }
-
-    /// Random bytes that parse as a command never cause a panic, and never break an invariant.
-    #[test]
-    fn garbage_is_refused(bytes in prop::collection::vec(any::<u8>(), 0..200), tag in 10..30u8) {
-        use proto::prost::Message;
-        let mut cluster = Cluster::with_racks(3);
-        // The tag of an action, and the number of bytes that follow.
-        let mut framed = vec![tag << 3 | 2];
-        if tag >= 16 {
-            framed = vec![(tag << 3 | 2) | 0x80, tag >> 4];
-        }
-        framed.push(u8::try_from(bytes.len() & 0x7f).unwrap());
-        framed.extend(&bytes);
-        if let Ok(command) = wire::Command::decode(&framed[..]) {
-            cluster.apply_command(command);
-        }
-        cluster.verify();
-    }
 }

@@ -3,7 +3,6 @@
 use proto::limits::NO_QUOTA;
 
 use super::*;
-use crate::state::level;
 use crate::state::objects::{get, rechecks, uploads};
 use crate::state::tenants::{self, access_keys};
 
@@ -190,10 +189,10 @@ fn a_bucket_that_encrypts_now_refuses_plain_objects() {
     assert_eq!([cluster.facts("k"), cluster.facts("copy")], [(); 2].map(|()| wire::S3Facts::default()));
     cluster.set(wire::SetBucket { encrypts: Some(true), ..Default::default() });
     for mut action in actions(&mut cluster) {
-        assert_eq!(level::needed(&action), Level::RECHECKS);
+        assert_eq!(action.level(), Level::RECHECKS);
         cluster.refused(action.clone(), ErrorCode::WrongBucketState, "asks for encryption");
         rechecks::strip(&mut action);
-        assert_eq!(level::needed(&action), Level::S3);
+        assert_eq!(action.level(), Level::S3);
         cluster.done(action);
     }
 }

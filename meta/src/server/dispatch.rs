@@ -1,0 +1,157 @@
+//! Passes each call to the code that answers it. A call without an arm here, or a row in the table of commands, does not compile.
+
+use std::sync::Arc;
+
+use env::DaemonEnv;
+use env::rpc::Incoming;
+use proto::limits::UNWITNESSED_MS_MAX;
+use proto::wire::request::Call;
+use proto::wire::response::Result as Reply;
+use proto::{ErrorCode, Failure, wire};
+
+use super::changes::Sender;
+use super::service::{ServerState, failed};
+use crate::state::objects::{get, uploads};
+use crate::state::protect::{audit, drops, undelete};
+use crate::state::tenants::{self, access_keys};
+
+impl<E: DaemonEnv> ServerState<E> {
+    pub(super) async fn answer(
+        self: &Arc<Self>,
+        incoming: Incoming<E>,
+        sender: &Sender,
+    ) -> Result<Reply, Failure> {
+        let Incoming { peer, peer_cluster, peer_software, call, mut payload, timeout, .. } = incoming;
+        self.admit(&call, sender).await?;
+        match call {
+            // Commands for which the leader does more than propose them.
+            Call::RegisterNode(register) => self.register(register, sender).await,
+            Call::SignChange(sign) => self.sign_change(sign, sender).await,
+            Call::BeginTask(begin) => self.begin_task(begin, sender).await.map(Reply::BeginTask),
+            Call::AddMember(add) => self.add_member(add, sender).await.map(Reply::AddMember),
+            Call::RemoveMember(remove) => self.remove_member(remove, sender).await.map(Reply::RemoveMember),
+            Call::ReportWork(_) => self.command(call, sender).await.inspect(|_| self.work_done.notify_one()),
+            proto::any_command!() => self.command(call, sender).await,
+
+            Call::OpenPut(open) => self.open_put(&open).await.map(Reply::OpenPut),
+            Call::GetObject(_) | Call::ListObjects(_) | Call::ListVersions(_) => {
+                self.read_as_leader(&call).await
+            }
+            Call::ListUploads(list) => {
+                self.scan(|state, kv| uploads::list_uploads(state, kv, &list)).await.map(Reply::ListUploads)
+            }
+            Call::ListParts(list) => {
+                self.scan(|state, kv| uploads::list_parts(state, kv, &list)).await.map(Reply::ListParts)
+            }
+            Call::ListBuckets(list) => {
+                self.scan(|state, kv| tenants::list_buckets(state, kv, &list)).await.map(Reply::ListBuckets)
+            }
+            Call::GetCorsRules(get) => {
+                self.scan(|state, kv| tenants::get_cors_rules(state, kv, &get)).await.map(Reply::GetCorsRules)
+            }
+            Call::ListTenants(_) => self.read_memory(tenants::list_tenants).await.map(Reply::ListTenants),
+            Call::GetAccessKey(get) => {
+                self.read_memory(|state| access_keys::get(state, &get)).await.map(Reply::GetAccessKey)
+            }
+            Call::ListAccessKeys(list) => {
+                self.read_memory(|state| access_keys::list(state, &list)).await.map(Reply::ListAccessKeys)
+            }
+
+            Call::Heartbeat(beat) => self.heartbeat(beat, peer_software).map(Reply::Heartbeat),
+            Call::TakeWork(take) => self.assign_work(&take).await.map(Reply::TakeWork),
+            Call::GetMap(get) => self.get_map(&get).await.map(Reply::GetMap),
+            Call::GetNodeMap(get) => self.get_node_map(&get).await.map(Reply::GetNodeMap),
+            Call::GetPlacement(get) => {
+                self.read_memory(|state| get::get_placement(state, &get)).await.map(Reply::GetPlacement)
+            }
+            Call::ListGroupExtents(list) => {
+                self.reach(list.not_before_ms).await?;
+                self.scan(|state, kv| get::list_group_extents(state, kv, &list))
+                    .await
+                    .map(Reply::ListGroupExtents)
+            }
+
+            Call::ListChanges(_) => self.list_changes().await.map(Reply::ListChanges),
+            Call::CheckChange(check) => self.check_change(check).await.map(Reply::CheckChange),
+            Call::ListAudit(list) => {
+                self.scan(|state, kv| audit::list_audit(state, kv, &list)).await.map(Reply::ListAudit)
+            }
+            Call::FindDeleted(find) => {
+                self.raft.linearize().await?;
+                let found = self.read_at_low_priority(|state, kv| undelete::find_deleted(state, kv, &find));
+                found.map(Reply::FindDeleted).map_err(failed)
+            }
+            // Each server answers these two from its own state and clock.
+            Call::ConfirmDrops(confirm) => {
+                let confirmed =
+                    self.raft.replica().read(|state, kv| drops::confirm_drops(state, kv, &confirm));
+                confirmed.map(Reply::ConfirmDrops).map_err(failed)
+            }
+            Call::Witness(_) => self.witness().map(Reply::Witness),
+
+            Call::Bootstrap(bootstrap) => self.bootstrap(bootstrap).await.map(Reply::Bootstrap),
+            Call::ClusterInfo(_) => Ok(Reply::ClusterInfo(self.cluster_info())),
+            Call::GetStatus(get) => self.status(get).await.map(Reply::GetStatus),
+            Call::ListTasks(_) => self.list_tasks().await.map(Reply::ListTasks),
+            Call::CanStop(query) => self.can_stop(query).await.map(Reply::CanStop),
+            Call::WhatIf(query) => self.what_if(&query).await.map(Reply::WhatIf),
+            Call::BeginBackup(begin) => self.begin_backup(begin).await.map(Reply::BeginBackup),
+            Call::ReadBackup(read) => self.read_backup(&read).await.map(Reply::ReadBackup),
+            Call::TransferLeader(to) => self.transfer_leader(to, timeout).await.map(Reply::TransferLeader),
+            Call::GetUpgrade(_) => self.get_upgrade().await.map(Reply::GetUpgrade),
+            Call::FinalizeUpgrade(_) => self.finalize_upgrade(sender).await.map(Reply::FinalizeUpgrade),
+
+            Call::RaftVote(vote) => {
+                self.raft.heard_address(&peer, &vote.address);
+                self.raft.on_vote(vote).await.map(Reply::RaftVote)
+            }
+            Call::RaftAppend(append) => self.raft.on_append(append).await.map(Reply::RaftAppend),
+            Call::RaftOffer(offer) => self.raft.on_offer(&offer).await.map(Reply::RaftOffer),
+            Call::RaftFile(file) => self.raft.on_file(file).await.map(Reply::RaftFile),
+            Call::RaftSnapshot(snapshot) => {
+                self.raft.on_snapshot(snapshot, &mut payload).await.map(Reply::RaftSnapshot)
+            }
+            Call::RaftHandOver(over) => self.raft.on_hand_over(over).await.map(Reply::RaftHandOver),
+            Call::RaftReadIndex(_) => self.read_index().await.map(Reply::RaftReadIndex),
+            Call::RaftJoin(_) => self.join(peer_cluster).await.map(Reply::RaftJoin),
+
+            Call::WriteShard(_)
+            | Call::ReadShard(_)
+            | Call::ListShards(_)
+            | Call::NodeInfo(_)
+            | Call::DoubtShard(_)
+            | Call::WitnessDisks(_) => {
+                Err(Failure::new(ErrorCode::InvalidRequest, "only storage nodes answer this call"))
+            }
+        }
+    }
+
+    /// Most calls need a bootstrapped cluster and a current cluster time. The calls that establish these cannot wait for them.
+    async fn admit(&self, call: &Call, sender: &Sender) -> Result<(), Failure> {
+        if let Some(vote) = vote_of(call) {
+            self.invited()?;
+            return self.raft.guard().check_sender(&sender.identity, vote);
+        }
+        match call {
+            Call::Bootstrap(_) | Call::ClusterInfo(_) | Call::RaftJoin(_) => Ok(()),
+            Call::Witness(_) | Call::ConfirmDrops(_) | Call::Heartbeat(_) => self.bootstrapped(),
+            _ => {
+                self.bootstrapped()?;
+                self.keep_time(UNWITNESSED_MS_MAX).await
+            }
+        }
+    }
+}
+
+/// The vote in whose name a member of the Raft group calls; `None` for other calls.
+fn vote_of(call: &Call) -> Option<Option<wire::Vote>> {
+    match call {
+        Call::RaftVote(wire::RaftVote { vote, .. })
+        | Call::RaftAppend(wire::RaftAppend { vote, .. })
+        | Call::RaftOffer(wire::RaftOffer { vote, .. })
+        | Call::RaftFile(wire::RaftFile { vote, .. })
+        | Call::RaftSnapshot(wire::RaftSnapshot { vote, .. })
+        | Call::RaftHandOver(wire::RaftHandOver { from_leader: vote, .. }) => Some(*vote),
+        _ => None,
+    }
+}

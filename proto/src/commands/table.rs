@@ -1,0 +1,266 @@
+//! The table of the metadata commands. A command of the schema without a row here does not compile, and neither does a row
+//! without its handler.
+//!
+//! | column | meaning |
+//! | --- | --- |
+//! | `call` | the name and reply of the call; the field with the tenant or node for which it is made; the roles that may send it |
+//! | `handler` | the method of `MetaState` that applies the command, and its outcome; with `Failure`, a failed precondition is kept for repeats, too |
+//! | `id` | the id by which a repeat is recognised; without an id, the handler itself must be idempotent |
+//! | `level` | the level that the cluster must have reached; a field that was added later needs the later level |
+//! | `audit` | the audit record, and the tenant's allowance that it counts against; this text changes only with a new level |
+//! | `approval` | the consent that the command needs besides the sender's role |
+
+use super::Allowance::{Locks, Settings};
+use super::texts::{bypass, quota, rate_limit, settings, signed_change, span, task, task_change};
+use super::{Approval, AuditContext, AuditText, ToReply, attested, record, s3_level};
+use crate::change::path;
+use crate::text::quoted;
+use crate::time::Period;
+use crate::wire::change_request::Change;
+use crate::wire::command::Action;
+use crate::wire::outcome::Outcome;
+use crate::wire::request::Call;
+use crate::wire::response::Result as Reply;
+use crate::{Level, Statement, wire};
+
+commands! {
+    context: context;
+
+    // Clients, operators and daemons ask for these commands.
+    requested {
+        CommitObject(commit) {
+            call: "commit-object" -> CommitObjectReply, tenant, [Writer, Tenant, Gateway, Operator],
+            handler: commit_object -> CommitObject | Failure, id: Some(&commit.command_id),
+            level: if commit.s3.is_some() || commit.part.is_some() { s3_level(&commit.s3) } else { Level::FIRST },
+            audit: None, approval: Approval::None,
+        }
+        CopyObject(copy) {
+            call: "copy-object" -> CopyObjectReply, tenant, [Writer, Tenant, Gateway, Operator],
+            handler: copy_object -> CopyObject | Failure, id: Some(&copy.command_id),
+            level: if copy.expected.is_some() { Level::RECHECKS } else { s3_level(&copy.s3) },
+            audit: None, approval: Approval::None,
+        }
+        DeleteObject(delete) {
+            call: "delete-object" -> DeleteObjectReply, tenant, [Tenant, Gateway, Operator],
+            handler: delete_object -> DeleteObject | Failure, id: Some(&delete.command_id),
+            level: if delete.bypass { Level::PROTECTION } else if delete.version != 0 { Level::S3 } else { Level::FIRST },
+            audit: (context.by_operator || delete.bypass).then(|| {
+                let (key, bucket) = (quoted(&delete.key), path(&delete.tenant, &delete.bucket));
+                record("delete-object", format!("{key} in {bucket}, version {}{}", delete.version, bypass(delete.bypass)))
+                    .charged_to(&delete.tenant, Locks)
+            }),
+            approval: if delete.bypass { Approval::UnlockFirst } else { Approval::None },
+        }
+        DeleteObjects(delete) {
+            call: "delete-objects" -> DeleteObjectsReply, tenant, [Tenant, Gateway, Operator],
+            handler: delete_objects -> DeleteObjects, id: Some(&delete.command_id), level: Level::S3,
+            audit: (context.by_operator || delete.bypass).then(|| {
+                let detail = path(&delete.tenant, &delete.bucket) + &span(delete.keys.iter()) + bypass(delete.bypass);
+                record("delete-objects", detail).charged_to(&delete.tenant, Locks)
+            }),
+            approval: if delete.bypass { Approval::UnlockFirst } else { Approval::None },
+        }
+        SetObjectTags(set) {
+            call: "set-object-tags" -> SetObjectTagsReply, tenant, [Tenant, Gateway, Operator],
+            handler: set_object_tags -> Done, id: Some(&set.command_id), level: Level::S3,
+            audit: None, approval: Approval::None,
+        }
+        CreateUpload(create) {
+            call: "create-upload" -> CreateUploadReply, tenant, [Writer, Tenant, Gateway, Operator],
+            handler: create_upload -> Done, id: Some(&create.command_id), level: s3_level(&create.s3),
+            audit: None, approval: Approval::None,
+        }
+        CompleteUpload(complete) {
+            call: "complete-upload" -> CompleteUploadReply, tenant, [Writer, Tenant, Gateway, Operator],
+            handler: complete_upload -> CompleteUpload | Failure, id: Some(&complete.command_id), level: s3_level(&complete.s3),
+            audit: None, approval: Approval::None,
+        }
+        AbortUpload(abort) {
+            call: "abort-upload" -> AbortUploadReply, tenant, [Tenant, Gateway, Operator],
+            handler: abort_upload -> Done, id: Some(&abort.command_id), level: Level::S3,
+            audit: None, approval: Approval::None,
+        }
+
+        CreateTenant(create) {
+            call: "create-tenant" -> CreateTenantReply, nobody, [Operator],
+            handler: create_tenant -> CreateTenant, id: Some(&create.command_id), level: Level::FIRST,
+            audit: Some(record("create-tenant", quoted(&create.tenant))), approval: Approval::None,
+        }
+        SetTenant(set) {
+            call: "set-tenant" -> SetTenantReply, nobody, [Operator],
+            handler: set_tenant -> Done, id: Some(&set.command_id),
+            level: if set.rate_limit.is_some() { Level::TENANT_LIMITS } else { Level::S3 },
+            audit: Some(record("set-tenant", quoted(&set.tenant) + &quota(set.quota) + &rate_limit(set.rate_limit))),
+            approval: Approval::None,
+        }
+        DeleteTenant(delete) {
+            call: "delete-tenant" -> DeleteTenantReply, nobody, [Operator],
+            handler: delete_tenant -> Done, id: Some(&delete.command_id), level: Level::REMOVAL,
+            audit: Some(record("delete-tenant", quoted(&delete.tenant))),
+            approval: Approval::TwoOperators(Change::DeleteTenant(delete.clone())),
+        }
+        CreateBucket(create) {
+            call: "create-bucket" -> CreateBucketReply, tenant, [Tenant, Gateway, Operator],
+            handler: create_bucket -> CreateBucket, id: Some(&create.command_id),
+            level: if create.with_lock { Level::PROTECTION } else if create.must_be_new { Level::S3 } else { Level::FIRST },
+            audit: {
+                let detail = path(&create.tenant, &create.bucket) + if create.with_lock { ", with object lock" } else { "" };
+                Some(record("create-bucket", detail).charged_to(&create.tenant, Settings))
+            },
+            approval: Approval::None,
+        }
+        SetBucket(set) {
+            call: "set-bucket" -> SetBucketReply, tenant, [Tenant, Gateway, Operator],
+            handler: set_bucket -> Done, id: Some(&set.command_id), level: Level::S3,
+            audit: Some(record("set-bucket", settings(set, context.level)).charged_to(&set.tenant, Settings)),
+            approval: Approval::None,
+        }
+        DeleteBucket(delete) {
+            call: "delete-bucket" -> DeleteBucketReply, tenant, [Tenant, Gateway, Operator],
+            handler: delete_bucket -> Done, id: Some(&delete.command_id), level: Level::REMOVAL,
+            audit: Some(record("delete-bucket", path(&delete.tenant, &delete.bucket)).charged_to(&delete.tenant, Settings)),
+            approval: Approval::TwoOperators(Change::DeleteBucket(delete.clone())),
+        }
+        AddAccessKey(add) {
+            call: "add-access-key" -> AddAccessKeyReply, nobody, [Operator],
+            handler: add_access_key -> Done, id: Some(&add.command_id),
+            level: if add.key.iter().any(|key| key.rate_limit.is_some()) { Level::TENANT_LIMITS } else { Level::S3 },
+            audit: Some(record("add-access-key", add.key.clone().unwrap_or_default())),
+            approval: Approval::TwoOperators(Change::AddAccessKey(add.key.clone().unwrap_or_default())),
+        }
+        DeleteAccessKey(delete) {
+            call: "delete-access-key" -> DeleteAccessKeyReply, nobody, [Operator],
+            handler: delete_access_key -> Done, id: Some(&delete.command_id), level: Level::S3,
+            audit: Some(record("delete-access-key", quoted(&delete.id))), approval: Approval::None,
+        }
+
+        SetLock(set) {
+            call: "set-lock" -> SetLockReply, tenant, [Tenant, Gateway, Operator],
+            handler: set_lock -> Done, id: Some(&set.command_id), level: Level::PROTECTION,
+            audit: Some(record("set-lock", set).charged_to(&set.tenant, Locks)),
+            approval: Approval::TwoOperators(Change::SetLock(set.clone())),
+        }
+        SetBucketLock(set) {
+            call: "set-bucket-lock" -> SetBucketLockReply, tenant, [Tenant, Gateway, Operator],
+            handler: set_bucket_lock -> Done, id: Some(&set.command_id), level: Level::PROTECTION,
+            audit: Some(record("set-bucket-lock", set).charged_to(&set.tenant, Settings)),
+            approval: Approval::TwoOperators(Change::SetBucketLock(set.clone())),
+        }
+        Undelete(undelete) {
+            call: "undelete" -> UndeleteReply, tenant, [Operator],
+            handler: undelete -> Undelete, id: Some(&undelete.command_id), level: Level::PROTECTION,
+            audit: {
+                let keys = span(undelete.versions.iter().map(|version| &version.key));
+                Some(record("undelete", path(&undelete.tenant, &undelete.bucket) + &keys))
+            },
+            approval: Approval::None,
+        }
+        SignChange(sign) {
+            call: "sign-change" -> SignChangeReply, nobody, [Operator],
+            handler: sign_change -> SignChange, id: None, level: Level::PROTECTION,
+            audit: Some(record("sign-change", signed_change(sign)).only_if_refused()),
+            approval: Approval::Signatures(sign.signature.iter().map(|by| (Statement::Change(&sign.request), by)).collect()),
+        }
+        RejectChange(reject) {
+            call: "reject-change" -> RejectChangeReply, nobody, [Operator],
+            handler: reject_change -> Done, id: None, level: Level::PROTECTION,
+            audit: Some(record("reject-change", format!("request {}", reject.number))), approval: Approval::None,
+        }
+        NoteCalls(_) {
+            call: "note-calls" -> NoteCallsReply, nobody, [Node, Meta],
+            handler: note_calls -> Done, id: None, level: Level::PROTECTION,
+            audit: Some(record("note-calls", "").only_if_refused()), approval: Approval::None,
+        }
+        NoteBackup(note) {
+            call: "note-backup" -> NoteBackupReply, nobody, [Operator, Meta],
+            handler: note_backup -> Done, id: None, level: Level::PROTECTION,
+            audit: note.is_drill.then(|| record("pass-drill", "")), approval: Approval::None,
+        }
+
+        RegisterNode(_) {
+            call: "register-node" -> RegisterNodeReply, node, [Node],
+            handler: register_node -> RegisterNode, id: None, level: Level::FIRST, audit: None, approval: Approval::None,
+        }
+        ReportWork(_) {
+            call: "report-work" -> ReportWorkReply, node, [Node],
+            handler: report_work -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None,
+        }
+        CreateProfile(create) {
+            call: "create-profile" -> CreateProfileReply, nobody, [Operator],
+            handler: create_profile -> CreateProfile, id: Some(&create.command_id), level: Level::FIRST,
+            audit: Some(record("create-profile", format!("{}, k {}, m {}", quoted(&create.name), create.k, create.m))),
+            approval: Approval::None,
+        }
+        BeginTask(begin) {
+            call: "begin-task" -> BeginTaskReply, nobody, [Operator],
+            handler: begin_task -> Task, id: Some(&begin.command_id),
+            level: if begin.kind().is_deletion() { Level::S3 } else { Level::FIRST },
+            audit: Some(record("begin-task", task(begin))),
+            approval: begin.deletion().map_or(Approval::None, Approval::TwoOperators),
+        }
+        SetTask(set) {
+            call: "set-task" -> SetTaskReply, nobody, [Operator],
+            handler: set_task -> Task, id: Some(&set.command_id), level: Level::FIRST,
+            audit: Some(record("set-task", task_change(set))), approval: Approval::None,
+        }
+        Undrain(undrain) {
+            call: "undrain" -> UndrainReply, nobody, [Operator],
+            handler: undrain -> Done, id: Some(&undrain.command_id), level: Level::FIRST,
+            audit: Some(record("undrain", format!("node {}, disk {}", undrain.node, undrain.disk))), approval: Approval::None,
+        }
+        ForgetNode(forget) {
+            call: "forget-node" -> ForgetNodeReply, nobody, [Operator],
+            handler: forget_node -> Done, id: Some(&forget.command_id), level: Level::FIRST,
+            audit: Some(record("forget-node", format!("node {}", forget.node))), approval: Approval::None,
+        }
+        AddMember(add) {
+            call: "add-member" -> AddMemberReply, nobody, [Operator],
+            handler: permit_membership_change -> Done, id: None, level: Level::PROTECTION,
+            audit: Some(record("add-member", format!("server {} at {}", add.id, quoted(&add.address)))),
+            approval: Approval::TwoOperators(Change::AddMember(add.clone())),
+        }
+        RemoveMember(remove) {
+            call: "remove-member" -> RemoveMemberReply, nobody, [Operator],
+            handler: permit_membership_change -> Done, id: None, level: Level::PROTECTION,
+            audit: Some(record("remove-member", format!("server {}", remove.id))),
+            approval: Approval::TwoOperators(Change::RemoveMember(*remove)),
+        }
+    }
+
+    // Only the leader proposes these commands.
+    internal {
+        FoundCluster(found) {
+            handler: bootstrap -> Done, id: None, level: Level::from_wire(found.level), audit: None, approval: Approval::None,
+        }
+        RaiseLevel(raise) {
+            handler: raise_level -> Done, id: None, level: Level::from_wire(raise.level).max(Level::REMOVAL),
+            audit: Some(record("finalize-upgrade", format!("level {}", raise.level))), approval: Approval::None,
+        }
+        BeginProtection(begin) {
+            handler: begin_protection -> Done, id: None, level: Level::PROTECTION,
+            audit: Some(record("begin-protection", format!("grace {}", Period(begin.grace_ms)))), approval: Approval::None,
+        }
+        WitnessTime(time) {
+            handler: witness_time -> Done, id: None, level: Level::PROTECTION,
+            audit: None, approval: Approval::Signatures(attested(&time.clocks, Statement::Clock)),
+        }
+        Purge(purge) {
+            handler: purge -> Done, id: None, level: Level::PROTECTION,
+            audit: None, approval: Approval::Signatures(attested(&purge.full, Statement::Full)),
+        }
+        FailDisk(fail) {
+            handler: fail_disk -> Task, id: None, level: Level::FIRST,
+            audit: Some(record("fail-disk", format!("disk {}, {}", fail.disk, quoted(&fail.reason)))), approval: Approval::None,
+        }
+        Tick(_) { handler: tick -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
+        SetHealth(_) { handler: set_health -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
+        FormSubstitutes(_) { handler: form_substitutes -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
+        GrowProfile(_) { handler: grow_profile -> Done, id: None, level: Level::GROWTH, audit: None, approval: Approval::None, }
+        MoveSlot(_) { handler: move_slot -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
+        ForgetLeftovers(_) { handler: forget_leftovers -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
+        NoteScrub(_) { handler: note_scrub -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
+        EndTask(_) { handler: end_task -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
+        Expire(_) { handler: expire -> Done, id: None, level: Level::S3, audit: None, approval: Approval::None, }
+        Clear(_) { handler: clear -> Done, id: None, level: Level::S3, audit: None, approval: Approval::None, }
+    }
+}
