@@ -51,7 +51,7 @@ impl Drainer {
     pub(super) fn next(
         &mut self,
         state: &MetaState,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         conditions: &DiskConditions,
         taken: &BTreeSet<u32>,
         budget: usize,
@@ -74,7 +74,7 @@ impl Cursor {
     fn next(
         &mut self,
         state: &MetaState,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         conditions: &DiskConditions,
         disks: &BTreeSet<DiskId>,
         taken: &mut BTreeSet<u32>,

@@ -99,7 +99,7 @@ impl Healer {
     pub fn next(
         &mut self,
         state: &MetaState,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         now: Timestamp,
         conditions: &DiskConditions,
     ) -> Result<Vec<Action>, StorageError> {
@@ -129,7 +129,7 @@ impl Healer {
     fn copies(
         &mut self,
         state: &MetaState,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         conditions: &DiskConditions,
         budget: usize,
         moves: &mut Vec<wire::MoveSlot>,
@@ -201,7 +201,7 @@ fn groups_of(moves: &[wire::MoveSlot]) -> BTreeSet<u32> {
 /// The move that brings a group closer to its policy, if one can be made now.
 fn next_move(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     conditions: &DiskConditions,
     group: &Group,
 ) -> Result<Option<wire::MoveSlot>, StorageError> {
@@ -219,7 +219,7 @@ fn next_move(
 
 /// Disks that can take no slot of the group now: disks that are or may be full, and disks that still have to drop shards of the
 /// group. The latter drop them only once the slot is whole, and the slot would wait for the disk.
-fn barred(kv: &impl KvRead, conditions: &DiskConditions, group: &Group) -> Result<Vec<DiskId>, StorageError> {
+fn barred(kv: &dyn KvRead, conditions: &DiskConditions, group: &Group) -> Result<Vec<DiskId>, StorageError> {
     Ok(leftover_disks(kv, group.id)?.into_iter().chain(conditions.closed()).collect())
 }
 

@@ -38,7 +38,7 @@ impl Rebalancer {
     pub(super) fn next(
         &mut self,
         state: &MetaState,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         conditions: &DiskConditions,
         taken: &BTreeSet<u32>,
         budget: usize,
@@ -102,7 +102,7 @@ fn away(state: &MetaState, disk: DiskId) -> String {
 /// The moves that can begin now, and why there are no more.
 fn next_moves(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     question: &Rebalance<'_>,
     taken: &BTreeSet<u32>,
     budget: usize,

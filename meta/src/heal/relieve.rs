@@ -34,7 +34,7 @@ impl Reliever {
     pub(super) fn next(
         &mut self,
         state: &MetaState,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         conditions: &DiskConditions,
         taken: &BTreeSet<u32>,
         budget: usize,
@@ -71,7 +71,7 @@ pub(super) fn leaving(state: &MetaState, disk: DiskId) -> usize {
 
 fn relief(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     conditions: &DiskConditions,
     disk: DiskId,
     group: GroupId,

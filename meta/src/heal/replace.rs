@@ -49,7 +49,7 @@ impl Replacer {
     pub(super) fn next(
         &mut self,
         state: &MetaState,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         conditions: &DiskConditions,
         budget: usize,
     ) -> Result<Vec<wire::MoveSlot>, StorageError> {
@@ -99,7 +99,7 @@ impl Replacer {
 
 fn candidate<'a>(
     state: &'a MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     out: &BTreeSet<DiskId>,
     disk: DiskId,
     group: GroupId,
@@ -123,7 +123,7 @@ fn candidate<'a>(
 
 fn replacement(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     conditions: &DiskConditions,
     group: &Group,
     slot: SlotIndex,

@@ -29,7 +29,7 @@ const NEW_MAX: usize = 256;
 /// `InvalidRequest` or `StaleNode` for a name that the cluster does not have; those of the store.
 pub fn what_if(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     question: &wire::WhatIf,
     fills: &Fills,
     options: &Options,
@@ -82,7 +82,7 @@ pub fn what_if(
 /// Counts the groups with data by what the failures do to them. Returns the unreadable ones.
 fn judge_groups(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     map: &ClusterMap,
     down: &BTreeSet<DiskId>,
     reply: &mut wire::WhatIfReply,

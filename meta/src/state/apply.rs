@@ -31,7 +31,7 @@ impl MetaState {
     /// [invariant](invariants). Memory may then be changed only in part: the process must end, and start again from the store.
     pub fn apply(
         &mut self,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         index: u64,
         command: wire::Command,
         pending: &mut Pending,
@@ -65,7 +65,7 @@ impl MetaState {
     }
 
     /// Carries out an action unless an action with the same id was carried out before.
-    fn once<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, action: Option<Action>) -> Result<Outcome, Error> {
+    fn once(&mut self, tx: &mut Tx<'_>, action: Option<Action>) -> Result<Outcome, Error> {
         let action = action.ok_or_else(|| invalid("the command has no action"))?;
         self.allows(&action)?;
         if !matches!(action, Action::FoundCluster(_) | Action::Tick(_)) {
@@ -97,13 +97,13 @@ impl MetaState {
     /// # Errors
     ///
     /// When `id` is not a command id; those of the store.
-    pub(crate) fn is_carried_out(&self, kv: &impl KvRead, id: &[u8]) -> Result<bool, Error> {
+    pub(crate) fn is_carried_out(&self, kv: &dyn KvRead, id: &[u8]) -> Result<bool, Error> {
         let found: Option<wire::CommandRow> = row(kv, t::COMMANDS, &t::command_key(command_id(id)?))?;
         Ok(found.is_some())
     }
 
     /// Applies an action that needs no second operator, and records it or its refusal in the audit log.
-    fn audited<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, action: Action) -> Result<Outcome, Error> {
+    fn audited(&mut self, tx: &mut Tx<'_>, action: Action) -> Result<Outcome, Error> {
         let caller = tx.caller.clone();
         let by_operator = caller.as_ref().is_some_and(wire::Holder::is_operator);
         let Some(text) = action.audit(AuditContext { by_operator, level: self.level() }) else {
@@ -131,21 +131,21 @@ impl MetaState {
         done.map(|(outcome, _)| outcome)
     }
 
-    pub(super) fn handle<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, action: Action) -> Result<Outcome, Error> {
+    pub(super) fn handle(&mut self, tx: &mut Tx<'_>, action: Action) -> Result<Outcome, Error> {
         proto::call_handler!(self, tx, action)
     }
 
-    fn tick<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, _: wire::Tick) -> Result<Outcome, Error> {
+    fn tick(&mut self, tx: &mut Tx<'_>, _: wire::Tick) -> Result<Outcome, Error> {
         self.expire_uploads(tx).map(|()| Outcome::Done(true))
     }
 
     /// The command is only checked and recorded. An entry of Raft itself changes the membership.
-    fn permit_membership_change<K, C>(&mut self, _: &mut Tx<'_, K>, _: C) -> Result<Outcome, Error> {
+    fn permit_membership_change<C>(&mut self, _: &mut Tx<'_>, _: C) -> Result<Outcome, Error> {
         Ok(Outcome::Done(true))
     }
 
     /// Drops outcomes of commands that are no longer accepted, the oldest first.
-    fn drop_expired<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, limit: usize) -> Result<(), StorageError> {
+    fn drop_expired(&mut self, tx: &mut Tx<'_>, limit: usize) -> Result<(), StorageError> {
         let Some(oldest) = self.oldest_command.filter(|oldest| is_over(oldest.made(), tx.now)) else {
             return Ok(());
         };

@@ -34,11 +34,7 @@ impl MetaState {
         Err(Failure::new(ErrorCode::UpgradeNeeded, sentence))
     }
 
-    pub(super) fn raise_level<K>(
-        &mut self,
-        _: &mut Tx<'_, K>,
-        raise: wire::RaiseLevel,
-    ) -> Result<Outcome, Error> {
+    pub(super) fn raise_level(&mut self, _: &mut Tx<'_>, raise: wire::RaiseLevel) -> Result<Outcome, Error> {
         let level = Level::from_wire(raise.level).max(self.level());
         // The first level is stored as 0, since a state from before levels has no such field.
         self.totals.level = if level == Level::FIRST { 0 } else { level.number() };

@@ -107,7 +107,7 @@ impl MetaState {
     /// # Errors
     ///
     /// `Corrupt` when rows do not parse or contradict each other; those of the store.
-    pub fn load(kv: &impl KvRead) -> Result<Self, StorageError> {
+    pub fn load(kv: &dyn KvRead) -> Result<Self, StorageError> {
         let mut state =
             Self { totals: row(kv, t::TOTALS, &t::totals_key())?.unwrap_or_default(), ..Self::default() };
         state.load_map(kv)?;
@@ -129,7 +129,7 @@ impl MetaState {
         Ok(state)
     }
 
-    fn load_map(&mut self, kv: &impl KvRead) -> Result<(), StorageError> {
+    fn load_map(&mut self, kv: &dyn KvRead) -> Result<(), StorageError> {
         let map = &mut self.map;
         load_rows::<wire::Node, _>(kv, t::NODES, |node| {
             map.put_node(node.try_into()?);
@@ -148,7 +148,7 @@ impl MetaState {
         Ok(())
     }
 
-    fn load_names(&mut self, kv: &impl KvRead) -> Result<(), StorageError> {
+    fn load_names(&mut self, kv: &dyn KvRead) -> Result<(), StorageError> {
         load_rows::<wire::TenantRow, _>(kv, t::TENANTS, |tenant| {
             tenant.name.parse::<TenantName>()?;
             self.tenants.insert(tenant.name.clone(), tenant);
@@ -167,7 +167,7 @@ impl MetaState {
         Ok(())
     }
 
-    fn load_work(&mut self, kv: &impl KvRead) -> Result<(), StorageError> {
+    fn load_work(&mut self, kv: &dyn KvRead) -> Result<(), StorageError> {
         for_each_row(kv, t::INCOMPLETE, t::whole_table(), |key, value| {
             let (group, extent) = t::extent_of(&key)?;
             let known = self.map.groups().get(&group);
@@ -269,7 +269,7 @@ impl MetaState {
     /// # Errors
     ///
     /// When the group breaks an invariant, which means that the caller did not check it.
-    fn put_group<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, group: Group) -> Result<(), StorageError> {
+    fn put_group(&mut self, tx: &mut Tx<'_>, group: Group) -> Result<(), StorageError> {
         let id = group.id;
         let before = self.map.groups().get(&id).cloned();
         if let Some(before) = &before {
@@ -291,7 +291,7 @@ impl MetaState {
     }
 }
 
-fn load_rows<M, F>(kv: &impl KvRead, table: Table, mut put: F) -> Result<(), StorageError>
+fn load_rows<M, F>(kv: &dyn KvRead, table: Table, mut put: F) -> Result<(), StorageError>
 where
     M: Message + Default,
     F: FnMut(M) -> Result<(), InvalidInput>,

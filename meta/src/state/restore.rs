@@ -20,7 +20,7 @@ impl MetaState {
     /// Those of the store.
     pub(crate) fn restored(
         mut self,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         index: u64,
         voters: Vec<u64>,
         now: Timestamp,
@@ -74,7 +74,7 @@ pub struct Census {
 /// # Errors
 ///
 /// Those of the store.
-pub fn census(state: &MetaState, kv: &impl KvRead, sample: u64) -> Result<Census, StorageError> {
+pub fn census(state: &MetaState, kv: &dyn KvRead, sample: u64) -> Result<Census, StorageError> {
     let mut census = Census::default();
     let stride = (sample > 0).then(|| state.totals.objects.div_ceil(sample).max(1));
     for_each_row(kv, t::OBJECTS, t::whole_table(), |key, value| {

@@ -1,6 +1,5 @@
 //! The administrative state of disks: in service, draining, failed or retired.
 
-use env::KvRead;
 use placement::{AdminState, Disk, Health};
 use proto::limits::DAMAGE_MS;
 use proto::{DiskId, GroupId, NodeId, Timestamp, wire};
@@ -13,7 +12,7 @@ use crate::state::tasks::{Ending, describe};
 use crate::state::{MetaState, Tx};
 
 /// Why a retired disk is down.
-pub(in crate::state) const RETIRED: &str = "it is retired: take it out of the node's configuration, or format it again, which \
+pub(crate) const RETIRED: &str = "it is retired: take it out of the node's configuration, or format it again, which \
                                   makes a new disk of it";
 /// Garbage rows that one command drops, and garbage rows that it reads.
 const FORGOTTEN_MAX: usize = 512;
@@ -21,9 +20,9 @@ const READ_MAX: usize = 16 * 1024;
 
 impl MetaState {
     /// Sets the administrative state of disks that exist. Retired disks stay retired.
-    pub(in crate::state) fn set_duty<K: KvRead>(
+    pub(crate) fn set_duty(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         disks: &[u32],
         duty: AdminState,
         reason: &str,
@@ -52,11 +51,7 @@ impl MetaState {
 
     /// Brings disks back into service, and cancels the tasks that empty them. For a node, these are the disks that are being
     /// drained: a disk that was given up must be named itself.
-    pub(in crate::state) fn undrain<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        undrain: wire::Undrain,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn undrain(&mut self, tx: &mut Tx<'_>, undrain: wire::Undrain) -> Result<Outcome, Error> {
         let disks: Vec<Disk> = match (undrain.node, undrain.disk) {
             (node @ 1.., 0) => {
                 let node = self.known_node(node)?;
@@ -95,9 +90,9 @@ impl MetaState {
     }
 
     /// Retires the disks of a node that is removed for good.
-    pub(in crate::state) fn forget_node<K: KvRead>(
+    pub(crate) fn forget_node(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         forget: wire::ForgetNode,
     ) -> Result<Outcome, Error> {
         let id = self.known_node(forget.node)?;
@@ -140,9 +135,9 @@ impl MetaState {
     }
 
     /// Removes a retired disk from the garbage rows: the disk will never be asked to drop anything.
-    pub(in crate::state) fn forget_leftovers<K: KvRead>(
+    pub(crate) fn forget_leftovers(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         forget: wire::ForgetLeftovers,
     ) -> Result<Outcome, Error> {
         let disk = self.known_disk(forget.disk)?;
@@ -171,9 +166,9 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    fn forget_in_row<K: KvRead>(
+    fn forget_in_row(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         group: GroupId,
         key: bytes::Bytes,
         mut row: wire::GarbageRow,
@@ -189,9 +184,9 @@ impl MetaState {
     }
 
     /// Updates a garbage row that has fewer slots than before, perhaps none.
-    pub(in crate::state) fn put_garbage<K: KvRead>(
+    pub(crate) fn put_garbage(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         group: GroupId,
         key: bytes::Bytes,
         before: &[wire::GarbageSlot],
@@ -207,12 +202,7 @@ impl MetaState {
     }
 
     /// Adds `found` to the count of damaged extents of the disk. A count that is a day old starts over.
-    pub(in crate::state) fn count_damage<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        disk: DiskId,
-        found: u32,
-    ) -> Result<(), Error> {
+    pub(crate) fn count_damage(&mut self, tx: &mut Tx<'_>, disk: DiskId, found: u32) -> Result<(), Error> {
         let Some(mut disk) = self.map.disks().get(&disk).cloned() else { return Ok(()) };
         if damage_is_old(&disk, tx.now) {
             (disk.damaged_shards, disk.damaged_since) = (0, tx.now);
@@ -225,12 +215,12 @@ impl MetaState {
         Ok(())
     }
 
-    pub(in crate::state) fn known_disk(&self, disk: u32) -> Result<&Disk, Error> {
+    pub(crate) fn known_disk(&self, disk: u32) -> Result<&Disk, Error> {
         let known = self.map.disks().get(&DiskId(disk));
         known.ok_or_else(|| invalid(format!("there is no disk {disk}: see `clusterctl status`")))
     }
 
-    pub(in crate::state) fn known_node(&self, node: u32) -> Result<NodeId, Error> {
+    pub(crate) fn known_node(&self, node: u32) -> Result<NodeId, Error> {
         let known = self.map.nodes().get(&NodeId(node)).map(|node| node.id);
         known.ok_or_else(|| invalid(format!("there is no node {node}: see `clusterctl status`")))
     }
@@ -239,7 +229,7 @@ impl MetaState {
     ///
     /// A disk that is out of service and down need not drop its shards first: it may be gone for good, and drops them if it
     /// returns. The disk still does not count as empty while it may have the last copy of a shard.
-    pub(in crate::state) fn is_empty_disk(&self, disk: DiskId) -> bool {
+    pub(crate) fn is_empty_disk(&self, disk: DiskId) -> bool {
         let is_out_of_service = self.map.disk_duty(disk) != AdminState::InService;
         let nobody_drops = is_out_of_service && self.map.disk_health(disk) == Health::Down;
         let keeps_any = if nobody_drops {

@@ -70,7 +70,7 @@ pub fn nodes_meant(state: &MetaState, daemons: &Daemons) -> Result<BTreeSet<Node
 /// Those of the store.
 pub fn obstacles(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     stopped: &BTreeSet<NodeId>,
     heard: &Heard,
 ) -> Result<Vec<String>, StorageError> {
@@ -129,7 +129,7 @@ impl Unreadable {
 
 fn unreadable(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     now: &StopCheck<'_>,
     then: &StopCheck<'_>,
 ) -> Result<Vec<String>, StorageError> {

@@ -15,7 +15,7 @@ use crate::state::db::tx::{decode, for_each_row};
 use crate::state::{MetaState, Tx};
 
 /// Bytes by group. Groups without bytes are left out.
-pub(in crate::state) type GroupBytes = SharedMap<GroupId, u64>;
+pub(crate) type GroupBytes = SharedMap<GroupId, u64>;
 
 impl MetaState {
     /// Bytes of objects in the group.
@@ -31,13 +31,7 @@ impl MetaState {
     }
 
     /// Counts an extent that is added or removed.
-    pub(in crate::state) fn count_bytes<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        group: GroupId,
-        gone: u64,
-        come: u64,
-    ) {
+    pub(crate) fn count_bytes(&mut self, tx: &mut Tx<'_>, group: GroupId, gone: u64, come: u64) {
         let bytes = self.group_bytes(group).saturating_add(come).saturating_sub(gone);
         let key = t::number_key(group.0);
         if bytes == 0 {
@@ -50,7 +44,7 @@ impl MetaState {
     }
 
     /// Writes the table, if the state is older than the table.
-    pub(in crate::state) fn keep_group_bytes<K: KvRead>(&mut self, tx: &mut Tx<'_, K>) {
+    pub(crate) fn keep_group_bytes(&mut self, tx: &mut Tx<'_>) {
         if self.totals.group_bytes_kept || self.totals.cluster_id.is_empty() {
             return;
         }
@@ -62,7 +56,7 @@ impl MetaState {
 }
 
 /// Reads the bytes from the table, or counts them from the extents when the table does not exist yet.
-pub(in crate::state) fn load(kv: &impl KvRead, kept: bool) -> Result<GroupBytes, StorageError> {
+pub(crate) fn load(kv: &dyn KvRead, kept: bool) -> Result<GroupBytes, StorageError> {
     let mut all = BTreeMap::<GroupId, u64>::new();
     if kept {
         for_each_row(kv, t::GROUP_BYTES, t::whole_table(), |key, value| {

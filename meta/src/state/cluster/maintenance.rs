@@ -1,6 +1,5 @@
 //! The row with backups, growth and the last restore.
 
-use env::KvRead;
 use proto::limits::DAY_MS;
 use proto::{Timestamp, wire};
 use wire::outcome::Outcome;
@@ -25,11 +24,7 @@ impl MetaState {
         keeping.map_or(self.cluster_time(), |last| Timestamp::from_millis(last.state_ms))
     }
 
-    pub(in crate::state) fn note_backup<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        note: wire::NoteBackup,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn note_backup(&mut self, tx: &mut Tx<'_>, note: wire::NoteBackup) -> Result<Outcome, Error> {
         let now_ms = tx.now.as_millis();
         self.change_upkeep(
             tx,
@@ -39,7 +34,7 @@ impl MetaState {
     }
 
     /// Adds a sample of the usage, if the last one is a day old.
-    pub(in crate::state) fn sample_usage<K: KvRead>(&mut self, tx: &mut Tx<'_, K>) {
+    pub(crate) fn sample_usage(&mut self, tx: &mut Tx<'_>) {
         let time_ms = tx.now.as_millis();
         if self.upkeep.usage.last().is_some_and(|last| time_ms < last.time_ms.saturating_add(DAY_MS)) {
             return;
@@ -53,11 +48,7 @@ impl MetaState {
         });
     }
 
-    pub(in crate::state) fn change_upkeep<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        change: impl FnOnce(&mut wire::Upkeep),
-    ) {
+    pub(crate) fn change_upkeep(&mut self, tx: &mut Tx<'_>, change: impl FnOnce(&mut wire::Upkeep)) {
         change(&mut self.upkeep);
         tx.put(t::UPKEEP, t::totals_key(), &*self.upkeep);
     }

@@ -14,11 +14,7 @@ use crate::state::error::{Error, invalid};
 use crate::state::{MetaState, Tx};
 
 impl MetaState {
-    pub(in crate::state) fn move_slot<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        to: wire::MoveSlot,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn move_slot(&mut self, tx: &mut Tx<'_>, to: wire::MoveSlot) -> Result<Outcome, Error> {
         let slot = wire::slot_index(to.slot)?;
         let group = GroupId(to.group);
         let before = self.map.groups().get(&group);
@@ -51,9 +47,9 @@ impl MetaState {
 
     /// Adds the shards that these disks keep of the slot to the garbage. The disks are not told to drop them while the slot is
     /// rebuilding: until then a disk that returns may have the last copy of a shard.
-    pub(in crate::state) fn abandon<K: KvRead>(
+    pub(crate) fn abandon(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         group: GroupId,
         slot: SlotIndex,
         disks: &[DiskId],
@@ -80,15 +76,12 @@ impl MetaState {
 }
 
 /// The shards that disks keep of slots that moved away from them.
-pub(in crate::state) fn leftovers<K: KvRead>(
-    tx: &Tx<'_, K>,
-    group: GroupId,
-) -> Result<wire::GarbageRow, StorageError> {
+pub(crate) fn leftovers(tx: &Tx<'_>, group: GroupId) -> Result<wire::GarbageRow, StorageError> {
     Ok(tx.row(t::GARBAGE, &t::extent_key(group, t::WHOLE_SLOT))?.unwrap_or_default())
 }
 
 /// Disks that still keep shards of slots that moved away. They get no slot of the group before these shards are dropped.
-pub(crate) fn leftover_disks(kv: &impl KvRead, group: GroupId) -> Result<BTreeSet<DiskId>, StorageError> {
+pub(crate) fn leftover_disks(kv: &dyn KvRead, group: GroupId) -> Result<BTreeSet<DiskId>, StorageError> {
     let found: Option<wire::GarbageRow> = row(kv, t::GARBAGE, &t::extent_key(group, t::WHOLE_SLOT))?;
     Ok(found.into_iter().flat_map(|row| row.slots).map(|slot| DiskId(slot.disk)).collect())
 }
@@ -97,7 +90,7 @@ pub(crate) fn leftover_disks(kv: &impl KvRead, group: GroupId) -> Result<BTreeSe
 /// answer also names former disks of the slot that are not down and have not dropped their shards.
 pub(crate) fn to_placement_with_kept(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     group: &Group,
 ) -> Result<wire::Placement, Error> {
     let map = state.map();

@@ -1,6 +1,5 @@
 //! Profiles and their groups.
 
-use env::KvRead;
 use placement::{
     Avoid, FailureDomain, Group, Growth, NoLegalPlace, Profile, ProfileSettings, SLOTS_PER_DISK,
     SmallObjects, create_groups, create_substitutes, groups_wanted, pick_for_write,
@@ -22,9 +21,9 @@ pub const SUBSTITUTES_MAX: u32 = 64;
 const GROWTH_STEP: u32 = 256;
 
 impl MetaState {
-    pub(in crate::state) fn create_profile<K: KvRead>(
+    pub(crate) fn create_profile(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         create: wire::CreateProfile,
     ) -> Result<Outcome, Error> {
         let name: ProfileName = create.name.parse()?;
@@ -71,9 +70,9 @@ impl MetaState {
         }))
     }
 
-    fn found_profiles<K: KvRead>(
+    fn found_profiles(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         small: Profile,
         main: Profile,
         slots_per_disk: u32,
@@ -99,9 +98,9 @@ impl MetaState {
 
     /// Forms groups on the remaining disks, unless enough groups can be written. If the profile refuses groups below its policy,
     /// only legal groups are formed.
-    pub(in crate::state) fn form_substitutes<K: KvRead>(
+    pub(crate) fn form_substitutes(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         form: wire::FormSubstitutes,
     ) -> Result<Outcome, Error> {
         let id = ProfileId(form.profile);
@@ -127,9 +126,9 @@ impl MetaState {
     }
 
     /// Forms some of the legal groups that the profile lacks. They go to the disks with the fewest slots, and no data moves.
-    pub(in crate::state) fn grow_profile<K: KvRead>(
+    pub(crate) fn grow_profile(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         grow: wire::GrowProfile,
     ) -> Result<Outcome, Error> {
         let profile = self.profile(ProfileId(grow.profile))?;
@@ -150,12 +149,7 @@ impl MetaState {
         profile.ok_or_else(|| refuse(ErrorCode::NoSuchProfile, format!("there is no profile {id}")))
     }
 
-    fn add_groups<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        groups: Vec<Group>,
-        next: u32,
-    ) -> Result<(), Error> {
+    fn add_groups(&mut self, tx: &mut Tx<'_>, groups: Vec<Group>, next: u32) -> Result<(), Error> {
         for group in groups {
             self.put_group(tx, group)?;
         }

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use env::KvRead;
 use placement::{AdminState, Disk, Group, Health, Node, REASON_BYTES_MAX, check_group};
 use proto::{DiskId, DiskUuid, ErrorCode, GroupId, Label, NodeId, Timestamp, wire};
 use wire::outcome::Outcome;
@@ -25,9 +24,9 @@ struct Reported {
 }
 
 impl MetaState {
-    pub(in crate::state) fn register_node<K: KvRead>(
+    pub(crate) fn register_node(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         register: wire::RegisterNode,
     ) -> Result<Outcome, Error> {
         let node = parse_node(&register)?;
@@ -75,7 +74,7 @@ impl MetaState {
     }
 
     /// The disk under its known id, or a new disk. A known disk keeps its administrative state, and a retired disk stays down.
-    fn identify<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, node: NodeId, reported: Reported) -> Disk {
+    fn identify(&mut self, tx: &mut Tx<'_>, node: NodeId, reported: Reported) -> Disk {
         let Reported { uuid, name, capacity_bytes, failure } = reported;
         let health = if failure.is_empty() { Health::Up } else { Health::Down };
         if let Some(known) = self.map.disk_by_uuid(uuid) {
@@ -108,7 +107,7 @@ impl MetaState {
     }
 
     /// Notes a new disk as the replacement of a disk that is being replaced, if both have the same name.
-    fn note_replacement<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, node: NodeId, name: &Label, new: DiskId) {
+    fn note_replacement(&mut self, tx: &mut Tx<'_>, node: NodeId, name: &Label, new: DiskId) {
         let old = self.map.disks_of(node).filter(|old| old.name == *name);
         let task = old
             .filter_map(|old| self.tasks.of_disk(old.id))
@@ -119,9 +118,9 @@ impl MetaState {
     }
 
     /// Takes a new disk out of service when its node is being drained.
-    fn drain_with_its_node<K: KvRead>(
+    fn drain_with_its_node(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         node: NodeId,
         new: DiskId,
     ) -> Option<(AdminState, String)> {
@@ -136,12 +135,7 @@ impl MetaState {
     }
 
     /// Marks the node's other disks as down, since no daemon serves them.
-    fn detach_others<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        node: NodeId,
-        attached: &[DiskId],
-    ) -> Result<bool, Error> {
+    fn detach_others(&mut self, tx: &mut Tx<'_>, node: NodeId, attached: &[DiskId]) -> Result<bool, Error> {
         let others: Vec<Disk> =
             self.map.disks_of(node).filter(|disk| !attached.contains(&disk.id)).cloned().collect();
         let mut changed = false;
@@ -154,7 +148,7 @@ impl MetaState {
     }
 
     /// Checks the groups on disks that are now in another failure domain against the policy again.
-    fn judge_again<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, disks: &BTreeSet<DiskId>) -> Result<(), Error> {
+    fn judge_again(&mut self, tx: &mut Tx<'_>, disks: &BTreeSet<DiskId>) -> Result<(), Error> {
         let groups: BTreeMap<GroupId, &Group> =
             disks.iter().flat_map(|disk| self.map.groups_on(*disk)).map(|group| (group.id, group)).collect();
         let mut judged = Vec::new();

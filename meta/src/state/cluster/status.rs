@@ -25,7 +25,7 @@ const INCOMPLETE_MAX: usize = 4096;
 /// # Errors
 ///
 /// Those of the store.
-pub fn get_status(state: &MetaState, kv: &impl KvRead) -> Result<wire::GetStatusReply, Error> {
+pub fn get_status(state: &MetaState, kv: &dyn KvRead) -> Result<wire::GetStatusReply, Error> {
     let (map, totals) = (state.map(), state.totals());
     let nodes =
         map.nodes().values().map(|node| wire::NodeStatus { node: Some(node.into()), ..Default::default() });
@@ -77,7 +77,7 @@ pub fn disks(state: &MetaState, after: u32) -> impl Iterator<Item = wire::DiskSt
 /// # Errors
 ///
 /// Those of the store.
-pub fn name_objects(state: &MetaState, kv: &impl KvRead, aside: &mut [wire::SetAside]) -> Result<(), Error> {
+pub fn name_objects(state: &MetaState, kv: &dyn KvRead, aside: &mut [wire::SetAside]) -> Result<(), Error> {
     for aside in aside {
         let Some(shard) = &aside.shard else { continue };
         let Ok(extent) = ExtentId::from_wire(&shard.extent) else { continue };
@@ -103,7 +103,7 @@ struct Redundancy {
 }
 
 impl Redundancy {
-    fn of(state: &MetaState, kv: &impl KvRead, down: &[DiskId]) -> Result<Self, StorageError> {
+    fn of(state: &MetaState, kv: &dyn KvRead, down: &[DiskId]) -> Result<Self, StorageError> {
         let (map, mut all) = (state.map(), Self::default());
         let on_down_disks = down.iter().flat_map(|disk| map.groups_on(*disk)).map(|group| group.id);
         let harmed: BTreeSet<GroupId> = on_down_disks.chain(state.work().unwhole_groups()).collect();
@@ -139,7 +139,7 @@ impl Redundancy {
 /// The tolerance of the group's least safe extent, with the disks as they are in `map`.
 pub(crate) fn left_of(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     map: &ClusterMap,
     profile: &Profile,
     group: &Group,
@@ -149,9 +149,9 @@ pub(crate) fn left_of(
 }
 
 /// The slots that single extents of the group miss, as bits. Each combination is in the result once.
-pub(in crate::state) fn missing_of(
+pub(crate) fn missing_of(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     group: &Group,
 ) -> Result<BTreeSet<u32>, StorageError> {
     let missed = group.indexed_slots().filter(|(_, slot)| state.work().misses(slot.disk, group.id));

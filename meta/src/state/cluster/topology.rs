@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use env::KvRead;
 use placement::{AdminState, Disk, Health, Node, REASON_BYTES_MAX};
 use proto::{ClusterId, DiskId, ErrorCode, Incarnation, InvalidInput, NodeId, Timestamp, wire};
 use wire::outcome::Outcome;
@@ -12,11 +11,7 @@ use crate::state::error::{Error, broken, invalid, refuse};
 use crate::state::{MetaState, Tx};
 
 impl MetaState {
-    pub(in crate::state) fn bootstrap<K>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        found: wire::FoundCluster,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn bootstrap(&mut self, tx: &mut Tx<'_>, found: wire::FoundCluster) -> Result<Outcome, Error> {
         let id = ClusterId::from_wire(&found.cluster_id)?;
         if id == ClusterId(0) {
             return Err(invalid("the cluster id is 0; make one of random bits"));
@@ -34,11 +29,7 @@ impl MetaState {
 
     /// Sets the health of nodes and disks. Items about an unknown one, or about an earlier run of a node, are ignored: the leader
     /// decided on an older state.
-    pub(in crate::state) fn set_health<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        set: wire::SetHealth,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn set_health(&mut self, tx: &mut Tx<'_>, set: wire::SetHealth) -> Result<Outcome, Error> {
         let mut nodes = BTreeMap::new();
         for item in &set.nodes {
             let health = Health::from_wire(item.health)?;
@@ -82,7 +73,7 @@ impl MetaState {
     }
 
     /// Puts a node into memory and its table. Returns false when the same row is there already.
-    pub(in crate::state) fn put_node<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, node: Node) -> bool {
+    pub(crate) fn put_node(&mut self, tx: &mut Tx<'_>, node: Node) -> bool {
         if self.map.nodes().get(&node.id) == Some(&node) {
             return false;
         }
@@ -92,11 +83,7 @@ impl MetaState {
     }
 
     /// Puts a disk into memory and its table. Returns false when the same row is there already.
-    pub(in crate::state) fn put_disk<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        mut disk: Disk,
-    ) -> Result<bool, InvalidInput> {
+    pub(crate) fn put_disk(&mut self, tx: &mut Tx<'_>, mut disk: Disk) -> Result<bool, InvalidInput> {
         let with_node = self.map.nodes().get(&disk.node).is_some_and(|node| node.health == Health::Down);
         disk.down_since = match with_node || disk.health == Health::Down {
             true if disk.down_since == Timestamp::ZERO => tx.now,

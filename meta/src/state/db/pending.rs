@@ -56,19 +56,19 @@ impl Pending {
     }
 
     /// A view of `kv` that includes these changes.
-    pub fn over<'a, K: KvRead>(&'a self, kv: &'a K) -> Overlay<'a, K> {
+    pub fn over<'a>(&'a self, kv: &'a dyn KvRead) -> Overlay<'a> {
         Overlay { pending: self, kv }
     }
 }
 
 /// A store as it will be once the pending changes are written.
-#[derive(Clone, Copy, Debug)]
-pub struct Overlay<'a, K> {
+#[derive(Clone, Copy)]
+pub struct Overlay<'a> {
     pending: &'a Pending,
-    kv: &'a K,
+    kv: &'a dyn KvRead,
 }
 
-impl<K: KvRead> KvRead for Overlay<'_, K> {
+impl KvRead for Overlay<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
         match self.pending.tables.get(table).and_then(|rows| rows.get(key)) {
             Some(value) => Ok(value.clone()),
@@ -106,7 +106,7 @@ impl<K: KvRead> KvRead for Overlay<'_, K> {
     }
 }
 
-impl<K> Overlay<'_, K> {
+impl Overlay<'_> {
     fn changed(&self, table: Table, range: &KeyRange) -> Vec<(&Bytes, &Option<Bytes>)> {
         let Some(rows) = self.pending.tables.get(table) else { return Vec::new() };
         let end = match range.end.as_deref() {

@@ -11,7 +11,7 @@ use env::{StorageError, Table};
 use crate::state::db::tables as t;
 
 /// Tables that the invariants are about, and that tenants change.
-pub(in crate::state) const TABLES: [Table; 10] = [
+pub(crate) const TABLES: [Table; 10] = [
     t::BUCKETS,
     t::BUCKET_SETTINGS,
     t::OBJECTS,
@@ -26,7 +26,7 @@ pub(in crate::state) const TABLES: [Table; 10] = [
 
 /// The rows that a command has touched in the tables in `TABLES`. Rows of other tables are not tracked.
 #[derive(Debug, Default)]
-pub(in crate::state) struct TouchedRows(RefCell<BTreeMap<(Table, Bytes), Row>>);
+pub(crate) struct TouchedRows(RefCell<BTreeMap<(Table, Bytes), Row>>);
 
 #[derive(Debug)]
 struct Row {
@@ -36,7 +36,7 @@ struct Row {
 
 /// The value of a row before the command.
 #[derive(Clone, Debug)]
-pub(in crate::state) enum Before {
+pub(crate) enum Before {
     /// The value is known; `None` when there was no row.
     Known(Option<Bytes>),
     /// The command changed the row without reading it, and no earlier command has a pending change of it. So the store still has
@@ -46,7 +46,7 @@ pub(in crate::state) enum Before {
 
 impl TouchedRows {
     /// The value of a row: the recorded value when the command has not changed the row, else the result of `read`.
-    pub(in crate::state) fn get(
+    pub(crate) fn get(
         &self,
         table: Table,
         key: &[u8],
@@ -69,7 +69,7 @@ impl TouchedRows {
     }
 
     /// Notes a row that the command has read.
-    pub(in crate::state) fn note_read(&self, table: Table, key: &Bytes, value: &Bytes) {
+    pub(crate) fn note_read(&self, table: Table, key: &Bytes, value: &Bytes) {
         if TABLES.contains(&table) {
             let row = || Row { before: Before::Known(Some(value.clone())), is_changed: false };
             self.0.borrow_mut().entry((table, key.clone())).or_insert_with(row);
@@ -86,12 +86,12 @@ impl TouchedRows {
     }
 
     /// Whether the command has changed any row.
-    pub(in crate::state) fn has_changes(&self) -> bool {
+    pub(crate) fn has_changes(&self) -> bool {
         self.0.borrow().values().any(|row| row.is_changed)
     }
 
     /// The rows of a table that the command has changed.
-    pub(in crate::state) fn changes(&self, table: Table) -> Vec<(Bytes, Before)> {
+    pub(crate) fn changes(&self, table: Table) -> Vec<(Bytes, Before)> {
         let touched = self.0.borrow();
         let rows = touched.range((table, Bytes::new())..).take_while(|((other, _), _)| *other == table);
         let changed = rows.filter(|(_, row)| row.is_changed);

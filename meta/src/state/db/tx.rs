@@ -13,8 +13,8 @@ use crate::state::error::corrupt;
 pub(crate) const CHUNK: usize = 1024;
 
 /// One command's view of the state: reads see the store and all pending changes, and writes are added to the pending changes.
-pub(crate) struct Tx<'a, K> {
-    kv: &'a K,
+pub(crate) struct Tx<'a> {
+    kv: &'a dyn KvRead,
     pending: &'a mut Pending,
     touched: TouchedRows,
     /// The version that the command creates, which is its place in the log.
@@ -27,8 +27,14 @@ pub(crate) struct Tx<'a, K> {
     pub(crate) contents: u64,
 }
 
-impl<'a, K: KvRead> Tx<'a, K> {
-    pub(crate) fn new(kv: &'a K, pending: &'a mut Pending, index: u64, now: Timestamp) -> Self {
+impl<'a> Tx<'a> {
+    /// Only the state machine makes transactions, so no other code can call a handler.
+    pub(in crate::state) fn new(
+        kv: &'a dyn KvRead,
+        pending: &'a mut Pending,
+        index: u64,
+        now: Timestamp,
+    ) -> Self {
         Self {
             kv,
             pending,
@@ -41,7 +47,7 @@ impl<'a, K: KvRead> Tx<'a, K> {
     }
 
     /// The store with all pending changes.
-    pub(crate) fn view(&self) -> Overlay<'_, K> {
+    pub(crate) fn view(&self) -> Overlay<'_> {
         self.pending.over(self.kv)
     }
 
@@ -131,7 +137,7 @@ impl<'a, K: KvRead> Tx<'a, K> {
 
 /// A row, if there is one.
 pub(crate) fn row<M: Message + Default>(
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     table: Table,
     key: &[u8],
 ) -> Result<Option<M>, StorageError> {
@@ -152,7 +158,7 @@ pub(crate) fn decode<M: Message + Default>(table: Table, value: Bytes) -> Result
 
 /// Calls `visit` with each row of `range`, in order, a chunk at a time.
 pub(crate) fn for_each_row(
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     table: Table,
     mut range: KeyRange,
     mut visit: impl FnMut(Bytes, Bytes) -> Result<(), StorageError>,

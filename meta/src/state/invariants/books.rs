@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use env::{KvRead, StorageError};
+use env::StorageError;
 use proto::{BucketId, ExtentId, GroupId, wire};
 
 use crate::state::db::tables as t;
@@ -51,11 +51,7 @@ fn sides<M>(before: Option<M>, after: Option<M>) -> impl Iterator<Item = (i128, 
 }
 
 /// Checks all changed rows, and that both sides of the books agree.
-pub(super) fn check<K: KvRead>(
-    state: &MetaState,
-    before: &wire::Totals,
-    tx: &Tx<'_, K>,
-) -> Result<(), StorageError> {
+pub(super) fn check(state: &MetaState, before: &wire::Totals, tx: &Tx<'_>) -> Result<(), StorageError> {
     let mut books = Books::default();
     books.enter_objects(tx)?;
     books.enter_parts(tx)?;
@@ -69,7 +65,7 @@ pub(super) fn check<K: KvRead>(
 }
 
 impl Books {
-    fn enter_objects<K: KvRead>(&mut self, tx: &Tx<'_, K>) -> Result<(), StorageError> {
+    fn enter_objects(&mut self, tx: &Tx<'_>) -> Result<(), StorageError> {
         for table in [t::OBJECTS, t::VERSIONS, t::DELETED] {
             tx.for_each_change(table, |key, before: Option<wire::ObjectRow>, after| {
                 if let Some(row) = &after {
@@ -103,7 +99,7 @@ impl Books {
         Ok(())
     }
 
-    fn enter_parts<K: KvRead>(&mut self, tx: &Tx<'_, K>) -> Result<(), StorageError> {
+    fn enter_parts(&mut self, tx: &Tx<'_>) -> Result<(), StorageError> {
         tx.for_each_change(t::PARTS, |key, before: Option<wire::PartRow>, after| {
             if let Some(row) = &after {
                 rows::check_part(key, row)?;
@@ -116,7 +112,7 @@ impl Books {
         })
     }
 
-    fn enter_contents<K: KvRead>(&mut self, tx: &Tx<'_, K>) -> Result<(), StorageError> {
+    fn enter_contents(&mut self, tx: &Tx<'_>) -> Result<(), StorageError> {
         tx.for_each_change(t::CONTENTS, |key, before: Option<wire::ContentRow>, after| {
             let (content, _) = t::content_of(key)?;
             for (sign, row) in sides(before, after) {
@@ -135,7 +131,7 @@ impl Books {
         Ok(())
     }
 
-    fn enter_extents<K: KvRead>(&mut self, state: &MetaState, tx: &Tx<'_, K>) -> Result<(), StorageError> {
+    fn enter_extents(&mut self, state: &MetaState, tx: &Tx<'_>) -> Result<(), StorageError> {
         tx.for_each_change(t::EXTENTS, |key, before: Option<wire::ExtentRow>, after| {
             rows::check_extent(state, tx, key, before.as_ref(), after.as_ref())?;
             let bytes = self.extents.entry(t::extent_of(key)?).or_default();
@@ -149,7 +145,7 @@ impl Books {
         })
     }
 
-    fn enter_garbage<K: KvRead>(&mut self, state: &MetaState, tx: &Tx<'_, K>) -> Result<(), StorageError> {
+    fn enter_garbage(&mut self, state: &MetaState, tx: &Tx<'_>) -> Result<(), StorageError> {
         tx.for_each_change(t::GARBAGE, |key, before: Option<wire::GarbageRow>, after| {
             if let Some(row) = &after {
                 rows::check_garbage(state, tx, key, before.as_ref(), row)?;
@@ -174,7 +170,7 @@ impl Books {
     }
 
     /// Checks the counters of the changed buckets. A removed bucket has no counters any more.
-    fn settle_buckets<K: KvRead>(&mut self, tx: &Tx<'_, K>) -> Result<(), StorageError> {
+    fn settle_buckets(&mut self, tx: &Tx<'_>) -> Result<(), StorageError> {
         let (mut parts_before, mut parts_after) = (0_u64, 0_u64);
         tx.for_each_change(t::BUCKETS, |key, before: Option<wire::BucketRow>, after| {
             let id = BucketId(t::number_of(key)?);

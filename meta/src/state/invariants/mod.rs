@@ -17,7 +17,7 @@ pub mod verify;
 
 use std::fmt;
 
-use env::{KvRead, StorageError};
+use env::StorageError;
 use placement::{Group, Slot};
 use proto::{Level, wire};
 
@@ -98,11 +98,7 @@ impl fmt::Display for Invariant {
 /// # Errors
 ///
 /// The first invariant that does not hold; those of the store.
-pub(super) fn check<K: KvRead>(
-    state: &MetaState,
-    before: &wire::Totals,
-    tx: &Tx<'_, K>,
-) -> Result<(), StorageError> {
+pub(super) fn check(state: &MetaState, before: &wire::Totals, tx: &Tx<'_>) -> Result<(), StorageError> {
     check_progress(before, &state.totals)?;
     if tx.has_changes() { books::check(state, before, tx) } else { Ok(()) }
 }

@@ -13,11 +13,7 @@ use crate::state::objects::contents::bytes_of;
 use crate::state::{MetaState, Tx};
 
 /// Checks the size of an object, an older version or a marker.
-pub(super) fn check_object<K: KvRead>(
-    tx: &Tx<'_, K>,
-    key: &Bytes,
-    row: &wire::ObjectRow,
-) -> Result<(), StorageError> {
+pub(super) fn check_object(tx: &Tx<'_>, key: &Bytes, row: &wire::ObjectRow) -> Result<(), StorageError> {
     let inline = u64::try_from(row.inline.len()).unwrap_or(u64::MAX);
     let mut found = inline.saturating_add(bytes_of(&row.extents));
     if !row.content.is_empty() {
@@ -35,8 +31,8 @@ pub(super) fn check_part(key: &Bytes, row: &wire::PartRow) -> Result<(), Storage
 }
 
 /// Checks that an upload is in the list of open uploads exactly as long as it is open.
-pub(super) fn check_upload<K: KvRead>(
-    tx: &Tx<'_, K>,
+pub(super) fn check_upload(
+    tx: &Tx<'_>,
     key: &Bytes,
     before: Option<wire::UploadRow>,
     after: Option<wire::UploadRow>,
@@ -63,9 +59,9 @@ fn check_size(found: u64, size: u64, name: impl Fn() -> String) -> Result<(), St
 }
 
 /// Checks an extent that a command has added, changed or removed.
-pub(super) fn check_extent<K: KvRead>(
+pub(super) fn check_extent(
     state: &MetaState,
-    tx: &Tx<'_, K>,
+    tx: &Tx<'_>,
     key: &Bytes,
     before: Option<&wire::ExtentRow>,
     after: Option<&wire::ExtentRow>,
@@ -108,9 +104,9 @@ pub(super) fn check_extent<K: KvRead>(
 }
 
 /// Checks the slots that disks are told to drop. Earlier entries are only ever removed, so only new ones are checked.
-pub(super) fn check_garbage<K: KvRead>(
+pub(super) fn check_garbage(
     state: &MetaState,
-    tx: &Tx<'_, K>,
+    tx: &Tx<'_>,
     key: &Bytes,
     before: Option<&wire::GarbageRow>,
     after: &wire::GarbageRow,

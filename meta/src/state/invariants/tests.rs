@@ -26,15 +26,13 @@ fn cluster() -> Cluster {
 }
 
 /// The first row of a table.
-fn first<M: Message + Default>(kv: &impl KvRead, table: env::Table) -> (Bytes, M) {
+fn first<M: Message + Default>(kv: &dyn KvRead, table: env::Table) -> (Bytes, M) {
     let (key, value) = kv.scan(table, &t::whole_table(), Order::Ascending, 1).unwrap().remove(0);
     (key, decode(table, value).unwrap())
 }
 
 /// The error that stops a server whose command has made these changes.
-fn stopped_by(
-    change: impl FnOnce(&mut MetaState, &mut Tx<'_, TestKv>) -> Result<(), StorageError>,
-) -> String {
+fn stopped_by(change: impl FnOnce(&mut MetaState, &mut Tx<'_>) -> Result<(), StorageError>) -> String {
     let Cluster { mut state, kv, .. } = cluster();
     let (mut pending, before) = (Pending::new(), state.totals.clone());
     let mut tx = Tx::new(&kv, &mut pending, 100, state.cluster_time());

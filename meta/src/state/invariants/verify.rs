@@ -20,7 +20,7 @@ use crate::state::{Invariant, MetaState};
 /// # Errors
 ///
 /// Those of the store, and `Corrupt` when rows do not parse.
-pub fn verify(state: &MetaState, kv: &impl KvRead) -> Result<Vec<String>, StorageError> {
+pub fn verify(state: &MetaState, kv: &dyn KvRead) -> Result<Vec<String>, StorageError> {
     let mut check = Check { state, wrong: Vec::new() };
     check.memory(&MetaState::load(kv)?);
     check.groups();
@@ -164,7 +164,7 @@ impl Check<'_> {
         Ok(())
     }
 
-    fn contents(&mut self, kv: &impl KvRead, claims: &mut Claims) -> Result<Contents, StorageError> {
+    fn contents(&mut self, kv: &dyn KvRead, claims: &mut Claims) -> Result<Contents, StorageError> {
         let mut contents = Contents::new();
         for_each_row(kv, t::CONTENTS, t::whole_table(), |key, value| {
             let (id, end) = t::content_of(&key)?;
@@ -189,7 +189,7 @@ impl Check<'_> {
     /// Deleted versions are counted, and listed by the time of their deletion.
     fn deleted(
         &mut self,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         claims: &mut Claims,
         contents: &mut Contents,
     ) -> Result<(), StorageError> {
@@ -218,7 +218,7 @@ impl Check<'_> {
     }
 
     /// The records of the audit log form a chain.
-    fn audit(&mut self, kv: &impl KvRead) -> Result<(), StorageError> {
+    fn audit(&mut self, kv: &dyn KvRead) -> Result<(), StorageError> {
         let totals = self.state.totals();
         let (mut number, mut hash) = (totals.audit_dropped, None);
         for_each_row(kv, t::AUDIT, t::whole_table(), |_, value| {
@@ -244,7 +244,7 @@ impl Check<'_> {
     /// Parts belong to open uploads, and these are listed. Returns the bytes of parts by bucket.
     fn uploads(
         &mut self,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         claims: &mut Claims,
     ) -> Result<BTreeMap<BucketId, Counted>, StorageError> {
         let mut counted: BTreeMap<BucketId, Counted> = BTreeMap::new();
@@ -286,7 +286,7 @@ impl Check<'_> {
     /// Counts objects, and collects the rows that their extents must have.
     fn objects(
         &mut self,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         claims: &mut Claims,
         mut contents: Contents,
         mut counted: BTreeMap<BucketId, Counted>,
@@ -335,7 +335,7 @@ impl Check<'_> {
     /// Checks the counters of buckets, and their settings.
     fn buckets(
         &mut self,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         mut counted: BTreeMap<BucketId, Counted>,
     ) -> Result<(), StorageError> {
         let (mut objects, mut bytes) = (0_u64, 0_u64);
@@ -395,7 +395,7 @@ impl Check<'_> {
         self.claim(claims, row.extents, bucket.map(|bucket| (bucket, object)).as_ref(), row.version)
     }
 
-    fn extents(&mut self, kv: &impl KvRead, mut claims: Claims) -> Result<(), StorageError> {
+    fn extents(&mut self, kv: &dyn KvRead, mut claims: Claims) -> Result<(), StorageError> {
         let mut masks = BTreeMap::new();
         for_each_row(kv, t::INCOMPLETE, t::whole_table(), |key, value| {
             masks.insert(t::extent_of(&key)?, t::mask_of(&value)?);
@@ -457,7 +457,7 @@ impl Check<'_> {
         Ok(())
     }
 
-    fn garbage(&mut self, kv: &impl KvRead) -> Result<(), StorageError> {
+    fn garbage(&mut self, kv: &dyn KvRead) -> Result<(), StorageError> {
         let mut count = 0u64;
         for_each_row(kv, t::GARBAGE, t::whole_table(), |key, value| {
             count += 1;

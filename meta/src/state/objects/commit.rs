@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use env::KvRead;
 use placement::{Group, Profile, Tolerance, slot_bit, tolerance_of_written};
 use proto::limits::{
     CONTENT_TYPE_BYTES_MAX, EXTENT_BYTES_MAX, EXTENTS_MAX, INLINE_BYTES_MAX, OBJECT_BYTES_MAX,
@@ -19,7 +18,7 @@ use crate::state::tenants::quota::Usage;
 use crate::state::{MetaState, Tx};
 
 /// An extent that may be committed.
-pub(in crate::state) struct NewExtent {
+pub(crate) struct NewExtent {
     id: ExtentId,
     group: GroupId,
     length: u64,
@@ -27,9 +26,9 @@ pub(in crate::state) struct NewExtent {
 }
 
 impl MetaState {
-    pub(in crate::state) fn commit_object<K: KvRead>(
+    pub(crate) fn commit_object(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         commit: wire::CommitObject,
     ) -> Result<Outcome, Error> {
         if let Some(part) = &commit.part {
@@ -68,9 +67,9 @@ impl MetaState {
     }
 
     /// The extents of a commit, and the failures that the object tolerates; `None` for an object without extents.
-    pub(in crate::state) fn check_extents<K: KvRead>(
+    pub(crate) fn check_extents(
         &self,
-        tx: &Tx<'_, K>,
+        tx: &Tx<'_>,
         commit: &wire::CommitObject,
         profile: ProfileId,
     ) -> Result<(Vec<NewExtent>, Option<wire::Tolerance>), Error> {
@@ -127,9 +126,9 @@ impl MetaState {
     }
 
     /// Adds the extents of a new object or part.
-    pub(in crate::state) fn add_extents<K: KvRead>(
+    pub(crate) fn add_extents(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         bucket: BucketId,
         key: &ObjectKey,
         extents: &[NewExtent],
@@ -140,9 +139,9 @@ impl MetaState {
         Ok(extents.iter().map(NewExtent::to_ref).collect())
     }
 
-    fn add_extent<K: KvRead>(
+    fn add_extent(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         bucket: BucketId,
         key: &ObjectKey,
         extent: &NewExtent,
@@ -200,10 +199,7 @@ fn check_mask(extent: &wire::Extent, id: ExtentId, group: &Group, profile: &Prof
     Ok(())
 }
 
-pub(in crate::state) fn check_attributes(
-    content_type: &str,
-    metadata: &BTreeMap<String, String>,
-) -> Result<(), Error> {
+pub(crate) fn check_attributes(content_type: &str, metadata: &BTreeMap<String, String>) -> Result<(), Error> {
     let type_bytes = content_type.len();
     if type_bytes > CONTENT_TYPE_BYTES_MAX {
         return Err(invalid(format!(
@@ -227,7 +223,7 @@ pub(in crate::state) fn check_attributes(
 }
 
 /// Checks that the inline bytes or the extents add up to the size.
-pub(in crate::state) fn check_content(commit: &wire::CommitObject) -> Result<(), Error> {
+pub(crate) fn check_content(commit: &wire::CommitObject) -> Result<(), Error> {
     let size = commit.size;
     if size > OBJECT_BYTES_MAX {
         return Err(invalid(format!(

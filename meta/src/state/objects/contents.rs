@@ -19,15 +19,15 @@ const IN_ROW_MAX: usize = 32;
 const PAGE: usize = 256;
 
 /// The total length of some extents.
-pub(in crate::state) fn bytes_of(extents: &[wire::ExtentRef]) -> u64 {
+pub(crate) fn bytes_of(extents: &[wire::ExtentRef]) -> u64 {
     extents.iter().fold(0, |sum, extent| sum.saturating_add(extent.length))
 }
 
 impl MetaState {
     /// Lists the extents of a new object.
-    pub(in crate::state) fn list_extents<K: KvRead>(
+    pub(crate) fn list_extents(
         &self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         object: &mut wire::ObjectRow,
         extents: Vec<wire::ExtentRef>,
     ) {
@@ -39,8 +39,8 @@ impl MetaState {
     }
 
     /// Shares the extents of an object with another key. Both rows may change.
-    pub(in crate::state) fn share<K: KvRead>(
-        tx: &mut Tx<'_, K>,
+    pub(crate) fn share(
+        tx: &mut Tx<'_>,
         from: &mut wire::ObjectRow,
         to: &mut wire::ObjectRow,
     ) -> Result<(), StorageError> {
@@ -61,11 +61,7 @@ impl MetaState {
 
     /// Moves the extents of a version that is no longer reachable to the garbage, unless another object shares them. Returns the
     /// number of extents that were moved.
-    pub(in crate::state) fn discard<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        object: &wire::ObjectRow,
-    ) -> Result<usize, Error> {
+    pub(crate) fn discard(&mut self, tx: &mut Tx<'_>, object: &wire::ObjectRow) -> Result<usize, Error> {
         self.retire_extents(tx, &object.extents)?;
         let mut retired = object.extents.len();
         if object.content.is_empty() {
@@ -87,13 +83,13 @@ impl MetaState {
     }
 }
 
-fn head<K: KvRead>(tx: &Tx<'_, K>, content: &[u8]) -> Result<wire::ContentRow, StorageError> {
+fn head(tx: &Tx<'_>, content: &[u8]) -> Result<wire::ContentRow, StorageError> {
     let head = tx.row(t::CONTENTS, &t::content_key(content, 0))?;
     head.ok_or_else(|| corrupt("the extents of an object are not listed"))
 }
 
 /// The id of a content is the command's place in the log, and a number within the command.
-fn add_content<K: KvRead>(tx: &mut Tx<'_, K>, extents: &[wire::ExtentRef], objects: u32) -> Bytes {
+fn add_content(tx: &mut Tx<'_>, extents: &[wire::ExtentRef], objects: u32) -> Bytes {
     let content = Bytes::from([tx.version.0.to_be_bytes(), tx.contents.to_be_bytes()].concat());
     tx.contents += 1;
     tx.put(t::CONTENTS, t::content_key(&content, 0), &wire::ContentRow { objects, extents: Vec::new() });
@@ -108,8 +104,8 @@ fn add_content<K: KvRead>(tx: &mut Tx<'_, K>, extents: &[wire::ExtentRef], objec
 
 /// The extents of an object from the one with byte `from` on, and their place in the object. Returns at least `max` extents if
 /// there are that many.
-pub(in crate::state) fn extents_from(
-    kv: &impl KvRead,
+pub(crate) fn extents_from(
+    kv: &dyn KvRead,
     object: &wire::ObjectRow,
     from: u64,
     max: usize,

@@ -1,6 +1,5 @@
 //! Copies of objects that share extents with their source.
 
-use env::KvRead;
 use proto::{BucketId, ErrorCode, ObjectKey, wire};
 use wire::outcome::Outcome;
 
@@ -14,11 +13,7 @@ use crate::state::{MetaState, Tx};
 
 impl MetaState {
     /// Gives the copy the extents of the source. No byte moves.
-    pub(in crate::state) fn copy_object<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        copy: wire::CopyObject,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn copy_object(&mut self, tx: &mut Tx<'_>, copy: wire::CopyObject) -> Result<Outcome, Error> {
         let (from_key, key) = (ObjectKey::parse(copy.from_key)?, ObjectKey::parse(copy.key)?);
         check_attributes(&copy.content_type, &copy.user_metadata)?;
         copy.s3.as_ref().map_or(Ok(()), s3_metadata::check)?;

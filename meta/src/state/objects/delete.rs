@@ -1,6 +1,5 @@
 //! Deletion of objects.
 
-use env::KvRead;
 use proto::limits::DELETE_KEYS_MAX;
 use proto::{BucketId, ErrorCode, ObjectKey, wire};
 use wire::outcome::Outcome;
@@ -11,13 +10,13 @@ use crate::state::parse::check_precondition;
 use crate::state::{MetaState, Tx};
 
 /// A batch deletion stops after the object with which it reaches this number of extents.
-pub(in crate::state) const EXTENTS_PER_COMMAND: usize = 4_096;
+pub(crate) const EXTENTS_PER_COMMAND: usize = 4_096;
 
 impl MetaState {
     /// Removes the object, or one version of it.
-    pub(in crate::state) fn delete_object<K: KvRead>(
+    pub(crate) fn delete_object(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         delete: wire::DeleteObject,
     ) -> Result<Outcome, Error> {
         let key = ObjectKey::parse(delete.key)?;
@@ -29,9 +28,9 @@ impl MetaState {
     }
 
     /// Deletes many objects, without preconditions. Locked versions stay, and the reply says so.
-    pub(in crate::state) fn delete_objects<K: KvRead>(
+    pub(crate) fn delete_objects(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         delete: wire::DeleteObjects,
     ) -> Result<Outcome, Error> {
         if delete.keys.len() > DELETE_KEYS_MAX {

@@ -39,7 +39,7 @@ const REST: u32 = 20;
 const STEP_MAX: Duration = Duration::from_secs(1);
 
 /// Checks that the rules are valid.
-pub(in crate::state) fn check(rules: &[ExpiryRule]) -> Result<(), InvalidInput> {
+pub(crate) fn check(rules: &[ExpiryRule]) -> Result<(), InvalidInput> {
     let wrong = |text: String| Err(InvalidInput::new(text));
     if rules.len() > EXPIRY_RULES_MAX {
         return wrong(format!("{} expiry rules; at most {EXPIRY_RULES_MAX} are allowed", rules.len()));
@@ -97,7 +97,7 @@ impl VersionPosition {
 
     /// The place of a row of `versions`. The count of newer versions stops above `kept_max`.
     fn in_versions(
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         bucket: BucketId,
         key: &[u8],
         version: u64,
@@ -124,18 +124,14 @@ fn upload_has_expired(rules: &[ExpiryRule], key: &[u8], upload: CommandId, now: 
     })
 }
 
-fn rules_of(kv: &impl KvRead, bucket: BucketId) -> Result<Vec<ExpiryRule>, StorageError> {
+fn rules_of(kv: &dyn KvRead, bucket: BucketId) -> Result<Vec<ExpiryRule>, StorageError> {
     let settings: Option<wire::BucketSettings> = row(kv, t::BUCKET_SETTINGS, &t::number_key(bucket.0))?;
     Ok(settings.unwrap_or_default().expiry)
 }
 
 impl MetaState {
     /// Deletes those versions and uploads of a leader's command that have expired.
-    pub(in crate::state) fn expire<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        expire: wire::Expire,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn expire(&mut self, tx: &mut Tx<'_>, expire: wire::Expire) -> Result<Outcome, Error> {
         let uploads = expire.uploads.iter().take(UPLOADS_PER_COMMAND).map(|upload| command_id(upload));
         let uploads = uploads.collect::<Result<Vec<_>, _>>()?;
         let bucket = BucketId(expire.bucket);
@@ -211,7 +207,7 @@ impl Search {
     /// Those of the store.
     pub fn next(
         &mut self,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         now: Timestamp,
         clock: Monotonic,
         every: Duration,
@@ -252,7 +248,7 @@ impl Progress {
     /// Returns true when all versions of the bucket are checked.
     fn look_at_versions(
         &mut self,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         bucket: BucketId,
         rules: &[ExpiryRule],
         now: Timestamp,
@@ -296,7 +292,7 @@ impl Progress {
     /// Returns true when all uploads of the bucket are checked.
     fn look_at_uploads(
         &mut self,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         bucket: BucketId,
         rules: &[ExpiryRule],
         now: Timestamp,

@@ -29,7 +29,7 @@ const EXTENTS_PAGE_MAX: usize = 16 * WORK_PAGE_MAX;
 /// `NoSuchTenant`, `NoSuchBucket`, `NoSuchObject`, `InvalidRequest`; those of the store.
 pub fn get_object(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     get: &wire::GetObject,
 ) -> Result<wire::GetObjectReply, Error> {
     let bucket = BucketId(state.bucket(&get.tenant, &get.bucket)?.id);
@@ -74,7 +74,7 @@ pub fn get_object(
 
 fn locate(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     extent: &wire::ExtentRef,
 ) -> Result<(wire::Extent, Tolerance), StorageError> {
     let id = ExtentId::from_wire(&extent.id).map_err(|e| corrupt("an object's extent").because(e))?;
@@ -119,7 +119,7 @@ pub fn get_placement(state: &MetaState, get: &wire::GetPlacement) -> Result<wire
 /// `InvalidRequest` for an unknown group; those of the store.
 pub fn list_group_extents(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     list: &wire::ListGroupExtents,
 ) -> Result<wire::ListGroupExtentsReply, Error> {
     state.require_bootstrapped()?;

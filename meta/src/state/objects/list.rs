@@ -16,7 +16,7 @@ use crate::state::error::{Error, invalid};
 use crate::state::objects::{describe, page_limit};
 
 /// Rows that one scan reads when the next row may be folded away.
-pub(in crate::state) const FOLDING_CHUNK: usize = 32;
+pub(crate) const FOLDING_CHUNK: usize = 32;
 
 /// One page of the keys that begin with a prefix, in byte order.
 ///
@@ -28,7 +28,7 @@ pub(in crate::state) const FOLDING_CHUNK: usize = 32;
 /// `NoSuchTenant`, `NoSuchBucket`, `InvalidRequest`; those of the store.
 pub fn list_objects(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     list: &wire::ListObjects,
 ) -> Result<wire::ListObjectsReply, Error> {
     let bucket = BucketId(state.bucket(&list.tenant, &list.bucket)?.id);
@@ -83,7 +83,7 @@ pub fn list_objects(
 }
 
 /// An object without the fields that would make a page too large.
-pub(in crate::state) fn briefly(mut object: wire::Object) -> wire::Object {
+pub(crate) fn briefly(mut object: wire::Object) -> wire::Object {
     if let Some(facts) = &mut object.s3 {
         facts.headers.clear();
         facts.tags.clear();
@@ -96,14 +96,14 @@ pub(in crate::state) fn briefly(mut object: wire::Object) -> wire::Object {
     object
 }
 
-pub(in crate::state) struct Fold {
-    pub(in crate::state) prefix: Bytes,
-    pub(in crate::state) delimiter: Bytes,
+pub(crate) struct Fold {
+    pub(crate) prefix: Bytes,
+    pub(crate) delimiter: Bytes,
 }
 
 impl Fold {
     /// The key up to the first delimiter after the prefix, delimiter included, if there is one.
-    pub(in crate::state) fn of(&self, key: &Bytes) -> Option<Bytes> {
+    pub(crate) fn of(&self, key: &Bytes) -> Option<Bytes> {
         let rest = key.get(self.prefix.len()..).filter(|_| !self.delimiter.is_empty())?;
         let at = rest.windows(self.delimiter.len()).position(|window| window == self.delimiter)?;
         Some(key.slice(..self.prefix.len().saturating_add(at).saturating_add(self.delimiter.len())))
@@ -111,15 +111,15 @@ impl Fold {
 }
 
 /// Reads the rows of a range a chunk at a time, and can skip rows.
-pub(in crate::state) struct Cursor<'a, K> {
-    pub(in crate::state) kv: &'a K,
-    pub(in crate::state) table: Table,
+pub(crate) struct Cursor<'a> {
+    pub(crate) kv: &'a dyn KvRead,
+    pub(crate) table: Table,
     /// The part of the range that has not been read.
-    pub(in crate::state) range: KeyRange,
-    pub(in crate::state) rows: std::vec::IntoIter<Row>,
+    pub(crate) range: KeyRange,
+    pub(crate) rows: std::vec::IntoIter<Row>,
 }
 
-impl<K: KvRead> Cursor<'_, K> {
+impl Cursor<'_> {
     pub(in crate::state) fn next(&mut self, chunk: usize) -> Result<Option<Row>, StorageError> {
         self.peek(chunk)?;
         Ok(self.rows.next())

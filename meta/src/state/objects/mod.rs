@@ -14,7 +14,7 @@ pub mod uploads;
 pub mod versions;
 
 use bytes::Bytes;
-use env::{KvRead, StorageError};
+use env::StorageError;
 use placement::Group;
 use proto::{BucketId, ErrorCode, ExtentId, GroupId, ObjectKey, wire};
 
@@ -24,17 +24,13 @@ use crate::state::error::{Error, corrupt, refuse};
 use crate::state::{MetaState, Tx};
 
 /// An object's row with its key.
-pub(super) struct ObjectEntry {
+pub(crate) struct ObjectEntry {
     pub(super) table_key: Bytes,
     pub(super) row: Option<wire::ObjectRow>,
 }
 
 impl ObjectEntry {
-    pub(super) fn read<K: KvRead>(
-        tx: &Tx<'_, K>,
-        bucket: BucketId,
-        key: &[u8],
-    ) -> Result<Self, StorageError> {
+    pub(super) fn read(tx: &Tx<'_>, bucket: BucketId, key: &[u8]) -> Result<Self, StorageError> {
         let table_key = t::object_key(bucket, key);
         let row = tx.row(t::OBJECTS, &table_key)?;
         Ok(Self { table_key, row })
@@ -61,9 +57,9 @@ pub(super) fn extent_id(extent: &wire::ExtentRef) -> Result<ExtentId, StorageErr
 impl MetaState {
     /// Updates the counters for a latest object of `before` bytes that is replaced by one of `after` bytes. `None` stands for no
     /// object.
-    pub(super) fn count_object<K: KvRead>(
+    pub(super) fn count_object(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         bucket: BucketId,
         before: Option<u64>,
         after: Option<u64>,
@@ -78,9 +74,9 @@ impl MetaState {
     }
 
     /// Moves extents that are no longer reachable to the garbage.
-    pub(super) fn retire_extents<K: KvRead>(
+    pub(super) fn retire_extents(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         extents: &[wire::ExtentRef],
     ) -> Result<(), Error> {
         for extent in extents {
@@ -89,12 +85,7 @@ impl MetaState {
         Ok(())
     }
 
-    fn retire_extent<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        id: GroupId,
-        extent: ExtentId,
-    ) -> Result<(), Error> {
+    fn retire_extent(&mut self, tx: &mut Tx<'_>, id: GroupId, extent: ExtentId) -> Result<(), Error> {
         let key = t::extent_key(id, extent);
         let row: Option<wire::ExtentRow> = tx.row(t::EXTENTS, &key)?;
         let row = row.ok_or_else(|| corrupt(format!("extent {extent} of group {id} has no row")))?;
@@ -116,9 +107,9 @@ impl MetaState {
     }
 
     /// Sets the mask of an existing extent in both tables and in all counters.
-    pub(super) fn set_missing<K: KvRead>(
+    pub(super) fn set_missing(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         group: GroupId,
         extent: ExtentId,
         row: wire::ExtentRow,

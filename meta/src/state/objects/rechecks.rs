@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use env::KvRead;
 use proto::prost::Message;
 use proto::wire::command::Action;
 use proto::{ErrorCode, wire};
@@ -30,13 +29,13 @@ pub fn strip(action: &mut Action) {
 }
 
 /// The S3 metadata as it is stored in a row.
-pub(in crate::state) fn stored(facts: Option<wire::S3Facts>) -> Option<wire::S3Facts> {
+pub(crate) fn stored(facts: Option<wire::S3Facts>) -> Option<wire::S3Facts> {
     facts.map(|facts| wire::S3Facts { assumes_plain_bucket: false, ..facts })
 }
 
 /// Refuses an unencrypted object if its bucket has begun to ask for encryption since the gateway looked.
-pub(in crate::state) fn check_plain_bucket<K: KvRead>(
-    tx: &Tx<'_, K>,
+pub(crate) fn check_plain_bucket(
+    tx: &Tx<'_>,
     bucket: &wire::BucketRow,
     facts: Option<&wire::S3Facts>,
 ) -> Result<(), Error> {
@@ -54,7 +53,7 @@ pub(in crate::state) fn check_plain_bucket<K: KvRead>(
 }
 
 /// Refuses a copy whose source is not as the gateway has seen it.
-pub(in crate::state) fn check_source(
+pub(crate) fn check_source(
     expected: &wire::SourceExpectation,
     source: &wire::ObjectRow,
     is_latest: bool,
@@ -75,7 +74,7 @@ pub(in crate::state) fn check_source(
 /// Compares the S3 metadata that a gateway has `made` with the parts that become the object, and takes the salts from these parts.
 ///
 /// A part that is sent again has the same MD5, but its bytes are encrypted with a new salt. `created` is the upload's S3 metadata.
-pub(in crate::state) fn completed_facts(
+pub(crate) fn completed_facts(
     created: Option<&wire::S3Facts>,
     parts: &[&wire::PartRow],
     mut made: wire::S3Facts,

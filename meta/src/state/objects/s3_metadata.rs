@@ -12,7 +12,7 @@ const MD5_BYTES: usize = 16;
 const SEALED_KEY_BYTES_MAX: usize = 100;
 
 /// Checks the form of all S3 metadata of an object.
-pub(in crate::state) fn check(facts: &S3Facts) -> Result<(), InvalidInput> {
+pub(crate) fn check(facts: &S3Facts) -> Result<(), InvalidInput> {
     let wrong = |problem: String| Err(InvalidInput::new(problem));
     if ![0, MD5_BYTES].contains(&facts.md5.len()) {
         return wrong(format!("an MD5 has {MD5_BYTES} bytes, this one {}", facts.md5.len()));
@@ -56,9 +56,9 @@ pub(in crate::state) fn check(facts: &S3Facts) -> Result<(), InvalidInput> {
 }
 
 /// Most tags of a bucket.
-pub(in crate::state) const BUCKET_TAGS_MAX: usize = 50;
+pub(crate) const BUCKET_TAGS_MAX: usize = 50;
 
-pub(in crate::state) fn check_tags(tags: &BTreeMap<String, String>, most: usize) -> Result<(), InvalidInput> {
+pub(crate) fn check_tags(tags: &BTreeMap<String, String>, most: usize) -> Result<(), InvalidInput> {
     if tags.len() > most {
         return Err(InvalidInput::new(format!("{} tags; at most {most} are allowed", tags.len())));
     }

@@ -55,9 +55,9 @@ impl MetaState {
         self.oldest_upload.is_some_and(|oldest| is_old(oldest, now.max(self.cluster_time()), UPLOAD_MS))
     }
 
-    pub(in crate::state) fn create_upload<K: KvRead>(
+    pub(crate) fn create_upload(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         create: wire::CreateUpload,
     ) -> Result<Outcome, Error> {
         let key = ObjectKey::parse(create.key)?;
@@ -86,9 +86,9 @@ impl MetaState {
     }
 
     /// Commits a part, and replaces an earlier one of the same number.
-    pub(in crate::state) fn commit_part<K: KvRead>(
+    pub(crate) fn commit_part(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         commit: &wire::CommitObject,
         part: &wire::PartOf,
     ) -> Result<Outcome, Error> {
@@ -134,9 +134,9 @@ impl MetaState {
         }))
     }
 
-    pub(in crate::state) fn complete_upload<K: KvRead>(
+    pub(crate) fn complete_upload(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         complete: wire::CompleteUpload,
     ) -> Result<Outcome, Error> {
         let (id, upload) = find(self, &tx.view(), &asked!(complete))?;
@@ -194,9 +194,9 @@ impl MetaState {
         Ok(Outcome::CompleteUpload(completed))
     }
 
-    pub(in crate::state) fn abort_upload<K: KvRead>(
+    pub(crate) fn abort_upload(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         abort: wire::AbortUpload,
     ) -> Result<Outcome, Error> {
         let (id, upload) = self.open_upload(&tx.view(), &asked!(abort))?;
@@ -205,7 +205,7 @@ impl MetaState {
     }
 
     /// Aborts open uploads that are a week old, and removes the rows of completed ones.
-    pub(in crate::state) fn expire_uploads<K: KvRead>(&mut self, tx: &mut Tx<'_, K>) -> Result<(), Error> {
+    pub(crate) fn expire_uploads(&mut self, tx: &mut Tx<'_>) -> Result<(), Error> {
         let Some(oldest) = self.oldest_upload.filter(|oldest| is_old(*oldest, tx.now, UPLOAD_MS)) else {
             return Ok(());
         };
@@ -223,9 +223,9 @@ impl MetaState {
         Ok(())
     }
 
-    pub(in crate::state) fn drop_upload<K: KvRead>(
+    pub(crate) fn drop_upload(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         id: CommandId,
         upload: &wire::UploadRow,
     ) -> Result<(), Error> {
@@ -247,7 +247,7 @@ impl MetaState {
 
     fn open_upload(
         &self,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         asked: &UploadRequest<'_>,
     ) -> Result<(CommandId, wire::UploadRow), Error> {
         let (id, upload) = find(self, kv, asked)?;
@@ -255,10 +255,7 @@ impl MetaState {
     }
 
     /// Whether a bucket has uploads that are not completed.
-    pub(in crate::state) fn has_uploads<K: KvRead>(
-        tx: &Tx<'_, K>,
-        bucket: u32,
-    ) -> Result<bool, StorageError> {
+    pub(crate) fn has_uploads(tx: &Tx<'_>, bucket: u32) -> Result<bool, StorageError> {
         Ok(!tx.scan(t::OPEN_UPLOADS, &t::rows_of(bucket), 1)?.is_empty())
     }
 }
@@ -276,7 +273,7 @@ fn missing(id: CommandId) -> Error {
 
 fn find(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     asked: &UploadRequest<'_>,
 ) -> Result<(CommandId, wire::UploadRow), Error> {
     let bucket = state.bucket(asked.tenant, asked.bucket)?.id;
@@ -286,7 +283,7 @@ fn find(
     found.map(|upload| (id, upload)).ok_or_else(|| missing(id))
 }
 
-fn parts_of<K: KvRead>(tx: &Tx<'_, K>, id: CommandId) -> Result<BTreeMap<u32, wire::PartRow>, StorageError> {
+fn parts_of(tx: &Tx<'_>, id: CommandId) -> Result<BTreeMap<u32, wire::PartRow>, StorageError> {
     by_number(tx.scan(t::PARTS, &t::rows_of_id(&id.to_bytes()), usize::MAX)?)
 }
 
@@ -364,11 +361,7 @@ fn rechecked(
 /// # Errors
 ///
 /// `InvalidRequest` when the parts differ from the S3 metadata in the command, and the errors of the store.
-pub fn correct(
-    state: &MetaState,
-    kv: &impl KvRead,
-    complete: &mut wire::CompleteUpload,
-) -> Result<(), Error> {
+pub fn correct(state: &MetaState, kv: &dyn KvRead, complete: &mut wire::CompleteUpload) -> Result<(), Error> {
     let (id, upload) = match state.open_upload(kv, &asked!(complete)) {
         Err(Error::Refused(_)) => return Ok(()),
         found => found?,
@@ -402,7 +395,7 @@ fn with_parts(created: wire::S3Facts, made: wire::S3Facts) -> wire::S3Facts {
 /// `NoSuchTenant`, `NoSuchBucket`; those of the store.
 pub fn list_uploads(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     list: &wire::ListUploads,
 ) -> Result<wire::ListUploadsReply, Error> {
     let bucket = state.bucket(&list.tenant, &list.bucket)?.id;
@@ -441,7 +434,7 @@ pub fn list_uploads(
 /// `NoSuchUpload`, `NoSuchBucket`; those of the store.
 pub fn list_parts(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     list: &wire::ListParts,
 ) -> Result<wire::ListPartsReply, Error> {
     let (id, upload) = state.open_upload(kv, &asked!(list))?;

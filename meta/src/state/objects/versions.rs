@@ -21,14 +21,14 @@ use crate::state::{MetaState, Tx};
 
 impl MetaState {
     /// The versioning of a bucket.
-    pub(in crate::state) fn versioning(&self, bucket: BucketId) -> Versioning {
+    pub(crate) fn versioning(&self, bucket: BucketId) -> Versioning {
         self.buckets.get(&bucket).map_or(Versioning::Never, wire::BucketRow::versioning)
     }
 
     /// Puts a new object under a key.
-    pub(in crate::state) fn place<K: KvRead>(
+    pub(crate) fn place(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         bucket: BucketId,
         key: &[u8],
         found: ObjectEntry,
@@ -49,9 +49,9 @@ impl MetaState {
     }
 
     /// Deletes the object under a key, or one of its versions. Also returns the number of extents that went to the garbage.
-    pub(in crate::state) fn delete_version<K: KvRead>(
+    pub(crate) fn delete_version(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         bucket: BucketId,
         key: &[u8],
         version: u64,
@@ -114,9 +114,9 @@ impl MetaState {
     }
 
     /// Sets the tags of a version.
-    pub(in crate::state) fn set_object_tags<K: KvRead>(
+    pub(crate) fn set_object_tags(
         &self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         set: wire::SetObjectTags,
     ) -> Result<Outcome, Error> {
         let key = ObjectKey::parse(set.key)?;
@@ -133,9 +133,9 @@ impl MetaState {
 
     /// Moves the latest version to `versions` or deletes it, depending on the bucket's versioning. Returns the number of extents
     /// that went to the garbage.
-    fn make_room<K: KvRead>(
+    fn make_room(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         bucket: BucketId,
         key: &[u8],
         latest: Option<wire::ObjectRow>,
@@ -160,7 +160,7 @@ impl MetaState {
     }
 
     /// Restores the invariant after a deletion: the newest remaining version moves to `objects`, unless it is a marker.
-    fn promote<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, bucket: BucketId, key: &[u8]) -> Result<(), Error> {
+    fn promote(&mut self, tx: &mut Tx<'_>, bucket: BucketId, key: &[u8]) -> Result<(), Error> {
         let newest = newest_older(&tx.view(), bucket, key)?;
         let Some(row) = newest.filter(|row| !row.is_marker) else { return Ok(()) };
         self.forget_older(tx, bucket, key, &row)?;
@@ -170,9 +170,9 @@ impl MetaState {
         Ok(())
     }
 
-    fn add_older<K: KvRead>(
+    fn add_older(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         bucket: BucketId,
         key: &[u8],
         row: &wire::ObjectRow,
@@ -186,9 +186,9 @@ impl MetaState {
         })
     }
 
-    pub(in crate::state) fn drop_older<K: KvRead>(
+    pub(crate) fn drop_older(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         bucket: BucketId,
         key: &[u8],
         released: &Released<'_>,
@@ -197,9 +197,9 @@ impl MetaState {
         self.retire(tx, bucket, key, released)
     }
 
-    fn forget_older<K: KvRead>(
+    fn forget_older(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         bucket: BucketId,
         key: &[u8],
         row: &wire::ObjectRow,
@@ -213,9 +213,9 @@ impl MetaState {
         })
     }
 
-    fn count_older<K: KvRead>(
+    fn count_older(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         bucket: BucketId,
         change: impl Fn(u64, u64) -> (u64, u64),
     ) -> Result<(), Error> {
@@ -227,8 +227,8 @@ impl MetaState {
 }
 
 /// Stores a version whose tags or lock have changed. Nothing else of a version can change.
-pub(in crate::state) fn rewrite_version<K: KvRead>(
-    tx: &mut Tx<'_, K>,
+pub(crate) fn rewrite_version(
+    tx: &mut Tx<'_>,
     bucket: BucketId,
     key: &[u8],
     row: &wire::ObjectRow,
@@ -243,7 +243,7 @@ pub(in crate::state) fn rewrite_version<K: KvRead>(
 }
 
 /// Whether the latest version is kept when another one replaces it.
-pub(in crate::state) fn is_kept(versioning: Versioning, latest: &wire::ObjectRow) -> bool {
+pub(crate) fn is_kept(versioning: Versioning, latest: &wire::ObjectRow) -> bool {
     match versioning {
         Versioning::Never => false,
         Versioning::Enabled => true,
@@ -252,8 +252,8 @@ pub(in crate::state) fn is_kept(versioning: Versioning, latest: &wire::ObjectRow
 }
 
 /// An older version or a marker.
-pub(in crate::state) fn older_version(
-    kv: &impl KvRead,
+pub(crate) fn older_version(
+    kv: &dyn KvRead,
     bucket: BucketId,
     key: &[u8],
     version: u64,
@@ -272,8 +272,8 @@ pub(in crate::state) fn older_version(
 }
 
 /// The newest version that is not the latest object.
-pub(in crate::state) fn newest_older(
-    kv: &impl KvRead,
+pub(crate) fn newest_older(
+    kv: &dyn KvRead,
     bucket: BucketId,
     key: &[u8],
 ) -> Result<Option<wire::ObjectRow>, StorageError> {
@@ -282,8 +282,8 @@ pub(in crate::state) fn newest_older(
 }
 
 /// The latest object, or the version or marker with this number or without a name.
-pub(in crate::state) fn find_version(
-    kv: &impl KvRead,
+pub(crate) fn find_version(
+    kv: &dyn KvRead,
     bucket: BucketId,
     key: &[u8],
     version: u64,
@@ -310,7 +310,7 @@ pub(in crate::state) fn find_version(
 /// `NoSuchTenant`, `NoSuchBucket`, `InvalidRequest`; those of the store.
 pub fn list_versions(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     list: &wire::ListVersions,
 ) -> Result<wire::ListVersionsReply, Error> {
     let bucket = BucketId(state.bucket(&list.tenant, &list.bucket)?.id);
@@ -358,17 +358,17 @@ pub fn list_versions(
 }
 
 /// All versions and markers of a bucket, by key, the newest first.
-pub(in crate::state) struct Versions<'a, K> {
+pub(crate) struct Versions<'a> {
     bucket: BucketId,
-    latest: Cursor<'a, K>,
-    older: Cursor<'a, K>,
+    latest: Cursor<'a>,
+    older: Cursor<'a>,
     /// Rows that are read at once.
     chunk: usize,
 }
 
-impl<'a, K: KvRead> Versions<'a, K> {
+impl<'a> Versions<'a> {
     /// The versions of the keys that begin with `prefix`.
-    pub(in crate::state) fn new(kv: &'a K, bucket: BucketId, prefix: &[u8], chunk: usize) -> Self {
+    pub(crate) fn new(kv: &'a dyn KvRead, bucket: BucketId, prefix: &[u8], chunk: usize) -> Self {
         let range = || KeyRange::prefix(&t::object_key(bucket, prefix));
         let cursor = |table| Cursor { kv, table, range: range(), rows: Vec::new().into_iter() };
         Self { bucket, latest: cursor(t::OBJECTS), older: cursor(t::VERSIONS), chunk }
@@ -410,7 +410,7 @@ impl<'a, K: KvRead> Versions<'a, K> {
 
 /// Whether the key has a newer version than this older one.
 fn has_latest(
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     bucket: BucketId,
     key: &[u8],
     row: &wire::ObjectRow,

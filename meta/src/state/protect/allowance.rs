@@ -3,7 +3,7 @@
 //! A tenant has three allowances, so that a flood of one kind takes no room from the others. A change that does not fit is
 //! refused, so nothing is carried out without a record. A refusal that does not fit is not recorded, and the audit says so once.
 
-use env::{KvRead, StorageError};
+use env::StorageError;
 use proto::commands::Allowance;
 use proto::limits::DAY_MS;
 use proto::text::quoted;
@@ -16,18 +16,18 @@ use crate::state::error::{Error, refuse};
 use crate::state::{MetaState, Tx};
 
 /// For buckets and their settings: some 40 000 ordinary changes, or the largest set of expiry rules.
-pub(in crate::state) const SETTINGS_BYTES_PER_DAY: u64 = 8 << 20;
+pub(crate) const SETTINGS_BYTES_PER_DAY: u64 = 8 << 20;
 /// For locks of objects, and deletions that bypass locks.
 const LOCK_BYTES_PER_DAY: u64 = 64 << 20;
 /// Added for each version that the tenant stores, so that a backup program can extend all its locks on each day.
 const LOCK_BYTES_PER_VERSION: u64 = 1 << 10;
 /// For refused changes and forbidden calls.
-pub(in crate::state) const REFUSAL_BYTES_PER_DAY: u64 = 256 << 10;
+pub(crate) const REFUSAL_BYTES_PER_DAY: u64 = 256 << 10;
 
 /// The allowance that pays for the record of a change.
 #[derive(Debug)]
-pub(in crate::state) struct Charge {
-    pub(in crate::state) tenant: String,
+pub(crate) struct Charge {
+    pub(crate) tenant: String,
     kind: Allowance,
     /// The change creates a bucket that exists. Programs do so at each start, and it never leaves a record unless it is refused.
     is_free: bool,
@@ -35,7 +35,7 @@ pub(in crate::state) struct Charge {
 
 impl MetaState {
     /// The allowance of a change that a tenant has asked for, itself or through a gateway. Operators have no limit.
-    pub(in crate::state) fn allowance(
+    pub(crate) fn allowance(
         &self,
         action: &Action,
         (tenant, kind): (String, Allowance),
@@ -50,11 +50,7 @@ impl MetaState {
     }
 
     /// The usage of the tenant after the act is recorded. Refuses an act that does not fit.
-    pub(in crate::state) fn usage_after(
-        &self,
-        allowance: &Charge,
-        act: &Act,
-    ) -> Result<wire::AuditUsage, Error> {
+    pub(crate) fn usage_after(&self, allowance: &Charge, act: &Act) -> Result<wire::AuditUsage, Error> {
         let mut usage = self.audit_usage(self.tenant(&allowance.tenant)?);
         let (used, limit, changes) = match allowance.kind {
             Allowance::Settings => {
@@ -79,9 +75,9 @@ impl MetaState {
     }
 
     /// Records a change that was carried out, unless it has changed nothing. `usage` comes from [`Self::usage_after`].
-    pub(in crate::state) fn record_change<K: KvRead>(
+    pub(crate) fn record_change(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         allowance: &Charge,
         usage: wire::AuditUsage,
         act: Act,
@@ -94,9 +90,9 @@ impl MetaState {
     }
 
     /// Records a refusal while the tenant's allowance lasts. A tenant that does not exist has none.
-    pub(in crate::state) fn record_refusal<K: KvRead>(
+    pub(crate) fn record_refusal(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         tenant: &str,
         actor: Option<wire::Holder>,
         act: Act,
@@ -123,7 +119,7 @@ impl MetaState {
         wire::AuditUsage { day, versions_max: usage.versions_max.max(versions), ..usage }
     }
 
-    fn put_audit_usage<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, tenant: &str, usage: wire::AuditUsage) {
+    fn put_audit_usage(&mut self, tx: &mut Tx<'_>, tenant: &str, usage: wire::AuditUsage) {
         if let Some(row) = self.tenants.get_mut(tenant) {
             row.audit_usage = Some(usage);
             tx.put(t::TENANTS, t::number_key(row.id), row);

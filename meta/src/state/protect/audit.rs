@@ -28,19 +28,19 @@ const PAGE: usize = 512;
 
 /// The content of a record.
 #[derive(Debug)]
-pub(in crate::state) struct Act {
+pub(crate) struct Act {
     name: &'static str,
     detail: String,
     refusal: &'static str,
 }
 
 impl Act {
-    pub(in crate::state) fn new(name: &'static str, detail: impl Display) -> Self {
+    pub(crate) fn new(name: &'static str, detail: impl Display) -> Self {
         Self { name, detail: detail.to_string(), refusal: "" }
     }
 
     /// The same act, refused.
-    pub(in crate::state) fn refused(self, code: ErrorCode) -> Self {
+    pub(crate) fn refused(self, code: ErrorCode) -> Self {
         Self { refusal: code.name(), detail: cut(self.detail), ..self }
     }
 
@@ -73,9 +73,9 @@ fn cut(mut text: String) -> String {
 
 impl MetaState {
     /// Appends the records of an act, once protection has begun.
-    pub(in crate::state) fn record<K: KvRead>(
+    pub(crate) fn record(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         actor: Option<wire::Holder>,
         act: Act,
     ) -> Result<(), StorageError> {
@@ -92,12 +92,7 @@ impl MetaState {
         Ok(())
     }
 
-    fn append<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        actor: Option<wire::Holder>,
-        act: Act,
-    ) -> Result<(), StorageError> {
+    fn append(&mut self, tx: &mut Tx<'_>, actor: Option<wire::Holder>, act: Act) -> Result<(), StorageError> {
         let record = wire::AuditRecord {
             number: self.totals.audit_newest.saturating_add(1),
             time_ms: tx.now.as_millis(),
@@ -128,11 +123,7 @@ impl MetaState {
     }
 
     /// Records the calls that a daemon has seen: one record for each certificate, and another one for its forbidden calls.
-    pub(in crate::state) fn note_calls<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        note: wire::NoteCalls,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn note_calls(&mut self, tx: &mut Tx<'_>, note: wire::NoteCalls) -> Result<Outcome, Error> {
         self.protected()?;
         let is_name =
             |call: &str| call.len() <= 32 && call.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'-'));
@@ -175,7 +166,7 @@ impl MetaState {
 /// Those of the store.
 pub fn list_audit(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     list: &wire::ListAudit,
 ) -> Result<wire::ListAuditReply, Error> {
     let totals = state.totals();

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use env::KvRead;
 use proto::commands::Approval;
 use proto::limits::REVOKED_MAX;
 use proto::time::Period;
@@ -27,7 +26,7 @@ const REQUEST_BYTES_MAX: usize = 16 * 1024;
 
 /// A change with its signatures.
 #[derive(Clone, Debug, PartialEq)]
-pub(in crate::state) struct Request {
+pub(crate) struct Request {
     pub(super) change: Change,
     pub(super) signed: wire::SignedChange,
 }
@@ -102,7 +101,7 @@ impl MetaState {
     }
 
     /// Refuses an action that needs two operators.
-    pub(in crate::state) fn check_approval(
+    pub(crate) fn check_approval(
         &self,
         action: &Action,
         caller: Option<&wire::Holder>,
@@ -169,11 +168,7 @@ impl MetaState {
             .collect()
     }
 
-    pub(in crate::state) fn sign_change<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        sign: wire::SignChange,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn sign_change(&mut self, tx: &mut Tx<'_>, sign: wire::SignChange) -> Result<Outcome, Error> {
         self.protected()?;
         let signature = sign.signature.unwrap_or_default();
         let signer = self.operators([&signature], tx.now).pop_first();
@@ -248,9 +243,9 @@ impl MetaState {
         }
     }
 
-    pub(in crate::state) fn reject_change<K: KvRead>(
+    pub(crate) fn reject_change(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         wire::RejectChange { number }: wire::RejectChange,
     ) -> Result<Outcome, Error> {
         let found = self
@@ -265,7 +260,7 @@ impl MetaState {
     }
 
     /// Stores a request, and drops those that have lapsed.
-    fn put_request<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, id: CommandId, request: Request) {
+    fn put_request(&mut self, tx: &mut Tx<'_>, id: CommandId, request: Request) {
         tx.put(t::CHANGES, t::command_key(id), &request.signed);
         self.requests.insert(id, request);
         let now = tx.now;
@@ -278,7 +273,7 @@ impl MetaState {
     }
 
     /// Applies a change that has all its signatures.
-    fn carry_out<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, change: &Change) -> Result<(), Error> {
+    fn carry_out(&mut self, tx: &mut Tx<'_>, change: &Change) -> Result<(), Error> {
         let mut safeguards = self.safeguards();
         match change {
             Change::NeedsTwoPersons(is_on) => safeguards.needs_two_persons = *is_on,
@@ -298,7 +293,7 @@ impl MetaState {
         Ok(())
     }
 
-    fn release_time<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, ms: u64) -> Result<(), Error> {
+    fn release_time(&mut self, tx: &mut Tx<'_>, ms: u64) -> Result<(), Error> {
         let held_ms = self.protection.held_back_ms;
         let left_ms = held_ms
             .checked_sub(ms)
@@ -309,7 +304,7 @@ impl MetaState {
         Ok(())
     }
 
-    fn revoke<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, serial: Serial) -> Result<(), Error> {
+    fn revoke(&mut self, tx: &mut Tx<'_>, serial: Serial) -> Result<(), Error> {
         if tx.caller.as_ref().is_some_and(|caller| Serial::new(&caller.serial) == serial) {
             return Err(invalid(
                 "this is your own certificate: issue a new one, and revoke the old one with it",

@@ -18,9 +18,9 @@ use crate::state::{MetaState, Tx};
 
 impl MetaState {
     /// Takes over a version that has left its bucket. Returns the number of extents that went to the garbage.
-    pub(in crate::state) fn retire<K: KvRead>(
+    pub(crate) fn retire(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         bucket: BucketId,
         key: &[u8],
         released: &Released<'_>,
@@ -51,7 +51,7 @@ impl MetaState {
     }
 
     /// The names of a bucket's tenant and of the bucket.
-    pub(in crate::state) fn names_of(&self, bucket: BucketId) -> Option<(&str, &str)> {
+    pub(crate) fn names_of(&self, bucket: BucketId) -> Option<(&str, &str)> {
         let row = self.buckets.get(&bucket)?;
         let tenant = match &row.clearing {
             Some(clearing) => &self.tasks.get(TaskId(clearing.task))?.tenant,
@@ -65,7 +65,7 @@ impl MetaState {
     /// # Errors
     ///
     /// Those of the store.
-    pub fn oldest_deletion_ms(&self, kv: &impl KvRead) -> Result<Option<u64>, StorageError> {
+    pub fn oldest_deletion_ms(&self, kv: &dyn KvRead) -> Result<Option<u64>, StorageError> {
         if self.totals.deleted_versions == 0 {
             return Ok(None);
         }
@@ -88,11 +88,7 @@ impl MetaState {
         self.protection.full.as_ref().map_or(0, |full| full.time_ms)
     }
 
-    pub(in crate::state) fn purge<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        purge: wire::Purge,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn purge(&mut self, tx: &mut Tx<'_>, purge: wire::Purge) -> Result<Outcome, Error> {
         self.protected()?;
         let full_ms = self.proven_full_ms(&purge.full);
         if full_ms.is_none() && !purge.full.is_empty() {
@@ -126,7 +122,7 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    fn oldest_deletions(&self, kv: &impl KvRead, limit: usize) -> Result<Vec<(u64, Bytes)>, StorageError> {
+    fn oldest_deletions(&self, kv: &dyn KvRead, limit: usize) -> Result<Vec<(u64, Bytes)>, StorageError> {
         // The scan does not begin at the table's start, where removed rows would slow it down.
         let range = t::whole_table().from(&t::deletion_key(self.totals.purged_to_ms, &[]));
         kv.scan(t::DELETIONS, &range, Order::Ascending, limit)?

@@ -18,7 +18,7 @@ use crate::state::parse::is_over;
 /// `InvalidRequest`; `Unavailable` before protection has begun; those of the store.
 pub fn confirm_drops(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     confirm: &wire::ConfirmDrops,
 ) -> Result<wire::ConfirmDropsReply, Error> {
     state.protected()?;

@@ -1,6 +1,5 @@
 //! Object lock. Each version that leaves its bucket needs a [`Released`], and only [`MetaState::release`] makes one.
 
-use env::KvRead;
 use proto::time::Period;
 use proto::{BucketId, ErrorCode, ObjectKey, Timestamp, wire};
 use wire::outcome::Outcome;
@@ -12,21 +11,17 @@ use crate::state::objects::versions::{find_version, rewrite_version};
 use crate::state::{Invariant, MetaState, Tx};
 
 /// Proof that no lock keeps the version.
-pub(in crate::state) struct Released<'a>(&'a wire::ObjectRow);
+pub(crate) struct Released<'a>(&'a wire::ObjectRow);
 
 impl<'a> Released<'a> {
-    pub(in crate::state) fn row(&self) -> &'a wire::ObjectRow {
+    pub(crate) fn row(&self) -> &'a wire::ObjectRow {
         self.0
     }
 }
 
 impl MetaState {
     /// The one gate. `bypass` overrides a retention in GOVERNANCE mode, and nothing else.
-    pub(in crate::state) fn release<'a>(
-        &self,
-        row: &'a wire::ObjectRow,
-        bypass: bool,
-    ) -> Result<Released<'a>, Error> {
+    pub(crate) fn release<'a>(&self, row: &'a wire::ObjectRow, bypass: bool) -> Result<Released<'a>, Error> {
         let lock = row.lock();
         if lock.is_held() {
             return Err(refuse(ErrorCode::Locked, "the version is under a legal hold: have it lifted first"));
@@ -38,15 +33,12 @@ impl MetaState {
     }
 
     /// Releases a version of a bucket that can have no locked versions. The command has begun its changes, so it cannot be refused.
-    pub(in crate::state) fn release_unlocked<'a>(
-        &self,
-        row: &'a wire::ObjectRow,
-    ) -> Result<Released<'a>, Error> {
+    pub(crate) fn release_unlocked<'a>(&self, row: &'a wire::ObjectRow) -> Result<Released<'a>, Error> {
         self.release(row, false).map_err(|error| Invariant::LockedBucket.broken(error).into())
     }
 
     /// Refuses to delete a whole bucket that may have locked versions.
-    pub(in crate::state) fn check_unlocked(&self, bucket: &wire::BucketRow) -> Result<(), Error> {
+    pub(crate) fn check_unlocked(&self, bucket: &wire::BucketRow) -> Result<(), Error> {
         let Some(lock) = bucket.lock.filter(|_| bucket.objects > 0 || bucket.older_versions > 0) else {
             return Ok(());
         };
@@ -62,7 +54,7 @@ impl MetaState {
     }
 
     /// Checks the lock that a new object or upload asks for.
-    pub(in crate::state) fn check_new_lock(
+    pub(crate) fn check_new_lock(
         &self,
         bucket: &wire::BucketRow,
         facts: Option<&wire::S3Facts>,
@@ -76,9 +68,9 @@ impl MetaState {
     }
 
     /// Gives a new version the default retention of its bucket, unless it has its own, and counts its lock.
-    pub(in crate::state) fn lock_new_version<K: KvRead>(
+    pub(crate) fn lock_new_version(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         bucket: BucketId,
         row: &mut wire::ObjectRow,
     ) -> Result<(), Error> {
@@ -91,11 +83,7 @@ impl MetaState {
         self.count_lock(tx, bucket, wire::Lock::default(), row.lock())
     }
 
-    pub(in crate::state) fn set_lock<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        set: wire::SetLock,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn set_lock(&mut self, tx: &mut Tx<'_>, set: wire::SetLock) -> Result<Outcome, Error> {
         let key = ObjectKey::parse(set.key.clone())?;
         let bucket = self.bucket(&set.tenant, &set.bucket)?;
         let settings = self.lock_settings(bucket).ok_or_else(|| without_lock(bucket))?;
@@ -124,9 +112,9 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    pub(in crate::state) fn set_bucket_lock<K: KvRead>(
+    pub(crate) fn set_bucket_lock(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         set: wire::SetBucketLock,
     ) -> Result<Outcome, Error> {
         self.protected()?;
@@ -164,7 +152,7 @@ impl MetaState {
     }
 
     /// The settings of a bucket with object lock, with the longest retention that applies.
-    pub(in crate::state) fn lock_settings(&self, bucket: &wire::BucketRow) -> Option<wire::BucketLock> {
+    pub(crate) fn lock_settings(&self, bucket: &wire::BucketRow) -> Option<wire::BucketLock> {
         bucket.lock.map(|lock| wire::BucketLock {
             longest_retention_ms: self.longest_ms(lock.longest_retention_ms),
             ..lock
@@ -180,9 +168,9 @@ impl MetaState {
         check_period(retention.mode(), period_ms, settings.longest_retention_ms)
     }
 
-    fn count_lock<K: KvRead>(
+    fn count_lock(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         bucket: BucketId,
         before: wire::Lock,
         after: wire::Lock,

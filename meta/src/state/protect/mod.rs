@@ -36,7 +36,7 @@ use crate::state::{Error, MetaState, Pending, Tx, load_rows};
 const LONGEST_RETENTION_MS: u64 = 400 * DAY_MS;
 
 impl MetaState {
-    pub(super) fn load_protection(&mut self, kv: &impl KvRead) -> Result<(), StorageError> {
+    pub(super) fn load_protection(&mut self, kv: &dyn KvRead) -> Result<(), StorageError> {
         *self.protection = row(kv, t::PROTECTION, &t::totals_key())?.unwrap_or_default();
         load_rows(kv, t::CHANGES, |signed| {
             let (id, request) = changes::Request::parse(signed)?;
@@ -90,9 +90,9 @@ impl MetaState {
         })
     }
 
-    pub(super) fn begin_protection<K: KvRead>(
+    pub(super) fn begin_protection(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         begin: wire::BeginProtection,
     ) -> Result<Outcome, Error> {
         if !self.is_protected() {
@@ -117,7 +117,7 @@ impl MetaState {
     /// Those of the store.
     pub fn follow_voters(
         &mut self,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         index: u64,
         voters: Vec<u64>,
         pending: &mut Pending,
@@ -137,11 +137,7 @@ impl MetaState {
         Ok(())
     }
 
-    fn change_protection<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        change: impl FnOnce(&mut wire::ProtectionRow),
-    ) {
+    fn change_protection(&mut self, tx: &mut Tx<'_>, change: impl FnOnce(&mut wire::ProtectionRow)) {
         change(&mut self.protection);
         tx.put(t::PROTECTION, t::totals_key(), &*self.protection);
     }

@@ -140,7 +140,7 @@ impl<'a> Comparison<'a> {
     /// # Errors
     ///
     /// As [`new`](Self::new); those of the stores.
-    pub fn step(&mut self, own: &impl KvRead, new: &impl KvRead) -> Result<bool, Error> {
+    pub fn step(&mut self, own: &dyn KvRead, new: &dyn KvRead) -> Result<bool, Error> {
         let Some((&(side, table), rest)) = self.passes.split_first() else {
             return require(self.balance == 0, "its extents do not have one owner each").map(|()| false);
         };
@@ -162,7 +162,7 @@ impl<'a> Comparison<'a> {
         Ok(true)
     }
 
-    fn check_record(&self, new: &impl KvRead, key: &[u8], value: Bytes) -> Result<(), Error> {
+    fn check_record(&self, new: &dyn KvRead, key: &[u8], value: Bytes) -> Result<(), Error> {
         let record: wire::AuditRecord = decode(t::AUDIT, value.clone())?;
         let is_kept = record.number > self.new.totals.audit_dropped && new.get(t::AUDIT, key)? == Some(value);
         require(is_kept || self.new.may_drop_record(&record), "it changes the audit")
@@ -170,8 +170,8 @@ impl<'a> Comparison<'a> {
 
     fn check_version(
         &self,
-        own: &impl KvRead,
-        new: &impl KvRead,
+        own: &dyn KvRead,
+        new: &dyn KvRead,
         table: Table,
         key: &Bytes,
         old: &ObjectRow,
@@ -214,7 +214,7 @@ impl<'a> Comparison<'a> {
     /// Finds a version of the own state in the snapshot.
     fn find(
         &self,
-        new: &impl KvRead,
+        new: &dyn KvRead,
         table: Table,
         key: &Bytes,
         version: u64,
@@ -281,7 +281,7 @@ impl<'a> Comparison<'a> {
 }
 
 /// The fields of a version that no command changes, with all its extents.
-fn constant(kv: &impl KvRead, row: &ObjectRow) -> Result<ObjectRow, Error> {
+fn constant(kv: &dyn KvRead, row: &ObjectRow) -> Result<ObjectRow, Error> {
     let (_, extents) = extents_from(kv, row, 0, usize::MAX)?;
     let s3 = wire::S3Facts { tags: Default::default(), lock: None, ..row.s3.clone().unwrap_or_default() };
     Ok(ObjectRow {

@@ -8,7 +8,6 @@
 
 use std::collections::BTreeMap;
 
-use env::KvRead;
 use proto::limits::{DAY_MS, UNWITNESSED_MS_MAX};
 use proto::time::Period;
 use proto::{Identity, Timestamp, wire};
@@ -81,9 +80,9 @@ impl MetaState {
         times.get(times.len().checked_sub(needed)?).copied()
     }
 
-    pub(in crate::state) fn witness_time<K: KvRead>(
+    pub(crate) fn witness_time(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         witness: wire::WitnessTime,
     ) -> Result<Outcome, Error> {
         let time_ms =

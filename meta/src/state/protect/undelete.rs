@@ -41,7 +41,7 @@ impl History {
     }
 
     /// The first key of an object behind `after`.
-    fn next_key(&self, kv: &impl KvRead, prefix: &[u8], after: &[u8]) -> Result<Option<Bytes>, StorageError> {
+    fn next_key(&self, kv: &dyn KvRead, prefix: &[u8], after: &[u8]) -> Result<Option<Bytes>, StorageError> {
         let range = KeyRange::prefix(&[&self.base, prefix].concat()).after(&self.key(after, 0));
         let first = kv.scan(self.table, &range, Order::Ascending, 1)?.pop();
         Ok(first
@@ -50,7 +50,7 @@ impl History {
 
     fn newest(
         &self,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         object: &[u8],
         counts: impl Fn(&wire::ObjectRow) -> bool,
     ) -> Result<Option<wire::ObjectRow>, StorageError> {
@@ -73,7 +73,7 @@ impl History {
 /// `InvalidRequest`; `WrongBucketState` while the bucket is being deleted; those of the store.
 pub fn find_deleted(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     find: &wire::FindDeleted,
 ) -> Result<wire::FindDeletedReply, Error> {
     find.tenant.parse::<TenantName>()?;
@@ -110,7 +110,7 @@ pub fn find_deleted(
 }
 
 fn restorable(
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     histories: &[History],
     key: &Bytes,
     latest: Option<&wire::ObjectRow>,
@@ -156,11 +156,7 @@ fn copy_of(row: &wire::ObjectRow) -> wire::ObjectRow {
 
 impl MetaState {
     /// Quotas do not stand in the way, since the encrypted copies of a tenant's files may have used them up.
-    pub(in crate::state) fn undelete<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        undelete: wire::Undelete,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn undelete(&mut self, tx: &mut Tx<'_>, undelete: wire::Undelete) -> Result<Outcome, Error> {
         let keys = undelete.versions.iter().map(|version| ObjectKey::parse(version.key.clone()));
         let count = keys.collect::<Result<BTreeSet<_>, _>>()?.len();
         if count > WORK_PAGE_MAX || count != undelete.versions.len() {

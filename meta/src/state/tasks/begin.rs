@@ -3,7 +3,6 @@
 //! This module does not check whether the cluster has room for the task. That needs all slots and the reports of the disks, so
 //! the leader checks it before it proposes anything.
 
-use env::KvRead;
 use placement::{AdminState, REASON_BYTES_MAX};
 use proto::{DiskId, NodeId, TaskId, wire};
 use wire::outcome::Outcome;
@@ -179,11 +178,7 @@ impl MetaState {
         }
     }
 
-    pub(in crate::state) fn begin_task<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        begin: wire::BeginTask,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn begin_task(&mut self, tx: &mut Tx<'_>, begin: wire::BeginTask) -> Result<Outcome, Error> {
         if begin.dry_run {
             return Err(invalid("a dry run changes nothing: it is no command"));
         }
@@ -200,19 +195,15 @@ impl MetaState {
     }
 
     /// The cluster itself gives up a disk.
-    pub(in crate::state) fn fail_disk<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        fail: wire::FailDisk,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn fail_disk(&mut self, tx: &mut Tx<'_>, fail: wire::FailDisk) -> Result<Outcome, Error> {
         let kind = TaskKind::FailDisk.into();
         let begin = wire::BeginTask { kind, disk: fail.disk, reason: fail.reason, ..Default::default() };
         self.begin_task(tx, begin)
     }
 
-    fn take_over<K: KvRead>(
+    fn take_over(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         reason: &str,
         goal: TaskGoal,
         task: TaskId,
@@ -237,11 +228,7 @@ impl MetaState {
 
     /// Called when the drain of a node with these disks is cancelled. Disks that were given up meanwhile are still emptied, each
     /// by a task of its own from now on. Returns the other disks.
-    pub(in crate::state) fn keep_given_up<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        disks: &[u32],
-    ) -> Result<Vec<u32>, Error> {
+    pub(crate) fn keep_given_up(&mut self, tx: &mut Tx<'_>, disks: &[u32]) -> Result<Vec<u32>, Error> {
         let (given_up, others): (Vec<u32>, Vec<u32>) =
             disks.iter().partition(|disk| self.map.disk_duty(DiskId(**disk)) == AdminState::Failed);
         let ids = u32::try_from(given_up.len()).ok().and_then(|new| self.totals.next_task.checked_add(new));
@@ -257,9 +244,9 @@ impl MetaState {
         Ok(others)
     }
 
-    fn new_task<K: KvRead>(
+    fn new_task(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         begin: &wire::BeginTask,
         goal: TaskGoal,
         disks: &[DiskId],

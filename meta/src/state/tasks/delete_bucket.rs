@@ -4,7 +4,6 @@
 //! rows, a limited number with each command, so that no command takes long.
 
 use bytes::Bytes;
-use env::KvRead;
 use proto::limits::DELETE_KEYS_MAX;
 use proto::{BucketId, TaskId, TenantId, wire};
 use wire::outcome::Outcome;
@@ -53,9 +52,9 @@ impl MetaState {
         Ok((rows.into_iter().map(|row| BucketId(row.id)).collect(), versions, bytes))
     }
 
-    pub(in crate::state) fn begin_deletion<K: KvRead>(
+    pub(crate) fn begin_deletion(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         begin: &wire::BeginTask,
     ) -> Result<Outcome, Error> {
         let (buckets, versions, bytes) = self.look_at_deletion(begin)?;
@@ -88,11 +87,7 @@ impl MetaState {
     }
 
     /// Deletes some rows of a task's buckets. The task ends when no row is left.
-    pub(in crate::state) fn clear<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        clear: wire::Clear,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn clear(&mut self, tx: &mut Tx<'_>, clear: wire::Clear) -> Result<Outcome, Error> {
         let task = self.tasks.get(TaskId(clear.task)).filter(|task| is_active(task)).cloned();
         let Some(mut task) = task.filter(|task| task.kind().is_deletion()) else {
             return Ok(Outcome::Done(true));
@@ -121,9 +116,9 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    fn clear_objects<K: KvRead>(
+    fn clear_objects(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         bucket: BucketId,
         to: &mut Bytes,
         deleted: &mut Deleted,
@@ -141,9 +136,9 @@ impl MetaState {
         Ok(())
     }
 
-    fn clear_versions<K: KvRead>(
+    fn clear_versions(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         bucket: BucketId,
         to: &mut Bytes,
         deleted: &mut Deleted,
@@ -161,7 +156,7 @@ impl MetaState {
         Ok(())
     }
 
-    fn clear_uploads<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, bucket: BucketId) -> Result<usize, Error> {
+    fn clear_uploads(&mut self, tx: &mut Tx<'_>, bucket: BucketId) -> Result<usize, Error> {
         let rows = tx.scan(t::OPEN_UPLOADS, &t::rows_of(bucket.0), UPLOADS_PER_COMMAND)?;
         for (key, _) in &rows {
             let (_, id) = t::open_upload_of(key)?;

@@ -11,7 +11,7 @@ pub mod scrub;
 
 use std::collections::BTreeMap;
 
-use env::{KvRead, StorageError};
+use env::StorageError;
 use placement::{AdminState, Disk, Health, REASON_BYTES_MAX, Slot};
 use proto::{DiskId, GroupId, NodeId, TaskId, wire};
 use wire::outcome::Outcome;
@@ -155,13 +155,13 @@ impl MetaState {
         is_paused && slot.source().is_some_and(|source| self.map.disk_health(source) != Health::Down)
     }
 
-    pub(super) fn put_task<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, task: wire::Task) {
+    pub(super) fn put_task(&mut self, tx: &mut Tx<'_>, task: wire::Task) {
         tx.put(t::TASKS, t::number_key(task.id), &task);
         self.tasks.remember(task);
     }
 
     /// Ends a task. The caller handles the task's disks. Only the latest `ENDED_MAX` finished tasks are kept.
-    pub(super) fn finish_task<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, id: u32, ending: &Ending) {
+    pub(super) fn finish_task(&mut self, tx: &mut Tx<'_>, id: u32, ending: &Ending) {
         let Some(mut task) = self.tasks.rows.get(&id).filter(|task| is_active(task)).cloned() else { return };
         task.set_state(ending.state);
         if !ending.reason.is_empty() {
@@ -179,11 +179,7 @@ impl MetaState {
     }
 
     /// Pauses, resumes or cancels a task, or sets its limit.
-    pub(super) fn set_task<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        set: wire::SetTask,
-    ) -> Result<Outcome, Error> {
+    pub(super) fn set_task(&mut self, tx: &mut Tx<'_>, set: wire::SetTask) -> Result<Outcome, Error> {
         let task = self.tasks.rows.get(&set.id);
         let mut task = task
             .ok_or_else(|| invalid(format!("there is no task {}: see `clusterctl task ls`", set.id)))?
@@ -236,11 +232,7 @@ impl MetaState {
     }
 
     /// Ends a task that has no work left. The leader has found that, and this function checks it again.
-    pub(super) fn end_task<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        end: wire::EndTask,
-    ) -> Result<Outcome, Error> {
+    pub(super) fn end_task(&mut self, tx: &mut Tx<'_>, end: wire::EndTask) -> Result<Outcome, Error> {
         let task = self.tasks.rows.get(&end.id).filter(|task| is_active(task));
         let Some(task) = task.cloned() else { return Ok(Outcome::Done(true)) };
         let state = match end.state() {
@@ -287,7 +279,7 @@ impl MetaState {
     }
 
     /// Counts a slot that the task moved and that has become whole.
-    pub(super) fn count_moved<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, task: TaskId, group: GroupId) {
+    pub(super) fn count_moved(&mut self, tx: &mut Tx<'_>, task: TaskId, group: GroupId) {
         let bytes = self.slot_bytes(group);
         let Some(mut task) = self.tasks.get(task).filter(|task| is_active(task)).cloned() else { return };
         task.slots_done = task.slots_done.saturating_add(1);

@@ -3,7 +3,6 @@
 //! The nodes of the disks know which shards they have read since the task began. They keep that over restarts and report it. The
 //! task's row has the progress, so that a new leader never reports less than the one before.
 
-use env::KvRead;
 use placement::Disk;
 use proto::{DiskId, wire};
 use wire::outcome::Outcome;
@@ -21,7 +20,7 @@ impl MetaState {
     }
 
     /// Looks for a scrub that reads the disks already. Each disk is read for one task at a time.
-    pub(in crate::state) fn look_at_scrub(&self, scope: Scope) -> Result<ExistingTask, Error> {
+    pub(crate) fn look_at_scrub(&self, scope: Scope) -> Result<ExistingTask, Error> {
         if self.disks_to_read(scope).next().is_none() {
             return Err(invalid("there is nothing to read: none of these disks has a slot of any group"));
         }
@@ -42,11 +41,7 @@ impl MetaState {
     }
 
     /// Takes over the progress of a scrub from the leader. Progress never falls, and the scrub ends when all slots are read.
-    pub(in crate::state) fn note_scrub<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        note: wire::NoteScrub,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn note_scrub(&mut self, tx: &mut Tx<'_>, note: wire::NoteScrub) -> Result<Outcome, Error> {
         let task = self.tasks.get(proto::TaskId(note.id)).filter(|task| is_active(task));
         let Some(before) = task.filter(|task| task.kind() == TaskKind::Scrub) else {
             return Err(invalid(format!("task {} is no scrub that is under way", note.id)));
@@ -63,7 +58,7 @@ impl MetaState {
     }
 
     /// Adds `found` damaged or wrong extents on a disk to the result of the scrub that reads the disk.
-    pub(in crate::state) fn count_found<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, disk: DiskId, found: u32) {
+    pub(crate) fn count_found(&mut self, tx: &mut Tx<'_>, disk: DiskId, found: u32) {
         let Some(disk) = self.map.disks().get(&disk).filter(|_| found > 0) else { return };
         let reads = |task: &&wire::Task| {
             task.state() == TaskState::Running && Scope::of(task).is_some_and(|scope| scope.covers(disk))

@@ -2,7 +2,6 @@
 //!
 //! Secrets are stored sealed, so a copy of the metadata contains no usable key.
 
-use env::KvRead;
 use proto::limits::{ACCESS_KEY_BYTES_MAX, GRANTS_MAX, KEY_BYTES_MAX};
 use proto::{BucketName, ErrorCode, InvalidInput, wire};
 use wire::outcome::Outcome;
@@ -17,9 +16,9 @@ const DESCRIPTION_BYTES_MAX: usize = 255;
 const SECRET_BYTES_MAX: usize = 512;
 
 impl MetaState {
-    pub(in crate::state) fn add_access_key<K: KvRead>(
+    pub(crate) fn add_access_key(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         add: wire::AddAccessKey,
     ) -> Result<Outcome, Error> {
         let key = add.key.ok_or_else(|| invalid("the request has no access key"))?;
@@ -35,9 +34,9 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    pub(in crate::state) fn delete_access_key<K: KvRead>(
+    pub(crate) fn delete_access_key(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         delete: wire::DeleteAccessKey,
     ) -> Result<Outcome, Error> {
         self.access_key(&delete.id)?;
@@ -46,14 +45,14 @@ impl MetaState {
     }
 
     /// Removes the access keys of a tenant that is deleted.
-    pub(in crate::state) fn forget_access_keys<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, tenant: &str) {
+    pub(crate) fn forget_access_keys(&mut self, tx: &mut Tx<'_>, tenant: &str) {
         let own = self.access_keys.values().filter(|key| key.tenant == tenant);
         for id in own.map(|key| key.id.clone()).collect::<Vec<_>>() {
             self.forget_access_key(tx, &id);
         }
     }
 
-    fn forget_access_key<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, id: &str) {
+    fn forget_access_key(&mut self, tx: &mut Tx<'_>, id: &str) {
         tx.delete(t::ACCESS_KEYS, t::access_key(id));
         self.access_keys.remove(id);
     }

@@ -15,7 +15,7 @@ use crate::state::error::Error;
 /// `NoSuchTenant`, `NoSuchBucket`, `InvalidRequest`; those of the store.
 pub fn list_buckets(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     list: &wire::ListBuckets,
 ) -> Result<wire::ListBucketsReply, Error> {
     let tenant = state.tenant(&list.tenant)?;
@@ -48,7 +48,7 @@ pub fn list_buckets(
 /// Those of the store.
 pub fn get_cors_rules(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     get: &wire::GetCorsRules,
 ) -> Result<wire::GetCorsRulesReply, Error> {
     let mut reply = wire::GetCorsRulesReply::default();

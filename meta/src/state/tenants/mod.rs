@@ -4,7 +4,6 @@ pub mod access_keys;
 mod list;
 pub mod quota;
 
-use env::KvRead;
 use proto::limits::CORS_BYTES_MAX;
 use proto::prost::Message;
 use proto::{BucketId, BucketName, ErrorCode, ProfileId, ProfileName, TenantId, TenantName, wire};
@@ -21,9 +20,9 @@ use crate::state::{MetaState, Tx};
 pub(super) const SMALL_SUFFIX: &str = ".small";
 
 impl MetaState {
-    pub(super) fn create_tenant<K: KvRead>(
+    pub(super) fn create_tenant(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         create: wire::CreateTenant,
     ) -> Result<Outcome, Error> {
         let name: TenantName = create.tenant.parse()?;
@@ -39,9 +38,9 @@ impl MetaState {
         Ok(Outcome::CreateTenant(wire::CreateTenantReply { tenant: Some(self.describe_tenant(row)) }))
     }
 
-    pub(super) fn create_bucket<K: KvRead>(
+    pub(super) fn create_bucket(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         create: wire::CreateBucket,
     ) -> Result<Outcome, Error> {
         let tenant = TenantId(self.tenant(&create.tenant)?.id);
@@ -81,9 +80,9 @@ impl MetaState {
         Ok(Outcome::CreateBucket(wire::CreateBucketReply { bucket: Some(self.describe_bucket(row)) }))
     }
 
-    pub(super) fn delete_bucket<K: KvRead>(
+    pub(super) fn delete_bucket(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         delete: wire::DeleteBucket,
     ) -> Result<Outcome, Error> {
         let row = self.bucket(&delete.tenant, &delete.bucket)?;
@@ -112,11 +111,7 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    pub(super) fn set_bucket<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        set: wire::SetBucket,
-    ) -> Result<Outcome, Error> {
+    pub(super) fn set_bucket(&mut self, tx: &mut Tx<'_>, set: wire::SetBucket) -> Result<Outcome, Error> {
         let id = BucketId(self.bucket(&set.tenant, &set.bucket)?.id);
         let key = t::number_key(id.0);
         let tags = set.tags.map(|tags| tags.tags);
@@ -166,11 +161,7 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    pub(super) fn set_tenant<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        set: wire::SetTenant,
-    ) -> Result<Outcome, Error> {
+    pub(super) fn set_tenant(&mut self, tx: &mut Tx<'_>, set: wire::SetTenant) -> Result<Outcome, Error> {
         let mut row = self.tenant(&set.tenant)?.clone();
         if let Some(quota) = set.quota {
             quota::set(&mut row.quota, quota);
@@ -183,9 +174,9 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    pub(super) fn delete_tenant<K: KvRead>(
+    pub(super) fn delete_tenant(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         delete: wire::DeleteTenant,
     ) -> Result<Outcome, Error> {
         let row = self.tenant(&delete.tenant)?;
@@ -199,7 +190,7 @@ impl MetaState {
     }
 
     /// Removes the row of a tenant and its access keys.
-    pub(super) fn forget_tenant<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, name: &str) -> Result<(), Error> {
+    pub(super) fn forget_tenant(&mut self, tx: &mut Tx<'_>, name: &str) -> Result<(), Error> {
         let id = self.tenant(name)?.id;
         self.forget_access_keys(tx, name);
         tx.delete(t::TENANTS, t::number_key(id));

@@ -21,28 +21,28 @@ use crate::state::{Invariant, MetaState, Tx};
 
 /// The number of objects with their older versions and markers, and all their bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::state) struct Usage {
-    pub(in crate::state) objects: u64,
-    pub(in crate::state) bytes: u64,
+pub(crate) struct Usage {
+    pub(crate) objects: u64,
+    pub(crate) bytes: u64,
 }
 
 impl Usage {
-    pub(in crate::state) fn of(bucket: &wire::BucketRow) -> Self {
+    pub(crate) fn of(bucket: &wire::BucketRow) -> Self {
         let bytes = bucket.bytes.saturating_add(bucket.older_bytes).saturating_add(bucket.upload_bytes);
         Self { objects: bucket.objects.saturating_add(bucket.older_versions), bytes }
     }
 
-    pub(in crate::state) fn object(bytes: u64) -> Self {
+    pub(crate) fn object(bytes: u64) -> Self {
         Self { objects: 1, bytes }
     }
 
     /// A part of an upload is not an object yet.
-    pub(in crate::state) fn part(bytes: u64) -> Self {
+    pub(crate) fn part(bytes: u64) -> Self {
         Self { objects: 0, bytes }
     }
 
     #[must_use]
-    pub(in crate::state) fn plus(self, other: Self) -> Self {
+    pub(crate) fn plus(self, other: Self) -> Self {
         Self {
             objects: self.objects.saturating_add(other.objects),
             bytes: self.bytes.saturating_add(other.bytes),
@@ -58,7 +58,7 @@ impl Usage {
 }
 
 /// Applies the limits that a request changes.
-pub(in crate::state) fn set(kept: &mut Option<wire::Quota>, changes: wire::Quota) {
+pub(crate) fn set(kept: &mut Option<wire::Quota>, changes: wire::Quota) {
     let old = kept.take().unwrap_or_default();
     let new = wire::Quota {
         bytes: changed(old.bytes, changes.bytes),
@@ -68,7 +68,7 @@ pub(in crate::state) fn set(kept: &mut Option<wire::Quota>, changes: wire::Quota
 }
 
 /// A limit after a request: an absent value keeps it, and `NO_QUOTA` lifts it.
-pub(in crate::state) fn changed(old: Option<u64>, new: Option<u64>) -> Option<u64> {
+pub(crate) fn changed(old: Option<u64>, new: Option<u64>) -> Option<u64> {
     new.map_or(old, |new| Some(new).filter(|limit| *limit != NO_QUOTA))
 }
 
@@ -85,9 +85,9 @@ pub(in crate::state) fn sums(buckets: &SharedMap<BucketId, wire::BucketRow>) -> 
 
 impl MetaState {
     /// Changes the counters of a bucket and of its tenant.
-    pub(in crate::state) fn count<K: KvRead>(
+    pub(crate) fn count(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         bucket: BucketId,
         change: impl FnOnce(&mut wire::BucketRow),
     ) -> Result<(), StorageError> {
@@ -128,7 +128,7 @@ impl MetaState {
 
     /// Refuses a commit that takes the bucket or its tenant over a quota. The commit adds `comes` and frees `goes`. A commit that
     /// adds no more than it frees is never refused.
-    pub(in crate::state) fn check_quota(
+    pub(crate) fn check_quota(
         &self,
         bucket: BucketId,
         comes: Usage,
@@ -156,9 +156,9 @@ impl MetaState {
     }
 
     /// The usage of those versions that a new version under the key replaces for good.
-    pub(in crate::state) fn replaced(
+    pub(crate) fn replaced(
         &self,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         bucket: BucketId,
         key: &[u8],
         latest: Option<&wire::ObjectRow>,
@@ -193,7 +193,7 @@ fn exceeded(name: &str, used: &dyn std::fmt::Display, limit: &dyn std::fmt::Disp
 /// # Errors
 ///
 /// `QuotaExceeded`, `NoSuchBucket`, `InvalidRequest`; those of the store.
-pub fn check_open(state: &MetaState, kv: &impl KvRead, open: &wire::OpenPut) -> Result<(), Error> {
+pub fn check_open(state: &MetaState, kv: &dyn KvRead, open: &wire::OpenPut) -> Result<(), Error> {
     if open.key.is_empty() {
         return Ok(());
     }

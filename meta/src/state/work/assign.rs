@@ -70,7 +70,7 @@ pub fn has_work(state: &MetaState, node: NodeId) -> bool {
 /// `StaleNode` when there is no such node; those of the store.
 pub fn assign_work(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     request: &wire::TakeWork,
     cursors: &mut Cursors,
     batching: Batching,
@@ -135,7 +135,7 @@ fn working_disks(state: &MetaState, node: NodeId) -> impl Iterator<Item = DiskId
 
 fn take_fills(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     disk: DiskId,
     limit: usize,
     (cursors, waiting): (&mut Cursors, &Waiting),
@@ -219,7 +219,7 @@ pub(crate) fn readable(state: &MetaState, group: &Group) -> u32 {
 
 /// Whether every extent has enough shards on disks that are not down. A slot that some extent misses counts for no extent. A
 /// group without extents has nothing to reconstruct.
-pub(crate) fn can_be_made(state: &MetaState, kv: &impl KvRead, group: &Group) -> Result<bool, StorageError> {
+pub(crate) fn can_be_made(state: &MetaState, kv: &dyn KvRead, group: &Group) -> Result<bool, StorageError> {
     let Some(profile) = state.map().profiles().get(&group.profile) else { return Ok(false) };
     let readable = readable(state, group);
     let missing = group.indexed_slots().filter(|(_, slot)| state.work().misses(slot.disk, group.id));
@@ -234,7 +234,7 @@ pub(crate) fn can_be_made(state: &MetaState, kv: &impl KvRead, group: &Group) ->
 /// the last copy of its shard. The answer is also yes when there are too many extents to check.
 pub(crate) fn misses_for_good(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     group: &Group,
     index: SlotIndex,
 ) -> Result<bool, StorageError> {
@@ -254,7 +254,7 @@ pub(crate) fn misses_for_good(
 
 fn take_rebuilds(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     disk: DiskId,
     limit: usize,
     waiting: &Waiting,
@@ -289,7 +289,7 @@ fn take_rebuilds(
 
 fn take_drops(
     state: &MetaState,
-    kv: &impl KvRead,
+    kv: &dyn KvRead,
     disk: DiskId,
     groups: impl Iterator<Item = (GroupId, u64)>,
     limit: usize,
@@ -333,8 +333,8 @@ fn group_of(state: &MetaState, group: GroupId) -> Result<&Group, StorageError> {
 
 /// Reads the rows of a group from the place where the last search stopped, and continues with the rows before that place. The
 /// search ends when it has found as many rows as memory counts, or has read too many.
-struct Search<'a, K> {
-    kv: &'a K,
+struct Search<'a> {
+    kv: &'a dyn KvRead,
     cursors: &'a mut Cursors,
     place: Queue,
     range: KeyRange,
@@ -345,8 +345,8 @@ struct Search<'a, K> {
     left_to_read: usize,
 }
 
-impl<'a, K: KvRead> Search<'a, K> {
-    fn new(kv: &'a K, cursors: &'a mut Cursors, place: Queue, count: u64) -> Self {
+impl<'a> Search<'a> {
+    fn new(kv: &'a dyn KvRead, cursors: &'a mut Cursors, place: Queue, count: u64) -> Self {
         let all = t::rows_of(place.2.0);
         let (range, around) = match cursors.0.get(&place) {
             None => (all, None),

@@ -26,7 +26,7 @@ pub enum Batching {
 
 impl Batching {
     /// Whether a disk with this number of drops in the group is offered them.
-    pub(in crate::state) fn is_due(self, group: GroupId, drops: u64) -> bool {
+    pub(crate) fn is_due(self, group: GroupId, drops: u64) -> bool {
         let Self::At(now) = self else { return true };
         drops >= BATCH_DROPS || now.as_secs().wrapping_add(group.0.into()) % PERIOD_S < WINDOW_S
     }

@@ -29,9 +29,9 @@ struct Item {
 }
 
 impl MetaState {
-    pub(in crate::state) fn report_work<K: KvRead>(
+    pub(crate) fn report_work(
         &mut self,
-        tx: &mut Tx<'_, K>,
+        tx: &mut Tx<'_>,
         report: wire::ReportWork,
     ) -> Result<Outcome, Error> {
         let items = [
@@ -92,7 +92,7 @@ impl MetaState {
         items.into_iter().filter(|item| self.map.disks().get(&item.disk).is_some_and(speaks_for)).collect()
     }
 
-    fn dropped<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, item: &Item) -> Result<(), StorageError> {
+    fn dropped(&mut self, tx: &mut Tx<'_>, item: &Item) -> Result<(), StorageError> {
         let key = t::extent_key(item.group, item.extent);
         let Some(mut row) = tx.row::<wire::GarbageRow>(t::GARBAGE, &key)? else { return Ok(()) };
         if item.extent == t::WHOLE_SLOT && !self.is_dropped_in_time(&tx.view(), item)? {
@@ -107,7 +107,7 @@ impl MetaState {
 
     /// Whether a report of a drop is recent enough. An old report must not end a drop that waits until the slot is whole again,
     /// nor the drop of a slot that has been on the disk meanwhile.
-    fn is_dropped_in_time(&self, kv: &impl KvRead, item: &Item) -> Result<bool, StorageError> {
+    fn is_dropped_in_time(&self, kv: &dyn KvRead, item: &Item) -> Result<bool, StorageError> {
         let group = self.map.groups().get(&item.group);
         let slot = group.and_then(|group| group.slot(item.slot).ok());
         let has_moved = slot.is_none_or(|slot| slot.since_epoch > item.epoch);
@@ -119,9 +119,9 @@ impl MetaState {
     /// They may when the slot is whole, and every extent that it misses can be reconstructed without them. They also may when the
     /// slot's disk and its source are down and the other slots have enough shards to reconstruct it: then a former disk may be
     /// the only one that is left to take the slot.
-    pub(in crate::state) fn may_drop_slot(
+    pub(crate) fn may_drop_slot(
         &self,
-        kv: &impl KvRead,
+        kv: &dyn KvRead,
         group: GroupId,
         slot: SlotIndex,
     ) -> Result<bool, StorageError> {
@@ -135,7 +135,7 @@ impl MetaState {
         Ok(is_lost && can_be_made(self, kv, group)?)
     }
 
-    fn filled<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, item: &Item) -> Result<(), Error> {
+    fn filled(&mut self, tx: &mut Tx<'_>, item: &Item) -> Result<(), Error> {
         if self.slot_in_epoch(item).is_some() {
             self.mark(tx, item, |missing| missing & !slot_bit(item.slot))?;
         }
@@ -143,7 +143,7 @@ impl MetaState {
     }
 
     /// Returns true when the loss was not known.
-    fn lost<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, item: &Item) -> Result<bool, Error> {
+    fn lost(&mut self, tx: &mut Tx<'_>, item: &Item) -> Result<bool, Error> {
         let group = self.map.groups().get(&item.group);
         let slot = group.and_then(|group| group.slot(item.slot).ok());
         if slot.is_none_or(|slot| slot.disk != item.disk) {
@@ -153,11 +153,7 @@ impl MetaState {
     }
 
     /// Marks shards as lost and counts them by disk. Repeated reports before the repair count once.
-    fn newly_lost<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        items: Vec<Item>,
-    ) -> Result<BTreeMap<DiskId, u32>, Error> {
+    fn newly_lost(&mut self, tx: &mut Tx<'_>, items: Vec<Item>) -> Result<BTreeMap<DiskId, u32>, Error> {
         let mut found: BTreeMap<DiskId, u32> = BTreeMap::new();
         for item in items {
             if self.lost(tx, &item)? {
@@ -169,7 +165,7 @@ impl MetaState {
 
     /// A disk has shards of a slot that is on another disk, for example from a write that was under way when the slot moved.
     /// These shards become garbage, like the shards that a move leaves behind.
-    fn stray<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, item: &Item) -> Result<(), StorageError> {
+    fn stray(&mut self, tx: &mut Tx<'_>, item: &Item) -> Result<(), StorageError> {
         let slot = self.map.groups().get(&item.group).and_then(|group| group.slot(item.slot).ok());
         if slot.is_some_and(|slot| slot.disks().all(|disk| disk != item.disk)) {
             self.abandon(tx, item.group, item.slot, &[item.disk])?;
@@ -177,12 +173,7 @@ impl MetaState {
         Ok(())
     }
 
-    fn mark<K: KvRead>(
-        &mut self,
-        tx: &mut Tx<'_, K>,
-        item: &Item,
-        mask: impl Fn(u32) -> u32,
-    ) -> Result<bool, Error> {
+    fn mark(&mut self, tx: &mut Tx<'_>, item: &Item, mask: impl Fn(u32) -> u32) -> Result<bool, Error> {
         let row = tx.row::<wire::ExtentRow>(t::EXTENTS, &t::extent_key(item.group, item.extent))?;
         let Some(row) = row.filter(|row| mask(row.missing) != row.missing) else { return Ok(false) };
         let missing = mask(row.missing);
@@ -191,7 +182,7 @@ impl MetaState {
     }
 
     /// Returns true when the map has changed.
-    fn rebuilt<K: KvRead>(&mut self, tx: &mut Tx<'_, K>, item: &Item) -> Result<bool, Error> {
+    fn rebuilt(&mut self, tx: &mut Tx<'_>, item: &Item) -> Result<bool, Error> {
         let Some((group, slot)) = self.slot_in_epoch(item) else { return Ok(false) };
         if slot.state == SlotState::Whole {
             return Ok(false);
