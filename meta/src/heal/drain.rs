@@ -9,13 +9,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use env::{KvRead, StorageError};
-use placement::{Group, Health, Slot, SlotState, relocate_except, tolerance};
+use env::StorageError;
+use placement::{Group, Health, Slot, SlotState, tolerance};
 use proto::{DiskId, GroupId, SlotIndex, wire};
 use wire::TaskState;
 
+use super::Round;
 use super::relieve::leaving;
-use super::{DiskConditions, barred, move_slot};
 use crate::state::MetaState;
 
 /// Slots that one round checks on all disks together, and the least and the most slots that it checks on one disk.
@@ -47,39 +47,23 @@ struct Candidate<'a> {
 }
 
 impl Drainer {
-    /// At most `budget` moves, at most one for each group, and none for the groups `taken`.
-    pub(super) fn next(
-        &mut self,
-        state: &MetaState,
-        kv: &dyn KvRead,
-        conditions: &DiskConditions,
-        taken: &BTreeSet<u32>,
-        budget: usize,
-    ) -> Result<Vec<wire::MoveSlot>, StorageError> {
+    /// Plans moves from failed disks first, then from draining ones.
+    pub(super) fn next(&mut self, round: &mut Round<'_>) -> Result<(), StorageError> {
+        let state = round.state;
         let running = state.tasks().active().filter(|task| task.state() == TaskState::Running);
         let disks = running.flat_map(|task| task.disks.iter().copied().map(DiskId));
         let map = state.map();
         let up = disks.filter(|disk| map.disk_health(*disk) == Health::Up);
         let (failed, draining): (BTreeSet<DiskId>, BTreeSet<DiskId>) =
             up.partition(|disk| map.disk_duty(*disk).is_given_up());
-        let mut taken = taken.clone();
-        let mut moves = self.failed.next(state, kv, conditions, &failed, &mut taken, budget)?;
-        let left = budget.saturating_sub(moves.len());
-        moves.extend(self.draining.next(state, kv, conditions, &draining, &mut taken, left)?);
-        Ok(moves)
+        self.failed.next(round, &failed)?;
+        self.draining.next(round, &draining)
     }
 }
 
 impl Cursor {
-    fn next(
-        &mut self,
-        state: &MetaState,
-        kv: &dyn KvRead,
-        conditions: &DiskConditions,
-        disks: &BTreeSet<DiskId>,
-        taken: &mut BTreeSet<u32>,
-        budget: usize,
-    ) -> Result<Vec<wire::MoveSlot>, StorageError> {
+    fn next(&mut self, round: &mut Round<'_>, disks: &BTreeSet<DiskId>) -> Result<(), StorageError> {
+        let state = round.state;
         self.after.retain(|disk, _| disks.contains(disk));
         let (mut candidates, mut leaves) = (Vec::new(), BTreeMap::new());
         let quota = (SLOTS_MAX / disks.len().max(1)).clamp(*SLOTS_PER_DISK.start(), *SLOTS_PER_DISK.end());
@@ -93,31 +77,27 @@ impl Cursor {
         let last: BTreeMap<DiskId, GroupId> =
             candidates.iter().map(|candidate| (candidate.disk, candidate.group.id)).collect();
         candidates.sort_by_key(|candidate| (candidate.tolerated, candidate.group.id, candidate.slot));
-        let (mut moves, mut tries) = (Vec::new(), 0);
-        let mut moved = BTreeSet::new();
+        let (mut moved, mut tries) = (BTreeSet::new(), 0);
         for Candidate { disk, group, slot, .. } in candidates {
-            if moves.len() >= budget {
-                return Ok(moves);
+            if round.left() == 0 {
+                return Ok(());
             }
             if tries >= TRIES_MAX {
                 break;
             }
             let leaves = leaves.entry(disk).or_default();
-            if taken.contains(&group.id.0) || *leaves >= LEAVING_MAX {
+            if round.has_move(group.id) || *leaves >= LEAVING_MAX {
                 continue;
             }
             tries += 1;
-            let barred = barred(kv, conditions, group)?;
-            if let Ok(to) = relocate_except(state.map(), group, slot, &barred) {
-                taken.insert(group.id.0);
+            if round.relocate(group, slot)?.is_some() {
                 moved.insert(disk);
                 *leaves += 1;
-                moves.push(move_slot(group, to));
             }
         }
         // The search goes on to other slots of a disk only when the present ones cannot move now.
         self.after.extend(last.into_iter().filter(|(disk, _)| !moved.contains(disk)));
-        Ok(moves)
+        Ok(())
     }
 
     /// Slots on the disk: those behind the last checked ones, then those before them.

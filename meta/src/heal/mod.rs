@@ -26,8 +26,8 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use env::{KvRead, Monotonic, StorageError};
-use placement::{Group, Health, Legalize, Move, Slot, SlotState, legalize_except};
-use proto::{DiskId, GroupId, Timestamp, wire};
+use placement::{Group, Health, Legalize, Move, Slot, SlotState, legalize_except, relocate_except};
+use proto::{DiskId, GroupId, SlotIndex, Timestamp, wire};
 use wire::command::Action;
 
 use drain::Drainer;
@@ -116,41 +116,29 @@ impl Healer {
         );
         let conditions = &judge::with_given_up(state, conditions);
         let budget = MoveBudget::of(state, &conditions.out);
-        let mut moves = self.replacer.next(state, kv, conditions, budget.repairs)?;
-        let budget = budget.copies.min(MOVES_MAX.saturating_sub(moves.len())).saturating_add(moves.len());
-        let end =
-            if moves.len() < budget { self.copies(state, kv, conditions, budget, &mut moves)? } else { None };
-        actions.extend(moves.into_iter().map(Action::MoveSlot));
+        let mut round = Round { state, kv, conditions, moves: Vec::new(), limit: budget.repairs };
+        self.replacer.next(&mut round)?;
+        round.limit = MOVES_MAX.min(round.moves.len().saturating_add(budget.copies));
+        let end = if round.left() > 0 { self.copies(&mut round)? } else { None };
+        actions.extend(round.moves.into_iter().map(Action::MoveSlot));
         actions.extend(end.map(Action::EndTask));
         Ok(actions)
     }
 
-    /// Adds moves of slots that are not lost, until there are `budget` moves in all. Also returns the end of a rebalance.
-    fn copies(
-        &mut self,
-        state: &MetaState,
-        kv: &dyn KvRead,
-        conditions: &DiskConditions,
-        budget: usize,
-        moves: &mut Vec<wire::MoveSlot>,
-    ) -> Result<Option<wire::EndTask>, StorageError> {
-        let left = budget.saturating_sub(moves.len());
-        moves.extend(self.drainer.next(state, kv, conditions, &groups_of(moves), left)?);
-        let left = budget.saturating_sub(moves.len());
-        moves.extend(self.reliever.next(state, kv, conditions, &groups_of(moves), left)?);
-        for group in self.look_at(state) {
-            if moves.len() >= budget {
+    /// Adds moves of slots that are not lost. Returns the end of a rebalance.
+    fn copies(&mut self, round: &mut Round<'_>) -> Result<Option<wire::EndTask>, StorageError> {
+        self.drainer.next(round)?;
+        self.reliever.next(round)?;
+        for group in self.look_at(round.state) {
+            if round.left() == 0 {
                 break;
             }
             self.after = Some(group.id);
-            if moves.iter().all(|to| to.group != group.id.0) {
-                moves.extend(next_move(state, kv, conditions, group)?);
+            if !round.has_move(group.id) {
+                round.legalize(group)?;
             }
         }
-        let left = budget.saturating_sub(moves.len());
-        let (rebalancing, end) = self.rebalancer.next(state, kv, conditions, &groups_of(moves), left)?;
-        moves.extend(rebalancing);
-        Ok(end)
+        self.rebalancer.next(round)
     }
 
     /// Groups below policy: those behind the last checked one, then those before it.
@@ -194,33 +182,50 @@ impl MoveBudget {
     }
 }
 
-fn groups_of(moves: &[wire::MoveSlot]) -> BTreeSet<u32> {
-    moves.iter().map(|to| to.group).collect()
+/// The inputs of one round of planning, and the moves that it has planned so far: at most one for each group.
+struct Round<'a> {
+    state: &'a MetaState,
+    kv: &'a dyn KvRead,
+    conditions: &'a DiskConditions,
+    moves: Vec<wire::MoveSlot>,
+    /// The largest number of moves.
+    limit: usize,
 }
 
-/// The move that brings a group closer to its policy, if one can be made now.
-fn next_move(
-    state: &MetaState,
-    kv: &dyn KvRead,
-    conditions: &DiskConditions,
-    group: &Group,
-) -> Result<Option<wire::MoveSlot>, StorageError> {
-    if group.slots.iter().any(|slot| slot.state != SlotState::Whole) {
-        return Ok(None);
+impl Round<'_> {
+    fn left(&self) -> usize {
+        self.limit.saturating_sub(self.moves.len())
     }
-    let barred = barred(kv, conditions, group)?;
-    let Legalize::Move(to) = legalize_except(state.map(), group, &barred) else { return Ok(None) };
-    // Nothing can be copied from a disk that is down.
-    if state.map().disk_health(to.from) == Health::Down && !can_be_made(state, kv, group)? {
-        return Ok(None);
-    }
-    Ok(Some(move_slot(group, to)))
-}
 
-/// Disks that can take no slot of the group now: disks that are or may be full, and disks that still have to drop shards of the
-/// group. The latter drop them only once the slot is whole, and the slot would wait for the disk.
-fn barred(kv: &dyn KvRead, conditions: &DiskConditions, group: &Group) -> Result<Vec<DiskId>, StorageError> {
-    Ok(leftover_disks(kv, group.id)?.into_iter().chain(conditions.closed()).collect())
+    fn has_move(&self, group: GroupId) -> bool {
+        self.moves.iter().any(|to| to.group == group.0)
+    }
+
+    /// Plans the move of a slot to another disk, if a legal one is free. Returns that disk.
+    fn relocate(&mut self, group: &Group, slot: SlotIndex) -> Result<Option<DiskId>, StorageError> {
+        let found = relocate_except(self.state.map(), group, slot, &self.barred(group)?).ok();
+        self.moves.extend(found.map(|to| move_slot(group, to)));
+        Ok(found.map(|to| to.to))
+    }
+
+    /// Plans the move that brings a group closer to its policy, if one can be made now.
+    fn legalize(&mut self, group: &Group) -> Result<(), StorageError> {
+        let map = self.state.map();
+        if group.slots.iter().all(|slot| slot.state == SlotState::Whole)
+            && let Legalize::Move(to) = legalize_except(map, group, &self.barred(group)?)
+            // Nothing can be copied from a disk that is down.
+            && (map.disk_health(to.from) != Health::Down || can_be_made(self.state, self.kv, group)?)
+        {
+            self.moves.push(move_slot(group, to));
+        }
+        Ok(())
+    }
+
+    /// Disks that can take no slot of the group now: disks that are or may be full, and disks that still have to drop shards of the
+    /// group. The latter drop them only once the slot is whole, and the slot would wait for the disk.
+    fn barred(&self, group: &Group) -> Result<Vec<DiskId>, StorageError> {
+        Ok(leftover_disks(self.kv, group.id)?.into_iter().chain(self.conditions.closed()).collect())
+    }
 }
 
 fn move_slot(group: &Group, to: Move) -> wire::MoveSlot {

@@ -8,12 +8,12 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use env::{KvRead, Monotonic, StorageError};
+use env::{Monotonic, StorageError};
 use placement::{Goal, Group, Health, MoveLimits, PerDisk, PlannedMove, Rebalance};
 use proto::{DiskId, GroupId, TaskId, wire};
 use wire::{TaskKind, TaskState};
 
-use super::{DiskConditions, move_slot};
+use super::{Round, move_slot};
 use crate::state::{MetaState, leftover_disks};
 
 /// The planner does not run while at least this many slots of a rebalance are under way.
@@ -24,9 +24,6 @@ const IDLE_MAX: Duration = Duration::from_mins(10);
 /// because all nodes must learn of each move.
 const PER_DISK: PerDisk = PerDisk { slots: 4, small_slots: 64, small_bytes: 1 << 30 };
 
-/// The next moves, or the end of the task.
-type Next = (Vec<wire::MoveSlot>, Option<wire::EndTask>);
-
 /// The rebalance of a leader. It remembers since when there was no move to begin.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rebalancer {
@@ -34,30 +31,25 @@ pub(super) struct Rebalancer {
 }
 
 impl Rebalancer {
-    /// At most `budget` moves, at most one for each group, and none for the groups `taken`; or the end of the task.
-    pub(super) fn next(
-        &mut self,
-        state: &MetaState,
-        kv: &dyn KvRead,
-        conditions: &DiskConditions,
-        taken: &BTreeSet<u32>,
-        budget: usize,
-    ) -> Result<Next, StorageError> {
+    /// Plans the next moves of the running rebalance, or returns its end.
+    pub(super) fn next(&mut self, round: &mut Round<'_>) -> Result<Option<wire::EndTask>, StorageError> {
+        let Round { state, conditions, .. } = *round;
         let Some(task) = running(state) else {
             *self = Self::default();
-            return Ok((Vec::new(), None));
+            return Ok(None);
         };
         let under_way = state.work().moving(TaskId(task.id));
-        if budget == 0 || under_way >= UNDER_WAY_MAX {
-            return Ok((Vec::new(), None));
+        if round.left() == 0 || under_way >= UNDER_WAY_MAX {
+            return Ok(None);
         }
         let bytes = |group: GroupId| state.slot_bytes(group);
         let barred = conditions.closed().collect();
-        let question = Rebalance { map: state.map(), bytes: &bytes, barred: &barred, goal: Goal::default() };
-        let (moves, blocked) = next_moves(state, kv, &question, taken, budget)?;
+        let rebalance = Rebalance { map: state.map(), bytes: &bytes, barred: &barred, goal: Goal::default() };
+        let (moves, blocked) = next_moves(round, &rebalance)?;
         if !moves.is_empty() || under_way > 0 {
             self.idle_since = None;
-            return Ok((moves.iter().filter_map(|planned| move_of(state, task, planned)).collect(), None));
+            round.moves.extend(moves.iter().filter_map(|planned| move_of(state, task, planned)));
+            return Ok(None);
         }
         let idle = conditions.at.since(*self.idle_since.get_or_insert(conditions.at));
         // Slots that are rebuilding, or shards that must be dropped, may block other moves. The task does not wait for them for
@@ -65,11 +57,11 @@ impl Rebalancer {
         let is_quiet =
             state.slots_rebuilding() == 0 && blocked == Blocked::default() && conditions.unheard.is_empty();
         if !is_quiet && idle < IDLE_MAX {
-            return Ok((Vec::new(), None));
+            return Ok(None);
         }
-        let stuck = || question.plan().stuck.map(|stuck| stuck.to_string());
+        let stuck = || rebalance.plan().stuck.map(|stuck| stuck.to_string());
         let reason = blocked.away.map(|disk| away(state, disk)).or_else(stuck).unwrap_or_default();
-        Ok((Vec::new(), Some(wire::EndTask { id: task.id, state: TaskState::Done.into(), reason })))
+        Ok(Some(wire::EndTask { id: task.id, state: TaskState::Done.into(), reason }))
     }
 }
 
@@ -101,12 +93,10 @@ fn away(state: &MetaState, disk: DiskId) -> String {
 
 /// The moves that can begin now, and why there are no more.
 fn next_moves(
-    state: &MetaState,
-    kv: &dyn KvRead,
-    question: &Rebalance<'_>,
-    taken: &BTreeSet<u32>,
-    budget: usize,
+    round: &Round<'_>,
+    rebalance: &Rebalance<'_>,
 ) -> Result<(Vec<PlannedMove>, Blocked), StorageError> {
+    let Round { state, kv, .. } = *round;
     let (failed, blocked) = (RefCell::new(None), Cell::new(Blocked::default()));
     let is_free = |group: &Group| {
         let kept = leftover_disks(kv, group.id).unwrap_or_else(|error| {
@@ -115,13 +105,14 @@ fn next_moves(
         });
         // A disk that answers will soon drop the shards that it keeps. A disk that does not answer gets no slot anyway.
         let answers = |disk: &DiskId| state.map().disk_health(*disk) != Health::Down;
-        let is_busy = taken.contains(&group.id.0) || kept.iter().any(answers);
+        let is_busy = round.has_move(group.id) || kept.iter().any(answers);
         let away = group.disks().find(|disk| state.map().disk_health(*disk) != Health::Up);
         let before = blocked.get();
         blocked.set(Blocked { is_busy: before.is_busy || is_busy, away: before.away.or(away) });
         !is_busy
     };
-    let moves = question.next_moves(MoveLimits { moves: budget, per_disk: PER_DISK, is_free: &is_free });
+    let moves =
+        rebalance.next_moves(MoveLimits { moves: round.left(), per_disk: PER_DISK, is_free: &is_free });
     match failed.take() {
         Some(error) => Err(error),
         None => Ok((moves, blocked.get())),

@@ -8,14 +8,12 @@
 //! written since the move began. If the disk has no room for the rest of a slot without a source, its node reports the missing
 //! extents. The slot then counts as rebuilt, and may move.
 
-use std::collections::BTreeSet;
-
-use env::{KvRead, StorageError};
-use placement::{Health, SlotState, relocate_except};
-use proto::{DiskId, GroupId, SlotIndex, wire};
+use env::StorageError;
+use placement::{Health, SlotState};
+use proto::{DiskId, GroupId, SlotIndex};
 use tracing::info;
 
-use super::{DiskConditions, barred, move_slot};
+use super::{DiskConditions, Round};
 use crate::state::MetaState;
 
 /// Slots that one round checks.
@@ -30,28 +28,20 @@ pub(super) struct Reliever {
 }
 
 impl Reliever {
-    /// At most `budget` moves off disks without room, at most one for each group, and none for the groups `taken`.
-    pub(super) fn next(
-        &mut self,
-        state: &MetaState,
-        kv: &dyn KvRead,
-        conditions: &DiskConditions,
-        taken: &BTreeSet<u32>,
-        budget: usize,
-    ) -> Result<Vec<wire::MoveSlot>, StorageError> {
-        let mut moves: Vec<(DiskId, wire::MoveSlot)> = Vec::new();
-        for pair @ (disk, group) in self.look_at(conditions) {
-            if moves.len() >= budget {
+    /// Plans moves of slots whose repair does not fit on their disk.
+    pub(super) fn next(&mut self, round: &mut Round<'_>) -> Result<(), StorageError> {
+        let mut relieved = Vec::new();
+        for pair @ (disk, group) in self.look_at(round.conditions) {
+            if round.left() == 0 {
                 break;
             }
             self.after = Some(pair);
-            let leaves = moves.iter().filter(|(from, _)| *from == disk).count();
-            let is_taken = taken.contains(&group.0) || moves.iter().any(|(_, other)| other.group == group.0);
-            if !is_taken && leaves + leaving(state, disk) < LEAVING_MAX {
-                moves.extend(relief(state, kv, conditions, disk, group)?.map(|to| (disk, to)));
+            let leaves = relieved.iter().filter(|from| **from == disk).count() + leaving(round.state, disk);
+            if !round.has_move(group) && leaves < LEAVING_MAX && relieve(round, disk, group)? {
+                relieved.push(disk);
             }
         }
-        Ok(moves.into_iter().map(|(_, to)| to).collect())
+        Ok(())
     }
 
     /// Slots without room: those behind the last checked one, then those before it.
@@ -69,24 +59,18 @@ pub(super) fn leaving(state: &MetaState, disk: DiskId) -> usize {
     groups.filter(|group| group.slots.iter().any(|slot| slot.source() == Some(disk))).count()
 }
 
-fn relief(
-    state: &MetaState,
-    kv: &dyn KvRead,
-    conditions: &DiskConditions,
-    disk: DiskId,
-    group: GroupId,
-) -> Result<Option<wire::MoveSlot>, StorageError> {
-    let map = state.map();
+/// Plans the move of the disk's slot in the group, if that slot still lacks shards. Returns whether a move was planned.
+fn relieve(round: &mut Round<'_>, disk: DiskId, group: GroupId) -> Result<bool, StorageError> {
+    let map = round.state.map();
     // The report may be older than the map. And nothing can be copied from a disk that is down.
-    if !state.work().misses(disk, group) || map.disk_health(disk) != Health::Up {
-        return Ok(None);
+    if !round.state.work().misses(disk, group) || map.disk_health(disk) != Health::Up {
+        return Ok(false);
     }
-    let Some(group) = map.groups().get(&group) else { return Ok(None) };
+    let Some(group) = map.groups().get(&group) else { return Ok(false) };
     let whole = |slot: &placement::Slot| slot.disk == disk && slot.state == SlotState::Whole;
     let place = group.slots.iter().position(whole).and_then(|place| u8::try_from(place).ok());
-    let Some(slot) = place.map(SlotIndex) else { return Ok(None) };
-    let barred = barred(kv, conditions, group)?;
-    let Ok(to) = relocate_except(map, group, slot, &barred) else { return Ok(None) };
-    info!(group = %group.id, %slot, %disk, to = %to.to, "slot leaves a disk without room for its repair");
-    Ok(Some(move_slot(group, to)))
+    let Some(slot) = place.map(SlotIndex) else { return Ok(false) };
+    let Some(to) = round.relocate(group, slot)? else { return Ok(false) };
+    info!(group = %group.id, %slot, %disk, %to, "slot leaves a disk without room for its repair");
+    Ok(true)
 }

@@ -13,11 +13,11 @@
 
 use std::collections::BTreeSet;
 
-use env::{KvRead, StorageError};
-use placement::{Group, Health, Slot, relocate_except, tolerance};
-use proto::{DiskId, GroupId, SlotIndex, Timestamp, wire};
+use env::StorageError;
+use placement::{Group, Health, Slot, tolerance};
+use proto::{DiskId, GroupId, SlotIndex, Timestamp};
 
-use super::{DiskConditions, barred};
+use super::Round;
 use crate::state::MetaState;
 use crate::state::work::assign::{can_be_made, spare};
 
@@ -43,39 +43,31 @@ struct Candidate<'a> {
 }
 
 impl Replacer {
-    /// At most `budget` moves off the disks that are out, at most one for each group. Slots whose groups have the least tolerance
-    /// come first, then those that were lost first. The next search continues behind these slots once none of them can move any
-    /// more.
-    pub(super) fn next(
-        &mut self,
-        state: &MetaState,
-        kv: &dyn KvRead,
-        conditions: &DiskConditions,
-        budget: usize,
-    ) -> Result<Vec<wire::MoveSlot>, StorageError> {
-        let out = &conditions.out;
-        if budget == 0 || out.is_empty() {
-            return Ok(Vec::new());
+    /// Plans moves off the disks that are out. Slots whose groups have the least tolerance come first, then those that were lost
+    /// first. The next search continues after these slots once none of them can move any more.
+    pub(super) fn next(&mut self, round: &mut Round<'_>) -> Result<(), StorageError> {
+        let (state, out) = (round.state, &round.conditions.out);
+        if round.left() == 0 || out.is_empty() {
+            return Ok(());
         }
-        let mut moves: Vec<wire::MoveSlot> = Vec::new();
         let slots = self.look_at(state, out);
         let mut candidates: Vec<Candidate<'_>> = Vec::new();
         for (_, disk, group) in &slots {
-            candidates.extend(candidate(state, kv, out, *disk, *group)?);
+            candidates.extend(candidate(round, *disk, *group)?);
         }
         candidates
             .sort_by_key(|Candidate { group, slot, tolerated, since }| (*tolerated, *since, group.id, *slot));
         for Candidate { group, slot, .. } in candidates {
-            if moves.len() >= budget {
-                return Ok(moves);
+            if round.left() == 0 {
+                return Ok(());
             }
             // A group moves only once in a round: the first move raises the epoch, and a second one would name the old epoch.
-            if moves.iter().all(|to| to.group != group.id.0) {
-                moves.extend(replacement(state, kv, conditions, group, slot)?);
+            if !round.has_move(group.id) {
+                round.relocate(group, slot)?;
             }
         }
         self.after = slots.last().copied();
-        Ok(moves)
+        Ok(())
     }
 
     /// Slots on disks that are out: the most urgent ones, then the others, beginning behind the last checked one.
@@ -98,13 +90,11 @@ impl Replacer {
 }
 
 fn candidate<'a>(
-    state: &'a MetaState,
-    kv: &dyn KvRead,
-    out: &BTreeSet<DiskId>,
+    round: &Round<'a>,
     disk: DiskId,
     group: GroupId,
 ) -> Result<Option<Candidate<'a>>, StorageError> {
-    let map = state.map();
+    let (state, map, out) = (round.state, round.state.map(), &round.conditions.out);
     let Some(group) = map.groups().get(&group) else { return Ok(None) };
     let Some(profile) = map.profiles().get(&group.profile) else { return Ok(None) };
     let place = group.slots.iter().position(|slot| slot.disk == disk);
@@ -114,20 +104,9 @@ fn candidate<'a>(
         Some(source) if map.disk_health(source) != Health::Down => true,
         // The source has the older shards, too, and may return soon.
         Some(source) if !out.contains(&source) => false,
-        _ => can_be_made(state, kv, group)?,
+        _ => can_be_made(state, round.kv, group)?,
     };
     let left = tolerance(map, profile, &group.slots, 0);
     let since = map.disks().get(&disk).map_or(Timestamp::ZERO, |disk| disk.down_since);
     Ok(may_go.then_some(Candidate { group, slot, tolerated: (left.disks, left.nodes, left.racks), since }))
-}
-
-fn replacement(
-    state: &MetaState,
-    kv: &dyn KvRead,
-    conditions: &DiskConditions,
-    group: &Group,
-    slot: SlotIndex,
-) -> Result<Option<wire::MoveSlot>, StorageError> {
-    let barred = barred(kv, conditions, group)?;
-    Ok(relocate_except(state.map(), group, slot, &barred).ok().map(|to| super::move_slot(group, to)))
 }
