@@ -46,8 +46,8 @@ use wire::change_request::Change;
 
 use crate::health::Verdict;
 use crate::output::Format;
-use crate::protect::approval::{self, Waits};
-use crate::task::{Deletion, Long, Rate};
+use crate::protect::approval::{self, Pending};
+use crate::task::{Deletion, Rate, TaskOptions};
 
 #[derive(Debug, Parser)]
 #[command(name = "clusterctl", version, about = "Shows and changes a Cadole cluster.", after_help = EXIT_CODES)]
@@ -108,7 +108,7 @@ enum Command {
         #[command(subcommand)]
         command: Option<RebalanceCommand>,
         #[command(flatten)]
-        long: Long,
+        options: TaskOptions,
     },
     /// Scrub disks: read and verify all shards, and show the progress.
     #[command(subcommand)]
@@ -135,7 +135,7 @@ enum Command {
     #[command(subcommand)]
     Bucket(BucketCommand),
     /// Show the usage and the quotas of tenants and buckets.
-    Usage(usage::Asked),
+    Usage(usage::Arguments),
     /// Access keys for S3 clients, and the check of encrypted objects.
     #[command(subcommand)]
     S3(s3::Command),
@@ -184,7 +184,7 @@ enum NodeCommand {
         /// Id of the node.
         node: u32,
         #[command(flatten)]
-        long: Long,
+        options: TaskOptions,
     },
     /// Return the disks of a drained node to service.
     Undrain {
@@ -210,7 +210,7 @@ enum DiskCommand {
         /// Id of the disk.
         disk: u32,
         #[command(flatten)]
-        long: Long,
+        options: TaskOptions,
     },
     /// Return a drained disk to service.
     Undrain {
@@ -225,7 +225,7 @@ enum DiskCommand {
         #[arg(long, value_name = "DISK")]
         new: Option<u32>,
         #[command(flatten)]
-        long: Long,
+        options: TaskOptions,
     },
     /// Mark a disk as failed: the cluster moves its slots to other disks first, and writes no new data to it.
     Fail {
@@ -235,7 +235,7 @@ enum DiskCommand {
         #[arg(long, default_value = "")]
         reason: String,
         #[command(flatten)]
-        long: Long,
+        options: TaskOptions,
     },
 }
 
@@ -518,7 +518,7 @@ fn main() -> ExitCode {
     };
     match runtime.block_on(run(&session, arguments.command)) {
         Ok(code) => code,
-        Err(error) if error.is::<Waits>() => ExitCode::from(EXIT_WAITS),
+        Err(error) if error.is::<Pending>() => ExitCode::from(EXIT_WAITS),
         Err(error) => fail(&session, &error),
     }
 }
@@ -572,7 +572,7 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         }
         Command::Node(command) => node(session, command).await?,
         Command::Disk(command) => disk(session, command).await?,
-        Command::Rebalance { command: None, long } => task::rebalance(session, &long).await?,
+        Command::Rebalance { command: None, options } => task::rebalance(session, &options).await?,
         Command::Rebalance { command: Some(command), .. } => rebalance(session, command).await?,
         Command::Scrub(command) => scrub::run(session, command).await?,
         Command::Task(command) => match command {
@@ -644,7 +644,7 @@ async fn rebalance(session: &Session, command: RebalanceCommand) -> anyhow::Resu
 async fn node(session: &Session, command: NodeCommand) -> anyhow::Result<()> {
     match command {
         NodeCommand::Ls => topology::nodes(session).await,
-        NodeCommand::Drain { node, long } => task::drain_node(session, NodeId(node), &long).await,
+        NodeCommand::Drain { node, options } => task::drain_node(session, NodeId(node), &options).await,
         NodeCommand::Undrain { node } => task::undrain_node(session, NodeId(node)).await,
         NodeCommand::Rm { node, yes } => task::remove_node(session, NodeId(node), yes).await,
     }
@@ -653,13 +653,13 @@ async fn node(session: &Session, command: NodeCommand) -> anyhow::Result<()> {
 async fn disk(session: &Session, command: DiskCommand) -> anyhow::Result<()> {
     match command {
         DiskCommand::Ls => topology::disks(session).await,
-        DiskCommand::Drain { disk, long } => task::drain_disk(session, DiskId(disk), &long).await,
+        DiskCommand::Drain { disk, options } => task::drain_disk(session, DiskId(disk), &options).await,
         DiskCommand::Undrain { disk } => task::undrain_disk(session, DiskId(disk)).await,
-        DiskCommand::Replace { disk, new, long } => {
-            task::replace(session, DiskId(disk), new.map(DiskId), &long).await
+        DiskCommand::Replace { disk, new, options } => {
+            task::replace(session, DiskId(disk), new.map(DiskId), &options).await
         }
-        DiskCommand::Fail { disk, reason, long } => {
-            task::fail_disk(session, DiskId(disk), reason, &long).await
+        DiskCommand::Fail { disk, reason, options } => {
+            task::fail_disk(session, DiskId(disk), reason, &options).await
         }
     }
 }

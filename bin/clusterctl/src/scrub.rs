@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::Session;
 use crate::output::{duration, size, table};
 use crate::status::time;
-use crate::task::{self, Long};
+use crate::task::{self, TaskOptions};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -24,7 +24,7 @@ pub(crate) enum Command {
         #[arg(long)]
         deep: bool,
         #[command(flatten)]
-        long: Long,
+        options: TaskOptions,
     },
     /// Show the progress and the rate of each disk, and when it was last verified.
     Status,
@@ -37,8 +37,8 @@ pub(crate) enum Command {
 /// What the cluster refused.
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<()> {
     match command {
-        Command::Start { disk, node, deep, long } => {
-            task::scrub(session, node.map(NodeId), disk.map(DiskId), deep, &long).await
+        Command::Start { disk, node, deep, options } => {
+            task::scrub(session, node.map(NodeId), disk.map(DiskId), deep, &options).await
         }
         Command::Status => status(session).await,
     }

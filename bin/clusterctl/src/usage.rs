@@ -15,7 +15,7 @@ const NEARLY_FULL: u64 = 90;
 
 /// The arguments of `usage`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Asked {
+pub(crate) struct Arguments {
     /// Show the buckets of this tenant instead of all tenants.
     name: Option<TenantName>,
     /// Show the buckets of all tenants.
@@ -214,15 +214,15 @@ fn text(name: &str) -> String {
 /// # Errors
 ///
 /// When the tenant does not exist, or no metadata server answers.
-pub(crate) async fn show(session: &Session, asked: &Asked) -> anyhow::Result<()> {
-    if asked.csv && session.format == Format::Json {
+pub(crate) async fn show(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
+    if arguments.csv && session.format == Format::Json {
         bail!("--csv and --json cannot be used together");
     }
     let cluster = session.connect().await?;
     let mut all = Vec::new();
-    let of_buckets = asked.buckets || asked.name.is_some();
+    let of_buckets = arguments.buckets || arguments.name.is_some();
     if of_buckets {
-        let tenants = match &asked.name {
+        let tenants = match &arguments.name {
             Some(name) => vec![name.clone()],
             None => {
                 let tenants = cluster.admin().tenants().await?;
@@ -236,7 +236,7 @@ pub(crate) async fn show(session: &Session, asked: &Asked) -> anyhow::Result<()>
     } else {
         all.extend(cluster.admin().tenants().await?.into_iter().map(Usage::of_tenant));
     }
-    if asked.csv {
+    if arguments.csv {
         let header = "tenant,bucket,objects,bytes,older_versions,older_bytes,upload_bytes,total_objects,total_bytes,\
                       quota_objects,quota_bytes";
         line(header);

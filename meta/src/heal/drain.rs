@@ -70,7 +70,7 @@ impl Cursor {
         for disk in disks {
             let under_way = leaving(state, *disk);
             if under_way < LEAVING_MAX {
-                candidates.extend(self.look_at(state, *disk).take(quota));
+                candidates.extend(self.to_check(state, *disk).take(quota));
                 leaves.insert(*disk, under_way);
             }
         }
@@ -101,7 +101,7 @@ impl Cursor {
     }
 
     /// Slots on the disk: those behind the last checked ones, then those before them.
-    fn look_at<'a>(&self, state: &'a MetaState, disk: DiskId) -> impl Iterator<Item = Candidate<'a>> {
+    fn to_check<'a>(&self, state: &'a MetaState, disk: DiskId) -> impl Iterator<Item = Candidate<'a>> {
         let after = self.after.get(&disk).copied();
         let groups = move || state.map().groups_on(disk);
         let behind = groups().filter(move |group| after.is_none_or(|after| group.id > after));

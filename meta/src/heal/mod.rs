@@ -129,7 +129,7 @@ impl Healer {
     fn copies(&mut self, round: &mut Round<'_>) -> Result<Option<wire::EndTask>, StorageError> {
         self.drainer.next(round)?;
         self.reliever.next(round)?;
-        for group in self.look_at(round.state) {
+        for group in self.to_check(round.state) {
             if round.left() == 0 {
                 break;
             }
@@ -142,7 +142,7 @@ impl Healer {
     }
 
     /// Groups below policy: those behind the last checked one, then those before it.
-    fn look_at<'a>(&self, state: &'a MetaState) -> Vec<&'a Group> {
+    fn to_check<'a>(&self, state: &'a MetaState) -> Vec<&'a Group> {
         let below = state.groups_below_policy();
         let behind = self.after.map_or(Bound::Unbounded, Bound::Excluded);
         let before = self.after.map_or(Bound::Excluded(GroupId(0)), Bound::Included);

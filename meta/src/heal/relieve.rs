@@ -31,7 +31,7 @@ impl Reliever {
     /// Plans moves of slots whose repair does not fit on their disk.
     pub(super) fn next(&mut self, round: &mut Round<'_>) -> Result<(), StorageError> {
         let mut relieved = Vec::new();
-        for pair @ (disk, group) in self.look_at(round.conditions) {
+        for pair @ (disk, group) in self.to_check(round.conditions) {
             if round.left() == 0 {
                 break;
             }
@@ -45,7 +45,7 @@ impl Reliever {
     }
 
     /// Slots without room: those behind the last checked one, then those before it.
-    fn look_at(&self, conditions: &DiskConditions) -> Vec<(DiskId, GroupId)> {
+    fn to_check(&self, conditions: &DiskConditions) -> Vec<(DiskId, GroupId)> {
         let pairs = || conditions.without_room.iter().copied();
         let behind = pairs().filter(|pair| self.after.is_none_or(|after| *pair > after));
         let around = pairs().filter(|pair| self.after.is_some_and(|after| *pair <= after));

@@ -50,7 +50,7 @@ impl Replacer {
         if round.left() == 0 || out.is_empty() {
             return Ok(());
         }
-        let slots = self.look_at(state, out);
+        let slots = self.to_check(state, out);
         let mut candidates: Vec<Candidate<'_>> = Vec::new();
         for (_, disk, group) in &slots {
             candidates.extend(candidate(round, *disk, *group)?);
@@ -71,7 +71,7 @@ impl Replacer {
     }
 
     /// Slots on disks that are out: the most urgent ones, then the others, beginning behind the last checked one.
-    fn look_at(&self, state: &MetaState, out: &BTreeSet<DiskId>) -> Vec<Ranked> {
+    fn to_check(&self, state: &MetaState, out: &BTreeSet<DiskId>) -> Vec<Ranked> {
         let of_disk = |disk: &DiskId| {
             let disk = *disk;
             // Slots that cannot be reconstructed come last.

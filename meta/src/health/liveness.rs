@@ -40,7 +40,7 @@ const UNREPORTED: &str = "its node does not report it";
 #[derive(Clone, Debug)]
 pub struct Liveness {
     detection: Detection,
-    nodes: BTreeMap<NodeId, Heard>,
+    nodes: BTreeMap<NodeId, NodeReport>,
     /// For each disk that was down at every check, the time of the first such check.
     down_since: BTreeMap<DiskId, Monotonic>,
     returns: BTreeMap<NodeId, Returns>,
@@ -69,7 +69,7 @@ pub struct OutDisks {
 }
 
 #[derive(Clone, Debug)]
-struct Heard {
+struct NodeReport {
     incarnation: Incarnation,
     /// The time from which silence counts.
     at: Monotonic,
@@ -159,7 +159,8 @@ impl Liveness {
         let closed = others.into_iter().filter(|report| !report.failure.is_empty());
         let closed = closed.filter_map(|report| Some((of_name(&report.name)?, DiskFailure::of(&report))));
         let closed = closed.filter(|(disk, _)| !disks.contains_key(disk)).collect();
-        self.nodes.insert(node, Heard { disks: Some(disks), closed, ..Heard::unheard(incarnation, now) });
+        self.nodes
+            .insert(node, NodeReport { disks: Some(disks), closed, ..NodeReport::unheard(incarnation, now) });
         Ok(())
     }
 
@@ -174,7 +175,7 @@ impl Liveness {
     /// disconnected nodes become suspect, so that the client need not try each node of a dead rack. Returns true in that case.
     pub fn client_failed(&mut self, map: &ClusterMap, disks: &[u32]) -> bool {
         let mut disks = disks.iter().filter_map(|disk| map.disks().get(&DiskId(*disk)));
-        let is_disconnected = |heard: &Heard| heard.contact != Contact::Connected;
+        let is_disconnected = |heard: &NodeReport| heard.contact != Contact::Connected;
         let is_news = disks.any(|disk| {
             map.disk_health(disk.id) == Health::Up && self.nodes.get(&disk.node).is_some_and(is_disconnected)
         });
@@ -237,9 +238,10 @@ impl Liveness {
     pub fn changes(&mut self, now: Monotonic, map: &ClusterMap) -> Option<wire::SetHealth> {
         let mut set = wire::SetHealth::default();
         for node in map.nodes().values() {
-            let heard = self.nodes.entry(node.id).or_insert_with(|| Heard::unheard(node.incarnation, now));
+            let heard =
+                self.nodes.entry(node.id).or_insert_with(|| NodeReport::unheard(node.incarnation, now));
             if heard.incarnation < node.incarnation {
-                *heard = Heard::unheard(node.incarnation, now);
+                *heard = NodeReport::unheard(node.incarnation, now);
             }
         }
         let unsteady = self.unsteady(now, map);
@@ -301,7 +303,7 @@ impl Liveness {
         unsteady
     }
 
-    fn by_silence(&self, heard: &Heard, now: Monotonic) -> Health {
+    fn by_silence(&self, heard: &NodeReport, now: Monotonic) -> Health {
         let silent = now.since(heard.at);
         if silent >= self.detection.down_after {
             Health::Down
@@ -410,7 +412,7 @@ impl Liveness {
     }
 }
 
-impl Heard {
+impl NodeReport {
     fn unheard(incarnation: Incarnation, now: Monotonic) -> Self {
         Self {
             incarnation,

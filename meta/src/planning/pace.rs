@@ -25,12 +25,12 @@ const SLOTS_MIN: u64 = 16;
 /// The leader's measurements of active tasks. They are not replicated, so a new leader starts over.
 #[derive(Clone, Debug, Default)]
 pub struct Pace {
-    seen: BTreeMap<u32, Seen>,
+    seen: BTreeMap<u32, History>,
     made_bytes_per_s_max: u64,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Seen {
+struct History {
     /// Measurements, the oldest first.
     samples: VecDeque<Sample>,
     /// Bytes per second that disks reconstruct or copy for the task's slots, as they report. `None` when no slot is under way, or
@@ -78,7 +78,7 @@ impl Pace {
 
     /// The pace of each task that has been measured for some time.
     pub fn all(&self) -> Vec<wire::TaskPace> {
-        let pace = |(id, seen): (&u32, &Seen)| {
+        let pace = |(id, seen): (&u32, &History)| {
             let (rate, stuck) = (seen.bytes_per_s(), seen.stuck.clone());
             let is_known = rate.is_some() || stuck.is_some();
             let (bytes_per_s, stuck) = (rate.unwrap_or_default(), stuck.unwrap_or_default());
@@ -88,7 +88,7 @@ impl Pace {
     }
 }
 
-impl Seen {
+impl History {
     /// Returns false when the last measurement is too recent.
     fn sample(&mut self, sample: Sample) -> bool {
         if self.samples.back().is_some_and(|last| sample.at.since(last.at) < STEP) {
@@ -162,7 +162,7 @@ mod tests {
     /// The pace is that of the last minute, measured by the slots that became whole.
     #[test]
     fn paces() {
-        let mut seen = Seen::default();
+        let mut seen = History::default();
         let mut sample = |second, bytes| {
             seen.sample(Sample { at: at(second), slots: bytes, bytes });
             (seen.bytes_per_s(), seen.samples.len())
@@ -180,7 +180,7 @@ mod tests {
     /// For a few large slots, the reports of the disks tell the pace. It is neither 0 for hours nor jumps when a slot is whole.
     #[test]
     fn large_slots_have_a_pace() {
-        let mut seen = Seen { made_bytes_per_s: Some(500), ..Seen::default() };
+        let mut seen = History { made_bytes_per_s: Some(500), ..History::default() };
         for (second, slots, rate) in [(0, 0, 500), (10, 0, 500), (20, 1, 500), (30, SLOTS_MIN, 1 << 30)] {
             let bytes = slots * (30 << 30) / SLOTS_MIN;
             seen.sample(Sample { at: at(second), slots, bytes });

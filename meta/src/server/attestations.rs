@@ -34,7 +34,7 @@ pub(super) struct Timekeeping {
 
 impl<E: DaemonEnv> ServerState<E> {
     /// Signs this server's clock, and that its volume is short of space if it is.
-    pub(super) fn witness(&self) -> Result<wire::WitnessReply, Failure> {
+    pub(super) fn attest(&self) -> Result<wire::WitnessReply, Failure> {
         let time_ms = self.raft.own_wall().as_millis();
         let cluster = self.local.cluster().map(|cluster| cluster.to_wire()).unwrap_or_default();
         let sign = |statement: Statement<'_>| {
@@ -49,7 +49,7 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     /// The time since this server first saw the signed time of its state. Followers call this, too, since they may lead later.
-    pub(super) fn since_witnessed(&self) -> Duration {
+    pub(super) fn since_attested(&self) -> Duration {
         let Some(signed_ms) = self.raft.replica().live().state().witnessed_ms() else {
             return Duration::ZERO;
         };
@@ -78,7 +78,7 @@ impl<E: DaemonEnv> ServerState<E> {
             let clocks =
                 self.genuine(self.ask_voters().await.into_iter().map(|reply| reply.clock), Statement::Clock);
             if self.raft.replica().read_memory(|state| state.majority_time(&clocks) > state.witnessed_ms()) {
-                let elapsed_ms = millis(self.since_witnessed());
+                let elapsed_ms = millis(self.since_attested());
                 self.propose(Action::WitnessTime(wire::WitnessTime { clocks, elapsed_ms })).await?;
             }
             if self.is_time_due(age_ms) {
@@ -154,7 +154,7 @@ impl<E: DaemonEnv> ServerState<E> {
         let voters = self.raft.members().into_iter().filter(|member| member.voter);
         let answers = join_all(voters.map(async |wire::Member { id, address, .. }| {
             if id == self.options.id.0 {
-                return self.witness().ok();
+                return self.attest().ok();
             }
             let target = Target { address, expect: Expect::Exactly(Identity::Meta(MetaId(id))) };
             self.caller.ask(&target, wire::Witness {}, ANSWER_TIMEOUT).await.ok()

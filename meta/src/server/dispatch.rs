@@ -87,7 +87,7 @@ impl<E: DaemonEnv> ServerState<E> {
                     self.raft.replica().read(|state, kv| drops::confirm_drops(state, kv, &confirm));
                 confirmed.map(Reply::ConfirmDrops).map_err(failed)
             }
-            Call::Witness(_) => self.witness().map(Reply::Witness),
+            Call::Witness(_) => self.attest().map(Reply::Witness),
 
             Call::Bootstrap(bootstrap) => self.bootstrap(bootstrap).await.map(Reply::Bootstrap),
             Call::ClusterInfo(_) => Ok(Reply::ClusterInfo(self.cluster_info())),

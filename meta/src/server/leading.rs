@@ -47,8 +47,8 @@ pub(super) async fn lead<E: DaemonEnv>(service: Service<E>) {
     let mut memory = Memory::default();
     let mut volumes_due = Monotonic::default();
     while let Some(shared) = service.shared() {
-        volumes_due = look_at_volumes(&shared, volumes_due).await;
-        shared.since_witnessed();
+        volumes_due = check_volumes(&shared, volumes_due).await;
+        shared.since_attested();
         shared.raft.backups().remove_idle(shared.env.clock().now()).await;
         let version = shared.info_version();
         if trusted.replace(version) != Some(version) {
@@ -92,7 +92,7 @@ pub(super) fn round_pause(options: &Options) -> Duration {
 }
 
 /// Checks how full the file systems are that this server needs, if a check is due. Returns when the next one is due.
-async fn look_at_volumes<E: DaemonEnv>(shared: &ServerState<E>, due: Monotonic) -> Monotonic {
+async fn check_volumes<E: DaemonEnv>(shared: &ServerState<E>, due: Monotonic) -> Monotonic {
     let clock = shared.env.clock();
     if clock.now() < due {
         return due;

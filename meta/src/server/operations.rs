@@ -157,7 +157,7 @@ impl<E: DaemonEnv> ServerState<E> {
             let heard = {
                 let liveness = &self.leader_state(term).liveness;
                 let full = liveness.full_disks(self.options.fullness.full_percent).collect();
-                can_stop::Heard { serving: liveness.serving(state.map(), now).collect(), full }
+                can_stop::ReportedDisks { serving: liveness.serving(state.map(), now).collect(), full }
             };
             Ok::<_, crate::state::Error>((can_stop::obstacles(state, kv, &nodes, &heard)?, nodes))
         });

@@ -70,7 +70,7 @@ impl<E: DaemonEnv> ServerState<E> {
         begin: wire::BeginTask,
         sender: &Sender,
     ) -> Result<wire::BeginTaskReply, Failure> {
-        let found = self.raft.replica().read_memory(|state| state.look_at_deletion(&begin));
+        let found = self.raft.replica().read_memory(|state| state.plan_deletion(&begin));
         // A deletion that will be refused is proposed, too, so that the audit records it.
         let task = if begin.dry_run { None } else { Some(self.task_of(begin, sender).await?) };
         let (_, slots, bytes) =

@@ -67,7 +67,7 @@ pub(crate) use cluster::register::shortened;
 
 use crate::state::cluster::group_bytes::GroupBytes;
 use crate::state::cluster::moves::leftovers;
-use crate::state::db::cow::{Part, SharedMap};
+use crate::state::db::cow::{CopyOnWrite, SharedMap};
 use crate::state::db::tables as t;
 use crate::state::db::tx::{Tx, decode, for_each_row, row};
 use crate::state::error::corrupt;
@@ -77,21 +77,21 @@ use crate::state::work::index::WorkIndex;
 /// The part of the state that is in memory. A clone costs next to nothing.
 #[derive(Clone, Debug, Default)]
 pub struct MetaState {
-    map: Part<ClusterMap>,
+    map: CopyOnWrite<ClusterMap>,
     totals: wire::Totals,
-    tenants: Part<BTreeMap<String, wire::TenantRow>>,
+    tenants: CopyOnWrite<BTreeMap<String, wire::TenantRow>>,
     buckets: SharedMap<BucketId, wire::BucketRow>,
-    bucket_ids: Part<BTreeMap<(TenantId, String), BucketId>>,
+    bucket_ids: CopyOnWrite<BTreeMap<(TenantId, String), BucketId>>,
     work: WorkIndex,
-    tasks: Part<Tasks>,
+    tasks: CopyOnWrite<Tasks>,
     group_bytes: GroupBytes,
-    access_keys: Part<BTreeMap<String, wire::AccessKey>>,
-    protection: Part<wire::ProtectionRow>,
-    requests: Part<BTreeMap<CommandId, protect::changes::Request>>,
-    revoked: Part<BTreeSet<Serial>>,
-    upkeep: Part<wire::Upkeep>,
+    access_keys: CopyOnWrite<BTreeMap<String, wire::AccessKey>>,
+    protection: CopyOnWrite<wire::ProtectionRow>,
+    requests: CopyOnWrite<BTreeMap<CommandId, protect::changes::Request>>,
+    revoked: CopyOnWrite<BTreeSet<Serial>>,
+    upkeep: CopyOnWrite<wire::Upkeep>,
     /// For each tenant, the sums over its buckets.
-    usage: Part<BTreeMap<TenantId, tenants::quota::Usage>>,
+    usage: CopyOnWrite<BTreeMap<TenantId, tenants::quota::Usage>>,
     /// No command older than this has a row.
     oldest_command: Option<CommandId>,
     /// No upload older than this has a row.

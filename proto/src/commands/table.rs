@@ -168,12 +168,12 @@ commands! {
         }
         NoteCalls(_) {
             call: "note-calls" -> NoteCallsReply, nobody, [Node, Meta],
-            handler: note_calls -> Done, id: None, level: Level::PROTECTION,
+            handler: record_calls -> Done, id: None, level: Level::PROTECTION,
             audit: Some(record("note-calls", "").only_if_refused()), approval: Approval::None,
         }
         NoteBackup(note) {
             call: "note-backup" -> NoteBackupReply, nobody, [Operator, Meta],
-            handler: note_backup -> Done, id: None, level: Level::PROTECTION,
+            handler: record_backup -> Done, id: None, level: Level::PROTECTION,
             audit: note.is_drill.then(|| record("pass-drill", "")), approval: Approval::None,
         }
 
@@ -241,7 +241,7 @@ commands! {
             audit: Some(record("begin-protection", format!("grace {}", Period(begin.grace_ms)))), approval: Approval::None,
         }
         WitnessTime(time) {
-            handler: witness_time -> Done, id: None, level: Level::PROTECTION,
+            handler: attest_time -> Done, id: None, level: Level::PROTECTION,
             audit: None, approval: Approval::Signatures(attested(&time.clocks, Statement::Clock)),
         }
         Purge(purge) {
@@ -258,9 +258,9 @@ commands! {
         GrowProfile(_) { handler: grow_profile -> Done, id: None, level: Level::GROWTH, audit: None, approval: Approval::None, }
         MoveSlot(_) { handler: move_slot -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
         ForgetLeftovers(_) { handler: forget_leftovers -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
-        NoteScrub(_) { handler: note_scrub -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
+        NoteScrub(_) { handler: record_scrub -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
         EndTask(_) { handler: end_task -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
         Expire(_) { handler: expire -> Done, id: None, level: Level::S3, audit: None, approval: Approval::None, }
-        Clear(_) { handler: clear -> Done, id: None, level: Level::S3, audit: None, approval: Approval::None, }
+        Clear(_) { handler: continue_deletion -> Done, id: None, level: Level::S3, audit: None, approval: Approval::None, }
     }
 }

@@ -64,7 +64,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         complain(error);
         note(&last_words);
     }
-    let Found { profile, outcome, usage, is_limited_by_space, is_interrupted } = measured?;
+    let Measurement { profile, outcome, usage, is_limited_by_space, is_interrupted } = measured?;
     let report = Report {
         plan: &plan,
         bucket: target.bucket.name().as_str(),
@@ -80,7 +80,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
 }
 
 /// The result of a measurement.
-struct Found {
+struct Measurement {
     profile: String,
     outcome: Outcome,
     usage: Usage,
@@ -95,7 +95,7 @@ async fn measure(
     plan: &mut Plan,
     target: &Target,
     interrupt: &mut Interrupt,
-) -> anyhow::Result<Found> {
+) -> anyhow::Result<Measurement> {
     let profile = target.bucket.settings().await?.profile;
     let known = target::ask_status(session).await?;
     let is_limited_by_space = room::fit(plan, known.as_ref(), &profile)?;
@@ -119,7 +119,7 @@ async fn measure(
     // If a daemon has ended meanwhile, the result lacks only the figures of the servers.
     let after = Usage::until_now(&arguments.server_pid).or_else(|_| Usage::until_now(&[]))?;
     let (usage, is_interrupted) = (after.since(before), interrupt.has_come());
-    Ok(Found { profile, outcome, usage, is_limited_by_space, is_interrupted })
+    Ok(Measurement { profile, outcome, usage, is_limited_by_space, is_interrupted })
 }
 
 fn tell(session: &Session, arguments: &Arguments, report: &Report<'_>) -> anyhow::Result<ExitCode> {

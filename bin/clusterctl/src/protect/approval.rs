@@ -31,15 +31,15 @@ pub(crate) struct Arguments {
 
 /// Ends a command whose change waits for a second operator. The command has printed its result.
 #[derive(Debug)]
-pub(crate) struct Waits;
+pub(crate) struct Pending;
 
-impl fmt::Display for Waits {
+impl fmt::Display for Pending {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the change waits for a second operator")
     }
 }
 
-impl std::error::Error for Waits {}
+impl std::error::Error for Pending {}
 
 /// A request, read from the bytes that are signed.
 pub(crate) struct Request {
@@ -114,9 +114,9 @@ impl Request {
         )
     }
 
-    /// The end of the command: [`Waits`] unless the change is carried out.
+    /// The end of the command: [`Pending`] unless the change is carried out.
     pub(crate) fn outcome(&self) -> anyhow::Result<()> {
-        if self.signed.is_done() { Ok(()) } else { Err(Waits.into()) }
+        if self.signed.is_done() { Ok(()) } else { Err(Pending.into()) }
     }
 
     fn report(&self, session: &Session) -> anyhow::Result<()> {
@@ -158,7 +158,7 @@ pub(crate) async fn check(
     if session.is_operator() { admin.check_change(change.clone()).await } else { Ok(()) }
 }
 
-/// Like [`submit`], but prints a signed request, and fails with [`Waits`] if it is pending. Returns the task of a deletion.
+/// Like [`submit`], but prints a signed request, and fails with [`Pending`] if it is pending. Returns the task of a deletion.
 pub(crate) async fn request(session: &Session, change: Change, yes: bool) -> anyhow::Result<Option<Task>> {
     match submit(session, change, yes).await? {
         Submitted::Made(task) => Ok(task.map(|task| *task)),

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use wire::{Duty, TaskKind};
 
 use super::watch::watch;
-use super::{Deletion, Long, to_json, unit, what};
+use super::{Deletion, TaskOptions, to_json, unit, what};
 use crate::Session;
 use crate::output::{Format, count, duration, note, size};
 use crate::protect::approval;
@@ -19,13 +19,13 @@ use crate::question::ask;
 /// # Errors
 ///
 /// What the cluster refused: the missing capacity or domain is named.
-pub(crate) async fn drain_node(session: &Session, node: NodeId, long: &Long) -> anyhow::Result<()> {
+pub(crate) async fn drain_node(session: &Session, node: NodeId, options: &TaskOptions) -> anyhow::Result<()> {
     let begin = wire::BeginTask { node: node.0, ..of_kind(TaskKind::DrainNode) };
     let next = format!(
         "node {node} is empty: stop its daemon, then `clusterctl node rm {node}`, or return it to service with \
                         `clusterctl node undrain {node}`"
     );
-    run(session, begin, long, &next).await
+    run(session, begin, options, &next).await
 }
 
 /// Drains a disk.
@@ -33,10 +33,10 @@ pub(crate) async fn drain_node(session: &Session, node: NodeId, long: &Long) -> 
 /// # Errors
 ///
 /// What the cluster refused: the missing capacity or domain is named.
-pub(crate) async fn drain_disk(session: &Session, disk: DiskId, long: &Long) -> anyhow::Result<()> {
+pub(crate) async fn drain_disk(session: &Session, disk: DiskId, options: &TaskOptions) -> anyhow::Result<()> {
     let begin = wire::BeginTask { disk: disk.0, ..of_kind(TaskKind::DrainDisk) };
     let next = format!("disk {disk} is empty; `clusterctl disk undrain {disk}` returns it to service");
-    run(session, begin, long, &next).await
+    run(session, begin, options, &next).await
 }
 
 /// Marks a disk as failed: its slots move to other disks, and no new data is written to it.
@@ -48,11 +48,11 @@ pub(crate) async fn fail_disk(
     session: &Session,
     disk: DiskId,
     reason: String,
-    long: &Long,
+    options: &TaskOptions,
 ) -> anyhow::Result<()> {
     let begin = wire::BeginTask { disk: disk.0, reason, ..of_kind(TaskKind::FailDisk) };
     let next = format!("disk {disk} has no data any more; next: clusterctl disk replace {disk}");
-    run(session, begin, long, &next).await
+    run(session, begin, options, &next).await
 }
 
 /// Rebalances the disks.
@@ -60,9 +60,14 @@ pub(crate) async fn fail_disk(
 /// # Errors
 ///
 /// What the cluster refused.
-pub(crate) async fn rebalance(session: &Session, long: &Long) -> anyhow::Result<()> {
-    run(session, of_kind(TaskKind::Rebalance), long, "to see how full each disk is now: clusterctl disk ls")
-        .await
+pub(crate) async fn rebalance(session: &Session, options: &TaskOptions) -> anyhow::Result<()> {
+    run(
+        session,
+        of_kind(TaskKind::Rebalance),
+        options,
+        "to see how full each disk is now: clusterctl disk ls",
+    )
+    .await
 }
 
 /// Begins a scrub of all disks, of the disks of a node, or of one disk.
@@ -75,13 +80,13 @@ pub(crate) async fn scrub(
     node: Option<NodeId>,
     disk: Option<DiskId>,
     deep: bool,
-    long: &Long,
+    options: &TaskOptions,
 ) -> anyhow::Result<()> {
     let (node, disk) = (node.map_or(0, |node| node.0), disk.map_or(0, |disk| disk.0));
     let begin = wire::BeginTask { node, disk, deep, ..of_kind(TaskKind::Scrub) };
     // A scrub needs no confirmation, since it deletes and moves nothing.
-    let long = Long { yes: true, ..long.clone() };
-    run(session, begin, &long, "damaged shards are being reconstructed: clusterctl status").await
+    let options = TaskOptions { yes: true, ..options.clone() };
+    run(session, begin, &options, "damaged shards are being reconstructed: clusterctl status").await
 }
 
 /// Deletes a bucket with its objects, or a tenant with its buckets.
@@ -99,11 +104,11 @@ pub(crate) async fn delete(
     let bucket = bucket.map(ToString::to_string).unwrap_or_default();
     let begin = wire::BeginTask { tenant: tenant.to_string(), bucket, ..of_kind(kind) };
     let Deletion { dry_run, yes, no_wait, .. } = *deletion;
-    let long = Long { dry_run, yes, no_wait, limit: None };
+    let options = TaskOptions { dry_run, yes, no_wait, limit: None };
     run(
         session,
         begin,
-        &long,
+        &options,
         "the space is free when the grace of the objects is over; `clusterctl protect` shows it",
     )
     .await
@@ -113,14 +118,19 @@ fn of_kind(kind: TaskKind) -> wire::BeginTask {
     wire::BeginTask { kind: kind.into(), ..Default::default() }
 }
 
-async fn run(session: &Session, begin: wire::BeginTask, long: &Long, next: &str) -> anyhow::Result<()> {
+async fn run(
+    session: &Session,
+    begin: wire::BeginTask,
+    options: &TaskOptions,
+    next: &str,
+) -> anyhow::Result<()> {
     let cluster = session.connect().await?;
     let admin = cluster.admin();
-    let Some((plan, task)) = begin_or_find(session, &admin, begin, long).await? else { return Ok(()) };
-    let ended = if long.no_wait { task } else { watch(session, &admin, task.id).await? };
+    let Some((plan, task)) = begin_or_find(session, &admin, begin, options).await? else { return Ok(()) };
+    let ended = if options.no_wait { task } else { watch(session, &admin, task.id).await? };
     let json = json!({ "plan": plan.as_ref().map(plan_json), "task": to_json(&ended, None) });
     session.format.print(&json, || {
-        if long.no_wait {
+        if options.no_wait {
             return format!(
                 "task {} ({}) continues: clusterctl task show {}",
                 ended.id,
@@ -159,13 +169,13 @@ pub(super) async fn begin_or_find(
     session: &Session,
     admin: &Admin<Host>,
     mut begin: wire::BeginTask,
-    long: &Long,
+    options: &TaskOptions,
 ) -> anyhow::Result<Option<(Option<wire::TaskPlan>, wire::Task)>> {
-    begin.limit_bytes_per_s = long.limit.map_or(0, |limit| limit.0);
+    begin.limit_bytes_per_s = options.limit.map_or(0, |limit| limit.0);
     let asked = admin.begin_task(wire::BeginTask { dry_run: true, ..begin.clone() }).await?;
     if let Some(task) = asked.task {
-        let task = follow_limit(admin, task, long).await?;
-        if long.dry_run {
+        let task = follow_limit(admin, task, options).await?;
+        if options.dry_run {
             session.format.print(&json!({ "task": to_json(&task, None) }), || runs_already(&task));
             return Ok(None);
         }
@@ -174,14 +184,14 @@ pub(super) async fn begin_or_find(
     }
     let plan = asked.plan.unwrap_or_default();
     let kind = TaskKind::try_from(begin.kind).unwrap_or_default();
-    if long.dry_run {
+    if options.dry_run {
         session.format.print(&json!({ "plan": plan_json(&plan) }), || plan_text(kind, &plan));
     }
     let may_wait = matches!(kind, TaskKind::FailDisk | TaskKind::ReplaceDisk);
     if !plan.shortage.is_empty() && !may_wait {
         bail!("this cannot be done: {}", plan.shortage);
     }
-    if long.dry_run {
+    if options.dry_run {
         return Ok(None);
     }
     if kind == TaskKind::Rebalance && plan.slots == 0 {
@@ -193,10 +203,10 @@ pub(super) async fn begin_or_find(
         return Ok(None);
     }
     say(session, &plan_text(kind, &plan));
-    ask(session, long.yes, "continue?", "read the plan with --dry-run, then add --yes")?;
+    ask(session, options.yes, "continue?", "read the plan with --dry-run, then add --yes")?;
     let begun = match begin.deletion() {
         Some(change) => {
-            wire::BeginTaskReply { task: approval::request(session, change, long.yes).await?, plan: None }
+            wire::BeginTaskReply { task: approval::request(session, change, options.yes).await?, plan: None }
         }
         None => admin.begin_task(begin).await?,
     };
@@ -218,9 +228,13 @@ fn is_drained(map: &wire::Map, kind: TaskKind, begin: &wire::BeginTask) -> bool 
 }
 
 /// Sets the limit of the command line on a running task.
-async fn follow_limit(admin: &Admin<Host>, task: wire::Task, long: &Long) -> anyhow::Result<wire::Task> {
-    match long.limit {
-        Some(limit) if limit.0 != task.limit_bytes_per_s && !long.dry_run => {
+async fn follow_limit(
+    admin: &Admin<Host>,
+    task: wire::Task,
+    options: &TaskOptions,
+) -> anyhow::Result<wire::Task> {
+    match options.limit {
+        Some(limit) if limit.0 != task.limit_bytes_per_s && !options.dry_run => {
             let set = wire::SetTask { id: task.id, limit_bytes_per_s: Some(limit.0), ..Default::default() };
             Ok(admin.set_task(set).await?)
         }
@@ -380,7 +394,7 @@ mod tests {
             ..Default::default()
         };
         let expected = "moves     1 slot, 1 MiB\nfullest   disk 2, 87.1 % after the task\n\
-                        takes     as long as the disks need: there is no rate limit\nmissing   rack r3 is needed";
+                        takes     as options as the disks need: there is no rate limit\nmissing   rack r3 is needed";
         assert_eq!(plan_text(TaskKind::DrainNode, &plan), expected);
         assert_eq!(plan_text(TaskKind::Rebalance, &wire::TaskPlan::default()), "nothing to move");
     }

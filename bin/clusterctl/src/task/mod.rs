@@ -22,7 +22,7 @@ use wire::{TaskKind, TaskState};
 
 /// Options of commands that begin a task.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Long {
+pub(crate) struct TaskOptions {
     /// Only show the plan.
     #[arg(long)]
     dry_run: bool,

@@ -15,7 +15,7 @@ use wire::{Duty, TaskKind};
 
 use super::begin::{begin_or_find, say};
 use super::watch::watch;
-use super::{Long, to_json};
+use super::{TaskOptions, to_json};
 use crate::Session;
 use crate::output::{count, health};
 
@@ -31,7 +31,7 @@ pub(crate) async fn replace(
     session: &Session,
     disk: DiskId,
     new: Option<DiskId>,
-    long: &Long,
+    options: &TaskOptions,
 ) -> anyhow::Result<()> {
     let cluster = session.connect().await?;
     let admin = cluster.admin();
@@ -42,9 +42,9 @@ pub(crate) async fn replace(
         let to_disk = new.map_or(0, |new| new.0);
         let kind = TaskKind::ReplaceDisk.into();
         let begin = wire::BeginTask { kind, disk: disk.0, to_disk, ..Default::default() };
-        let Some((_, begun)) = begin_or_find(session, &admin, begin, long).await? else { return Ok(()) };
-        task = Some(if long.no_wait { begun } else { watch(session, &admin, begun.id).await? });
-        if long.no_wait {
+        let Some((_, begun)) = begin_or_find(session, &admin, begin, options).await? else { return Ok(()) };
+        task = Some(if options.no_wait { begun } else { watch(session, &admin, begun.id).await? });
+        if options.no_wait {
             let json = json!({ "task": task.as_ref().map(|task| to_json(task, None)) });
             session.format.print(&json, || {
                 format!("step 1 continues in the cluster; to watch it and continue: clusterctl disk replace {disk}")
@@ -55,7 +55,7 @@ pub(crate) async fn replace(
     let state = format!(
         "disk {disk} has no slots any more, and is retired: replace it now, if you have not done so (steps 2 and 3)"
     );
-    if long.no_wait || long.dry_run {
+    if options.no_wait || options.dry_run {
         session.format.print(&json!({ "task": null }), || state);
         return Ok(());
     }

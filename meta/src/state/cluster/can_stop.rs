@@ -24,7 +24,7 @@ const ENTRIES_BEHIND_MAX: u64 = 1_000;
 
 /// The disk states that nodes have reported to the leader.
 #[derive(Clone, Debug, Default)]
-pub struct Heard {
+pub struct ReportedDisks {
     /// Disks that serve requests, by the latest reports of their nodes.
     pub serving: BTreeSet<DiskId>,
     /// Disks that are full.
@@ -72,7 +72,7 @@ pub fn obstacles(
     state: &MetaState,
     kv: &dyn KvRead,
     stopped: &BTreeSet<NodeId>,
-    heard: &Heard,
+    heard: &ReportedDisks,
 ) -> Result<Vec<String>, StorageError> {
     let map = state.map();
     let stays = |disk: &&DiskId| map.disks().get(disk).is_some_and(|disk| !stopped.contains(&disk.node));

@@ -24,12 +24,15 @@ impl MetaState {
         keeping.map_or(self.cluster_time(), |last| Timestamp::from_millis(last.state_ms))
     }
 
-    pub(crate) fn note_backup(&mut self, tx: &mut Tx<'_>, note: wire::NoteBackup) -> Result<Outcome, Error> {
+    pub(crate) fn record_backup(
+        &mut self,
+        tx: &mut Tx<'_>,
+        note: wire::NoteBackup,
+    ) -> Result<Outcome, Error> {
         let now_ms = tx.now.as_millis();
-        self.change_upkeep(
-            tx,
-            |row| if note.is_drill { row.drill_ms = now_ms } else { row.backup_ms = now_ms },
-        );
+        self.change_maintenance(tx, |row| {
+            if note.is_drill { row.drill_ms = now_ms } else { row.backup_ms = now_ms }
+        });
         Ok(Outcome::Done(true))
     }
 
@@ -42,13 +45,13 @@ impl MetaState {
         let groups = self.map.groups().values();
         let bytes = groups.map(|group| self.slot_bytes(group.id).saturating_mul(group.slots.len() as u64));
         let sample = wire::UsageSample { time_ms, bytes: bytes.fold(0, u64::saturating_add) };
-        self.change_upkeep(tx, |row| {
+        self.change_maintenance(tx, |row| {
             row.usage.push(sample);
             row.usage.drain(..row.usage.len().saturating_sub(SAMPLES_MAX));
         });
     }
 
-    pub(crate) fn change_upkeep(&mut self, tx: &mut Tx<'_>, change: impl FnOnce(&mut wire::Upkeep)) {
+    pub(crate) fn change_maintenance(&mut self, tx: &mut Tx<'_>, change: impl FnOnce(&mut wire::Upkeep)) {
         change(&mut self.upkeep);
         tx.put(t::UPKEEP, t::totals_key(), &*self.upkeep);
     }

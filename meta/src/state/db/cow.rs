@@ -7,9 +7,9 @@ use std::sync::Arc;
 /// A part of the state. Clones share one value until one of them is changed. A writer copies a value that others still read
 /// before it changes the value. That is cheap only for a value that is small or rarely changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::state) struct Part<T>(Arc<T>);
+pub(in crate::state) struct CopyOnWrite<T>(Arc<T>);
 
-impl<T> Deref for Part<T> {
+impl<T> Deref for CopyOnWrite<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -17,7 +17,7 @@ impl<T> Deref for Part<T> {
     }
 }
 
-impl<T: Clone> DerefMut for Part<T> {
+impl<T: Clone> DerefMut for CopyOnWrite<T> {
     fn deref_mut(&mut self) -> &mut T {
         Arc::make_mut(&mut self.0)
     }

@@ -69,7 +69,7 @@ impl TouchedRows {
     }
 
     /// Notes a row that the command has read.
-    pub(crate) fn note_read(&self, table: Table, key: &Bytes, value: &Bytes) {
+    pub(crate) fn record_read(&self, table: Table, key: &Bytes, value: &Bytes) {
         if TABLES.contains(&table) {
             let row = || Row { before: Before::Known(Some(value.clone())), is_changed: false };
             self.0.borrow_mut().entry((table, key.clone())).or_insert_with(row);
@@ -77,7 +77,12 @@ impl TouchedRows {
     }
 
     /// Notes a row that the command changes. `pending` is the change by earlier commands that is not written yet.
-    pub(in crate::state) fn note_change(&mut self, table: Table, key: Bytes, pending: Option<Option<Bytes>>) {
+    pub(in crate::state) fn record_change(
+        &mut self,
+        table: Table,
+        key: Bytes,
+        pending: Option<Option<Bytes>>,
+    ) {
         if TABLES.contains(&table) {
             let before = pending.map_or(Before::Stored, Before::Known);
             let row = Row { before, is_changed: false };

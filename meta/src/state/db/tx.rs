@@ -78,7 +78,7 @@ impl<'a> Tx<'a> {
 
     fn set(&mut self, table: Table, key: Bytes, value: Option<Bytes>) {
         let pending = self.pending.set(table, key.clone(), value);
-        self.touched.note_change(table, key, pending);
+        self.touched.record_change(table, key, pending);
     }
 
     /// Whether the command has changed rows that the invariants are about.
@@ -130,7 +130,7 @@ impl<'a> Tx<'a> {
         limit: usize,
     ) -> Result<Vec<Row>, StorageError> {
         let rows = self.view().scan(table, range, Order::Ascending, limit)?;
-        rows.iter().for_each(|(key, value)| self.touched.note_read(table, key, value));
+        rows.iter().for_each(|(key, value)| self.touched.record_read(table, key, value));
         Ok(rows)
     }
 }

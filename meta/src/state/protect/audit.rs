@@ -123,7 +123,7 @@ impl MetaState {
     }
 
     /// Records the calls that a daemon has seen: one record for each certificate, and another one for its forbidden calls.
-    pub(crate) fn note_calls(&mut self, tx: &mut Tx<'_>, note: wire::NoteCalls) -> Result<Outcome, Error> {
+    pub(crate) fn record_calls(&mut self, tx: &mut Tx<'_>, note: wire::NoteCalls) -> Result<Outcome, Error> {
         self.protected()?;
         let is_name =
             |call: &str| call.len() <= 32 && call.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'-'));

@@ -80,7 +80,7 @@ impl MetaState {
         times.get(times.len().checked_sub(needed)?).copied()
     }
 
-    pub(crate) fn witness_time(
+    pub(crate) fn attest_time(
         &mut self,
         tx: &mut Tx<'_>,
         witness: wire::WitnessTime,

@@ -37,10 +37,7 @@ impl MetaState {
     }
 
     /// The buckets that a task would delete, and the number and bytes of their versions.
-    pub(crate) fn look_at_deletion(
-        &self,
-        begin: &wire::BeginTask,
-    ) -> Result<(Vec<BucketId>, u64, u64), Error> {
+    pub(crate) fn plan_deletion(&self, begin: &wire::BeginTask) -> Result<(Vec<BucketId>, u64, u64), Error> {
         let rows: Vec<&wire::BucketRow> = if begin.kind() == TaskKind::DeleteTenant {
             self.buckets_of(TenantId(self.tenant(&begin.tenant)?.id)).collect()
         } else {
@@ -57,7 +54,7 @@ impl MetaState {
         tx: &mut Tx<'_>,
         begin: &wire::BeginTask,
     ) -> Result<Outcome, Error> {
-        let (buckets, versions, bytes) = self.look_at_deletion(begin)?;
+        let (buckets, versions, bytes) = self.plan_deletion(begin)?;
         let (id, next) = next_id(self.totals.next_task, "tasks")?;
         for bucket in buckets {
             let row = row_of(&mut self.buckets, bucket)?;
@@ -87,7 +84,11 @@ impl MetaState {
     }
 
     /// Deletes some rows of a task's buckets. The task ends when no row is left.
-    pub(crate) fn clear(&mut self, tx: &mut Tx<'_>, clear: wire::Clear) -> Result<Outcome, Error> {
+    pub(crate) fn continue_deletion(
+        &mut self,
+        tx: &mut Tx<'_>,
+        clear: wire::Clear,
+    ) -> Result<Outcome, Error> {
         let task = self.tasks.get(TaskId(clear.task)).filter(|task| is_active(task)).cloned();
         let Some(mut task) = task.filter(|task| task.kind().is_deletion()) else {
             return Ok(Outcome::Done(true));

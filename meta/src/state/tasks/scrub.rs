@@ -41,7 +41,7 @@ impl MetaState {
     }
 
     /// Takes over the progress of a scrub from the leader. Progress never falls, and the scrub ends when all slots are read.
-    pub(crate) fn note_scrub(&mut self, tx: &mut Tx<'_>, note: wire::NoteScrub) -> Result<Outcome, Error> {
+    pub(crate) fn record_scrub(&mut self, tx: &mut Tx<'_>, note: wire::NoteScrub) -> Result<Outcome, Error> {
         let task = self.tasks.get(proto::TaskId(note.id)).filter(|task| is_active(task));
         let Some(before) = task.filter(|task| task.kind() == TaskKind::Scrub) else {
             return Err(invalid(format!("task {} is no scrub that is under way", note.id)));

@@ -9,12 +9,12 @@ use wire::can_stop::Daemons;
 
 use super::model::{RACKS, Run, steps};
 use super::*;
-use crate::state::cluster::can_stop::{Heard, majority_without, nodes_meant, obstacles};
+use crate::state::cluster::can_stop::{ReportedDisks, majority_without, nodes_meant, obstacles};
 
 fn ask(cluster: &Cluster, stopped: &[u32]) -> Vec<String> {
     let map = cluster.state.map();
     let serving = map.disks().keys().copied().filter(|disk| map.disk_health(*disk) == Health::Up);
-    let heard = Heard { serving: serving.collect(), full: BTreeSet::new() };
+    let heard = ReportedDisks { serving: serving.collect(), full: BTreeSet::new() };
     let stopped = stopped.iter().copied().map(NodeId).collect();
     obstacles(&cluster.state, &cluster.pending.over(&cluster.kv), &stopped, &heard).unwrap()
 }

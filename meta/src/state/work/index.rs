@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use placement::{Group, SlotState};
 use proto::{DiskId, GroupId, TaskId, wire};
 
-use crate::state::db::cow::{Part, SharedMap};
+use crate::state::db::cow::{CopyOnWrite, SharedMap};
 
 type Counts = SharedMap<(DiskId, GroupId), u64>;
 
@@ -18,8 +18,8 @@ pub(crate) struct WorkIndex {
     /// Extents that miss the slot on this disk.
     fills: Counts,
     /// Slots that are rebuilding.
-    rebuilds: Part<BTreeSet<(DiskId, GroupId)>>,
-    below_policy: Part<BTreeSet<GroupId>>,
+    rebuilds: CopyOnWrite<BTreeSet<(DiskId, GroupId)>>,
+    below_policy: CopyOnWrite<BTreeSet<GroupId>>,
     /// Slots that are rebuilding on a disk because a task moved them there.
     moving: SharedMap<(TaskId, DiskId), u64>,
 }

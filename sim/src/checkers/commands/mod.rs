@@ -9,7 +9,7 @@ mod invented;
 use env::kv::Change;
 use env::{Batch, KeyRange, Kv, KvRead, Order, StorageError};
 use meta::raft::{encoding, inspect};
-use meta::state::cluster::can_stop::{self, Heard};
+use meta::state::cluster::can_stop::{self, ReportedDisks};
 use meta::state::cluster::status;
 use meta::state::db::tables;
 use meta::state::invariants::verify;
@@ -177,7 +177,7 @@ fn ask(machine: &MetaState, rows: &ScratchKv, draws: &Stream) -> Result<(), Erro
     if let Some(node) = draws.pick(&nodes) {
         let disks = machine.map().disks().keys().copied();
         let heard =
-            Heard { serving: disks.filter(|_| !draws.chance(SILENT_PPM)).collect(), ..Heard::default() };
+            ReportedDisks { serving: disks.filter(|_| !draws.chance(SILENT_PPM)).collect(), ..ReportedDisks::default() };
         for daemons in [Daemons::Node(node.id.0), Daemons::Rack(node.rack.to_string())] {
             // Two sites may have a rack of the same name.
             if let Ok(stopped) = can_stop::nodes_meant(machine, &daemons) {

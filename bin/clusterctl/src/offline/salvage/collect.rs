@@ -38,7 +38,7 @@ pub(super) struct Shard {
 
 /// All shards and hints that were found, without the bytes of the shards.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct Inventory {
     /// Each distinct hint, or the error in it.
     pub(super) hints: Vec<Result<Arc<ObjectHint>, String>>,
     numbers: BTreeMap<(TenantTag, Bytes), usize>,
@@ -49,8 +49,8 @@ pub(super) struct Found {
 
 /// Lists the shards of all disks with their hints. If a disk fails meanwhile, the shards that were read before are used, the
 /// others count as unreadable, and the disk is returned with its error.
-pub(super) async fn collect(disks: &[OfflineDisk]) -> (Found, Vec<Unusable>) {
-    let (mut found, mut failed) = (Found::default(), Vec::new());
+pub(super) async fn collect(disks: &[OfflineDisk]) -> (Inventory, Vec<Unusable>) {
+    let (mut found, mut failed) = (Inventory::default(), Vec::new());
     for (number, disk) in disks.iter().enumerate() {
         let shards = disk.store.report().await.shards;
         let bar = counter(&format!("shards of {}", disk.path.display()), shards);
@@ -80,7 +80,7 @@ pub(super) async fn collect(disks: &[OfflineDisk]) -> (Found, Vec<Unusable>) {
     (found, failed)
 }
 
-impl Found {
+impl Inventory {
     /// A shard is on that disk.
     pub(super) fn add(&mut self, disk: usize, about: &ShardAbout) {
         let (name, tag) = (about.stat.name, about.tenant_tag);

@@ -14,7 +14,7 @@ use codec::{Geometry, SlotMask};
 use proto::limits::OBJECT_BYTES_MAX;
 use proto::{BucketName, CommandId, ExtentId, ObjectHint, ObjectKey, SlotIndex, TenantName};
 
-use super::collect::{Found, Shard, StripeName};
+use super::collect::{Inventory, Shard, StripeName};
 
 /// Selects objects.
 #[derive(Clone, Debug, Default)]
@@ -136,7 +136,7 @@ impl Plan {
 }
 
 /// Builds the plan from the shards that were found.
-pub(super) fn plan(found: &Found, filter: &Filter) -> Plan {
+pub(super) fn plan(found: &Inventory, filter: &Filter) -> Plan {
     let mut plan = Plan::default();
     let mut objects: BTreeMap<ObjectName, BTreeMap<ExtentId, Building>> = BTreeMap::new();
     for (stripe, shards) in &found.stripes {

@@ -42,7 +42,7 @@ fn about(hint: &ObjectHint, stripe: u32, slot: u8) -> ShardAbout {
 }
 
 /// Adds a stripe of which these slots were found. Slot i is on disk i.
-fn stripe(found: &mut Found, hint: &ObjectHint, stripe: u32, slots: &[u8]) {
+fn stripe(found: &mut Inventory, hint: &ObjectHint, stripe: u32, slots: &[u8]) {
     slots.iter().for_each(|slot| found.add(usize::from(*slot), &about(hint, stripe, *slot)));
 }
 
@@ -51,14 +51,14 @@ fn short(hint: &ObjectHint) -> ObjectHint {
     ObjectHint { stripe_bytes: 100, ..hint.clone() }
 }
 
-fn planned(found: &Found) -> Plan {
+fn planned(found: &Inventory) -> Plan {
     plan(found, &Filter::default())
 }
 
 /// A version is complete with any `k` shards of each stripe. Its end is certain after a short stripe.
 #[test]
 fn any_k_shards_are_enough() {
-    let (mut found, hint) = (Found::default(), hint("a", 1));
+    let (mut found, hint) = (Inventory::default(), hint("a", 1));
     stripe(&mut found, &hint, 0, &[0, 1, 2, 3, 4, 5]);
     stripe(&mut found, &hint, 1, &[1, 2, 4, 5]);
     stripe(&mut found, &short(&hint), 2, &[0, 3, 4, 5]);
@@ -73,7 +73,7 @@ fn any_k_shards_are_enough() {
 /// Stripes with too few shards, and bytes without a stripe, are reported. Two shards of one slot count once.
 #[test]
 fn what_is_missing_is_named() {
-    let (mut found, hint) = (Found::default(), hint("a", 1));
+    let (mut found, hint) = (Inventory::default(), hint("a", 1));
     stripe(&mut found, &hint, 0, &[0, 1, 2]);
     found.add(9, &about(&hint, 0, 2));
     stripe(&mut found, &short(&hint), 3, &[0, 1, 2, 3]);
@@ -106,7 +106,7 @@ fn ends_of_full_stripes() {
         (Some(2 * FULL + 1), None),
         (Some(FULL), Some(End::Open)),
     ] {
-        let mut found = Found::default();
+        let mut found = Inventory::default();
         let hint = ObjectHint { object_bytes: announced, ..hint("a", 1) };
         stripe(&mut found, &hint, 0, &[0, 1, 2, 3]);
         stripe(&mut found, &hint, 1, &[0, 1, 2, 3]);
@@ -123,7 +123,7 @@ fn ends_of_full_stripes() {
 /// later one if both have enough.
 #[test]
 fn extents_follow_each_other() {
-    let (mut found, first) = (Found::default(), hint("a", 1));
+    let (mut found, first) = (Inventory::default(), hint("a", 1));
     let second = ObjectHint { extent: 1, extent_offset: FULL, ..first.clone() };
     stripe(&mut found, &first, 0, &[0, 1, 2, 3]);
     stripe(&mut found, &first, 1, &[0, 1, 2, 3, 4]);
@@ -141,7 +141,7 @@ fn extents_follow_each_other() {
 /// The newest complete version comes first, then older ones, then versions with an unknown end. Lost versions are separate.
 #[test]
 fn the_newest_whole_version_is_best() {
-    let mut found = Found::default();
+    let mut found = Inventory::default();
     for put in [3, 5, 4] {
         stripe(&mut found, &short(&hint("a", put)), 0, &[0, 1, 2, 3]);
     }
@@ -157,7 +157,7 @@ fn the_newest_whole_version_is_best() {
 /// The parts of an upload are one version, in the order of their numbers. If a part was sent again, the last one counts.
 #[test]
 fn uploads_are_put_together() {
-    let mut found = Found::default();
+    let mut found = Inventory::default();
     let part = |put, number| ObjectHint { part: Some((CommandId(7), number)), ..hint("a", put) };
     stripe(&mut found, &part(3, 1), 0, &[0, 1, 2, 3]);
     stripe(&mut found, &short(&part(3, 1)), 1, &[0, 1, 2, 3]);
@@ -175,7 +175,7 @@ fn uploads_are_put_together() {
 /// A shard never counts for another tenant. Invalid hints and stripes without a hint are counted.
 #[test]
 fn hostile_hints_are_refused() {
-    let mut found = Found::default();
+    let mut found = Inventory::default();
     let foreign = TenantTag::of(&"beaune".parse().unwrap());
     let odd = |hint: &ObjectHint, encoded: Bytes| ShardAbout { hint: encoded, ..about(hint, 0, 0) };
     let good = short(&hint("a", 1));
@@ -199,7 +199,7 @@ fn shards_without_a_hint_go_with_the_others() {
     let good = short(&hint("a", 1));
     let silent = ShardAbout { hint: Bytes::new(), ..about(&good, 0, 3) };
     let whole = |extra: &[ShardAbout]| {
-        let mut found = Found::default();
+        let mut found = Inventory::default();
         stripe(&mut found, &good, 0, &[0, 1, 2]);
         extra.iter().for_each(|about| found.add(7, about));
         planned(&found).objects.iter().any(|object| !object.versions.is_empty())
@@ -217,7 +217,7 @@ fn shards_without_a_hint_go_with_the_others() {
 /// Filters select objects. A key that is a directory in the path of another key is marked.
 #[test]
 fn filters_and_directories() {
-    let mut found = Found::default();
+    let mut found = Inventory::default();
     for key in ["a", "a/b", "a-b", "c"] {
         stripe(&mut found, &short(&hint(key, 1)), 0, &[0, 1, 2, 3]);
     }

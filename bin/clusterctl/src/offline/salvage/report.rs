@@ -7,7 +7,7 @@ use proto::limits::INLINE_BYTES_MAX;
 use proto::{ByteSize, ClusterId, ExtentId, printable};
 use serde_json::{Value, json};
 
-use super::collect::Found;
+use super::collect::Inventory;
 use super::plan::{End, Filter, Missing, Object, Plan, Version};
 use super::write::Fate;
 use crate::offline::disks::{OfflineDisk, Unusable};
@@ -60,7 +60,7 @@ impl Report {
     pub(super) fn new(
         disks: &[OfflineDisk],
         unusable: Vec<Unusable>,
-        (found, plan): (&Found, &Plan),
+        (found, plan): (&Inventory, &Plan),
         filter: Filter,
         to: Option<PathBuf>,
         is_dry: bool,
