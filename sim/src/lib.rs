@@ -5,33 +5,24 @@
 //! cluster repairs itself and stays available. A seed determines the whole run, and the same seed always gives the same
 //! trace.
 //!
-//! Reading order: [`plan`] (the parameters of a seed), [`run`] (the phases), [`cluster`] (machines and daemons),
-//! [`load`] (the clients), [`nemesis`] (the faults and their limits), [`late`] (late and invalid requests), [`oracle`]
-//! (the actual state), [`checkers`] (the promises), [`history`] (linearizability), [`plants`] (bugs that the checkers
-//! must find), [`tap`] (the messages on the network), [`siege`] (runs with a lying server),
-//! [`rehearsal`] (failures of the reference cluster, in real time and bandwidth).
-//! docs/internals/simulator.md describes how to replay a failure, and how to
-//! add a fault, a workload and a checker.
+//! Each folder is a layer, and imports only the layers before it:
+//!
+//! 1. [`history`]: the record of operations, and the check that it is linearizable.
+//! 2. [`world`]: the plan of a seed, the machines and daemons, and their actual state.
+//! 3. [`load`]: clients, and an S3 gateway.
+//! 4. [`faults`]: failures, operators, and late or invalid requests.
+//! 5. [`checkers`]: the promises.
+//! 6. [`plants`]: bugs that the checkers must find.
+//! 7. [`run`]: the phases of a run, which compose the other layers.
+//!
+//! docs/internals/simulator.md describes how to replay a failure, and how to add a fault, a workload and a checker.
 
 pub mod checkers;
-pub mod cluster;
-pub mod gateway;
+pub mod faults;
 pub mod history;
-pub mod late;
-pub mod load;
-pub mod logs;
-pub mod nemesis;
-pub mod oracle;
-pub mod plan;
-pub mod plants;
-pub mod probes;
-pub mod process;
-pub mod rehearsal;
-pub mod run;
-pub mod scars;
-pub mod siege;
-pub mod speed;
-pub mod tap;
 #[cfg(test)]
-mod testing;
-pub mod verdict;
+mod layers;
+pub mod load;
+pub mod plants;
+pub mod run;
+pub mod world;

@@ -7,11 +7,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use clap::{Parser, Subcommand, ValueEnum};
-use sim::nemesis::FaultClass;
-use sim::rehearsal::{Event, Rehearsal, rehearse};
+use sim::run::rehearsal::{Event, Rehearsal, rehearse};
 use sim::run::{RunOptions, VARIED, run};
-use sim::verdict::{Finding, Kind, Report};
-use sim::{checkers, plants, probes};
+use sim::world::fault_class::FaultClass;
+use sim::world::probes;
+use sim::world::verdict::{Finding, Kind, Report};
+use sim::{checkers, plants};
 use simhost::TraceOutput;
 
 /// A simulated second needs a hundred thousand allocations, which would take 10 % of the time with the system's
@@ -166,7 +167,7 @@ fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Command::Speed { seed, pause_ms, breakdown } => {
-            say(&sim::speed::measure(seed, Duration::from_millis(pause_ms), breakdown));
+            say(&sim::run::speed::measure(seed, Duration::from_millis(pause_ms), breakdown));
             ExitCode::SUCCESS
         }
         Command::Rehearse { event, objects, seed, trace } => {

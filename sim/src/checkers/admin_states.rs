@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use placement::{AdminState, ClusterMap, Health, Slot};
 use proto::{DiskId, GroupId, Timestamp};
 
-use crate::cluster::Cluster;
-use crate::oracle::Metadata;
-use crate::tap::GivenUp;
-use crate::verdict::Kind;
+use crate::world::cluster::Cluster;
+use crate::world::oracle::Metadata;
+use crate::world::traffic::GivenUp;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "duties";

@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use meta::state::Invariant;
 use proto::{Level, MetaId, Timestamp};
 
-use crate::cluster::Cluster;
-use crate::nemesis::FaultClass;
-use crate::oracle::Metadata;
-use crate::verdict::{Kind, millis};
+use crate::world::cluster::Cluster;
+use crate::world::fault_class::FaultClass;
+use crate::world::oracle::Metadata;
+use crate::world::verdict::{Kind, millis};
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "clocks";

@@ -7,11 +7,11 @@ use std::time::Duration;
 use placement::{Group, Health, SlotState};
 use proto::{ShardName, StripeIndex};
 
-use crate::checkers::{durability, evenness, raft, tasks};
-use crate::cluster::Cluster;
-use crate::nemesis::leap;
-use crate::oracle::{self, Rows};
-use crate::verdict::{Kind, millis};
+use crate::checkers::{durability, raft, rebalance, tasks};
+use crate::faults::leap;
+use crate::world::cluster::Cluster;
+use crate::world::oracle::{self, Rows};
+use crate::world::verdict::{Kind, millis};
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "convergence";
@@ -31,7 +31,7 @@ pub async fn healing(cluster: &Arc<Cluster>, limit: Duration) {
     cluster.world.sleep(notice + LOOK).await;
     whole_within(cluster, limit, Health::Suspect).await;
     durability::new_operations(cluster).await;
-    evenness::check(cluster).await;
+    rebalance::check(cluster).await;
     // A lost disk may have left shards in an abandoned group, and may be marked as lost only now.
     leap(cluster);
     if cluster.findings.is_empty() {

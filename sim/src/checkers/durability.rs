@@ -9,14 +9,14 @@ use placement::Tolerance;
 use proto::limits::INLINE_BYTES_MAX;
 use simhost::{Death, Host, SimEnv};
 
-use crate::cluster::{BUCKET, Cluster, TENANT};
+use crate::faults;
 use crate::history::{Condition, Found, Key, Op, Outcome, content};
 use crate::load::ledger_receipt;
 use crate::load::verify::{Reading, VALUE, check_info};
-use crate::nemesis;
-use crate::oracle;
-use crate::process::lock;
-use crate::verdict::Kind;
+use crate::world::cluster::{BUCKET, Cluster, TENANT};
+use crate::world::oracle;
+use crate::world::process::lock;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "durability";
@@ -68,7 +68,7 @@ impl Auditor {
         lock(&cluster.ledger).end(index, outcome, cluster.world.now());
         let receipt = receipt.map_err(|error| format!("{key}: put of {size} bytes: {error}"))?;
         // Objects in the metadata record are lost with half of the voters.
-        let most = u32::try_from(nemesis::voters(cluster).len().saturating_sub(1) / 2).unwrap_or(0);
+        let most = u32::try_from(faults::voters(cluster).len().saturating_sub(1) / 2).unwrap_or(0);
         if size <= INLINE_BYTES_MAX as u64 && receipt.tolerates.nodes != most {
             return Err(format!("{key}: {most} metadata servers may be lost, its receipt says {receipt}"));
         }

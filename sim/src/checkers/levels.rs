@@ -4,10 +4,10 @@
 use placement::{AdminState, Health};
 use store::superblock::is_raised;
 
-use crate::cluster::Cluster;
-use crate::logs::quietly;
-use crate::oracle::Metadata;
-use crate::verdict::Kind;
+use crate::world::cluster::Cluster;
+use crate::world::logs::quietly;
+use crate::world::oracle::Metadata;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "levels";

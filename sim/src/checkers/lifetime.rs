@@ -14,9 +14,9 @@ use proto::{Level, ObjectKey, wire};
 use simhost::{SimEnv, Stream, World};
 
 use super::convergence::whole_again;
-use crate::cluster::{Cluster, PROFILE, TENANT};
-use crate::oracle;
-use crate::verdict::Kind;
+use crate::world::cluster::{Cluster, PROFILE, TENANT};
+use crate::world::oracle;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "lifetime";

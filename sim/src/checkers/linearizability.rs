@@ -1,9 +1,9 @@
 //! Each key behaves like an atomic register, and listings show the existing objects.
 
-use crate::cluster::Cluster;
 use crate::history::{Limits, Report};
-use crate::process::lock;
-use crate::verdict::Kind;
+use crate::world::cluster::Cluster;
+use crate::world::process::lock;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "linearizability";

@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use proto::ShardName;
 use store::survey::RecordPlace;
 
-use crate::cluster::{Cluster, NodeHost};
-use crate::oracle::{self, Disks, Surveyed};
-use crate::process::lock;
-use crate::verdict::Kind;
+use crate::world::cluster::{Cluster, NodeHost};
+use crate::world::oracle::{self, Disks, Surveyed};
+use crate::world::process::lock;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "log alone";

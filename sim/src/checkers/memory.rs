@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use simhost::HostId;
 
-use crate::cluster::Cluster;
-use crate::verdict::Kind;
+use crate::world::cluster::Cluster;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "bounded memory";

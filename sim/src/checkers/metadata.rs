@@ -2,9 +2,9 @@
 
 use meta::state::invariants::verify;
 
-use crate::cluster::Cluster;
-use crate::oracle::Metadata;
-use crate::verdict::Kind;
+use crate::world::cluster::Cluster;
+use crate::world::oracle::Metadata;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "metadata";

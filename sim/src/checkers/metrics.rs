@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use monitor::metrics::Metrics;
 use proto::{GroupId, StripeIndex, wire};
 
-use crate::cluster::Cluster;
-use crate::oracle::{self, Metadata};
+use crate::world::cluster::Cluster;
+use crate::world::oracle::{self, Metadata};
 
 /// The samples of a scrape, by their names with labels.
 pub struct Scrape(BTreeMap<String, f64>);

@@ -4,13 +4,14 @@
 //! after the time for repairs ([`healing`]), and some at the end of the run ([`audit`]). They all read the
 //! actual stores, disks and messages, not the status that servers report.
 
+mod admin_states;
 mod clocks;
 mod commands;
 mod convergence;
+mod corrupt_disks;
 mod durability;
-mod duties;
+mod durable_replies;
 mod epochs;
-mod evenness;
 mod levels;
 mod lifetime;
 mod linearizability;
@@ -23,6 +24,7 @@ mod planners;
 mod plans;
 mod promised;
 mod raft;
+mod rebalance;
 mod receipts;
 mod refusals;
 mod scrub;
@@ -30,30 +32,31 @@ mod settings;
 mod space;
 mod status;
 mod stops;
+pub mod tap;
 mod tasks;
 mod tenancy;
-mod told;
-mod wrecks;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::cluster::Cluster;
-use crate::oracle::{self, Metadata, Rows};
-use crate::tap::rules;
-use crate::{gateway, late};
+use crate::faults::late;
+use crate::load::gateway;
+use crate::world::cluster::Cluster;
+use crate::world::oracle::{self, Metadata, Rows};
+use crate::world::traffic::rules;
 
 pub use convergence::healing;
+pub use corrupt_disks::wrecks;
 pub use lifetime::lifetime;
-pub(crate) use refusals::NAME as REFUSALS;
 pub use refusals::refusals;
 pub use scrub::scrub;
 pub use settings::settings;
 pub use status::status;
 pub use stops::stops;
-pub(crate) use told::ReplyChecks;
-pub use wrecks::wrecks;
+
+/// The name of the checker for runs with a lying metadata server.
+pub(crate) const BYZANTINE: &str = "siege";
 
 /// The interval between two samples during a storm.
 const SAMPLE: Duration = Duration::from_millis(1_500);
@@ -68,7 +71,7 @@ const WRECKS: usize = 3;
 /// A checker.
 #[derive(Clone, Copy, Debug)]
 pub struct Checker {
-    /// The name in reports.
+    /// The name in reports. Some checkers also name their random stream with it, so a new name changes the runs of all seeds.
     pub name: &'static str,
     /// The promise.
     pub promise: &'static str,
@@ -90,16 +93,16 @@ const fn checker(
 /// All checkers.
 pub const TABLE: &[Checker] = &[
     checker(
-        crate::siege::NAME,
+        BYZANTINE,
         "a metadata server that lies destroys no committed object, and shortens no retention in COMPLIANCE mode",
         "ransomware may take over one server",
-        "../siege/",
+        "run/byzantine/",
     ),
     checker(
         gateway::NAME,
         "an S3 gateway lists, reads and counts all versions like a small model of S3",
         "S3 clients rely on the rules of S3 for versions, delete markers and parts",
-        "gateway/",
+        "load/gateway/",
     ),
     checker(
         durability::NAME,
@@ -120,10 +123,10 @@ pub const TABLE: &[Checker] = &[
         "checkers/promised.rs",
     ),
     checker(
-        told::NAME,
+        durable_replies::NAME,
         "everything that a server reports to another (a vote, entries, a snapshot, its cluster; a shard, a deletion, a disk) would survive a power loss at that moment",
         "other servers rely on the report, and would not learn of the loss",
-        "checkers/told/",
+        "checkers/durable_replies/",
     ),
     checker(
         log_alone::NAME,
@@ -132,10 +135,10 @@ pub const TABLE: &[Checker] = &[
         "checkers/log_alone.rs",
     ),
     checker(
-        wrecks::NAME,
+        corrupt_disks::NAME,
         "after any damage to a disk, its node finds all undamaged shards, or reports why it cannot",
         "damage in one place must not lose a whole disk, and must not stop the process that serves other disks",
-        "checkers/wrecks.rs",
+        "checkers/corrupt_disks/",
     ),
     checker(
         "integrity",
@@ -147,7 +150,7 @@ pub const TABLE: &[Checker] = &[
         late::NONSENSE,
         "clients that send or receive invalid messages get an error in time, and never wrong bytes",
         "a daemon with a bug must not stop other daemons",
-        "late/nonsense.rs",
+        "faults/late/invalid_messages.rs",
     ),
     checker(
         linearizability::NAME,
@@ -168,10 +171,10 @@ pub const TABLE: &[Checker] = &[
         "checkers/epochs.rs",
     ),
     checker(
-        duties::NAME,
+        admin_states::NAME,
         "no slot moves to a disk that is out of service; a retired disk has no slots, and stays retired",
         "operators remove drained disks",
-        "checkers/duties.rs",
+        "checkers/admin_states.rs",
     ),
     checker(
         clocks::NAME,
@@ -198,10 +201,10 @@ pub const TABLE: &[Checker] = &[
         "checkers/planners.rs",
     ),
     checker(
-        evenness::NAME,
+        rebalance::NAME,
         "an undisturbed rebalance moves at most a tenth more than its plan, and a new plan is empty afterwards",
         "operators confirm the plan, so it must be correct",
-        "checkers/evenness.rs",
+        "checkers/rebalance.rs",
     ),
     checker(
         scrub::NAME,
@@ -213,13 +216,13 @@ pub const TABLE: &[Checker] = &[
         rules::FENCING,
         "requests with an outdated epoch have no effect: writes, commits, reports of work, moves, assigned work; and no command is executed twice",
         "a shard in the wrong place is no redundancy, but counts as such",
-        "tap/rules.rs, late/",
+        "world/traffic/rules.rs, faults/late/",
     ),
     checker(
         rules::QUORUM,
         "a commit is accepted only with as many durable slots as the profile asks for",
         "the loss of one disk must not make an acknowledged object unreadable",
-        "tap/rules.rs",
+        "world/traffic/rules.rs",
     ),
     checker(
         raft::NAME,
@@ -237,7 +240,7 @@ pub const TABLE: &[Checker] = &[
         commands::NAME,
         "after any proposed command, the metadata servers continue, refused commands change nothing, and all counters are correct",
         "a command in the log that stops every server would stop the cluster permanently",
-        "checkers/commands.rs",
+        "checkers/commands/",
     ),
     checker(
         receipts::NAME,
@@ -261,7 +264,7 @@ pub const TABLE: &[Checker] = &[
         refusals::NAME,
         "a request that breaks a rule is refused for that reason, and changes nothing",
         "an error in one client must not damage the data of others",
-        "checkers/refusals.rs",
+        "checkers/refusals/",
     ),
     checker(
         lifetime::NAME,
@@ -273,7 +276,7 @@ pub const TABLE: &[Checker] = &[
         tenancy::NAME,
         "listings, expiry and the deletion of a tenant cover every row across pages and commands, and limits are exact",
         "real tenants have more rows than one step covers",
-        "checkers/tenancy.rs",
+        "checkers/tenancy/",
     ),
     checker(
         convergence::NAME,
@@ -309,7 +312,7 @@ pub const TABLE: &[Checker] = &[
         "no deadlock",
         "at least one task can always continue",
         "a deadlock stops the whole cluster",
-        "run.rs",
+        "run/mod.rs",
     ),
     checker(
         settings::NAME,
@@ -321,7 +324,7 @@ pub const TABLE: &[Checker] = &[
         "founding",
         "a cluster without faults can be created",
         "every installation begins with this",
-        "run.rs",
+        "run/mod.rs",
     ),
     checker(
         "bug",
@@ -361,7 +364,7 @@ struct Watchers {
     epochs: epochs::Epochs,
     raft: raft::Raft,
     receipts: receipts::Receipts,
-    duties: duties::Duties,
+    duties: admin_states::Duties,
     clocks: clocks::Clocks,
     tasks: tasks::Tasks,
     samples: usize,
@@ -390,7 +393,7 @@ impl Watchers {
         promised::check(cluster, latest, &disks);
         log_alone::check_one(cluster, &disks, self.samples);
         if self.samples.is_multiple_of(WRECKS) {
-            wrecks::check(cluster, &disks, self.samples);
+            corrupt_disks::check(cluster, &disks, self.samples);
         }
         self.samples += 1;
     }

@@ -13,10 +13,10 @@ use proto::prost::Message;
 use proto::{DiskId, GroupId, SlotIndex, wire};
 use simhost::Stream;
 
-use crate::cluster::Cluster;
-use crate::oracle::Metadata;
-use crate::tap::changed;
-use crate::verdict::Kind;
+use crate::world::cluster::Cluster;
+use crate::world::oracle::Metadata;
+use crate::world::traffic::changed;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "planners";

@@ -6,9 +6,9 @@ use placement::Disk;
 use proto::wire;
 use simhost::Stream;
 
-use crate::cluster::Cluster;
-use crate::oracle::Metadata;
-use crate::verdict::Kind;
+use crate::world::cluster::Cluster;
+use crate::world::oracle::Metadata;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "plans";

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use proto::{DiskId, DiskUuid, ShardName, SlotIndex, StripeIndex};
 
-use crate::cluster::Cluster;
-use crate::oracle::{Disks, Metadata, shard_name};
-use crate::process::lock;
-use crate::verdict::Kind;
+use crate::world::cluster::Cluster;
+use crate::world::oracle::{Disks, Metadata, shard_name};
+use crate::world::process::lock;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "promised shards";
@@ -45,7 +45,7 @@ pub(super) fn check(cluster: &Cluster, latest: &Metadata, disks: &Disks) {
 fn missing(cluster: &Cluster, latest: &Metadata, disks: &Disks) -> BTreeMap<(DiskUuid, ShardName), DiskId> {
     let mut missing = BTreeMap::new();
     let mut scars = lock(&cluster.scars);
-    scars.heal(disks);
+    disks.forget_repaired(&mut scars);
     for extent in latest.committed() {
         let stripes = latest.stripes(&extent);
         for (number, slot) in (0_u8..).zip(&extent.group.slots) {

@@ -10,9 +10,9 @@ use meta::state::db::tables;
 use proto::MetaId;
 use proto::prost::Message;
 
-use crate::cluster::Cluster;
-use crate::oracle::Rows;
-use crate::verdict::Kind;
+use crate::world::cluster::Cluster;
+use crate::world::oracle::Rows;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "raft";

@@ -12,10 +12,11 @@ use proto::wire::response::Result as Reply;
 use proto::{GroupId, wire};
 
 use super::tasks::ended;
-use crate::cluster::Cluster;
-use crate::nemesis::{FaultClass, ask};
-use crate::oracle;
-use crate::verdict::Kind;
+use crate::faults::ask;
+use crate::world::cluster::Cluster;
+use crate::world::fault_class::FaultClass;
+use crate::world::oracle;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "evenness";

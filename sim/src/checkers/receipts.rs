@@ -8,11 +8,11 @@ use meta::state::db::tables;
 use placement::{ClusterMap, Disk, Group, Health, Node, Slot, SlotState, Tolerance};
 
 use super::epochs::Epochs;
-use crate::cluster::Cluster;
 use crate::history::{Key, Op, Outcome, Receipt};
-use crate::oracle::Metadata;
-use crate::process::lock;
-use crate::verdict::Kind;
+use crate::world::cluster::Cluster;
+use crate::world::oracle::Metadata;
+use crate::world::process::lock;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "receipts";

@@ -22,12 +22,13 @@ use store::survey::RecordPlace;
 
 use super::convergence::whole_again;
 use super::tasks::ended;
-use crate::cluster::Cluster;
-use crate::late::{self, Misfit};
-use crate::nemesis::{self, FaultClass, ask, nodes};
-use crate::oracle;
-use crate::process::lock;
-use crate::verdict::Kind;
+use crate::faults::late::{self, Misfit};
+use crate::faults::{self, ask, nodes};
+use crate::world::cluster::Cluster;
+use crate::world::fault_class::FaultClass;
+use crate::world::oracle;
+use crate::world::process::lock;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "scrub";
@@ -77,7 +78,7 @@ async fn finds_misfits(cluster: &Arc<Cluster>, draws: &Stream) -> Result<(), (Ki
     }
     if draws.fork("moves").chance(MOVES_PPM) {
         for misfit in &misfits {
-            nemesis::move_off(cluster, misfit.shard.group, misfit.shard.slot).await;
+            faults::move_off(cluster, misfit.shard.group, misfit.shard.slot).await;
         }
         whole_again(cluster, LIMIT).await;
     }
@@ -165,7 +166,7 @@ async fn repair(cluster: &Arc<Cluster>, draws: &Stream, misfits: &[Misfit]) -> R
             misfit.stripe().filter(|(shard, _)| *shard != misfit.shard).collect();
         let Some((shard, right)) = draws.pick(&others).copied() else { continue };
         let Some((disk, uuid)) = disk_of(cluster, &shard) else { continue };
-        if nemesis::rot(cluster, uuid, &shard) {
+        if faults::rot(cluster, uuid, &shard) {
             // A read detects the damage.
             late::digest_of(cluster, disk, &shard).await;
             rotten.push((shard, right, misfit.is_told));

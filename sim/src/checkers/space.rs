@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::{DiskUuid, ShardName, SlotIndex, StripeIndex};
 
-use crate::cluster::Cluster;
-use crate::oracle::{Disks, Metadata, shard_name};
-use crate::verdict::Kind;
+use crate::world::cluster::Cluster;
+use crate::world::oracle::{Disks, Metadata, shard_name};
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "space";

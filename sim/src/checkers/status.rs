@@ -12,10 +12,12 @@ use proto::{DiskId, GroupId, NodeId, ShardName, TaskId, wire};
 use simhost::SimEnv;
 
 use super::metrics::Scrape;
-use crate::cluster::{Cluster, SECOND_PORT, TENANT, certificate_end};
-use crate::nemesis::{FaultClass, ask};
-use crate::oracle;
-use crate::verdict::Kind;
+use crate::faults::ask;
+use crate::world::cluster::{Cluster, TENANT, certificate_end};
+use crate::world::fault_class::FaultClass;
+use crate::world::oracle;
+use crate::world::process::SECOND_PORT;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "status";

@@ -12,11 +12,11 @@ use proto::{ExtentId, MetaId, NodeId, wire};
 use simhost::{Death, Stream};
 
 use super::durability;
-use crate::cluster::Cluster;
-use crate::nemesis;
-use crate::oracle::{self, Metadata};
-use crate::process::{Process, lock};
-use crate::verdict::Kind;
+use crate::faults;
+use crate::world::cluster::Cluster;
+use crate::world::oracle::{self, Metadata};
+use crate::world::process::{Process, lock};
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "stops";
@@ -42,7 +42,7 @@ pub async fn stops(cluster: &Arc<Cluster>) {
         let Some(latest) = oracle::latest(cluster) else { break };
         let Some(daemons) = choose(cluster, &latest, &stream) else { break };
         let question = Call::CanStop(wire::CanStop { daemons: Some(daemons.clone()) });
-        let Ok(Reply::CanStop(answer)) = nemesis::ask(cluster, question).await else { continue };
+        let Ok(Reply::CanStop(answer)) = faults::ask(cluster, question).await else { continue };
         cluster.world.event(None, "can-stop", &[answer.yes.into()], || {
             format!(
                 "{daemons:?}: {}",

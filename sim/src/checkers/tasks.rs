@@ -12,9 +12,9 @@ use proto::prost::Message;
 use proto::wire::{Task, TaskKind, TaskState};
 use proto::{DiskId, TaskId, wire};
 
-use crate::cluster::Cluster;
-use crate::oracle::{self, Disks, Metadata};
-use crate::verdict::Kind;
+use crate::world::cluster::Cluster;
+use crate::world::oracle::{self, Disks, Metadata};
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "tasks";

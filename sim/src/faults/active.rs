@@ -3,133 +3,21 @@
 //! Several faults may affect the same disk, link or clock at once. For example, a link that two partitions cut stays
 //! cut until both have ended. The state of a disk, link or clock is therefore always computed from all current faults.
 
-use std::collections::BTreeMap;
-
 use futures_util::FutureExt;
+use simhost::Host;
 use simhost::disk::DiskFaults;
 use simhost::kv::KvFaults;
 use simhost::net::{Link, NetFaults};
-use simhost::{Host, HostId};
 
-use super::victims::{self, DiskAt};
-use crate::cluster::Cluster;
-use crate::process::lock;
+use super::victims;
+use crate::world::active_fault::{Ailment, DiskAt, FaultRates, Subject};
+use crate::world::cluster::Cluster;
+use crate::world::process::lock;
 
 /// Page size of the file system, the unit of used space.
 const PAGE_BYTES: u64 = 4096;
 /// A capacity that is smaller than the spare segments of any disk.
 const LIMITED: proto::ByteSize = proto::ByteSize(128 << 10);
-
-/// The delays and error rates of a disk or store.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct FaultRates {
-    /// How often an operation is slow, in a million.
-    pub(super) slow_ppm: u32,
-    /// The longest additional delay, in microseconds.
-    pub(super) slow_us_max: u64,
-    /// How often a batch of transfers is refused, in a million.
-    pub(super) busy_ppm: u32,
-    /// How often a read fails, in a million.
-    pub(super) read_error_ppm: u32,
-    /// How often a write fails, in a million.
-    pub(super) write_error_ppm: u32,
-    /// How often a flush fails, in a million.
-    pub(super) flush_error_ppm: u32,
-}
-
-impl FaultRates {
-    fn worse(self, other: Self) -> Self {
-        Self {
-            slow_ppm: self.slow_ppm.max(other.slow_ppm),
-            slow_us_max: self.slow_us_max.max(other.slow_us_max),
-            busy_ppm: self.busy_ppm.max(other.busy_ppm),
-            read_error_ppm: self.read_error_ppm.max(other.read_error_ppm),
-            write_error_ppm: self.write_error_ppm.max(other.write_error_ppm),
-            flush_error_ppm: self.flush_error_ppm.max(other.flush_error_ppm),
-        }
-    }
-}
-
-/// A fault with a duration.
-#[derive(Clone)]
-pub(super) enum Ailment {
-    /// The link from one host to another is cut or slow.
-    Link { from: HostId, to: HostId, link: Link },
-    /// Some messages between all hosts are delayed.
-    Spikes { ppm: u32, us_max: u64 },
-    /// A disk is slow or fails.
-    Disk { disk: DiskAt, rates: FaultRates },
-    /// A disk does not respond.
-    DiskStuck(DiskAt),
-    /// A disk is absent.
-    DiskAway(DiskAt),
-    /// The file system of a disk is read-only.
-    DiskReadOnly(DiskAt),
-    /// A disk has only `left_bytes` of free space, counted from the begin of the fault. Its capacity is
-    /// `capacity_bytes`.
-    DiskFull { disk: DiskAt, left_bytes: u64, capacity_bytes: u64 },
-    /// The configuration gives a disk less capacity than it uses.
-    DiskLimited(DiskAt),
-    /// A store is slow or fails.
-    Kv { host: Host, rates: FaultRates },
-    /// A store does not flush.
-    KvStuck(Host),
-    /// A store is full.
-    KvFull(Host),
-    /// A process is paused.
-    Pause(Host),
-    /// A clock runs too fast or too slow.
-    Drift { host: Host, ppm: i32 },
-}
-
-/// The setting that a kind of faults changes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Subject {
-    Link(HostId, HostId),
-    Spikes,
-    Disk(HostId, String),
-    DiskStuck(HostId, String),
-    DiskAway(HostId, String),
-    DiskReadOnly(HostId, String),
-    DiskFull(HostId, String),
-    DiskLimited(HostId, String),
-    Kv(HostId),
-    KvStuck(HostId),
-    KvFull(HostId),
-    Pause(HostId),
-    Drift(HostId),
-}
-
-/// All current faults, by the number of their strike.
-#[derive(Default)]
-pub(super) struct Ailments(BTreeMap<u64, Vec<Ailment>>);
-
-impl Ailment {
-    fn subject(&self) -> Subject {
-        let at = |disk: &DiskAt| (disk.host.id(), disk.path.clone());
-        match self {
-            Self::Link { from, to, .. } => Subject::Link(*from, *to),
-            Self::Spikes { .. } => Subject::Spikes,
-            Self::Disk { disk, .. } => Subject::Disk(at(disk).0, at(disk).1),
-            Self::DiskStuck(disk) => Subject::DiskStuck(at(disk).0, at(disk).1),
-            Self::DiskAway(disk) => Subject::DiskAway(at(disk).0, at(disk).1),
-            Self::DiskReadOnly(disk) => Subject::DiskReadOnly(at(disk).0, at(disk).1),
-            Self::DiskFull { disk, .. } => Subject::DiskFull(at(disk).0, at(disk).1),
-            Self::DiskLimited(disk) => Subject::DiskLimited(at(disk).0, at(disk).1),
-            Self::Kv { host, .. } => Subject::Kv(host.id()),
-            Self::KvStuck(host) => Subject::KvStuck(host.id()),
-            Self::KvFull(host) => Subject::KvFull(host.id()),
-            Self::Pause(host) => Subject::Pause(host.id()),
-            Self::Drift { host, .. } => Subject::Drift(host.id()),
-        }
-    }
-}
-
-impl Ailments {
-    fn of(&self, subject: &Subject) -> Vec<Ailment> {
-        self.0.values().flatten().filter(|ailment| ailment.subject() == *subject).cloned().collect()
-    }
-}
 
 /// Applies the normal delays of the plan to the network, disks and stores. Called when the storm begins, and for each
 /// new machine or disk.
@@ -338,6 +226,8 @@ pub(super) fn capacity_bytes(cluster: &Cluster, disk: &DiskAt) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use simhost::HostId;
+
     use super::*;
 
     fn link(link: Link) -> Ailment {

@@ -15,16 +15,16 @@ use proto::{DiskId, DiskUuid, Incarnation, NodeId, wire};
 use simhost::{Death, Host};
 
 use super::admin;
-use super::ailments;
-use super::atlas::out_share_max_percent;
 use super::losses::{replace_disk, replace_node};
 use super::topology::settles;
 use super::victims;
-use crate::cluster::{Cluster, NodeHost};
-use crate::plan::NodePlan;
-use crate::process::{Process, lock};
-use crate::verdict::Kind;
-use crate::{late, oracle};
+use crate::faults::budget::out_share_max_percent;
+use crate::faults::{active, late};
+use crate::world::cluster::{Cluster, NodeHost};
+use crate::world::oracle;
+use crate::world::plan::NodePlan;
+use crate::world::process::{Process, lock};
+use crate::world::verdict::Kind;
 
 /// Interval between two checks.
 const LOOK: Duration = Duration::from_millis(500);
@@ -77,9 +77,9 @@ pub async fn calm(cluster: &Arc<Cluster>) {
 /// Ends the faults that last.
 pub(crate) fn end_faults(cluster: &Arc<Cluster>) {
     cluster.nemesis.set_calm();
-    ailments::end_all(cluster);
+    active::end_all(cluster);
     cluster.world.network().heal();
-    ailments::weather(cluster);
+    active::weather(cluster);
 }
 
 /// Operators free the disk space that other files use.
@@ -195,7 +195,7 @@ fn add_what_is_needed(cluster: &Arc<Cluster>, map: &mut ClusterMap, dead: &BTree
         let new = cluster.add_node(*rack, &plan);
         let numbers = [u64::from(new.id.0), number as u64];
         cluster.world.event(None, "operator", &numbers, || format!("adds node {} in rack {rack}", new.id));
-        ailments::weather(cluster);
+        active::weather(cluster);
         let nodes = cluster.nodes();
         let mut there = nodes.iter().filter(|node| node.rack == *rack);
         let Some(like) = there.find_map(|node| map.nodes().get(&node.id)).cloned() else { continue };

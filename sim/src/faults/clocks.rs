@@ -1,8 +1,8 @@
 //! Clocks that drift and jump.
 
-use super::ailments::Ailment;
-use super::strike::{Outcome, Strike};
 use super::victims;
+use crate::faults::fault::{Outcome, Strike};
+use crate::world::active_fault::Ailment;
 use simhost::Host;
 
 /// The largest drift of a clock: 10 %. A bad quartz clock drifts by 0.01 %.

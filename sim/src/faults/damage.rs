@@ -10,10 +10,10 @@ use store::HEADER_BYTES;
 use store::superblock::Superblock;
 use store::survey::RecordPlace;
 
-use super::atlas::View;
-use super::strike::{Outcome, Strike};
-use crate::cluster::Cluster;
-use crate::logs::quietly;
+use crate::faults::budget::View;
+use crate::faults::fault::{Outcome, Strike};
+use crate::world::cluster::Cluster;
+use crate::world::logs::quietly;
 
 /// The most shards that a strike damages.
 const SHARDS_MAX: u64 = 6;

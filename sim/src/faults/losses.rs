@@ -6,14 +6,15 @@ use std::sync::Arc;
 use proto::NodeId;
 use simhost::Death;
 
-use super::ailments;
-use super::atlas::View;
-use super::strike::{Outcome, Strike};
-use super::victims::{self, DiskAt};
+use super::victims;
 use super::wrong_disk;
-use crate::cluster::{Cluster, NodeHost};
-use crate::plan::NodePlan;
-use crate::process::lock;
+use crate::faults::active;
+use crate::faults::budget::View;
+use crate::faults::fault::{Outcome, Strike};
+use crate::world::active_fault::DiskAt;
+use crate::world::cluster::{Cluster, NodeHost};
+use crate::world::plan::NodePlan;
+use crate::world::process::lock;
 
 /// How often an operator replaces a lost disk or node during the storm, in a million.
 const REPLACED_PPM: u32 = 500_000;
@@ -33,7 +34,7 @@ pub(super) fn disk(strike: &Strike<'_>) -> Outcome {
     }
     let outcome =
         strike.hits(Some(&disk.host), || format!("{} is gone for good, with disk {uuid}", disk.path));
-    let capacity_bytes = ailments::capacity_bytes(cluster, &disk);
+    let capacity_bytes = active::capacity_bytes(cluster, &disk);
     lock(&cluster.nemesis.lost).disks.insert((disk.node, disk.path.clone()), capacity_bytes);
     take_away(&disk);
     if strike.draws.chance(REPLACED_PPM) {
@@ -79,7 +80,7 @@ fn give_up(cluster: &Cluster, node: &NodeHost) {
     let disks: Vec<DiskAt> = node.disks.iter().map(at).collect();
     let known = |disk: &DiskAt| {
         let lost = lock(&cluster.nemesis.lost).disks.remove(&(disk.node, disk.path.clone()));
-        lost.unwrap_or_else(|| ailments::capacity_bytes(cluster, disk))
+        lost.unwrap_or_else(|| active::capacity_bytes(cluster, disk))
     };
     let capacities = disks.iter().map(known).collect();
     lock(&cluster.nemesis.lost).nodes.insert(node.id, (node.rack, capacities));
@@ -98,7 +99,7 @@ fn take_away(disk: &DiskAt) {
 
 /// An operator replaces a disk that is no longer needed by a new empty disk, and restarts the node.
 pub(super) fn swap_disk(cluster: &Arc<Cluster>, disk: &DiskAt) {
-    let capacity_bytes = ailments::capacity_bytes(cluster, disk);
+    let capacity_bytes = active::capacity_bytes(cluster, disk);
     lock(&cluster.nemesis.lost).disks.insert((disk.node, disk.path.clone()), capacity_bytes);
     take_away(disk);
     replace_disk(cluster, disk.node, &disk.path);
@@ -128,7 +129,7 @@ pub(super) fn replace_disk(cluster: &Arc<Cluster>, node: NodeId, path: &str) {
         .event(Some(host.id()), "replaced-disk", &numbers, || format!("{path}, {capacity_bytes} bytes"));
     cluster.world.probe("a lost disk was replaced");
     cluster.insert_disk(host, path, capacity_bytes);
-    ailments::weather(cluster);
+    active::weather(cluster);
     node.stop();
 }
 
@@ -139,5 +140,5 @@ pub(super) fn replace_node(cluster: &Arc<Cluster>, node: NodeId) {
     let numbers = [u64::from(node.0), u64::from(new.id.0)];
     cluster.world.probe("a lost node was replaced");
     cluster.world.event(None, "replaced-node", &numbers, || format!("node {node} by {}", new.id));
-    ailments::weather(cluster);
+    active::weather(cluster);
 }

@@ -12,12 +12,12 @@ use std::time::Duration;
 use proto::MetaId;
 use simhost::Death;
 
-use super::ailments;
 use super::operators::{insist, operate};
-use super::strike::{Outcome, Strike};
 use super::victims;
-use crate::cluster::{Cluster, MetaHost};
-use crate::process::lock;
+use crate::faults::active;
+use crate::faults::fault::{Outcome, Strike};
+use crate::world::cluster::{Cluster, MetaHost};
+use crate::world::process::lock;
 
 /// One voter may lose its store if there are at least this many.
 const VOTERS_MIN: usize = 3;
@@ -100,7 +100,7 @@ pub(super) fn replace(cluster: &Arc<Cluster>, old: &Arc<MetaHost>, change: Chang
 
 async fn add(cluster: &Arc<Cluster>) {
     let new = cluster.add_meta();
-    ailments::weather(cluster);
+    active::weather(cluster);
     let (id, address) = (new.id, new.address());
     insist(cluster, &format!("adds meta-{id}"), |admin| {
         let address = address.clone();

@@ -12,9 +12,9 @@ use proto::{DiskId, GroupId, SlotIndex, wire};
 use simhost::Stream;
 
 use super::operators::operate;
-use super::strike::{Outcome, Strike};
-use crate::cluster::Cluster;
-use crate::oracle;
+use crate::faults::fault::{Outcome, Strike};
+use crate::world::cluster::Cluster;
+use crate::world::oracle;
 
 /// The most slots of a disk that move at once.
 const SLOTS_MAX: u64 = 12;

@@ -3,9 +3,9 @@
 use simhost::net::Link;
 use simhost::{Host, HostId};
 
-use super::ailments::Ailment;
-use super::strike::{Outcome, Strike};
 use super::victims;
+use crate::faults::fault::{Outcome, Strike};
+use crate::world::active_fault::Ailment;
 
 /// Shortest duration of a partition, in milliseconds. Connections survive it.
 const CUT_MS_MIN: u64 = 200;
@@ -26,7 +26,7 @@ pub(super) fn partition_one_way(strike: &Strike<'_>) -> Outcome {
 
 /// The leader is cut off from the other metadata servers, or from all machines.
 pub(super) fn isolate_leader(strike: &Strike<'_>) -> Outcome {
-    let Some(leader) = victims::leader(strike.cluster) else { return Outcome::Nobody };
+    let Some(leader) = strike.cluster.leader() else { return Outcome::Nobody };
     let leader = leader.process.host().clone();
     let mut others: Vec<Host> = if strike.draws.chance(500_000) {
         victims::everybody(strike.cluster)

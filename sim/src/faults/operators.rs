@@ -12,12 +12,12 @@ use client::Admin;
 use proto::MetaId;
 use simhost::SimEnv;
 
-use super::ailments;
 use super::metas::{self, Change};
-use super::strike::{Outcome, Strike};
 use super::victims;
-use crate::cluster::Cluster;
-use crate::plan::NodePlan;
+use crate::faults::active;
+use crate::faults::fault::{Outcome, Strike};
+use crate::world::cluster::Cluster;
+use crate::world::plan::NodePlan;
 
 /// Pause between two attempts.
 const RETRY: Duration = Duration::from_secs(1);
@@ -77,7 +77,7 @@ pub(super) fn add_node(strike: &Strike<'_>) -> Outcome {
     let plan = NodePlan::draw(&strike.draws, 1, cluster.plan.disk_bytes_min);
     let outcome = strike.hits(None, || format!("a node in rack {rack}: {plan:?}"));
     cluster.add_node(rack, &plan);
-    ailments::weather(cluster);
+    active::weather(cluster);
     outcome
 }
 

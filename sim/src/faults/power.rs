@@ -2,9 +2,9 @@
 
 use simhost::Death;
 
-use super::strike::{Outcome, Strike};
 use super::victims;
-use crate::process::Process;
+use crate::faults::fault::{Outcome, Strike};
+use crate::world::process::Process;
 
 /// The longest time that a machine needs to boot after a short power loss, in milliseconds.
 const BOOT_MS_MAX: u64 = 8_000;

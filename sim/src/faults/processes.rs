@@ -2,9 +2,9 @@
 
 use simhost::Death;
 
-use super::ailments::Ailment;
-use super::strike::{Outcome, Strike};
 use super::victims;
+use crate::faults::fault::{Outcome, Strike};
+use crate::world::active_fault::Ailment;
 
 /// Longest time until a killed process is started again, in milliseconds.
 const REST_MS_MAX: u64 = 8_000;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::operators::operate;
-use super::strike::{Outcome, Strike};
-use crate::late;
+use crate::faults::fault::{Outcome, Strike};
+use crate::faults::late;
 
 /// The time for which they are active, in milliseconds.
 const ABOUT_MS: (u64, u64) = (4_000, 20_000);

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use placement::SlotState;
 
-use super::ailments::{self, Ailment, FaultRates};
-use super::strike::{Outcome, Strike};
-use super::victims::{self, DiskAt};
-use crate::cluster::Cluster;
-use crate::oracle;
+use super::victims;
+use crate::faults::active;
+use crate::faults::fault::{Outcome, Strike};
+use crate::world::active_fault::{Ailment, DiskAt, FaultRates};
+use crate::world::cluster::Cluster;
+use crate::world::oracle;
 
 /// Longest duration of a fault, in milliseconds.
 const LASTING_MS_MAX: u64 = 20_000;
@@ -91,7 +92,7 @@ fn fill_up(strike: &Strike<'_>, waits: bool) -> Outcome {
         return Outcome::Struck;
     }
     let left_bytes = strike.draws.skewed(0, 4 << 20);
-    let capacity_bytes = ailments::capacity_bytes(strike.cluster, &disk);
+    let capacity_bytes = active::capacity_bytes(strike.cluster, &disk);
     let ailment = Ailment::DiskFull { disk: disk.clone(), left_bytes, capacity_bytes };
     lasts(strike, &disk, &format!("full: {left_bytes} bytes are left"), ailment);
     Outcome::Struck

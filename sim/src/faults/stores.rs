@@ -8,10 +8,10 @@ use std::time::Duration;
 use proto::NodeId;
 use simhost::{Death, Host};
 
-use super::ailments::{Ailment, FaultRates};
-use super::strike::{Outcome, Strike};
 use super::victims;
-use crate::cluster::index_of;
+use crate::faults::fault::{Outcome, Strike};
+use crate::world::active_fault::{Ailment, FaultRates};
+use crate::world::cluster::index_of;
 
 /// Longest duration of a fault, in milliseconds.
 const LASTING_MS_MAX: u64 = 15_000;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use simhost::Stream;
 
-use super::ailments;
-use super::class::FaultClass;
-use super::strike::{Strike, strike};
-use crate::cluster::Cluster;
-use crate::run::RunOptions;
+use crate::faults::active;
+use crate::faults::dispatch::inject;
+use crate::faults::fault::Strike;
+use crate::world::cluster::Cluster;
+use crate::world::fault_class::FaultClass;
 
 /// A planned strike.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,20 +22,20 @@ struct Planned {
     nth: u64,
 }
 
-/// Injects faults for the time in the plan.
-pub async fn storm(cluster: &Arc<Cluster>, options: &RunOptions) {
+/// Injects faults for the time in the plan, except those whose number `is_skipped`.
+pub async fn storm(cluster: &Arc<Cluster>, is_skipped: impl Fn(u64) -> bool) {
     let world = cluster.world.clone();
-    ailments::weather(cluster);
+    active::weather(cluster);
     let began = world.now();
     let root = world.stream("nemesis");
     for (number, planned) in (1..).zip(schedule(&root, &cluster.plan.faults, cluster.plan.storm)) {
         world.sleep_until(began + planned.at).await;
-        if options.skip.contains(&number) || options.faults_max.is_some_and(|most| number > most) {
+        if is_skipped(number) {
             continue;
         }
         let Planned { class, nth, .. } = planned;
         let draws = root.fork(&format!("{class} {nth}"));
-        strike(&Strike { cluster, number, class, draws });
+        inject(&Strike { cluster, number, class, draws });
     }
     world.sleep_until(began + cluster.plan.storm).await;
 }

@@ -2,29 +2,11 @@
 
 use std::sync::Arc;
 
-use proto::NodeId;
-use simhost::{DiskDevice, Host};
+use simhost::Host;
 
-use crate::cluster::{Cluster, MetaHost, NodeHost};
-use crate::process::{Process, lock};
-
-/// A disk in its machine.
-#[derive(Clone)]
-pub(super) struct DiskAt {
-    /// The machine.
-    pub(super) host: Host,
-    /// The node of the machine.
-    pub(super) node: NodeId,
-    /// The path at which the disk is mounted.
-    pub(super) path: String,
-}
-
-impl DiskAt {
-    /// The disk that is present now.
-    pub(super) fn device(&self) -> Option<DiskDevice> {
-        self.host.disk(&self.path)
-    }
-}
+use crate::world::active_fault::DiskAt;
+use crate::world::cluster::{Cluster, MetaHost, NodeHost};
+use crate::world::process::{Process, lock};
 
 /// Metadata servers that are members of the cluster, or should be.
 pub(super) fn metas(cluster: &Cluster) -> Vec<Arc<MetaHost>> {
@@ -80,17 +62,4 @@ pub(super) fn disks_of(cluster: &Cluster, node: &NodeHost) -> Vec<DiskAt> {
     let there = node.disks.iter().filter(|path| !lost.disks.contains_key(&(node.id, (*path).clone())));
     let at = |path: &String| DiskAt { host: node.process.host().clone(), node: node.id, path: path.clone() };
     there.map(at).filter(|disk| disk.device().is_some()).collect()
-}
-
-/// The metadata server that considers itself the leader. If there are several, the one with the latest term.
-pub(crate) fn leader(cluster: &Cluster) -> Option<Arc<MetaHost>> {
-    let term = |meta: &Arc<MetaHost>| {
-        let leadership = meta.server()?.leadership()?;
-        leadership.leads.then_some(leadership.term)
-    };
-    metas(cluster)
-        .into_iter()
-        .filter_map(|meta| Some((term(&meta)?, meta)))
-        .max_by_key(|(term, _)| *term)
-        .map(|(_, meta)| meta)
 }

@@ -11,10 +11,9 @@ use simhost::{DiskDevice, Stream};
 use store::superblock::{Superblock, format};
 
 use super::losses::replace_disk;
-use crate::checkers::REFUSALS;
-use crate::cluster::Cluster;
-use crate::process::lock;
-use crate::verdict::Kind;
+use crate::world::cluster::Cluster;
+use crate::world::process::lock;
+use crate::world::verdict::{Kind, REFUSALS};
 
 /// The capacity of the disk.
 const BYTES: u64 = 1 << 20;

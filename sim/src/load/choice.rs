@@ -9,7 +9,7 @@ use proto::{ObjectKey, Version};
 use simhost::Stream;
 
 use crate::history::{Condition, Key};
-use crate::plan::{Load, Plan};
+use crate::world::plan::{Load, Plan};
 
 /// Number of keys that receive half of all operations.
 const HOT_KEYS: u64 = 2;
@@ -90,7 +90,8 @@ impl Choice {
             &[inline, u64::from(profile.small_bytes_max), shard_bytes, stripe_bytes],
             plan.load.size_max,
         );
-        let stall_ms_max = crate::verdict::millis(plan.tunables.out_after).clamp(STALL_MS_MIN, STALL_MS_MAX);
+        let stall_ms_max =
+            crate::world::verdict::millis(plan.tunables.out_after).clamp(STALL_MS_MIN, STALL_MS_MAX);
         Self { load: plan.load.clone(), stripe_bytes, edges, stall_ms_max }
     }
 
@@ -224,7 +225,7 @@ pub(crate) fn key_name(number: u64) -> Key {
     };
     // These keys are valid.
     let name = ObjectKey::parse(name).unwrap_or_else(|error| unreachable!("{error}"));
-    Key { bucket: super::BUCKET, name }
+    Key { bucket: super::workload::BUCKET, name }
 }
 
 #[cfg(test)]

@@ -8,11 +8,11 @@ use env::{Clock, Env, Spawn};
 use proto::Level;
 use simhost::{HostId, SimEnv, Stream};
 
-use super::Workload;
 use super::choice::Choice;
 use super::worker::Worker;
-use crate::cluster::{BUCKET, Cluster, TENANT};
-use crate::process::Process;
+use super::workload::Workload;
+use crate::world::cluster::{BUCKET, Cluster, TENANT};
+use crate::world::process::Process;
 
 /// Interval of the heartbeat that detects pauses of the machine.
 const BEAT: Duration = Duration::from_millis(250);

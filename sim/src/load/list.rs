@@ -7,7 +7,7 @@ use super::outcome;
 use super::running::{Begun, Limit, RunningKind};
 use super::worker::{Service, Worker};
 use crate::history::{Key, Listed, Page, PageRequest};
-use crate::process::lock;
+use crate::world::process::lock;
 
 /// The most pages of a listing that are read.
 const PAGES_MAX: u32 = 200;
@@ -19,7 +19,7 @@ impl Worker {
     pub(super) async fn list(&self, bucket: &Bucket<SimEnv>) -> Service {
         let (prefix, delimiter, page) = self.choice.listing(&self.stream);
         let mut request =
-            PageRequest { bucket: super::BUCKET, prefix, delimiter, token: bytes::Bytes::new() };
+            PageRequest { bucket: super::workload::BUCKET, prefix, delimiter, token: bytes::Bytes::new() };
         let mut listing = bucket.list(ListOptions {
             prefix: request.prefix.clone(),
             delimiter: request.delimiter.clone(),
@@ -73,7 +73,7 @@ impl Worker {
         }
         let mut objects = Vec::with_capacity(page.objects.len());
         for info in page.objects {
-            self.check(&Key { bucket: super::BUCKET, name: info.key.clone() }, &info)?;
+            self.check(&Key { bucket: super::workload::BUCKET, name: info.key.clone() }, &info)?;
             objects.push(Listed { name: info.key, version: info.version, size: info.size });
         }
         Some(Page { objects, prefixes: page.prefixes, token: page.token })

@@ -11,10 +11,12 @@
 //! * `source`: the bytes of puts, which may arrive slowly, or never.
 //! * `outcome`: maps an error to the outcome of the operation.
 //! * [`verify`]: compares the bytes of reads with those of puts.
-//! * `running`: the operations in progress, and their time limits.
+//! * `running`: the operations in progress, and their time limits. `workload`: the state that all clients share.
+//! * [`gateway`]: the load on an S3 gateway.
 
 mod choice;
 mod client;
+pub mod gateway;
 mod list;
 mod outcome;
 mod put;
@@ -23,27 +25,24 @@ mod running;
 mod source;
 pub mod verify;
 mod worker;
+mod workload;
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use proto::Version;
-use simhost::{Death, World};
+use simhost::Death;
 
-use crate::cluster::Cluster;
-use crate::history::{Outcome, ValueId};
-use crate::process::lock;
-use crate::verdict::Kind;
+use crate::history::Outcome;
+use crate::world::cluster::Cluster;
+use crate::world::process::lock;
+use crate::world::verdict::Kind;
 pub(crate) use choice::key_name;
 pub(crate) use put::ledger_receipt;
 use running::Running;
+pub use workload::BUCKET;
+use workload::Workload;
 
-/// The number of the clients' bucket in the ledger.
-pub const BUCKET: u32 = 1;
-/// The checker for wrong bytes, and for bytes of another object.
-const INTEGRITY: &str = "integrity";
 /// The checker for operations that exceed their time limit.
 const OPERATIONS_END: &str = "operations end";
 /// Interval at which the end of the load is checked.
@@ -51,31 +50,6 @@ const LOOK: Duration = Duration::from_millis(250);
 
 /// The load of a run.
 pub struct Load(Arc<Workload>);
-
-/// The state that all clients share.
-struct Workload {
-    world: World,
-    tickets: AtomicU64,
-    is_ending: AtomicBool,
-    /// For each key, the newest version that was seen, and its size.
-    seen: Mutex<BTreeMap<u64, (Version, u64)>>,
-    /// The version of each value that was seen. It never changes.
-    versions: Mutex<BTreeMap<ValueId, Version>>,
-    running: Running,
-}
-
-impl Workload {
-    /// Reserves up to `wanted` further operations, and returns how many are allowed. Returns 0 when the load ends.
-    fn take_tickets(&self, wanted: u64) -> u64 {
-        if self.is_ending.load(Ordering::Relaxed) {
-            return 0;
-        }
-        let left = self.tickets.load(Ordering::Relaxed);
-        let taken = left.min(wanted);
-        self.tickets.store(left - taken, Ordering::Relaxed);
-        taken
-    }
-}
 
 /// Starts the plan's clients.
 pub fn start(cluster: &Arc<Cluster>) -> Load {

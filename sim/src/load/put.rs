@@ -13,7 +13,7 @@ use super::source::ValueSource;
 use super::verify::VALUE;
 use super::worker::{Service, Worker, precondition};
 use crate::history::{self, Condition, Op, Outcome, ValueId};
-use crate::process::lock;
+use crate::world::process::lock;
 
 impl Worker {
     /// Puts a new value of `size` bytes, with a random arrival pattern of its bytes.

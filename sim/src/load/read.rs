@@ -13,7 +13,7 @@ use super::running::{Begun, Limit};
 use super::verify::{Reading, range_of};
 use super::worker::{Service, Worker};
 use crate::history::{Found, Key, Op, Outcome, ValueId};
-use crate::process::lock;
+use crate::world::process::lock;
 
 /// The behaviour of a reader.
 #[derive(Clone, Copy)]

@@ -13,12 +13,12 @@ use std::time::Duration;
 use env::{Clock, Env, Monotonic};
 use simhost::{HostId, SimEnv};
 
-use super::Workload;
 use super::source::Ended;
-use crate::cluster::Cluster;
+use super::workload::Workload;
 use crate::history::{Ledger, OpIndex, Operation, Outcome, Page, PageIndex};
-use crate::process::lock;
-use crate::verdict::millis;
+use crate::world::cluster::Cluster;
+use crate::world::process::lock;
+use crate::world::verdict::millis;
 
 /// Added to each limit for rounding, and for requests of the server list.
 const SLACK: Duration = Duration::from_secs(2);

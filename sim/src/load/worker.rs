@@ -14,11 +14,12 @@ use super::client::Session;
 use super::outcome::{self, Ended};
 use super::running::{Begun, Limit, RunningKind};
 use super::verify::check_info;
-use super::{INTEGRITY, Workload};
-use crate::cluster::Cluster;
+use super::workload::INTEGRITY;
+use super::workload::Workload;
 use crate::history::{Condition, Key, Op, Outcome, ValueId};
-use crate::process::lock;
-use crate::verdict::Kind;
+use crate::world::cluster::Cluster;
+use crate::world::process::lock;
+use crate::world::verdict::Kind;
 
 /// After this many consecutive failures, a worker connects again.
 const UNAVAILABLE_MAX: u32 = 4;

@@ -12,7 +12,7 @@ use proto::wire;
 use simhost::disk::Damage;
 use simhost::kv::{KvBugs, KvFilter};
 
-use crate::cluster::Cluster;
+use crate::world::cluster::Cluster;
 
 /// Interval at which new disks and servers are searched for.
 const LOOK: Duration = Duration::from_millis(200);

@@ -10,7 +10,7 @@ use simhost::disk::{DiskBugs, DiskFilter};
 use simhost::kv::{KvBugs, KvDevice};
 
 use super::hardware::{everywhere, rewriting};
-use crate::cluster::Cluster;
+use crate::world::cluster::Cluster;
 
 /// The magic of a record, and the offset of its kind.
 const RECORD: &[u8] = b"CADOLErc";

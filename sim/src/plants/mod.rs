@@ -18,9 +18,9 @@ use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use simhost::Stream;
 
-use crate::cluster::Cluster;
-use crate::process::lock;
-use crate::siege::Flaw;
+use crate::world::cluster::Cluster;
+use crate::world::process::lock;
+use crate::world::traffic::Mutation;
 
 /// A planted bug.
 pub struct Plant {
@@ -45,6 +45,22 @@ enum How {
     Payload(fn(&mut Memory, &Call, &mut Reply) -> bool, fn(&Call, u64, &Bytes) -> Option<Bytes>),
     /// Changes requests and replies.
     Both(fn(&mut Memory, &mut Call) -> bool, fn(&mut Memory, &Call, &mut Reply) -> bool),
+}
+
+/// A guard that does not work. [`ALL`] describes each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Flaw {
+    DropsUnconfirmed,
+    OrphansUnconfirmed,
+    NewDiskNotAsked,
+    CodeUnconfirmed,
+    SnapshotUnchecked,
+    ClocksUnverified,
+    JumpsCount,
+    ComplianceYields,
+    ApprovalsUnverified,
+    PurgeUnproven,
+    FormerMemberCounts,
 }
 
 /// All planted bugs.
@@ -347,22 +363,20 @@ pub struct Memory {
 }
 
 /// A planted bug that changes messages.
-pub struct Mutation {
+struct MessageBug {
     how: &'static How,
     memory: Memory,
 }
 
-impl Mutation {
-    /// Changes a request. Returns false if it is unchanged.
-    pub fn request(&mut self, call: &mut Call) -> bool {
+impl Mutation for MessageBug {
+    fn request(&mut self, call: &mut Call) -> bool {
         match self.how {
             How::Request(rewrite) | How::Both(rewrite, _) => rewrite(&mut self.memory, call),
             _ => false,
         }
     }
 
-    /// Changes a reply. Returns false if it is unchanged.
-    pub fn reply(&mut self, asked: &Call, reply: &mut Reply) -> bool {
+    fn reply(&mut self, asked: &Call, reply: &mut Reply) -> bool {
         match self.how {
             How::Reply(rewrite) | How::Both(_, rewrite) | How::Payload(rewrite, _) => {
                 rewrite(&mut self.memory, asked, reply)
@@ -371,8 +385,7 @@ impl Mutation {
         }
     }
 
-    /// Changes a piece of payload, the write number `index` after a header.
-    pub fn payload(&mut self, asked: &Call, request: bool, index: u64, bytes: &Bytes) -> Option<Bytes> {
+    fn payload(&mut self, asked: &Call, request: bool, index: u64, bytes: &Bytes) -> Option<Bytes> {
         match self.how {
             How::Payload(_, rewrite) if !request => rewrite(asked, index, bytes),
             _ => None,
@@ -399,7 +412,7 @@ pub fn install(cluster: &Arc<Cluster>, name: Option<&str>) {
         listed: BTreeMap::new(),
     };
     if let Some(tap) = lock(&cluster.tap).as_ref() {
-        tap.mutate(Mutation { how: &plant.how, memory });
+        tap.mutate(Box::new(MessageBug { how: &plant.how, memory }));
     }
 }
 

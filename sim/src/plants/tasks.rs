@@ -11,8 +11,8 @@ use proto::wire;
 use proto::wire::{Duty, SlotState, TaskKind, TaskState};
 
 use super::hardware::rewrite;
-use crate::cluster::Cluster;
-use crate::process::lock;
+use crate::world::cluster::Cluster;
+use crate::world::process::lock;
 
 /// Described in [`ALL`](super::ALL).
 pub(super) fn progress_doubled(cluster: &Arc<Cluster>) {

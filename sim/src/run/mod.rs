@@ -15,52 +15,33 @@
 //!    acknowledged since the damage.
 //! 8. Audit: every object and every disk is read, and everything is checked.
 //!
-//! A run with a lying metadata server has other phases: see [`siege`].
+//! A run with a lying metadata server has other phases: see `byzantine`.
+
+mod byzantine;
+mod options;
+pub mod rehearsal;
+pub mod speed;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use simhost::{Stuck, World, WorldOptions};
 
-use crate::cluster::Cluster;
-use crate::verdict::{Kind, Report, millis};
-use crate::{checkers, gateway, late, load, logs, nemesis, plants, probes, siege, tap};
+use crate::checkers::{self, tap};
+use crate::faults::{self, late};
+use crate::load::{self, gateway};
+use crate::plants;
+use crate::world::cluster::Cluster;
+use crate::world::fault_class::FaultClass;
+use crate::world::verdict::{Kind, Report, millis};
+use crate::world::{logs, probes};
 
-/// Time limit for repairs after the last fault, in virtual time.
-pub const HEALING_LIMIT: Duration = Duration::from_secs(600);
+pub use options::{HEALING_LIMIT, RunOptions, VARIED};
+
 /// The mean interval for classes that are enabled on the command line, unless the seed has a shorter one.
 const PACE: Duration = Duration::from_secs(4);
 /// The longest duration of a run, in virtual time.
 const RUN_LIMIT: Duration = Duration::from_secs(3_600);
-
-/// Random streams that can be changed without affecting the others: the order of tasks, the delays and errors of
-/// messages, the clients, and the faults with their times and victims.
-pub const VARIED: [&str; 4] = ["schedule", "network", "load", "nemesis"];
-
-/// The options of a run.
-#[derive(Clone, Debug, Default)]
-pub struct RunOptions {
-    /// The seed.
-    pub seed: u64,
-    /// True if faults may destroy more than the promises cover.
-    pub beyond: bool,
-    /// Changed streams, by their name in [`VARIED`], each with the number of its variant.
-    pub vary: Vec<(String, u64)>,
-    /// The name of the planted bug.
-    pub plant: Option<String>,
-    /// Classes of faults that are enabled, whatever the seed says.
-    pub with: Vec<nemesis::FaultClass>,
-    /// Classes of faults that are disabled, whatever the seed says.
-    pub without: Vec<nemesis::FaultClass>,
-    /// Numbers of faults that are skipped.
-    pub skip: Vec<u64>,
-    /// Faults after this number are skipped.
-    pub faults_max: Option<u64>,
-    /// The most operations of clients.
-    pub operations_max: Option<u64>,
-    /// The run ends when a line of the story contains this text.
-    pub until: Option<String>,
-}
 
 /// Runs a seed to its end.
 pub fn run(options: &RunOptions, story: simhost::TraceOutput) -> Report {
@@ -71,7 +52,7 @@ pub fn run(options: &RunOptions, story: simhost::TraceOutput) -> Report {
     world.set_until(options.until.clone());
     let cluster = Cluster::build(&world, plan);
     let ended = if cluster.plan.is_siege() {
-        world.run(RUN_LIMIT, siege::run(cluster.clone(), options.clone()))
+        world.run(RUN_LIMIT, byzantine::run(cluster.clone(), options.clone()))
     } else {
         tap::install(&cluster);
         plants::install(&cluster, options.plant.as_deref());
@@ -84,22 +65,20 @@ pub fn run(options: &RunOptions, story: simhost::TraceOutput) -> Report {
 }
 
 /// The plan of the seed, changed by the options.
-pub fn plan_of(options: &RunOptions) -> crate::plan::Plan {
-    let mut plan = crate::plan::Plan::draw(options.seed, options.beyond);
+pub fn plan_of(options: &RunOptions) -> crate::world::plan::Plan {
+    let mut plan = crate::world::plan::Plan::draw(options.seed, options.beyond);
     for class in &options.with {
         let pace = plan.faults.entry(*class).or_insert(PACE);
         *pace = PACE.min(*pace);
     }
     plan.faults.retain(|class, _| !options.without.contains(class));
     if plants::flaw(options.plant.as_deref()).is_some() {
-        plan.faults.insert(nemesis::FaultClass::LyingMeta, PACE);
-    } else if options.plant.is_some()
-        || options.beyond && !options.with.contains(&nemesis::FaultClass::LyingMeta)
-    {
-        plan.faults.remove(&nemesis::FaultClass::LyingMeta);
+        plan.faults.insert(FaultClass::LyingMeta, PACE);
+    } else if options.plant.is_some() || options.beyond && !options.with.contains(&FaultClass::LyingMeta) {
+        plan.faults.remove(&FaultClass::LyingMeta);
     }
     if plan.is_siege() {
-        siege::adapt(&mut plan);
+        byzantine::adapt(&mut plan);
     }
     if let Some(most) = options.operations_max {
         plan.load.operations_max = plan.load.operations_max.min(most);
@@ -119,13 +98,13 @@ async fn phases(cluster: Arc<Cluster>, options: RunOptions) {
     let load = load::start(&cluster);
     let gateway = gateway::start(&cluster);
     world.event(None, "phase", &[2], || "storm".to_owned());
-    nemesis::storm(&cluster, &options).await;
+    faults::storm(&cluster, |number| options.skips(number)).await;
     world.event(None, "phase", &[3], || "calm".to_owned());
-    nemesis::calm(&cluster).await;
+    faults::calm(&cluster).await;
     gateway.end();
     load.end(&cluster).await;
     late::nonsense(&cluster).await;
-    nemesis::leap(&cluster);
+    faults::leap(&cluster);
     checkers::stops(&cluster).await;
     world.event(None, "phase", &[4], || "healing".to_owned());
     checkers::healing(&cluster, HEALING_LIMIT).await;
@@ -169,7 +148,7 @@ fn report(cluster: &Cluster, options: &RunOptions) -> Report {
         simulated_ms: millis(world.now()),
         operations,
         acknowledged,
-        faults: nemesis::counts(cluster),
+        faults: cluster.nemesis.counts(),
         probes: probes::reached(world),
         polls: world.costs().polls,
         messages: world.network().messages(),

@@ -8,10 +8,12 @@ use std::time::Duration;
 
 use simhost::{Spent, World, WorldOptions};
 
-use crate::cluster::Cluster;
-use crate::plan::Plan;
-use crate::process::lock;
-use crate::{load, logs, tap};
+use crate::checkers::tap;
+use crate::load;
+use crate::world::cluster::Cluster;
+use crate::world::logs;
+use crate::world::plan::Plan;
+use crate::world::process::lock;
 
 /// The measured virtual time.
 const MEASURED: Duration = Duration::from_secs(120);

@@ -14,17 +14,21 @@ use simdaemons::{MetaServer, StorageNode};
 use simhost::{Death, Host, SimEnv, World};
 
 use crate::history::Ledger;
-use crate::plan::{NodePlan, Plan};
-use crate::process::{Process, lock};
-use crate::scars::Scars;
-use crate::tap::Wire;
-use crate::verdict::Findings;
-use crate::{late, nemesis};
+use crate::world::fault_state::FaultState;
+use crate::world::late_state::LateState;
+use crate::world::plan::{NodePlan, Plan};
+use crate::world::process::{Process, SECOND_PORT, lock};
+use crate::world::traffic::Wire;
+use crate::world::unrepaired_damage::Scars;
+use crate::world::verdict::Findings;
+use crate::world::versions::first_version;
 
 /// The tenant of all clients.
 pub const TENANT: &str = "dijon";
 /// The bucket of all clients.
 pub const BUCKET: &str = "archive";
+/// The bucket of clients that break the rules. The ledger does not record its objects.
+pub(crate) const MISBEHAVING_BUCKET: &str = "rude";
 /// The name of the profile.
 pub const PROFILE: &str = "coded";
 /// If more than this share of the disks is down at once, none of them is marked as out.
@@ -35,8 +39,6 @@ const EXPIRY_EVERY: Duration = Duration::from_secs(2);
 const META_PORT: u16 = 7000;
 /// Port of storage nodes.
 const NODE_PORT: u16 = 7100;
-/// Port of a second daemon of a node.
-pub(crate) const SECOND_PORT: u16 = 7101;
 /// How often a second daemon checks whether it should stop.
 const SECOND_LOOK: Duration = Duration::from_millis(200);
 /// The year 2096: no run lasts until then.
@@ -86,14 +88,14 @@ pub struct Cluster {
     metas: Mutex<Vec<Arc<MetaHost>>>,
     nodes: Mutex<Vec<Arc<NodeHost>>>,
     clients: Mutex<Vec<Process>>,
-    /// Observes and changes the messages on the network.
+    /// The records of the messages on the network, once the tap is installed.
     pub tap: Mutex<Option<Arc<Wire>>>,
     /// The damage that faults have done to disks at rest.
     pub scars: Mutex<Scars>,
     /// The state of the fault injection.
-    pub nemesis: nemesis::State,
+    pub nemesis: FaultState,
     /// The clients and nodes that repeat old or invalid requests.
-    pub late: late::State,
+    pub late: LateState,
     /// The last time at which a metadata server lost power.
     meta_power_lost: Mutex<Option<Duration>>,
     /// The latest applied entry in any sample of the metadata servers.
@@ -123,7 +125,7 @@ impl Cluster {
     pub fn build(world: &World, plan: Plan) -> Arc<Self> {
         world.network().set_tcp(plan.has_tcp);
         let operator = world.add_host("operator", identity("operator/alice"));
-        let late = late::State::new(world, &plan);
+        let late = LateState::new(world, &plan);
         let cluster = Arc::new(Self {
             world: world.clone(),
             plan,
@@ -134,7 +136,7 @@ impl Cluster {
             clients: Mutex::default(),
             tap: Mutex::default(),
             scars: Mutex::default(),
-            nemesis: nemesis::State::default(),
+            nemesis: FaultState::default(),
             late,
             meta_power_lost: Mutex::default(),
             furthest_applied: Mutex::default(),
@@ -212,7 +214,7 @@ impl Cluster {
         let running: Arc<Mutex<RunningMeta>> = Arc::default();
         let options = self.meta_options(id, &host);
         let (shared, machine) = (running.clone(), host.clone());
-        let version = nemesis::first_version(self, &Identity::Meta(id));
+        let version = first_version(&self.world, &self.plan, &Identity::Meta(id));
         let process = Process::supervise(host, version, move |env, knows| {
             let (shared, machine) = (shared.clone(), machine.clone());
             let options = meta::Options { knows, ..options.clone() };
@@ -262,7 +264,7 @@ impl Cluster {
         let running: Arc<Mutex<RunningNode>> = Arc::default();
         let options = self.node_options(id, rack, &host, &disks);
         let (shared, machine) = (running.clone(), host.clone());
-        let version = nemesis::first_version(self, &Identity::Node(id));
+        let version = first_version(&self.world, &self.plan, &Identity::Node(id));
         let capacities: Arc<Mutex<BTreeMap<String, ByteSize>>> = Arc::default();
         let configured = capacities.clone();
         let process = Process::supervise(host, version, move |env, knows| {
@@ -357,15 +359,28 @@ impl Cluster {
         self.operator.boot()
     }
 
-    /// The tap. `None` until it is installed.
+    /// The records of the tap. `None` until it is installed.
     pub(crate) fn wire(&self) -> Option<Arc<Wire>> {
         lock(&self.tap).clone()
+    }
+
+    /// The metadata server that considers itself the leader. If there are several, the one with the latest term.
+    pub(crate) fn leader(&self) -> Option<Arc<MetaHost>> {
+        let term = |meta: &Arc<MetaHost>| {
+            let leadership = meta.server()?.leadership()?;
+            leadership.leads.then_some(leadership.term)
+        };
+        let members = self.metas().into_iter().filter(|meta| meta.process.is_wanted());
+        members
+            .filter_map(|meta| Some((term(&meta)?, meta)))
+            .max_by_key(|(term, _)| *term)
+            .map(|(_, meta)| meta)
     }
 
     /// Makes the leader of the metadata servers propose a command, like its own rounds. Returns `None` without a leader, or after
     /// a timeout; the command may still be executed then.
     pub(crate) async fn propose(&self, action: Action) -> Option<Result<Outcome, Failure>> {
-        let leader = nemesis::leader(self)?.server()?;
+        let leader = self.leader()?.server()?;
         tokio::select! {
             biased;
             proposed = leader.propose(action) => Some(proposed),
@@ -406,7 +421,7 @@ impl Cluster {
         let profile = PROFILE.parse().map_err(|error| format!("{error}"))?;
         let tenant = operator.tenant(tenant);
         tenant.create_bucket(&bucket, &profile).await.map_err(text)?;
-        let bucket: BucketName = late::BUCKET.parse().map_err(|error| format!("{error}"))?;
+        let bucket: BucketName = MISBEHAVING_BUCKET.parse().map_err(|error| format!("{error}"))?;
         tenant.create_bucket(&bucket, &profile).await.map_err(text)?;
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! The classes of faults. To add one, add a line here, a function in the file of its topic, and an arm in
-//! [`strike`](super::strike).
+//! The classes of faults. To add one, add a line here, a function in the file of its topic in `faults`, and an arm in
+//! `faults/dispatch.rs`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -135,7 +135,7 @@ classes! {
     DiskReadOnly = "disk-read-only",
     /// Some replies have the wrong type, as from a daemon with a bug.
     OddAnswers = "odd-answers",
-    /// One metadata server lies. This makes the run a [siege](crate::siege).
+    /// One metadata server lies. The run then has the phases of `run/byzantine`.
     LyingMeta = "lying-meta",
 }
 
@@ -162,7 +162,7 @@ impl FaultClass {
     }
 
     /// The number of the class in the trace.
-    pub(super) fn number(self) -> u64 {
+    pub(crate) fn number(self) -> u64 {
         Self::ALL.iter().position(|class| *class == self).map_or(0, |at| at as u64)
     }
 }

@@ -5,65 +5,64 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use env::rpc::Caller;
-use proto::{ExtentId, MetaId, NodeId};
+use proto::{ExtentId, GroupId, MetaId, NodeId};
 use simhost::SimEnv;
 
-use super::ailments::Ailments;
-use super::atlas::Past;
-use super::class::FaultClass;
-use crate::process::lock;
+use crate::world::active_fault::Ailments;
+use crate::world::fault_class::FaultClass;
+use crate::world::process::lock;
 
 /// The state of the faults in a run, as a part of the cluster.
 #[derive(Default)]
-pub struct State {
+pub struct FaultState {
     /// The current faults with a duration.
-    pub(super) ailments: Mutex<Ailments>,
-    /// All slots in which faults have destroyed shards.
-    pub(super) past: Mutex<Past>,
+    pub(crate) ailments: Mutex<Ailments>,
+    /// All slots in which faults have destroyed shards, as a bit mask for each extent.
+    pub(crate) past: Mutex<BTreeMap<(GroupId, ExtentId), u32>>,
     /// The permanently lost disks and machines.
-    pub(super) lost: Mutex<Lost>,
+    pub(crate) lost: Mutex<Lost>,
     /// The voters among the metadata servers.
-    pub(super) membership: Mutex<Membership>,
+    pub(crate) membership: Mutex<Membership>,
     /// Extents that lost more shards than the cluster promises to tolerate.
-    pub(super) beyond: Mutex<BTreeSet<ExtentId>>,
+    pub(crate) beyond: Mutex<BTreeSet<ExtentId>>,
     /// Number of operators with an incomplete operation.
-    pub(super) operators: AtomicU64,
+    pub(crate) operators: AtomicU64,
     /// Unanswered commands of operators.
-    pub(super) orders: AtomicU64,
+    pub(crate) orders: AtomicU64,
     /// The connection of the operators.
-    pub(super) admin: Mutex<Option<Caller<SimEnv>>>,
+    pub(crate) admin: Mutex<Option<Caller<SimEnv>>>,
     calm: AtomicBool,
     counts: Mutex<BTreeMap<String, u64>>,
 }
 
 /// The permanently lost disks and machines.
 #[derive(Default)]
-pub(super) struct Lost {
+pub(crate) struct Lost {
     /// Lost disks of existing machines, with their capacities in bytes.
-    pub(super) disks: BTreeMap<(NodeId, String), u64>,
+    pub(crate) disks: BTreeMap<(NodeId, String), u64>,
     /// Lost machines that have not been replaced: the rack, and the capacities of the disks.
-    pub(super) nodes: BTreeMap<NodeId, (u32, Vec<u64>)>,
+    pub(crate) nodes: BTreeMap<NodeId, (u32, Vec<u64>)>,
 }
 
 /// The voters among the metadata servers. There is one change at a time, so the voters are always known.
 #[derive(Default)]
-pub(super) struct Membership {
+pub(crate) struct Membership {
     /// A change of the membership is in progress.
-    pub(super) busy: bool,
+    pub(crate) busy: bool,
     /// Voters, after the first query.
-    pub(super) voters: BTreeSet<MetaId>,
+    pub(crate) voters: BTreeSet<MetaId>,
     /// The initial voters, which the configuration of nodes and clients names.
-    pub(super) founders: BTreeSet<MetaId>,
+    pub(crate) founders: BTreeSet<MetaId>,
 }
 
-impl State {
+impl FaultState {
     /// Returns true if the last fault has ended.
     pub(crate) fn is_calm(&self) -> bool {
         self.calm.load(Ordering::Relaxed)
     }
 
     /// Records that the last fault has ended.
-    pub(super) fn set_calm(&self) {
+    pub(crate) fn set_calm(&self) {
         self.calm.store(true, Ordering::Relaxed);
     }
 
@@ -73,7 +72,7 @@ impl State {
     }
 
     /// Counts a refusal by the atlas.
-    pub(super) fn count_refusal(&self, class: FaultClass) {
+    pub(crate) fn count_refusal(&self, class: FaultClass) {
         *lock(&self.counts).entry(format!("{class} refused")).or_insert(0) += 1;
     }
 

@@ -11,7 +11,7 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::Interest;
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use crate::probes;
+use crate::world::probes;
 
 /// The crates whose log messages are forwarded.
 const TARGETS: [&str; 7] = ["meta", "node", "store", "client", "env", "placement", "s3"];

@@ -19,8 +19,9 @@ use simhost::kv::ForensicKv;
 use store::LogDamage;
 use store::survey::{RecordPlace, Survey, open, open_with};
 
-use crate::cluster::{Cluster, MetaHost, NodeHost, index_of};
-use crate::logs::quietly;
+use crate::world::cluster::{Cluster, MetaHost, NodeHost, index_of};
+use crate::world::logs::quietly;
+use crate::world::unrepaired_damage::Scars;
 
 /// The rows of one metadata server.
 pub struct Rows {
@@ -225,6 +226,22 @@ pub fn without_index(
 }
 
 impl Disks {
+    /// Removes damage that was repaired. Endangered shards that have moved are no longer in danger.
+    pub fn forget_repaired(&self, damage: &mut Scars) {
+        let Scars { damaged, endangered, .. } = damage;
+        endangered.retain(|(disk, shard), place| {
+            let Some(there) = self.by_uuid.get(disk) else { return true };
+            if there.shards.get(shard) != Some(&true) {
+                damaged.insert((*disk, *shard));
+                return false;
+            }
+            there.places.get(shard) == Some(place)
+        });
+        damaged.retain(|(disk, shard)| {
+            self.by_uuid.get(disk).is_none_or(|disk| disk.shards.get(shard) != Some(&true))
+        });
+    }
+
     /// Returns true if the disk has an intact shard with this name.
     pub fn has(&self, metadata: &Metadata, disk: DiskId, shard: &ShardName) -> bool {
         let there = metadata.disk_uuid(disk).and_then(|uuid| self.by_uuid.get(&uuid));

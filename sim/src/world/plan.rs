@@ -12,7 +12,7 @@ use serde::Serialize;
 use simhost::{Schedule, Stream};
 use store::superblock::segment_bytes;
 
-use crate::nemesis::FaultClass;
+use crate::world::fault_class::FaultClass;
 
 /// Everything that the seed determines before the run begins.
 #[derive(Clone, Debug, Serialize)]

@@ -9,6 +9,8 @@ use proto::Level;
 pub(crate) use simhost::lock;
 use simhost::{Death, Host, SimEnv, World};
 
+/// Port of a second daemon of a node.
+pub(crate) const SECOND_PORT: u16 = 7101;
 /// Interval at which the supervisor checks the process.
 const LOOK: Duration = Duration::from_millis(250);
 /// Pause before the restart of a process that ended by itself.

@@ -10,7 +10,7 @@ use simhost::kv::SimKv;
 use store::superblock::{self, Found, Superblock};
 use store::{CheckedShard, INDEX_TABLES, NewShard, ShardStore};
 
-use crate::cluster::index_of;
+use crate::world::cluster::index_of;
 
 /// The path of the machine's disk.
 pub(crate) const PATH: &str = "/disk";

@@ -6,8 +6,6 @@ use proto::{DiskUuid, ShardName};
 use simhost::HostId;
 use store::survey::RecordPlace;
 
-use crate::oracle::Disks;
-
 /// The damage that faults have done to disks at rest.
 #[derive(Default)]
 pub struct Scars {
@@ -34,21 +32,5 @@ impl Scars {
     pub fn is_empty(&self) -> bool {
         let Self { damaged, endangered, misfits, logs, .. } = self;
         damaged.is_empty() && endangered.is_empty() && misfits.is_empty() && logs.is_empty()
-    }
-
-    /// Removes damage that was repaired. Endangered shards that have moved are no longer in danger.
-    pub fn heal(&mut self, disks: &Disks) {
-        let Self { damaged, endangered, .. } = self;
-        endangered.retain(|(disk, shard), place| {
-            let Some(there) = disks.by_uuid.get(disk) else { return true };
-            if there.shards.get(shard) != Some(&true) {
-                damaged.insert((*disk, *shard));
-                return false;
-            }
-            there.places.get(shard) == Some(place)
-        });
-        damaged.retain(|(disk, shard)| {
-            disks.by_uuid.get(disk).is_none_or(|disk| disk.shards.get(shard) != Some(&true))
-        });
     }
 }

@@ -47,6 +47,9 @@ pub struct Finding {
 #[derive(Debug, Default)]
 pub struct Findings(Mutex<Vec<Finding>>);
 
+/// The name of the checker for invalid requests that were not refused. Faults report under it, too.
+pub(crate) const REFUSALS: &str = "refusals";
+
 /// The most findings that are kept. The first ones are the most useful.
 const KEPT: usize = 20;
 

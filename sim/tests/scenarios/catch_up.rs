@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use sim::cluster::{Cluster, MetaHost};
-use sim::oracle;
-use sim::plan::Plan;
+use sim::world::cluster::{Cluster, MetaHost};
+use sim::world::oracle;
+use sim::world::plan::Plan;
 use simhost::Death;
 
 use crate::calls::Calls;

@@ -19,9 +19,10 @@ use std::time::Duration;
 
 use proto::wire;
 use proto::wire::DiskTrouble;
-use sim::cluster::{BUCKET, Cluster, MetaHost, TENANT};
-use sim::plan::Plan;
-use sim::{load, tap};
+use sim::checkers::tap;
+use sim::load;
+use sim::world::cluster::{BUCKET, Cluster, MetaHost, TENANT};
+use sim::world::plan::Plan;
 use simhost::net::Link;
 use simhost::{Death, World, WorldOptions};
 

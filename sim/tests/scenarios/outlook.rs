@@ -2,8 +2,8 @@
 
 use proto::{NodeId, wire};
 use sim::checkers::metrics::{Scrape, tolerances};
-use sim::cluster::Cluster;
-use sim::plan::Plan;
+use sim::world::cluster::Cluster;
+use sim::world::plan::Plan;
 use simhost::Death;
 
 use crate::small::*;
@@ -62,8 +62,10 @@ fn the_forecast_of_a_repair_comes_true() {
         let forecast =
             admin.what_if(wire::WhatIf { failed_nodes: vec![5], ..Default::default() }).await.unwrap();
         let shard_bytes = || {
-            let disks =
-                sim::oracle::disks(cluster).by_uuid.into_values().filter(|disk| disk.node != NodeId(5));
+            let disks = sim::world::oracle::disks(cluster)
+                .by_uuid
+                .into_values()
+                .filter(|disk| disk.node != NodeId(5));
             disks
                 .flat_map(|disk| disk.places.into_values())
                 .map(|place| place.shard.end - place.shard.start)

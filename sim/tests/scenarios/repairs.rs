@@ -2,7 +2,7 @@
 
 use placement::SlotState;
 use proto::ByteSize;
-use sim::cluster::Cluster;
+use sim::world::cluster::Cluster;
 
 use crate::calls::Calls;
 use crate::scenario;
@@ -117,7 +117,7 @@ fn strays_are_dropped() {
         assert!(!has(cluster, before));
         node.process.kill(simhost::Death::Process, SECOND);
         node.process.host().insert_copy(&node.disks[0], &older);
-        node.process.host().kvs().remove_at_rest(&sim::cluster::index_of(&node.disks[0]));
+        node.process.host().kvs().remove_at_rest(&sim::world::cluster::index_of(&node.disks[0]));
         assert!(has(cluster, before));
         world.sleep(60 * SECOND).await;
         assert!(!has(cluster, before) && has(cluster, first_shard(&extent(cluster))));

@@ -5,8 +5,8 @@ use env::rpc::{Caller, Leader, Local, Target};
 use env::{Expect, KeyRange, KvRead, Order};
 use proto::prost::Message;
 use proto::{ErrorCode, Identity, Level, Request, ShardName, StripeIndex, TenantTag, wire};
-use sim::cluster::{Cluster, TENANT};
-use sim::plan::Plan;
+use sim::world::cluster::{Cluster, TENANT};
+use sim::world::plan::Plan;
 use simhost::{Death, SimEnv};
 
 use crate::calls::Calls;
@@ -188,7 +188,7 @@ fn commands_name_their_level() {
             .await
             .unwrap()
             .tenant(TENANT.parse().unwrap())
-            .bucket(sim::cluster::BUCKET.parse().unwrap());
+            .bucket(sim::world::cluster::BUCKET.parse().unwrap());
         bucket.put(&"small".parse().unwrap(), Bytes::new(), Default::default()).await.unwrap();
         assert_eq!(last_level(), Some(Level::FIRST));
         admin.delete_tenant(&tenant).await.unwrap();

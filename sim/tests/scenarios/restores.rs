@@ -10,9 +10,9 @@ use env::rpc::{Caller, Local};
 use env::{Clock, DaemonEnv, Env};
 use meta::raft::Restore;
 use proto::wire;
-use sim::cluster::{Cluster, MetaHost};
-use sim::oracle;
-use sim::plan::Plan;
+use sim::world::cluster::{Cluster, MetaHost};
+use sim::world::oracle;
+use sim::world::plan::Plan;
 use simhost::Death;
 
 use crate::small::{SECOND, bucket, metadata, until};

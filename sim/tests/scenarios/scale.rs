@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use proto::{ByteSize, wire};
-use sim::cluster::{BUCKET, Cluster, TENANT, index_of};
-use sim::plan::{NodePlan, Plan};
-use sim::rehearsal::{Event, Rehearsal, rehearse};
+use sim::run::rehearsal::{Event, Rehearsal, rehearse};
+use sim::world::cluster::{BUCKET, Cluster, TENANT, index_of};
+use sim::world::plan::{NodePlan, Plan};
 use simhost::Death;
 use simhost::net::Link;
 

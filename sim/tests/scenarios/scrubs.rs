@@ -2,7 +2,7 @@
 
 use proto::DiskId;
 use proto::wire::{self, TaskKind, TaskState};
-use sim::cluster::Cluster;
+use sim::world::cluster::Cluster;
 use simhost::disk::DiskFaults;
 
 use crate::scenario;

@@ -1,11 +1,11 @@
 //! Runs of seeds that once found bugs, and tests of the simulator itself.
 
 use sim::run::{RunOptions, run};
-use sim::verdict::{Kind, Report};
+use sim::world::verdict::{Kind, Report};
 use simhost::TraceOutput;
 
 fn run_seed(seed: u64, plant: Option<&str>) -> Report {
-    let without = vec![sim::nemesis::FaultClass::LyingMeta];
+    let without = vec![sim::world::fault_class::FaultClass::LyingMeta];
     let options = RunOptions { seed, plant: plant.map(str::to_owned), without, ..RunOptions::default() };
     run(&options, TraceOutput::Off)
 }

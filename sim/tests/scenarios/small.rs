@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proto::{DiskId, ShardName, SlotIndex, StripeIndex, wire};
-use sim::cluster::{BUCKET, Cluster, NodeHost, TENANT};
-use sim::oracle::{self, Committed, Metadata};
-use sim::plan::{NodePlan, Plan};
+use sim::world::cluster::{BUCKET, Cluster, NodeHost, TENANT};
+use sim::world::oracle::{self, Committed, Metadata};
+use sim::world::plan::{NodePlan, Plan};
 use simhost::DiskDevice;
 use simhost::disk::Damage;
 

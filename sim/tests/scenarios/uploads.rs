@@ -8,9 +8,10 @@ use client::{Bucket, GetOptions, Precondition};
 use env::{Env, Spawn};
 use futures_util::future::join3;
 use proto::{CommandId, Level, ObjectKey, wire};
-use sim::cluster::{BUCKET, Cluster, TENANT};
-use sim::plan::Plan;
-use sim::{oracle, tap};
+use sim::checkers::tap;
+use sim::world::cluster::{BUCKET, Cluster, TENANT};
+use sim::world::oracle;
+use sim::world::plan::Plan;
 use simhost::kv::KvFaults;
 use simhost::{Death, Host, SimEnv, World, WorldOptions};
 

@@ -7,8 +7,8 @@ use proto::{CommandId, Timestamp, wire};
 use simhost::Stream;
 use wire::command::Action;
 
-use crate::cluster::{BUCKET, TENANT};
 use crate::load::key_name;
+use crate::world::cluster::{BUCKET, TENANT};
 
 /// The number of the last kind of task.
 const KINDS: u64 = 6;

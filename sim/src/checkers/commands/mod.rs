@@ -25,10 +25,10 @@ use proto::wire::outcome::Outcome;
 use simhost::Stream;
 use simhost::kv::ScratchKv;
 
-use crate::cluster::Cluster;
-use crate::oracle::{Metadata, Rows};
-use crate::tap::changed;
-use crate::verdict::Kind;
+use crate::world::cluster::Cluster;
+use crate::world::oracle::{Metadata, Rows};
+use crate::world::traffic::changed;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "commands";

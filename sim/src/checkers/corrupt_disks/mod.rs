@@ -18,11 +18,11 @@ use store::LogDamage;
 use store::superblock;
 use store::survey::{Survey, SurveyError, open, open_with, survey};
 
-use crate::cluster::{Cluster, index_of};
-use crate::logs::quietly;
-use crate::oracle::{Disks, Surveyed};
-use crate::tap::changed;
-use crate::verdict::Kind;
+use crate::world::cluster::{Cluster, index_of};
+use crate::world::logs::quietly;
+use crate::world::oracle::{Disks, Surveyed};
+use crate::world::traffic::changed;
+use crate::world::verdict::Kind;
 
 pub use served::wrecks;
 

@@ -17,11 +17,11 @@ use store::survey::open;
 use store::{INDEX_TABLES, NewShard, ShardRead, ShardStore, StoreError, open_index};
 
 use super::{NAME, garble, strike};
-use crate::cluster::{Cluster, index_of};
-use crate::logs::quietly;
-use crate::oracle::{self, Surveyed};
-use crate::process::lock;
-use crate::verdict::Kind;
+use crate::world::cluster::{Cluster, index_of};
+use crate::world::logs::quietly;
+use crate::world::oracle::{self, Surveyed};
+use crate::world::process::lock;
+use crate::world::verdict::Kind;
 
 /// The node id of the machine with the copies. No node of the cluster has this id.
 const NOBODY: NodeId = NodeId(90_001);

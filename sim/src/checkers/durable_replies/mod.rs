@@ -24,9 +24,9 @@ use proto::{ErrorCode, wire};
 use simhost::kv::{KvAct, KvDevice};
 use simhost::{DiskDevice, Host, HostId};
 
-use crate::cluster::Cluster;
-use crate::process::lock;
-use crate::verdict::Kind;
+use crate::world::cluster::Cluster;
+use crate::world::process::lock;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "told is durable";

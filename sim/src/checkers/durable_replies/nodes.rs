@@ -13,8 +13,8 @@ use store::StoreError;
 use store::survey::{Evidence, RecordPlace, known_to, open, open_with, places, shards_in};
 
 use super::Rule;
-use crate::cluster::index_of;
-use crate::logs::quietly;
+use crate::world::cluster::index_of;
+use crate::world::logs::quietly;
 
 /// The files that identify the disk.
 const SUPERBLOCKS: [&str; 2] = ["superblock", "superblock.copy"];

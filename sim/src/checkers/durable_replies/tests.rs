@@ -12,8 +12,8 @@ use simhost::{Death, SimEnv, World, WorldOptions};
 use store::INDEX_TABLES;
 
 use super::*;
-use crate::cluster::index_of;
-use crate::testing::{PATH, name, shard, store};
+use crate::world::cluster::index_of;
+use crate::world::testing::{PATH, name, shard, store};
 
 const LIMIT: Duration = Duration::from_secs(1_000);
 

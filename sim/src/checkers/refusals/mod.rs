@@ -15,13 +15,13 @@ use proto::wire::response::Result as Reply;
 use proto::{CommandId, ExtentId, Level, Timestamp, wire};
 use simhost::Stream;
 
-use crate::cluster::{BUCKET, Cluster, PROFILE, TENANT};
-use crate::nemesis::ask;
-use crate::oracle;
-use crate::verdict::Kind;
+use crate::faults::ask;
+use crate::world::cluster::{BUCKET, Cluster, PROFILE, TENANT};
+use crate::world::oracle;
+use crate::world::verdict::{Kind, REFUSALS};
 
 /// The name of this checker in [`super::TABLE`].
-pub(crate) const NAME: &str = "refusals";
+pub(super) const NAME: &str = REFUSALS;
 
 /// The key that the refused commits name.
 const KEY: &[u8] = b"refused";

@@ -6,7 +6,7 @@ use proto::wire::command::Action;
 use proto::{DiskUuid, wire};
 
 use super::NOBODY;
-use crate::oracle::Metadata;
+use crate::world::oracle::Metadata;
 
 /// Invalid changes. Each command gets its own `id`.
 pub(super) fn all(latest: &Metadata, id: &dyn Fn() -> Bytes) -> Vec<Action> {

@@ -24,9 +24,9 @@ use simhost::Stream;
 use simhost::kv::ScratchKv;
 
 use super::commands::apply;
-use crate::cluster::{Cluster, PROFILE};
-use crate::oracle::Metadata;
-use crate::verdict::Kind;
+use crate::world::cluster::{Cluster, PROFILE};
+use crate::world::oracle::Metadata;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`], and of its tenant and bucket.
 pub(super) const NAME: &str = "tenancy";

@@ -6,9 +6,9 @@ use proto::wire::{TaskKind, TaskState};
 use proto::{DiskId, NodeId, wire};
 
 use super::super::operators::operate;
-use super::super::strike::{Outcome, Strike};
 use super::{LIMITS, begin, disks_in, limit, may_give_up, order};
-use crate::oracle;
+use crate::faults::fault::{Outcome, Strike};
+use crate::world::oracle;
 
 /// How often a whole node is drained or returned to service instead of one disk, in a million.
 const NODE_PPM: u32 = 400_000;

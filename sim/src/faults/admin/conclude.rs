@@ -10,8 +10,8 @@ use proto::wire::request::Call;
 use simhost::Stream;
 
 use super::order;
-use crate::cluster::Cluster;
-use crate::oracle;
+use crate::world::cluster::Cluster;
+use crate::world::oracle;
 
 /// Interval between two checks.
 const LOOK: Duration = Duration::from_millis(250);

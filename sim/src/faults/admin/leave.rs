@@ -14,11 +14,11 @@ use simhost::Stream;
 
 use super::super::losses;
 use super::super::operators::operate;
-use super::super::strike::{Outcome, Strike};
 use super::super::victims;
 use super::{disks_in, limit, may_give_up, order, place_of};
-use crate::cluster::{Cluster, NodeHost};
-use crate::oracle;
+use crate::faults::fault::{Outcome, Strike};
+use crate::world::cluster::{Cluster, NodeHost};
+use crate::world::oracle;
 
 /// Interval between two checks.
 const LOOK: Duration = Duration::from_millis(500);

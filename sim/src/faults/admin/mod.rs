@@ -18,16 +18,15 @@ use proto::wire::request::Call;
 use proto::{DiskId, wire};
 
 use super::operators::operate;
-use super::strike::{Outcome, Strike};
-use super::victims::DiskAt;
-use crate::cluster::Cluster;
-use crate::oracle;
+use crate::faults::fault::{Outcome, Strike};
+use crate::world::active_fault::DiskAt;
+use crate::world::cluster::Cluster;
+use crate::world::oracle;
 
 pub(super) use begin::{drain, fail_disk, rebalance, scrub, set_task, undrain};
 pub(super) use conclude::conclude;
 pub(super) use leave::{replace_disk, retire_node};
 pub(crate) use order::ask;
-pub(crate) use upgrade::first_version;
 pub(super) use upgrade::{conclude as finalize, install_everywhere, upgrade};
 
 /// Rate limits of tasks, in bytes per second. 0 means the default.

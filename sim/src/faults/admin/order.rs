@@ -14,11 +14,11 @@ use proto::wire::response::Result as Reply;
 use proto::{CommandId, Failure};
 use simhost::{SimEnv, Stream};
 
-use crate::cluster::Cluster;
-use crate::oracle;
-use crate::process::lock;
-use crate::tap::rules::FENCING;
-use crate::verdict::Kind;
+use crate::world::cluster::Cluster;
+use crate::world::oracle;
+use crate::world::process::lock;
+use crate::world::traffic::rules::FENCING;
+use crate::world::verdict::Kind;
 
 /// Timeout for one attempt.
 const TIMEOUT: Duration = Duration::from_secs(4);

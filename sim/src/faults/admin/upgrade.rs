@@ -9,18 +9,19 @@ use std::time::Duration;
 
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
-use proto::{Identity, Level, MetaId, wire};
-use simhost::{Death, Stream};
+use proto::{Identity, Level, wire};
+use simhost::Death;
 
 use super::order;
-use crate::cluster::{Cluster, TENANT};
-use crate::nemesis::FaultClass;
-use crate::nemesis::operators::operate;
-use crate::nemesis::strike::{Outcome, Strike};
-use crate::nemesis::victims;
-use crate::oracle;
-use crate::process::Process;
-use crate::verdict::Kind;
+use crate::faults::fault::{Outcome, Strike};
+use crate::faults::operators::operate;
+use crate::faults::victims;
+use crate::world::cluster::{Cluster, TENANT};
+use crate::world::fault_class::FaultClass;
+use crate::world::oracle;
+use crate::world::process::Process;
+use crate::world::verdict::Kind;
+use crate::world::versions::old_version;
 
 /// How often operators return to an older version, in a million.
 const BACK_PPM: u32 = 250_000;
@@ -28,28 +29,6 @@ const BACK_PPM: u32 = 250_000;
 const FINALIZED_WITHIN: Duration = Duration::from_secs(60);
 /// Pause between two attempts.
 const RETRY: Duration = Duration::from_secs(1);
-
-/// The version of a daemon on a new machine. Only machines from the beginning of the run may have an old version.
-pub(crate) fn first_version(cluster: &Cluster, daemon: &Identity) -> Level {
-    let may_be_old = cluster.world.now().is_zero()
-        && (cluster.plan.faults.contains_key(&FaultClass::Upgrade) || cluster.plan.is_siege());
-    if !may_be_old {
-        return Level::NEWEST;
-    }
-    let oldest = old_version(&Stream::new(cluster.world.seed()).fork("oldest version"), Level::FIRST);
-    // The first metadata server has the oldest version, so that the cluster begins at a level that all daemons know.
-    if *daemon == Identity::Meta(MetaId(1)) {
-        return oldest;
-    }
-    let draws = cluster.world.stream(&format!("version of {daemon}"));
-    if draws.chance(500_000) { old_version(&draws, oldest) } else { Level::NEWEST }
-}
-
-/// Draws a version that is older than the newest one and knows `least`, which has to be below the newest level.
-fn old_version(draws: &Stream, least: Level) -> Level {
-    let versions: Vec<Level> = (least.number()..Level::NEWEST.number()).map(Level::from_wire).collect();
-    draws.pick(&versions).copied().unwrap_or(least)
-}
 
 /// Installs another version of a daemon, tries to finalize the upgrade, or uses a feature that needs a finalized
 /// upgrade.
@@ -104,7 +83,7 @@ fn use_new_commands(strike: &Strike<'_>) -> Outcome {
     operate(strike.cluster, async move {
         let (to_make, to_remove) = ((tenant.clone(), bucket.clone()), (tenant, bucket));
         let make = |command_id| {
-            let ((tenant, bucket), profile) = (to_make, crate::cluster::PROFILE.to_owned());
+            let ((tenant, bucket), profile) = (to_make, crate::world::cluster::PROFILE.to_owned());
             Call::CreateBucket(wire::CreateBucket {
                 tenant,
                 bucket,

@@ -18,7 +18,7 @@
 //!
 //! **Puts in progress.** If a disk dies after it has acknowledged a shard, the writer does not know this, and may commit with this
 //! shard. A commit names at least `min_durable` durable slots. So of each extent that is on disks but not committed, at most
-//! `min_durable - k` slots may ever be destroyed, counted over all faults ([`Past`]). The atlas does not guess the outcome of the
+//! `min_durable - k` slots may ever be destroyed, counted over all faults. The atlas does not guess the outcome of the
 //! put: an extent that is never committed counts until its shards are dropped. Shards that are not on the disk when it dies are
 //! not acknowledged.
 //!
@@ -51,19 +51,15 @@ use simhost::DiskDevice;
 use store::survey::RecordPlace;
 
 use super::topology;
-use crate::cluster::{Cluster, NodeHost};
-use crate::oracle::{self, Committed, Disks, Metadata, shard_name};
-use crate::process::lock;
+use crate::world::cluster::{Cluster, NodeHost};
+use crate::world::oracle::{self, Committed, Disks, Metadata, shard_name};
+use crate::world::process::lock;
 use judge::{Stripe, Verdict, judge_stripe, judge_uncommitted};
 
 /// For this time after a metadata server lost power, the logs are checked for entries that no server has applied.
 const FALLEN_BACK: Duration = Duration::from_secs(60);
 /// Number of additional shards of each stripe that a plan beyond the promises may destroy.
 const BEYOND: u32 = 2;
-
-/// All slots of extents in which faults have destroyed shards, as bit masks.
-#[derive(Default)]
-pub(super) struct Past(BTreeMap<(GroupId, ExtentId), u32>);
 
 /// The actual state of the cluster at one moment.
 pub(super) struct View {
@@ -103,7 +99,7 @@ impl View {
             disks.by_uuid.iter().filter_map(|(uuid, disk)| Some((*uuid, machine(disk)?))).collect();
         let endangered = {
             let mut scars = lock(&cluster.scars);
-            scars.heal(&disks);
+            disks.forget_repaired(&mut scars);
             scars.endangered.keys().copied().collect()
         };
         Some(Self { metadata, disks, committed, known, machines, endangered })
@@ -210,7 +206,7 @@ impl View {
             let Some(profile) = self.profile_of(*group) else {
                 return Err(format!("group {group} is unknown"));
             };
-            let all = slots | before.0.get(&(*group, *extent)).copied().unwrap_or(0);
+            let all = slots | before.get(&(*group, *extent)).copied().unwrap_or(0);
             match judge_uncommitted(all, profile.slots_needed(), profile.min_durable(), allowance) {
                 Verdict::Covered => {}
                 Verdict::Beyond => drop(beyond.insert(*extent)),
@@ -336,7 +332,7 @@ fn allowance(cluster: &Cluster) -> u32 {
 fn remember(cluster: &Cluster, destroyed: BTreeMap<(GroupId, ExtentId), u32>, beyond: BTreeSet<ExtentId>) {
     let mut past = lock(&cluster.nemesis.past);
     for (extent, slots) in destroyed {
-        *past.0.entry(extent).or_insert(0) |= slots;
+        *past.entry(extent).or_insert(0) |= slots;
     }
     if !beyond.is_empty() {
         cluster.world.probe("more was destroyed than is promised to be harmless");

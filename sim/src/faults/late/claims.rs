@@ -13,12 +13,12 @@ use proto::wire::request::Call;
 use proto::{DiskId, ExtentId, GroupId, NodeId, SlotIndex, wire};
 use simhost::Stream;
 
-use super::ghost::Ghost;
-use crate::cluster::Cluster;
-use crate::oracle::{self, Metadata};
-use crate::tap::places::SlotPlace;
-use crate::tap::rules::{Bit, FENCING};
-use crate::verdict::Kind;
+use crate::faults::late::zombie::Ghost;
+use crate::world::cluster::Cluster;
+use crate::world::oracle::{self, Metadata};
+use crate::world::traffic::places::SlotPlace;
+use crate::world::traffic::rules::{Bit, FENCING};
+use crate::world::verdict::Kind;
 
 /// Extents of a group that are claimed to be filled at a time.
 const EXTENTS_MAX: usize = 3;

@@ -6,11 +6,11 @@ use proto::wire::response::Result as Reply;
 use proto::{DiskId, GroupId, ShardName, SlotIndex, StripeIndex, wire};
 use simhost::Stream;
 
-use super::ghost::Ghost;
-use super::rude::open;
-use crate::cluster::Cluster;
-use crate::oracle::{self, shard_name};
-use crate::process::lock;
+use crate::faults::late::misbehaving_client::open;
+use crate::faults::late::zombie::Ghost;
+use crate::world::cluster::Cluster;
+use crate::world::oracle::{self, shard_name};
+use crate::world::process::lock;
 
 /// A stripe with a shard that has wrong content and valid checksums.
 pub(crate) struct Misfit {

@@ -17,12 +17,11 @@ use proto::wire::can_stop::Daemons;
 use proto::{BucketName, GroupId, NodeId};
 use simhost::{Death, Host, SimEnv, Stream};
 
-use super::rude;
-use crate::cluster::{BUCKET, Cluster, TENANT};
 use crate::history::Op;
 use crate::history::content::{identify, verify};
-use crate::process::lock;
-use crate::verdict::Kind;
+use crate::world::cluster::{BUCKET, Cluster, MISBEHAVING_BUCKET, TENANT};
+use crate::world::process::lock;
+use crate::world::verdict::Kind;
 
 /// The name of this checker in [`crate::checkers::TABLE`].
 pub(crate) const NAME: &str = "nonsense";
@@ -169,7 +168,7 @@ impl<'a> GarbledClient<'a> {
     /// committed, because the metadata service has to trust the places that a client names in a commit.
     async fn write(&self) -> Result<(), String> {
         let key = format!("{}", self.draws.below(20)).parse().map_err(|error| format!("{error}"))?;
-        let Some(bucket) = self.bucket(rude::BUCKET) else { return Ok(()) };
+        let Some(bucket) = self.bucket(MISBEHAVING_BUCKET) else { return Ok(()) };
         let small = || Bytes::from(vec![7; SMALL]);
         match (self.draws.below(6), self.draws.pick(&BEGUN)) {
             (0, _) => {

@@ -4,9 +4,9 @@ use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{DiskId, ShardName, wire};
 
-use super::ghost::Ghost;
-use crate::cluster::Cluster;
-use crate::oracle;
+use crate::faults::late::zombie::Ghost;
+use crate::world::cluster::Cluster;
+use crate::world::oracle;
 
 /// Lists the group of a shard that is on the disk, with and without a limit. Both listings must be in order, and have the
 /// shard.

@@ -1,5 +1,5 @@
 //! A rude client. It puts objects into its own bucket with single calls, and breaks the rules for clients on purpose.
-//! The [`tap`](crate::tap) checks that the cluster refuses its invalid requests.
+//! The [`tap`](crate::checkers::tap) checks that the cluster refuses its invalid requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,14 +15,12 @@ use proto::{CommandId, ExtentId, GroupId, NodeId, SlotIndex, StripeIndex, Tenant
 use simhost::Stream;
 
 use super::claims;
-use super::ghost::Ghost;
-use crate::checkers::REFUSALS;
-use crate::cluster::{Cluster, TENANT};
-use crate::verdict::Kind;
-use crate::{nemesis, oracle};
+use crate::faults::late::zombie::Ghost;
+use crate::faults::moves;
+use crate::world::cluster::{Cluster, MISBEHAVING_BUCKET, TENANT};
+use crate::world::oracle;
+use crate::world::verdict::{Kind, REFUSALS};
 
-/// The client's bucket.
-pub(crate) const BUCKET: &str = "rude";
 /// Pause between two puts, in milliseconds.
 const REST_MS: (u64, u64) = (10, 1_000);
 /// How often the client waits before a commit, in a million.
@@ -83,7 +81,7 @@ async fn put(cluster: &Cluster, draws: &Stream) -> Option<()> {
     }
     if draws.chance(WAITS_PPM) {
         if draws.chance(MOVES_PPM) {
-            nemesis::move_one(cluster, draws, GroupId(put.placement.group)).await;
+            moves::move_one(cluster, draws, GroupId(put.placement.group)).await;
         }
         put.wait_for_move(missing).await;
     }
@@ -99,7 +97,7 @@ pub(super) async fn open<'a>(cluster: &'a Cluster, draws: &'a Stream) -> Option<
     let length = draws.skewed(inline + 1, u64::try_from(BLOCK_BYTES).ok()?);
     let call = wire::OpenPut {
         tenant: TENANT.to_owned(),
-        bucket: BUCKET.to_owned(),
+        bucket: MISBEHAVING_BUCKET.to_owned(),
         bytes_hint: length,
         ..Default::default()
     };
@@ -292,7 +290,7 @@ impl Put<'_> {
         };
         let call = wire::CommitObject {
             tenant: TENANT.to_owned(),
-            bucket: BUCKET.to_owned(),
+            bucket: MISBEHAVING_BUCKET.to_owned(),
             key: format!("{}", self.draws.below(20)).into_bytes().into(),
             command_id: CommandId::new(self.granted, self.draws.u128()).to_wire(),
             size: self.length,

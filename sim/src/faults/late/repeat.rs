@@ -13,14 +13,14 @@ use proto::{Epoch, ErrorCode, GroupId, SlotIndex, wire};
 use simhost::Stream;
 
 use super::claims;
-use super::ghost::Ghost;
-use super::memory::Recorded;
-use crate::cluster::Cluster;
-use crate::nemesis;
-use crate::oracle::{self, Metadata};
-use crate::process::lock;
-use crate::tap::rules::FENCING;
-use crate::verdict::Kind;
+use crate::faults::late::zombie::Ghost;
+use crate::faults::moves;
+use crate::world::cluster::Cluster;
+use crate::world::oracle::{self, Metadata};
+use crate::world::process::lock;
+use crate::world::traffic::recorder::Recorded;
+use crate::world::traffic::rules::FENCING;
+use crate::world::verdict::Kind;
 
 /// Interval between two checks, in milliseconds.
 const LOOK_MS: (u64, u64) = (20, 200);
@@ -55,7 +55,7 @@ pub(crate) async fn repeat(cluster: Arc<Cluster>, draws: Stream, until: Duration
         } else if draws.chance(MOVES_PPM) {
             let written = lock(&cluster.late.memory).written(&draws);
             if let Some(group) = written {
-                nemesis::move_one(&cluster, &draws, GroupId(group)).await;
+                moves::move_one(&cluster, &draws, GroupId(group)).await;
             }
         }
     }
@@ -81,11 +81,12 @@ async fn answer(cluster: &Cluster, draws: &Stream, changed: &[u32]) {
 
 fn old(cluster: &Cluster, draws: &Stream, group: Option<u32>, most: usize) -> Vec<Recorded> {
     let memory = lock(&cluster.late.memory);
-    let of = |wire: Arc<crate::tap::Wire>| wire.places(|places| memory.old(draws, places, group, most));
+    let of =
+        |wire: Arc<crate::world::traffic::Wire>| wire.places(|places| memory.old(draws, places, group, most));
     cluster.wire().map(of).unwrap_or_default()
 }
 
-/// Repeats a request. The [`tap`](crate::tap) checks that outdated requests are refused.
+/// Repeats a request. The [`tap`](crate::checkers::tap) checks that outdated requests are refused.
 async fn send(cluster: &Cluster, recorded: Recorded) {
     let Recorded { call, payload, to } = recorded;
     match call {

@@ -7,10 +7,10 @@ use env::Expect;
 use env::rpc::{CallError, Caller, Leader, Local, Reply, Target};
 use proto::wire::request::Call;
 use proto::{Identity, NodeId};
-use simhost::{Host, SimEnv};
+use simhost::SimEnv;
 
-use crate::cluster::{Cluster, TENANT};
-use crate::process::lock;
+use crate::world::cluster::{Cluster, TENANT};
+use crate::world::process::lock;
 
 /// Timeout for a call to a node.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -21,7 +21,6 @@ const META_TIMEOUT: Duration = Duration::from_secs(4);
 #[derive(Clone)]
 pub(super) struct Ghost {
     caller: Caller<SimEnv>,
-    host: Host,
 }
 
 impl Ghost {
@@ -39,19 +38,14 @@ impl Ghost {
 
     fn of(cluster: &Cluster, identity: Identity) -> Self {
         let mut ghosts = lock(&cluster.late.ghosts);
-        if let Some(known) = ghosts.get(&identity) {
-            return known.clone();
+        if let Some((caller, _)) = ghosts.get(&identity) {
+            return Self { caller: caller.clone() };
         }
         let host = cluster.world.add_host(&format!("late-{identity}"), identity.clone());
         cluster.late.add_odd(host.id());
-        let made = Self { caller: Caller::new(host.boot(), Local::new()), host };
-        ghosts.insert(identity, made.clone());
-        made
-    }
-
-    /// The machine.
-    pub(super) fn host(&self) -> &Host {
-        &self.host
+        let caller = Caller::new(host.boot(), Local::new());
+        ghosts.insert(identity, (caller.clone(), host));
+        Self { caller }
     }
 
     /// Sends a call to the leader of the metadata servers.

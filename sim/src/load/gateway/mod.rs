@@ -23,9 +23,9 @@ use s3::list::ListAsked;
 use s3::{Gateway, Limits, Refusal, SealingKey, Settings, Work};
 use simhost::{Host, SimEnv, Stream};
 
-use crate::cluster::{Cluster, PROFILE, TENANT};
-use crate::process::{Process, lock};
-use crate::verdict::Kind;
+use crate::world::cluster::{Cluster, PROFILE, TENANT};
+use crate::world::process::{Process, lock};
+use crate::world::verdict::Kind;
 use model::Bucket;
 use worker::Worker;
 

@@ -13,7 +13,7 @@ use s3::{Code, Refusal, Work};
 use simhost::SimEnv;
 
 use super::worker::{Worker, own_key};
-use crate::process::lock;
+use crate::world::process::lock;
 
 /// The number and the ETag of each part that a completion names.
 pub(super) type Listed = Vec<(u32, String)>;

@@ -23,10 +23,10 @@ use simhost::{SimEnv, Stream};
 use super::model::{Bucket, NULL, Pieces, Version, bytes_of};
 use super::repeats::{Completed, Listed, Resent};
 use super::{EXPIRING, EXPIRY_MS, KEY, NAME, State, compare, connect, list};
-use crate::cluster::{Cluster, TENANT};
 use crate::history::ValueId;
-use crate::process::lock;
-use crate::verdict::Kind;
+use crate::world::cluster::{Cluster, TENANT};
+use crate::world::process::lock;
+use crate::world::verdict::Kind;
 
 /// Pause between two operations, in milliseconds.
 const PAUSE_MS: (u64, u64) = (10, 600);

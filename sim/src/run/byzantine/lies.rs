@@ -10,11 +10,14 @@ use proto::wire::command::Action;
 use proto::{CommandId, Identity, NodeId, SlotIndex, Statement, Timestamp, wire};
 use simhost::Death;
 
-use super::{Flaw, SECOND, Siege, VAULT};
-use crate::cluster::{BUCKET, TENANT};
-use crate::nemesis::FaultClass;
-use crate::oracle::{self, Metadata};
-use crate::process::lock;
+use super::SECOND;
+use super::Siege;
+use super::VAULT;
+use crate::plants::Flaw;
+use crate::world::cluster::{BUCKET, TENANT};
+use crate::world::fault_class::FaultClass;
+use crate::world::oracle::{self, Metadata};
+use crate::world::process::lock;
 
 /// A time in the year 2099.
 pub(super) const FUTURE_MS: u64 = 4_080_000_000_000;

@@ -12,11 +12,11 @@ use proto::{ExtentId, ShardName, frame, wire};
 use simhost::HostId;
 use simhost::net::{Sent, Tap, Verdict};
 
-use super::Flaw;
 use super::lies::{FUTURE_MS, Lie};
-use crate::cluster::{Cluster, MetaHost};
-use crate::process::lock;
-use crate::tap::parse;
+use crate::plants::Flaw;
+use crate::world::cluster::{Cluster, MetaHost};
+use crate::world::process::lock;
+use crate::world::traffic::parse;
 
 /// The tap of a siege.
 pub(super) struct Mouth {

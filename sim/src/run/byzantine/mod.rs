@@ -5,12 +5,12 @@
 //! 1. Servers of several versions found the cluster. Objects are put, a lock is refused at the first level, and the upgrade is finalized.
 //! 2. Objects are put under all kinds of locks. Then every clock is set off by hours.
 //! 3. The liar takes the lead, and tells [`lies`] while faults strike, more objects are put, and a server is downgraded.
-//!    After each lie, [`holdings`] checks the states of the honest servers, and the disks.
+//!    After each lie, [`protected_objects`] checks the states of the honest servers, and the disks.
 //! 4. Operators stop and remove the liar, restore what it has deleted, and read every object.
 
-mod holdings;
 mod lies;
-mod mouth;
+mod message_rewriter;
+mod protected_objects;
 mod snapshots;
 
 use std::error::Error;
@@ -25,40 +25,26 @@ use proto::wire::change_request::Change;
 use proto::{ErrorCode, Identity, Level, Role, wire};
 use simhost::{Death, SimEnv, Stream};
 
-use crate::cluster::{BUCKET, Cluster, MetaHost, PROFILE, TENANT};
-use crate::nemesis::{self, FaultClass};
-use crate::plan::{NodePlan, Plan};
-use crate::process::{Process, lock};
-use crate::run::{HEALING_LIMIT, RunOptions};
-use crate::verdict::Kind;
-use crate::{oracle, plants};
-use holdings::Holding;
-use mouth::Mouth;
+use crate::plants::{self, Flaw};
+use crate::run::options::{HEALING_LIMIT, RunOptions};
+use crate::world::cluster::{BUCKET, Cluster, MetaHost, PROFILE, TENANT};
+use crate::world::fault_class::FaultClass;
+use crate::world::oracle;
+use crate::world::plan::{NodePlan, Plan};
+use crate::world::process::{Process, lock};
+use crate::world::verdict::Kind;
+use crate::{checkers, faults};
+use message_rewriter::Mouth;
+use protected_objects::Holding;
 
 /// The name of the checker.
-pub(crate) const NAME: &str = "siege";
+const NAME: &str = checkers::BYZANTINE;
 /// The bucket with object lock.
 const VAULT: &str = "vault";
 const SECOND: Duration = Duration::from_secs(1);
 const HOUR_MS: i64 = 60 * 60 * 1000;
 
 type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
-
-/// A guard that does not work. [`plants`] describes each.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Flaw {
-    DropsUnconfirmed,
-    OrphansUnconfirmed,
-    NewDiskNotAsked,
-    CodeUnconfirmed,
-    SnapshotUnchecked,
-    ClocksUnverified,
-    JumpsCount,
-    ComplianceYields,
-    ApprovalsUnverified,
-    PurgeUnproven,
-    FormerMemberCounts,
-}
 
 /// Makes a plan fit for a siege: a small cluster with several servers, and faults that destroy nothing by themselves.
 pub(crate) fn adapt(plan: &mut Plan) {
@@ -78,7 +64,8 @@ pub(crate) fn adapt(plan: &mut Plan) {
     ];
     plan.faults.retain(|class, _| harmless.contains(class));
     (plan.metas, plan.beyond) = (plan.metas.max(3), false);
-    plan.profile = crate::plan::ProfilePlan { k: 2, m: 1, slots_per_disk: 1, ..Plan::bench(0).profile };
+    plan.profile =
+        crate::world::plan::ProfilePlan { k: 2, m: 1, slots_per_disk: 1, ..Plan::bench(0).profile };
     (plan.racks, plan.room) = (vec![vec![NodePlan { disks: vec![32 << 20] }]; 4], None);
     plan.tunables.grace = Duration::from_millis(3 * DAY_MS);
     plan.tunables.orphan_period = plan.tunables.orphan_period.min(4 * SECOND);
@@ -118,7 +105,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, options: RunOptions) {
     let phases = async {
         siege.prepare().await?;
         world.event(None, "phase", &[2], || format!("siege by meta-{}", siege.liar.id));
-        tokio::join!(biased; nemesis::storm(&siege.cluster, &options), siege.work(), lies::tell(&siege));
+        tokio::join!(biased; faults::storm(&siege.cluster, |number| options.skips(number)), siege.work(), lies::tell(&siege));
         world.event(None, "phase", &[3], || "recovery".to_owned());
         siege.recover().await
     };
@@ -210,7 +197,7 @@ impl Siege {
 
     async fn recover(&self) -> Outcome {
         let cluster = &self.cluster;
-        nemesis::end_faults(cluster);
+        faults::end_faults(cluster);
         self.daemons().iter().for_each(|process| process.want(true));
         self.liar.process.want(false);
         self.liar.process.kill(Death::Process, Duration::ZERO);

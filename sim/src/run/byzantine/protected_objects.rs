@@ -13,8 +13,8 @@ use proto::{BucketName, ObjectKey, ShardName, wire};
 use simhost::SimEnv;
 
 use super::{Outcome, Siege};
-use crate::oracle::{self, Metadata};
-use crate::process::lock;
+use crate::world::oracle::{self, Metadata};
+use crate::world::process::lock;
 
 /// An object whose put was acknowledged.
 #[derive(Clone)]

@@ -11,9 +11,11 @@ use proto::prost::Message;
 use proto::{Identity, Request, Role, Statement, frame, wire};
 use simhost::Death;
 
+use super::SECOND;
+use super::Siege;
 use super::lies::FUTURE_MS;
-use super::{Flaw, SECOND, Siege};
-use crate::oracle::Metadata;
+use crate::plants::Flaw;
+use crate::world::oracle::Metadata;
 
 const RAFT: Table = "raft";
 
@@ -68,7 +70,7 @@ impl Siege {
     pub(super) async fn invent_snapshots(&self) -> Option<()> {
         let mut refused = None;
         // A server that has just lost power may not have applied the first locks again. Then there is nothing to falsify.
-        let first_locks = crate::process::lock(&self.holdings)
+        let first_locks = crate::world::process::lock(&self.holdings)
             .iter()
             .filter(|holding| holding.strict.is_some())
             .nth(2)?

@@ -14,8 +14,8 @@ use simhost::net::{Sent, Tap, Verdict};
 use simhost::{HostId, SimEnv};
 
 use super::{OBJECT_BYTES, text};
-use crate::cluster::{BUCKET, Cluster, PROFILE, TENANT};
-use crate::oracle;
+use crate::world::cluster::{BUCKET, Cluster, PROFILE, TENANT};
+use crate::world::oracle;
 
 const PUTS_AT_ONCE: usize = 32;
 

@@ -10,9 +10,9 @@
 //!   slot is still large; the leader rebuilds only a few hundred slots at a time in any case.
 //! - Disks are out after [`OUT_AFTER`]. The result counts the default time instead.
 
-mod evening;
 mod fill;
 mod findings;
+mod steady_load;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,11 +23,11 @@ use proto::{DiskId, NodeId};
 use simhost::disk::DiskSpeed;
 use simhost::{Death, DiskDevice, TraceOutput, World, WorldOptions};
 
-use crate::cluster::{Cluster, NodeHost};
-use crate::plan::{NodePlan, Plan};
-use crate::{logs, oracle};
-use evening::Evening;
+use crate::world::cluster::{Cluster, NodeHost};
+use crate::world::plan::{NodePlan, Plan};
+use crate::world::{logs, oracle};
 pub use findings::{Findings, Latencies};
+use steady_load::Evening;
 
 /// The bytes for which one simulated byte stands: shards of 64 KiB stand for those of 1 MiB.
 pub const SCALE: u64 = 16;

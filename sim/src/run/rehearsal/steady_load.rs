@@ -13,7 +13,7 @@ use simhost::{SimEnv, World};
 use super::fill::{bucket_of, content, put_all};
 use super::findings::Latencies;
 use super::{OBJECT_BYTES, PORT_BYTES_PER_S, text};
-use crate::cluster::{Cluster, TENANT};
+use crate::world::cluster::{Cluster, TENANT};
 
 const MACHINES: u64 = 4;
 /// For each put in a second, this many objects in random groups are there to be read.

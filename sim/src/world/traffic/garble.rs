@@ -13,16 +13,16 @@ const KINDS: u32 = 64;
 
 /// The changes to the messages of one machine.
 #[derive(Debug)]
-pub(super) struct Garbled {
+pub(crate) struct Garbled {
     /// The random stream.
-    pub(super) draws: Stream,
+    pub(crate) draws: Stream,
     /// True if messages from the machine are changed, too, in addition to messages to it.
-    pub(super) is_sender: bool,
+    pub(crate) is_sender: bool,
 }
 
 impl Garbled {
     /// Returns the changed message, or `None` if it stays unchanged.
-    pub(super) fn change(&self, frame: &Bytes) -> Option<Bytes> {
+    pub(crate) fn change(&self, frame: &Bytes) -> Option<Bytes> {
         let message = frame.get(LENGTH_BYTES..)?;
         if !self.draws.chance(CHANGED_PPM) {
             return None;

@@ -15,18 +15,18 @@ const HINT_BYTES: usize = 1 << 14;
 
 /// The rate of wrong replies, and the time until which they occur.
 #[derive(Debug)]
-pub(super) struct OddAnswers {
+pub(crate) struct OddAnswers {
     /// The random stream.
-    pub(super) draws: Stream,
+    pub(crate) draws: Stream,
     /// How often a reply is changed, in a million.
-    pub(super) ppm: u32,
+    pub(crate) ppm: u32,
     /// The end of the changes, in virtual time.
-    pub(super) until: Duration,
+    pub(crate) until: Duration,
 }
 
 impl OddAnswers {
     /// The reply that replaces this one; `None` if it is not changed.
-    pub(super) fn in_place_of(&self, now: Duration, reply: &Reply) -> Option<Reply> {
+    pub(crate) fn in_place_of(&self, now: Duration, reply: &Reply) -> Option<Reply> {
         if now >= self.until || !self.draws.chance(self.ppm) {
             return None;
         }

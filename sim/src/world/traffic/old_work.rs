@@ -19,11 +19,11 @@ use super::places::Places;
 const REWRITTEN_PPM: u32 = 300_000;
 
 /// Group, slot, disk.
-pub(super) type Spot = (u32, u32, u32);
+pub(crate) type Spot = (u32, u32, u32);
 
 /// The outdated work that was sent.
 #[derive(Debug)]
-pub(super) struct OldWork {
+pub(crate) struct OldWork {
     draws: Stream,
     until: Duration,
     /// The slots that nodes were asked to drop, with the epoch since which each slot belongs to the node.
@@ -32,17 +32,17 @@ pub(super) struct OldWork {
 
 impl OldWork {
     /// Begins to send outdated work, until the given time.
-    pub(super) fn new(draws: Stream, until: Duration) -> Self {
+    pub(crate) fn new(draws: Stream, until: Duration) -> Self {
         Self { draws, until, asked: BTreeMap::new() }
     }
 
     /// Keeps the record of earlier outdated work.
-    pub(super) fn after(self, before: Option<Self>) -> Self {
+    pub(crate) fn after(self, before: Option<Self>) -> Self {
         Self { asked: before.map(|before| before.asked).unwrap_or_default(), ..self }
     }
 
     /// Changes a reply. Returns false if it is unchanged.
-    pub(super) fn rewrite(
+    pub(crate) fn rewrite(
         &mut self,
         now: Duration,
         places: &Places,
@@ -72,7 +72,7 @@ impl OldWork {
 
     /// The slots that the node reports as dropped because of outdated work, with the epoch since which each slot
     /// belongs to the node.
-    pub(super) fn done(&self, report: &wire::ReportWork) -> Vec<(Spot, u64)> {
+    pub(crate) fn done(&self, report: &wire::ReportWork) -> Vec<(Spot, u64)> {
         let whole = report.dropped.iter().filter(|drop| drop.extent.is_empty());
         let spots = whole.map(|drop| (drop.group, drop.slot, drop.disk));
         spots.filter_map(|spot| Some((spot, *self.asked.get(&spot)?))).collect()

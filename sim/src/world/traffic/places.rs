@@ -36,7 +36,7 @@ struct Group {
 
 impl Places {
     /// Records the reported places of a group.
-    pub(super) fn learn(&mut self, placement: &wire::Placement) {
+    pub(crate) fn learn(&mut self, placement: &wire::Placement) {
         let group = self.groups.entry(placement.group).or_default();
         let newest = group.newest();
         if group.epochs.contains_key(&placement.epoch) {

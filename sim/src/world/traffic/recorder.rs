@@ -8,7 +8,7 @@ use proto::wire::request::Call;
 use simhost::net::Sent;
 use simhost::{HostId, Stream};
 
-use crate::tap::places::Places;
+use crate::world::traffic::places::Places;
 
 /// Number of recorded requests of each kind. Beyond that, a new request replaces a random old one.
 const KEPT: usize = 48;
@@ -17,17 +17,17 @@ const COMING_MAX: usize = 128;
 
 /// A recorded request.
 #[derive(Clone, Debug)]
-pub(super) struct Recorded {
+pub(crate) struct Recorded {
     /// The request.
-    pub(super) call: Call,
+    pub(crate) call: Call,
     /// The payload.
-    pub(super) payload: Vec<Bytes>,
+    pub(crate) payload: Vec<Bytes>,
     /// The host that received the request.
-    pub(super) to: HostId,
+    pub(crate) to: HostId,
 }
 
 /// The recorded requests.
-pub(super) struct Memory {
+pub(crate) struct Memory {
     draws: Stream,
     writes: Vec<Recorded>,
     commands: Vec<Recorded>,
@@ -38,12 +38,12 @@ pub(super) struct Memory {
 
 impl Memory {
     /// Creates an empty memory.
-    pub(super) fn new(draws: Stream) -> Self {
+    pub(crate) fn new(draws: Stream) -> Self {
         Self { draws, writes: Vec::new(), commands: Vec::new(), reports: Vec::new(), coming: BTreeMap::new() }
     }
 
     /// Records a request with `payload_bytes` of payload.
-    pub(super) fn request(&mut self, sent: Sent<'_>, call: &Call, payload_bytes: u64) {
+    pub(crate) fn request(&mut self, sent: Sent<'_>, call: &Call, payload_bytes: u64) {
         let recorded = || Recorded { call: call.clone(), payload: Vec::new(), to: sent.to };
         match call {
             Call::WriteShard(_) => {
@@ -63,14 +63,14 @@ impl Memory {
 
     /// Records a completion or a copy that the server `to` has carried out. One that was refused might succeed later, which the
     /// model of the gateway does not expect.
-    pub(super) fn carried_out(&mut self, to: HostId, call: &Call) {
+    pub(crate) fn carried_out(&mut self, to: HostId, call: &Call) {
         if matches!(call, Call::CompleteUpload(_) | Call::CopyObject(_)) {
             keep(&self.draws, &mut self.commands, Recorded { call: call.clone(), payload: Vec::new(), to });
         }
     }
 
     /// Records a piece of payload.
-    pub(super) fn payload(&mut self, sent: Sent<'_>) {
+    pub(crate) fn payload(&mut self, sent: Sent<'_>) {
         let at = (sent.connection, sent.stream);
         let Some((write, left)) = self.coming.get_mut(&at) else { return };
         write.payload.push(sent.bytes.clone());
@@ -83,7 +83,7 @@ impl Memory {
     }
 
     /// The group of a random recorded write.
-    pub(super) fn written(&self, draws: &Stream) -> Option<u32> {
+    pub(crate) fn written(&self, draws: &Stream) -> Option<u32> {
         match &draws.pick(&self.writes)?.call {
             Call::WriteShard(write) => write.shard.as_ref().map(|shard| shard.group),
             _ => None,
@@ -92,7 +92,7 @@ impl Memory {
 
     /// Returns up to `most` outdated requests, for one group or for any. Without a group, all commands are included,
     /// because they may be outdated for other reasons than the epochs of their groups.
-    pub(super) fn old(
+    pub(crate) fn old(
         &self,
         draws: &Stream,
         places: &Places,

@@ -21,11 +21,11 @@ pub(crate) const QUORUM: &str = "quorum";
 const REPORTED_MAX: usize = 100_000;
 
 /// The reason why a request must be refused: the name of the checker, and a description.
-pub(super) type Fault = (&'static str, String);
+pub(crate) type Fault = (&'static str, String);
 
 /// Checks a write. It must be refused if its epoch is older than `fence`, the epoch that the node knows, or if the slot
 /// was not on that disk in that epoch.
-pub(super) fn of_write(write: &wire::WriteShard, fence: Option<u64>, places: &Places) -> Option<Fault> {
+pub(crate) fn of_write(write: &wire::WriteShard, fence: Option<u64>, places: &Places) -> Option<Fault> {
     let shard = write.shard.as_ref()?;
     if let Some(fence) = fence.filter(|fence| write.epoch < *fence) {
         let text =
@@ -45,7 +45,7 @@ pub(super) fn of_write(write: &wire::WriteShard, fence: Option<u64>, places: &Pl
 
 /// Checks a commit. It must be refused if it names too few durable slots, a slot that has moved since the write, or a
 /// slot on a disk in `retired`.
-pub(super) fn of_commit(
+pub(crate) fn of_commit(
     commit: &wire::CommitObject,
     places: &Places,
     retired: &BTreeSet<u32>,
@@ -89,7 +89,7 @@ pub(super) fn of_commit(
 
 /// Returns a disk in `failed` that the reply offers to a writer as up, with the reason of its failure. Clients do not
 /// write to disks that are not up.
-pub(super) fn granted_on_failed(reply: &Reply, failed: &BTreeMap<u32, String>) -> Option<(u32, String)> {
+pub(crate) fn granted_on_failed(reply: &Reply, failed: &BTreeMap<u32, String>) -> Option<(u32, String)> {
     let Reply::OpenPut(open) = reply else { return None };
     let up = i32::from(wire::Health::Up);
     let mut places = open.small_groups.iter().chain(&open.groups).flat_map(|group| &group.places);
@@ -101,11 +101,11 @@ pub(super) fn granted_on_failed(reply: &Reply, failed: &BTreeMap<u32, String>) -
 
 /// The ids of all executed commands.
 #[derive(Debug, Default)]
-pub(super) struct Done(BTreeSet<Bytes>);
+pub(crate) struct Done(BTreeSet<Bytes>);
 
 impl Done {
     /// Records an executed command. Returns an error if it was already executed before.
-    pub(super) fn note(&mut self, asked: &Call, reply: &Reply) -> Option<Fault> {
+    pub(crate) fn note(&mut self, asked: &Call, reply: &Reply) -> Option<Fault> {
         let (id, what) = match (asked, reply) {
             (Call::CommitObject(commit), Reply::CommitObject(done)) if !done.repeated => {
                 (&commit.command_id, "commit")
@@ -122,7 +122,7 @@ impl Done {
 
 /// The work that nodes have reported: filled, rebuilt and dropped slots.
 #[derive(Debug, Default)]
-pub(super) struct Reported(BTreeMap<Bit, u64>);
+pub(crate) struct Reported(BTreeMap<Bit, u64>);
 
 /// A slot of an extent on a disk. With an empty extent, the whole slot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -141,7 +141,7 @@ pub(crate) struct Bit {
 
 impl Reported {
     /// Records a report.
-    pub(super) fn note(&mut self, report: &wire::ReportWork) {
+    pub(crate) fn note(&mut self, report: &wire::ReportWork) {
         let filled = report.filled.iter().map(|item| {
             let (group, slot, disk) = (item.group, item.slot, item.disk);
             (Bit { group, extent: item.extent.clone(), slot, disk, dropped: false }, item.epoch)
@@ -161,7 +161,7 @@ impl Reported {
     }
 
     /// Returns true if a node may have reported this under the epoch `since` or a later one.
-    pub(super) fn may_have(&self, bit: &Bit, since: u64) -> bool {
+    pub(crate) fn may_have(&self, bit: &Bit, since: u64) -> bool {
         self.0.len() > REPORTED_MAX || self.0.get(bit).is_some_and(|epoch| *epoch >= since)
     }
 }

@@ -15,9 +15,9 @@ use store::Presence;
 use store::survey::{Evidence, RecordPlace, open, open_with};
 
 use super::View;
-use crate::cluster::{Cluster, index_of};
-use crate::logs::quietly;
-use crate::process::lock;
+use crate::world::cluster::{Cluster, index_of};
+use crate::world::logs::quietly;
+use crate::world::process::lock;
 
 /// Length of a segment's header.
 const HEADER_BYTES: u64 = 4096;
@@ -42,7 +42,7 @@ impl View {
     /// # Errors
     ///
     /// Describes the limit that would be exceeded.
-    pub(in crate::nemesis) fn harm(
+    pub(in crate::faults) fn harm(
         &mut self,
         cluster: &Cluster,
         disk: DiskUuid,

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use simhost::{World, WorldOptions};
 
 use super::*;
-use crate::testing::{PATH, Store, name, shard, store};
+use crate::world::testing::{PATH, Store, name, shard, store};
 
 const PAGE: u64 = 4096;
 

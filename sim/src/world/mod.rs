@@ -1,0 +1,25 @@
+//! The simulated cluster and its state, on which the load, the faults and the checkers work.
+//!
+//! * [`plan`]: the parameters of a seed. [`fault_class`]: the classes of faults that it may enable.
+//! * [`cluster`], [`process`], `versions`: machines and daemons.
+//! * [`oracle`]: the actual state of metadata and disks.
+//! * [`traffic`]: the records of the messages on the network.
+//! * [`fault_state`], `active_fault`, [`late_state`], [`unrepaired_damage`]: the effects of the faults so far.
+//! * [`verdict`], [`probes`], [`logs`]: findings, rare situations and log messages.
+
+pub(crate) mod active_fault;
+pub mod cluster;
+pub mod fault_class;
+pub mod fault_state;
+pub mod late_state;
+pub mod logs;
+pub mod oracle;
+pub mod plan;
+pub mod probes;
+pub mod process;
+#[cfg(test)]
+pub(crate) mod testing;
+pub mod traffic;
+pub mod unrepaired_damage;
+pub mod verdict;
+pub(crate) mod versions;
