@@ -5,7 +5,6 @@ mod faults;
 mod leader;
 mod links;
 mod rpc;
-mod speed;
 
 use std::future::Future;
 use std::sync::Arc;
