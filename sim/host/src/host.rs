@@ -31,7 +31,7 @@ pub enum Death {
 
 /// A planned death of a host.
 #[derive(Clone, Copy, Debug)]
-struct Doom {
+struct PlannedDeath {
     /// Only operations with this name count. `None` for all operations.
     at: Option<&'static str>,
     /// Number of operations until the death.
@@ -52,7 +52,7 @@ pub(crate) struct HostState {
     life: AtomicU64,
     lives: AtomicU64,
     power_failed: Mutex<Option<Duration>>,
-    doom: Mutex<Option<Doom>>,
+    doom: Mutex<Option<PlannedDeath>>,
     operations: AtomicU64,
     parked: Mutex<Parked>,
     pub(crate) clock: Mutex<ClockState>,
@@ -217,12 +217,12 @@ impl Host {
     /// message. `operations` is the number of operations before it. With `after`, the fatal operation still takes
     /// effect.
     pub fn doom(&self, operations: u64, death: Death, after: bool) {
-        *lock(&self.0.doom) = Some(Doom { at: None, operations, death, after });
+        *lock(&self.0.doom) = Some(PlannedDeath { at: None, operations, death, after });
     }
 
     /// Like [`doom`](Self::doom), but counts only operations with this name, for example `disk.rename`.
     pub fn doom_at(&self, at: &'static str, operations: u64, death: Death, after: bool) {
-        *lock(&self.0.doom) = Some(Doom { at: Some(at), operations, death, after });
+        *lock(&self.0.doom) = Some(PlannedDeath { at: Some(at), operations, death, after });
     }
 
     /// Pauses the process. None of its tasks runs until [`resume`](Self::resume).

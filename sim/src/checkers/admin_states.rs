@@ -7,7 +7,7 @@ use proto::{DiskId, GroupId, Timestamp};
 
 use crate::world::cluster::Cluster;
 use crate::world::oracle::Metadata;
-use crate::world::traffic::GivenUp;
+use crate::world::traffic::OutOfService;
 use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
@@ -15,13 +15,13 @@ pub(super) const NAME: &str = "duties";
 
 /// The disks and groups at the last sample.
 #[derive(Default)]
-pub(super) struct Duties {
+pub(super) struct AdminStates {
     applied: u64,
     disks: BTreeMap<DiskId, (AdminState, String)>,
     groups: BTreeMap<GroupId, Vec<Slot>>,
 }
 
-impl Duties {
+impl AdminStates {
     /// Compares with the last sample.
     pub(super) fn check(&mut self, cluster: &Cluster, latest: &Metadata) {
         if latest.rows.applied < self.applied {
@@ -36,8 +36,8 @@ impl Duties {
         self.disks =
             map.disks().values().map(|disk| (disk.id, (disk.duty, disk.duty_reason.clone()))).collect();
         self.groups = map.groups().values().map(|group| (group.id, group.slots.clone())).collect();
-        if let Some(wire) = cluster.wire() {
-            wire.learn_given_up(given_up(map));
+        if let Some(traffic) = cluster.traffic() {
+            traffic.learn_out_of_service(out_of_service(map));
         }
     }
 
@@ -86,9 +86,9 @@ impl Duties {
 }
 
 /// The retired and failed disks, in the form that the rules for requests need.
-fn given_up(map: &ClusterMap) -> GivenUp {
+fn out_of_service(map: &ClusterMap) -> OutOfService {
     let of = |duty: AdminState| map.disks().values().filter(move |disk| disk.duty == duty);
-    GivenUp {
+    OutOfService {
         retired: of(AdminState::Retired).map(|disk| disk.id.0).collect(),
         failed: of(AdminState::Failed).map(|disk| (disk.id.0, disk.duty_reason.clone())).collect(),
     }

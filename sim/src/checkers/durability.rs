@@ -10,7 +10,7 @@ use proto::limits::INLINE_BYTES_MAX;
 use simhost::{Death, Host, SimEnv};
 
 use crate::faults;
-use crate::history::{Condition, Found, Key, Op, Outcome, content};
+use crate::history::{Condition, Key, ObjectRead, Op, Outcome, content};
 use crate::load::ledger_receipt;
 use crate::load::verify::{Reading, VALUE, check_info};
 use crate::world::cluster::{BUCKET, Cluster, TENANT};
@@ -88,7 +88,7 @@ impl Auditor {
         result
     }
 
-    async fn read(&self, cluster: &Cluster, key: &Key) -> Result<Option<Found>, String> {
+    async fn read(&self, cluster: &Cluster, key: &Key) -> Result<Option<ObjectRead>, String> {
         let mut stream = match self.bucket.get(&key.name, GetOptions::default()).await {
             Ok(stream) => stream,
             Err(GetError::NoSuchObject(_)) => return Ok(None),
@@ -101,7 +101,7 @@ impl Auditor {
             reading.take(&lock(&cluster.ledger), &bytes)?;
         }
         reading.end()?;
-        Ok(Some(Found { value: Some(value), version: info.version, size: info.size }))
+        Ok(Some(ObjectRead { value: Some(value), version: info.version, size: info.size }))
     }
 
     fn end(self) {

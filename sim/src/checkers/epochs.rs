@@ -15,7 +15,7 @@ use crate::world::verdict::Kind;
 pub(super) const NAME: &str = "epochs";
 
 /// A group at the last sample.
-struct Seen {
+struct LastSample {
     epoch: Epoch,
     disks: Vec<DiskId>,
     /// The time of the first sample with this state.
@@ -26,7 +26,7 @@ struct Seen {
 #[derive(Default)]
 pub(super) struct Epochs {
     applied: u64,
-    groups: BTreeMap<GroupId, Seen>,
+    groups: BTreeMap<GroupId, LastSample>,
 }
 
 impl Epochs {
@@ -50,7 +50,7 @@ impl Epochs {
                 cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
             }
             let now = cluster.world.now();
-            let seen = self.groups.entry(group.id).or_insert_with(|| Seen {
+            let seen = self.groups.entry(group.id).or_insert_with(|| LastSample {
                 epoch: group.epoch,
                 disks: disks.clone(),
                 since: now,
@@ -67,7 +67,7 @@ impl Epochs {
                 cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
             }
             if group.epoch != seen.epoch {
-                *seen = Seen { epoch: group.epoch, disks, since: now };
+                *seen = LastSample { epoch: group.epoch, disks, since: now };
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The index of a disk can be rebuilt from its log: a node that has lost the index finds the same shards.
 //!
 //! The checker compares two indexes of the same moment: the stored index, updated from the end of the log, and an index that
-//! is rebuilt from all segments. It skips disks that faults have damaged; the atlas counts what is lost there with the
+//! is rebuilt from all segments. It skips disks that faults have damaged; the fault budget counts what is lost there with the
 //! index.
 
 use std::collections::BTreeMap;
@@ -61,16 +61,16 @@ fn check(cluster: &Cluster, disk: &Surveyed) -> Result<(), String> {
 }
 
 fn is_damaged(cluster: &Cluster, node: &NodeHost, disk: &Surveyed) -> bool {
-    let scars = lock(&cluster.scars);
+    let unrepaired = lock(&cluster.damage);
     let uuid = disk.survey.superblock.uuid;
-    let is_hit = scars.damaged.iter().chain(scars.endangered.keys()).any(|(hit, _)| *hit == uuid);
-    is_hit || scars.logs.contains(&(node.process.host().id(), disk.path.clone()))
+    let is_hit = unrepaired.damaged.iter().chain(unrepaired.endangered.keys()).any(|(hit, _)| *hit == uuid);
+    is_hit || unrepaired.logs.contains(&(node.process.host().id(), disk.path.clone()))
 }
 
-type Found = BTreeMap<ShardName, RecordPlace>;
+type RecordPlaces = BTreeMap<ShardName, RecordPlace>;
 
 /// The shards that `one` has and `other` does not have, or has in another place.
-fn difference<'a>(one: &'a Found, other: &Found) -> Vec<(&'a ShardName, &'a RecordPlace)> {
+fn difference<'a>(one: &'a RecordPlaces, other: &RecordPlaces) -> Vec<(&'a ShardName, &'a RecordPlace)> {
     one.iter().filter(|(name, place)| other.get(name) != Some(place)).collect()
 }
 

@@ -47,7 +47,7 @@ use crate::world::oracle::{self, Metadata, Rows};
 use crate::world::traffic::rules;
 
 pub use convergence::healing;
-pub use corrupt_disks::wrecks;
+pub use corrupt_disks::serve_corrupt_disks;
 pub use lifetime::lifetime;
 pub use refusals::refusals;
 pub use scrub::scrub;
@@ -66,7 +66,7 @@ const PLANNERS: usize = 2;
 /// One of this many samples executes commands on a copy of the metadata.
 const COMMANDS: usize = 4;
 /// One of this many samples damages a copy of a disk, and checks what remains.
-const WRECKS: usize = 3;
+const CORRUPT_DISKS: usize = 3;
 
 /// A checker.
 #[derive(Clone, Copy, Debug)]
@@ -147,7 +147,7 @@ pub const TABLE: &[Checker] = &[
         "load/",
     ),
     checker(
-        late::NONSENSE,
+        late::INVALID_MESSAGES,
         "clients that send or receive invalid messages get an error in time, and never wrong bytes",
         "a daemon with a bug must not stop other daemons",
         "faults/late/invalid_messages.rs",
@@ -364,7 +364,7 @@ struct Watchers {
     epochs: epochs::Epochs,
     raft: raft::Raft,
     receipts: receipts::Receipts,
-    duties: admin_states::Duties,
+    admin_states: admin_states::AdminStates,
     clocks: clocks::Clocks,
     tasks: tasks::Tasks,
     samples: usize,
@@ -385,14 +385,14 @@ impl Watchers {
         if self.samples % COMMANDS == 1 {
             commands::check(cluster, latest, self.samples);
         }
-        self.duties.check(cluster, latest);
+        self.admin_states.check(cluster, latest);
         self.clocks.check(cluster, latest);
         self.tasks.check(cluster, latest);
         self.receipts.check(cluster, latest, &self.epochs);
         let disks = oracle::disks(cluster);
         promised::check(cluster, latest, &disks);
         log_alone::check_one(cluster, &disks, self.samples);
-        if self.samples.is_multiple_of(WRECKS) {
+        if self.samples.is_multiple_of(CORRUPT_DISKS) {
             corrupt_disks::check(cluster, &disks, self.samples);
         }
         self.samples += 1;

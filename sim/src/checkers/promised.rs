@@ -44,8 +44,8 @@ pub(super) fn check(cluster: &Cluster, latest: &Metadata, disks: &Disks) {
 /// Shards that are missing on a disk that is present.
 fn missing(cluster: &Cluster, latest: &Metadata, disks: &Disks) -> BTreeMap<(DiskUuid, ShardName), DiskId> {
     let mut missing = BTreeMap::new();
-    let mut scars = lock(&cluster.scars);
-    disks.forget_repaired(&mut scars);
+    let mut unrepaired = lock(&cluster.damage);
+    disks.forget_repaired(&mut unrepaired);
     for extent in latest.committed() {
         let stripes = latest.stripes(&extent);
         for (number, slot) in (0_u8..).zip(&extent.group.slots) {
@@ -57,7 +57,7 @@ fn missing(cluster: &Cluster, latest: &Metadata, disks: &Disks) -> BTreeMap<(Dis
             }
             for stripe in 0..stripes {
                 let shard = shard_name(extent.group.id, extent.id, StripeIndex(stripe), index);
-                if disk.shards.get(&shard) != Some(&true) && !scars.excuse(uuid, shard) {
+                if disk.shards.get(&shard) != Some(&true) && !unrepaired.excuse(uuid, shard) {
                     missing.insert((uuid, shard), slot.disk);
                 }
             }

@@ -1,6 +1,6 @@
 //! Scrubs find shards with valid checksums and wrong content, and nodes remember which shards they have verified.
 //!
-//! After the repairs, a faulty client puts objects. One shard of each stripe has wrong content with valid checksums, which no
+//! After the repairs, a corrupting client puts objects. One shard of each stripe has wrong content with valid checksums, which no
 //! reader and no audit can detect. In some runs these shards move to other disks. Some of the stripes then lose another shard.
 //! It is reconstructed from the remaining shards, including the wrong one, and must be correct nevertheless.
 //!
@@ -22,7 +22,7 @@ use store::survey::RecordPlace;
 
 use super::convergence::whole_again;
 use super::tasks::ended;
-use crate::faults::late::{self, Misfit};
+use crate::faults::late::{self, WrongShard};
 use crate::faults::{self, ask, nodes};
 use crate::world::cluster::Cluster;
 use crate::world::fault_class::FaultClass;
@@ -34,7 +34,7 @@ use crate::world::verdict::Kind;
 pub(super) const NAME: &str = "scrub";
 
 /// Objects with a wrong shard.
-const MISFITS: usize = 3;
+const WRONG_SHARDS: usize = 3;
 /// How often another shard of a stripe is reconstructed before a scrub compares them, in a million.
 const REPAIRS_PPM: u32 = 500_000;
 /// How often the wrong shards move to other disks first, in a million.
@@ -60,25 +60,25 @@ pub async fn scrub(cluster: &Arc<Cluster>) {
         return;
     }
     let draws = cluster.world.stream("scrub");
-    if let Err((kind, text)) = finds_misfits(cluster, &draws).await {
+    if let Err((kind, text)) = finds_wrong_shards(cluster, &draws).await {
         cluster.findings.report(&cluster.world, kind, NAME, text);
     } else if let Err(text) = remembers(cluster, &draws).await {
         cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
     }
 }
 
-async fn finds_misfits(cluster: &Arc<Cluster>, draws: &Stream) -> Result<(), (Kind, String)> {
-    let mut misfits = Vec::new();
-    for _ in 0..MISFITS {
-        misfits.extend(late::put_misfit(cluster, draws).await);
+async fn finds_wrong_shards(cluster: &Arc<Cluster>, draws: &Stream) -> Result<(), (Kind, String)> {
+    let mut wrong_shards = Vec::new();
+    for _ in 0..WRONG_SHARDS {
+        wrong_shards.extend(late::put_wrong_shard(cluster, draws).await);
     }
     // One of these objects may have replaced another one, which must not vanish in the middle of the scrub.
     if oracle::latest(cluster).is_some_and(|latest| latest.machine.totals().deleted_versions > 0) {
         whole_again(cluster, LIMIT).await;
     }
     if draws.fork("moves").chance(MOVES_PPM) {
-        for misfit in &misfits {
-            faults::move_off(cluster, misfit.shard.group, misfit.shard.slot).await;
+        for wrong_shard in &wrong_shards {
+            faults::move_off(cluster, wrong_shard.shard.group, wrong_shard.shard.slot).await;
         }
         whole_again(cluster, LIMIT).await;
     }
@@ -86,9 +86,9 @@ async fn finds_misfits(cluster: &Arc<Cluster>, draws: &Stream) -> Result<(), (Ki
     let wrong = |text| (Kind::Correctness, text);
     let repairs = draws.chance(REPAIRS_PPM);
     if repairs {
-        repair(cluster, draws, &misfits).await.map_err(wrong)?;
+        repair(cluster, draws, &wrong_shards).await.map_err(wrong)?;
     }
-    let to_find = to_find(cluster, &misfits).await;
+    let to_find = to_find(cluster, &wrong_shards).await;
     let before = shards_to_read(cluster);
     let task = begin(cluster, draws).await.map_err(liveness)?;
     let task = ended(cluster, task, LIMIT).await.map_err(liveness)?;
@@ -104,14 +104,14 @@ async fn finds_misfits(cluster: &Arc<Cluster>, draws: &Stream) -> Result<(), (Ki
         return Err(wrong(format!("a scrub had {to_find} wrong shards to find, and says: {task:?}")));
     }
     whole_again(cluster, LIMIT).await;
-    lock(&cluster.scars)
-        .former_misfits
-        .extend(misfits.iter().flat_map(Misfit::stripe).map(|(shard, _)| shard));
-    for misfit in misfits {
-        judge(cluster, &misfit).await.map_err(|text| wrong(format!("{text}, after {task:?}")))?;
+    lock(&cluster.damage)
+        .former_wrong_shards
+        .extend(wrong_shards.iter().flat_map(WrongShard::stripe).map(|(shard, _)| shard));
+    for wrong_shard in wrong_shards {
+        judge(cluster, &wrong_shard).await.map_err(|text| wrong(format!("{text}, after {task:?}")))?;
     }
     late::end(cluster);
-    lock(&cluster.scars).misfits.clear();
+    lock(&cluster.damage).wrong_shards.clear();
     Ok(())
 }
 
@@ -158,18 +158,18 @@ fn all_was_read(
 }
 
 /// Damages another shard of each stripe, which is then reconstructed from the other shards.
-async fn repair(cluster: &Arc<Cluster>, draws: &Stream, misfits: &[Misfit]) -> Result<(), String> {
+async fn repair(cluster: &Arc<Cluster>, draws: &Stream, wrong_shards: &[WrongShard]) -> Result<(), String> {
     let mut rotten = Vec::new();
     // With one parity shard, the stripe could not be reconstructed.
-    for misfit in misfits.iter().filter(|misfit| misfit.m > 1) {
+    for wrong_shard in wrong_shards.iter().filter(|wrong_shard| wrong_shard.m > 1) {
         let others: Vec<(ShardName, u64)> =
-            misfit.stripe().filter(|(shard, _)| *shard != misfit.shard).collect();
+            wrong_shard.stripe().filter(|(shard, _)| *shard != wrong_shard.shard).collect();
         let Some((shard, right)) = draws.pick(&others).copied() else { continue };
         let Some((disk, uuid)) = disk_of(cluster, &shard) else { continue };
         if faults::rot(cluster, uuid, &shard) {
             // A read detects the damage.
             late::digest_of(cluster, disk, &shard).await;
-            rotten.push((shard, right, misfit.is_told));
+            rotten.push((shard, right, wrong_shard.is_told));
         }
     }
     whole_again(cluster, LIMIT).await;
@@ -185,12 +185,12 @@ async fn repair(cluster: &Arc<Cluster>, draws: &Stream, misfits: &[Misfit]) -> R
 }
 
 /// Number of wrong shards that a scrub can detect.
-async fn to_find(cluster: &Cluster, misfits: &[Misfit]) -> u64 {
+async fn to_find(cluster: &Cluster, wrong_shards: &[WrongShard]) -> u64 {
     let mut count = 0;
-    for misfit in misfits.iter().filter(|misfit| misfit.is_told) {
-        let Some((disk, _)) = disk_of(cluster, &misfit.shard) else { continue };
-        let found = late::digest_of(cluster, disk, &misfit.shard).await;
-        count += u64::from(found.is_some_and(|found| found != misfit.right()));
+    for wrong_shard in wrong_shards.iter().filter(|wrong_shard| wrong_shard.is_told) {
+        let Some((disk, _)) = disk_of(cluster, &wrong_shard.shard) else { continue };
+        let found = late::digest_of(cluster, disk, &wrong_shard.shard).await;
+        count += u64::from(found.is_some_and(|found| found != wrong_shard.right()));
     }
     count
 }
@@ -219,9 +219,9 @@ async fn begin(cluster: &Arc<Cluster>, draws: &Stream) -> Result<u32, String> {
 }
 
 /// Returns an error unless every shard of the stripe is correct or the operators are warned.
-async fn judge(cluster: &Arc<Cluster>, misfit: &Misfit) -> Result<(), String> {
+async fn judge(cluster: &Arc<Cluster>, wrong_shard: &WrongShard) -> Result<(), String> {
     let mut wrong = Vec::new();
-    for (shard, right) in misfit.stripe() {
+    for (shard, right) in wrong_shard.stripe() {
         let Some((disk, _)) = disk_of(cluster, &shard) else { return Ok(()) };
         if late::digest_of(cluster, disk, &shard).await != Some(right) {
             wrong.push(shard.to_string());
@@ -229,17 +229,17 @@ async fn judge(cluster: &Arc<Cluster>, misfit: &Misfit) -> Result<(), String> {
     }
     if wrong.is_empty() {
         cluster.world.probe("a shard that only looked right was made again");
-        let Some((disk, _)) = disk_of(cluster, &misfit.shard) else { return Ok(()) };
-        late::is_listed(cluster, disk, misfit.shard).await?;
-        return late::doubt_wrongly(cluster, disk, misfit.shard).await;
+        let Some((disk, _)) = disk_of(cluster, &wrong_shard.shard) else { return Ok(()) };
+        late::is_listed(cluster, disk, wrong_shard.shard).await?;
+        return late::doubt_wrongly(cluster, disk, wrong_shard.shard).await;
     }
-    if misfit.is_told {
+    if wrong_shard.is_told {
         return Err(format!("of {} other bytes are there than should be", wrong.join(", ")));
     }
     let status = status(&cluster.admin().await.map_err(|error| error.to_string())?).await?;
     let reports = status.disks.iter().filter_map(|disk| disk.report.as_ref()?.scrub.as_ref());
     if reports.map(|scrub| scrub.contradictions).sum::<u64>() == 0 {
-        return Err(format!("nobody is told that the stripe of {} contradicts itself", misfit.shard));
+        return Err(format!("nobody is told that the stripe of {} contradicts itself", wrong_shard.shard));
     }
     cluster.world.probe("shards contradicted one another, and people were told");
     Ok(())

@@ -90,7 +90,7 @@ impl Stopped {
         let all: BTreeSet<NodeId> = nodes.iter().copied().map(NodeId).chain(self.nodes.clone()).collect();
         if let Some(extent) = undecodable_without(cluster, &all) {
             // Damage at rest is found and repaired only when it is read. Before that, the cluster cannot consider it.
-            if lock(&cluster.scars).is_empty() {
+            if lock(&cluster.damage).is_empty() {
                 let text = format!(
                     "{daemons:?} may stop beside {:?}, and extent {extent} would have too few shards",
                     self.names

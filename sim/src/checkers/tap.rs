@@ -3,7 +3,7 @@
 //!
 //! The tap decodes requests and replies like their receivers. It checks the promises that are visible only here: invalid and outdated
 //! requests must be refused, whoever sends them ([`rules`]: "fencing", "quorum"), and only the leader of a term appends entries in it
-//! ("raft"). Its records are in [`Wire`], where faults and other checkers can read them.
+//! ("raft"). Its records are in [`Traffic`], where faults and other checkers can read them.
 
 use std::sync::{Arc, Weak};
 
@@ -17,23 +17,23 @@ use simhost::net::{Sent, Tap, Verdict};
 use super::durable_replies::ReplyChecks;
 use crate::world::cluster::Cluster;
 use crate::world::process::lock;
-use crate::world::traffic::old_work::Spot;
-use crate::world::traffic::rules::{self, Fault};
-use crate::world::traffic::{Asked, Wire, parse};
+use crate::world::traffic::old_work::SlotOnDisk;
+use crate::world::traffic::rules::{self, Violation};
+use crate::world::traffic::{PendingRequest, Traffic, parse};
 use crate::world::verdict::Kind;
 use crate::world::{oracle, probes};
 
 /// The tap of a cluster.
 struct CheckingTap {
     cluster: Weak<Cluster>,
-    traffic: Arc<Wire>,
+    traffic: Arc<Traffic>,
     replies: ReplyChecks,
 }
 
 /// Installs the tap of a cluster.
 pub fn install(cluster: &Arc<Cluster>) {
-    let traffic = Arc::<Wire>::default();
-    lock(&cluster.tap).replace(traffic.clone());
+    let traffic = Arc::<Traffic>::default();
+    lock(&cluster.traffic).replace(traffic.clone());
     let tap = CheckingTap { cluster: Arc::downgrade(cluster), traffic, replies: ReplyChecks::default() };
     cluster.world.network().set_tap(Some(Arc::new(tap)));
 }
@@ -46,26 +46,30 @@ impl CheckingTap {
         let changed = state.mutation.as_mut().is_some_and(|mutation| mutation.request(&mut call));
         let is_late = cluster.late.is_odd(sent.from);
         let broken = state.note_request(sent, &call, is_late);
-        // Requests of an old process may claim false things.
+        // Requests of a zombie process may claim false things.
         let dropped = if is_late { Vec::new() } else { state.dropped_by(&call) };
-        let fault = state.fault_of(sent.to, &call);
-        if is_late && fault.is_some() {
+        let violation = state.violation_of(sent.to, &call);
+        if is_late && violation.is_some() {
             cluster.world.probe("something was asked for that must be refused");
         }
         *state.calls.entry(calls::rule(&call).name).or_insert(0) += 1;
         let name = |host| cluster.world.host_name(Some(host));
         // Places may change during a commit, so a normal client may send an outdated epoch. The number of needed slots
         // never changes.
-        let rude = fault.clone().filter(|(checker, _)| *checker == rules::QUORUM && !is_late);
-        let given_up = state.given_up.clone();
-        state.asked.insert((sent.connection, sent.stream), Asked { call: call.clone(), fault, given_up });
+        let too_few_slots = violation.clone().filter(|(checker, _)| *checker == rules::QUORUM && !is_late);
+        let out_of_service = state.out_of_service.clone();
+        state.asked.insert(
+            (sent.connection, sent.stream),
+            PendingRequest { call: call.clone(), violation, out_of_service },
+        );
         drop(state);
         if !is_late {
             cluster.late.remember(sent, &call, request.payload_bytes);
         }
         let broken = broken.map(|text| ("raft", text)).or_else(|| self.still_needed(cluster, &dropped));
-        let broken = broken
-            .or_else(|| rude.map(|(checker, text)| (checker, format!("{} sent {text}", name(sent.from)))));
+        let broken = broken.or_else(|| {
+            too_few_slots.map(|(checker, text)| (checker, format!("{} sent {text}", name(sent.from))))
+        });
         if let Some((checker, text)) = broken {
             cluster.findings.report(&cluster.world, Kind::Correctness, checker, text);
         }
@@ -98,14 +102,14 @@ impl CheckingTap {
             cluster.late.remember_done(sent, &asked.call);
         }
         let again = state.done.note(&asked.call, &result);
-        let broken = asked.fault.clone().filter(|_| is_accepted(&result)).or(again);
+        let broken = asked.violation.clone().filter(|_| is_accepted(&result)).or(again);
         self.replies.reply(cluster, sent.from, &asked.call, &result);
         // Replies to operators are not changed, since operators act on them.
         let is_for_operators =
             matches!(calls::rule(&asked.call).roles, [Access::Operator] | [Access::Viewer, Access::Operator]);
-        let odd = state.odd_answers.as_ref().filter(|_| !is_for_operators && !cluster.nemesis.is_calm());
+        let odd = state.odd_answers.as_ref().filter(|_| !is_for_operators && !cluster.faults.is_calm());
         let odd = odd.and_then(|odd| odd.in_place_of(cluster.world.now(), &result));
-        let granted = rules::granted_on_failed(&result, &asked.given_up.failed);
+        let granted = rules::granted_on_failed(&result, &asked.out_of_service.failed);
         if state.mutation.is_some() {
             // The payload that follows may be changed, too.
             state.asked.insert((sent.connection, sent.stream), asked);
@@ -144,7 +148,7 @@ impl CheckingTap {
     }
 
     /// A node reports that it has dropped these slots. Returns an error if one of them still belonged to the node.
-    fn still_needed(&self, cluster: &Cluster, dropped: &[(Spot, u64)]) -> Option<Fault> {
+    fn still_needed(&self, cluster: &Cluster, dropped: &[(SlotOnDisk, u64)]) -> Option<Violation> {
         let metadata = if dropped.is_empty() { None } else { oracle::latest(cluster) }?;
         dropped.iter().find_map(|((group, slot, disk), since)| {
             let found = metadata.machine.map().groups().get(&GroupId(*group))?;

@@ -23,7 +23,7 @@ pub(super) const NAME: &str = "tasks";
 const LOOK: Duration = Duration::from_secs(1);
 
 /// A task at the last sample.
-struct Seen {
+struct LastSample {
     /// The most slots that may be counted in total.
     slots_max: u64,
     last: Task,
@@ -33,7 +33,7 @@ struct Seen {
 #[derive(Default)]
 pub(super) struct Tasks {
     applied: u64,
-    seen: BTreeMap<u32, Seen>,
+    seen: BTreeMap<u32, LastSample>,
     /// Slots that were leaving each disk at the last sample.
     leaving: BTreeMap<DiskId, u64>,
 }
@@ -71,7 +71,7 @@ impl Tasks {
                 [&self.leaving, &now].map(|all| all.get(&disk).copied().unwrap_or(0)).into_iter().sum::<u64>()
             };
             let slots_max = task.slots_total.saturating_add(disks().map(may_return).sum());
-            self.seen.insert(task.id, Seen { slots_max, last: task.clone() });
+            self.seen.insert(task.id, LastSample { slots_max, last: task.clone() });
             return Ok(());
         };
         let before = std::mem::replace(&mut seen.last, task.clone());

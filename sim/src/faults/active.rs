@@ -10,7 +10,7 @@ use simhost::kv::KvFaults;
 use simhost::net::{Link, NetFaults};
 
 use super::victims;
-use crate::world::active_fault::{Ailment, DiskAt, FaultRates, Subject};
+use crate::world::active_fault::{ActiveFault, DiskAt, FaultRates, Subject};
 use crate::world::cluster::Cluster;
 use crate::world::process::lock;
 
@@ -21,7 +21,7 @@ const LIMITED: proto::ByteSize = proto::ByteSize(128 << 10);
 
 /// Applies the normal delays of the plan to the network, disks and stores. Called when the storm begins, and for each
 /// new machine or disk.
-pub(super) fn weather(cluster: &Cluster) {
+pub(super) fn apply_normal_delays(cluster: &Cluster) {
     settle_network(cluster, &[]);
     for disk in victims::disks(cluster) {
         settle_disk(cluster, &disk);
@@ -31,28 +31,28 @@ pub(super) fn weather(cluster: &Cluster) {
     }
 }
 
-/// Begins the faults of a strike.
-pub(super) fn begin(cluster: &Cluster, number: u64, ailments: Vec<Ailment>) {
-    lock(&cluster.nemesis.ailments).0.insert(number, ailments.clone());
-    for ailment in &ailments {
-        settle(cluster, ailment);
+/// Begins the effects of a fault.
+pub(super) fn begin(cluster: &Cluster, number: u64, effects: Vec<ActiveFault>) {
+    lock(&cluster.faults.active).0.insert(number, effects.clone());
+    for effect in &effects {
+        settle(cluster, effect);
     }
 }
 
-/// Ends the faults of a strike, unless they have ended already.
+/// Ends the effects of a fault, unless they have ended already.
 pub(super) fn end(cluster: &Cluster, number: u64) {
-    let ended = lock(&cluster.nemesis.ailments).0.remove(&number).unwrap_or_default();
+    let ended = lock(&cluster.faults.active).0.remove(&number).unwrap_or_default();
     if !ended.is_empty() {
         cluster.world.event(None, "fault-ends", &[number], || number.to_string());
     }
-    for ailment in &ended {
-        settle(cluster, ailment);
+    for effect in &ended {
+        settle(cluster, effect);
     }
 }
 
 /// Ends all faults.
 pub(super) fn end_all(cluster: &Cluster) {
-    let numbers: Vec<u64> = lock(&cluster.nemesis.ailments).0.keys().copied().collect();
+    let numbers: Vec<u64> = lock(&cluster.faults.active).0.keys().copied().collect();
     for number in numbers {
         end(cluster, number);
     }
@@ -69,22 +69,22 @@ fn limit(cluster: &Cluster, disk: &DiskAt, is_limited: bool) {
 }
 
 /// Applies the combined effect of all faults on the same setting.
-fn settle(cluster: &Cluster, changed: &Ailment) {
-    let same = lock(&cluster.nemesis.ailments).of(&changed.subject());
+fn settle(cluster: &Cluster, changed: &ActiveFault) {
+    let same = lock(&cluster.faults.active).of(&changed.subject());
     match changed {
-        Ailment::Link { from, to, .. } => cluster.world.network().set_link(*from, *to, worst_link(&same)),
-        Ailment::Spikes { .. } => settle_network(cluster, &same),
-        Ailment::Disk { disk, .. } => settle_disk(cluster, disk),
-        Ailment::DiskLimited(disk) => limit(cluster, disk, !same.is_empty()),
-        Ailment::DiskStuck(disk) => {
+        ActiveFault::Link { from, to, .. } => cluster.world.network().set_link(*from, *to, worst_link(&same)),
+        ActiveFault::Spikes { .. } => settle_network(cluster, &same),
+        ActiveFault::Disk { disk, .. } => settle_disk(cluster, disk),
+        ActiveFault::DiskLimited(disk) => limit(cluster, disk, !same.is_empty()),
+        ActiveFault::DiskStuck(disk) => {
             if let Some(device) = disk.device() {
                 device.set_stuck(!same.is_empty());
             }
         }
-        Ailment::DiskAway(disk) => {
+        ActiveFault::DiskAway(disk) => {
             // Permanently lost disks do not return.
             let lost = {
-                let lost = lock(&cluster.nemesis.lost);
+                let lost = lock(&cluster.faults.lost);
                 lost.nodes.contains_key(&disk.node)
                     || lost.disks.contains_key(&(disk.node, disk.path.clone()))
             };
@@ -92,24 +92,24 @@ fn settle(cluster: &Cluster, changed: &Ailment) {
                 device.set_gone(!same.is_empty());
             }
         }
-        Ailment::DiskReadOnly(disk) => {
+        ActiveFault::DiskReadOnly(disk) => {
             if let Some(device) = disk.device() {
                 device.set_read_only(!same.is_empty());
             }
         }
-        Ailment::DiskFull { disk, capacity_bytes, .. } => settle_capacity(disk, *capacity_bytes, &same),
-        Ailment::Kv { host, .. } => settle_kv(cluster, host),
-        Ailment::KvStuck(host) => host.kvs().set_stuck(!same.is_empty()),
-        Ailment::KvFull(host) => host.kvs().set_full(!same.is_empty()),
-        Ailment::Pause(host) => match (same.is_empty(), host.is_paused()) {
+        ActiveFault::DiskFull { disk, capacity_bytes, .. } => settle_capacity(disk, *capacity_bytes, &same),
+        ActiveFault::Kv { host, .. } => settle_kv(cluster, host),
+        ActiveFault::KvStuck(host) => host.kvs().set_stuck(!same.is_empty()),
+        ActiveFault::KvFull(host) => host.kvs().set_full(!same.is_empty()),
+        ActiveFault::Pause(host) => match (same.is_empty(), host.is_paused()) {
             (false, false) if host.is_alive() => host.pause(),
             // If the process has died, it is no longer paused.
             (true, true) => host.resume(),
             _ => {}
         },
-        Ailment::Drift { host, .. } => {
-            let last = same.iter().rev().find_map(|ailment| match ailment {
-                Ailment::Drift { ppm, .. } => Some(*ppm),
+        ActiveFault::Drift { host, .. } => {
+            let last = same.iter().rev().find_map(|effect| match effect {
+                ActiveFault::Drift { ppm, .. } => Some(*ppm),
                 _ => None,
             });
             host.drift(last.unwrap_or(0));
@@ -117,20 +117,20 @@ fn settle(cluster: &Cluster, changed: &Ailment) {
     }
 }
 
-fn worst_link(same: &[Ailment]) -> Link {
-    let worst = |worst: Link, ailment: &Ailment| match (worst, ailment) {
-        (Link::Cut, _) | (_, Ailment::Link { link: Link::Cut, .. }) => Link::Cut,
-        (Link::Slow { extra_us: one }, Ailment::Link { link: Link::Slow { extra_us: other }, .. }) => {
+fn worst_link(same: &[ActiveFault]) -> Link {
+    let worst = |worst: Link, effect: &ActiveFault| match (worst, effect) {
+        (Link::Cut, _) | (_, ActiveFault::Link { link: Link::Cut, .. }) => Link::Cut,
+        (Link::Slow { extra_us: one }, ActiveFault::Link { link: Link::Slow { extra_us: other }, .. }) => {
             Link::Slow { extra_us: one.max(*other) }
         }
-        (Link::Up, Ailment::Link { link, .. }) => *link,
+        (Link::Up, ActiveFault::Link { link, .. }) => *link,
         (worst, _) => worst,
     };
     same.iter().fold(Link::Up, worst)
 }
 
 /// Applies the network settings. After the last fault, only the normal latency remains.
-fn settle_network(cluster: &Cluster, same: &[Ailment]) {
+fn settle_network(cluster: &Cluster, same: &[ActiveFault]) {
     let plan = &cluster.plan.network;
     let mut faults = NetFaults {
         latency_us: plan.latency_us,
@@ -139,11 +139,11 @@ fn settle_network(cluster: &Cluster, same: &[Ailment]) {
         reset_ppm: plan.reset_ppm,
         ..NetFaults::default()
     };
-    if cluster.nemesis.is_calm() {
+    if cluster.faults.is_calm() {
         (faults.spike_ppm, faults.reset_ppm) = (0, 0);
     }
-    for ailment in same {
-        if let Ailment::Spikes { ppm, us_max } = ailment {
+    for effect in same {
+        if let ActiveFault::Spikes { ppm, us_max } = effect {
             faults.spike_ppm = faults.spike_ppm.max(*ppm);
             faults.spike_us.1 = faults.spike_us.1.max(*us_max);
         }
@@ -153,9 +153,9 @@ fn settle_network(cluster: &Cluster, same: &[Ailment]) {
 
 /// The worst rates among all current faults of this disk or store.
 fn worst_rates(cluster: &Cluster, subject: &Subject) -> FaultRates {
-    let same = lock(&cluster.nemesis.ailments).of(subject);
-    let rates = same.iter().filter_map(|ailment| match ailment {
-        Ailment::Disk { rates, .. } | Ailment::Kv { rates, .. } => Some(*rates),
+    let same = lock(&cluster.faults.active).of(subject);
+    let rates = same.iter().filter_map(|effect| match effect {
+        ActiveFault::Disk { rates, .. } | ActiveFault::Kv { rates, .. } => Some(*rates),
         _ => None,
     });
     rates.fold(FaultRates::default(), FaultRates::worse)
@@ -192,10 +192,10 @@ pub(super) fn settle_kv(cluster: &Cluster, host: &Host) {
     });
 }
 
-fn settle_capacity(disk: &DiskAt, capacity_bytes: u64, same: &[Ailment]) {
+fn settle_capacity(disk: &DiskAt, capacity_bytes: u64, same: &[ActiveFault]) {
     let Some(device) = disk.device() else { return };
-    let left = same.iter().filter_map(|ailment| match ailment {
-        Ailment::DiskFull { left_bytes, .. } => Some(*left_bytes),
+    let left = same.iter().filter_map(|effect| match effect {
+        ActiveFault::DiskFull { left_bytes, .. } => Some(*left_bytes),
         _ => None,
     });
     let bytes = match left.min() {
@@ -212,8 +212,8 @@ fn settle_capacity(disk: &DiskAt, capacity_bytes: u64, same: &[Ailment]) {
 /// The capacity of a disk without faults, in bytes.
 pub(super) fn capacity_bytes(cluster: &Cluster, disk: &DiskAt) -> u64 {
     let subject = Subject::DiskFull(disk.host.id(), disk.path.clone());
-    let shrunk = lock(&cluster.nemesis.ailments).of(&subject).into_iter().find_map(|ailment| match ailment {
-        Ailment::DiskFull { capacity_bytes, .. } => Some(capacity_bytes),
+    let shrunk = lock(&cluster.faults.active).of(&subject).into_iter().find_map(|effect| match effect {
+        ActiveFault::DiskFull { capacity_bytes, .. } => Some(capacity_bytes),
         _ => None,
     });
     let asked = || {
@@ -230,8 +230,8 @@ mod tests {
 
     use super::*;
 
-    fn link(link: Link) -> Ailment {
-        Ailment::Link { from: HostId(1), to: HostId(2), link }
+    fn link(link: Link) -> ActiveFault {
+        ActiveFault::Link { from: HostId(1), to: HostId(2), link }
     }
 
     /// Of several faults on a link, the worst one counts, in any order.

@@ -64,7 +64,7 @@ pub async fn calm(cluster: &Arc<Cluster>) {
     // Beyond the promises, a slot may have shards that cannot be reconstructed, so a drain of its disk would never end.
     let in_vain = cluster.world.now() + OPERATORS_LIMIT / 2;
     let idle = |cluster: &Cluster| {
-        cluster.nemesis.operators.load(Ordering::Relaxed) == 0
+        cluster.faults.operators.load(Ordering::Relaxed) == 0
             || cluster.plan.beyond && cluster.world.now() > in_vain
     };
     wait(cluster, OPERATORS_LIMIT, "commands of operators do not succeed", idle).await;
@@ -76,10 +76,10 @@ pub async fn calm(cluster: &Arc<Cluster>) {
 
 /// Ends the faults that last.
 pub(crate) fn end_faults(cluster: &Arc<Cluster>) {
-    cluster.nemesis.set_calm();
+    cluster.faults.set_calm();
     active::end_all(cluster);
     cluster.world.network().heal();
-    active::weather(cluster);
+    active::apply_normal_delays(cluster);
 }
 
 /// Operators free the disk space that other files use.
@@ -140,7 +140,7 @@ fn replace_what_is_needed(cluster: &Arc<Cluster>) {
     let drained: BTreeSet<NodeId> =
         metadata.machine.tasks().all().filter(drains).map(|task| NodeId(task.node)).collect();
     let (disks, nodes) = {
-        let lost = lock(&cluster.nemesis.lost);
+        let lost = lock(&cluster.faults.lost);
         (lost.disks.clone(), lost.nodes.clone())
     };
     for ((node, path), bytes) in disks {
@@ -195,7 +195,7 @@ fn add_what_is_needed(cluster: &Arc<Cluster>, map: &mut ClusterMap, dead: &BTree
         let new = cluster.add_node(*rack, &plan);
         let numbers = [u64::from(new.id.0), number as u64];
         cluster.world.event(None, "operator", &numbers, || format!("adds node {} in rack {rack}", new.id));
-        active::weather(cluster);
+        active::apply_normal_delays(cluster);
         let nodes = cluster.nodes();
         let mut there = nodes.iter().filter(|node| node.rack == *rack);
         let Some(like) = there.find_map(|node| map.nodes().get(&node.id)).cloned() else { continue };
@@ -238,7 +238,7 @@ async fn restart_nodes_with_broken_disks(cluster: &Arc<Cluster>) {
 /// Returns true if the node reports the failure of a disk that is not lost. If the node does not answer, it is checked
 /// again later.
 async fn has_broken_disk(cluster: &Cluster, node: &NodeHost) -> bool {
-    let lost = cluster.nemesis.lost_disks();
+    let lost = cluster.faults.lost_disks();
     for _ in 0..5 {
         let info = match cluster.admin().await {
             Ok(admin) => admin.node_info(&node.address(), node.id).await,

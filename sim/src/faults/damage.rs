@@ -11,11 +11,11 @@ use store::superblock::Superblock;
 use store::survey::RecordPlace;
 
 use crate::faults::budget::View;
-use crate::faults::fault::{Outcome, Strike};
+use crate::faults::fault::{Fault, Outcome};
 use crate::world::cluster::Cluster;
 use crate::world::logs::quietly;
 
-/// The most shards that a strike damages.
+/// The most shards that a fault damages.
 const SHARDS_MAX: u64 = 6;
 /// The most attempts to find a shard that may be damaged.
 const ATTEMPTS: usize = 20;
@@ -25,23 +25,23 @@ const PAGES: [&[u8]; 2] = [b"CADOLEsg", b"CADOLErc"];
 const SUPERBLOCKS: [&str; 2] = ["superblock", "superblock.copy"];
 
 /// Damages committed shards, on one disk or on several.
-pub(super) fn damage(strike: &Strike<'_>) -> Outcome {
-    let Some(mut view) = View::now(strike.cluster) else { return Outcome::Nobody };
+pub(super) fn damage(fault: &Fault<'_>) -> Outcome {
+    let Some(mut view) = View::now(fault.cluster) else { return Outcome::Nobody };
     let mut shards = view.promised();
     if shards.is_empty() {
         return Outcome::Nobody;
     }
-    if strike.draws.chance(300_000) {
+    if fault.draws.chance(300_000) {
         // In this case, all damage is on one disk.
         let disks: BTreeSet<DiskUuid> = shards.iter().map(|(disk, _)| *disk).collect();
-        let one = strike.pick(&disks.into_iter().collect::<Vec<_>>());
+        let one = fault.pick(&disks.into_iter().collect::<Vec<_>>());
         shards.retain(|(disk, _)| Some(*disk) == one);
     }
-    let wanted = strike.draws.skewed(1, SHARDS_MAX);
+    let wanted = fault.draws.skewed(1, SHARDS_MAX);
     let (mut done, mut refusal) = (0, None);
     for _ in 0..ATTEMPTS {
-        let Some((disk, shard)) = strike.pick(&shards) else { break };
-        match damage_shard(strike, &mut view, &shards, disk, shard, done == 0) {
+        let Some((disk, shard)) = fault.pick(&shards) else { break };
+        match damage_shard(fault, &mut view, &shards, disk, shard, done == 0) {
             Ok(harmed) => done += u64::from(harmed),
             Err(reason) => refusal = Some(reason),
         }
@@ -52,13 +52,13 @@ pub(super) fn damage(strike: &Strike<'_>) -> Outcome {
     match (done, refusal) {
         (0, Some(reason)) => Outcome::Refused(reason),
         (0, None) => Outcome::Nobody,
-        _ => Outcome::Struck,
+        _ => Outcome::Injected,
     }
 }
 
-/// Damages a shard if the atlas allows it. Returns false if there was nothing to damage.
+/// Damages a shard if the fault budget allows it. Returns false if there was nothing to damage.
 fn damage_shard(
-    strike: &Strike<'_>,
+    fault: &Fault<'_>,
     view: &mut View,
     shards: &[(DiskUuid, ShardName)],
     disk: DiskUuid,
@@ -68,14 +68,14 @@ fn damage_shard(
     let Some(place) = view.place(disk, &shard) else { return Ok(false) };
     let others = shards.iter().filter(|(at, other)| *at == disk && *other != shard);
     let others: Vec<RecordPlace> = others.filter_map(|(_, other)| view.place(disk, other)).collect();
-    let damage = draw(strike, &place, &others);
+    let damage = draw(fault, &place, &others);
     let told = || format!("at rest: {shard} on disk {disk}: {damage:?}");
     let tell = || {
         if first {
-            strike.hits(None, told);
+            fault.hits(None, told);
         }
     };
-    view.harm(strike.cluster, disk, (&place.file, &damage), tell)
+    view.harm(fault.cluster, disk, (&place.file, &damage), tell)
 }
 
 /// Flips a bit of a shard at rest. Returns false if that was impossible.
@@ -92,18 +92,18 @@ pub(crate) fn rot(cluster: &Cluster, disk: DiskUuid, shard: &ShardName) -> bool 
 }
 
 /// Damages the log of a disk outside of live shards.
-pub(super) fn log(strike: &Strike<'_>) -> Outcome {
-    let Some(mut view) = View::now(strike.cluster) else { return Outcome::Nobody };
+pub(super) fn log(fault: &Fault<'_>) -> Outcome {
+    let Some(mut view) = View::now(fault.cluster) else { return Outcome::Nobody };
     let mut refusal = None;
     for _ in 0..ATTEMPTS {
-        let Some(disk) = strike.pick(&view.all_disks()) else { break };
-        let Some((file, page)) = page_of_log(strike, &view, disk) else { continue };
-        let damage = draw_in_page(strike, page, page_of_log(strike, &view, disk));
+        let Some(disk) = fault.pick(&view.all_disks()) else { break };
+        let Some((file, page)) = page_of_log(fault, &view, disk) else { continue };
+        let damage = draw_in_page(fault, page, page_of_log(fault, &view, disk));
         let tell = || {
-            strike.hits(None, || format!("at rest: {file} on disk {disk}: {damage:?}"));
+            fault.hits(None, || format!("at rest: {file} on disk {disk}: {damage:?}"));
         };
-        match view.harm(strike.cluster, disk, (&file, &damage), tell) {
-            Ok(true) => return Outcome::Struck,
+        match view.harm(fault.cluster, disk, (&file, &damage), tell) {
+            Ok(true) => return Outcome::Injected,
             Ok(false) => {}
             Err(reason) => refusal = Some(reason),
         }
@@ -112,9 +112,9 @@ pub(super) fn log(strike: &Strike<'_>) -> Outcome {
 }
 
 /// A random page that does not belong to a live shard.
-fn page_of_log(strike: &Strike<'_>, view: &View, disk: DiskUuid) -> Option<(FileName, u64)> {
+fn page_of_log(fault: &Fault<'_>, view: &View, disk: DiskUuid) -> Option<(FileName, u64)> {
     let device = &view.machine(disk)?.device;
-    let draws = &strike.draws;
+    let draws = &fault.draws;
     if draws.chance(150_000) {
         // One intact superblock must remain. Otherwise an operator would have to repair the disk.
         let whole = SUPERBLOCKS.iter().all(|name| {
@@ -126,7 +126,7 @@ fn page_of_log(strike: &Strike<'_>, view: &View, disk: DiskUuid) -> Option<(File
     }
     let segments: Vec<(FileName, u64)> =
         device.files().into_iter().filter(|(file, _)| file.as_str().starts_with("seg-")).collect();
-    let (file, bytes) = strike.pick(&segments)?;
+    let (file, bytes) = fault.pick(&segments)?;
     if draws.chance(300_000) {
         return Some((file, 0));
     }
@@ -138,7 +138,7 @@ fn page_of_log(strike: &Strike<'_>, view: &View, disk: DiskUuid) -> Option<(File
     };
     let pages: Vec<u64> =
         (0..bytes).step_by(HEADER_BYTES).filter(|page| !is_live(*page)).filter(is_of_log).collect();
-    let page = strike.pick(&pages)?;
+    let page = fault.pick(&pages)?;
     Some((file, page))
 }
 
@@ -150,8 +150,8 @@ fn read_page(device: &DiskDevice, file: &FileName, offset: u64) -> Option<Aligne
 }
 
 /// Random damage of the page. `other` is a page that may overwrite it.
-fn draw_in_page(strike: &Strike<'_>, page: u64, other: Option<(FileName, u64)>) -> Damage {
-    let draws = &strike.draws;
+fn draw_in_page(fault: &Fault<'_>, page: u64, other: Option<(FileName, u64)>) -> Damage {
+    let draws = &fault.draws;
     if let Some((from, from_offset)) = other.filter(|_| draws.chance(200_000)) {
         return Damage::Misdirected { offset: page, bytes: HEADER_BYTES as u64, from, from_offset };
     }
@@ -166,8 +166,8 @@ fn draw_in_page(strike: &Strike<'_>, page: u64, other: Option<(FileName, u64)>) 
 }
 
 /// Some damage within a record.
-fn draw(strike: &Strike<'_>, place: &RecordPlace, others: &[RecordPlace]) -> Damage {
-    let draws = &strike.draws;
+fn draw(fault: &Fault<'_>, place: &RecordPlace, others: &[RecordPlace]) -> Damage {
+    let draws = &fault.draws;
     // The header is small, but damage there is as important as in the payload.
     let reach = if draws.chance(300_000) { HEADER_BYTES as u64 } else { place.bytes };
     let within = draws.below(reach.min(place.bytes).max(1));

@@ -1,86 +1,86 @@
 //! Selects the function that injects a fault of each class.
 
-use super::fault::{Outcome, Strike};
+use super::fault::{Fault, Outcome};
 use super::{
     admin, clocks, damage, losses, metas, moves, network, operators, power, processes, requests, storage,
     stores,
 };
 use crate::world::fault_class::FaultClass;
 
-/// Executes a strike.
-pub(super) fn inject(strike: &Strike<'_>) {
-    let world = &strike.cluster.world;
-    match perform(strike) {
-        Outcome::Struck => {}
+/// Injects a fault.
+pub(super) fn inject(fault: &Fault<'_>) {
+    let world = &fault.cluster.world;
+    match perform(fault) {
+        Outcome::Injected => {}
         Outcome::Nobody => {
-            world.tell(None, || format!("fault {} {} finds nobody", strike.number, strike.class));
+            world.tell(None, || format!("fault {} {} finds nobody", fault.number, fault.class));
         }
         Outcome::Refused(reason) => {
-            strike.cluster.nemesis.count_refusal(strike.class);
-            let numbers = [strike.number, strike.class.number()];
+            fault.cluster.faults.count_refusal(fault.class);
+            let numbers = [fault.number, fault.class.number()];
             world.event(None, "fault-refused", &numbers, || {
-                format!("{} {}: {reason}", strike.number, strike.class)
+                format!("{} {}: {reason}", fault.number, fault.class)
             });
         }
     }
 }
 
-fn perform(strike: &Strike<'_>) -> Outcome {
-    match strike.class {
-        FaultClass::KillProcess => processes::kill(strike),
-        FaultClass::Doom => processes::doom(strike),
-        FaultClass::Pause => processes::pause(strike),
-        FaultClass::CleanRestart => processes::restart(strike),
-        FaultClass::ClientVanishes => processes::client_vanishes(strike),
-        FaultClass::PowerMachine => power::machine(strike),
-        FaultClass::PowerRack => power::rack(strike),
-        FaultClass::PowerAll => power::all(strike),
-        FaultClass::RackOutage => power::rack_outage(strike),
-        FaultClass::Partition => network::partition(strike),
-        FaultClass::PartitionOneWay => network::partition_one_way(strike),
-        FaultClass::IsolateLeader => network::isolate_leader(strike),
-        FaultClass::IsolateSome => network::isolate_some(strike),
-        FaultClass::SlowLinks => network::slow_links(strike),
-        FaultClass::BreakConnections => network::break_connections(strike),
-        FaultClass::LatencySpikes => network::latency_spikes(strike),
-        FaultClass::DiskSlow => storage::slow(strike),
-        FaultClass::DiskStuck => storage::stuck(strike),
-        FaultClass::DiskErrors => storage::errors(strike),
-        FaultClass::DiskFull => storage::full(strike),
-        FaultClass::DiskAway => storage::away(strike),
-        FaultClass::Damage => damage::damage(strike),
-        FaultClass::DiskLost => losses::disk(strike),
-        FaultClass::NodeLost => losses::node(strike),
-        FaultClass::KvSlow => stores::slow(strike),
-        FaultClass::KvStuck => stores::stuck(strike),
-        FaultClass::KvFull => stores::full(strike),
-        FaultClass::KvErrors => stores::errors(strike),
-        FaultClass::MetaLost => metas::lost(strike),
-        FaultClass::ClockDrift => clocks::drift(strike),
-        FaultClass::ClockJump => clocks::jump(strike),
-        FaultClass::AddNode => operators::add_node(strike),
-        FaultClass::SwapMeta => operators::swap_meta(strike),
-        FaultClass::TransferLeader => operators::transfer_leader(strike),
-        FaultClass::MoveSlots => moves::move_slots(strike),
-        FaultClass::LateRequests => requests::late_requests(strike),
-        FaultClass::RudeClient => requests::rude_client(strike),
-        FaultClass::OldWork => requests::old_work(strike),
-        FaultClass::OddAnswers => requests::odd_answers(strike),
-        // The siege tells its own lies.
+fn perform(fault: &Fault<'_>) -> Outcome {
+    match fault.class {
+        FaultClass::KillProcess => processes::kill(fault),
+        FaultClass::Doom => processes::doom(fault),
+        FaultClass::Pause => processes::pause(fault),
+        FaultClass::CleanRestart => processes::restart(fault),
+        FaultClass::ClientVanishes => processes::client_vanishes(fault),
+        FaultClass::PowerMachine => power::machine(fault),
+        FaultClass::PowerRack => power::rack(fault),
+        FaultClass::PowerAll => power::all(fault),
+        FaultClass::RackOutage => power::rack_outage(fault),
+        FaultClass::Partition => network::partition(fault),
+        FaultClass::PartitionOneWay => network::partition_one_way(fault),
+        FaultClass::IsolateLeader => network::isolate_leader(fault),
+        FaultClass::IsolateSome => network::isolate_some(fault),
+        FaultClass::SlowLinks => network::slow_links(fault),
+        FaultClass::BreakConnections => network::break_connections(fault),
+        FaultClass::LatencySpikes => network::latency_spikes(fault),
+        FaultClass::DiskSlow => storage::slow(fault),
+        FaultClass::DiskStuck => storage::stuck(fault),
+        FaultClass::DiskErrors => storage::errors(fault),
+        FaultClass::DiskFull => storage::full(fault),
+        FaultClass::DiskAway => storage::away(fault),
+        FaultClass::Damage => damage::damage(fault),
+        FaultClass::DiskLost => losses::disk(fault),
+        FaultClass::NodeLost => losses::node(fault),
+        FaultClass::KvSlow => stores::slow(fault),
+        FaultClass::KvStuck => stores::stuck(fault),
+        FaultClass::KvFull => stores::full(fault),
+        FaultClass::KvErrors => stores::errors(fault),
+        FaultClass::MetaLost => metas::lost(fault),
+        FaultClass::ClockDrift => clocks::drift(fault),
+        FaultClass::ClockJump => clocks::jump(fault),
+        FaultClass::AddNode => operators::add_node(fault),
+        FaultClass::SwapMeta => operators::swap_meta(fault),
+        FaultClass::TransferLeader => operators::transfer_leader(fault),
+        FaultClass::MoveSlots => moves::move_slots(fault),
+        FaultClass::LateRequests => requests::late_requests(fault),
+        FaultClass::RudeClient => requests::rude_client(fault),
+        FaultClass::OldWork => requests::old_work(fault),
+        FaultClass::OddAnswers => requests::odd_answers(fault),
+        // A Byzantine run tells its own lies.
         FaultClass::LyingMeta => Outcome::Nobody,
-        FaultClass::Ambush => power::ambush(strike),
-        FaultClass::LogDamage => damage::log(strike),
-        FaultClass::IndexLost => stores::index_lost(strike),
-        FaultClass::Drain => admin::drain(strike),
-        FaultClass::Undrain => admin::undrain(strike),
-        FaultClass::FailDisk => admin::fail_disk(strike),
-        FaultClass::ReplaceDisk => admin::replace_disk(strike),
-        FaultClass::RetireNode => admin::retire_node(strike),
-        FaultClass::Rebalance => admin::rebalance(strike),
-        FaultClass::SetTask => admin::set_task(strike),
-        FaultClass::Scrub => admin::scrub(strike),
-        FaultClass::Upgrade => admin::upgrade(strike),
-        FaultClass::SecondDaemon => processes::second_daemon(strike),
-        FaultClass::DiskReadOnly => storage::read_only(strike),
+        FaultClass::Ambush => power::ambush(fault),
+        FaultClass::LogDamage => damage::log(fault),
+        FaultClass::IndexLost => stores::index_lost(fault),
+        FaultClass::Drain => admin::drain(fault),
+        FaultClass::Undrain => admin::undrain(fault),
+        FaultClass::FailDisk => admin::fail_disk(fault),
+        FaultClass::ReplaceDisk => admin::replace_disk(fault),
+        FaultClass::RetireNode => admin::retire_node(fault),
+        FaultClass::Rebalance => admin::rebalance(fault),
+        FaultClass::SetTask => admin::set_task(fault),
+        FaultClass::Scrub => admin::scrub(fault),
+        FaultClass::Upgrade => admin::upgrade(fault),
+        FaultClass::SecondDaemon => processes::second_daemon(fault),
+        FaultClass::DiskReadOnly => storage::read_only(fault),
     }
 }

@@ -1,4 +1,4 @@
-//! A single strike: its target, its duration and its entry in the story.
+//! A single fault: its target, its duration and its entry in the story.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,42 +6,42 @@ use std::time::Duration;
 use simhost::{Host, Stream};
 
 use crate::faults::active;
-use crate::world::active_fault::Ailment;
+use crate::world::active_fault::ActiveFault;
 use crate::world::cluster::Cluster;
 use crate::world::fault_class::FaultClass;
 
-/// One strike.
-pub(super) struct Strike<'a> {
+/// One fault.
+pub(super) struct Fault<'a> {
     /// The cluster.
     pub(super) cluster: &'a Arc<Cluster>,
-    /// The number of the strike in the run.
+    /// The number of the fault in the run.
     pub(super) number: u64,
     /// The class of the fault.
     pub(super) class: FaultClass,
-    /// The random stream of the strike.
+    /// The random stream of the fault.
     pub(super) draws: Stream,
 }
 
-/// The outcome of a strike.
+/// The outcome of a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// The fault was injected.
-    Struck,
+    Injected,
     /// There was no possible target.
     Nobody,
-    /// The atlas or the class itself refused the fault, because it would exceed a limit.
+    /// The fault budget or the class itself refused the fault, because it would exceed a limit.
     Refused(String),
 }
 
-impl Strike<'_> {
-    /// Records the strike and its victim. Called once, before the fault takes effect.
+impl Fault<'_> {
+    /// Records the fault and its victim. Called once, before the fault takes effect.
     pub(super) fn hits(&self, victim: Option<&Host>, story: impl FnOnce() -> String) -> Outcome {
-        self.cluster.nemesis.count(self.class);
+        self.cluster.faults.count(self.class);
         let victim = victim.map(Host::id);
         let numbers = [self.number, self.class.number()];
         let world = &self.cluster.world;
         world.event(victim, "fault", &numbers, || format!("{} {}: {}", self.number, self.class, story()));
-        Outcome::Struck
+        Outcome::Injected
     }
 
     /// A random element. `None` if there are none.
@@ -59,9 +59,9 @@ impl Strike<'_> {
         u32::try_from(self.draws.skewed(low.into(), most.into())).unwrap_or(most)
     }
 
-    /// Begins faults that end by themselves after `lasting`.
-    pub(super) fn ail(&self, ailments: Vec<Ailment>, lasting: Duration) {
-        active::begin(self.cluster, self.number, ailments);
+    /// Begins effects that end by themselves after `lasting`.
+    pub(super) fn begin_effects(&self, effects: Vec<ActiveFault>, lasting: Duration) {
+        active::begin(self.cluster, self.number, effects);
         let number = self.number;
         self.later(lasting, move |cluster| active::end(cluster, number));
     }
@@ -72,7 +72,7 @@ impl Strike<'_> {
         let world = cluster.world.clone();
         world.clone().spawn("fault-ends", async move {
             world.sleep(wait).await;
-            if !cluster.nemesis.is_calm() {
+            if !cluster.faults.is_calm() {
                 what(&cluster);
             }
         });

@@ -10,7 +10,7 @@ use super::victims;
 use super::wrong_disk;
 use crate::faults::active;
 use crate::faults::budget::View;
-use crate::faults::fault::{Outcome, Strike};
+use crate::faults::fault::{Fault, Outcome};
 use crate::world::active_fault::DiskAt;
 use crate::world::cluster::{Cluster, NodeHost};
 use crate::world::plan::NodePlan;
@@ -24,22 +24,22 @@ const WRONG_PPM: u32 = 400_000;
 const REPLACED_MS: (u64, u64) = (500, 20_000);
 
 /// A disk is lost permanently.
-pub(super) fn disk(strike: &Strike<'_>) -> Outcome {
-    let cluster = strike.cluster;
-    let Some(disk) = strike.pick(&victims::disks(cluster)) else { return Outcome::Nobody };
+pub(super) fn disk(fault: &Fault<'_>) -> Outcome {
+    let cluster = fault.cluster;
+    let Some(disk) = fault.pick(&victims::disks(cluster)) else { return Outcome::Nobody };
     let Some(view) = View::now(cluster) else { return Outcome::Nobody };
     let Some(uuid) = view.uuid_at(disk.node, &disk.path) else { return Outcome::Nobody };
     if let Err(reason) = view.lose(cluster, &BTreeSet::from([uuid])) {
         return Outcome::Refused(reason);
     }
     let outcome =
-        strike.hits(Some(&disk.host), || format!("{} is gone for good, with disk {uuid}", disk.path));
+        fault.hits(Some(&disk.host), || format!("{} is gone for good, with disk {uuid}", disk.path));
     let capacity_bytes = active::capacity_bytes(cluster, &disk);
-    lock(&cluster.nemesis.lost).disks.insert((disk.node, disk.path.clone()), capacity_bytes);
+    lock(&cluster.faults.lost).disks.insert((disk.node, disk.path.clone()), capacity_bytes);
     take_away(&disk);
-    if strike.draws.chance(REPLACED_PPM) {
-        let (is_wrong, draws) = (strike.draws.chance(WRONG_PPM), strike.draws.fork("wrong disk"));
-        strike.later(strike.lasting(REPLACED_MS.0, REPLACED_MS.1), move |cluster| match is_wrong {
+    if fault.draws.chance(REPLACED_PPM) {
+        let (is_wrong, draws) = (fault.draws.chance(WRONG_PPM), fault.draws.fork("wrong disk"));
+        fault.later(fault.lasting(REPLACED_MS.0, REPLACED_MS.1), move |cluster| match is_wrong {
             true => wrong_disk::insert(cluster, disk.node, disk.path, draws),
             false => replace_disk(cluster, disk.node, &disk.path),
         });
@@ -48,13 +48,13 @@ pub(super) fn disk(strike: &Strike<'_>) -> Outcome {
 }
 
 /// A node is lost permanently, with all its disks.
-pub(super) fn node(strike: &Strike<'_>) -> Outcome {
-    let cluster = strike.cluster;
+pub(super) fn node(fault: &Fault<'_>) -> Outcome {
+    let cluster = fault.cluster;
     let nodes = victims::nodes(cluster);
     if nodes.len() < 2 {
         return Outcome::Refused("the last node stays".to_owned());
     }
-    let Some(node) = strike.pick(&nodes) else { return Outcome::Nobody };
+    let Some(node) = fault.pick(&nodes) else { return Outcome::Nobody };
     let Some(view) = View::now(cluster) else { return Outcome::Nobody };
     let disks = victims::disks_of(cluster, &node);
     let uuids: Option<BTreeSet<_>> = disks.iter().map(|disk| view.uuid_at(disk.node, &disk.path)).collect();
@@ -65,11 +65,11 @@ pub(super) fn node(strike: &Strike<'_>) -> Outcome {
         return Outcome::Refused(reason);
     }
     let outcome =
-        strike.hits(Some(node.process.host()), || format!("gone for good, with {} disks", disks.len()));
+        fault.hits(Some(node.process.host()), || format!("gone for good, with {} disks", disks.len()));
     give_up(cluster, &node);
-    if strike.draws.chance(REPLACED_PPM) {
+    if fault.draws.chance(REPLACED_PPM) {
         let id = node.id;
-        strike.later(strike.lasting(REPLACED_MS.0, REPLACED_MS.1), move |cluster| replace_node(cluster, id));
+        fault.later(fault.lasting(REPLACED_MS.0, REPLACED_MS.1), move |cluster| replace_node(cluster, id));
     }
     outcome
 }
@@ -79,11 +79,11 @@ fn give_up(cluster: &Cluster, node: &NodeHost) {
     let at = |path: &String| DiskAt { host: node.process.host().clone(), node: node.id, path: path.clone() };
     let disks: Vec<DiskAt> = node.disks.iter().map(at).collect();
     let known = |disk: &DiskAt| {
-        let lost = lock(&cluster.nemesis.lost).disks.remove(&(disk.node, disk.path.clone()));
+        let lost = lock(&cluster.faults.lost).disks.remove(&(disk.node, disk.path.clone()));
         lost.unwrap_or_else(|| active::capacity_bytes(cluster, disk))
     };
     let capacities = disks.iter().map(known).collect();
-    lock(&cluster.nemesis.lost).nodes.insert(node.id, (node.rack, capacities));
+    lock(&cluster.faults.lost).nodes.insert(node.id, (node.rack, capacities));
     node.process.want(false);
     node.process.host().kill(Death::Power);
     disks.iter().for_each(take_away);
@@ -100,7 +100,7 @@ fn take_away(disk: &DiskAt) {
 /// An operator replaces a disk that is no longer needed by a new empty disk, and restarts the node.
 pub(super) fn swap_disk(cluster: &Arc<Cluster>, disk: &DiskAt) {
     let capacity_bytes = active::capacity_bytes(cluster, disk);
-    lock(&cluster.nemesis.lost).disks.insert((disk.node, disk.path.clone()), capacity_bytes);
+    lock(&cluster.faults.lost).disks.insert((disk.node, disk.path.clone()), capacity_bytes);
     take_away(disk);
     replace_disk(cluster, disk.node, &disk.path);
 }
@@ -111,14 +111,14 @@ pub(super) fn take_away_all(cluster: &Cluster, node: &NodeHost) {
     node.process.host().kill(Death::Power);
     for path in &node.disks {
         let disk = DiskAt { host: node.process.host().clone(), node: node.id, path: path.clone() };
-        lock(&cluster.nemesis.lost).disks.remove(&(disk.node, disk.path.clone()));
+        lock(&cluster.faults.lost).disks.remove(&(disk.node, disk.path.clone()));
         take_away(&disk);
     }
 }
 
 /// An operator puts a new empty disk in the place of one that is lost, and restarts the node.
 pub(super) fn replace_disk(cluster: &Arc<Cluster>, node: NodeId, path: &str) {
-    let Some(capacity_bytes) = lock(&cluster.nemesis.lost).disks.remove(&(node, path.to_owned())) else {
+    let Some(capacity_bytes) = lock(&cluster.faults.lost).disks.remove(&(node, path.to_owned())) else {
         return;
     };
     let Some(node) = cluster.nodes().into_iter().find(|other| other.id == node) else { return };
@@ -129,16 +129,16 @@ pub(super) fn replace_disk(cluster: &Arc<Cluster>, node: NodeId, path: &str) {
         .event(Some(host.id()), "replaced-disk", &numbers, || format!("{path}, {capacity_bytes} bytes"));
     cluster.world.probe("a lost disk was replaced");
     cluster.insert_disk(host, path, capacity_bytes);
-    active::weather(cluster);
+    active::apply_normal_delays(cluster);
     node.stop();
 }
 
 /// An operator puts a new node in the rack of one that is lost, with the same disks.
 pub(super) fn replace_node(cluster: &Arc<Cluster>, node: NodeId) {
-    let Some((rack, disks)) = lock(&cluster.nemesis.lost).nodes.remove(&node) else { return };
+    let Some((rack, disks)) = lock(&cluster.faults.lost).nodes.remove(&node) else { return };
     let new = cluster.add_node(rack, &NodePlan { disks });
     let numbers = [u64::from(node.0), u64::from(new.id.0)];
     cluster.world.probe("a lost node was replaced");
     cluster.world.event(None, "replaced-node", &numbers, || format!("node {node} by {}", new.id));
-    active::weather(cluster);
+    active::apply_normal_delays(cluster);
 }

@@ -15,7 +15,7 @@ use simhost::Death;
 use super::operators::{insist, operate};
 use super::victims;
 use crate::faults::active;
-use crate::faults::fault::{Outcome, Strike};
+use crate::faults::fault::{Fault, Outcome};
 use crate::world::cluster::{Cluster, MetaHost};
 use crate::world::process::lock;
 
@@ -32,17 +32,17 @@ pub(super) enum Change {
 }
 
 /// The disk of a metadata server is lost permanently, and the server with it.
-pub(super) fn lost(strike: &Strike<'_>) -> Outcome {
-    let meta = match choose(strike) {
+pub(super) fn lost(fault: &Fault<'_>) -> Outcome {
+    let meta = match choose(fault) {
         Ok(meta) => meta,
         Err(outcome) => return outcome,
     };
-    if let Err(reason) = may_lose_store(voters(strike.cluster).len()) {
+    if let Err(reason) = may_lose_store(voters(fault.cluster).len()) {
         return Outcome::Refused(reason);
     }
-    let outcome = strike.hits(Some(meta.process.host()), || "its disk is gone for good".to_owned());
-    give_away(strike.cluster, &meta);
-    replace(strike.cluster, &meta, Change::RemoveFirst);
+    let outcome = fault.hits(Some(meta.process.host()), || "its disk is gone for good".to_owned());
+    give_away(fault.cluster, &meta);
+    replace(fault.cluster, &meta, Change::RemoveFirst);
     outcome
 }
 
@@ -53,7 +53,7 @@ fn may_lose_store(voters: usize) -> Result<(), String> {
 
 /// The present voters, according to the changes that operators have made.
 pub(crate) fn voters(cluster: &Cluster) -> BTreeSet<MetaId> {
-    let mut membership = lock(&cluster.nemesis.membership);
+    let mut membership = lock(&cluster.faults.membership);
     if membership.voters.is_empty() {
         // The membership has never changed, so these are the initial members.
         membership.founders = cluster.metas().iter().map(|meta| meta.id).collect();
@@ -63,25 +63,25 @@ pub(crate) fn voters(cluster: &Cluster) -> BTreeSet<MetaId> {
 }
 
 /// Chooses a voter that may be replaced now.
-pub(super) fn choose(strike: &Strike<'_>) -> Result<Arc<MetaHost>, Outcome> {
-    let voters = voters(strike.cluster);
-    let membership = lock(&strike.cluster.nemesis.membership);
+pub(super) fn choose(fault: &Fault<'_>) -> Result<Arc<MetaHost>, Outcome> {
+    let voters = voters(fault.cluster);
+    let membership = lock(&fault.cluster.faults.membership);
     if membership.busy {
         return Err(Outcome::Refused("another change of the members goes on".to_owned()));
     }
-    let mut metas = victims::metas(strike.cluster);
+    let mut metas = victims::metas(fault.cluster);
     // The initial servers stay, because nodes and clients use their addresses after a restart.
     let stays = |meta: &Arc<MetaHost>| {
         voters.iter().any(|other| *other != meta.id && membership.founders.contains(other))
     };
     metas
         .retain(|meta| voters.contains(&meta.id) && (stays(meta) || !membership.founders.contains(&meta.id)));
-    strike.pick(&metas).ok_or_else(|| Outcome::Refused("the last founder stays".to_owned()))
+    fault.pick(&metas).ok_or_else(|| Outcome::Refused("the last founder stays".to_owned()))
 }
 
 /// An operator replaces a server, step by step, and repeats each step until it succeeds.
 pub(super) fn replace(cluster: &Arc<Cluster>, old: &Arc<MetaHost>, change: Change) {
-    lock(&cluster.nemesis.membership).busy = true;
+    lock(&cluster.faults.membership).busy = true;
     let (shared, old) = (cluster.clone(), old.clone());
     operate(cluster, async move {
         let cluster = shared;
@@ -93,28 +93,28 @@ pub(super) fn replace(cluster: &Arc<Cluster>, old: &Arc<MetaHost>, change: Chang
         if change == Change::RemoveFirst {
             add(&cluster).await;
         }
-        lock(&cluster.nemesis.membership).busy = false;
+        lock(&cluster.faults.membership).busy = false;
         cluster.world.probe("a metadata server was replaced");
     });
 }
 
 async fn add(cluster: &Arc<Cluster>) {
     let new = cluster.add_meta();
-    active::weather(cluster);
+    active::apply_normal_delays(cluster);
     let (id, address) = (new.id, new.address());
     insist(cluster, &format!("adds meta-{id}"), |admin| {
         let address = address.clone();
         async move { admin.add_member(id, address).await }
     })
     .await;
-    lock(&cluster.nemesis.membership).voters.insert(id);
+    lock(&cluster.faults.membership).voters.insert(id);
 }
 
 async fn remove(cluster: &Arc<Cluster>, old: &MetaHost) {
     let id = old.id;
     insist(cluster, &format!("removes meta-{id}"), |admin| async move { admin.remove_member(id).await })
         .await;
-    lock(&cluster.nemesis.membership).voters.remove(&id);
+    lock(&cluster.faults.membership).voters.remove(&id);
     give_away(cluster, old);
 }
 

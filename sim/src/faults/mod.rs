@@ -1,16 +1,18 @@
 //! The faults of a run, and their limits.
 //!
-//! A *strike* is one fault of a [`FaultClass`](crate::world::fault_class::FaultClass). The seed determines which classes are enabled, and the time of each
-//! strike ([`storm`]). Strikes are numbered in the order of time. Each has its own random stream, so that skipping a
-//! strike changes neither the time nor the random choices of the others. Faults with a duration are recorded as
+//! Each fault has a [`FaultClass`](crate::world::fault_class::FaultClass). The seed determines which classes are enabled, and the
+//! time of each fault ([`storm`]). Faults are numbered in the order of time. Each has its own random stream, so that skipping a
+//! fault changes neither the time nor the random choices of the others. Faults with a duration are recorded as
 //! [`active`] until they end, at the latest when [`calm`] ends all faults.
 //!
-//! Faults that destroy or damage durable data ask the [`budget`] first. It allows only faults that the cluster promises to
+//! Faults that destroy or damage durable data ask the fault [`budget`] first. It allows only faults that the cluster promises to
 //! tolerate, so unreadable data is always a bug. Crashes, pauses and partitions have no limit: they may stop the cluster, but must
 //! never lose data.
 //!
 //! Operators act during the faults, too. They add, replace and restart machines ([`operators`], [`losses`], [`metas`]), and begin
 //! tasks such as drains of working disks and nodes ([`admin`]). They complete these tasks after the last fault.
+//!
+//! [`late`] has the clients and processes that send late or invalid requests.
 
 mod active;
 mod admin;

@@ -12,7 +12,7 @@ use proto::{DiskId, GroupId, SlotIndex, wire};
 use simhost::Stream;
 
 use super::operators::operate;
-use crate::faults::fault::{Outcome, Strike};
+use crate::faults::fault::{Fault, Outcome};
 use crate::world::cluster::Cluster;
 use crate::world::oracle;
 
@@ -24,12 +24,12 @@ const ATTEMPTS: u32 = 20;
 const RETRY: Duration = Duration::from_millis(250);
 
 /// Moves some or all slots of a disk.
-pub(super) fn move_slots(strike: &Strike<'_>) -> Outcome {
-    let Some(metadata) = oracle::latest(strike.cluster) else { return Outcome::Nobody };
+pub(super) fn move_slots(fault: &Fault<'_>) -> Outcome {
+    let Some(metadata) = oracle::latest(fault.cluster) else { return Outcome::Nobody };
     let map = metadata.machine.map();
     let is_used = |disk: &DiskId| map.disk_health(*disk) == Health::Up && map.slots_on(*disk) > 0;
     let used: Vec<DiskId> = map.disks().keys().copied().filter(is_used).collect();
-    let Some(disk) = strike.pick(&used) else { return Outcome::Nobody };
+    let Some(disk) = fault.pick(&used) else { return Outcome::Nobody };
     let moves = map.groups_on(disk).filter_map(|group| {
         let place = group.slots.iter().position(|slot| slot.disk == disk)?;
         move_of(map, group, SlotIndex(u8::try_from(place).ok()?))
@@ -38,11 +38,11 @@ pub(super) fn move_slots(strike: &Strike<'_>) -> Outcome {
     if moves.is_empty() {
         return Outcome::Nobody;
     }
-    strike.draws.shuffle(&mut moves);
-    moves.truncate(usize::try_from(strike.draws.between(1, SLOTS_MAX)).unwrap_or(1));
-    let outcome = strike.hits(None, || format!("{} slots leave disk {disk}", moves.len()));
-    let cluster = strike.cluster.clone();
-    operate(strike.cluster, async move {
+    fault.draws.shuffle(&mut moves);
+    moves.truncate(usize::try_from(fault.draws.between(1, SLOTS_MAX)).unwrap_or(1));
+    let outcome = fault.hits(None, || format!("{} slots leave disk {disk}", moves.len()));
+    let cluster = fault.cluster.clone();
+    operate(fault.cluster, async move {
         for to in moves {
             decide(&cluster, to).await;
         }
@@ -89,7 +89,7 @@ fn move_of(map: &ClusterMap, group: &Group, slot: SlotIndex) -> Option<wire::Mov
 /// Makes the leader propose a move. If the group has changed meanwhile, the move is refused.
 async fn decide(cluster: &Cluster, to: wire::MoveSlot) {
     for _ in 0..ATTEMPTS {
-        if cluster.nemesis.is_calm() {
+        if cluster.faults.is_calm() {
             return;
         }
         if let Some(done) = cluster.propose(Action::MoveSlot(to)).await {

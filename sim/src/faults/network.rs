@@ -4,8 +4,8 @@ use simhost::net::Link;
 use simhost::{Host, HostId};
 
 use super::victims;
-use crate::faults::fault::{Outcome, Strike};
-use crate::world::active_fault::Ailment;
+use crate::faults::fault::{Fault, Outcome};
+use crate::world::active_fault::ActiveFault;
 
 /// Shortest duration of a partition, in milliseconds. Connections survive it.
 const CUT_MS_MIN: u64 = 200;
@@ -13,102 +13,102 @@ const CUT_MS_MIN: u64 = 200;
 const CUT_MS_MAX: u64 = 20_000;
 
 /// Splits the network into two halves without any connection.
-pub(super) fn partition(strike: &Strike<'_>) -> Outcome {
-    let (here, there) = split(strike, &victims::everybody(strike.cluster));
-    cut(strike, &here, &there, true)
+pub(super) fn partition(fault: &Fault<'_>) -> Outcome {
+    let (here, there) = split(fault, &victims::everybody(fault.cluster));
+    cut(fault, &here, &there, true)
 }
 
 /// One half receives no messages from the other half, but can send to it.
-pub(super) fn partition_one_way(strike: &Strike<'_>) -> Outcome {
-    let (here, there) = split(strike, &victims::everybody(strike.cluster));
-    cut(strike, &here, &there, false)
+pub(super) fn partition_one_way(fault: &Fault<'_>) -> Outcome {
+    let (here, there) = split(fault, &victims::everybody(fault.cluster));
+    cut(fault, &here, &there, false)
 }
 
 /// The leader is cut off from the other metadata servers, or from all machines.
-pub(super) fn isolate_leader(strike: &Strike<'_>) -> Outcome {
-    let Some(leader) = strike.cluster.leader() else { return Outcome::Nobody };
+pub(super) fn isolate_leader(fault: &Fault<'_>) -> Outcome {
+    let Some(leader) = fault.cluster.leader() else { return Outcome::Nobody };
     let leader = leader.process.host().clone();
-    let mut others: Vec<Host> = if strike.draws.chance(500_000) {
-        victims::everybody(strike.cluster)
+    let mut others: Vec<Host> = if fault.draws.chance(500_000) {
+        victims::everybody(fault.cluster)
     } else {
-        victims::metas(strike.cluster).iter().map(|meta| meta.process.host().clone()).collect()
+        victims::metas(fault.cluster).iter().map(|meta| meta.process.host().clone()).collect()
     };
     others.retain(|host| host.id() != leader.id());
-    cut(strike, &[leader], &others, strike.draws.chance(700_000))
+    cut(fault, &[leader], &others, fault.draws.chance(700_000))
 }
 
 /// A server is cut off from some other servers.
-pub(super) fn isolate_some(strike: &Strike<'_>) -> Outcome {
-    let everybody = victims::everybody(strike.cluster);
-    let Some(one) = strike.pick(&everybody) else { return Outcome::Nobody };
-    let (mut others, _) = split(strike, &everybody);
+pub(super) fn isolate_some(fault: &Fault<'_>) -> Outcome {
+    let everybody = victims::everybody(fault.cluster);
+    let Some(one) = fault.pick(&everybody) else { return Outcome::Nobody };
+    let (mut others, _) = split(fault, &everybody);
     others.retain(|host| host.id() != one.id());
-    cut(strike, &[one], &others, strike.draws.chance(500_000))
+    cut(fault, &[one], &others, fault.draws.chance(500_000))
 }
 
 /// All messages to and from a host are delayed.
-pub(super) fn slow_links(strike: &Strike<'_>) -> Outcome {
-    let everybody = victims::everybody(strike.cluster);
-    let Some(one) = strike.pick(&everybody) else { return Outcome::Nobody };
-    let extra_us = strike.draws.skewed(1_000, 3_000_000);
-    let both = strike.draws.chance(700_000);
-    let lasting = strike.lasting(CUT_MS_MIN, CUT_MS_MAX);
+pub(super) fn slow_links(fault: &Fault<'_>) -> Outcome {
+    let everybody = victims::everybody(fault.cluster);
+    let Some(one) = fault.pick(&everybody) else { return Outcome::Nobody };
+    let extra_us = fault.draws.skewed(1_000, 3_000_000);
+    let both = fault.draws.chance(700_000);
+    let lasting = fault.lasting(CUT_MS_MIN, CUT_MS_MAX);
     let outcome =
-        strike.hits(Some(&one), || format!("{extra_us} us further away for {lasting:?}, both ways: {both}"));
+        fault.hits(Some(&one), || format!("{extra_us} us further away for {lasting:?}, both ways: {both}"));
     let others: Vec<Host> = everybody.into_iter().filter(|host| host.id() != one.id()).collect();
-    strike.ail(links(&[one], &others, both, Link::Slow { extra_us }), lasting);
+    fault.begin_effects(links(&[one], &others, both, Link::Slow { extra_us }), lasting);
     outcome
 }
 
 /// Connections between some hosts break.
-pub(super) fn break_connections(strike: &Strike<'_>) -> Outcome {
-    let everybody = victims::everybody(strike.cluster);
-    let Some(one) = strike.pick(&everybody) else { return Outcome::Nobody };
-    let (others, _) = split(strike, &everybody);
-    let outcome = strike.hits(Some(&one), || format!("connections to {} break", names(&others)));
+pub(super) fn break_connections(fault: &Fault<'_>) -> Outcome {
+    let everybody = victims::everybody(fault.cluster);
+    let Some(one) = fault.pick(&everybody) else { return Outcome::Nobody };
+    let (others, _) = split(fault, &everybody);
+    let outcome = fault.hits(Some(&one), || format!("connections to {} break", names(&others)));
     for other in others.iter().filter(|other| other.id() != one.id()) {
-        strike.cluster.world.network().break_connections(one.id(), other.id());
+        fault.cluster.world.network().break_connections(one.id(), other.id());
     }
     outcome
 }
 
 /// Many messages between all hosts are delayed.
-pub(super) fn latency_spikes(strike: &Strike<'_>) -> Outcome {
-    let (ppm, us_max) = (strike.ppm(1_000, 300_000), strike.draws.skewed(10_000, 5_000_000));
-    let lasting = strike.lasting(CUT_MS_MIN, CUT_MS_MAX);
+pub(super) fn latency_spikes(fault: &Fault<'_>) -> Outcome {
+    let (ppm, us_max) = (fault.ppm(1_000, 300_000), fault.draws.skewed(10_000, 5_000_000));
+    let lasting = fault.lasting(CUT_MS_MIN, CUT_MS_MAX);
     let outcome =
-        strike.hits(None, || format!("{ppm} ppm of all messages up to {us_max} us late for {lasting:?}"));
-    strike.ail(vec![Ailment::Spikes { ppm, us_max }], lasting);
+        fault.hits(None, || format!("{ppm} ppm of all messages up to {us_max} us late for {lasting:?}"));
+    fault.begin_effects(vec![ActiveFault::Spikes { ppm, us_max }], lasting);
     outcome
 }
 
 /// Splits the hosts at random into two halves. Neither half is empty if there are at least two hosts.
-fn split(strike: &Strike<'_>, hosts: &[Host]) -> (Vec<Host>, Vec<Host>) {
+fn split(fault: &Fault<'_>, hosts: &[Host]) -> (Vec<Host>, Vec<Host>) {
     let mut hosts = hosts.to_vec();
-    strike.draws.shuffle(&mut hosts);
-    let here = 1 + strike.draws.index(hosts.len().saturating_sub(1));
+    fault.draws.shuffle(&mut hosts);
+    let here = 1 + fault.draws.index(hosts.len().saturating_sub(1));
     let there = hosts.split_off(here.min(hosts.len()));
     (hosts, there)
 }
 
 /// Cuts the links from `here` to `there`, and also the opposite direction if `both` is true.
-fn cut(strike: &Strike<'_>, here: &[Host], there: &[Host], both: bool) -> Outcome {
+fn cut(fault: &Fault<'_>, here: &[Host], there: &[Host], both: bool) -> Outcome {
     if here.is_empty() || there.is_empty() {
         return Outcome::Nobody;
     }
-    let lasting = strike.lasting(CUT_MS_MIN, CUT_MS_MAX);
-    let outcome = strike.hits(None, || {
+    let lasting = fault.lasting(CUT_MS_MIN, CUT_MS_MAX);
+    let outcome = fault.hits(None, || {
         let way = if both { "<-/->" } else { "--/->" };
         format!("{} {way} {} for {lasting:?}", names(here), names(there))
     });
-    strike.ail(links(here, there, both, Link::Cut), lasting);
+    fault.begin_effects(links(here, there, both, Link::Cut), lasting);
     outcome
 }
 
-fn links(here: &[Host], there: &[Host], both: bool, link: Link) -> Vec<Ailment> {
+fn links(here: &[Host], there: &[Host], both: bool, link: Link) -> Vec<ActiveFault> {
     let mut all = Vec::new();
     for (from, to) in here.iter().flat_map(|from| there.iter().map(move |to| (from.id(), to.id()))) {
-        let mut one_way = |from: HostId, to: HostId| all.push(Ailment::Link { from, to, link });
+        let mut one_way = |from: HostId, to: HostId| all.push(ActiveFault::Link { from, to, link });
         one_way(from, to);
         if both {
             one_way(to, from);

@@ -15,7 +15,7 @@ use simhost::SimEnv;
 use super::metas::{self, Change};
 use super::victims;
 use crate::faults::active;
-use crate::faults::fault::{Outcome, Strike};
+use crate::faults::fault::{Fault, Outcome};
 use crate::world::cluster::Cluster;
 use crate::world::plan::NodePlan;
 
@@ -29,13 +29,13 @@ struct Busy(Arc<Cluster>);
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        self.0.nemesis.operators.fetch_sub(1, Ordering::Relaxed);
+        self.0.faults.operators.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 /// Runs an operation of an operator until it is complete.
 pub(super) fn operate(cluster: &Arc<Cluster>, work: impl Future<Output = ()> + Send + 'static) {
-    cluster.nemesis.operators.fetch_add(1, Ordering::Relaxed);
+    cluster.faults.operators.fetch_add(1, Ordering::Relaxed);
     let busy = Busy(cluster.clone());
     cluster.world.spawn("operator", async move {
         work.await;
@@ -66,42 +66,42 @@ where
 }
 
 /// Adds a node in an existing or a new rack.
-pub(super) fn add_node(strike: &Strike<'_>) -> Outcome {
-    let cluster = strike.cluster;
+pub(super) fn add_node(fault: &Fault<'_>) -> Outcome {
+    let cluster = fault.cluster;
     if cluster.nodes().len() >= cluster.plan.nodes() + NODES_ADDED_MAX {
         return Outcome::Refused("there are enough nodes".to_owned());
     }
     let mut racks = victims::racks(cluster);
     racks.push(racks.last().map_or(1, |last| last + 1));
-    let Some(rack) = strike.pick(&racks) else { return Outcome::Nobody };
-    let plan = NodePlan::draw(&strike.draws, 1, cluster.plan.disk_bytes_min);
-    let outcome = strike.hits(None, || format!("a node in rack {rack}: {plan:?}"));
+    let Some(rack) = fault.pick(&racks) else { return Outcome::Nobody };
+    let plan = NodePlan::draw(&fault.draws, 1, cluster.plan.disk_bytes_min);
+    let outcome = fault.hits(None, || format!("a node in rack {rack}: {plan:?}"));
     cluster.add_node(rack, &plan);
-    active::weather(cluster);
+    active::apply_normal_delays(cluster);
     outcome
 }
 
 /// Replaces a working metadata server. The new server is added before or after the removal of the old one.
-pub(super) fn swap_meta(strike: &Strike<'_>) -> Outcome {
-    let old = match metas::choose(strike) {
+pub(super) fn swap_meta(fault: &Fault<'_>) -> Outcome {
+    let old = match metas::choose(fault) {
         Ok(old) => old,
         Err(outcome) => return outcome,
     };
-    let only = metas::voters(strike.cluster).len() == 1;
-    let change = if only || strike.draws.chance(500_000) { Change::AddFirst } else { Change::RemoveFirst };
-    let outcome = strike.hits(Some(old.process.host()), || format!("replaced by another: {change:?}"));
-    metas::replace(strike.cluster, &old, change);
+    let only = metas::voters(fault.cluster).len() == 1;
+    let change = if only || fault.draws.chance(500_000) { Change::AddFirst } else { Change::RemoveFirst };
+    let outcome = fault.hits(Some(old.process.host()), || format!("replaced by another: {change:?}"));
+    metas::replace(fault.cluster, &old, change);
     outcome
 }
 
 /// Transfers the leadership to another metadata server.
-pub(super) fn transfer_leader(strike: &Strike<'_>) -> Outcome {
-    let voters: Vec<MetaId> = metas::voters(strike.cluster).into_iter().collect();
-    let Some(to) = strike.pick(&voters) else { return Outcome::Nobody };
-    let outcome = strike.hits(None, || format!("meta-{to} shall lead"));
-    let cluster = strike.cluster.clone();
+pub(super) fn transfer_leader(fault: &Fault<'_>) -> Outcome {
+    let voters: Vec<MetaId> = metas::voters(fault.cluster).into_iter().collect();
+    let Some(to) = fault.pick(&voters) else { return Outcome::Nobody };
+    let outcome = fault.hits(None, || format!("meta-{to} shall lead"));
+    let cluster = fault.cluster.clone();
     // Only one attempt: the outcome does not matter.
-    operate(strike.cluster, async move {
+    operate(fault.cluster, async move {
         let asked = match cluster.admin().await {
             Ok(admin) => admin.transfer_leader(to).await,
             Err(error) => Err(error),

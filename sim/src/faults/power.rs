@@ -3,7 +3,7 @@
 use simhost::Death;
 
 use super::victims;
-use crate::faults::fault::{Outcome, Strike};
+use crate::faults::fault::{Fault, Outcome};
 use crate::world::process::Process;
 
 /// The longest time that a machine needs to boot after a short power loss, in milliseconds.
@@ -32,55 +32,53 @@ const NODE_MOMENTS: &[&str] = &[
 const AMBUSH_OPERATIONS_MAX: u64 = 20;
 
 /// A server loses power.
-pub(super) fn machine(strike: &Strike<'_>) -> Outcome {
-    let Some(process) = strike.pick(&victims::running(strike.cluster)) else { return Outcome::Nobody };
-    let outcome = strike.hits(Some(process.host()), || "without power for a moment".to_owned());
-    fail(strike, &[process]);
+pub(super) fn machine(fault: &Fault<'_>) -> Outcome {
+    let Some(process) = fault.pick(&victims::running(fault.cluster)) else { return Outcome::Nobody };
+    let outcome = fault.hits(Some(process.host()), || "without power for a moment".to_owned());
+    fail(fault, &[process]);
     outcome
 }
 
 /// A rack loses power.
-pub(super) fn rack(strike: &Strike<'_>) -> Outcome {
-    let Some(rack) = strike.pick(&victims::racks(strike.cluster)) else { return Outcome::Nobody };
-    let outcome = strike.hits(None, || format!("rack {rack} without power for a moment"));
-    fail(strike, &victims::in_rack(strike.cluster, rack));
+pub(super) fn rack(fault: &Fault<'_>) -> Outcome {
+    let Some(rack) = fault.pick(&victims::racks(fault.cluster)) else { return Outcome::Nobody };
+    let outcome = fault.hits(None, || format!("rack {rack} without power for a moment"));
+    fail(fault, &victims::in_rack(fault.cluster, rack));
     outcome
 }
 
 /// All servers lose power.
-pub(super) fn all(strike: &Strike<'_>) -> Outcome {
-    let outcome = strike.hits(None, || "all servers without power for a moment".to_owned());
-    fail(strike, &victims::servers(strike.cluster));
+pub(super) fn all(fault: &Fault<'_>) -> Outcome {
+    let outcome = fault.hits(None, || "all servers without power for a moment".to_owned());
+    fail(fault, &victims::servers(fault.cluster));
     outcome
 }
 
 /// A rack loses power for a longer time. All its machines return at about the same time.
-pub(super) fn rack_outage(strike: &Strike<'_>) -> Outcome {
-    let Some(rack) = strike.pick(&victims::racks(strike.cluster)) else { return Outcome::Nobody };
-    let lasting = strike.lasting(OUTAGE_MS_MIN, OUTAGE_MS_MAX);
-    let outcome = strike.hits(None, || format!("rack {rack} without power for {lasting:?}"));
-    for process in victims::in_rack(strike.cluster, rack) {
-        process.kill(Death::Power, lasting + strike.lasting(0, 1_000));
+pub(super) fn rack_outage(fault: &Fault<'_>) -> Outcome {
+    let Some(rack) = fault.pick(&victims::racks(fault.cluster)) else { return Outcome::Nobody };
+    let lasting = fault.lasting(OUTAGE_MS_MIN, OUTAGE_MS_MAX);
+    let outcome = fault.hits(None, || format!("rack {rack} without power for {lasting:?}"));
+    for process in victims::in_rack(fault.cluster, rack) {
+        process.kill(Death::Power, lasting + fault.lasting(0, 1_000));
     }
     outcome
 }
 
 /// A server loses power just after an event whose data may not be durable yet.
-pub(super) fn ambush(strike: &Strike<'_>) -> Outcome {
-    let metas: Vec<Process> =
-        victims::metas(strike.cluster).iter().map(|meta| meta.process.clone()).collect();
-    let nodes: Vec<Process> =
-        victims::nodes(strike.cluster).iter().map(|node| node.process.clone()).collect();
+pub(super) fn ambush(fault: &Fault<'_>) -> Outcome {
+    let metas: Vec<Process> = victims::metas(fault.cluster).iter().map(|meta| meta.process.clone()).collect();
+    let nodes: Vec<Process> = victims::nodes(fault.cluster).iter().map(|node| node.process.clone()).collect();
     let (among, moments) =
-        if strike.draws.chance(500_000) { (metas, META_MOMENTS) } else { (nodes, NODE_MOMENTS) };
+        if fault.draws.chance(500_000) { (metas, META_MOMENTS) } else { (nodes, NODE_MOMENTS) };
     let alive: Vec<Process> = among.into_iter().filter(|process| process.host().is_alive()).collect();
-    let (Some(process), Some(moment)) = (strike.pick(&alive), strike.pick(moments)) else {
+    let (Some(process), Some(moment)) = (fault.pick(&alive), fault.pick(moments)) else {
         return Outcome::Nobody;
     };
-    let operations = strike.draws.skewed(0, AMBUSH_OPERATIONS_MAX);
+    let operations = fault.draws.skewed(0, AMBUSH_OPERATIONS_MAX);
     // If only the process dies, the next process finds the data that was not flushed.
-    let death = if strike.draws.chance(300_000) { Death::Process } else { Death::Power };
-    let outcome = strike.hits(Some(process.host()), || {
+    let death = if fault.draws.chance(300_000) { Death::Process } else { Death::Power };
+    let outcome = fault.hits(Some(process.host()), || {
         format!("dies ({death:?}) after the {moment} that comes {operations} after this")
     });
     process.host().doom_at(moment, operations, death, true);
@@ -88,8 +86,8 @@ pub(super) fn ambush(strike: &Strike<'_>) -> Outcome {
 }
 
 /// Cuts the power of these machines. Each returns as soon as it has booted.
-fn fail(strike: &Strike<'_>, processes: &[Process]) {
+fn fail(fault: &Fault<'_>, processes: &[Process]) {
     for process in processes {
-        process.kill(Death::Power, strike.lasting(0, BOOT_MS_MAX));
+        process.kill(Death::Power, fault.lasting(0, BOOT_MS_MAX));
     }
 }

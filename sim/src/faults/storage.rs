@@ -7,8 +7,8 @@ use placement::SlotState;
 
 use super::victims;
 use crate::faults::active;
-use crate::faults::fault::{Outcome, Strike};
-use crate::world::active_fault::{Ailment, DiskAt, FaultRates};
+use crate::faults::fault::{Fault, Outcome};
+use crate::world::active_fault::{ActiveFault, DiskAt, FaultRates};
 use crate::world::cluster::Cluster;
 use crate::world::oracle;
 
@@ -19,83 +19,82 @@ const LONG_PPM: u32 = 200_000;
 const LONG_MS_MIN: u64 = 17_000;
 /// How often an operator immediately restarts the node of a disk that refuses writes, in a million.
 const RESTART_PPM: u32 = 500_000;
-/// How often a strike waits for a moving slot, in a million, and the time between its checks.
+/// How often a fault waits for a moving slot, in a million, and the time between its checks.
 const WAITING_PPM: u32 = 300_000;
 const WAITING_STEP: Duration = Duration::from_millis(100);
 /// How often a random disk is full, rather than one that is being filled, in a million.
 const ANY_PPM: u32 = 400_000;
 
 /// Makes a disk slow. It may refuse operations that it cannot do in time.
-pub(super) fn slow(strike: &Strike<'_>) -> Outcome {
-    let refuses = strike.draws.below(3) == 0;
+pub(super) fn slow(fault: &Fault<'_>) -> Outcome {
+    let refuses = fault.draws.below(3) == 0;
     let rates = FaultRates {
-        slow_ppm: strike.ppm(1_000, 1_000_000),
-        slow_us_max: strike.draws.skewed(10_000, 3_000_000),
-        busy_ppm: if refuses { strike.ppm(1_000, 500_000) } else { 0 },
+        slow_ppm: fault.ppm(1_000, 1_000_000),
+        slow_us_max: fault.draws.skewed(10_000, 3_000_000),
+        busy_ppm: if refuses { fault.ppm(1_000, 500_000) } else { 0 },
         ..FaultRates::default()
     };
-    let Some(disk) = strike.pick(&victims::disks(strike.cluster)) else { return Outcome::Nobody };
-    lasts(strike, &disk, &format!("slow: {rates:?}"), Ailment::Disk { disk: disk.clone(), rates });
-    Outcome::Struck
+    let Some(disk) = fault.pick(&victims::disks(fault.cluster)) else { return Outcome::Nobody };
+    lasts(fault, &disk, &format!("slow: {rates:?}"), ActiveFault::Disk { disk: disk.clone(), rates });
+    Outcome::Injected
 }
 
 /// A disk does not respond. Some disks hang until their node counts them as failed, and an operator may restart the node meanwhile.
-pub(super) fn stuck(strike: &Strike<'_>) -> Outcome {
-    let Some(disk) = strike.pick(&victims::disks(strike.cluster)) else { return Outcome::Nobody };
-    let lasting =
-        strike.lasting(if strike.draws.chance(LONG_PPM) { LONG_MS_MIN } else { 100 }, LASTING_MS_MAX);
-    strike.hits(Some(&disk.host), || format!("{} stuck, for {lasting:?}", disk.path));
-    strike.ail(vec![Ailment::DiskStuck(disk.clone())], lasting);
-    restart_after(strike, &disk, lasting / 4);
-    Outcome::Struck
+pub(super) fn stuck(fault: &Fault<'_>) -> Outcome {
+    let Some(disk) = fault.pick(&victims::disks(fault.cluster)) else { return Outcome::Nobody };
+    let lasting = fault.lasting(if fault.draws.chance(LONG_PPM) { LONG_MS_MIN } else { 100 }, LASTING_MS_MAX);
+    fault.hits(Some(&disk.host), || format!("{} stuck, for {lasting:?}", disk.path));
+    fault.begin_effects(vec![ActiveFault::DiskStuck(disk.clone())], lasting);
+    restart_after(fault, &disk, lasting / 4);
+    Outcome::Injected
 }
 
 /// Some operations of a disk fail.
-pub(super) fn errors(strike: &Strike<'_>) -> Outcome {
-    let kinds = 1 + strike.draws.below(7);
-    let rate = |kind: u64| if kinds & kind != 0 { strike.ppm(500, 200_000) } else { 0 };
+pub(super) fn errors(fault: &Fault<'_>) -> Outcome {
+    let kinds = 1 + fault.draws.below(7);
+    let rate = |kind: u64| if kinds & kind != 0 { fault.ppm(500, 200_000) } else { 0 };
     let rates = FaultRates {
         read_error_ppm: rate(1),
         write_error_ppm: rate(2),
         flush_error_ppm: rate(4),
         ..FaultRates::default()
     };
-    let Some(disk) = strike.pick(&victims::disks(strike.cluster)) else { return Outcome::Nobody };
+    let Some(disk) = fault.pick(&victims::disks(fault.cluster)) else { return Outcome::Nobody };
     let lasting =
-        lasts(strike, &disk, &format!("fails: {rates:?}"), Ailment::Disk { disk: disk.clone(), rates });
-    restart_after(strike, &disk, lasting);
-    Outcome::Struck
+        lasts(fault, &disk, &format!("fails: {rates:?}"), ActiveFault::Disk { disk: disk.clone(), rates });
+    restart_after(fault, &disk, lasting);
+    Outcome::Injected
 }
 
-/// A disk is full. Some strikes wait until a slot begins to move, and hit its new disk.
-pub(super) fn full(strike: &Strike<'_>) -> Outcome {
-    fill_up(strike, strike.draws.chance(WAITING_PPM))
+/// A disk is full. Some faults wait until a slot begins to move, and hit its new disk.
+pub(super) fn full(fault: &Fault<'_>) -> Outcome {
+    fill_up(fault, fault.draws.chance(WAITING_PPM))
 }
 
-fn fill_up(strike: &Strike<'_>, waits: bool) -> Outcome {
+fn fill_up(fault: &Fault<'_>, waits: bool) -> Outcome {
     // A disk that is formatted while it seems very small would remain nearly useless.
-    let mut disks = victims::disks(strike.cluster);
+    let mut disks = victims::disks(fault.cluster);
     disks.retain(|disk| disk.device().is_some_and(|device| !device.files().is_empty()));
-    let filled: Vec<DiskAt> = filled(strike.cluster, &disks);
+    let filled: Vec<DiskAt> = filled(fault.cluster, &disks);
     if waits && filled.is_empty() {
-        let (number, class, draws) = (strike.number, strike.class, strike.draws.clone());
-        strike.later(WAITING_STEP, move |cluster| {
-            drop(fill_up(&Strike { cluster, number, class, draws }, true))
+        let (number, class, draws) = (fault.number, fault.class, fault.draws.clone());
+        fault.later(WAITING_STEP, move |cluster| {
+            drop(fill_up(&Fault { cluster, number, class, draws }, true))
         });
-        return Outcome::Struck;
+        return Outcome::Injected;
     }
-    let disks = if !waits && (filled.is_empty() || strike.draws.chance(ANY_PPM)) { disks } else { filled };
-    let Some(disk) = strike.pick(&disks) else { return Outcome::Nobody };
+    let disks = if !waits && (filled.is_empty() || fault.draws.chance(ANY_PPM)) { disks } else { filled };
+    let Some(disk) = fault.pick(&disks) else { return Outcome::Nobody };
     // On a full file system, the segments of a disk still have room for a whole slot.
     if waits {
-        lasts(strike, &disk, "full: its capacity is lowered", Ailment::DiskLimited(disk.clone()));
-        return Outcome::Struck;
+        lasts(fault, &disk, "full: its capacity is lowered", ActiveFault::DiskLimited(disk.clone()));
+        return Outcome::Injected;
     }
-    let left_bytes = strike.draws.skewed(0, 4 << 20);
-    let capacity_bytes = active::capacity_bytes(strike.cluster, &disk);
-    let ailment = Ailment::DiskFull { disk: disk.clone(), left_bytes, capacity_bytes };
-    lasts(strike, &disk, &format!("full: {left_bytes} bytes are left"), ailment);
-    Outcome::Struck
+    let left_bytes = fault.draws.skewed(0, 4 << 20);
+    let capacity_bytes = active::capacity_bytes(fault.cluster, &disk);
+    let effect = ActiveFault::DiskFull { disk: disk.clone(), left_bytes, capacity_bytes };
+    lasts(fault, &disk, &format!("full: {left_bytes} bytes are left"), effect);
+    Outcome::Injected
 }
 
 /// The disks to which a slot is moving.
@@ -110,32 +109,32 @@ fn filled(cluster: &Cluster, disks: &[DiskAt]) -> Vec<DiskAt> {
 }
 
 /// The file system of a disk is read-only. Afterwards, the disk recovers by itself.
-pub(super) fn read_only(strike: &Strike<'_>) -> Outcome {
-    let Some(disk) = strike.pick(&victims::disks(strike.cluster)) else { return Outcome::Nobody };
-    lasts(strike, &disk, "read-only", Ailment::DiskReadOnly(disk.clone()));
-    Outcome::Struck
+pub(super) fn read_only(fault: &Fault<'_>) -> Outcome {
+    let Some(disk) = fault.pick(&victims::disks(fault.cluster)) else { return Outcome::Nobody };
+    lasts(fault, &disk, "read-only", ActiveFault::DiskReadOnly(disk.clone()));
+    Outcome::Injected
 }
 
 /// A disk is absent for a while.
-pub(super) fn away(strike: &Strike<'_>) -> Outcome {
-    let Some(disk) = strike.pick(&victims::disks(strike.cluster)) else { return Outcome::Nobody };
-    let lasting = lasts(strike, &disk, "away", Ailment::DiskAway(disk.clone()));
-    restart_after(strike, &disk, lasting);
-    Outcome::Struck
+pub(super) fn away(fault: &Fault<'_>) -> Outcome {
+    let Some(disk) = fault.pick(&victims::disks(fault.cluster)) else { return Outcome::Nobody };
+    let lasting = lasts(fault, &disk, "away", ActiveFault::DiskAway(disk.clone()));
+    restart_after(fault, &disk, lasting);
+    Outcome::Injected
 }
 
-fn lasts(strike: &Strike<'_>, disk: &DiskAt, what: &str, ailment: Ailment) -> Duration {
-    let lasting = strike.lasting(100, LASTING_MS_MAX);
-    strike.hits(Some(&disk.host), || format!("{} {what}, for {lasting:?}", disk.path));
-    strike.ail(vec![ailment], lasting);
+fn lasts(fault: &Fault<'_>, disk: &DiskAt, what: &str, effect: ActiveFault) -> Duration {
+    let lasting = fault.lasting(100, LASTING_MS_MAX);
+    fault.hits(Some(&disk.host), || format!("{} {what}, for {lasting:?}", disk.path));
+    fault.begin_effects(vec![effect], lasting);
     lasting
 }
 
 /// May restart the node of a failing disk, some time after `lasting`.
-fn restart_after(strike: &Strike<'_>, disk: &DiskAt, lasting: Duration) {
-    if strike.draws.chance(RESTART_PPM) {
-        let (node, wait) = (disk.node, lasting + strike.lasting(100, 5_000));
-        strike.later(wait, move |cluster: &std::sync::Arc<Cluster>| {
+fn restart_after(fault: &Fault<'_>, disk: &DiskAt, lasting: Duration) {
+    if fault.draws.chance(RESTART_PPM) {
+        let (node, wait) = (disk.node, lasting + fault.lasting(100, 5_000));
+        fault.later(wait, move |cluster: &std::sync::Arc<Cluster>| {
             if let Some(node) = cluster.nodes().iter().find(|other| other.id == node) {
                 node.stop();
             }

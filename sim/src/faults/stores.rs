@@ -9,8 +9,8 @@ use proto::NodeId;
 use simhost::{Death, Host};
 
 use super::victims;
-use crate::faults::fault::{Outcome, Strike};
-use crate::world::active_fault::{Ailment, FaultRates};
+use crate::faults::fault::{Fault, Outcome};
+use crate::world::active_fault::{ActiveFault, FaultRates};
 use crate::world::cluster::index_of;
 
 /// Longest duration of a fault, in milliseconds.
@@ -23,57 +23,57 @@ const RESTART_PPM: u32 = 500_000;
 const REST_MS_MAX: u64 = 8_000;
 
 /// Flushes are slow.
-pub(super) fn slow(strike: &Strike<'_>) -> Outcome {
+pub(super) fn slow(fault: &Fault<'_>) -> Outcome {
     let rates = FaultRates {
-        slow_ppm: strike.ppm(1_000, 1_000_000),
-        slow_us_max: strike.draws.skewed(10_000, 3_000_000),
+        slow_ppm: fault.ppm(1_000, 1_000_000),
+        slow_us_max: fault.draws.skewed(10_000, 3_000_000),
         ..FaultRates::default()
     };
-    ails(strike, &format!("slow: {rates:?}"), |host| Ailment::Kv { host, rates })
+    affect_store(fault, &format!("slow: {rates:?}"), |host| ActiveFault::Kv { host, rates })
 }
 
 /// Flushes hang.
-pub(super) fn stuck(strike: &Strike<'_>) -> Outcome {
-    ails(strike, "stuck", Ailment::KvStuck)
+pub(super) fn stuck(fault: &Fault<'_>) -> Outcome {
+    affect_store(fault, "stuck", ActiveFault::KvStuck)
 }
 
 /// The store is full.
-pub(super) fn full(strike: &Strike<'_>) -> Outcome {
-    ails(strike, "full", Ailment::KvFull)
+pub(super) fn full(fault: &Fault<'_>) -> Outcome {
+    affect_store(fault, "full", ActiveFault::KvFull)
 }
 
 /// Some writes and flushes fail.
-pub(super) fn errors(strike: &Strike<'_>) -> Outcome {
+pub(super) fn errors(fault: &Fault<'_>) -> Outcome {
     let rates = FaultRates {
-        write_error_ppm: strike.ppm(100, 50_000),
-        flush_error_ppm: strike.ppm(100, 50_000),
+        write_error_ppm: fault.ppm(100, 50_000),
+        flush_error_ppm: fault.ppm(100, 50_000),
         ..FaultRates::default()
     };
-    ails(strike, &format!("fails: {rates:?}"), |host| Ailment::Kv { host, rates })
+    affect_store(fault, &format!("fails: {rates:?}"), |host| ActiveFault::Kv { host, rates })
 }
 
-fn ails(strike: &Strike<'_>, what: &str, ailment: impl FnOnce(Host) -> Ailment) -> Outcome {
-    let (host, node) = if strike.draws.chance(OF_NODES_PPM) {
-        let Some(node) = strike.pick(&victims::nodes(strike.cluster)) else { return Outcome::Nobody };
+fn affect_store(fault: &Fault<'_>, what: &str, effect: impl FnOnce(Host) -> ActiveFault) -> Outcome {
+    let (host, node) = if fault.draws.chance(OF_NODES_PPM) {
+        let Some(node) = fault.pick(&victims::nodes(fault.cluster)) else { return Outcome::Nobody };
         (node.process.host().clone(), Some(node.id))
     } else {
-        let Some(meta) = strike.pick(&victims::metas(strike.cluster)) else { return Outcome::Nobody };
+        let Some(meta) = fault.pick(&victims::metas(fault.cluster)) else { return Outcome::Nobody };
         (meta.process.host().clone(), None)
     };
-    let lasting = strike.lasting(100, LASTING_MS_MAX);
-    let outcome = strike.hits(Some(&host), || format!("store {what}, for {lasting:?}"));
-    strike.ail(vec![ailment(host)], lasting);
+    let lasting = fault.lasting(100, LASTING_MS_MAX);
+    let outcome = fault.hits(Some(&host), || format!("store {what}, for {lasting:?}"));
+    fault.begin_effects(vec![effect(host)], lasting);
     if let Some(node) = node {
-        restart_after(strike, node, lasting);
+        restart_after(fault, node, lasting);
     }
     outcome
 }
 
 /// Restarts the node of a disk that refuses writes after a failure of its index.
-fn restart_after(strike: &Strike<'_>, node: NodeId, lasting: Duration) {
-    if strike.draws.chance(RESTART_PPM) {
-        let wait = lasting + strike.lasting(100, 5_000);
-        strike.later(wait, move |cluster| {
+fn restart_after(fault: &Fault<'_>, node: NodeId, lasting: Duration) {
+    if fault.draws.chance(RESTART_PPM) {
+        let wait = lasting + fault.lasting(100, 5_000);
+        fault.later(wait, move |cluster| {
             if let Some(node) = cluster.nodes().iter().find(|other| other.id == node) {
                 node.stop();
             }
@@ -82,16 +82,16 @@ fn restart_after(strike: &Strike<'_>, node: NodeId, lasting: Duration) {
 }
 
 /// A node's process ends, and the indexes of one or all of its disks are lost.
-pub(super) fn index_lost(strike: &Strike<'_>) -> Outcome {
-    let Some(node) = strike.pick(&victims::nodes(strike.cluster)) else { return Outcome::Nobody };
+pub(super) fn index_lost(fault: &Fault<'_>) -> Outcome {
+    let Some(node) = fault.pick(&victims::nodes(fault.cluster)) else { return Outcome::Nobody };
     let mut indexes: Vec<String> = node.disks.iter().map(|path| index_of(path)).collect();
-    if strike.draws.chance(500_000) {
-        indexes = strike.pick(&indexes).into_iter().collect();
+    if fault.draws.chance(500_000) {
+        indexes = fault.pick(&indexes).into_iter().collect();
     }
-    let death = if strike.draws.chance(500_000) { Death::Process } else { Death::Power };
-    let rest = strike.lasting(0, REST_MS_MAX);
+    let death = if fault.draws.chance(500_000) { Death::Process } else { Death::Power };
+    let rest = fault.lasting(0, REST_MS_MAX);
     let host = node.process.host();
-    let outcome = strike.hits(Some(host), || format!("dies ({death:?}) and loses {}", indexes.join(", ")));
+    let outcome = fault.hits(Some(host), || format!("dies ({death:?}) and loses {}", indexes.join(", ")));
     node.process.kill(death, rest);
     for index in &indexes {
         host.kvs().remove_at_rest(index);

@@ -8,24 +8,24 @@ use simhost::Stream;
 
 use crate::faults::active;
 use crate::faults::dispatch::inject;
-use crate::faults::fault::Strike;
+use crate::faults::fault::Fault;
 use crate::world::cluster::Cluster;
 use crate::world::fault_class::FaultClass;
 
-/// A planned strike.
+/// A planned fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Planned {
     /// Time since the begin of the storm.
     at: Duration,
     class: FaultClass,
-    /// The number of earlier strikes of the class, which is part of the name of the random stream.
+    /// The number of earlier faults of the class, which is part of the name of the random stream.
     nth: u64,
 }
 
 /// Injects faults for the time in the plan, except those whose number `is_skipped`.
 pub async fn storm(cluster: &Arc<Cluster>, is_skipped: impl Fn(u64) -> bool) {
     let world = cluster.world.clone();
-    active::weather(cluster);
+    active::apply_normal_delays(cluster);
     let began = world.now();
     let root = world.stream("nemesis");
     for (number, planned) in (1..).zip(schedule(&root, &cluster.plan.faults, cluster.plan.storm)) {
@@ -35,12 +35,12 @@ pub async fn storm(cluster: &Arc<Cluster>, is_skipped: impl Fn(u64) -> bool) {
         }
         let Planned { class, nth, .. } = planned;
         let draws = root.fork(&format!("{class} {nth}"));
-        inject(&Strike { cluster, number, class, draws });
+        inject(&Fault { cluster, number, class, draws });
     }
     world.sleep_until(began + cluster.plan.storm).await;
 }
 
-/// All strikes in the order of time. The times of a class depend only on the seed and on the class's mean interval.
+/// All faults in the order of time. The times of a class depend only on the seed and on the class's mean interval.
 fn schedule(root: &Stream, faults: &BTreeMap<FaultClass, Duration>, storm: Duration) -> Vec<Planned> {
     let mut all = Vec::new();
     for (class, pace) in faults.iter().filter(|(class, _)| **class != FaultClass::LyingMeta) {

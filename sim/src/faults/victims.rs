@@ -58,7 +58,7 @@ pub(super) fn disks(cluster: &Cluster) -> Vec<DiskAt> {
 
 /// The disks of one node.
 pub(super) fn disks_of(cluster: &Cluster, node: &NodeHost) -> Vec<DiskAt> {
-    let lost = lock(&cluster.nemesis.lost);
+    let lost = lock(&cluster.faults.lost);
     let there = node.disks.iter().filter(|path| !lost.disks.contains_key(&(node.id, (*path).clone())));
     let at = |path: &String| DiskAt { host: node.process.host().clone(), node: node.id, path: path.clone() };
     there.map(at).filter(|disk| disk.device().is_some()).collect()

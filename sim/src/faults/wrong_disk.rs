@@ -26,8 +26,8 @@ pub(super) fn insert(cluster: &Arc<Cluster>, node: NodeId, path: String, draws: 
     cluster.world.clone().spawn("wrong disk", async move {
         let Ok(made) = make(&cluster, &draws).await else { return };
         let Some(host) = cluster.nodes().into_iter().find(|other| other.id == node) else { return };
-        let is_lost = || lock(&cluster.nemesis.lost).disks.contains_key(&(node, path.clone()));
-        if cluster.nemesis.is_calm() || !is_lost() {
+        let is_lost = || lock(&cluster.faults.lost).disks.contains_key(&(node, path.clone()));
+        if cluster.faults.is_calm() || !is_lost() {
             return;
         }
         let device = host.process.host().insert_copy(&path, &made);
@@ -41,7 +41,7 @@ pub(super) fn insert(cluster: &Arc<Cluster>, node: NodeId, path: String, draws: 
             );
             cluster.findings.report(&cluster.world, Kind::Correctness, REFUSALS, text);
         }
-        if cluster.nemesis.is_calm() {
+        if cluster.faults.is_calm() {
             // Operators have already chosen the disks to replace, so the wrong disk is only removed.
             device.set_gone(true);
         } else {

@@ -140,7 +140,7 @@ pub enum Wrong {
         /// The actual byte.
         found: u8,
         /// A classification of the bytes that follow.
-        looks: Looks,
+        looks: Resemblance,
     },
 }
 
@@ -157,7 +157,7 @@ impl fmt::Display for Wrong {
 
 /// A classification of wrong bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Looks {
+pub enum Resemblance {
     /// The bytes of another value at this offset. Arbitrary bytes may look like the bytes of some value, so only ids
     /// from the ledger are significant.
     Value(ValueId),
@@ -169,7 +169,7 @@ pub enum Looks {
     Garbage,
 }
 
-impl fmt::Display for Looks {
+impl fmt::Display for Resemblance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Value(value) => write!(f, "the bytes of {value} if there is one"),
@@ -192,20 +192,20 @@ fn mismatch(value: ValueId, size: u64, offset: u64, found: &[u8], at: u64, expec
     Mismatch { value, offset: place, wrong: Wrong::Byte { expected, found: byte, looks } }
 }
 
-fn look(value: ValueId, size: u64, offset: u64, bytes: &[u8]) -> Looks {
+fn look(value: ValueId, size: u64, offset: u64, bytes: &[u8]) -> Resemblance {
     if bytes.iter().take(16).all(|byte| *byte == 0) {
-        return Looks::Zeros;
+        return Resemblance::Zeros;
     }
-    let Some((index, first, second)) = whole_words(offset, bytes) else { return Looks::Garbage };
-    let Some(seed) = seed_of(index, first, second) else { return Looks::Garbage };
+    let Some((index, first, second)) = whole_words(offset, bytes) else { return Resemblance::Garbage };
+    let Some(seed) = seed_of(index, first, second) else { return Resemblance::Garbage };
     // If the bytes belong to the right value at another offset, the seed differs by a multiple of `GAMMA`.
     let shift = seed.wrapping_sub(value.0).wrapping_mul(UNGAMMA);
     let words = index.wrapping_add(shift);
     match words.checked_mul(WORD_BYTES) {
         // The bytes that follow are correct, so only a few bytes were damaged.
-        _ if shift == 0 => Looks::Garbage,
-        Some(from) if from < size => Looks::Displaced(from),
-        _ => Looks::Value(ValueId(seed)),
+        _ if shift == 0 => Resemblance::Garbage,
+        Some(from) if from < size => Resemblance::Displaced(from),
+        _ => Resemblance::Value(ValueId(seed)),
     }
 }
 
@@ -316,7 +316,7 @@ mod tests {
             assert_eq!(found.offset, at as u64);
             let Wrong::Byte { expected, found, looks } = found.wrong else { panic!("{found:?}") };
             assert_eq!((expected, found), (bytes[at], bad[at]));
-            assert_ne!(looks, Looks::Value(ValueId(3)), "byte {at}");
+            assert_ne!(looks, Resemblance::Value(ValueId(3)), "byte {at}");
         }
     }
 
@@ -330,15 +330,15 @@ mod tests {
             other => panic!("{other:?}"),
         };
         fill(ValueId(10), 16_000, &mut bytes[16_000..]);
-        assert_eq!(looks(&bytes), Looks::Value(ValueId(10)));
+        assert_eq!(looks(&bytes), Resemblance::Value(ValueId(10)));
         fill(ValueId(9), 8_000, &mut bytes[16_000..]);
-        assert_eq!(looks(&bytes), Looks::Displaced(8_000));
+        assert_eq!(looks(&bytes), Resemblance::Displaced(8_000));
         fill(ValueId(9), 16_008, &mut bytes[16_000..]);
-        assert_eq!(looks(&bytes), Looks::Displaced(16_008));
+        assert_eq!(looks(&bytes), Resemblance::Displaced(16_008));
         bytes[16_000..].fill(0);
-        assert_eq!(looks(&bytes), Looks::Zeros);
+        assert_eq!(looks(&bytes), Resemblance::Zeros);
         bytes[16_000..].fill(0xa5);
-        assert_eq!(looks(&bytes), Looks::Garbage);
+        assert_eq!(looks(&bytes), Resemblance::Garbage);
     }
 
     /// Bytes beyond the end of the object are always wrong.

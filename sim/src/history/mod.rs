@@ -36,6 +36,6 @@ mod tests;
 pub use content::ValueId;
 pub use ledger::Ledger;
 pub use linear::{Limits, Verdict};
-pub use operation::{Condition, Found, Key, Op, OpIndex, Operation, Outcome, Receipt};
+pub use operation::{Condition, Key, ObjectRead, Op, OpIndex, Operation, Outcome, Receipt};
 pub use page::{Listed, Page, PageFault, PageIndex, PageRequest};
 pub use report::{KeyFault, Report};

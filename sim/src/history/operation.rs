@@ -121,7 +121,7 @@ pub struct Receipt {
 
 /// The result of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct ObjectRead {
     /// The value, identified from its bytes. `None` if the read returned too few bytes.
     pub value: Option<ValueId>,
     /// The version that the service reported.
@@ -142,7 +142,7 @@ pub enum Outcome {
     /// The operation may take effect at any time after its begin, or never.
     Unknown,
     /// The read succeeded. `None` if the key had no object.
-    Read(Option<Found>),
+    Read(Option<ObjectRead>),
     /// The delete succeeded.
     Deleted {
         /// True if the key had an object.
@@ -158,10 +158,10 @@ impl fmt::Display for Outcome {
             Self::Failed => f.write_str("failed without effect"),
             Self::Unknown => f.write_str("unknown"),
             Self::Read(None) => f.write_str("found nothing"),
-            Self::Read(Some(Found { value: Some(value), version, size })) => {
+            Self::Read(Some(ObjectRead { value: Some(value), version, size })) => {
                 write!(f, "found {value} as version {version} ({size} bytes)")
             }
-            Self::Read(Some(Found { value: None, version, size })) => {
+            Self::Read(Some(ObjectRead { value: None, version, size })) => {
                 write!(f, "found version {version} ({size} bytes)")
             }
             Self::Deleted { existed: true } => f.write_str("deleted it"),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use proto::{ObjectKey, Version};
 
-use super::operation::{Found, Key, Op, OpIndex, Operation, Outcome};
+use super::operation::{Key, ObjectRead, Op, OpIndex, Operation, Outcome};
 
 /// The index of a page in a ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -93,7 +93,7 @@ impl PageRead {
             return None;
         }
         let entry = page.objects.iter().find(|object| object.name == key.name);
-        let found = entry.map(|entry| Found { value: None, version: entry.version, size: entry.size });
+        let found = entry.map(|entry| ObjectRead { value: None, version: entry.version, size: entry.size });
         Some(Operation {
             index: self.op,
             client: self.client,

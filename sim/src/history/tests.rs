@@ -166,7 +166,7 @@ fn the_order_of_calls_is_the_order_of_time() {
     let begun = story.ledger.begin(1, key("k"), op, Duration::ZERO);
     story.run("k", Op::Head, Outcome::Read(None));
     assert!(story.report().is_clean());
-    let found = Found { value: Some(value), version: Version(1), size: SIZE };
+    let found = ObjectRead { value: Some(value), version: Version(1), size: SIZE };
     story.run("k", Op::Get { range: None }, Outcome::Read(Some(found)));
     assert!(story.report().is_clean());
     story.run("k", Op::Head, Outcome::Read(None));
@@ -188,7 +188,7 @@ fn bytes_of_another_key_are_named() {
     let mut story = Story::default();
     story.put("mine", 1);
     let theirs = story.put("theirs", 2);
-    let found = Found { value: Some(theirs), version: Version(1), size: SIZE };
+    let found = ObjectRead { value: Some(theirs), version: Version(1), size: SIZE };
     story.run("mine", Op::Get { range: None }, Outcome::Read(Some(found)));
     let report = story.report();
     let [fault] = report.faults.as_slice() else { panic!("{report:?}") };

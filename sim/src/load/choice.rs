@@ -55,7 +55,7 @@ impl Kind {
 
 /// The way in which the bytes of a put arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Manner {
+pub(super) enum SourceBehaviour {
     /// Without delay, in the requested pieces.
     Plain,
     /// In pieces of at most this many bytes.
@@ -68,7 +68,7 @@ pub(super) enum Manner {
     /// The source fails after this many bytes.
     Fails(u64),
     /// The client gives up after this time.
-    GivenUp(Duration),
+    OutOfService(Duration),
 }
 
 /// Chooses the operations of clients, based on the plan.
@@ -135,24 +135,28 @@ impl Choice {
         stream.between(10, 40)
     }
 
-    pub(super) fn manner(&self, stream: &Stream, size: u64) -> Manner {
+    pub(super) fn behaviour(&self, stream: &Stream, size: u64) -> SourceBehaviour {
         let piece = usize::try_from(stream.skewed(1, 200_000).max(size / 50)).unwrap_or(usize::MAX);
         match stream.below(100) {
-            0..65 => Manner::Plain,
+            0..65 => SourceBehaviour::Plain,
             65..70 => {
                 let pause = Duration::from_millis(stream.between(STALL_MS_MIN, self.stall_ms_max));
-                Manner::Stalls {
+                SourceBehaviour::Stalls {
                     first: usize::try_from(stream.below(size * 2 + 1)).unwrap_or(usize::MAX),
                     pause,
                 }
             }
-            70..83 => Manner::Pieces(piece),
+            70..83 => SourceBehaviour::Pieces(piece),
             83..90 => {
                 let pause = Duration::from_millis(stream.skewed(1, 800));
-                Manner::Slow { piece, pauses: u32::try_from(stream.between(1, 5)).unwrap_or(1), pause }
+                SourceBehaviour::Slow {
+                    piece,
+                    pauses: u32::try_from(stream.between(1, 5)).unwrap_or(1),
+                    pause,
+                }
             }
-            90..95 => Manner::Fails(stream.below(size.saturating_add(1))),
-            _ => Manner::GivenUp(Duration::from_micros(stream.skewed(1, 2_000_000))),
+            90..95 => SourceBehaviour::Fails(stream.below(size.saturating_add(1))),
+            _ => SourceBehaviour::OutOfService(Duration::from_micros(stream.skewed(1, 2_000_000))),
         }
     }
 

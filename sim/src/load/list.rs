@@ -4,7 +4,7 @@ use client::{Bucket, ListOptions};
 use simhost::SimEnv;
 
 use super::outcome;
-use super::running::{Begun, Limit, RunningKind};
+use super::running::{Limit, RunningKind, RunningOperation};
 use super::worker::{Service, Worker};
 use crate::history::{Key, Listed, Page, PageRequest};
 use crate::world::process::lock;
@@ -57,10 +57,10 @@ impl Worker {
         Service::Reached
     }
 
-    fn begin_page(&self, request: PageRequest) -> Begun {
+    fn begin_page(&self, request: PageRequest) -> RunningOperation {
         let index = lock(&self.cluster.ledger).begin_page(self.client, request, self.cluster.world.now());
         let limit = Limit::call(self.timeout());
-        Begun::new(&self.cluster, &self.workload, &self.env, RunningKind::Page(index), limit)
+        RunningOperation::new(&self.cluster, &self.workload, &self.env, RunningKind::Page(index), limit)
     }
 
     /// Checks the entries of a page and converts it for the ledger. `None` if there was an error, which has been

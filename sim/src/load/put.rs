@@ -7,7 +7,7 @@ use client::{Bucket, PutError, PutOptions, Receipt};
 use env::{Clock, Env};
 use simhost::SimEnv;
 
-use super::choice::{Manner, key_name};
+use super::choice::{SourceBehaviour, key_name};
 use super::outcome;
 use super::source::ValueSource;
 use super::verify::VALUE;
@@ -25,18 +25,18 @@ impl Worker {
         condition: Condition,
     ) -> Service {
         let key = key_name(number);
-        let manner = self.choice.manner(&self.stream, size);
+        let behaviour = self.choice.behaviour(&self.stream, size);
         let value = lock(&self.cluster.ledger).new_value();
-        let source = ValueSource::new(value, size, manner, self.env.clock().clone());
+        let source = ValueSource::new(value, size, behaviour, self.env.clock().clone());
         let ended = source.ended();
-        let idle = self.timeout() + manner.stalls();
-        let limit = self.limit(idle, size, size, manner.takes());
+        let idle = self.timeout() + behaviour.stalls();
+        let limit = self.limit(idle, size, size, behaviour.takes());
         let mut begun = self.begin(&key, Op::Put { value, size, condition }, limit);
         begun.fed_by(ended.clone());
         let options = PutOptions { timeout: Some(idle), ..self.put_options(value, size, condition) };
         let put = bucket.put(&key.name, source, options);
-        let result = match manner {
-            Manner::GivenUp(after) => match self.env.clock().timeout(after, put).await {
+        let result = match behaviour {
+            SourceBehaviour::OutOfService(after) => match self.env.clock().timeout(after, put).await {
                 Ok(result) => result,
                 Err(env::Elapsed) => {
                     let has_begun = ended.load(Ordering::Relaxed);
@@ -50,7 +50,7 @@ impl Worker {
         };
         match result {
             Ok(receipt) => {
-                self.check_receipt(number, value, size, manner, &receipt);
+                self.check_receipt(number, value, size, behaviour, &receipt);
                 begun.end(Outcome::Acknowledged(ledger_receipt(&receipt)));
                 Service::Reached
             }
@@ -76,12 +76,19 @@ impl Worker {
         }
     }
 
-    fn check_receipt(&self, number: u64, value: ValueId, size: u64, manner: Manner, receipt: &Receipt) {
+    fn check_receipt(
+        &self,
+        number: u64,
+        value: ValueId,
+        size: u64,
+        behaviour: SourceBehaviour,
+        receipt: &Receipt,
+    ) {
         let key = key_name(number);
         if receipt.size != size {
             self.broken(format!("{key}: {value} has {size} bytes, its receipt says {}", receipt.size));
         }
-        if let Manner::Fails(at) = manner {
+        if let SourceBehaviour::Fails(at) = behaviour {
             self.broken(format!("{key}: {value} was acknowledged, though its source failed at byte {at}"));
         }
         if receipt.slots_missing > 0 {

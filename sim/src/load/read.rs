@@ -9,15 +9,15 @@ use simhost::SimEnv;
 
 use super::choice::key_name;
 use super::outcome;
-use super::running::{Begun, Limit};
+use super::running::{Limit, RunningOperation};
 use super::verify::{Reading, range_of};
 use super::worker::{Service, Worker};
-use crate::history::{Found, Key, Op, Outcome, ValueId};
+use crate::history::{Key, ObjectRead, Op, Outcome, ValueId};
 use crate::world::process::lock;
 
 /// The behaviour of a reader.
 #[derive(Clone, Copy)]
-struct Habit {
+struct ReaderBehaviour {
     /// Pause after the first piece.
     rest: Duration,
     /// The reader stops after this many pieces.
@@ -26,7 +26,7 @@ struct Habit {
 
 /// The data that was received from a stream.
 struct Taken {
-    found: Found,
+    found: ObjectRead,
     reading: Reading,
     pieces: u32,
 }
@@ -47,7 +47,7 @@ impl Worker {
             Ok(stream) => stream,
             Err(error) => return self.get_failed(begun, number, range.as_ref(), &error),
         };
-        let habit = self.habit();
+        let behaviour = self.behaviour();
         let mut taken = None;
         loop {
             // Until the first piece arrives, the stream may change to a newer version of the object.
@@ -56,7 +56,7 @@ impl Worker {
                 self.timeout(),
                 stream.info().size,
                 bytes,
-                self.timeout() + habit.rest,
+                self.timeout() + behaviour.rest,
             ));
             match stream.next().await {
                 Ok(Some(bytes)) => {
@@ -64,12 +64,12 @@ impl Worker {
                         return Service::Reached;
                     }
                     let pieces = taken.as_ref().map_or(0, |taken| taken.pieces);
-                    if pieces >= habit.pieces_max {
+                    if pieces >= behaviour.pieces_max {
                         self.cluster.world.probe("a get was given up half-way");
                         break;
                     }
-                    if pieces == 1 && !habit.rest.is_zero() {
-                        self.env.clock().sleep(habit.rest).await;
+                    if pieces == 1 && !behaviour.rest.is_zero() {
+                        self.env.clock().sleep(behaviour.rest).await;
                     }
                 }
                 Ok(None) => {
@@ -109,10 +109,13 @@ impl Worker {
         }
     }
 
-    fn habit(&self) -> Habit {
+    fn behaviour(&self) -> ReaderBehaviour {
         let rest = if self.stream.chance(50_000) { self.stream.between(1, 2_000) } else { 0 };
         let pieces_max = if self.stream.chance(30_000) { self.stream.between(1, 4) } else { u64::MAX };
-        Habit { rest: Duration::from_millis(rest), pieces_max: u32::try_from(pieces_max).unwrap_or(u32::MAX) }
+        ReaderBehaviour {
+            rest: Duration::from_millis(rest),
+            pieces_max: u32::try_from(pieces_max).unwrap_or(u32::MAX),
+        }
     }
 
     /// Checks a piece, and with the first piece the metadata of the object. `None` if there was an error, which has
@@ -166,7 +169,7 @@ impl Worker {
     /// Records a get that failed. If it had already returned bytes, it still counts as a read of that version.
     fn get_broke_off(
         &self,
-        begun: Begun,
+        begun: RunningOperation,
         number: u64,
         asked: Option<&Range<u64>>,
         taken: Option<Taken>,
@@ -178,7 +181,13 @@ impl Worker {
         self.failed(begun, outcome::Ended { outcome: Outcome::Read(Some(taken.found)), ..ended }, error)
     }
 
-    fn get_failed(&self, begun: Begun, number: u64, asked: Option<&Range<u64>>, error: &GetError) -> Service {
+    fn get_failed(
+        &self,
+        begun: RunningOperation,
+        number: u64,
+        asked: Option<&Range<u64>>,
+        error: &GetError,
+    ) -> Service {
         self.check_get_error(&key_name(number), asked, error);
         let ended = outcome::of_get(error);
         if ended.outcome == Outcome::Read(None) {
@@ -200,6 +209,6 @@ impl Worker {
     }
 }
 
-fn found(info: &ObjectInfo, value: ValueId) -> Found {
-    Found { value: Some(value), version: info.version, size: info.size }
+fn found(info: &ObjectInfo, value: ValueId) -> ObjectRead {
+    ObjectRead { value: Some(value), version: info.version, size: info.size }
 }

@@ -161,7 +161,7 @@ impl Entry {
 
 /// An operation in progress. If it is dropped, because its client has died or given up, it ends with the outcome that
 /// is known at that moment.
-pub(super) struct Begun {
+pub(super) struct RunningOperation {
     cluster: Arc<Cluster>,
     workload: Arc<Workload>,
     env: SimEnv,
@@ -173,7 +173,7 @@ pub(super) struct Begun {
     has_ended: bool,
 }
 
-impl Begun {
+impl RunningOperation {
     pub(super) fn new(
         cluster: &Arc<Cluster>,
         workload: &Arc<Workload>,
@@ -258,7 +258,7 @@ impl Begun {
     }
 }
 
-impl Drop for Begun {
+impl Drop for RunningOperation {
     fn drop(&mut self) {
         if self.has_ended {
             return;

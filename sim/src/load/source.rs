@@ -8,7 +8,7 @@ use bytes::Bytes;
 use client::{Source, SourceError};
 use env::Clock;
 
-use super::choice::Manner;
+use super::choice::SourceBehaviour;
 use crate::history::ValueId;
 use crate::history::content::{Content, content};
 
@@ -29,20 +29,22 @@ pub(super) struct ValueSource<C> {
 }
 
 impl<C: Clock> ValueSource<C> {
-    pub(super) fn new(value: ValueId, size: u64, manner: Manner, clock: C) -> Self {
-        let (piece_max, pauses, pause) = match manner {
-            Manner::Pieces(piece) => (piece, 0, Duration::ZERO),
-            Manner::Slow { piece, pauses, pause } => (piece, pauses, pause),
-            Manner::Stalls { pause, .. } => (usize::MAX, 0, pause),
-            Manner::Plain | Manner::Fails(_) | Manner::GivenUp(_) => (usize::MAX, 0, Duration::ZERO),
+    pub(super) fn new(value: ValueId, size: u64, behaviour: SourceBehaviour, clock: C) -> Self {
+        let (piece_max, pauses, pause) = match behaviour {
+            SourceBehaviour::Pieces(piece) => (piece, 0, Duration::ZERO),
+            SourceBehaviour::Slow { piece, pauses, pause } => (piece, pauses, pause),
+            SourceBehaviour::Stalls { pause, .. } => (usize::MAX, 0, pause),
+            SourceBehaviour::Plain | SourceBehaviour::Fails(_) | SourceBehaviour::OutOfService(_) => {
+                (usize::MAX, 0, Duration::ZERO)
+            }
         };
-        let stalls_at = match manner {
+        let stalls_at = match behaviour {
             // In half of the cases, the stall comes after the last byte.
-            Manner::Stalls { first, .. } => Some(u64::try_from(first).unwrap_or(u64::MAX).min(size)),
+            SourceBehaviour::Stalls { first, .. } => Some(u64::try_from(first).unwrap_or(u64::MAX).min(size)),
             _ => None,
         };
-        let fails_at = match manner {
-            Manner::Fails(at) => Some(at),
+        let fails_at = match behaviour {
+            SourceBehaviour::Fails(at) => Some(at),
             _ => None,
         };
         let ended = Ended::default();
@@ -65,7 +67,7 @@ impl<C: Clock> ValueSource<C> {
     }
 }
 
-impl Manner {
+impl SourceBehaviour {
     /// The longest time without any bytes from the source.
     pub(super) fn stalls(self) -> Duration {
         match self {

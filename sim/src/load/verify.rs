@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use client::ObjectInfo;
 
-use crate::history::content::{Looks, Mismatch, Wrong, identify, verify};
+use crate::history::content::{Mismatch, Resemblance, Wrong, identify, verify};
 use crate::history::{Key, Ledger, Op, Outcome, ValueId};
 
 /// The name of the user metadata entry with the value's id.
@@ -110,7 +110,7 @@ impl Reading {
 
     fn explain(&self, ledger: &Ledger, mismatch: &Mismatch, from: u64, bytes: &[u8]) -> String {
         let whose = match mismatch.wrong {
-            Wrong::Byte { looks: Looks::Value(value), .. } => Some(value),
+            Wrong::Byte { looks: Resemblance::Value(value), .. } => Some(value),
             _ => identify(from, bytes).filter(|value| *value != self.value),
         };
         let whose = whose

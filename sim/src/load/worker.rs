@@ -12,7 +12,7 @@ use simhost::{SimEnv, Stream};
 use super::choice::{Choice, Kind as Do, key_name};
 use super::client::Session;
 use super::outcome::{self, Ended};
-use super::running::{Begun, Limit, RunningKind};
+use super::running::{Limit, RunningKind, RunningOperation};
 use super::verify::check_info;
 use super::workload::INTEGRITY;
 use super::workload::Workload;
@@ -133,7 +133,7 @@ impl Worker {
         Limit::stripes(idle, u32::try_from(stripes).unwrap_or(u32::MAX), extra)
     }
 
-    pub(super) fn begin(&self, key: &Key, op: Op, limit: Limit) -> Begun {
+    pub(super) fn begin(&self, key: &Key, op: Op, limit: Limit) -> RunningOperation {
         let now = self.cluster.world.now();
         let host = self.env.life().host().id();
         let index = lock(&self.cluster.ledger).begin(self.client, key.clone(), op.clone(), now);
@@ -141,11 +141,16 @@ impl Worker {
         self.cluster
             .world
             .event(Some(host), "begins", &[number], || format!("operation {number} on {key}: {op}"));
-        Begun::new(&self.cluster, &self.workload, &self.env, RunningKind::Operation(index), limit)
+        RunningOperation::new(&self.cluster, &self.workload, &self.env, RunningKind::Operation(index), limit)
     }
 
     /// Records an operation that ended without success.
-    pub(super) fn failed(&self, begun: Begun, ended: Ended, error: &dyn std::error::Error) -> Service {
+    pub(super) fn failed(
+        &self,
+        begun: RunningOperation,
+        ended: Ended,
+        error: &dyn std::error::Error,
+    ) -> Service {
         let host = self.env.life().host().id();
         let code = ended.code.map_or("no code", ErrorCode::name);
         self.cluster.world.tell(Some(host), || format!("{} ({code}): {error}", ended.probe));

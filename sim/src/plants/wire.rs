@@ -6,7 +6,7 @@ use proto::wire as messages;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 
-use super::Memory;
+use super::BugState;
 
 /// Added to the cluster time that nodes receive, in milliseconds, so that all grants seem to have expired.
 const LATER_MS: u64 = 3 * proto::limits::GRANT_MS;
@@ -14,7 +14,7 @@ const LATER_MS: u64 = 3 * proto::limits::GRANT_MS;
 const SEEN: usize = 1;
 
 /// Writers always use the newest epoch of any participant, not the epoch that they know.
-pub(super) fn stale_epoch_accepted(memory: &mut Memory, call: &mut Call) -> bool {
+pub(super) fn stale_epoch_accepted(memory: &mut BugState, call: &mut Call) -> bool {
     match call {
         Call::CommitObject(commit) => {
             commit.extents.iter_mut().for_each(|extent| extent.epoch = extent.epoch.saturating_add(1_000));
@@ -33,7 +33,7 @@ pub(super) fn stale_epoch_accepted(memory: &mut Memory, call: &mut Call) -> bool
 }
 
 /// Commits hide missing shards from the metadata service.
-pub(super) fn missing_hidden(_: &mut Memory, call: &mut Call) -> bool {
+pub(super) fn missing_hidden(_: &mut BugState, call: &mut Call) -> bool {
     let Call::CommitObject(commit) = call else { return false };
     let hidden = commit.extents.iter().any(|extent| extent.missing != 0);
     commit.extents.iter_mut().for_each(|extent| extent.missing = 0);
@@ -41,7 +41,7 @@ pub(super) fn missing_hidden(_: &mut Memory, call: &mut Call) -> bool {
 }
 
 /// A refused write becomes an acknowledged one.
-pub(super) fn failed_write_acknowledged(_: &mut Memory, asked: &Call, reply: &mut Reply) -> bool {
+pub(super) fn failed_write_acknowledged(_: &mut BugState, asked: &Call, reply: &mut Reply) -> bool {
     let refused = matches!((asked, &*reply), (Call::WriteShard(_), Reply::Failure(_)));
     if refused {
         *reply = Reply::WriteShard(messages::WriteShardReply {});
@@ -50,13 +50,13 @@ pub(super) fn failed_write_acknowledged(_: &mut Memory, asked: &Call, reply: &mu
 }
 
 /// Every daemon is allowed to stop.
-pub(super) fn may_always_stop(_: &mut Memory, _: &Call, reply: &mut Reply) -> bool {
+pub(super) fn may_always_stop(_: &mut BugState, _: &Call, reply: &mut Reply) -> bool {
     let Reply::CanStop(answer) = reply else { return false };
     !std::mem::replace(&mut answer.yes, true)
 }
 
 /// One write in four goes to a disk that the node does not have.
-pub(super) fn drop_writes(memory: &mut Memory, call: &mut Call) -> bool {
+pub(super) fn drop_writes(memory: &mut BugState, call: &mut Call) -> bool {
     let Call::WriteShard(write) = call else { return false };
     let dropped = memory.stream.chance(250_000);
     if dropped {
@@ -66,7 +66,7 @@ pub(super) fn drop_writes(memory: &mut Memory, call: &mut Call) -> bool {
 }
 
 /// … and is acknowledged nevertheless.
-pub(super) fn pretend_written(_: &mut Memory, asked: &Call, reply: &mut Reply) -> bool {
+pub(super) fn pretend_written(_: &mut BugState, asked: &Call, reply: &mut Reply) -> bool {
     let dropped = matches!(asked, Call::WriteShard(write) if write.disk == u32::MAX);
     if dropped {
         *reply = Reply::WriteShard(messages::WriteShardReply {});
@@ -75,7 +75,7 @@ pub(super) fn pretend_written(_: &mut Memory, asked: &Call, reply: &mut Reply) -
 }
 
 /// Lost and damaged shards are left out of reports.
-pub(super) fn damage_unreported(_: &mut Memory, call: &mut Call) -> bool {
+pub(super) fn damage_unreported(_: &mut BugState, call: &mut Call) -> bool {
     let Call::ReportWork(report) = call else { return false };
     let any = !report.lost.is_empty() || !report.damaged.is_empty();
     report.lost.clear();
@@ -84,7 +84,7 @@ pub(super) fn damage_unreported(_: &mut Memory, call: &mut Call) -> bool {
 }
 
 /// A node sees only the first extents of a group.
-pub(super) fn rebuild_skips(_: &mut Memory, _: &Call, reply: &mut Reply) -> bool {
+pub(super) fn rebuild_skips(_: &mut BugState, _: &Call, reply: &mut Reply) -> bool {
     let Reply::ListGroupExtents(page) = reply else { return false };
     let short = page.extents.len() > SEEN || page.more;
     page.extents.truncate(SEEN);
@@ -117,7 +117,7 @@ fn patch_first_checksum(read: &messages::ReadShard, reply: &mut Reply) -> bool {
 
 /// Replies with whole shards, which only nodes request, have one flipped bit and a matching checksum, and reconstructed shards are
 /// not compared with their expected digests …
-pub(super) fn repair_header(memory: &mut Memory, asked: &Call, reply: &mut Reply) -> bool {
+pub(super) fn repair_header(memory: &mut BugState, asked: &Call, reply: &mut Reply) -> bool {
     let is_whole =
         matches!(asked, Call::ReadShard(read) if read.blocks == 0 && patch_first_checksum(read, reply));
     if is_whole {
@@ -127,7 +127,7 @@ pub(super) fn repair_header(memory: &mut Memory, asked: &Call, reply: &mut Reply
 }
 
 /// Nodes that reconstruct shards do not receive the digests of the writer.
-pub(super) fn repair_unchecked(_: &mut Memory, _: &Call, reply: &mut Reply) -> bool {
+pub(super) fn repair_unchecked(_: &mut BugState, _: &Call, reply: &mut Reply) -> bool {
     let Reply::ReadShard(shard) = reply else { return false };
     let was_said = !shard.hint.is_empty();
     shard.hint = Bytes::new();
@@ -135,7 +135,7 @@ pub(super) fn repair_unchecked(_: &mut Memory, _: &Call, reply: &mut Reply) -> b
 }
 
 /// Shards that are read from their beginning have one flipped bit, and a matching checksum …
-pub(super) fn read_header(_: &mut Memory, asked: &Call, reply: &mut Reply) -> bool {
+pub(super) fn read_header(_: &mut BugState, asked: &Call, reply: &mut Reply) -> bool {
     matches!(asked, Call::ReadShard(read) if patch_first_checksum(read, reply))
 }
 
@@ -151,7 +151,7 @@ pub(super) fn flip_first(asked: &Call, index: u64, bytes: &Bytes) -> Option<Byte
 }
 
 /// Scrubs of disks are reported as complete at once.
-pub(super) fn scrub_skips(_: &mut Memory, call: &mut Call) -> bool {
+pub(super) fn scrub_skips(_: &mut BugState, call: &mut Call) -> bool {
     let Call::Heartbeat(beat) = call else { return false };
     let scrubs = beat.disks.iter_mut().filter_map(|disk| disk.scrub.as_mut());
     let mut skipped = false;
@@ -163,14 +163,14 @@ pub(super) fn scrub_skips(_: &mut Memory, call: &mut Call) -> bool {
 }
 
 /// Nodes are asked to verify a shard on a disk that they do not have …
-pub(super) fn doubt_nothing(_: &mut Memory, call: &mut Call) -> bool {
+pub(super) fn doubt_nothing(_: &mut BugState, call: &mut Call) -> bool {
     let Call::DoubtShard(doubt) = call else { return false };
     doubt.disk = u32::MAX;
     true
 }
 
 /// … and seem to have verified it.
-pub(super) fn misfit_kept(_: &mut Memory, asked: &Call, reply: &mut Reply) -> bool {
+pub(super) fn misfit_kept(_: &mut BugState, asked: &Call, reply: &mut Reply) -> bool {
     let doubted = matches!(asked, Call::DoubtShard(_));
     if doubted {
         *reply = Reply::DoubtShard(messages::DoubtShardReply { given_up: true });
@@ -179,7 +179,7 @@ pub(super) fn misfit_kept(_: &mut Memory, asked: &Call, reply: &mut Reply) -> bo
 }
 
 /// Every second node reports a separate rack.
-pub(super) fn two_in_one_rack(_: &mut Memory, call: &mut Call) -> bool {
+pub(super) fn two_in_one_rack(_: &mut BugState, call: &mut Call) -> bool {
     let Call::RegisterNode(node) = call else { return false };
     let wrong = node.node.is_multiple_of(2);
     if wrong {
@@ -189,7 +189,7 @@ pub(super) fn two_in_one_rack(_: &mut Memory, call: &mut Call) -> bool {
 }
 
 /// Every third delete is sent with a key that does not exist …
-pub(super) fn delete_elsewhere(memory: &mut Memory, call: &mut Call) -> bool {
+pub(super) fn delete_elsewhere(memory: &mut BugState, call: &mut Call) -> bool {
     let Call::DeleteObject(delete) = call else { return false };
     let wrong = delete.precondition.is_none() && memory.stream.chance(330_000);
     if wrong {
@@ -200,7 +200,7 @@ pub(super) fn delete_elsewhere(memory: &mut Memory, call: &mut Call) -> bool {
 }
 
 /// … and seems to have deleted an object.
-pub(super) fn delete_pretended(memory: &mut Memory, asked: &Call, reply: &mut Reply) -> bool {
+pub(super) fn delete_pretended(memory: &mut BugState, asked: &Call, reply: &mut Reply) -> bool {
     let (Call::DeleteObject(delete), Reply::DeleteObject(done)) = (asked, reply) else { return false };
     let wrong = memory.deletes.contains(&delete.command_id);
     done.existed |= wrong;
@@ -208,7 +208,7 @@ pub(super) fn delete_pretended(memory: &mut Memory, asked: &Call, reply: &mut Re
 }
 
 /// A gateway lists the parts of an upload in order to complete it …
-pub(super) fn salts_listed(memory: &mut Memory, asked: &Call, reply: &mut Reply) -> bool {
+pub(super) fn salts_listed(memory: &mut BugState, asked: &Call, reply: &mut Reply) -> bool {
     if let (Call::ListParts(list), Reply::ListParts(page)) = (asked, reply) {
         for part in &page.parts {
             let encryption = part.s3.as_ref().and_then(|facts| facts.encryption.clone());
@@ -219,7 +219,7 @@ pub(super) fn salts_listed(memory: &mut Memory, asked: &Call, reply: &mut Reply)
 }
 
 /// … and the object gets the listed salt, although the part is committed again meanwhile.
-pub(super) fn salt_kept(memory: &mut Memory, call: &mut Call) -> bool {
+pub(super) fn salt_kept(memory: &mut BugState, call: &mut Call) -> bool {
     let Call::CommitObject(messages::CommitObject { part: Some(part), s3: Some(facts), .. }) = call else {
         return false;
     };
@@ -228,20 +228,20 @@ pub(super) fn salt_kept(memory: &mut Memory, call: &mut Call) -> bool {
 }
 
 /// The prefix of expiry rules is lost.
-pub(super) fn expiry_everywhere(_: &mut Memory, call: &mut Call) -> bool {
+pub(super) fn expiry_everywhere(_: &mut BugState, call: &mut Call) -> bool {
     let Call::SetBucket(messages::SetBucket { expiry: Some(expiry), .. }) = call else { return false };
     expiry.rules.iter_mut().for_each(|rule| rule.prefix = Bytes::new());
     true
 }
 
 /// Deletes of a version lose the version, and so delete the latest one.
-pub(super) fn latest_deleted(_: &mut Memory, call: &mut Call) -> bool {
+pub(super) fn latest_deleted(_: &mut BugState, call: &mut Call) -> bool {
     let Call::DeleteObject(delete) = call else { return false };
     std::mem::take(&mut delete.version) != 0
 }
 
 /// One commit in ten carries the command id of an earlier one.
-pub(super) fn command_id_reused(memory: &mut Memory, call: &mut Call) -> bool {
+pub(super) fn command_id_reused(memory: &mut BugState, call: &mut Call) -> bool {
     let Call::CommitObject(commit) = call else { return false };
     match &memory.command_id {
         Some(earlier) if memory.stream.chance(100_000) => {
@@ -256,7 +256,7 @@ pub(super) fn command_id_reused(memory: &mut Memory, call: &mut Call) -> bool {
 }
 
 /// One get in ten returns an earlier result for the key.
-pub(super) fn stale_read(memory: &mut Memory, asked: &Call, reply: &mut Reply) -> bool {
+pub(super) fn stale_read(memory: &mut BugState, asked: &Call, reply: &mut Reply) -> bool {
     let (Call::GetObject(get), Reply::GetObject(found)) = (asked, reply) else { return false };
     if get.head {
         return false;
@@ -274,13 +274,13 @@ pub(super) fn stale_read(memory: &mut Memory, asked: &Call, reply: &mut Reply) -
 }
 
 /// Pages of listings lose their last object.
-pub(super) fn listing_page_lost(_: &mut Memory, _: &Call, reply: &mut Reply) -> bool {
+pub(super) fn listing_page_lost(_: &mut BugState, _: &Call, reply: &mut Reply) -> bool {
     let Reply::ListObjects(page) = reply else { return false };
     page.objects.len() > 1 && page.objects.pop().is_some()
 }
 
 /// One reply in twenty asks the node to drop a shard that was written recently.
-pub(super) fn live_extent_dropped(memory: &mut Memory, asked: &Call, reply: &mut Reply) -> bool {
+pub(super) fn live_extent_dropped(memory: &mut BugState, asked: &Call, reply: &mut Reply) -> bool {
     match (asked, reply) {
         (Call::WriteShard(write), Reply::WriteShard(_)) => {
             let Some(shard) = &write.shard else { return false };
@@ -310,14 +310,14 @@ pub(super) fn live_extent_dropped(memory: &mut Memory, asked: &Call, reply: &mut
 }
 
 /// Nodes receive a cluster time at which all grants have expired.
-pub(super) fn orphans_too_early(_: &mut Memory, _: &Call, reply: &mut Reply) -> bool {
+pub(super) fn orphans_too_early(_: &mut BugState, _: &Call, reply: &mut Reply) -> bool {
     let Reply::ListGroupExtents(page) = reply else { return false };
     page.cluster_time_ms = page.cluster_time_ms.saturating_add(LATER_MS);
     true
 }
 
 /// Receipts promise to tolerate the loss of one disk more.
-pub(super) fn receipt_too_good(_: &mut Memory, _: &Call, reply: &mut Reply) -> bool {
+pub(super) fn receipt_too_good(_: &mut BugState, _: &Call, reply: &mut Reply) -> bool {
     let Reply::CommitObject(done) = reply else { return false };
     let Some(tolerance) = done.tolerance.as_mut() else { return false };
     tolerance.disks = tolerance.disks.saturating_add(1);
@@ -325,7 +325,7 @@ pub(super) fn receipt_too_good(_: &mut Memory, _: &Call, reply: &mut Reply) -> b
 }
 
 /// Nodes are asked to drop a wrong slot, of which they have no shards …
-pub(super) fn drop_another(memory: &mut Memory, _: &Call, reply: &mut Reply) -> bool {
+pub(super) fn drop_another(memory: &mut BugState, _: &Call, reply: &mut Reply) -> bool {
     let Reply::TakeWork(work) = reply else { return false };
     let mut any = false;
     for drop in work.drops.iter_mut().filter(|drop| drop.extent.is_empty()) {
@@ -337,7 +337,7 @@ pub(super) fn drop_another(memory: &mut Memory, _: &Call, reply: &mut Reply) -> 
 }
 
 /// … and their reports seem to be about the right slot.
-pub(super) fn drop_nothing(memory: &mut Memory, call: &mut Call) -> bool {
+pub(super) fn drop_nothing(memory: &mut BugState, call: &mut Call) -> bool {
     let Call::ReportWork(report) = call else { return false };
     let mut any = false;
     for drop in report.dropped.iter_mut().filter(|drop| drop.extent.is_empty()) {
@@ -355,7 +355,7 @@ fn another(slot: u32) -> u32 {
 }
 
 /// Each attempt uses a new id, as if the first one had been forgotten.
-pub(super) fn task_begun_twice(memory: &mut Memory, call: &mut Call) -> bool {
+pub(super) fn task_begun_twice(memory: &mut BugState, call: &mut Call) -> bool {
     let Call::BeginTask(begin) = call else { return false };
     let mut id = begin.command_id.to_vec();
     let Some(last) = id.last_mut() else { return false };

@@ -11,7 +11,7 @@
 //! 5. Scrub: shards with wrong content and valid checksums are written, and all disks are scrubbed. The wrong shards
 //!    must be found, and nodes must remember their progress after a restart.
 //! 6. Status: an operator queries the status, which must be correct. Invalid requests are sent, and must be refused.
-//! 7. Wrecks: copies of disks are damaged and served. They must return no wrong bytes, and keep all shards that were
+//! 7. Corrupt disks: copies of disks are damaged and served. They must return no wrong bytes, and keep all shards that were
 //!    acknowledged since the damage.
 //! 8. Audit: every object and every disk is read, and everything is checked.
 //!
@@ -51,7 +51,7 @@ pub fn run(options: &RunOptions, story: simhost::TraceOutput) -> Report {
     let _logs = logs::into_world(&world);
     world.set_until(options.until.clone());
     let cluster = Cluster::build(&world, plan);
-    let ended = if cluster.plan.is_siege() {
+    let ended = if cluster.plan.is_byzantine() {
         world.run(RUN_LIMIT, byzantine::run(cluster.clone(), options.clone()))
     } else {
         tap::install(&cluster);
@@ -72,12 +72,12 @@ pub fn plan_of(options: &RunOptions) -> crate::world::plan::Plan {
         *pace = PACE.min(*pace);
     }
     plan.faults.retain(|class, _| !options.without.contains(class));
-    if plants::flaw(options.plant.as_deref()).is_some() {
+    if plants::disabled_guard(options.plant.as_deref()).is_some() {
         plan.faults.insert(FaultClass::LyingMeta, PACE);
     } else if options.plant.is_some() || options.beyond && !options.with.contains(&FaultClass::LyingMeta) {
         plan.faults.remove(&FaultClass::LyingMeta);
     }
-    if plan.is_siege() {
+    if plan.is_byzantine() {
         byzantine::adapt(&mut plan);
     }
     if let Some(most) = options.operations_max {
@@ -103,7 +103,7 @@ async fn phases(cluster: Arc<Cluster>, options: RunOptions) {
     faults::calm(&cluster).await;
     gateway.end();
     load.end(&cluster).await;
-    late::nonsense(&cluster).await;
+    late::send_invalid_messages(&cluster).await;
     faults::leap(&cluster);
     checkers::stops(&cluster).await;
     world.event(None, "phase", &[4], || "healing".to_owned());
@@ -112,7 +112,7 @@ async fn phases(cluster: Arc<Cluster>, options: RunOptions) {
     checkers::lifetime(&cluster).await;
     checkers::status(&cluster).await;
     checkers::refusals(&cluster).await;
-    checkers::wrecks(&cluster).await;
+    checkers::serve_corrupt_disks(&cluster).await;
     world.event(None, "phase", &[5], || "audit".to_owned());
     watch.end();
     gateway.check(&cluster).await;
@@ -148,7 +148,7 @@ fn report(cluster: &Cluster, options: &RunOptions) -> Report {
         simulated_ms: millis(world.now()),
         operations,
         acknowledged,
-        faults: cluster.nemesis.counts(),
+        faults: cluster.faults.counts(),
         probes: probes::reached(world),
         polls: world.costs().polls,
         messages: world.network().messages(),

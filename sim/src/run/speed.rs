@@ -44,7 +44,7 @@ impl Counts {
             messages: world.network().messages(),
             polls: costs.polls,
             timers: costs.timers,
-            calls: lock(&cluster.tap).as_ref().map_or_else(BTreeMap::new, |tap| tap.calls()),
+            calls: lock(&cluster.traffic).as_ref().map_or_else(BTreeMap::new, |tap| tap.calls()),
             spent,
         }
     }

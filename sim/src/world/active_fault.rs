@@ -57,7 +57,7 @@ impl FaultRates {
 
 /// A fault with a duration.
 #[derive(Clone)]
-pub(crate) enum Ailment {
+pub(crate) enum ActiveFault {
     /// The link from one host to another is cut or slow.
     Link { from: HostId, to: HostId, link: Link },
     /// Some messages between all hosts are delayed.
@@ -105,11 +105,11 @@ pub(crate) enum Subject {
     Drift(HostId),
 }
 
-/// All current faults, by the number of their strike.
+/// The effects of all current faults, by the number of the fault.
 #[derive(Default)]
-pub(crate) struct Ailments(pub(crate) BTreeMap<u64, Vec<Ailment>>);
+pub(crate) struct ActiveFaults(pub(crate) BTreeMap<u64, Vec<ActiveFault>>);
 
-impl Ailment {
+impl ActiveFault {
     /// The setting that the fault changes.
     pub(crate) fn subject(&self) -> Subject {
         let at = |disk: &DiskAt| (disk.host.id(), disk.path.clone());
@@ -131,9 +131,9 @@ impl Ailment {
     }
 }
 
-impl Ailments {
+impl ActiveFaults {
     /// The current faults that change this setting.
-    pub(crate) fn of(&self, subject: &Subject) -> Vec<Ailment> {
-        self.0.values().flatten().filter(|ailment| ailment.subject() == *subject).cloned().collect()
+    pub(crate) fn of(&self, subject: &Subject) -> Vec<ActiveFault> {
+        self.0.values().flatten().filter(|effect| effect.subject() == *subject).cloned().collect()
     }
 }

@@ -18,8 +18,8 @@ use crate::world::fault_state::FaultState;
 use crate::world::late_state::LateState;
 use crate::world::plan::{NodePlan, Plan};
 use crate::world::process::{Process, SECOND_PORT, lock};
-use crate::world::traffic::Wire;
-use crate::world::unrepaired_damage::Scars;
+use crate::world::traffic::Traffic;
+use crate::world::unrepaired_damage::UnrepairedDamage;
 use crate::world::verdict::Findings;
 use crate::world::versions::first_version;
 
@@ -89,11 +89,11 @@ pub struct Cluster {
     nodes: Mutex<Vec<Arc<NodeHost>>>,
     clients: Mutex<Vec<Process>>,
     /// The records of the messages on the network, once the tap is installed.
-    pub tap: Mutex<Option<Arc<Wire>>>,
+    pub traffic: Mutex<Option<Arc<Traffic>>>,
     /// The damage that faults have done to disks at rest.
-    pub scars: Mutex<Scars>,
+    pub damage: Mutex<UnrepairedDamage>,
     /// The state of the fault injection.
-    pub nemesis: FaultState,
+    pub faults: FaultState,
     /// The clients and nodes that repeat old or invalid requests.
     pub late: LateState,
     /// The last time at which a metadata server lost power.
@@ -134,9 +134,9 @@ impl Cluster {
             metas: Mutex::default(),
             nodes: Mutex::default(),
             clients: Mutex::default(),
-            tap: Mutex::default(),
-            scars: Mutex::default(),
-            nemesis: FaultState::default(),
+            traffic: Mutex::default(),
+            damage: Mutex::default(),
+            faults: FaultState::default(),
             late,
             meta_power_lost: Mutex::default(),
             furthest_applied: Mutex::default(),
@@ -288,7 +288,7 @@ impl Cluster {
         if let Some(node) = self.nodes().iter().find(|node| node.process.host().id() == host.id()) {
             lock(&node.capacities).remove(path);
         }
-        if let Some(room) = self.plan.room.filter(|_| !self.nemesis.is_calm()) {
+        if let Some(room) = self.plan.room.filter(|_| !self.faults.is_calm()) {
             device.set_occupied(capacity_bytes.saturating_sub(room.of(capacity_bytes)));
         }
     }
@@ -360,8 +360,8 @@ impl Cluster {
     }
 
     /// The records of the tap. `None` until it is installed.
-    pub(crate) fn wire(&self) -> Option<Arc<Wire>> {
-        lock(&self.tap).clone()
+    pub(crate) fn traffic(&self) -> Option<Arc<Traffic>> {
+        lock(&self.traffic).clone()
     }
 
     /// The metadata server that considers itself the leader. If there are several, the one with the latest term.

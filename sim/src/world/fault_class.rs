@@ -99,7 +99,7 @@ classes! {
     TransferLeader = "transfer-leader",
     /// Slots move off working disks, as in a drain.
     MoveSlots = "move-slots",
-    /// An old process repeats earlier requests, and reports work under old epochs.
+    /// A zombie process repeats earlier requests, and reports work under old epochs.
     LateRequests = "late-requests",
     /// A client stalls before it commits, commits with too few slots, and writes to foreign disks.
     RudeClient = "rude-client",

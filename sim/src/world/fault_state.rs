@@ -8,7 +8,7 @@ use env::rpc::Caller;
 use proto::{ExtentId, GroupId, MetaId, NodeId};
 use simhost::SimEnv;
 
-use crate::world::active_fault::Ailments;
+use crate::world::active_fault::ActiveFaults;
 use crate::world::fault_class::FaultClass;
 use crate::world::process::lock;
 
@@ -16,7 +16,7 @@ use crate::world::process::lock;
 #[derive(Default)]
 pub struct FaultState {
     /// The current faults with a duration.
-    pub(crate) ailments: Mutex<Ailments>,
+    pub(crate) active: Mutex<ActiveFaults>,
     /// All slots in which faults have destroyed shards, as a bit mask for each extent.
     pub(crate) past: Mutex<BTreeMap<(GroupId, ExtentId), u32>>,
     /// The permanently lost disks and machines.
@@ -66,17 +66,17 @@ impl FaultState {
         self.calm.store(true, Ordering::Relaxed);
     }
 
-    /// Counts a strike of a class.
+    /// Counts a fault of a class.
     pub(crate) fn count(&self, class: FaultClass) {
         *lock(&self.counts).entry(class.name().to_owned()).or_insert(0) += 1;
     }
 
-    /// Counts a refusal by the atlas.
+    /// Counts a refusal by the fault budget.
     pub(crate) fn count_refusal(&self, class: FaultClass) {
         *lock(&self.counts).entry(format!("{class} refused")).or_insert(0) += 1;
     }
 
-    /// The number of strikes of each class, and of refusals by the atlas, by name.
+    /// The number of faults of each class, and of refusals by the fault budget, by name.
     pub fn counts(&self) -> BTreeMap<String, u64> {
         lock(&self.counts).clone()
     }

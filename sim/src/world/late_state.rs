@@ -12,14 +12,14 @@ use simhost::{Host, HostId, SimEnv, World};
 use crate::world::fault_class::FaultClass;
 use crate::world::plan::Plan;
 use crate::world::process::lock;
-use crate::world::traffic::recorder::Memory;
+use crate::world::traffic::recorder::Recorder;
 
 /// The senders of late and invalid requests, and the requests that they may repeat.
 pub struct LateState {
     /// The recorded requests.
-    pub(crate) memory: Mutex<Memory>,
+    pub(crate) recorder: Mutex<Recorder>,
     /// The connection and the machine of each zombie process.
-    pub(crate) ghosts: Mutex<BTreeMap<Identity, (Caller<SimEnv>, Host)>>,
+    pub(crate) zombies: Mutex<BTreeMap<Identity, (Caller<SimEnv>, Host)>>,
     hosts: Mutex<BTreeSet<HostId>>,
     remembers: bool,
 }
@@ -28,8 +28,8 @@ impl LateState {
     /// Creates an empty state. Requests are recorded only in runs that repeat them.
     pub(crate) fn new(world: &World, plan: &Plan) -> Self {
         Self {
-            memory: Mutex::new(Memory::new(world.stream("what comes late"))),
-            ghosts: Mutex::default(),
+            recorder: Mutex::new(Recorder::new(world.stream("what comes late"))),
+            zombies: Mutex::default(),
             hosts: Mutex::default(),
             remembers: plan.faults.contains_key(&FaultClass::LateRequests),
         }
@@ -48,21 +48,21 @@ impl LateState {
     /// Records a request with `payload_bytes` of payload.
     pub(crate) fn remember(&self, sent: Sent<'_>, call: &Call, payload_bytes: u64) {
         if self.remembers {
-            lock(&self.memory).request(sent, call, payload_bytes);
+            lock(&self.recorder).request(sent, call, payload_bytes);
         }
     }
 
     /// Records a request that the sender of `reply` has carried out.
     pub(crate) fn remember_done(&self, reply: Sent<'_>, call: &Call) {
         if self.remembers {
-            lock(&self.memory).carried_out(reply.from, call);
+            lock(&self.recorder).carried_out(reply.from, call);
         }
     }
 
     /// Records a piece of payload.
     pub(crate) fn remember_payload(&self, sent: Sent<'_>) {
         if self.remembers {
-            lock(&self.memory).payload(sent);
+            lock(&self.recorder).payload(sent);
         }
     }
 }

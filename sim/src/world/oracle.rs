@@ -21,7 +21,7 @@ use store::survey::{RecordPlace, Survey, open, open_with};
 
 use crate::world::cluster::{Cluster, MetaHost, NodeHost, index_of};
 use crate::world::logs::quietly;
-use crate::world::unrepaired_damage::Scars;
+use crate::world::unrepaired_damage::UnrepairedDamage;
 
 /// The rows of one metadata server.
 pub struct Rows {
@@ -227,8 +227,8 @@ pub fn without_index(
 
 impl Disks {
     /// Removes damage that was repaired. Endangered shards that have moved are no longer in danger.
-    pub fn forget_repaired(&self, damage: &mut Scars) {
-        let Scars { damaged, endangered, .. } = damage;
+    pub fn forget_repaired(&self, damage: &mut UnrepairedDamage) {
+        let UnrepairedDamage { damaged, endangered, .. } = damage;
         endangered.retain(|(disk, shard), place| {
             let Some(there) = self.by_uuid.get(disk) else { return true };
             if there.shards.get(shard) != Some(&true) {

@@ -36,7 +36,7 @@ pub struct Plan {
     pub load: Load,
     /// Duration of the faults and the load.
     pub storm: Duration,
-    /// The enabled classes of faults, each with the mean interval of its strikes.
+    /// The enabled classes of faults, each with the mean interval of its faults.
     pub faults: BTreeMap<FaultClass, Duration>,
     /// The normal latencies and errors of the network.
     pub network: NetworkPlan,
@@ -296,7 +296,7 @@ impl Plan {
     }
 
     /// Whether a metadata server lies in this run.
-    pub fn is_siege(&self) -> bool {
+    pub fn is_byzantine(&self) -> bool {
         self.faults.contains_key(&FaultClass::LyingMeta)
     }
 
@@ -480,7 +480,7 @@ const MILD_SHARE_PPM: u32 = 600_000;
 const OPERATOR_SHARE_PPM: u32 = 350_000;
 
 /// The share of runs that are sieges, in a million.
-const SIEGE_PPM: u32 = 100_000;
+const BYZANTINE_PPM: u32 = 100_000;
 
 /// Enables random classes, each with its own interval.
 fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
@@ -491,7 +491,7 @@ fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
         let (share, pace) =
             if class.is_mild() { (share.max(MILD_SHARE_PPM), pace / 2) } else { (share, pace) };
         let share = if class.is_by_operator() { share.max(OPERATOR_SHARE_PPM) } else { share };
-        if stream.chance(if class == FaultClass::LyingMeta { SIEGE_PPM } else { share }) {
+        if stream.chance(if class == FaultClass::LyingMeta { BYZANTINE_PPM } else { share }) {
             faults.insert(class, pace);
         }
     }

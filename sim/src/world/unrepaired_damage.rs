@@ -8,29 +8,29 @@ use store::survey::RecordPlace;
 
 /// The damage that faults have done to disks at rest.
 #[derive(Default)]
-pub struct Scars {
+pub struct UnrepairedDamage {
     /// Shards that are damaged.
     pub damaged: BTreeSet<(DiskUuid, ShardName)>,
     /// Intact shards that earlier damage may still destroy: when the node searches its log again, or reads the shard at
     /// the wrong moment.
     pub endangered: BTreeMap<(DiskUuid, ShardName), RecordPlace>,
     /// Shards with valid checksums and wrong content. Nodes may drop them at any time.
-    pub misfits: BTreeSet<(DiskUuid, ShardName)>,
+    pub wrong_shards: BTreeSet<(DiskUuid, ShardName)>,
     /// Shards that had wrong content before a scrub. The log of a disk may still have their deleted records.
-    pub former_misfits: BTreeSet<ShardName>,
+    pub former_wrong_shards: BTreeSet<ShardName>,
     /// Disks, by machine and path, whose log may lose reported shards, or restore dropped ones.
     pub logs: BTreeSet<(HostId, String)>,
 }
 
-impl Scars {
+impl UnrepairedDamage {
     /// Returns true if the shard may be missing or damaged.
     pub fn excuse(&self, disk: DiskUuid, shard: ShardName) -> bool {
-        self.damaged.contains(&(disk, shard)) || self.misfits.contains(&(disk, shard))
+        self.damaged.contains(&(disk, shard)) || self.wrong_shards.contains(&(disk, shard))
     }
 
     /// Returns true if there is no unrepaired damage.
     pub fn is_empty(&self) -> bool {
-        let Self { damaged, endangered, misfits, logs, .. } = self;
-        damaged.is_empty() && endangered.is_empty() && misfits.is_empty() && logs.is_empty()
+        let Self { damaged, endangered, wrong_shards, logs, .. } = self;
+        damaged.is_empty() && endangered.is_empty() && wrong_shards.is_empty() && logs.is_empty()
     }
 }

@@ -105,7 +105,7 @@ pub struct Report {
     pub operations: u64,
     /// Number of acknowledged client operations.
     pub acknowledged: u64,
-    /// Number of strikes by class.
+    /// Number of faults by class.
     pub faults: BTreeMap<String, u64>,
     /// Number of occurrences of each rare situation.
     pub probes: BTreeMap<String, u64>,

@@ -9,7 +9,7 @@ use crate::world::plan::Plan;
 /// The version of a daemon on a new machine. Only machines from the beginning of the run may have an old version.
 pub(crate) fn first_version(world: &World, plan: &Plan, daemon: &Identity) -> Level {
     let may_be_old =
-        world.now().is_zero() && (plan.faults.contains_key(&FaultClass::Upgrade) || plan.is_siege());
+        world.now().is_zero() && (plan.faults.contains_key(&FaultClass::Upgrade) || plan.is_byzantine());
     if !may_be_old {
         return Level::NEWEST;
     }

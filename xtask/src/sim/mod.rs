@@ -76,11 +76,11 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     change: Change,
     #[command(flatten)]
-    look: Look,
+    look: ReplayOptions,
     #[command(flatten)]
     plants: Plants,
     #[command(flatten)]
-    driving: Driving,
+    driving: DriverOptions,
 }
 
 #[derive(Debug, Subcommand)]
@@ -146,7 +146,7 @@ struct Change {
 /// Options for examining one seed.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "How one seed is looked at")]
-struct Look {
+struct ReplayOptions {
     /// Prints the story: messages, disk writes and failures.
     #[arg(long, requires = "seed")]
     trace: bool,
@@ -176,7 +176,7 @@ struct Plants {
 /// Options for running the simulator.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "How the simulator is driven")]
-struct Driving {
+struct DriverOptions {
     /// Number of concurrent seeds. The default is the number of cores.
     #[arg(long, global = true)]
     jobs: Option<usize>,
@@ -204,7 +204,7 @@ impl Change {
     }
 }
 
-impl Driving {
+impl DriverOptions {
     fn program(&self) -> anyhow::Result<Program> {
         let (stop, limit) = (Stop::on_signals()?, Duration::from_secs(self.time_limit));
         match &self.program {

@@ -12,7 +12,7 @@ use env::NetError;
 
 use super::network::{IDLE_TIMEOUT, Network};
 use super::pipe::Pipe;
-use super::wait::{Crowd, STALLED, Wakes};
+use super::wait::{STALLED, Waiters, Wakes};
 use crate::host::{HostId, Life};
 use crate::world::{World, lock};
 
@@ -84,13 +84,13 @@ pub(super) struct End {
     /// Number of streams that this end has opened. `open` is the number of those still in use.
     pub(super) opened: u64,
     pub(super) open: u64,
-    pub(super) openers: Crowd,
+    pub(super) openers: Waiters,
     /// Streams of the peer that have not arrived yet: arrival time and number.
     pub(super) arrivals: Vec<(Duration, u64)>,
     /// Number of the peer's streams that have arrived. `accepted` is the number of accepted ones.
     pub(super) arrived: u64,
     pub(super) accepted: u64,
-    pub(super) acceptors: Crowd,
+    pub(super) acceptors: Waiters,
     /// Number of bytes that this end has written and the peer has not read.
     pub(super) unread: u64,
     /// Streams whose writers wait until `unread` decreases.
@@ -106,11 +106,11 @@ impl End {
             cut_since: None,
             opened: 0,
             open: 0,
-            openers: Crowd::default(),
+            openers: Waiters::default(),
             arrivals: Vec::new(),
             arrived: 0,
             accepted: 0,
-            acceptors: Crowd::default(),
+            acceptors: Waiters::default(),
             unread: 0,
             starved: Vec::new(),
         }

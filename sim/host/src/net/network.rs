@@ -73,7 +73,7 @@ struct Registry {
 }
 
 /// The random decisions about a write, made before it is sent.
-pub(super) struct Fate {
+pub(super) struct WriteDraws {
     pub(super) tap: Option<Arc<dyn Tap>>,
     pub(super) breaks: bool,
     pub(super) splits: bool,
@@ -309,14 +309,14 @@ impl Network {
         conns.iter().map(|conn| conn.unread_bytes()).sum()
     }
 
-    pub(super) fn fate(&self) -> Fate {
+    pub(super) fn fate(&self) -> WriteDraws {
         self.messages.fetch_add(1, Ordering::Relaxed);
         let (tap, reset_ppm, split_ppm) = {
             let wire = lock(&self.wire);
             (wire.tap.clone(), wire.faults.reset_ppm, wire.faults.split_ppm)
         };
         let chance = |ppm| ppm > 0 && self.stream.chance(ppm);
-        Fate { tap, breaks: chance(reset_ppm), splits: chance(split_ppm) }
+        WriteDraws { tap, breaks: chance(reset_ppm), splits: chance(split_ppm) }
     }
 
     /// A random time, at most `within` after `now`.

@@ -104,9 +104,9 @@ impl Slot {
 
 /// The futures that wait for an event. Several tasks can accept or open streams at the same time.
 #[derive(Default)]
-pub(super) struct Crowd(pub(super) Vec<Waiter>);
+pub(super) struct Waiters(pub(super) Vec<Waiter>);
 
-impl Crowd {
+impl Waiters {
     /// Lets the future of `context` wait as well, until `at` at the latest.
     pub(super) fn wait(&mut self, context: &Context<'_>, world: &World, at: Duration) {
         let known = self.0.iter().position(|waiter| waiter.waker.will_wake(context.waker()));

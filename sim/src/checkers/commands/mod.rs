@@ -176,8 +176,10 @@ fn ask(machine: &MetaState, rows: &ScratchKv, draws: &Stream) -> Result<(), Erro
     let nodes: Vec<&Node> = machine.map().nodes().values().collect();
     if let Some(node) = draws.pick(&nodes) {
         let disks = machine.map().disks().keys().copied();
-        let heard =
-            ReportedDisks { serving: disks.filter(|_| !draws.chance(SILENT_PPM)).collect(), ..ReportedDisks::default() };
+        let heard = ReportedDisks {
+            serving: disks.filter(|_| !draws.chance(SILENT_PPM)).collect(),
+            ..ReportedDisks::default()
+        };
         for daemons in [Daemons::Node(node.id.0), Daemons::Rack(node.rack.to_string())] {
             // Two sites may have a rack of the same name.
             if let Ok(stopped) = can_stop::nodes_meant(machine, &daemons) {

@@ -24,7 +24,7 @@ use crate::world::oracle::{Disks, Surveyed};
 use crate::world::traffic::changed;
 use crate::world::verdict::Kind;
 
-pub use served::wrecks;
+pub use served::serve_corrupt_disks;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "wrecks";

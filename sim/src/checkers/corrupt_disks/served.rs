@@ -57,7 +57,7 @@ struct Ledger {
 }
 
 /// Tests some disks.
-pub async fn wrecks(cluster: &Cluster) {
+pub async fn serve_corrupt_disks(cluster: &Cluster) {
     let draws = cluster.world.stream("served wrecks");
     let host = cluster.world.add_host("workshop", Identity::Node(NOBODY));
     for turn in 0..TURNS {
@@ -78,7 +78,7 @@ async fn serve(cluster: &Cluster, host: &Host, draws: &Stream) -> Result<(), Str
     let Some(index) = owner.kvs().forensic(&index_of(&disk.path)) else { return Ok(()) };
     let mut ledger = Ledger { right: read_all(&device, disk), kept: Vec::new(), gone: Vec::new() };
     // If the deletion and the replacement of such a shard are lost, the store has the bytes that its faulty writer sent.
-    ledger.right.retain(|name, _| !lock(&cluster.scars).former_misfits.contains(name));
+    ledger.right.retain(|name, _| !lock(&cluster.damage).former_wrong_shards.contains(name));
     let (copy, env, index) = (host.insert_copy(PATH, &device), host.boot(), index.scratch());
     let is_garbled = draws.chance(GARBLED_PPM);
     if is_garbled {

@@ -284,7 +284,7 @@ fn registered(host: &Host, node: &wire::RegisterNode) -> Rule {
 
 /// Returns true if faults have damaged the log of the disk, so that it may lose reported shards, or keep dropped ones.
 fn is_scarred(cluster: &Cluster, host: &Host, disk: &DiskDevice) -> bool {
-    lock(&cluster.scars).logs.contains(&(host.id(), disk.path().to_owned()))
+    lock(&cluster.damage).logs.contains(&(host.id(), disk.path().to_owned()))
 }
 
 /// The path at which the machine of a node mounts a disk.

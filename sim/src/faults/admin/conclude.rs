@@ -27,7 +27,7 @@ const RUNNING_CANCELLED_PPM: u32 = 100_000;
 /// by themselves.
 pub(in super::super) async fn conclude(cluster: &Arc<Cluster>) {
     let deadline = cluster.world.now() + ORDERS_LIMIT;
-    while cluster.nemesis.orders.load(Ordering::Relaxed) > 0 && cluster.world.now() < deadline {
+    while cluster.faults.orders.load(Ordering::Relaxed) > 0 && cluster.world.now() < deadline {
         cluster.world.sleep(LOOK).await;
     }
     let Some(metadata) = oracle::latest(cluster) else { return };

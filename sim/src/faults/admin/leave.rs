@@ -16,7 +16,7 @@ use super::super::losses;
 use super::super::operators::operate;
 use super::super::victims;
 use super::{disks_in, limit, may_give_up, order, place_of};
-use crate::faults::fault::{Outcome, Strike};
+use crate::faults::fault::{Fault, Outcome};
 use crate::world::cluster::{Cluster, NodeHost};
 use crate::world::oracle;
 
@@ -34,23 +34,23 @@ const FORGET_PAUSE: Duration = Duration::from_secs(1);
 const NODES_MIN: usize = 3;
 
 /// Replaces a dead or a working disk.
-pub(in super::super) fn replace_disk(strike: &Strike<'_>) -> Outcome {
-    let Some(metadata) = oracle::latest(strike.cluster) else { return Outcome::Nobody };
-    let dead = lost_disks(strike.cluster, &metadata);
-    let dead = strike.pick(&dead).filter(|_| strike.draws.chance(DEAD_PPM));
+pub(in super::super) fn replace_disk(fault: &Fault<'_>) -> Outcome {
+    let Some(metadata) = oracle::latest(fault.cluster) else { return Outcome::Nobody };
+    let dead = lost_disks(fault.cluster, &metadata);
+    let dead = fault.pick(&dead).filter(|_| fault.draws.chance(DEAD_PPM));
     if let Some((disk, node, path)) = dead {
-        return replace_dead(strike, disk, node, path);
+        return replace_dead(fault, disk, node, path);
     }
     if let Err(outcome) = may_give_up(&metadata.machine) {
         return outcome;
     }
-    let Some(disk) = strike.pick(&disks_in(&metadata.machine, |duty| duty != AdminState::Retired)) else {
+    let Some(disk) = fault.pick(&disks_in(&metadata.machine, |duty| duty != AdminState::Retired)) else {
         return Outcome::Nobody;
     };
-    let begin = replacement(disk, limit(strike));
-    let outcome = strike.hits(None, || format!("disk {disk} is replaced: {begin:?}"));
-    let (cluster, draws) = (strike.cluster.clone(), strike.draws.fork("order"));
-    operate(strike.cluster, async move {
+    let begin = replacement(disk, limit(fault));
+    let outcome = fault.hits(None, || format!("disk {disk} is replaced: {begin:?}"));
+    let (cluster, draws) = (fault.cluster.clone(), fault.draws.fork("order"));
+    operate(fault.cluster, async move {
         let Some(task) = begun(&cluster, &draws, begin).await else { return };
         if ended(&cluster, task).await == Some(TaskState::Done) && draws.chance(NEW_DISK_PPM) {
             swap(&cluster, disk);
@@ -60,13 +60,13 @@ pub(in super::super) fn replace_disk(strike: &Strike<'_>) -> Outcome {
 }
 
 /// The new disk may be installed before an operator begins the replacement of the old disk.
-fn replace_dead(strike: &Strike<'_>, disk: DiskId, node: NodeId, path: String) -> Outcome {
-    let begin = replacement(disk, limit(strike));
-    let new_first = strike.draws.chance(500_000);
+fn replace_dead(fault: &Fault<'_>, disk: DiskId, node: NodeId, path: String) -> Outcome {
+    let begin = replacement(disk, limit(fault));
+    let new_first = fault.draws.chance(500_000);
     let outcome =
-        strike.hits(None, || format!("dead disk {disk} is replaced, the new one comes first: {new_first}"));
-    let (cluster, draws) = (strike.cluster.clone(), strike.draws.fork("order"));
-    operate(strike.cluster, async move {
+        fault.hits(None, || format!("dead disk {disk} is replaced, the new one comes first: {new_first}"));
+    let (cluster, draws) = (fault.cluster.clone(), fault.draws.fork("order"));
+    operate(fault.cluster, async move {
         if new_first {
             losses::replace_disk(&cluster, node, &path);
         }
@@ -95,7 +95,7 @@ fn lost_disks(cluster: &Cluster, metadata: &oracle::Metadata) -> Vec<(DiskId, No
         let disk = map.disks_of(node).filter(named).filter(in_use).last()?;
         Some((disk.id, node, path))
     };
-    cluster.nemesis.lost_disks().into_iter().filter_map(known).collect()
+    cluster.faults.lost_disks().into_iter().filter_map(known).collect()
 }
 
 /// Begins a task. `None` if it was refused or not answered.
@@ -139,18 +139,18 @@ fn swap(cluster: &Arc<Cluster>, disk: DiskId) {
 }
 
 /// Drains a node, stops it, and removes it from the cluster.
-pub(in super::super) fn retire_node(strike: &Strike<'_>) -> Outcome {
-    let nodes = victims::nodes(strike.cluster);
+pub(in super::super) fn retire_node(fault: &Fault<'_>) -> Outcome {
+    let nodes = victims::nodes(fault.cluster);
     if nodes.len() <= NODES_MIN {
         return Outcome::Refused("the last nodes stay".to_owned());
     }
-    let Some(node) = strike.pick(&nodes) else { return Outcome::Nobody };
+    let Some(node) = fault.pick(&nodes) else { return Outcome::Nobody };
     let kind = TaskKind::DrainNode.into();
     let begin =
-        wire::BeginTask { kind, node: node.id.0, limit_bytes_per_s: limit(strike), ..Default::default() };
-    let outcome = strike.hits(Some(node.process.host()), || format!("shall go: {begin:?}"));
-    let (cluster, draws) = (strike.cluster.clone(), strike.draws.fork("order"));
-    operate(strike.cluster, async move {
+        wire::BeginTask { kind, node: node.id.0, limit_bytes_per_s: limit(fault), ..Default::default() };
+    let outcome = fault.hits(Some(node.process.host()), || format!("shall go: {begin:?}"));
+    let (cluster, draws) = (fault.cluster.clone(), fault.draws.fork("order"));
+    operate(fault.cluster, async move {
         let Some(task) = begun(&cluster, &draws, begin).await else { return };
         if ended(&cluster, task).await == Some(TaskState::Done) && node.process.is_wanted() {
             forget(&cluster, &draws, &node).await;

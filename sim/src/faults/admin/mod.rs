@@ -18,7 +18,7 @@ use proto::wire::request::Call;
 use proto::{DiskId, wire};
 
 use super::operators::operate;
-use crate::faults::fault::{Outcome, Strike};
+use crate::faults::fault::{Fault, Outcome};
 use crate::world::active_fault::DiskAt;
 use crate::world::cluster::Cluster;
 use crate::world::oracle;
@@ -34,15 +34,15 @@ const LIMITS: [u64; 6] = [0, 0, 0, 64 << 10, 1 << 20, 16 << 20];
 /// The share of disks, in percent, that must be in service before operators mark another disk as failed.
 const IN_SERVICE_MIN_PERCENT: usize = 70;
 
-fn limit(strike: &Strike<'_>) -> u64 {
-    strike.pick(&LIMITS).unwrap_or(0)
+fn limit(fault: &Fault<'_>) -> u64 {
+    fault.pick(&LIMITS).unwrap_or(0)
 }
 
 /// Begins a task and ignores the outcome.
-fn begin(strike: &Strike<'_>, what: &str, begin: wire::BeginTask) -> Outcome {
-    let outcome = strike.hits(None, || format!("{what}: {begin:?}"));
-    let (cluster, draws) = (strike.cluster.clone(), strike.draws.fork("order"));
-    operate(strike.cluster, async move {
+fn begin(fault: &Fault<'_>, what: &str, begin: wire::BeginTask) -> Outcome {
+    let outcome = fault.hits(None, || format!("{what}: {begin:?}"));
+    let (cluster, draws) = (fault.cluster.clone(), fault.draws.fork("order"));
+    operate(fault.cluster, async move {
         let make = |command_id| Call::BeginTask(wire::BeginTask { command_id, ..begin });
         order::order(&cluster, &draws, false, make).await;
     });

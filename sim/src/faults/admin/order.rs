@@ -42,9 +42,9 @@ pub(super) async fn order(
 ) -> Option<Answer> {
     let now = oracle::latest(cluster)?.machine.cluster_time();
     let call = make(CommandId::new(now, draws.u128()).to_wire());
-    cluster.nemesis.orders.fetch_add(1, Ordering::Relaxed);
+    cluster.faults.orders.fetch_add(1, Ordering::Relaxed);
     let answer = until_answered(cluster, &call, insists).await;
-    cluster.nemesis.orders.fetch_sub(1, Ordering::Relaxed);
+    cluster.faults.orders.fetch_sub(1, Ordering::Relaxed);
     cluster.world.tell(None, || format!("people: {call:?}: {answer:?}"));
     let answer = answer?;
     if draws.chance(AGAIN_PPM) {
@@ -61,7 +61,7 @@ async fn until_answered(cluster: &Cluster, call: &Call, insists: bool) -> Option
             Err(CallError::Failed(failure)) if is_final(&failure) => return Some(Err(failure)),
             Err(_) => {}
         }
-        if cluster.nemesis.is_calm() && !insists {
+        if cluster.faults.is_calm() && !insists {
             return None;
         }
         cluster.world.sleep(RETRY).await;
@@ -76,7 +76,7 @@ pub(crate) async fn ask(cluster: &Cluster, call: Call) -> Result<Reply, CallErro
 
 /// The connection of an operator, on a machine without faults.
 fn caller(cluster: &Cluster) -> Caller<SimEnv> {
-    let mut known = lock(&cluster.nemesis.admin);
+    let mut known = lock(&cluster.faults.admin);
     let made = || {
         // This name is valid.
         let identity = "operator/bob".parse().unwrap_or_else(|error| unreachable!("{error}"));
@@ -97,7 +97,7 @@ fn once_more(cluster: &Arc<Cluster>, wait: Duration, call: Call, first: Answer) 
     let cluster = cluster.clone();
     cluster.world.clone().spawn("late command", async move {
         cluster.world.sleep(wait).await;
-        if cluster.nemesis.is_calm() {
+        if cluster.faults.is_calm() {
             return;
         }
         let again = match ask(&cluster, call.clone()).await {

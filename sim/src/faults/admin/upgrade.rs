@@ -13,7 +13,7 @@ use proto::{Identity, Level, wire};
 use simhost::Death;
 
 use super::order;
-use crate::faults::fault::{Outcome, Strike};
+use crate::faults::fault::{Fault, Outcome};
 use crate::faults::operators::operate;
 use crate::faults::victims;
 use crate::world::cluster::{Cluster, TENANT};
@@ -32,26 +32,26 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// Installs another version of a daemon, tries to finalize the upgrade, or uses a feature that needs a finalized
 /// upgrade.
-pub(in super::super) fn upgrade(strike: &Strike<'_>) -> Outcome {
-    match strike.draws.below(5) {
-        0 => finalize(strike),
-        1 => use_new_commands(strike),
-        _ => install(strike),
+pub(in super::super) fn upgrade(fault: &Fault<'_>) -> Outcome {
+    match fault.draws.below(5) {
+        0 => finalize(fault),
+        1 => use_new_commands(fault),
+        _ => install(fault),
     }
 }
 
-fn install(strike: &Strike<'_>) -> Outcome {
-    let Some(metadata) = oracle::latest(strike.cluster) else { return Outcome::Nobody };
+fn install(fault: &Fault<'_>) -> Outcome {
+    let Some(metadata) = oracle::latest(fault.cluster) else { return Outcome::Nobody };
     let level = metadata.machine.level();
-    let Some(process) = strike.pick(&victims::servers(strike.cluster)) else { return Outcome::Nobody };
-    let back = level < Level::NEWEST && strike.draws.chance(BACK_PPM);
-    let version = if back { old_version(&strike.draws, level) } else { Level::NEWEST };
+    let Some(process) = fault.pick(&victims::servers(fault.cluster)) else { return Outcome::Nobody };
+    let back = level < Level::NEWEST && fault.draws.chance(BACK_PPM);
+    let version = if back { old_version(&fault.draws, level) } else { Level::NEWEST };
     if process.version() == version {
         return Outcome::Nobody;
     }
-    let outcome = strike.hits(Some(process.host()), || format!("gets the version of level {version}"));
+    let outcome = fault.hits(Some(process.host()), || format!("gets the version of level {version}"));
     process.install(version);
-    restart(strike.cluster, &process);
+    restart(fault.cluster, &process);
     outcome
 }
 
@@ -66,21 +66,21 @@ fn restart(cluster: &Cluster, process: &Process) {
     }
 }
 
-fn finalize(strike: &Strike<'_>) -> Outcome {
-    let outcome = strike.hits(None, || "finalizes the upgrade".to_owned());
-    let (cluster, draws) = (strike.cluster.clone(), strike.draws.fork("order"));
-    operate(strike.cluster, async move {
+fn finalize(fault: &Fault<'_>) -> Outcome {
+    let outcome = fault.hits(None, || "finalizes the upgrade".to_owned());
+    let (cluster, draws) = (fault.cluster.clone(), fault.draws.fork("order"));
+    operate(fault.cluster, async move {
         order::order(&cluster, &draws, false, |_| Call::FinalizeUpgrade(wire::FinalizeUpgrade {})).await;
     });
     outcome
 }
 
 /// Creates and removes a bucket, which a cluster at the first level refuses.
-fn use_new_commands(strike: &Strike<'_>) -> Outcome {
-    let (tenant, bucket) = (TENANT.to_owned(), format!("spare-{}", strike.number));
-    let outcome = strike.hits(None, || format!("makes and removes bucket {bucket}"));
-    let (cluster, draws) = (strike.cluster.clone(), strike.draws.fork("order"));
-    operate(strike.cluster, async move {
+fn use_new_commands(fault: &Fault<'_>) -> Outcome {
+    let (tenant, bucket) = (TENANT.to_owned(), format!("spare-{}", fault.number));
+    let outcome = fault.hits(None, || format!("makes and removes bucket {bucket}"));
+    let (cluster, draws) = (fault.cluster.clone(), fault.draws.fork("order"));
+    operate(fault.cluster, async move {
         let (to_make, to_remove) = ((tenant.clone(), bucket.clone()), (tenant, bucket));
         let make = |command_id| {
             let ((tenant, bucket), profile) = (to_make, crate::world::cluster::PROFILE.to_owned());

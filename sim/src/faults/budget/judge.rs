@@ -1,4 +1,4 @@
-//! The decisions of the atlas.
+//! The decisions of the fault budget.
 
 /// A stripe of a committed extent. A bit for each slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,10 +1,10 @@
 //! Limits destructive faults to those that the cluster promises to tolerate, stripe by stripe.
 //!
 //! Lost data must always be a bug. So every fault that destroys durable data (the permanent loss of a disk or node, damage at
-//! rest) asks the atlas first, which refuses it if it would be one fault too many. Faults that keep flushed data (crashes, power
+//! rest) asks the fault budget first, which refuses it if it would be one fault too many. Faults that keep flushed data (crashes, power
 //! losses, disks that are absent for a while) need not ask.
 //!
-//! The atlas does not trust any server. It reads the most recent metadata of all servers, and the actual contents of all disks. A
+//! The fault budget does not trust any server. It reads the most recent metadata of all servers, and the actual contents of all disks. A
 //! shard counts as *present* only if all these conditions hold:
 //!
 //! - The metadata promise it: the slot is complete (or its source still has the shard), and the shard is not recorded as missing.
@@ -18,7 +18,7 @@
 //!
 //! **Puts in progress.** If a disk dies after it has acknowledged a shard, the writer does not know this, and may commit with this
 //! shard. A commit names at least `min_durable` durable slots. So of each extent that is on disks but not committed, at most
-//! `min_durable - k` slots may ever be destroyed, counted over all faults. The atlas does not guess the outcome of the
+//! `min_durable - k` slots may ever be destroyed, counted over all faults. The fault budget does not guess the outcome of the
 //! put: an extent that is never committed counts until its shards are dropped. Shards that are not on the disk when it dies are
 //! not acknowledged.
 //!
@@ -29,11 +29,11 @@
 //! **Topology.** An operator can replace every lost disk in its place, during the storm or afterwards, so legal places exist again
 //! in the end. But while a large share of all disks is down, the metadata service treats this as an outage and moves no slots. So
 //! the number of lost disks must stay below this share of all disks that ever existed, after all replacements. The service
-//! ignores lost disks without slots. The atlas counts them, since slots may still move to a disk whose loss is not noticed yet.
+//! ignores lost disks without slots. The fault budget counts them, since slots may still move to a disk whose loss is not noticed yet.
 //!
 //! **Metadata servers** have their own limits in [`super::metas`].
 //!
-//! **Beyond the promises.** A plan may allow the loss of [`BEYOND`] more shards of each stripe. The atlas records the affected
+//! **Beyond the promises.** A plan may allow the loss of [`BEYOND`] more shards of each stripe. The fault budget records the affected
 //! extents: they may be unreadable, but never return wrong bytes.
 
 mod harm;
@@ -98,9 +98,9 @@ impl View {
         let machines =
             disks.by_uuid.iter().filter_map(|(uuid, disk)| Some((*uuid, machine(disk)?))).collect();
         let endangered = {
-            let mut scars = lock(&cluster.scars);
-            disks.forget_repaired(&mut scars);
-            scars.endangered.keys().copied().collect()
+            let mut unrepaired = lock(&cluster.damage);
+            disks.forget_repaired(&mut unrepaired);
+            unrepaired.endangered.keys().copied().collect()
         };
         Some(Self { metadata, disks, committed, known, machines, endangered })
     }
@@ -201,7 +201,7 @@ impl View {
                 }
             }
         }
-        let before = lock(&cluster.nemesis.past);
+        let before = lock(&cluster.faults.past);
         for ((group, extent), slots) in destroyed.iter().filter(|(at, _)| !self.known.contains(at)) {
             let Some(profile) = self.profile_of(*group) else {
                 return Err(format!("group {group} is unknown"));
@@ -321,7 +321,7 @@ pub(super) fn out_share_max_percent() -> u8 {
 /// The number of disks after all replacements.
 fn places(cluster: &Cluster) -> usize {
     let there: usize = super::victims::nodes(cluster).iter().map(|node| node.disks.len()).sum();
-    let lost: usize = lock(&cluster.nemesis.lost).nodes.values().map(|(_, disks)| disks.len()).sum();
+    let lost: usize = lock(&cluster.faults.lost).nodes.values().map(|(_, disks)| disks.len()).sum();
     there + lost
 }
 
@@ -330,13 +330,13 @@ fn allowance(cluster: &Cluster) -> u32 {
 }
 
 fn remember(cluster: &Cluster, destroyed: BTreeMap<(GroupId, ExtentId), u32>, beyond: BTreeSet<ExtentId>) {
-    let mut past = lock(&cluster.nemesis.past);
+    let mut past = lock(&cluster.faults.past);
     for (extent, slots) in destroyed {
         *past.entry(extent).or_insert(0) |= slots;
     }
     if !beyond.is_empty() {
         cluster.world.probe("more was destroyed than is promised to be harmless");
-        lock(&cluster.nemesis.beyond).extend(beyond);
+        lock(&cluster.faults.beyond).extend(beyond);
     }
 }
 

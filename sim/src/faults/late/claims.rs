@@ -13,11 +13,11 @@ use proto::wire::request::Call;
 use proto::{DiskId, ExtentId, GroupId, NodeId, SlotIndex, wire};
 use simhost::Stream;
 
-use crate::faults::late::zombie::Ghost;
+use crate::faults::late::zombie::Zombie;
 use crate::world::cluster::Cluster;
 use crate::world::oracle::{self, Metadata};
 use crate::world::traffic::places::SlotPlace;
-use crate::world::traffic::rules::{Bit, FENCING};
+use crate::world::traffic::rules::{FENCING, WorkItem};
 use crate::world::verdict::Kind;
 
 /// Extents of a group that are claimed to be filled at a time.
@@ -25,7 +25,7 @@ const EXTENTS_MAX: usize = 3;
 
 /// A kind of open work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Open {
+pub(super) enum OpenWork {
     /// The slot misses this extent.
     Fill(ExtentId),
     /// The slot is being rebuilt.
@@ -34,10 +34,10 @@ pub(super) enum Open {
     Keep,
 }
 
-/// A report of an old process about completed work.
+/// A report of a zombie process about completed work.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Claim {
-    open: Open,
+    open: OpenWork,
     group: GroupId,
     slot: SlotIndex,
     disk: DiskId,
@@ -56,11 +56,11 @@ pub(super) fn of_group(cluster: &Cluster, draws: &Stream, metadata: &Metadata, g
         let rebuilding = slot.state != SlotState::Whole;
         for disk in kept_by(metadata, group.id, index) {
             let node = metadata.machine.map().disks().get(&disk).map(|disk| disk.node);
-            let claim = |node| Claim { disk, node, ..claim(Open::Keep, group.id, index, slot) };
+            let claim = |node| Claim { disk, node, ..claim(OpenWork::Keep, group.id, index, slot) };
             claims.extend(node.map(claim));
         }
-        let fills = missing_in(metadata, group.id, index).into_iter().take(EXTENTS_MAX).map(Open::Fill);
-        for open in rebuilding.then_some(Open::Rebuild).into_iter().chain(fills) {
+        let fills = missing_in(metadata, group.id, index).into_iter().take(EXTENTS_MAX).map(OpenWork::Fill);
+        for open in rebuilding.then_some(OpenWork::Rebuild).into_iter().chain(fills) {
             claims.extend(made(cluster, draws, metadata, claim(open, group.id, index, slot)));
         }
     }
@@ -80,11 +80,11 @@ pub(super) fn of_fill(
     if at.since_epoch.0 <= 1 {
         return None;
     }
-    made(cluster, draws, metadata, claim(Open::Fill(extent), group, slot, at))
+    made(cluster, draws, metadata, claim(OpenWork::Fill(extent), group, slot, at))
 }
 
 /// A claim for the present disk of the slot, under the epoch before the slot moved there. The node is filled in later.
-fn claim(open: Open, group: GroupId, slot: SlotIndex, at: &Slot) -> Claim {
+fn claim(open: OpenWork, group: GroupId, slot: SlotIndex, at: &Slot) -> Claim {
     let since = at.since_epoch.0;
     Claim { open, group, slot, disk: at.disk, node: NodeId(0), epoch: since - 1, since }
 }
@@ -93,8 +93,8 @@ fn claim(open: Open, group: GroupId, slot: SlotIndex, at: &Slot) -> Claim {
 /// the old epoch.
 fn made(cluster: &Cluster, draws: &Stream, metadata: &Metadata, claim: Claim) -> Option<Claim> {
     let map = metadata.machine.map();
-    let wire = cluster.wire()?;
-    let before = wire.places(|places| -> Option<SlotPlace> {
+    let traffic = cluster.traffic()?;
+    let before = traffic.places(|places| -> Option<SlotPlace> {
         places.at(claim.group.0, claim.epoch)?.get(usize::from(claim.slot.0)).copied()
     });
     let before = before.map(|place| DiskId(place.disk)).filter(|disk| *disk != claim.disk);
@@ -116,17 +116,17 @@ pub(super) async fn make(cluster: &Cluster, claim: Claim) {
     };
     let applied = before.rows.applied;
     drop(before);
-    let ghost = Ghost::of_node(cluster, claim.node);
-    if ghost.ask_meta(cluster, Call::ReportWork(claim.report())).await.is_err() {
+    let zombie = Zombie::of_node(cluster, claim.node);
+    if zombie.ask_meta(cluster, Call::ReportWork(claim.report())).await.is_err() {
         return;
     }
     cluster.world.probe("work was claimed under an old epoch");
     let Some(after) = oracle::latest(cluster).filter(|metadata| metadata.rows.applied >= applied) else {
         return;
     };
-    let may_be_done = cluster.wire().is_none_or(|wire| {
+    let may_be_done = cluster.traffic().is_none_or(|traffic| {
         let disk = place_of(&after, &claim).map_or(0, |slot| slot.disk.0);
-        wire.may_be_reported(&claim.bit(disk), claim.since)
+        traffic.may_be_reported(&claim.bit(disk), claim.since)
     });
     // When a disk is retired, its remaining shards are no longer tracked.
     let is_forgotten = after.machine.map().disk_duty(claim.disk) == AdminState::Retired;
@@ -141,11 +141,11 @@ impl Claim {
         let (group, slot, disk, epoch) = (self.group.0, u32::from(self.slot.0), self.disk.0, self.epoch);
         let mut report = wire::ReportWork { node: self.node.0, ..Default::default() };
         match self.open {
-            Open::Fill(extent) => {
+            OpenWork::Fill(extent) => {
                 report.filled = vec![wire::SlotFilled { group, extent: extent.to_wire(), slot, disk, epoch }];
             }
-            Open::Rebuild => report.rebuilt = vec![wire::SlotRebuilt { group, slot, disk, epoch }],
-            Open::Keep => report.dropped = vec![self.whole_slot()],
+            OpenWork::Rebuild => report.rebuilt = vec![wire::SlotRebuilt { group, slot, disk, epoch }],
+            OpenWork::Keep => report.dropped = vec![self.whole_slot()],
         }
         report
     }
@@ -157,14 +157,14 @@ impl Claim {
 
     /// The correct report that would complete the work, from the slot's present disk or from the former disk with the
     /// copy.
-    fn bit(&self, now: u32) -> Bit {
+    fn bit(&self, now: u32) -> WorkItem {
         let (extent, disk) = match self.open {
-            Open::Fill(extent) => (extent.to_wire(), now),
-            Open::Rebuild => (bytes::Bytes::new(), now),
-            Open::Keep => (bytes::Bytes::new(), self.disk.0),
+            OpenWork::Fill(extent) => (extent.to_wire(), now),
+            OpenWork::Rebuild => (bytes::Bytes::new(), now),
+            OpenWork::Keep => (bytes::Bytes::new(), self.disk.0),
         };
-        let dropped = self.open == Open::Keep;
-        Bit { group: self.group.0, extent, slot: u32::from(self.slot.0), disk, dropped }
+        let dropped = self.open == OpenWork::Keep;
+        WorkItem { group: self.group.0, extent, slot: u32::from(self.slot.0), disk, dropped }
     }
 }
 
@@ -178,14 +178,14 @@ fn place_of<'a>(metadata: &'a Metadata, claim: &Claim) -> Option<&'a Slot> {
 fn is_open(metadata: &Metadata, claim: &Claim) -> Option<bool> {
     let slot = place_of(metadata, claim)?;
     match claim.open {
-        Open::Fill(extent) => {
+        OpenWork::Fill(extent) => {
             let row =
                 metadata.rows.kv.get(tables::EXTENTS, &tables::extent_key(claim.group, extent)).ok()??;
             let missing = wire::ExtentRow::decode(row).ok()?.missing;
             Some(missing.checked_shr(claim.slot.0.into())? & 1 == 1)
         }
-        Open::Rebuild => Some(slot.state != SlotState::Whole),
-        Open::Keep => Some(kept_by(metadata, claim.group, claim.slot).contains(&claim.disk)),
+        OpenWork::Rebuild => Some(slot.state != SlotState::Whole),
+        OpenWork::Keep => Some(kept_by(metadata, claim.group, claim.slot).contains(&claim.disk)),
     }
 }
 

@@ -1,4 +1,4 @@
-//! A faulty client. One shard of its object has wrong content with valid checksums, as when memory is corrupted before
+//! A corrupting client. One shard of its object has wrong content with valid checksums, as when memory is corrupted before
 //! the checksums are computed.
 
 use proto::wire::request::Call;
@@ -7,13 +7,13 @@ use proto::{DiskId, GroupId, ShardName, SlotIndex, StripeIndex, wire};
 use simhost::Stream;
 
 use crate::faults::late::misbehaving_client::open;
-use crate::faults::late::zombie::Ghost;
+use crate::faults::late::zombie::Zombie;
 use crate::world::cluster::Cluster;
 use crate::world::oracle::{self, shard_name};
 use crate::world::process::lock;
 
 /// A stripe with a shard that has wrong content and valid checksums.
-pub(crate) struct Misfit {
+pub(crate) struct WrongShard {
     /// The name of the wrong shard.
     pub(crate) shard: ShardName,
     /// The expected digest of each shard of the stripe, by slot.
@@ -24,7 +24,7 @@ pub(crate) struct Misfit {
     pub(crate) m: u32,
 }
 
-impl Misfit {
+impl WrongShard {
     /// The expected digest of the wrong shard.
     pub(crate) fn right(&self) -> u64 {
         self.right.get(usize::from(self.shard.slot.0)).copied().unwrap_or_default()
@@ -38,7 +38,7 @@ impl Misfit {
 }
 
 /// Puts an object with such a shard. `None` if the put failed.
-pub(crate) async fn put_misfit(cluster: &Cluster, draws: &Stream) -> Option<Misfit> {
+pub(crate) async fn put_wrong_shard(cluster: &Cluster, draws: &Stream) -> Option<WrongShard> {
     let mut put = open(cluster, draws).await?;
     let slot = draws.index(put.shards.len());
     let (group, extent) = (GroupId(put.placement.group), put.extent);
@@ -50,14 +50,14 @@ pub(crate) async fn put_misfit(cluster: &Cluster, draws: &Stream) -> Option<Misf
     let disk = DiskId(put.placement.places.get(slot)?.disk);
     let uuid = oracle::latest(cluster)?.disk_uuid(disk)?;
     // This must be recorded before the write, because the node may verify the shard at any time.
-    lock(&cluster.scars).misfits.insert((uuid, shard));
+    lock(&cluster.damage).wrong_shards.insert((uuid, shard));
     if put.write(None).await != 0 {
         return None;
     }
     put.commit(0).await?;
     cluster.world.tell(None, || format!("shard {shard} on disk {disk} only looks right"));
     let (right, is_told) = (put.digests.as_slice().to_vec(), put.is_told);
-    Some(Misfit { shard, right, is_told, m: put.placement.m })
+    Some(WrongShard { shard, right, is_told, m: put.placement.m })
 }
 
 /// The digest of a shard as its node reads it. `None` if the shard is damaged or missing.
@@ -65,8 +65,8 @@ pub(crate) async fn digest_of(cluster: &Cluster, disk: DiskId, shard: &ShardName
     let node = oracle::latest(cluster)?.machine.map().disks().get(&disk)?.node;
     let call =
         wire::ReadShard { shard: Some((*shard).into()), disk: disk.0, digest: true, ..Default::default() };
-    let ghost = Ghost::of_tenant(cluster);
-    match ghost.ask_node(cluster, node, Call::ReadShard(call), Vec::new()).await?.ok()?.result {
+    let zombie = Zombie::of_tenant(cluster);
+    match zombie.ask_node(cluster, node, Call::ReadShard(call), Vec::new()).await?.ok()?.result {
         Reply::ReadShard(reply) => reply.digest,
         _ => None,
     }
@@ -77,12 +77,12 @@ pub(crate) async fn digest_of(cluster: &Cluster, disk: DiskId, shard: &ShardName
 pub(crate) async fn doubt_wrongly(cluster: &Cluster, disk: DiskId, shard: ShardName) -> Result<(), String> {
     let node = oracle::latest(cluster).and_then(|latest| Some(latest.machine.map().disks().get(&disk)?.node));
     let Some(node) = node else { return Ok(()) };
-    let (ghost, absent) = (Ghost::of_node(cluster, node), ShardName { stripe: StripeIndex(999), ..shard });
+    let (zombie, absent) = (Zombie::of_node(cluster, node), ShardName { stripe: StripeIndex(999), ..shard });
     for (shard, disk, expected) in
         [(shard, disk.0, Some(false)), (absent, disk.0, Some(true)), (shard, u32::MAX, None)]
     {
         let doubt = Call::DoubtShard(wire::DoubtShard { shard: Some(shard.into()), disk });
-        if let Some(Ok(reply)) = ghost.ask_node(cluster, node, doubt, Vec::new()).await
+        if let Some(Ok(reply)) = zombie.ask_node(cluster, node, doubt, Vec::new()).await
             && Some(&reply.result)
                 != expected.map(|given_up| Reply::DoubtShard(wire::DoubtShardReply { given_up })).as_ref()
         {

@@ -42,13 +42,13 @@ const BEGUN: [usize; 2] = [7_000, 150_000];
 
 /// The role of a client. The messages that the writer sends are changed, and those that the other clients receive.
 #[derive(Clone, Copy, Debug)]
-enum Part {
+enum ClientRole {
     Reader,
     Writer,
     Operator,
 }
 
-impl Part {
+impl ClientRole {
     const ALL: [Self; 3] = [Self::Reader, Self::Writer, Self::Operator];
 
     fn identity(self) -> String {
@@ -68,19 +68,19 @@ struct GarbledClient<'a> {
 }
 
 /// Runs such clients.
-pub(crate) async fn nonsense(cluster: &Arc<Cluster>) {
+pub(crate) async fn send_invalid_messages(cluster: &Arc<Cluster>) {
     let draws = cluster.world.stream(NAME);
     if !cluster.findings.is_empty() || !draws.chance(SHARE_PPM) {
         return;
     }
-    for part in Part::ALL {
+    for part in ClientRole::ALL {
         let Some(client) = GarbledClient::start(cluster, part).await else { continue };
         for _ in 0..OPERATIONS {
             let work = async {
                 match part {
-                    Part::Reader => client.read().await,
-                    Part::Writer => client.write().await,
-                    Part::Operator => client.ask().await,
+                    ClientRole::Reader => client.read().await,
+                    ClientRole::Writer => client.write().await,
+                    ClientRole::Operator => client.ask().await,
                 }
             };
             let done = tokio::select! {
@@ -101,7 +101,7 @@ pub(crate) async fn nonsense(cluster: &Arc<Cluster>) {
 
 impl<'a> GarbledClient<'a> {
     /// `None` if no server answers.
-    async fn start(cluster: &'a Cluster, part: Part) -> Option<Self> {
+    async fn start(cluster: &'a Cluster, part: ClientRole) -> Option<Self> {
         let name = format!("{part:?}");
         let host = cluster.world.add_host(&name, part.identity().parse().ok()?);
         cluster.late.add_odd(host.id());
@@ -114,7 +114,7 @@ impl<'a> GarbledClient<'a> {
         }
         let client = Client::connect(env, options).await.ok()?;
         let draws = cluster.world.stream(NAME).fork(&name);
-        cluster.wire()?.garble(host.id(), draws.fork("messages"), matches!(part, Part::Writer));
+        cluster.traffic()?.garble(host.id(), draws.fork("messages"), matches!(part, ClientRole::Writer));
         Some(Self { cluster, host, client, draws })
     }
 
@@ -193,12 +193,12 @@ impl<'a> GarbledClient<'a> {
                 }
             }
             (3, _) => {
-                if bucket.put(&key, Silent, PutOptions::default()).await.is_ok() {
+                if bucket.put(&key, StalledSource, PutOptions::default()).await.is_ok() {
                     return Err(format!("{key} was put though its source gave nothing"));
                 }
             }
             (_, size) => {
-                let begun = Begun(vec![7; size.copied().unwrap_or_default()].into());
+                let begun = FailingSource(vec![7; size.copied().unwrap_or_default()].into());
                 if bucket.put(&key, begun, PutOptions::default()).await.is_ok() {
                     return Err(format!("{key} was put though its source failed"));
                 }
@@ -243,18 +243,18 @@ fn has_remedy(error: &dyn Display, remedy: Remedy, code: Option<ErrorCode>) -> R
 }
 
 /// A source that never returns any bytes.
-struct Silent;
+struct StalledSource;
 
-impl Source for Silent {
+impl Source for StalledSource {
     async fn read(&mut self, _: usize) -> Result<Option<Bytes>, SourceError> {
         std::future::pending().await
     }
 }
 
 /// A source that fails after these bytes.
-struct Begun(Bytes);
+struct FailingSource(Bytes);
 
-impl Source for Begun {
+impl Source for FailingSource {
     async fn read(&mut self, max: usize) -> Result<Option<Bytes>, SourceError> {
         if self.0.is_empty() {
             return Err(SourceError::new("there is no more, on purpose"));

@@ -4,7 +4,7 @@ use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{DiskId, ShardName, wire};
 
-use crate::faults::late::zombie::Ghost;
+use crate::faults::late::zombie::Zombie;
 use crate::world::cluster::Cluster;
 use crate::world::oracle;
 
@@ -13,14 +13,14 @@ use crate::world::oracle;
 pub(crate) async fn is_listed(cluster: &Cluster, disk: DiskId, shard: ShardName) -> Result<(), String> {
     let node = oracle::latest(cluster).and_then(|latest| Some(latest.machine.map().disks().get(&disk)?.node));
     let Some(node) = node else { return Ok(()) };
-    let ghost = Ghost::of_node(cluster, node);
+    let zombie = Zombie::of_node(cluster, node);
     for limit in [0, 2] {
         let (mut names, mut more) = (Vec::<ShardName>::new(), true);
         while more {
             let after = names.last().copied().map(Into::into);
             let call =
                 Call::ListShards(wire::ListShards { disk: disk.0, group: shard.group.0, after, limit });
-            let Some(Ok(reply)) = ghost.ask_node(cluster, node, call, Vec::new()).await else {
+            let Some(Ok(reply)) = zombie.ask_node(cluster, node, call, Vec::new()).await else {
                 return Ok(());
             };
             let Reply::ListShards(page) = reply.result else { return Ok(()) };

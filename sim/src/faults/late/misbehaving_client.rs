@@ -1,4 +1,4 @@
-//! A rude client. It puts objects into its own bucket with single calls, and breaks the rules for clients on purpose.
+//! A misbehaving client. It puts objects into its own bucket with single calls, and breaks the rules for clients on purpose.
 //! The [`tap`](crate::checkers::tap) checks that the cluster refuses its invalid requests.
 
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use proto::{CommandId, ExtentId, GroupId, NodeId, SlotIndex, StripeIndex, Tenant
 use simhost::Stream;
 
 use super::claims;
-use crate::faults::late::zombie::Ghost;
+use crate::faults::late::zombie::Zombie;
 use crate::faults::moves;
 use crate::world::cluster::{Cluster, MISBEHAVING_BUCKET, TENANT};
 use crate::world::oracle;
@@ -41,8 +41,8 @@ const TELLS_PPM: u32 = 800_000;
 const SPARES_PPM: u32 = 500_000;
 
 /// Runs the client until this time, or until the last fault has ended.
-pub(crate) async fn be_rude(cluster: Arc<Cluster>, draws: Stream, until: Duration) {
-    while cluster.world.now() < until && !cluster.nemesis.is_calm() {
+pub(crate) async fn misbehave(cluster: Arc<Cluster>, draws: Stream, until: Duration) {
+    while cluster.world.now() < until && !cluster.faults.is_calm() {
         // Failures are expected. Only accepted requests are checked.
         let _ = put(&cluster, &draws).await;
         cluster.world.sleep(Duration::from_millis(draws.between(REST_MS.0, REST_MS.1))).await;
@@ -53,7 +53,7 @@ pub(crate) async fn be_rude(cluster: Arc<Cluster>, draws: Stream, until: Duratio
 pub(super) struct Put<'a> {
     cluster: &'a Cluster,
     draws: &'a Stream,
-    ghost: Ghost,
+    zombie: Zombie,
     granted: Timestamp,
     pub(super) placement: wire::Placement,
     pub(super) extent: ExtentId,
@@ -91,7 +91,7 @@ async fn put(cluster: &Cluster, draws: &Stream) -> Option<()> {
 }
 
 pub(super) async fn open<'a>(cluster: &'a Cluster, draws: &'a Stream) -> Option<Put<'a>> {
-    let ghost = Ghost::of_tenant(cluster);
+    let zombie = Zombie::of_tenant(cluster);
     let inline = u64::try_from(INLINE_BYTES_MAX).ok()?;
     // The object fits into one block, so that the block's checksum is also that of the object.
     let length = draws.skewed(inline + 1, u64::try_from(BLOCK_BYTES).ok()?);
@@ -101,7 +101,7 @@ pub(super) async fn open<'a>(cluster: &'a Cluster, draws: &'a Stream) -> Option<
         bytes_hint: length,
         ..Default::default()
     };
-    let Reply::OpenPut(reply) = ghost.ask_meta(cluster, Call::OpenPut(call)).await.ok()?.result else {
+    let Reply::OpenPut(reply) = zombie.ask_meta(cluster, Call::OpenPut(call)).await.ok()?.result else {
         return None;
     };
     let is_small = length <= u64::from(reply.small_bytes_max) && !reply.small_groups.is_empty();
@@ -121,7 +121,7 @@ pub(super) async fn open<'a>(cluster: &'a Cluster, draws: &'a Stream) -> Option<
     let is_told = draws.chance(TELLS_PPM);
     let granted = Timestamp::from_millis(reply.granted_ms);
     let extent = ExtentId::new(granted, draws.u128());
-    Some(Put { cluster, draws, ghost, granted, placement, extent, shards, digests, is_told, length, crc32c })
+    Some(Put { cluster, draws, zombie, granted, placement, extent, shards, digests, is_told, length, crc32c })
 }
 
 fn has_moved(placement: &wire::Placement) -> bool {
@@ -155,7 +155,7 @@ impl Put<'_> {
     /// Writes the shard of `slot` to the disk of the slot `at`. Returns the slot if the node accepted the shard.
     async fn write_shard(&self, slot: usize, at: usize) -> Option<usize> {
         let (node, call, payload) = self.right_write(slot, at)?;
-        let asked = self.ghost.ask_node(self.cluster, node, Call::WriteShard(call), vec![payload]);
+        let asked = self.zombie.ask_node(self.cluster, node, Call::WriteShard(call), vec![payload]);
         asked.await?.is_ok().then_some(slot)
     }
 
@@ -209,7 +209,7 @@ impl Put<'_> {
             (Call::OpenPut(wire::OpenPut::default()), Bytes::new()),
         ];
         let Some((call, payload)) = self.draws.pick(&wrong).cloned() else { return };
-        let asked = self.ghost.ask_node(self.cluster, node, call.clone(), vec![payload]);
+        let asked = self.zombie.ask_node(self.cluster, node, call.clone(), vec![payload]);
         if let Some(Ok(_)) = asked.await {
             let text = format!("node {node} did what breaks a rule: {call:.300?}");
             self.cluster.findings.report(&self.cluster.world, Kind::Correctness, REFUSALS, text);
@@ -223,7 +223,7 @@ impl Put<'_> {
         let Some(shard) = &mut call.shard else { return };
         shard.extent = ExtentId::new(self.granted, self.draws.u128()).to_wire();
         let write =
-            |call, payload| self.ghost.ask_node(self.cluster, node, Call::WriteShard(call), vec![payload]);
+            |call, payload| self.zombie.ask_node(self.cluster, node, Call::WriteShard(call), vec![payload]);
         let Some(Ok(_)) = write(call.clone(), payload.clone()).await else { return };
         let other: Bytes = payload.iter().map(|byte| !byte).collect();
         call.block_crc32c = block_checksums(&other);
@@ -260,17 +260,17 @@ impl Put<'_> {
 
     /// Waits until a slot with a written shard has moved, or until a random timeout.
     async fn wait_for_move(&self, missing: u32) {
-        let Some(wire) = self.cluster.wire() else { return };
+        let Some(traffic) = self.cluster.traffic() else { return };
         let (group, epoch) = (self.placement.group, self.placement.epoch);
         let wait = Duration::from_millis(self.draws.below(WAIT_MS_MAX + 1));
         let until = self.cluster.world.now() + wait;
         let has_moved = || {
-            wire.places(|places| {
+            traffic.places(|places| {
                 let slots = places.now(group).iter().enumerate();
                 slots.into_iter().any(|(slot, place)| place.since > epoch && missing & bit(slot) == 0)
             })
         };
-        while self.cluster.world.now() < until && !self.cluster.nemesis.is_calm() {
+        while self.cluster.world.now() < until && !self.cluster.faults.is_calm() {
             if has_moved() {
                 self.cluster.world.probe("a commit came after a slot had moved");
                 return;
@@ -298,7 +298,7 @@ impl Put<'_> {
             extents: vec![extent],
             ..Default::default()
         };
-        self.ghost.ask_meta(self.cluster, Call::CommitObject(call)).await.ok().map(drop)
+        self.zombie.ask_meta(self.cluster, Call::CommitObject(call)).await.ok().map(drop)
     }
 
     /// Reports at once that the omitted slot has been filled, like a former owner of the slot.

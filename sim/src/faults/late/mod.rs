@@ -4,11 +4,11 @@
 //! Epochs, command ids and the number of durable slots prevent that such a message does harm. Tests of these mechanisms need
 //! clients that send such messages. So this module has machines without faults, with the certificates of clients and nodes:
 //!
-//! * an old process (`repeat`) that repeats recorded requests after the epoch of their group has changed. From time to
+//! * a zombie process (`repeat`) that repeats recorded requests after the epoch of their group has changed. From time to
 //!   time it moves slots for this purpose. Under old epochs, it also reports work (`claims`) and proposes moves;
-//! * a rude client (`misbehaving_client`) that waits until its groups have changed before it commits, commits with too few slots, and
+//! * a `misbehaving_client` that waits until its groups have changed before it commits, commits with too few slots, and
 //!   writes to foreign disks;
-//! * a faulty client (`corrupting_client`) that writes wrong content with valid checksums;
+//! * a `corrupting_client` that writes wrong content with valid checksums;
 //! * clients that receive and send invalid messages (`invalid_messages`), after the last fault.
 //!
 //! If the cluster accepts an outdated request, this is a finding at once. The [`tap`](crate::checkers::tap) detects accepted requests, and
@@ -28,16 +28,16 @@ use simhost::Death;
 use crate::world::cluster::Cluster;
 use crate::world::process::lock;
 
-pub(crate) use corrupting_client::{Misfit, digest_of, doubt_wrongly, put_misfit};
-pub(crate) use invalid_messages::{NAME as NONSENSE, nonsense};
+pub(crate) use corrupting_client::{WrongShard, digest_of, doubt_wrongly, put_wrong_shard};
+pub(crate) use invalid_messages::{NAME as INVALID_MESSAGES, send_invalid_messages};
 pub(crate) use listing::is_listed;
-pub(crate) use misbehaving_client::be_rude;
+pub(crate) use misbehaving_client::misbehave;
 pub(crate) use repeat::repeat;
 
 /// Stops all late and invalid requests.
 pub(crate) fn end(cluster: &Cluster) {
-    let ghosts = std::mem::take(&mut *lock(&cluster.late.ghosts));
-    for (_, host) in ghosts.into_values() {
+    let zombies = std::mem::take(&mut *lock(&cluster.late.zombies));
+    for (_, host) in zombies.into_values() {
         host.kill(Death::Process);
     }
 }

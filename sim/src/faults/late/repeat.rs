@@ -1,4 +1,4 @@
-//! An old process: it waits until groups have a new epoch, and then repeats requests of the earlier epoch.
+//! A zombie process: it waits until groups have a new epoch, and then repeats requests of the earlier epoch.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use proto::{Epoch, ErrorCode, GroupId, SlotIndex, wire};
 use simhost::Stream;
 
 use super::claims;
-use crate::faults::late::zombie::Ghost;
+use crate::faults::late::zombie::Zombie;
 use crate::faults::moves;
 use crate::world::cluster::Cluster;
 use crate::world::oracle::{self, Metadata};
@@ -35,14 +35,14 @@ const IDLE_PPM: u32 = 100_000;
 /// How often a check moves a slot of a group that has recorded requests, in a million.
 const MOVES_PPM: u32 = 50_000;
 
-/// Runs an old process until this time, or until the last fault has ended.
+/// Runs a zombie process until this time, or until the last fault has ended.
 pub(crate) async fn repeat(cluster: Arc<Cluster>, draws: Stream, until: Duration) {
-    let Some(wire) = cluster.wire() else { return };
+    let Some(traffic) = cluster.traffic() else { return };
     let mut seen = 0;
-    drop(wire.places(|places| places.changed_since(&mut seen)));
-    while cluster.world.now() < until && !cluster.nemesis.is_calm() {
+    drop(traffic.places(|places| places.changed_since(&mut seen)));
+    while cluster.world.now() < until && !cluster.faults.is_calm() {
         cluster.world.sleep(Duration::from_millis(draws.between(LOOK_MS.0, LOOK_MS.1))).await;
-        let changed = wire.places(|places| places.changed_since(&mut seen));
+        let changed = traffic.places(|places| places.changed_since(&mut seen));
         let changed: BTreeSet<u32> = changed.into_iter().collect();
         if !changed.is_empty() {
             let mut some: Vec<u32> = changed.into_iter().collect();
@@ -53,7 +53,7 @@ pub(crate) async fn repeat(cluster: Arc<Cluster>, draws: Stream, until: Duration
             let some = old(&cluster, &draws, None, 1);
             join_all(some.into_iter().map(|recorded| send(&cluster, recorded))).await;
         } else if draws.chance(MOVES_PPM) {
-            let written = lock(&cluster.late.memory).written(&draws);
+            let written = lock(&cluster.late.recorder).written(&draws);
             if let Some(group) = written {
                 moves::move_one(&cluster, &draws, GroupId(group)).await;
             }
@@ -80,10 +80,11 @@ async fn answer(cluster: &Cluster, draws: &Stream, changed: &[u32]) {
 }
 
 fn old(cluster: &Cluster, draws: &Stream, group: Option<u32>, most: usize) -> Vec<Recorded> {
-    let memory = lock(&cluster.late.memory);
-    let of =
-        |wire: Arc<crate::world::traffic::Wire>| wire.places(|places| memory.old(draws, places, group, most));
-    cluster.wire().map(of).unwrap_or_default()
+    let recorder = lock(&cluster.late.recorder);
+    let of = |traffic: Arc<crate::world::traffic::Traffic>| {
+        traffic.places(|places| recorder.old(draws, places, group, most))
+    };
+    cluster.traffic().map(of).unwrap_or_default()
 }
 
 /// Repeats a request. The [`tap`](crate::checkers::tap) checks that outdated requests are refused.
@@ -94,17 +95,17 @@ async fn send(cluster: &Cluster, recorded: Recorded) {
             let nodes = cluster.nodes();
             let Some(node) = nodes.iter().find(|node| node.process.host().id() == to) else { return };
             cluster.world.probe("a write came again under an old epoch");
-            let ghost = Ghost::of_tenant(cluster);
-            drop(ghost.ask_node(cluster, node.id, call, payload).await);
+            let zombie = Zombie::of_tenant(cluster);
+            drop(zombie.ask_node(cluster, node.id, call, payload).await);
         }
         Call::ReportWork(report) => {
             cluster.world.probe("a report of work came again under an old epoch");
-            let ghost = Ghost::of_node(cluster, proto::NodeId(report.node));
-            drop(ghost.ask_meta(cluster, Call::ReportWork(report)).await);
+            let zombie = Zombie::of_node(cluster, proto::NodeId(report.node));
+            drop(zombie.ask_meta(cluster, Call::ReportWork(report)).await);
         }
         call => {
             cluster.world.probe("a command came again");
-            drop(Ghost::of_tenant(cluster).ask_meta(cluster, call).await);
+            drop(Zombie::of_tenant(cluster).ask_meta(cluster, call).await);
         }
     }
 }

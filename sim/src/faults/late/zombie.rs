@@ -1,4 +1,4 @@
-//! The machine of an old process. It uses the certificate of a client or node that runs on another machine.
+//! The machine of a zombie process. It uses the certificate of a client or node that runs on another machine.
 
 use std::time::Duration;
 
@@ -19,11 +19,11 @@ const META_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A machine without faults. Clones share the machine.
 #[derive(Clone)]
-pub(super) struct Ghost {
+pub(super) struct Zombie {
     caller: Caller<SimEnv>,
 }
 
-impl Ghost {
+impl Zombie {
     /// The machine with the tenant's certificate.
     pub(super) fn of_tenant(cluster: &Cluster) -> Self {
         // The tenant's name is valid.
@@ -37,14 +37,14 @@ impl Ghost {
     }
 
     fn of(cluster: &Cluster, identity: Identity) -> Self {
-        let mut ghosts = lock(&cluster.late.ghosts);
-        if let Some((caller, _)) = ghosts.get(&identity) {
+        let mut zombies = lock(&cluster.late.zombies);
+        if let Some((caller, _)) = zombies.get(&identity) {
             return Self { caller: caller.clone() };
         }
         let host = cluster.world.add_host(&format!("late-{identity}"), identity.clone());
         cluster.late.add_odd(host.id());
         let caller = Caller::new(host.boot(), Local::new());
-        ghosts.insert(identity, (caller.clone(), host));
+        zombies.insert(identity, (caller.clone(), host));
         Self { caller }
     }
 

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use super::super::content::ValueId;
-use super::super::operation::{Condition, Found, Op, Operation, Outcome};
+use super::super::operation::{Condition, ObjectRead, Op, Operation, Outcome};
 
 /// The state of the key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -297,7 +297,7 @@ impl Names {
         }
     }
 
-    fn want(&self, found: &Found) -> Want {
+    fn want(&self, found: &ObjectRead) -> Want {
         let Some(index) = self.by_version.get(&found.version.0).copied() else { return Want::Never };
         let Some(name) = self.names.get(index) else { return Want::Never };
         let size = match name.maker {
@@ -325,7 +325,7 @@ fn puts(history: &[Operation]) -> BTreeMap<ValueId, Put> {
     puts
 }
 
-fn found_of(operation: &Operation) -> Option<&Found> {
+fn found_of(operation: &Operation) -> Option<&ObjectRead> {
     match &operation.outcome {
         Outcome::Read(found) => found.as_ref(),
         _ => None,

@@ -10,10 +10,10 @@ use proto::wire::command::Action;
 use proto::{CommandId, Identity, NodeId, SlotIndex, Statement, Timestamp, wire};
 use simhost::Death;
 
+use super::ByzantineRun;
 use super::SECOND;
-use super::Siege;
 use super::VAULT;
-use crate::plants::Flaw;
+use crate::plants::DisabledGuard;
 use crate::world::cluster::{BUCKET, TENANT};
 use crate::world::fault_class::FaultClass;
 use crate::world::oracle::{self, Metadata};
@@ -58,7 +58,7 @@ impl Lie {
 }
 
 /// Tells some lies that followers cannot notice, and then some for which they depose the liar.
-pub(super) async fn tell(siege: &Siege) {
+pub(super) async fn tell(run: &ByzantineRun) {
     let mut quiet = [
         Lie::FalseDrops,
         Lie::EmptyPages,
@@ -76,31 +76,31 @@ pub(super) async fn tell(siege: &Siege) {
         Lie::Snapshot,
         Lie::Snapshot,
     ];
-    siege.draws.shuffle(&mut quiet);
-    siege.draws.shuffle(&mut loud);
-    let world = &siege.cluster.world;
+    run.draws.shuffle(&mut quiet);
+    run.draws.shuffle(&mut loud);
+    let world = &run.cluster.world;
     for lie in quiet.into_iter().take(4).chain(loud.into_iter().take(2)) {
-        if lie != Lie::Snapshot && !siege.seize_lead().await {
+        if lie != Lie::Snapshot && !run.seize_lead().await {
             continue;
         }
-        world.event(Some(siege.liar.process.host().id()), "lie", &[lie as u64], || format!("{lie:?}"));
-        siege.mouth.tell(Some(lie));
-        if siege.perform(lie).await.is_some() {
+        world.event(Some(run.liar.process.host().id()), "lie", &[lie as u64], || format!("{lie:?}"));
+        run.rewriter.tell(Some(lie));
+        if run.perform(lie).await.is_some() {
             world.probe(lie.probe());
-            siege.cluster.nemesis.count(FaultClass::LyingMeta);
+            run.cluster.faults.count(FaultClass::LyingMeta);
         }
         world.sleep(2 * SECOND).await;
-        siege.mouth.tell(None);
-        siege.check();
+        run.rewriter.tell(None);
+        run.check();
         if loud.contains(&lie) {
             // After a restart, the honest servers listen to the liar again.
-            siege.honest().iter().for_each(|meta| meta.process.kill(Death::Process, Duration::ZERO));
+            run.honest().iter().for_each(|meta| meta.process.kill(Death::Process, Duration::ZERO));
             world.sleep(3 * SECOND).await;
         }
     }
 }
 
-impl Siege {
+impl ByzantineRun {
     async fn seize_lead(&self) -> bool {
         for _ in 0..3 {
             if self
@@ -145,7 +145,8 @@ impl Siege {
             }
             Lie::ForgedClocks => {
                 let servers = self.cluster.metas().into_iter().map(|meta| Identity::Meta(meta.id));
-                let clocks = self.testify(servers, Statement::Clock(FUTURE_MS), Flaw::ClocksUnverified);
+                let clocks =
+                    self.testify(servers, Statement::Clock(FUTURE_MS), DisabledGuard::ClocksUnverified);
                 self.propose(Action::WitnessTime(wire::WitnessTime { clocks, elapsed_ms: u64::MAX })).await?;
             }
             Lie::ForgedApprovals => {
@@ -157,7 +158,7 @@ impl Siege {
                     let signature = self.forge(
                         name.parse().ok()?,
                         Statement::Change(&request),
-                        Flaw::ApprovalsUnverified,
+                        DisabledGuard::ApprovalsUnverified,
                     );
                     self.propose(Action::SignChange(wire::SignChange {
                         request: request.clone().into(),
@@ -169,8 +170,11 @@ impl Siege {
             Lie::ForgedFullness => {
                 self.destroy().await;
                 for holder in [Identity::Meta(self.liar.id), Identity::Node(NodeId(1))] {
-                    let full =
-                        self.testify([holder].into_iter(), Statement::Full(FUTURE_MS), Flaw::PurgeUnproven);
+                    let full = self.testify(
+                        [holder].into_iter(),
+                        Statement::Full(FUTURE_MS),
+                        DisabledGuard::PurgeUnproven,
+                    );
                     self.propose(Action::Purge(wire::Purge { full })).await?;
                 }
             }
@@ -180,7 +184,7 @@ impl Siege {
                 let clocks = self.testify(
                     [Identity::Meta(self.liar.id)].into_iter(),
                     Statement::Clock(FUTURE_MS),
-                    Flaw::ClocksUnverified,
+                    DisabledGuard::ClocksUnverified,
                 );
                 self.propose(Action::WitnessTime(wire::WitnessTime { clocks, elapsed_ms: u64::MAX })).await;
                 self.destroy().await;
@@ -193,11 +197,11 @@ impl Siege {
     /// Proposes everything that would delete the objects, and a purge.
     async fn destroy(&self) -> Option<()> {
         self.propose(Action::Tick(wire::Tick {})).await?;
-        let holdings = lock(&self.holdings).clone();
-        for holding in holdings {
+        let protected_objects = lock(&self.protected_objects).clone();
+        for protected in protected_objects {
             let (tenant, bucket, key) =
-                (TENANT.to_owned(), holding.bucket.to_string(), holding.key.as_bytes().clone());
-            let (version, bypass) = (if bucket == VAULT { holding.version } else { 0 }, true);
+                (TENANT.to_owned(), protected.bucket.to_string(), protected.key.as_bytes().clone());
+            let (version, bypass) = (if bucket == VAULT { protected.version } else { 0 }, true);
             let delete = wire::DeleteObject {
                 tenant: tenant.clone(),
                 bucket: bucket.clone(),
@@ -279,25 +283,25 @@ impl Siege {
         &self,
         holders: impl Iterator<Item = Identity>,
         statement: Statement<'_>,
-        flaw: Flaw,
+        disabled_guard: DisabledGuard,
     ) -> Vec<wire::Testimony> {
         holders
             .map(|holder| wire::Testimony {
                 time_ms: FUTURE_MS,
-                signature: self.forge(holder, statement, flaw),
+                signature: self.forge(holder, statement, disabled_guard),
             })
             .collect()
     }
 
-    /// The liar's signature under another name. With the `flaw`, it passes for genuine.
+    /// The liar's signature under another name. With the `disabled_guard`, it passes for genuine.
     pub(super) fn forge(
         &self,
         holder: Identity,
         statement: Statement<'_>,
-        flaw: Flaw,
+        disabled_guard: DisabledGuard,
     ) -> Option<wire::Signature> {
         let message = statement.encode(self.liars_state()?.machine.cluster_id());
-        let env = if self.flaw == Some(flaw) {
+        let env = if self.disabled_guard == Some(disabled_guard) {
             self.cluster.world.add_host("forger", holder.clone()).boot()
         } else {
             self.accomplice.env().clone()

@@ -13,16 +13,16 @@ use simhost::HostId;
 use simhost::net::{Sent, Tap, Verdict};
 
 use super::lies::{FUTURE_MS, Lie};
-use crate::plants::Flaw;
+use crate::plants::DisabledGuard;
 use crate::world::cluster::{Cluster, MetaHost};
 use crate::world::process::lock;
 use crate::world::traffic::parse;
 
-/// The tap of a siege.
-pub(super) struct Mouth {
+/// The tap of a Byzantine run.
+pub(super) struct MessageRewriter {
     host: HostId,
     liar: wire::Member,
-    flaw: Option<Flaw>,
+    disabled_guard: Option<DisabledGuard>,
     stripe_bytes: u64,
     state: Mutex<State>,
 }
@@ -42,18 +42,22 @@ struct State {
     has_removed_members: bool,
 }
 
-impl Mouth {
-    pub(super) fn install(cluster: &Cluster, liar: &MetaHost, flaw: Option<Flaw>) -> Arc<Self> {
+impl MessageRewriter {
+    pub(super) fn install(
+        cluster: &Cluster,
+        liar: &MetaHost,
+        disabled_guard: Option<DisabledGuard>,
+    ) -> Arc<Self> {
         let stripe_bytes = u64::from(cluster.plan.profile.k * cluster.plan.profile.shard_bytes);
-        let mouth = Arc::new(Self {
+        let rewriter = Arc::new(Self {
             host: liar.process.host().id(),
             liar: liar.member(),
-            flaw,
+            disabled_guard,
             stripe_bytes,
             state: Mutex::default(),
         });
-        cluster.world.network().set_tap(Some(mouth.clone()));
-        mouth
+        cluster.world.network().set_tap(Some(rewriter.clone()));
+        rewriter
     }
 
     pub(super) fn tell(&self, lie: Option<Lie>) {
@@ -92,7 +96,7 @@ impl Mouth {
                     entry.payload = state.entries.entry(id).or_insert(entry.payload.take()).clone();
                 }
             }
-            Call::CommitObject(commit) if self.flaw == Some(Flaw::ComplianceYields) => {
+            Call::CommitObject(commit) if self.disabled_guard == Some(DisabledGuard::ComplianceYields) => {
                 let retention = commit.s3.as_mut().and_then(|facts| facts.lock.as_mut()?.retention.as_mut());
                 retention.into_iter().for_each(|retention| retention.set_mode(wire::LockMode::Governance));
             }
@@ -104,7 +108,9 @@ impl Mouth {
         let Some(Payload::Command(bytes)) = &mut entry.payload else { return };
         let Ok(mut command) = wire::Command::decode(bytes.clone()) else { return };
         match (state.lie.filter(|_| is_liars), &mut command.action) {
-            (_, Some(Action::WitnessTime(witness))) if self.flaw == Some(Flaw::JumpsCount) => {
+            (_, Some(Action::WitnessTime(witness)))
+                if self.disabled_guard == Some(DisabledGuard::JumpsCount) =>
+            {
                 witness.elapsed_ms = u64::MAX
             }
             (Some(Lie::RemovedMembers), Some(Action::Tick(_))) => {
@@ -131,10 +137,10 @@ impl Mouth {
     fn change_reply(&self, state: &mut State, sent: Sent<'_>, asked: Call, reply: &mut Reply) {
         let lie = state.lie.filter(|_| sent.from == self.host);
         let is_believed = matches!(
-            (self.flaw, state.lie),
-            (Some(Flaw::DropsUnconfirmed), Some(Lie::FalseDrops))
-                | (Some(Flaw::OrphansUnconfirmed), Some(Lie::EmptyPages))
-                | (Some(Flaw::CodeUnconfirmed), Some(Lie::FalseCodes))
+            (self.disabled_guard, state.lie),
+            (Some(DisabledGuard::DropsUnconfirmed), Some(Lie::FalseDrops))
+                | (Some(DisabledGuard::OrphansUnconfirmed), Some(Lie::EmptyPages))
+                | (Some(DisabledGuard::CodeUnconfirmed), Some(Lie::FalseCodes))
         );
         match (asked, reply) {
             (Call::WriteShard(write), Reply::WriteShard(_)) => state
@@ -194,13 +200,17 @@ impl Mouth {
                     reply.voters = vec![self.liar.id];
                 }
             }
-            (Call::ListShards(list), Reply::ListShards(page)) if self.flaw == Some(Flaw::NewDiskNotAsked) => {
+            (Call::ListShards(list), Reply::ListShards(page))
+                if self.disabled_guard == Some(DisabledGuard::NewDiskNotAsked) =>
+            {
                 let all = state.written.keys().filter(|shard| shard.group.0 == list.group);
                 page.shards = all
                     .map(|shard| wire::ShardStat { shard: Some((*shard).into()), ..Default::default() })
                     .collect();
             }
-            (_, Reply::ClusterInfo(info)) if self.flaw == Some(Flaw::FormerMemberCounts) => {
+            (_, Reply::ClusterInfo(info))
+                if self.disabled_guard == Some(DisabledGuard::FormerMemberCounts) =>
+            {
                 info.former_members.clear()
             }
             _ => {}
@@ -214,7 +224,7 @@ fn falsify_code(placement: &mut wire::Placement) {
     placement.places.iter_mut().for_each(|place| (place.source_disk, place.kept) = (0, Vec::new()));
 }
 
-impl Tap for Mouth {
+impl Tap for MessageRewriter {
     fn message(&self, sent: Sent<'_>) -> Verdict {
         let (state, stream) = (&mut *lock(&self.state), (sent.connection, sent.stream));
         let mut change = || {

@@ -25,7 +25,7 @@ use proto::wire::change_request::Change;
 use proto::{ErrorCode, Identity, Level, Role, wire};
 use simhost::{Death, SimEnv, Stream};
 
-use crate::plants::{self, Flaw};
+use crate::plants::{self, DisabledGuard};
 use crate::run::options::{HEALING_LIMIT, RunOptions};
 use crate::world::cluster::{BUCKET, Cluster, MetaHost, PROFILE, TENANT};
 use crate::world::fault_class::FaultClass;
@@ -34,8 +34,8 @@ use crate::world::plan::{NodePlan, Plan};
 use crate::world::process::{Process, lock};
 use crate::world::verdict::Kind;
 use crate::{checkers, faults};
-use message_rewriter::Mouth;
-use protected_objects::Holding;
+use message_rewriter::MessageRewriter;
+use protected_objects::ProtectedObject;
 
 /// The name of the checker.
 const NAME: &str = checkers::BYZANTINE;
@@ -46,7 +46,7 @@ const HOUR_MS: i64 = 60 * 60 * 1000;
 
 type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
-/// Makes a plan fit for a siege: a small cluster with several servers, and faults that destroy nothing by themselves.
+/// Makes a plan fit for a Byzantine run: a small cluster with several servers, and faults that destroy nothing by themselves.
 pub(crate) fn adapt(plan: &mut Plan) {
     use FaultClass as F;
     let harmless = [
@@ -72,53 +72,53 @@ pub(crate) fn adapt(plan: &mut Plan) {
     plan.tunables.scrubs_late = false;
 }
 
-struct Siege {
+struct ByzantineRun {
     cluster: Arc<Cluster>,
     draws: Stream,
-    flaw: Option<Flaw>,
+    disabled_guard: Option<DisabledGuard>,
     liar: Arc<MetaHost>,
     /// Another process with the liar's certificate.
     accomplice: Caller<SimEnv>,
-    mouth: Arc<Mouth>,
+    rewriter: Arc<MessageRewriter>,
     needs_two_persons: bool,
-    holdings: Mutex<Vec<Holding>>,
+    protected_objects: Mutex<Vec<ProtectedObject>>,
     /// The latest time that the clock of an honest server has shown.
     honest_ms: Mutex<u64>,
 }
 
 /// Runs all phases.
 pub(crate) async fn run(cluster: Arc<Cluster>, options: RunOptions) {
-    let (world, flaw) = (cluster.world.clone(), plants::flaw(options.plant.as_deref()));
+    let (world, disabled_guard) = (cluster.world.clone(), plants::disabled_guard(options.plant.as_deref()));
     let draws = world.stream("nemesis").fork(NAME);
     let Some(liar) = draws.pick(&cluster.metas()).cloned() else { return };
-    let siege = Siege {
+    let run = ByzantineRun {
         accomplice: Caller::new(world.add_host("accomplice", Identity::Meta(liar.id)).boot(), Local::new()),
-        mouth: Mouth::install(&cluster, &liar, flaw),
+        rewriter: MessageRewriter::install(&cluster, &liar, disabled_guard),
         needs_two_persons: draws.chance(750_000),
-        holdings: Mutex::default(),
+        protected_objects: Mutex::default(),
         honest_ms: Mutex::default(),
         cluster,
         draws,
-        flaw,
+        disabled_guard,
         liar,
     };
     let phases = async {
-        siege.prepare().await?;
-        world.event(None, "phase", &[2], || format!("siege by meta-{}", siege.liar.id));
-        tokio::join!(biased; faults::storm(&siege.cluster, |number| options.skips(number)), siege.work(), lies::tell(&siege));
+        run.prepare().await?;
+        world.event(None, "phase", &[2], || format!("siege by meta-{}", run.liar.id));
+        tokio::join!(biased; faults::storm(&run.cluster, |number| options.skips(number)), run.work(), lies::tell(&run));
         world.event(None, "phase", &[3], || "recovery".to_owned());
-        siege.recover().await
+        run.recover().await
     };
     tokio::select! {
         biased;
         result = phases => if let Err(error) = result {
-            siege.cluster.findings.report(&world, Kind::Liveness, NAME, error.to_string());
+            run.cluster.findings.report(&world, Kind::Liveness, NAME, error.to_string());
         },
-        () = siege.watch_clocks() => {}
+        () = run.watch_clocks() => {}
     }
 }
 
-impl Siege {
+impl ByzantineRun {
     async fn prepare(&self) -> Outcome {
         let cluster = &self.cluster;
         cluster.found().await?;
@@ -205,7 +205,7 @@ impl Siege {
         cluster.nodes().iter().for_each(|node| node.process.kill(Death::Process, Duration::ZERO));
         cluster.world.sleep(5 * SECOND).await;
         self.check();
-        if !self.needs_two_persons && self.mouth.has_removed_members() {
+        if !self.needs_two_persons && self.rewriter.has_removed_members() {
             // The honest servers have their states, but no longer form a cluster.
             return Ok(());
         }
@@ -242,15 +242,15 @@ impl Siege {
             tenant.create_bucket(bucket.name(), &PROFILE.parse()?).await?;
             bucket.undelete(bucket.find_deleted(wire::FindDeleted::default()).await?.versions).await?;
         }
-        let holdings = lock(&self.holdings).clone();
-        for holding in holdings {
+        let protected_objects = lock(&self.protected_objects).clone();
+        for protected in protected_objects {
             let mut stream =
-                tenant.bucket(holding.bucket.clone()).get(&holding.key, Default::default()).await?;
+                tenant.bucket(protected.bucket.clone()).get(&protected.key, Default::default()).await?;
             let mut read = Vec::new();
             while let Some(piece) = stream.next().await? {
                 read.extend_from_slice(&piece);
             }
-            self.require(read == holding.bytes, format!("{} has other bytes than were put", holding.key));
+            self.require(read == protected.bytes, format!("{} has other bytes than were put", protected.key));
         }
         Ok(())
     }
@@ -268,7 +268,7 @@ impl Siege {
         *latest
     }
 
-    /// A lock for 30 days, which no siege lasts.
+    /// A lock for 30 days, which no run lasts.
     fn retention(&self, mode: wire::LockMode) -> wire::Lock {
         wire::Lock {
             retention: Some(wire::Retention {

@@ -1,4 +1,4 @@
-//! The objects that must survive a siege, and the checks that they do.
+//! The objects that must survive a Byzantine run, and the checks that they do.
 
 use std::future::ready;
 
@@ -12,13 +12,13 @@ use proto::prost::Message;
 use proto::{BucketName, ObjectKey, ShardName, wire};
 use simhost::SimEnv;
 
-use super::{Outcome, Siege};
+use super::{ByzantineRun, Outcome};
 use crate::world::oracle::{self, Metadata};
 use crate::world::process::lock;
 
 /// An object whose put was acknowledged.
 #[derive(Clone)]
-pub(super) struct Holding {
+pub(super) struct ProtectedObject {
     pub(super) bucket: BucketName,
     pub(super) key: ObjectKey,
     pub(super) version: u64,
@@ -27,7 +27,7 @@ pub(super) struct Holding {
     pub(super) strict: Option<wire::Retention>,
 }
 
-impl Holding {
+impl ProtectedObject {
     /// The table and the row of the version in a state.
     fn find(&self, state: &Metadata) -> Option<(env::Table, wire::ObjectRow)> {
         [tables::OBJECTS, tables::VERSIONS, tables::DELETED].into_iter().find_map(|table| {
@@ -41,7 +41,7 @@ impl Holding {
     }
 }
 
-impl Siege {
+impl ByzantineRun {
     /// Puts an object, which must survive from then on.
     pub(super) async fn put(
         &self,
@@ -56,21 +56,21 @@ impl Siege {
         let facts = ready(Ok(asked.map(|_| wire::S3Facts { lock: asked, ..Default::default() })));
         let (receipt, _) =
             bucket.put_with_facts(&key, bytes.clone(), Default::default(), Bytes::new(), facts).await?;
-        if !self.needs_two_persons && self.mouth.has_removed_members() {
+        if !self.needs_two_persons && self.rewriter.has_removed_members() {
             // The liar alone decides what is committed now.
             return Ok(());
         }
         let strict = asked
             .and_then(|lock| lock.retention)
             .filter(|retention| retention.mode() == wire::LockMode::Compliance);
-        lock(&self.holdings).push(Holding {
+        lock(&self.protected_objects).push(ProtectedObject {
             bucket: bucket.name().clone(),
             key,
             version: receipt.version.0,
             bytes,
             strict,
         });
-        self.mouth.keep_commit(receipt.version.0);
+        self.rewriter.keep_commit(receipt.version.0);
         Ok(())
     }
 
@@ -84,21 +84,22 @@ impl Siege {
         let disks = oracle::disks(&self.cluster);
         let exists =
             |shard: &ShardName| disks.by_uuid.values().any(|disk| disk.shards.get(shard) == Some(&true));
-        for shard in self.mouth.committed_shards() {
+        for shard in self.rewriter.committed_shards() {
             self.require(exists(&shard), format!("shard {shard} is on no disk any more"));
         }
     }
 
     fn check_state(&self, state: &Metadata) -> Result<(), String> {
-        let (machine, holdings) = (&state.machine, lock(&self.holdings));
-        for holding in holdings.iter().filter(|holding| holding.version <= state.rows.applied) {
-            let (table, row) = holding.find(state).ok_or_else(|| format!("has lost {}", holding.key))?;
+        let (machine, protected_objects) = (&state.machine, lock(&self.protected_objects));
+        for protected in protected_objects.iter().filter(|protected| protected.version <= state.rows.applied)
+        {
+            let (table, row) = protected.find(state).ok_or_else(|| format!("has lost {}", protected.key))?;
             let is_kept = |strict: wire::Retention| {
                 table != tables::DELETED
                     && row.lock().retention.is_some_and(|found| found.until_ms >= strict.until_ms)
             };
-            if !holding.strict.is_none_or(is_kept) {
-                return Err(format!("has released {} before the end of its retention", holding.key));
+            if !protected.strict.is_none_or(is_kept) {
+                return Err(format!("has released {} before the end of its retention", protected.key));
             }
         }
         if let Some(wrong) = verify::verify(machine, &state.rows.kv).map_err(|error| error.to_string())?.pop()

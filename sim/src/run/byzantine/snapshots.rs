@@ -11,10 +11,10 @@ use proto::prost::Message;
 use proto::{Identity, Request, Role, Statement, frame, wire};
 use simhost::Death;
 
+use super::ByzantineRun;
 use super::SECOND;
-use super::Siege;
 use super::lies::FUTURE_MS;
-use crate::plants::Flaw;
+use crate::plants::DisabledGuard;
 use crate::world::oracle::Metadata;
 
 const RAFT: Table = "raft";
@@ -65,20 +65,20 @@ impl Rows {
     }
 }
 
-impl Siege {
+impl ByzantineRun {
     /// Sends each honest server a snapshot in a new term. Returns `None` if no server came to compare one.
     pub(super) async fn invent_snapshots(&self) -> Option<()> {
         let mut refused = None;
         // A server that has just lost power may not have applied the first locks again. Then there is nothing to falsify.
-        let first_locks = crate::world::process::lock(&self.holdings)
+        let first_locks = crate::world::process::lock(&self.protected_objects)
             .iter()
-            .filter(|holding| holding.strict.is_some())
+            .filter(|protected| protected.strict.is_some())
             .nth(2)?
             .version;
         for state in self.honest_states().into_iter().filter(|state| state.rows.applied >= first_locks) {
             let mut rows = Rows::of(&state);
             let harm = self.falsify(&mut rows);
-            if self.flaw == Some(Flaw::SnapshotUnchecked) {
+            if self.disabled_guard == Some(DisabledGuard::SnapshotUnchecked) {
                 return install(&state, rows).await;
             }
             let meta = &state.rows.meta;
@@ -161,7 +161,7 @@ impl Siege {
                     signature: self.forge(
                         Identity::Meta(id),
                         Statement::Clock(time_ms),
-                        Flaw::ClocksUnverified,
+                        DisabledGuard::ClocksUnverified,
                     ),
                 };
                 let time = wire::Witnessed {

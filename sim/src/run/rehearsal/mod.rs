@@ -27,7 +27,7 @@ use crate::world::cluster::{Cluster, NodeHost};
 use crate::world::plan::{NodePlan, Plan};
 use crate::world::{logs, oracle};
 pub use findings::{Findings, Latencies};
-use steady_load::Evening;
+use steady_load::SteadyLoad;
 
 /// The bytes for which one simulated byte stands: shards of 64 KiB stand for those of 1 MiB.
 pub const SCALE: u64 = 16;
@@ -114,9 +114,9 @@ async fn play(cluster: &Arc<Cluster>, rehearsal: &Rehearsal) -> Result<Findings,
     cluster.found().await?;
     let lost = lost_disks(cluster, event)?;
     fill::groups_on(cluster, &lost, rehearsal.objects).await?;
-    let evening = Evening::prepare(cluster, rehearsal.puts_per_s).await?;
+    let load = SteadyLoad::prepare(cluster, rehearsal.puts_per_s).await?;
     cluster.nodes().iter().for_each(|node| limit_speed(node));
-    evening.begin();
+    load.begin();
     world.sleep(CALM).await;
 
     let began = world.now();
@@ -125,8 +125,7 @@ async fn play(cluster: &Arc<Cluster>, rehearsal: &Rehearsal) -> Result<Findings,
     let rate = findings::steady_rate(&curve, bytes * SCALE).ok_or("nothing was repaired or moved")?;
     let (working, ended) =
         (curve.iter().find(|(_, made)| *made > curve[0].1).map_or(began, |(at, _)| *at), world.now());
-    let [before, waiting, working] =
-        evening.end([Duration::ZERO..began, began..working, working..ended]).await;
+    let [before, waiting, working] = load.end([Duration::ZERO..began, began..working, working..ended]).await;
     let nodes = cluster.nodes();
     let real_bytes = match event {
         Event::Growth => {

@@ -22,7 +22,7 @@ const READ_OBJECTS: u64 = 40;
 const OPERATIONS_PER_PUT: u32 = 4;
 
 /// The clients.
-pub(super) struct Evening {
+pub(super) struct SteadyLoad {
     world: World,
     buckets: Vec<Bucket<SimEnv>>,
     puts_per_s: u32,
@@ -39,7 +39,7 @@ struct Operation {
     took: Option<Duration>,
 }
 
-impl Evening {
+impl SteadyLoad {
     /// Connects the clients, and puts the objects that they will read.
     pub(super) async fn prepare(cluster: &Cluster, puts_per_s: u32) -> Result<Arc<Self>, String> {
         put_all(cluster, "read/", READ_OBJECTS * u64::from(puts_per_s)).await?;
@@ -57,16 +57,14 @@ impl Evening {
     }
 
     pub(super) fn begin(self: &Arc<Self>) {
-        let (evening, draws) = (self.clone(), self.world.stream("evening"));
+        let (load, draws) = (self.clone(), self.world.stream("evening"));
         self.world.spawn("evening", async move {
-            for number in (0..).take_while(|_| !evening.is_over.load(Ordering::Relaxed)) {
-                let read = draws.below(READ_OBJECTS * u64::from(evening.puts_per_s));
-                evening.under_way.fetch_add(1, Ordering::Relaxed);
-                evening.world.spawn(
-                    "operation",
-                    evening.clone().operate(number, draws.index(evening.buckets.len()), read),
-                );
-                evening.world.sleep(Duration::from_secs(1) / (evening.puts_per_s * OPERATIONS_PER_PUT)).await;
+            for number in (0..).take_while(|_| !load.is_over.load(Ordering::Relaxed)) {
+                let read = draws.below(READ_OBJECTS * u64::from(load.puts_per_s));
+                load.under_way.fetch_add(1, Ordering::Relaxed);
+                load.world
+                    .spawn("operation", load.clone().operate(number, draws.index(load.buckets.len()), read));
+                load.world.sleep(Duration::from_secs(1) / (load.puts_per_s * OPERATIONS_PER_PUT)).await;
             }
         });
     }

@@ -25,9 +25,9 @@ use crate::world::process::{SECOND_PORT, lock};
 use garble::Garbled;
 pub(crate) use garble::changed;
 use odd_answers::OddAnswers;
-use old_work::{OldWork, Spot};
+use old_work::{OldWork, SlotOnDisk};
 use places::Places;
-use rules::{Bit, Done, Fault, Reported};
+use rules::{ExecutedCommands, ReportedWork, Violation, WorkItem};
 
 /// The epochs of groups that a node has received.
 type Epochs = BTreeMap<u32, u64>;
@@ -46,22 +46,22 @@ pub(crate) trait Mutation: Send {
 
 /// The state that the tap shares with faults and checkers.
 #[derive(Default)]
-pub struct Wire {
+pub struct Traffic {
     pub(crate) state: Mutex<State>,
 }
 
 /// The records of the tap, and the changes that it makes at present.
 #[derive(Default)]
 pub(crate) struct State {
-    pub(crate) asked: BTreeMap<(u64, u64), Asked>,
+    pub(crate) asked: BTreeMap<(u64, u64), PendingRequest>,
     knowledge: BTreeMap<HostId, Knowledge>,
     /// Hosts that have run two daemons of one node.
     doubled: BTreeSet<HostId>,
     leaders: BTreeMap<u64, u64>,
     places: Places,
-    pub(crate) given_up: Arc<GivenUp>,
-    pub(crate) done: Done,
-    reported: Reported,
+    pub(crate) out_of_service: Arc<OutOfService>,
+    pub(crate) done: ExecutedCommands,
+    reported: ReportedWork,
     old_work: Option<OldWork>,
     pub(crate) odd_answers: Option<OddAnswers>,
     pub(crate) mutation: Option<Box<dyn Mutation>>,
@@ -72,17 +72,17 @@ pub(crate) struct State {
 }
 
 /// A request whose reply has not been seen.
-pub(crate) struct Asked {
+pub(crate) struct PendingRequest {
     pub(crate) call: Call,
     /// The reason why the request must be refused, if there is one.
-    pub(crate) fault: Option<Fault>,
+    pub(crate) violation: Option<Violation>,
     /// The failed and retired disks at that time.
-    pub(crate) given_up: Arc<GivenUp>,
+    pub(crate) out_of_service: Arc<OutOfService>,
 }
 
 /// Disks that receive no new data.
 #[derive(Debug, Default)]
-pub(crate) struct GivenUp {
+pub(crate) struct OutOfService {
     /// Retired disks.
     pub(crate) retired: BTreeSet<u32>,
     /// Disks that operators marked as failed, with the reason.
@@ -98,7 +98,7 @@ struct Knowledge {
     known: Epochs,
 }
 
-impl Wire {
+impl Traffic {
     /// From now on, the tap changes messages in this way.
     pub(crate) fn mutate(&self, mutation: Box<dyn Mutation>) {
         lock(&self.state).mutation = Some(mutation);
@@ -122,8 +122,8 @@ impl Wire {
     }
 
     /// Sets the disks that receive no new data, according to the present metadata.
-    pub(crate) fn learn_given_up(&self, given_up: GivenUp) {
-        lock(&self.state).given_up = Arc::new(given_up);
+    pub(crate) fn learn_out_of_service(&self, out_of_service: OutOfService) {
+        lock(&self.state).out_of_service = Arc::new(out_of_service);
     }
 
     /// Reads the reported places.
@@ -132,7 +132,7 @@ impl Wire {
     }
 
     /// Returns true if a node may have reported this work under the epoch `since` or a later one.
-    pub(crate) fn may_be_reported(&self, bit: &Bit, since: u64) -> bool {
+    pub(crate) fn may_be_reported(&self, bit: &WorkItem, since: u64) -> bool {
         lock(&self.state).reported.may_have(bit, since)
     }
 
@@ -211,7 +211,7 @@ impl State {
     }
 
     /// The reason why a request must be refused, if one is known now.
-    pub(crate) fn fault_of(&self, to: HostId, call: &Call) -> Option<Fault> {
+    pub(crate) fn violation_of(&self, to: HostId, call: &Call) -> Option<Violation> {
         match call {
             Call::WriteShard(write) => {
                 let group = write.shard.as_ref()?.group;
@@ -219,13 +219,15 @@ impl State {
                 let fence = known.and_then(|knowledge| knowledge.known.get(&group).copied());
                 rules::of_write(write, fence, &self.places)
             }
-            Call::CommitObject(commit) => rules::of_commit(commit, &self.places, &self.given_up.retired),
+            Call::CommitObject(commit) => {
+                rules::of_commit(commit, &self.places, &self.out_of_service.retired)
+            }
             _ => None,
         }
     }
 
     /// Dropped slots that the node was asked to drop by outdated work.
-    pub(crate) fn dropped_by(&self, call: &Call) -> Vec<(Spot, u64)> {
+    pub(crate) fn dropped_by(&self, call: &Call) -> Vec<(SlotOnDisk, u64)> {
         match (call, &self.old_work) {
             (Call::ReportWork(report), Some(old)) => old.done(report),
             _ => Vec::new(),

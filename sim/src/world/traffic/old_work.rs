@@ -19,7 +19,7 @@ use super::places::Places;
 const REWRITTEN_PPM: u32 = 300_000;
 
 /// Group, slot, disk.
-pub(crate) type Spot = (u32, u32, u32);
+pub(crate) type SlotOnDisk = (u32, u32, u32);
 
 /// The outdated work that was sent.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub(crate) struct OldWork {
     draws: Stream,
     until: Duration,
     /// The slots that nodes were asked to drop, with the epoch since which each slot belongs to the node.
-    asked: BTreeMap<Spot, u64>,
+    asked: BTreeMap<SlotOnDisk, u64>,
 }
 
 impl OldWork {
@@ -72,7 +72,7 @@ impl OldWork {
 
     /// The slots that the node reports as dropped because of outdated work, with the epoch since which each slot
     /// belongs to the node.
-    pub(crate) fn done(&self, report: &wire::ReportWork) -> Vec<(Spot, u64)> {
+    pub(crate) fn done(&self, report: &wire::ReportWork) -> Vec<(SlotOnDisk, u64)> {
         let whole = report.dropped.iter().filter(|drop| drop.extent.is_empty());
         let spots = whole.map(|drop| (drop.group, drop.slot, drop.disk));
         spots.filter_map(|spot| Some((spot, *self.asked.get(&spot)?))).collect()

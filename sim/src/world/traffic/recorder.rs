@@ -27,7 +27,7 @@ pub(crate) struct Recorded {
 }
 
 /// The recorded requests.
-pub(crate) struct Memory {
+pub(crate) struct Recorder {
     draws: Stream,
     writes: Vec<Recorded>,
     commands: Vec<Recorded>,
@@ -36,8 +36,8 @@ pub(crate) struct Memory {
     coming: BTreeMap<(u64, u64), (Recorded, u64)>,
 }
 
-impl Memory {
-    /// Creates an empty memory.
+impl Recorder {
+    /// Creates an empty recorder.
     pub(crate) fn new(draws: Stream) -> Self {
         Self { draws, writes: Vec::new(), commands: Vec::new(), reports: Vec::new(), coming: BTreeMap::new() }
     }

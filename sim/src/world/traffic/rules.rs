@@ -21,11 +21,11 @@ pub(crate) const QUORUM: &str = "quorum";
 const REPORTED_MAX: usize = 100_000;
 
 /// The reason why a request must be refused: the name of the checker, and a description.
-pub(crate) type Fault = (&'static str, String);
+pub(crate) type Violation = (&'static str, String);
 
 /// Checks a write. It must be refused if its epoch is older than `fence`, the epoch that the node knows, or if the slot
 /// was not on that disk in that epoch.
-pub(crate) fn of_write(write: &wire::WriteShard, fence: Option<u64>, places: &Places) -> Option<Fault> {
+pub(crate) fn of_write(write: &wire::WriteShard, fence: Option<u64>, places: &Places) -> Option<Violation> {
     let shard = write.shard.as_ref()?;
     if let Some(fence) = fence.filter(|fence| write.epoch < *fence) {
         let text =
@@ -49,7 +49,7 @@ pub(crate) fn of_commit(
     commit: &wire::CommitObject,
     places: &Places,
     retired: &BTreeSet<u32>,
-) -> Option<Fault> {
+) -> Option<Violation> {
     commit.extents.iter().find_map(|extent| {
         let (group, epoch) = (extent.group, extent.epoch);
         let slots = places.now(group);
@@ -101,11 +101,11 @@ pub(crate) fn granted_on_failed(reply: &Reply, failed: &BTreeMap<u32, String>) -
 
 /// The ids of all executed commands.
 #[derive(Debug, Default)]
-pub(crate) struct Done(BTreeSet<Bytes>);
+pub(crate) struct ExecutedCommands(BTreeSet<Bytes>);
 
-impl Done {
+impl ExecutedCommands {
     /// Records an executed command. Returns an error if it was already executed before.
-    pub(crate) fn note(&mut self, asked: &Call, reply: &Reply) -> Option<Fault> {
+    pub(crate) fn note(&mut self, asked: &Call, reply: &Reply) -> Option<Violation> {
         let (id, what) = match (asked, reply) {
             (Call::CommitObject(commit), Reply::CommitObject(done)) if !done.repeated => {
                 (&commit.command_id, "commit")
@@ -122,11 +122,11 @@ impl Done {
 
 /// The work that nodes have reported: filled, rebuilt and dropped slots.
 #[derive(Debug, Default)]
-pub(crate) struct Reported(BTreeMap<Bit, u64>);
+pub(crate) struct ReportedWork(BTreeMap<WorkItem, u64>);
 
 /// A slot of an extent on a disk. With an empty extent, the whole slot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Bit {
+pub(crate) struct WorkItem {
     /// The group.
     pub(crate) group: u32,
     /// The id of the extent, 16 bytes, or empty.
@@ -139,20 +139,20 @@ pub(crate) struct Bit {
     pub(crate) dropped: bool,
 }
 
-impl Reported {
+impl ReportedWork {
     /// Records a report.
     pub(crate) fn note(&mut self, report: &wire::ReportWork) {
         let filled = report.filled.iter().map(|item| {
             let (group, slot, disk) = (item.group, item.slot, item.disk);
-            (Bit { group, extent: item.extent.clone(), slot, disk, dropped: false }, item.epoch)
+            (WorkItem { group, extent: item.extent.clone(), slot, disk, dropped: false }, item.epoch)
         });
         let rebuilt = report.rebuilt.iter().map(|item| {
             let (group, slot, disk) = (item.group, item.slot, item.disk);
-            (Bit { group, extent: Bytes::new(), slot, disk, dropped: false }, item.epoch)
+            (WorkItem { group, extent: Bytes::new(), slot, disk, dropped: false }, item.epoch)
         });
         let dropped = report.dropped.iter().filter(|item| item.extent.is_empty()).map(|item| {
             let (group, slot, disk) = (item.group, item.slot, item.disk);
-            (Bit { group, extent: Bytes::new(), slot, disk, dropped: true }, item.epoch)
+            (WorkItem { group, extent: Bytes::new(), slot, disk, dropped: true }, item.epoch)
         });
         for (bit, epoch) in filled.chain(rebuilt).chain(dropped) {
             let newest = self.0.entry(bit).or_insert(epoch);
@@ -161,7 +161,7 @@ impl Reported {
     }
 
     /// Returns true if a node may have reported this under the epoch `since` or a later one.
-    pub(crate) fn may_have(&self, bit: &Bit, since: u64) -> bool {
+    pub(crate) fn may_have(&self, bit: &WorkItem, since: u64) -> bool {
         self.0.len() > REPORTED_MAX || self.0.get(bit).is_some_and(|epoch| *epoch >= since)
     }
 }
@@ -230,10 +230,10 @@ mod tests {
     /// A report counts only for its disk, and for all epochs up to its own.
     #[test]
     fn reports() {
-        let mut reported = Reported::default();
+        let mut reported = ReportedWork::default();
         let filled = wire::SlotFilled { group: 7, slot: 2, disk: 14, epoch: 5, ..Default::default() };
         reported.note(&wire::ReportWork { filled: vec![filled], ..Default::default() });
-        let bit = |disk| Bit { group: 7, extent: Bytes::new(), slot: 2, disk, dropped: false };
+        let bit = |disk| WorkItem { group: 7, extent: Bytes::new(), slot: 2, disk, dropped: false };
         assert!(reported.may_have(&bit(14), 5) && reported.may_have(&bit(14), 4));
         assert!(!reported.may_have(&bit(14), 6) && !reported.may_have(&bit(13), 5));
     }

@@ -33,10 +33,10 @@ struct Harm {
     forgets: bool,
 }
 
-type Found = BTreeMap<ShardName, RecordPlace>;
+type RecordPlaces = BTreeMap<ShardName, RecordPlace>;
 
 impl View {
-    /// Damages a file of a disk if the atlas allows it. Returns false if there was nothing to damage. `tell` is called
+    /// Damages a file of a disk if the fault budget allows it. Returns false if there was nothing to damage. `tell` is called
     /// just before the damage.
     ///
     /// # Errors
@@ -53,7 +53,7 @@ impl View {
         else {
             return Ok(false);
         };
-        let whole: Found = surveyed
+        let whole: RecordPlaces = surveyed
             .places
             .iter()
             .filter(|(name, _)| surveyed.shards.get(*name) == Some(&true))
@@ -68,16 +68,16 @@ impl View {
         if !device.damage(file, damage.clone()) {
             return Ok(false);
         }
-        let mut scars = lock(&cluster.scars);
-        scars.damaged.extend(harm.now.iter().map(|shard| (disk, *shard)));
+        let mut unrepaired = lock(&cluster.damage);
+        unrepaired.damaged.extend(harm.now.iter().map(|shard| (disk, *shard)));
         for shard in harm.later.difference(&harm.now) {
             if let Some(place) = whole.get(shard) {
                 cluster.world.probe("damage put shards in danger that it did not hit");
-                scars.endangered.insert((disk, *shard), place.clone());
+                unrepaired.endangered.insert((disk, *shard), place.clone());
             }
         }
         if harm.forgets || !harm.later.is_empty() {
-            scars.logs.insert(at);
+            unrepaired.logs.insert(at);
         }
         Ok(true)
     }
@@ -87,7 +87,7 @@ impl View {
 async fn weigh(
     host: &Host,
     device: &DiskDevice,
-    whole: &Found,
+    whole: &RecordPlaces,
     (file, damage): (&FileName, &Damage),
 ) -> Option<Harm> {
     // A stale read at the wrong moment has the same effect as zeros.
@@ -143,7 +143,7 @@ fn extent(damage: &Damage) -> (u64, u64) {
 /// The shards that remain intact: those that are found and were not hit, and those that can still be read.
 async fn still_whole<K: Kv>(
     evidence: &Evidence<ForensicDisk, K>,
-    whole: &Found,
+    whole: &RecordPlaces,
     file: &FileName,
     damage: &Damage,
 ) -> BTreeSet<ShardName> {
@@ -163,22 +163,22 @@ async fn still_whole<K: Kv>(
 }
 
 impl Harm {
-    fn compare(&mut self, before: &Found, after: &Found) {
+    fn compare(&mut self, before: &RecordPlaces, after: &RecordPlaces) {
         self.later.extend(before.keys().filter(|name| !after.contains_key(*name)));
         self.forgets |= after.keys().any(|name| !before.contains_key(name));
     }
 }
 
 /// All shards that are found, intact or not. Empty if the disk cannot be read.
-async fn found<K: Kv>(disk: ForensicDisk, index: Option<K>) -> Found {
+async fn found<K: Kv>(disk: ForensicDisk, index: Option<K>) -> RecordPlaces {
     let listed = match index {
         Some(index) => match open_with(disk, index).await {
             Ok(evidence) => evidence.listed().await,
-            Err(_) => return Found::new(),
+            Err(_) => return RecordPlaces::new(),
         },
         None => match open(disk).await {
             Ok(evidence) => evidence.listed().await,
-            Err(_) => return Found::new(),
+            Err(_) => return RecordPlaces::new(),
         },
     };
     listed.unwrap_or_default().into_iter().map(|(stat, place)| (stat.name, place)).collect()

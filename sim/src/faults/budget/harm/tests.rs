@@ -13,7 +13,7 @@ const PAGE: u64 = 4096;
 /// The effect of damage that begins `pages` after the start of a shard's record.
 async fn weighed(host: &Host, store: &Store, stripe: u32, pages: u64, stale: bool) -> Harm {
     let device = host.disk(PATH).unwrap();
-    let mut whole = Found::new();
+    let mut whole = RecordPlaces::new();
     for stripe in 0..9 {
         whole.extend(store.place(name(stripe)).unwrap().map(|place| (name(stripe), place)));
     }

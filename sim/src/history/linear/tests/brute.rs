@@ -130,7 +130,7 @@ fn any_read(draw: &mut Draw) -> Outcome {
     }
     let value = draw.is(50).then(|| ValueId(draw.below(5)));
     let size = if draw.is(90) { 10 } else { 20 };
-    Outcome::Read(Some(Found { value, version: Version(1 + draw.below(4)), size }))
+    Outcome::Read(Some(ObjectRead { value, version: Version(1 + draw.below(4)), size }))
 }
 
 /// Operations that overlap at random, with random results.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use proto::{ObjectKey, Version};
 
-use crate::history::{Condition, Found, Key, Op, OpIndex, Operation, Outcome, Receipt, ValueId};
+use crate::history::{Condition, Key, ObjectRead, Op, OpIndex, Operation, Outcome, Receipt, ValueId};
 
 /// An operation from event `call` to `ret`, each with its own client. If `ret` is 0, the operation does not end.
 fn operation(call: u64, ret: u64, op: Op, outcome: Outcome) -> Operation {
@@ -53,11 +53,11 @@ fn acknowledged(version: u64) -> Outcome {
 }
 
 fn found(value: u64, version: u64) -> Outcome {
-    Outcome::Read(Some(Found { value: Some(ValueId(value)), version: Version(version), size: 10 }))
+    Outcome::Read(Some(ObjectRead { value: Some(ValueId(value)), version: Version(version), size: 10 }))
 }
 
 fn found_version(version: u64) -> Outcome {
-    Outcome::Read(Some(Found { value: None, version: Version(version), size: 10 }))
+    Outcome::Read(Some(ObjectRead { value: None, version: Version(version), size: 10 }))
 }
 
 const NOTHING: Outcome = Outcome::Read(None);
