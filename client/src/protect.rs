@@ -5,6 +5,7 @@ use env::{Env, Net};
 use proto::prost::Message;
 use proto::wire::change_request::Change;
 use proto::wire::command::Action;
+use proto::wire::response::Result as Reply;
 use proto::{ClusterId, ErrorCode, Failure, ObjectKey, Statement, calls, wire};
 
 use crate::{Admin, Bucket, Error};
@@ -81,7 +82,7 @@ impl<E: Env> Bucket<E> {
 }
 
 impl<E: Env> Admin<E> {
-    /// Checks that one operator may make the change with a plain command. Unlike a refused command, the check leaves no record
+    /// Checks that one operator may make the change with a plain command. Unlike a refused command, the check leaves no refusal
     /// in the audit log. Servers before 0.3.0 cannot check, and let every change pass.
     ///
     /// # Errors
@@ -106,10 +107,15 @@ impl<E: Env> Admin<E> {
         let call = call.ok_or_else(|| Error::Refused(unsigned()))?;
         let name = calls::rule(&call).name;
         let reply = self.session.leader.call(call, self.session.limit(None)).await;
-        Ok(match reply.map_err(|error| Error::of_call(name, error))?.result {
-            wire::response::Result::BeginTask(begun) => begun.task,
-            _ => None,
-        })
+        match reply.map_err(|error| Error::of_call(name, error))?.result {
+            Reply::BeginTask(wire::BeginTaskReply { task: task @ Some(_), .. }) => Ok(task),
+            Reply::AddMember(_)
+            | Reply::RemoveMember(_)
+            | Reply::SetBucketLock(_)
+            | Reply::SetLock(_)
+            | Reply::AddAccessKey(_) => Ok(None),
+            _ => Err(Error::odd_reply(name)),
+        }
     }
 
     /// Signs a new change. The cluster carries it out at once, unless it needs a second person.

@@ -100,11 +100,7 @@ fn form(
             let mut disks: Vec<DiskId> = picked.collect();
             if disks.len() < profile.slots() {
                 // The room was counted before, so this cannot happen.
-                return Err(refuse(
-                    map,
-                    profile,
-                    Shortage::MoveLimits { slots: disks.len(), small: Vec::new() },
-                ));
+                return Err(refuse(map, profile, Shortage::Room { slots: disks.len(), small: Vec::new() }));
             }
             sort_slots(id, &mut disks);
             let below_policy = check_disks(map, profile, &disks).is_err();
@@ -170,7 +166,7 @@ pub(crate) fn shortage_without(
         Some(Shortage::Domains { needed, healthy: usable_in.len() })
     } else {
         let small = usable_in.into_iter().filter(|(_, usable)| *usable < at_most);
-        Some(Shortage::MoveLimits {
+        Some(Shortage::Room {
             slots: room,
             small: small.map(|(domain, usable)| (domain.to_domain(), usable)).collect(),
         })

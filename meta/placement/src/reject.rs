@@ -152,7 +152,7 @@ pub enum Shortage {
         healthy: usize,
     },
     /// There are enough domains, but some of them have fewer than `m` healthy disks, which leaves too little room.
-    MoveLimits {
+    Room {
         /// Number of slots that a group could have.
         slots: usize,
         /// The domains with fewer than `m` healthy disks, and the number of these disks.
@@ -220,7 +220,7 @@ impl fmt::Display for NoLegalPlace {
                 if *healthy == 1 { "is" } else { "are" },
                 kind.count(needed.saturating_sub(*healthy)),
             ),
-            Shortage::MoveLimits { slots, small } => {
+            Shortage::Room { slots, small } => {
                 write!(f, "{wants}: the healthy disks have room for {slots} of them; add disks to")?;
                 for (place, (domain, disks)) in small.iter().take(8).enumerate() {
                     let comma = if place == 0 { "" } else { "," };

@@ -12,6 +12,7 @@ use proto::wire::response::Result as Reply;
 use proto::{ErrorCode, ExtentId, Failure, Identity, InvalidInput, Role, Timestamp, wire};
 
 use super::changes::Sender;
+use super::operations::check_new_member;
 use super::service::{ServerState, Service};
 use crate::state::MetaState;
 
@@ -102,6 +103,9 @@ impl<E: DaemonEnv> ServerState<E> {
         let change = check.request.and_then(|request| request.change);
         let change =
             change.ok_or_else(|| InvalidInput::new("the request names no change that this version knows"))?;
+        if let Change::AddMember(add) = &change {
+            check_new_member(add)?;
+        }
         self.read_memory(|state| Ok(state.check_change(&change, true)?))
             .await
             .map(|()| wire::CheckChangeReply {})

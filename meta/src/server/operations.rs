@@ -175,10 +175,7 @@ impl<E: DaemonEnv> ServerState<E> {
         request: wire::AddMember,
         sender: &Sender,
     ) -> Result<wire::AddMemberReply, Failure> {
-        check_address(&request.address)?;
-        if request.id == 0 {
-            return Err(InvalidInput::new("a metadata server's id cannot be 0").into());
-        }
+        check_new_member(&request)?;
         if !self.raft.leadership().leads {
             return Err(self.raft.not_leader_now());
         }
@@ -271,6 +268,14 @@ fn check_address(address: &str) -> Result<(), InvalidInput> {
         return Ok(());
     }
     Err(InvalidInput::new(format!("{address:?} is not a valid address: expected host:port")))
+}
+
+pub(super) fn check_new_member(add: &wire::AddMember) -> Result<(), Failure> {
+    check_address(&add.address)?;
+    if add.id == 0 {
+        return Err(InvalidInput::new("a metadata server's id cannot be 0").into());
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -158,11 +158,12 @@ pub(crate) async fn check(
     if session.is_operator() { admin.check_change(change.clone()).await } else { Ok(()) }
 }
 
-/// Like [`submit`], but prints a signed request, and fails with [`Pending`] if it is pending. Returns the task of a deletion.
+/// Like [`submit`], but prints a signed request, and fails with [`Pending`] if it is pending. Returns the task of a deletion
+/// that a plain command has begun.
 pub(crate) async fn request(session: &Session, change: Change, yes: bool) -> anyhow::Result<Option<Task>> {
     match submit(session, change, yes).await? {
         Submitted::Made(task) => Ok(task.map(|task| *task)),
-        Submitted::Signed(request) => request.report(session).map(|()| request.task),
+        Submitted::Signed(request) => request.report(session).map(|()| None),
     }
 }
 

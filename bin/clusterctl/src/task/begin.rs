@@ -159,8 +159,8 @@ async fn run(
     Ok(())
 }
 
-/// Shows the plan, asks, and begins the task, or finds a running task that does the same. Returns `None` after a dry run,
-/// or if there is nothing to do.
+/// Shows the plan, asks, and begins the task, or finds a running task that does the same. Returns `None` after a dry run
+/// or a signed request, or if there is nothing to do.
 ///
 /// # Errors
 ///
@@ -206,7 +206,10 @@ pub(super) async fn begin_or_find(
     ask(session, options.yes, "continue?", "read the plan with --dry-run, then add --yes")?;
     let begun = match begin.deletion() {
         Some(change) => {
-            wire::BeginTaskReply { task: approval::request(session, change, options.yes).await?, plan: None }
+            let Some(task) = approval::request(session, change, options.yes).await? else { return Ok(None) };
+            let plan =
+                wire::TaskPlan { slots: task.slots_total, bytes: task.bytes_total, ..Default::default() };
+            wire::BeginTaskReply { task: Some(task), plan: Some(plan) }
         }
         None => admin.begin_task(begin).await?,
     };
