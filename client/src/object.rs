@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use proto::limits::{CONTENT_TYPE_BYTES_MAX, USER_METADATA_BYTES_MAX};
+use proto::limits::{CONTENT_TYPE_BYTES_MAX, check_user_metadata};
 use proto::{InvalidInput, ObjectKey, Timestamp, Version, wire};
 
 /// An object without its bytes.
@@ -173,17 +173,13 @@ pub(crate) fn check_metadata(
             content_type.len()
         )));
     }
-    let bytes: usize = user_metadata.iter().map(|(name, value)| name.len() + value.len()).sum();
-    if bytes > USER_METADATA_BYTES_MAX {
-        return Err(InvalidInput::new(format!(
-            "the user metadata have {bytes} bytes; at most {USER_METADATA_BYTES_MAX} are allowed"
-        )));
-    }
-    Ok(())
+    check_user_metadata(user_metadata)
 }
 
 #[cfg(test)]
 mod tests {
+    use proto::limits::USER_METADATA_BYTES_MAX;
+
     use super::*;
 
     /// A receipt names the tolerated failures.

@@ -1,5 +1,9 @@
 //! Limits shared by all parts, and the relations between them, checked at compile time.
 
+use std::collections::BTreeMap;
+
+use crate::InvalidInput;
+
 /// Block of a shard that has its own CRC-32C.
 pub const BLOCK_BYTES: usize = 64 * 1024;
 /// Largest shard of a profile.
@@ -49,6 +53,8 @@ pub const STORAGE_CLASS_BYTES_MAX: usize = 32;
 pub const S3_HEADERS_BYTES_MAX: usize = 2 * 1024;
 /// Tags of an object.
 pub const TAGS_MAX: usize = 10;
+/// Tags of a bucket.
+pub const BUCKET_TAGS_MAX: usize = 50;
 /// Longest name of a tag, in characters.
 pub const TAG_NAME_CHARS_MAX: usize = 128;
 /// Longest value of a tag, in characters.
@@ -138,3 +144,18 @@ const _: () = assert!(COMPLETED_MS < UPLOAD_MS);
 const _: () = assert!(PARTS_EXTENTS_MAX >= EXTENTS_MAX + PARTS_MAX as usize);
 // A hint holds the longest names and key, 288 bytes for numbers and encryption, and the digests of all shards.
 const _: () = assert!(KEY_BYTES_MAX + 2 * NAME_BYTES_MAX + 288 + 8 * SLOTS_MAX + 3 <= HINT_BYTES_MAX);
+
+/// Checks the size of an object's user metadata.
+///
+/// # Errors
+///
+/// When names and values together exceed [`USER_METADATA_BYTES_MAX`].
+pub fn check_user_metadata(metadata: &BTreeMap<String, String>) -> Result<(), InvalidInput> {
+    let bytes: usize = metadata.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if bytes > USER_METADATA_BYTES_MAX {
+        return Err(InvalidInput::new(format!(
+            "the user metadata has {bytes} bytes; at most {USER_METADATA_BYTES_MAX} are allowed"
+        )));
+    }
+    Ok(())
+}

@@ -62,7 +62,12 @@ pub fn quoted(bytes: impl AsRef<[u8]>) -> String {
     text + "\""
 }
 
-/// The bytes that pairs of hexadecimal digits stand for.
+/// Encodes each byte as two hexadecimal digits in lower case.
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Decodes pairs of hexadecimal digits. Returns `None` for any other text.
 pub fn from_hex(text: &str) -> Option<Vec<u8>> {
     let digit = |byte: u8| char::from(byte).to_digit(16);
     let (pairs, []) = text.as_bytes().as_chunks() else { return None };
@@ -91,6 +96,14 @@ mod tests {
         ] {
             assert_eq!(printable(text), escaped, "{text:?}");
         }
+    }
+
+    /// Only whole pairs of digits decode, in either case.
+    #[test]
+    fn hexadecimal_round_trips() {
+        assert_eq!(hex(&[0, 0x0f, 0xab]), "000fab");
+        assert_eq!(from_hex("000fAB"), Some(vec![0, 0x0f, 0xab]));
+        assert_eq!(["0", "+1", "é"].map(from_hex), [None, None, None]);
     }
 
     #[derive(Debug, thiserror::Error)]

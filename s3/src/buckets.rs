@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, MutexGuard};
 
 use env::{Clock, Env, Monotonic};
+use proto::limits::BUCKET_TAGS_MAX;
 use proto::wire::{Bucket, Right, SetBucket, Tags, Versioning};
 use proto::{BucketName, TenantName};
 
@@ -17,9 +18,6 @@ const BUCKETS_MAX: usize = 10_000;
 
 /// Settings of buckets, each with the time at which they were read.
 pub(crate) type KnownBuckets = BTreeMap<(TenantName, BucketName), (Monotonic, Arc<Bucket>)>;
-
-/// The most tags of a bucket.
-const TAGS_MAX: usize = 50;
 
 /// The settings that a request gives a new bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,7 +39,7 @@ impl<E: Env> Work<E> {
     /// `BucketAlreadyOwnedByYou` when the existing bucket lacks the lock or has other tags; `AccessDenied`, `InvalidBucketName`.
     pub async fn ensure_bucket(&self, name: &str, new: NewBucket) -> Result<(), Refusal> {
         let NewBucket { with_lock, is_owner_enforced, tags } = new;
-        check_tags(&tags, TAGS_MAX)?;
+        check_tags(&tags, BUCKET_TAGS_MAX)?;
         if let Err(refusal) = self.create_bucket(name, with_lock).await {
             let may_exist = [Code::BucketAlreadyOwnedByYou, Code::AccessDenied, Code::InvalidBucketName];
             let found =

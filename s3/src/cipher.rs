@@ -246,7 +246,7 @@ mod tests {
         let cipher = cipher();
         let plain: Vec<u8> = (0..100).collect();
         let whole = cipher.apply(0, 0, &plain).unwrap();
-        assert_eq!(crate::etag::hex(&whole[..16]), GOLDEN);
+        assert_eq!(proto::text::hex(&whole[..16]), GOLDEN);
         for (from, to) in [(0, 100), (1, 2), (15, 17), (16, 32), (99, 100), (50, 50)] {
             let range = cipher.apply(0, from as u64, &whole[from..to]).unwrap();
             assert_eq!(range, plain[from..to], "{from} to {to}");

@@ -5,12 +5,12 @@
 
 use bytes::Bytes;
 use env::Env;
+use proto::text::from_hex;
 use proto::wire::{ChecksumKind, Encryption, NamedPart, Part, PartSizes, Right, S3Facts};
 
 use crate::access::Work;
 use crate::digest;
 use crate::error::{Code, Refusal};
-use crate::etag::from_hex;
 use crate::put::{Condition, Done, Target, conflict, precondition};
 use crate::uploads::Named;
 

@@ -217,8 +217,9 @@ impl Checksum {
 
 #[cfg(test)]
 mod tests {
+    use proto::text::hex;
+
     use super::*;
-    use crate::etag::hex;
 
     /// The values that other tools compute for the same bytes.
     #[test]

@@ -2,6 +2,7 @@
 
 use client::ObjectInfo;
 use proto::Version;
+use proto::text::hex;
 use proto::wire::S3Facts;
 
 /// A condition on the ETag.
@@ -50,19 +51,6 @@ pub(crate) fn text(version: Version, crc32c: u32, facts: &S3Facts) -> String {
     }
 }
 
-/// Hexadecimal digits, two a byte.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// The bytes of hexadecimal digits.
-pub fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digits = text.as_bytes();
-    let pair = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
-    let is_hex = digits.len().is_multiple_of(2) && digits.iter().all(u8::is_ascii_hexdigit);
-    is_hex.then(|| digits.chunks(2).map(pair).collect())?
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
@@ -84,7 +72,7 @@ mod tests {
             user_metadata: BTreeMap::new(),
         };
         let md5 = vec![0x0f; 16];
-        let whole = S3Facts { md5: md5.clone().into(), ..Default::default() };
+        let whole = S3Facts { md5: md5.into(), ..Default::default() };
         assert_eq!(of(&info, &S3Facts::default()), "0000000000000007000000ab-1");
         assert_eq!(of(&info, &whole), "0f".repeat(16));
         assert_eq!(of(&info, &S3Facts { parts: 3, ..whole.clone() }), "0f".repeat(16) + "-3");
@@ -93,7 +81,5 @@ mod tests {
         };
         assert!(["*", "ETAG", r#""x", "ETAG""#].iter().all(|text| holds(text, false)));
         assert!(holds(r#"W/"ETAG""#, true) && !holds(r#"W/"ETAG""#, false) && !holds(r#""x""#, true));
-        assert_eq!(from_hex(&hex(&md5)), Some(md5));
-        assert_eq!([from_hex("0"), from_hex("+1"), from_hex("é")], [None, None, None]);
     }
 }

@@ -1,10 +1,10 @@
 //! New access keys.
 
 use env::Rng;
+use proto::text::hex;
 use proto::wire::{AccessKey, Grant, Right};
 use proto::{BucketName, InvalidInput, TenantName};
 
-use crate::etag::hex;
 use crate::seal::SealingKey;
 
 /// Prefix of the ids of new keys.

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use client::{Bucket, CreatedVersion, Precondition, PutOptions, Source};
 use env::Env;
 use proto::limits::{
-    OBJECT_BYTES_MAX, TAG_NAME_CHARS_MAX, TAG_VALUE_CHARS_MAX, TAGS_MAX, USER_METADATA_BYTES_MAX,
+    OBJECT_BYTES_MAX, TAG_NAME_CHARS_MAX, TAG_VALUE_CHARS_MAX, TAGS_MAX, check_user_metadata,
 };
+use proto::text::hex;
 use proto::wire::{CreateUpload, Encryption, Lock, Right, S3Facts};
 use proto::{CommandId, ObjectKey, Timestamp};
 
@@ -226,7 +227,7 @@ impl<E: Env> Work<E> {
         let (receipt, versioning) =
             bucket.put_with_facts(key, source, options, hint_encryption, facts).await?;
         Ok(Done {
-            etag: etag::hex(&kept.md5),
+            etag: hex(&kept.md5),
             modified: receipt.modified,
             facts: kept,
             version: versions::new_version_id(versioning, receipt.version),
@@ -299,12 +300,8 @@ fn check(attributes: &Attributes, size: Option<u64>) -> Result<(), Refusal> {
             format!("an object has at most {OBJECT_BYTES_MAX} bytes"),
         ));
     }
-    let bytes: usize = attributes.user_metadata.iter().map(|(name, value)| name.len() + value.len()).sum();
-    if bytes > USER_METADATA_BYTES_MAX {
-        let text =
-            format!("the user metadata have {bytes} bytes; at most {USER_METADATA_BYTES_MAX} are allowed");
-        return Err(Refusal::new(Code::MetadataTooLarge, text));
-    }
+    check_user_metadata(&attributes.user_metadata)
+        .map_err(|error| Refusal::new(Code::MetadataTooLarge, error.to_string()))?;
     check_tags(&attributes.tags, TAGS_MAX)
 }
 

@@ -8,8 +8,7 @@ use std::fmt;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use bytes::Bytes;
 use proto::InvalidInput;
-
-use crate::etag::{from_hex, hex};
+use proto::text::{from_hex, hex};
 
 const FORMAT: u8 = 1;
 pub(crate) const KEY_BYTES: usize = 32;

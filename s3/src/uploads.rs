@@ -3,6 +3,7 @@
 use client::Source;
 use env::{Env, Rng};
 use proto::limits::{LIST_PAGE_MAX, PARTS_MAX};
+use proto::text::{from_hex, hex};
 use proto::wire::{ChecksumKind, Encryption, Part, Right, S3Facts};
 use proto::{CommandId, ObjectKey, Timestamp};
 
@@ -11,7 +12,6 @@ use crate::cipher::{CustomerKey, DataKey, Encrypted};
 use crate::copy::of_source;
 use crate::digest::{Announced, Value, digested};
 use crate::error::{Code, Refusal};
-use crate::etag::{from_hex, hex};
 use crate::get::{Bytewise, GetAsked, seconds};
 use crate::put::{Attributes, Condition, Done};
 

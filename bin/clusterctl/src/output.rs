@@ -147,11 +147,6 @@ pub(crate) fn volumes(volumes: &[wire::Volume]) -> Value {
     volumes.iter().map(one).collect()
 }
 
-/// 16 bytes as hexadecimal digits.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

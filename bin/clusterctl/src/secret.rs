@@ -8,8 +8,7 @@ use std::path::Path;
 use anyhow::{Context, anyhow};
 use env::Rng;
 use os::rng::OsRng;
-
-use crate::output::hex;
+use proto::text::hex;
 
 /// Writes 32 random bytes as hexadecimal digits into a new file, which only its owner can read.
 ///

@@ -6,12 +6,13 @@ use monitor::energy::Energy;
 use monitor::health::{Problem, not_known};
 use monitor::space::{Space, days_until_full, growth_bytes_per_day};
 use monitor::summary::{disks_up, made_bytes_per_s, nodes_up};
+use proto::text::hex;
 use proto::{Timestamp, wire};
 use serde_json::{Value, json};
 
 use crate::Session;
 use crate::health::{Verdict, verdict};
-use crate::output::{count, duration, hex, size, volumes};
+use crate::output::{count, duration, size, volumes};
 use crate::task;
 
 /// The interval at which `--wait` checks the cluster.

@@ -1,11 +1,12 @@
 //! `clusterctl node ls`, `disk ls`, `group ls`.
 
+use proto::text::hex;
 use proto::{ShardName, wire};
 use serde_json::{Value, json};
 use wire::DiskTrouble;
 
 use crate::Session;
-use crate::output::{duty, health, hex, size, table, volumes};
+use crate::output::{duty, health, size, table, volumes};
 use crate::status::time;
 
 /// Prints the nodes.

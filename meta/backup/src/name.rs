@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use proto::text::hex;
 use proto::{Timestamp, wire};
 
 /// `cadole-81c204e5-20261225T181000Z-1234.full`, or `.incremental`. The names of one cluster are ordered by their age.
@@ -31,7 +32,7 @@ impl Name {
 
     /// The digits of a cluster's id that names have.
     pub fn digits(cluster_id: &[u8]) -> String {
-        cluster_id.iter().take(4).map(|byte| format!("{byte:02x}")).collect()
+        hex(cluster_id.get(..4).unwrap_or(cluster_id))
     }
 
     /// `None` for the name of another file.

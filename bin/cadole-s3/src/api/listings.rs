@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use client::S3Object;
 use proto::limits::LIST_PAGE_MAX;
+use proto::text::{from_hex, hex};
 use proto::wire::{Part, Upload};
 use proto::{CommandId, Timestamp, Version};
-use s3::etag::{self, from_hex, hex};
+use s3::etag;
 use s3::list::ListAsked;
 use s3::uploads::Named;
 use s3::{Refusal, versions};

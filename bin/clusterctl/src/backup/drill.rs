@@ -8,12 +8,13 @@ use anyhow::{Context, bail};
 use backup::drill::Evidence;
 use meta::raft::Restore;
 use os::kv::OsKvs;
+use proto::text::hex;
 use proto::{MetaId, printable};
 use serde_json::json;
 
 use super::place::Chain;
 use super::{KeyFile, note_backup};
-use crate::output::{count, hex, size};
+use crate::output::{count, size};
 use crate::status::time;
 use crate::{Session, progress};
 

@@ -4,12 +4,13 @@
 //! map as the metadata service has it now.
 
 use placement::ClusterMap;
+use proto::text::hex;
 use proto::{GroupId, InvalidInput, printable, wire};
 use serde_json::{Value, json};
 
 use super::Path;
 use crate::Session;
-use crate::output::{hex, size};
+use crate::output::size;
 
 /// Explains one object.
 ///

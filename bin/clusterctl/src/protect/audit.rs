@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use proto::audit::hash;
-use proto::text::from_hex;
+use proto::text::{from_hex, hex};
 use proto::{Timestamp, wire};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::Session;
-use crate::output::{hex, line, table};
+use crate::output::{line, table};
 use crate::progress::spinner;
 
 /// No line of an export is longer.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use placement::{Group, Profile, Tolerance, slot_bit, tolerance_of_written};
 use proto::limits::{
     CONTENT_TYPE_BYTES_MAX, EXTENT_BYTES_MAX, EXTENTS_MAX, INLINE_BYTES_MAX, OBJECT_BYTES_MAX,
-    USER_METADATA_BYTES_MAX,
+    check_user_metadata,
 };
 use proto::{BucketId, Detail, Epoch, ErrorCode, ExtentId, Failure, GroupId, ObjectKey, ProfileId, wire};
 use wire::outcome::Outcome;
@@ -209,13 +209,7 @@ pub(crate) fn check_attributes(content_type: &str, metadata: &BTreeMap<String, S
     if content_type.chars().any(char::is_control) {
         return Err(invalid("the content type has a control character in it"));
     }
-    let bytes =
-        metadata.iter().fold(0usize, |sum, (name, value)| sum.saturating_add(name.len() + value.len()));
-    if bytes > USER_METADATA_BYTES_MAX {
-        return Err(invalid(format!(
-            "the user metadata has {bytes} bytes; at most {USER_METADATA_BYTES_MAX} are allowed: keep it in the object"
-        )));
-    }
+    check_user_metadata(metadata).map_err(|error| invalid(format!("{error}: keep it in the object")))?;
     if metadata.contains_key("") {
         return Err(invalid("the user metadata has an entry without a name"));
     }

@@ -55,9 +55,6 @@ pub(crate) fn check(facts: &S3Facts) -> Result<(), InvalidInput> {
     check_tags(&facts.tags, TAGS_MAX)
 }
 
-/// Most tags of a bucket.
-pub(crate) const BUCKET_TAGS_MAX: usize = 50;
-
 pub(crate) fn check_tags(tags: &BTreeMap<String, String>, most: usize) -> Result<(), InvalidInput> {
     if tags.len() > most {
         return Err(InvalidInput::new(format!("{} tags; at most {most} are allowed", tags.len())));

@@ -4,7 +4,7 @@ pub mod access_keys;
 mod list;
 pub mod quota;
 
-use proto::limits::CORS_BYTES_MAX;
+use proto::limits::{BUCKET_TAGS_MAX, CORS_BYTES_MAX};
 use proto::prost::Message;
 use proto::{BucketId, BucketName, ErrorCode, ProfileId, ProfileName, TenantId, TenantName, wire};
 use wire::outcome::Outcome;
@@ -115,7 +115,7 @@ impl MetaState {
         let id = BucketId(self.bucket(&set.tenant, &set.bucket)?.id);
         let key = t::number_key(id.0);
         let tags = set.tags.map(|tags| tags.tags);
-        tags.as_ref().map_or(Ok(()), |tags| s3_metadata::check_tags(tags, s3_metadata::BUCKET_TAGS_MAX))?;
+        tags.as_ref().map_or(Ok(()), |tags| s3_metadata::check_tags(tags, BUCKET_TAGS_MAX))?;
         let rules = set.expiry.map(|expiry| expiry.rules);
         rules.as_ref().map_or(Ok(()), |rules| expiry::check(rules))?;
         let cors = set.cors.map(|cors| cors.rules);
