@@ -7,6 +7,7 @@ use std::time::Duration;
 use client::{Bucket, Cluster, Tenant};
 use env::{Clock, Env, Lock, Monotonic};
 use proto::limits::ACCESS_KEY_BYTES_MAX;
+use proto::text::quoted;
 use proto::wire::{AccessKey, Grant, RateLimit, Right};
 use proto::{BucketName, ProfileName, TenantName};
 use tokio::sync::Semaphore;
@@ -22,9 +23,9 @@ use crate::shares::Party;
 pub(crate) const KEPT: Duration = Duration::from_secs(10);
 /// Access keys in the cache, unknown ids included.
 const KEYS_MAX: usize = 10_000;
-/// Concurrent questions to the cluster for clients that are not authenticated yet.
+/// Concurrent queries to the cluster for clients that are not authenticated yet.
 const LOOKUPS_MAX: usize = 32;
-/// The time limit of such a question, with its wait for the others.
+/// The timeout of such a query, including its time in the queue.
 const LOOKUP_TIME: Duration = Duration::from_secs(30);
 
 /// State that all requests to a gateway share. Clones are the same gateway.
@@ -76,7 +77,7 @@ pub struct Signer {
 pub struct Caller {
     /// The tenant whose buckets the client uses.
     pub tenant: TenantName,
-    /// The access key; `None` for a visitor of a public bucket.
+    /// The access key; `None` for an anonymous reader of a public bucket.
     pub key: Option<String>,
     grants: Vec<Grant>,
     pub(crate) rate_limit: RateLimit,
@@ -124,7 +125,7 @@ impl<E: Env> Gateway<E> {
     /// `InvalidAccessKeyId` for an unknown or expired key; `SlowDown` when the cluster does not answer.
     pub async fn signer(&self, id: &str) -> Result<Arc<Signer>, Refusal> {
         if id.len() > ACCESS_KEY_BYTES_MAX {
-            let text = format!("the id of an access key has at most {ACCESS_KEY_BYTES_MAX} characters");
+            let text = format!("the access key ID is longer than {ACCESS_KEY_BYTES_MAX} characters");
             return Err(self.over_limit("key-id", Code::InvalidAccessKeyId, text));
         }
         let signer = match self.known(id) {
@@ -136,7 +137,7 @@ impl<E: Env> Gateway<E> {
             None => Box::pin(self.look_up(self.ask(id))).await,
         }?;
         if signer.expires_ms != 0 && self.0.cluster.now().as_millis() >= signer.expires_ms {
-            let text = format!("access key {id} has expired: an operator makes a new one");
+            let text = format!("access key {id} has expired: ask an operator for a new one");
             return Err(Refusal::new(Code::InvalidAccessKeyId, text));
         }
         Ok(signer)
@@ -163,7 +164,7 @@ impl<E: Env> Gateway<E> {
         Ok(Caller { rate_limit: settings.rate_limit.unwrap_or_default(), ..caller })
     }
 
-    /// Asks the cluster on behalf of a client that is not authenticated. Only a few such questions run at a time.
+    /// Asks the cluster on behalf of a client that is not authenticated. Only a few such queries run at a time.
     pub(crate) async fn look_up<T: Send>(
         &self,
         question: impl Future<Output = Result<T, Refusal>> + Send,
@@ -172,7 +173,8 @@ impl<E: Env> Gateway<E> {
             let _permit = self.0.lookups.acquire().await;
             question.await
         };
-        let late = |_| Err(Refusal::new(Code::SlowDown, "the metadata service does not answer: try again"));
+        let late =
+            |_| Err(Refusal::new(Code::SlowDown, "the metadata service is not responding: try again later"));
         self.env().clock().timeout(LOOKUP_TIME, answer).await.unwrap_or_else(late)
     }
 
@@ -258,12 +260,13 @@ impl Caller {
             Right::Write => "write objects to",
             Right::Delete => "delete objects from",
             Right::List => "list",
-            Right::Configure => "make, remove or change",
+            Right::Configure => "create, delete or configure",
             Right::Lock => "lock objects in",
             Right::Bypass => "bypass locks in",
         };
+        let scope = if prefix.is_empty() { String::new() } else { format!(" at {}", quoted(prefix)) };
         let text = format!(
-            "{} may not {what} bucket {bucket} there: ask an operator for a key that may",
+            "{} may not {what} bucket {bucket}{scope}: ask an operator for an access key with this permission",
             self.name()
         );
         Err(Refusal::new(Code::AccessDenied, text))
@@ -278,7 +281,13 @@ impl Caller {
         if self.grants.iter().any(|grant| is_of(grant, bucket)) {
             return Ok(());
         }
-        Err(Refusal::new(Code::AccessDenied, format!("{} is not for bucket {bucket}", self.name())))
+        Err(Refusal::new(
+            Code::AccessDenied,
+            format!(
+                "{} has no permissions for bucket {bucket}: ask an operator for an access key that does",
+                self.name()
+            ),
+        ))
     }
 }
 
@@ -330,7 +339,7 @@ impl<E: Env> Work<E> {
         Self { asks_bypass, ..self.clone() }
     }
 
-    /// The gateway that does the work.
+    /// The gateway that serves the request.
     pub fn gateway(&self) -> &Gateway<E> {
         &self.gateway
     }

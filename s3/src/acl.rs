@@ -51,7 +51,7 @@ impl<E: Env> Work<E> {
         if acl.changes_nothing(self.caller.tenant.as_str(), self.is_public(bucket)) {
             return Ok(());
         }
-        let text = "access control lists cannot grant anything to others: ask an operator for an access key or a public bucket";
+        let text = "ACLs that grant access to others are not supported: ask an operator for an access key or a public bucket";
         Err(Refusal::new(Code::AccessControlListNotSupported, text))
     }
 
@@ -65,7 +65,7 @@ impl<E: Env> Work<E> {
             return Ok(());
         }
         let text = format!(
-            "the bucket does not belong to {expected:?}: the owner of a bucket is the name of its tenant"
+            "the bucket does not belong to {expected:?}: use the name of the tenant as the expected bucket owner"
         );
         Err(Refusal::new(Code::AccessDenied, text))
     }

@@ -31,7 +31,7 @@ pub struct NewBucket {
 }
 
 impl<E: Env> Work<E> {
-    /// Makes sure that a bucket exists with these settings. As in S3, a bucket that exists already is no error. That holds for keys
+    /// Makes sure that a bucket exists with these settings. As in S3, a bucket that exists already is not an error. That holds for keys
     /// that may not create buckets, too, because rclone asks before each upload.
     ///
     /// # Errors
@@ -176,7 +176,7 @@ fn check_new_name(name: &str) -> Result<(), Refusal> {
         && !["..", ".-", "-."].iter().any(|wrong| name.contains(wrong))
         && name.parse::<Ipv4Addr>().is_err();
     let text = format!(
-        "no bucket can be called {name:?}: names have 3 to 63 characters, are no IP address, and have no dot beside another or a hyphen"
+        "{name:?} is not a valid bucket name: it must have 3 to 63 characters, must not be an IP address, and must not have a dot next to a dot or a hyphen"
     );
     if is_good { Ok(()) } else { Err(Refusal::new(Code::InvalidBucketName, text)) }
 }

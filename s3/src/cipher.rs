@@ -1,11 +1,11 @@
 //! Encryption of objects.
 //!
-//! An object has a random key, under which its bytes are encrypted with AES-256 in counter mode: it has as many bytes as before, and any
-//! range of it can be read. The key is stored with the object, sealed with that of the gateways or with one that the client sends with each
-//! request. The parts of an upload have the same key, and each a random salt, so that no two are encrypted alike.
+//! An object has a random key, under which its bytes are encrypted with AES-256 in counter mode. The size stays the same, and any
+//! range can be read. The key is stored with the object, sealed with the gateways' key (SSE-S3) or with a key that the client sends
+//! with each request (SSE-C). The parts of an upload share the key. Each has a random salt, so no two use the same key stream.
 //!
-//! Nodes and metadata servers can read neither bytes nor keys. That nobody has changed the bytes is for the checksums of the object to
-//! say, here as everywhere.
+//! Nodes and metadata servers can read neither bytes nor keys. The cipher does not authenticate the bytes: the checksums
+//! of the object detect changes, as for any other object.
 
 use std::fmt;
 
@@ -30,12 +30,12 @@ const OBJECT: &[u8] = b"object";
 /// How an object that is put will be encrypted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Wanted {
-    /// As its bucket says.
+    /// The default encryption of the bucket applies.
     #[default]
     AsBucket,
-    /// With a key that the cluster keeps.
+    /// The cluster stores the key.
     Store,
-    /// With a key that only the client has.
+    /// Only the client has the key.
     Customer(CustomerKey),
 }
 
@@ -50,12 +50,12 @@ impl fmt::Debug for CustomerKey {
 }
 
 impl CustomerKey {
-    /// From 32 bytes.
+    /// Returns `None` unless there are exactly 32 bytes.
     pub fn new(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)
     }
 
-    /// By which clients and gateways name the key.
+    /// The MD5 of the key, by which requests and responses identify it.
     pub fn md5(&self) -> Bytes {
         md5(&self.0)
     }
@@ -70,12 +70,12 @@ impl Cipher {
         EncryptingKey::ctr(key).ok().map(Self)
     }
 
-    /// With the key of an object; none when it was sealed with another key.
+    /// Unseals the key of an object. Returns `None` if it was sealed with a different key.
     pub fn open(sealing: &SealingKey, encryption: &Encryption) -> Option<Self> {
         Self::new(&sealing.open_bytes(OBJECT, &encryption.sealed_key)?)
     }
 
-    /// Encrypts bytes or decrypts them, `offset` bytes behind the first one with this salt.
+    /// Encrypts or decrypts bytes that begin at `offset` in the key stream of this salt.
     ///
     /// # Errors
     ///
@@ -88,11 +88,13 @@ impl Cipher {
         all.extend_from_slice(bytes);
         let context = EncryptionContext::Iv128(start.to_be_bytes().into());
         let done = self.0.less_safe_encrypt(&mut all, context);
-        done.map_err(|_| Refusal::new(Code::InternalError, "the bytes cannot be encrypted"))?;
+        done.map_err(|_| {
+            Refusal::new(Code::InternalError, "the gateway failed to encrypt or decrypt the data")
+        })?;
         Ok(Bytes::from(all).split_off(before))
     }
 
-    /// Bytes of an object from `offset` on.
+    /// Decrypts bytes that begin at `offset` in the object.
     pub(crate) fn decrypt(
         &self,
         facts: &S3Facts,
@@ -105,7 +107,12 @@ impl Cipher {
         }
         let mut plain = BytesMut::with_capacity(bytes.len());
         while !bytes.is_empty() {
-            let missing = || Refusal::new(Code::InternalError, "the object is longer than its parts");
+            let missing = || {
+                Refusal::new(
+                    Code::InternalError,
+                    "the object cannot be decrypted, because its size exceeds the total size of its parts",
+                )
+            };
             let (part, within, left) = part_at(&facts.part_sizes, offset).ok_or_else(missing)?;
             let salt = salts.get(part).ok_or_else(missing)?;
             let piece = bytes.split_to(bytes.len().min(usize::try_from(left).unwrap_or(usize::MAX)));
@@ -116,7 +123,7 @@ impl Cipher {
     }
 }
 
-/// In which part a byte lies, counted from 0, how far behind the part's first byte, and how many follow in the part with it.
+/// Locates a byte: the index of its part, its offset in the part, and the bytes from there to the end of the part.
 pub(crate) fn part_at(sizes: &[PartSizes], offset: u64) -> Option<(usize, u64, u64)> {
     let (mut parts, mut left) = (0, offset);
     for alike in sizes {
@@ -132,7 +139,7 @@ pub(crate) fn part_at(sizes: &[PartSizes], offset: u64) -> Option<(usize, u64, u
     None
 }
 
-/// The key of a new object, and what is stored of it.
+/// The key of a new object, and its sealed form.
 pub(crate) struct DataKey {
     pub(crate) cipher: Cipher,
     pub(crate) encryption: Encryption,
@@ -145,12 +152,12 @@ impl DataKey {
     }
 }
 
-/// A source whose bytes are encrypted, if there is something to encrypt them with.
+/// A source whose bytes are encrypted, if it has a cipher.
 pub(crate) struct Encrypted<'a, S> {
     pub(crate) source: S,
     pub(crate) cipher: Option<&'a Cipher>,
     pub(crate) salt: u64,
-    /// Bytes that came.
+    /// The number of bytes read so far.
     pub(crate) offset: u64,
 }
 
@@ -167,7 +174,7 @@ impl<S: Source> Source for Encrypted<'_, S> {
 }
 
 impl<E: Env> Work<E> {
-    /// Will the cluster keep the key of an object that is put? None when only the client has it.
+    /// Whether the cluster will store a key for a new object. `None` for SSE-C.
     pub(crate) async fn keeps_key(
         &self,
         bucket: &BucketName,
@@ -198,14 +205,16 @@ impl<E: Env> Work<E> {
             }
             Wanted::AsBucket | Wanted::Store => self.sealing().seal_bytes(OBJECT, &key, random),
         };
-        let failed = || Refusal::new(Code::InternalError, "the object cannot be encrypted");
+        let failed = || {
+            Refusal::new(Code::InternalError, "the gateway failed to create an encryption key for the object")
+        };
         let is_customers = matches!(wanted, Wanted::Customer(_));
         let encryption =
             Encryption { sealed_key: sealed_key.ok_or_else(failed)?, is_customers, ..Default::default() };
         Ok(Some(DataKey { cipher: Cipher::new(&key).ok_or_else(failed)?, encryption }))
     }
 
-    /// Opens the key of an object or an upload, if that is encrypted. `own` is the key that the request has.
+    /// Opens the key of an object or an upload, if it is encrypted. `own` is the SSE-C key in the request.
     pub(crate) fn cipher_of(
         &self,
         facts: &S3Facts,
@@ -215,19 +224,21 @@ impl<E: Env> Work<E> {
         match (&facts.encryption, own) {
             (None, None) => Ok(None),
             (Some(encryption), None) if !encryption.is_customers => {
-                let text = "the object was encrypted with another sealing key than this gateway has: give all gateways the same file";
+                let text = "the object was encrypted with a different sealing key: an operator must give all gateways the same sealing key file";
                 let cipher = Cipher::open(self.sealing(), encryption);
                 cipher.map(Some).ok_or_else(|| Refusal::new(Code::InternalError, text))
             }
             (Some(encryption), Some(own)) if encryption.is_customers => {
                 let cipher = SealingKey::new(&own.0).and_then(|own| Cipher::open(&own, encryption));
-                let text = "the object was encrypted with another key than the request has";
+                let text = "the SSE-C key in the request is not the key that the object was encrypted with";
                 cipher.map_or_else(|| wrong(text), |cipher| Ok(Some(cipher)))
             }
             (_, None) => wrong(
-                "the object was encrypted with a key that only its owner has: send that with the request",
+                "the object is encrypted with a customer-provided key (SSE-C): send that key with the request",
             ),
-            (_, Some(_)) => wrong("the object was not encrypted with a key of yours: leave the key out"),
+            (_, Some(_)) => wrong(
+                "the object is not encrypted with a customer-provided key (SSE-C): send the request without a key",
+            ),
         }
     }
 }
@@ -240,7 +251,7 @@ mod tests {
         Cipher::new(&[7; KEY_BYTES]).unwrap()
     }
 
-    /// Any range comes out as it went in, and no byte depends on how the others were cut. These bytes are the format.
+    /// Any range decrypts to its plain bytes, however the object is split. The golden bytes freeze the format.
     #[test]
     fn ranges_can_be_read() {
         let cipher = cipher();
@@ -254,10 +265,10 @@ mod tests {
         assert_ne!(cipher.apply(1, 0, &plain).unwrap(), whole);
     }
 
-    /// As `openssl enc -aes-256-ctr` has it.
+    /// The output of `openssl enc -aes-256-ctr`.
     const GOLDEN: &str = "0a4cec84e369e6d3746716d4cb602eac";
 
-    /// Pieces may lie across the parts of an object, each of which has its own salt.
+    /// Pieces may span the parts of an object, each of which has its own salt.
     #[test]
     fn parts_have_salts() {
         let cipher = cipher();
@@ -283,7 +294,7 @@ mod tests {
         assert!(cipher.decrypt(&facts, 40, vec![0; 8].into()).is_err());
     }
 
-    /// Keys are sealed for objects alone, and by one key each.
+    /// A sealed key opens only with the right sealing key, and only as the key of an object.
     #[test]
     fn keys_are_sealed() {
         let [one, other] = [[1; KEY_BYTES], [2; KEY_BYTES]].map(|key| SealingKey::new(&key).unwrap());

@@ -32,12 +32,12 @@ pub struct ExpectedObject {
     pub size: Option<u64>,
     /// Its checksums.
     pub checksums: Vec<(ChecksumKind, Bytes)>,
-    /// Whether its checksum is one of the parts' checksums, instead of one of all bytes.
+    /// Whether its checksum is composite (computed from the parts' checksums) instead of covering all bytes.
     pub is_of_parts: Option<bool>,
 }
 
 impl<E: Env> Work<E> {
-    /// Puts the object together from the listed parts. A repeated request gets the answer of the first one.
+    /// Assembles the object from the listed parts. A repeated request gets the response of the first one.
     ///
     /// # Errors
     ///
@@ -70,7 +70,7 @@ impl<E: Env> Work<E> {
             Ok(made) if made.facts.md5 == md5 && expected.fits(&made.facts) => Ok(Done::of(made, 0)),
             Ok(_) => Err(Refusal::new(
                 Code::NoSuchUpload,
-                "the upload was completed as another object than the request describes",
+                "the upload was already completed with different parts or a different size",
             )),
             // Another request has just replaced a part.
             Err(refusal) if refusal.code == Code::InvalidArgument => {
@@ -84,7 +84,7 @@ impl<E: Env> Work<E> {
     }
 }
 
-/// A stored part with its facts.
+/// A stored part with its S3 metadata.
 type Stored<'a> = (&'a Part, &'a S3Facts);
 
 impl ExpectedObject {
@@ -97,19 +97,19 @@ impl ExpectedObject {
     fn check(&self, created: &S3Facts, parts: &[Stored<'_>]) -> Result<(), Refusal> {
         let size: u64 = parts.iter().map(|(part, _)| part.size).sum();
         if let Some(expected) = self.size.filter(|expected| *expected != size) {
-            let text = format!("the parts have {size} bytes together, and the request expects {expected}");
+            let text = format!("the parts total {size} bytes, but x-amz-mp-object-size is {expected}");
             return Err(Refusal::new(Code::InvalidRequest, text));
         }
         let declared =
             (created.checksum_kind() != ChecksumKind::Unspecified).then_some(created.checksum_of_parts);
         if declared.zip(self.is_of_parts).is_some_and(|(declared, expected)| declared != expected) {
-            let text = "the upload was created with another type of checksum than the request expects";
+            let text = "x-amz-checksum-type differs from the checksum type that the upload was created with";
             return Err(Refusal::new(Code::BadDigest, text));
         }
         for (kind, value) in &self.checksums {
             if parts.iter().any(|(_, facts)| facts.checksum_kind() != *kind) {
                 let text = format!(
-                    "the object's {0} cannot be compared, because the parts have other checksums: create the upload with {0}",
+                    "the object's {0} checksum cannot be verified, because the parts use a different algorithm: create the upload with the checksum algorithm {0}",
                     digest::name(*kind)
                 );
                 return Err(Refusal::new(Code::InvalidRequest, text));
@@ -119,7 +119,7 @@ impl ExpectedObject {
                     && digest::combined(*kind, is_of_parts, &checksums(parts)).as_ref() == Some(value)
             };
             if !fits(false) && !fits(true) {
-                let text = "the checksum of the object is not the one that the request expects: compare the parts with their source";
+                let text = "the checksum in the request does not match the uploaded parts: compare the parts with their source";
                 return Err(Refusal::new(Code::BadDigest, text));
             }
         }
@@ -127,13 +127,16 @@ impl ExpectedObject {
     }
 }
 
-/// The list as the cluster takes it.
+/// Converts the client's list of parts for the metadata service.
 fn name_parts(listed: &[ListedPart]) -> Result<Vec<NamedPart>, Refusal> {
     if listed.is_empty() {
-        return Err(Refusal::new(Code::MalformedXML, "an upload is completed with one part at least"));
+        return Err(Refusal::new(Code::MalformedXML, "the request must list at least one part"));
     }
     if !listed.is_sorted_by(|before, behind| before.number < behind.number) {
-        return Err(Refusal::new(Code::InvalidPartOrder, "the parts are not in the order of their numbers"));
+        return Err(Refusal::new(
+            Code::InvalidPartOrder,
+            "the parts must be listed in ascending order of their part numbers",
+        ));
     }
     let name = |part: &ListedPart| {
         let md5 = from_hex(&part.etag).ok_or_else(|| wrong_part(part.number))?;
@@ -144,7 +147,7 @@ fn name_parts(listed: &[ListedPart]) -> Result<Vec<NamedPart>, Refusal> {
 
 fn wrong_part(number: u32) -> Refusal {
     let text = format!(
-        "part {number} was not sent, or has another ETag or checksum: list the values that the answer to the part had"
+        "part {number} was not uploaded, or has a different ETag or checksum: use the values that UploadPart returned"
     );
     Refusal::new(Code::InvalidPart, text)
 }
@@ -169,7 +172,7 @@ fn find_parts<'a>(
     let but_last = parts.split_last().map(|(_, but_last)| but_last).unwrap_or_default();
     if let Some((part, _)) = but_last.iter().find(|(part, _)| part.size < part_bytes_min) {
         let text = format!(
-            "part {} has {} bytes: each part but the last has {part_bytes_min} or more",
+            "part {} has {} bytes: every part except the last must have at least {part_bytes_min} bytes",
             part.number, part.size
         );
         return Err(Refusal::new(Code::EntityTooSmall, text));

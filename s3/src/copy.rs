@@ -87,7 +87,7 @@ fn sharing(source: S3Object, attributes: Attributes) -> S3Object {
     }
 }
 
-/// The refusal of a copy whose source does not meet its conditions: a copy has no answer "not modified".
+/// The error of a copy whose source does not meet its conditions: a copy has no response "not modified".
 pub(crate) fn of_source(refusal: Refusal) -> Refusal {
     if refusal.code != Code::NotModified {
         return refusal;
@@ -116,7 +116,7 @@ impl<E: Env> Work<E> {
                 return Ok(copied);
             }
         }
-        let text = "other requests keep changing the source or the target of the copy: send it again";
+        let text = "other requests keep changing the source or the destination of the copy: try again";
         Err(Refusal::new(Code::ConditionalRequestConflict, text))
     }
 
@@ -133,7 +133,7 @@ impl<E: Env> Work<E> {
         let source = head.object;
         let is_itself = from_bucket == to_bucket && from.key == *key && from.version == 0;
         if is_itself && !options.changes_something() {
-            let text = "the object would be copied onto itself without any change: give it other metadata";
+            let text = "an object cannot be copied onto itself without a change: replace its metadata, tags, storage class or encryption";
             return Err(Refusal::new(Code::InvalidRequest, text));
         }
         let attributes = options.merge(&source);

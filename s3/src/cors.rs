@@ -1,25 +1,25 @@
-//! Which web pages may use a bucket from a browser.
+//! CORS: the rules that let web pages of other origins use a bucket.
 //!
-//! A browser asks before it sends a request for a page of another origin, and afterwards whether the page may read the answer. The rules of
-//! the bucket decide. They protect users from pages; who may do something is decided by signatures, here as everywhere.
+//! The rules of the bucket decide whether a browser may send a cross-origin request, and whether the page may read the response.
+//! They only protect users from pages. Signatures still authorize every request.
 
 use env::Env;
 use proto::wire::CorsRule;
 
 use crate::access::{Gateway, bucket_name};
 
-/// What a browser asks for.
+/// A cross-origin request, or the request that a preflight describes.
 #[derive(Clone, Copy, Debug)]
 pub struct Asked<'a> {
-    /// Of the page.
+    /// The origin of the page.
     pub origin: &'a str,
-    /// Of the request.
+    /// The method of the request.
     pub method: &'a str,
-    /// Headers of the request that browsers ask about.
+    /// The headers that the preflight lists.
     pub headers: &'a [&'a str],
 }
 
-/// The first rule that allows it; S3 looks at no further one.
+/// The first rule that allows the request. As in S3, later rules are ignored.
 pub fn allowing<'a>(rules: &'a [CorsRule], asked: Asked<'_>) -> Option<&'a CorsRule> {
     let any = |patterns: &[String], text: &str| patterns.iter().any(|pattern| fits(pattern, text));
     rules.iter().find(|rule| {
@@ -29,7 +29,7 @@ pub fn allowing<'a>(rules: &'a [CorsRule], asked: Asked<'_>) -> Option<&'a CorsR
     })
 }
 
-/// Letter case means nothing in origins and headers.
+/// Origins and headers are compared without regard to case.
 fn fits(pattern: &str, text: &str) -> bool {
     let (pattern, text) = (pattern.to_ascii_lowercase(), text.to_ascii_lowercase());
     match pattern.split_once('*') {
@@ -39,8 +39,8 @@ fn fits(pattern: &str, text: &str) -> bool {
 }
 
 impl<E: Env> Gateway<E> {
-    /// The rules of a bucket: that of the tenant whose access key the request names, or a public one. A browser that asks in advance names no
-    /// key: then those of every bucket with this name count.
+    /// The CORS rules of a bucket, which belongs to the tenant of the access key or is public. A preflight usually has no
+    /// key. Then the rules of every bucket with this name apply.
     pub async fn cors_rules(&self, key: Option<&str>, bucket: &str, is_question: bool) -> Vec<CorsRule> {
         if is_question && key.is_none() {
             let rules = async { Ok(self.cluster().cors_rules(bucket_name(bucket)?.as_str()).await?) };

@@ -20,7 +20,7 @@ const ATTEMPTS: u32 = 5;
 pub struct Deletion {
     /// The key.
     pub key: String,
-    /// A version, which then goes for good. Without one a versioned bucket keeps the object as an older version.
+    /// A version to delete permanently. Without one, a versioned bucket keeps the object as an older version.
     pub version: Option<String>,
     /// Conditions on the object.
     pub expected: Expected,
@@ -42,12 +42,12 @@ pub struct Expected {
 pub struct Deleted {
     /// The version that was named.
     pub version: Option<String>,
-    /// The marker that was made, or that was deleted itself.
+    /// The delete marker that was created or deleted.
     pub marker: Option<String>,
 }
 
 impl<E: Env> Work<E> {
-    /// Deletes an object; one that is not there is deleted already.
+    /// Deletes an object. A missing object is not an error.
     ///
     /// # Errors
     ///
@@ -66,7 +66,7 @@ impl<E: Env> Work<E> {
                 reply => return Ok(deletion.result(&reply?)),
             }
         }
-        let text = "other requests keep replacing the object: send the request again";
+        let text = "other requests keep replacing the object: try again";
         Err(Refusal::new(Code::ConditionalRequestConflict, text))
     }
 
@@ -106,7 +106,7 @@ impl<E: Env> Work<E> {
                 Ok(_) if is_plain(deletion) => match replies.next().unwrap_or_default() {
                     reply if reply.is_locked => Err(Refusal::new(
                         Code::AccessDenied,
-                        "a retention or a legal hold protects the version",
+                        "the version is protected by an Object Lock retention period or legal hold",
                     )),
                     reply => Ok(deletion.result(&reply)),
                 },
@@ -116,7 +116,7 @@ impl<E: Env> Work<E> {
         Ok(outcomes)
     }
 
-    /// Deleting a version for good needs the right `configure`, too, so a stolen backup key cannot destroy older versions.
+    /// Deleting a version permanently needs the right `configure`, too, so a stolen backup key cannot destroy older versions.
     fn deletable(&self, bucket: &BucketName, deletion: &Deletion) -> Result<(ObjectKey, u64), Refusal> {
         let key: ObjectKey = deletion.key.parse()?;
         let version = versions::parse(deletion.version.as_deref())?;
@@ -155,7 +155,7 @@ impl Expected {
             && self.size.is_none_or(|size| size == found.info.size)
             && self.modified.is_none_or(|time| seconds(time) == seconds(found.info.modified));
         if !holds {
-            let text = "the object is not the one that was expected: nothing was deleted";
+            let text = "the object does not meet the conditions of the request: nothing was deleted";
             return Err(Refusal::new(Code::PreconditionFailed, text));
         }
         let latest = match version {

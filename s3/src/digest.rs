@@ -1,7 +1,7 @@
 //! Checksums of uploaded objects and parts.
 //!
 //! They are computed in a task of their own, while the bytes are on their way to the disks, and compared with what the client
-//! announced before the object becomes visible.
+//! declared before the object becomes visible.
 
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use bytes::Bytes;
@@ -18,14 +18,14 @@ use crate::error::{Code, Refusal};
 /// Pieces on their way to the task.
 const PIECES: usize = 4;
 
-/// Size and checksums that a client announces for a body.
+/// Size and checksums that a client declares for a body.
 #[derive(Default)]
 pub struct Announced {
-    /// How many.
+    /// The length in bytes.
     pub size: Option<u64>,
-    /// A bound on the bytes, where their number is unknown.
+    /// An upper bound on the length, if the exact length is unknown.
     pub size_max: Option<u64>,
-    /// Their MD5, 16 bytes.
+    /// The MD5 of the body, 16 bytes.
     pub md5: Option<Bytes>,
     /// Another checksum. Where the client has none, CRC-64/NVME is computed.
     pub checksum: Option<(ChecksumKind, Value)>,
@@ -33,11 +33,11 @@ pub struct Announced {
 
 /// A checksum that a client sends.
 pub enum Value {
-    /// Before the bytes.
+    /// The value is in a header.
     Known(Bytes),
-    /// Behind the bytes: to be asked for once they have come.
+    /// The value is in a trailer. The function returns it once the body has ended.
     Behind(Box<dyn FnOnce() -> Option<Bytes> + Send>),
-    /// None: the client has only chosen the kind.
+    /// The client has only chosen the algorithm.
     Unknown,
 }
 
@@ -55,7 +55,7 @@ impl<S: Source> Source for Digested<S> {
                 // The task is gone only when the host stops.
                 let _ = pieces.send(piece.clone()).await;
             }
-            // By this the task learns of the end.
+            // Closing the channel tells the task that the body has ended.
             _ => self.pieces = None,
         }
         Ok(piece)
@@ -69,8 +69,8 @@ struct Sums {
     checksum: Bytes,
 }
 
-/// The source, digested, and what is to be kept of the object; that is known once the source has ended, and is an error when the
-/// bytes are not those that were announced.
+/// Wraps the source to compute its checksums. The future returns them once the source has ended, or an error if the bytes
+/// differ from what the client declared.
 pub(crate) fn digested<E: Env, S: Source>(
     env: &E,
     source: S,
@@ -98,12 +98,16 @@ pub(crate) fn digested<E: Env, S: Source>(
 
 fn compare(sums: Sums, kind: ChecksumKind, announced: Announced) -> Result<S3Facts, Refusal> {
     if announced.size.is_some_and(|size| size != sums.size) {
-        let text = format!("{} bytes came, {} were announced", sums.size, announced.size.unwrap_or_default());
+        let text = format!(
+            "the request body has {} bytes, but its declared length is {}",
+            sums.size,
+            announced.size.unwrap_or_default()
+        );
         return Err(Refusal::new(Code::IncompleteBody, text));
     }
     let damaged = |what: &str| {
         let text = format!(
-            "the bytes that came do not match their {what}: they were damaged on the way; send them again"
+            "the request body does not match its {what}: it may have been damaged in transit; send it again"
         );
         Refusal::new(Code::BadDigest, text)
     };
@@ -116,7 +120,7 @@ fn compare(sums: Sums, kind: ChecksumKind, announced: Announced) -> Result<S3Fac
             Value::Behind(ask) => ask(),
             Value::Unknown => Some(sums.checksum.clone()),
         };
-        let missing = "a checksum was announced behind the object's bytes, and none came";
+        let missing = "the checksum trailer that x-amz-trailer declares is missing";
         let value = value.ok_or_else(|| Refusal::new(Code::InvalidRequest, missing))?;
         if value != sums.checksum {
             return Err(damaged(&format!("checksum ({})", name(kind))));
@@ -125,13 +129,13 @@ fn compare(sums: Sums, kind: ChecksumKind, announced: Announced) -> Result<S3Fac
     Ok(S3Facts { md5: sums.md5, checksum_kind: kind.into(), checksum: sums.checksum, ..Default::default() })
 }
 
-/// MD5 of bytes that are all there.
+/// The MD5 of a buffer.
 pub(crate) fn md5(bytes: &[u8]) -> Bytes {
     Md5::digest(bytes).to_vec().into()
 }
 
-/// The checksum of an object from those of its parts and their lengths: that of their checksums, or that of all bytes; none where
-/// that cannot be told.
+/// Computes the composite or full-object checksum from the checksums and lengths of the parts. Returns `None` if the algorithm
+/// does not allow that.
 pub(crate) fn combined(kind: ChecksumKind, is_of_parts: bool, parts: &[(Bytes, u64)]) -> Option<Bytes> {
     if is_of_parts {
         let mut checksum = Checksum::new(kind);
@@ -157,7 +161,7 @@ fn big_endian(number: u64, bytes: usize) -> Bytes {
     Bytes::copy_from_slice(all.get(all.len().saturating_sub(bytes)..).unwrap_or_default())
 }
 
-/// As S3 calls a kind of checksum.
+/// The name of a checksum algorithm in S3.
 pub const fn name(kind: ChecksumKind) -> &'static str {
     match kind {
         ChecksumKind::Unspecified => "",
@@ -169,7 +173,7 @@ pub const fn name(kind: ChecksumKind) -> &'static str {
     }
 }
 
-/// The checksum of the part with this number, of an object that was put together; empty when the object has none.
+/// The checksum of the part with this number, in a multipart object; empty when the object has none.
 pub fn of_part(facts: &S3Facts, number: usize) -> Bytes {
     let length = facts.part_checksums.len() / facts.parts.max(1) as usize;
     let start = number.saturating_sub(1).saturating_mul(length);
@@ -239,7 +243,7 @@ mod tests {
         assert_eq!(of(ChecksumKind::Unspecified), "");
     }
 
-    /// Parts make what the whole would have made, or a checksum of their checksums.
+    /// The checksums of parts combine into the full-object checksum, or into a composite one.
     #[test]
     fn parts_combine() {
         let of = |kind, bytes: &[u8]| {
@@ -261,7 +265,7 @@ mod tests {
         assert_eq!(combined(ChecksumKind::Sha1, false, &[(of(ChecksumKind::Sha1, b"1"), 1)]), None);
     }
 
-    /// Each thing that was announced has to be right, and what is missing is told apart.
+    /// Each declared value must match, and a missing trailer has its own error code.
     #[test]
     fn what_was_announced_is_compared() {
         let sums = || Sums { size: 3, md5: vec![1; 16].into(), checksum: vec![2; 4].into() };

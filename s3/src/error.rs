@@ -1,4 +1,4 @@
-//! S3's error codes, and which of them the cluster's errors are.
+//! S3's error codes, and the mapping of the cluster's errors to them.
 
 use std::error::Error as _;
 use std::fmt;
@@ -8,19 +8,19 @@ use proto::{ErrorCode, InvalidInput, Remedy};
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident = $status:literal;)*) => {
-        /// A code as S3 clients know it.
+        /// An S3 error code.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Code {
             $($(#[$doc])* $name,)*
         }
 
         impl Code {
-            /// As it stands in answers.
+            /// The code as it appears in responses.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => stringify!($name),)* }
             }
 
-            /// The status of an HTTP answer with it.
+            /// The HTTP status of a response with this code.
             pub const fn status(self) -> u16 {
                 match self { $(Self::$name => $status,)* }
             }
@@ -33,7 +33,7 @@ codes! {
     AccessControlListNotSupported = 400;
     /// The access key may not do this.
     AccessDenied = 403;
-    /// The bytes are not those that a checksum announced.
+    /// The body does not match its checksum.
     BadDigest = 400;
     /// The tenant has a bucket of this name.
     BucketAlreadyOwnedByYou = 409;
@@ -41,11 +41,11 @@ codes! {
     BucketNotEmpty = 409;
     /// Another request changed the object while this one was under way.
     ConditionalRequestConflict = 409;
-    /// Larger than an object may be.
+    /// The object exceeds the maximum size.
     EntityTooLarge = 400;
     /// A part in the middle of an upload is too short.
     EntityTooSmall = 400;
-    /// Fewer bytes came than were announced.
+    /// The body differs from its declared length.
     IncompleteBody = 400;
     /// The outcome of the request is unknown, or the cluster has a fault.
     InternalError = 500;
@@ -53,19 +53,19 @@ codes! {
     InvalidAccessKeyId = 403;
     /// A value breaks a rule.
     InvalidArgument = 400;
-    /// A bucket cannot be called so.
+    /// The bucket name is not valid.
     InvalidBucketName = 400;
     /// Object lock and the versioning of the bucket do not fit together.
     InvalidBucketState = 409;
-    /// A checksum is none.
+    /// `Content-MD5` is not valid.
     InvalidDigest = 400;
-    /// A part was not sent, or is another one.
+    /// A part was not uploaded, or has a different ETag or checksum.
     InvalidPart = 400;
-    /// Parts are named in another order than that of their numbers.
+    /// The parts are not listed in ascending order.
     InvalidPartOrder = 400;
     /// The policy of a form cannot be parsed.
     InvalidPolicyDocument = 400;
-    /// The range begins behind the end of the object.
+    /// The range begins after the end of the object.
     InvalidRange = 416;
     /// The request lacks something, or contradicts itself.
     InvalidRequest = 400;
@@ -83,11 +83,11 @@ codes! {
     MalformedXML = 400;
     /// A document or the fields of a form are too long.
     MaxMessageLengthExceeded = 400;
-    /// The user metadata are too long.
+    /// The user metadata is too long.
     MetadataTooLarge = 400;
-    /// A marker has no bytes.
+    /// The version is a delete marker, or a form was posted to the wrong URL.
     MethodNotAllowed = 405;
-    /// The request does not announce the length of its body.
+    /// The request does not declare the length of its body.
     MissingContentLength = 411;
     /// No such bucket.
     NoSuchBucket = 404;
@@ -109,7 +109,7 @@ codes! {
     NoSuchUpload = 404;
     /// No such version.
     NoSuchVersion = 404;
-    /// The bucket is no website.
+    /// The bucket has no website configuration.
     NoSuchWebsiteConfiguration = 404;
     /// The gateway does not support the call or the option.
     NotImplemented = 501;
@@ -131,25 +131,25 @@ codes! {
     RequestTimeout = 400;
     /// The bucket does not encrypt its objects.
     ServerSideEncryptionConfigurationNotFoundError = 400;
-    /// A signature is another one than the secret makes.
+    /// The signature does not match the request and the secret.
     SignatureDoesNotMatch = 403;
-    /// The cluster cannot do it now: ask again.
+    /// The cluster cannot serve the request now; the client should retry.
     SlowDown = 503;
 }
 
 /// Why a request was not carried out.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// For programs.
+    /// The code that programs act on.
     pub code: Code,
-    /// For users: the problem and its remedy.
+    /// The problem and its remedy, for users.
     pub message: String,
-    /// Further headers of the answer.
+    /// Further headers of the response.
     pub headers: Vec<(&'static str, String)>,
 }
 
 impl Refusal {
-    /// With a sentence.
+    /// An error without further headers.
     pub fn new(code: Code, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), headers: Vec::new() }
     }
@@ -201,7 +201,7 @@ impl From<PutError> for Refusal {
         let code = match error {
             PutError::Service(error) => return error.into(),
             PutError::Source(error) => {
-                // What the bytes were checked for, or the client that went away.
+                // Either a check of the body has failed, or the client has disconnected.
                 let known = error.source().and_then(|cause| cause.downcast_ref::<Self>());
                 return known.cloned().unwrap_or_else(|| Self::new(Code::IncompleteBody, error.to_string()));
             }
@@ -250,7 +250,7 @@ mod tests {
 
     use super::*;
 
-    /// What a client may do about an error follows from its code alone.
+    /// The code alone tells a client whether to retry.
     #[test]
     fn codes_fit() {
         let refused = |code| Refusal::from(Error::Refused(Failure::new(code, "x"))).code;
@@ -261,7 +261,7 @@ mod tests {
         assert_eq!((Code::SlowDown.name(), Code::SlowDown.status()), ("SlowDown", 503));
     }
 
-    /// What a checksum has found is told, and not that some source failed.
+    /// A checksum mismatch reaches the client with its own code, not as a generic failure of the source.
     #[test]
     fn refusals_pass_through() {
         let digest = Refusal::new(Code::BadDigest, "the MD5 is another one");

@@ -28,7 +28,7 @@ impl Matches {
         Self::OneOf(text.split(',').filter_map(unquoted).collect())
     }
 
-    /// Is it that of this object?
+    /// Whether the ETag of this object matches.
     pub fn holds(&self, info: &ObjectInfo, facts: &S3Facts) -> bool {
         match self {
             Self::Any => true,
@@ -37,8 +37,8 @@ impl Matches {
     }
 }
 
-/// The ETag of an object, without quotes: its MD5 in hexadecimal digits, for one that was put in parts the MD5 of theirs and their
-/// number. An object without MD5 has one that no client takes for an MD5.
+/// The ETag of an object, without quotes: its MD5 in hexadecimal. A multipart object has the MD5 of its parts' MD5s, followed by
+/// the number of parts. An object without an MD5 gets an ETag that no client mistakes for one.
 pub fn of(info: &ObjectInfo, facts: &S3Facts) -> String {
     text(info.version, info.crc32c, facts)
 }

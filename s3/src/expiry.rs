@@ -1,4 +1,4 @@
-//! The date on which an object expires, which answers announce. The metadata service carries out the rules.
+//! The date on which an object expires, which responses report. The metadata service carries out the rules.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub struct Expiring<'a> {
 }
 
 impl Expiring<'_> {
-    /// The earliest rule, and its date in whole seconds. A day of the rules has `day_ms`, and is announced as a real day.
+    /// The earliest rule, and its date in whole seconds. A day of the rules has `day_ms`, and is reported as a real day.
     fn first_rule<'a>(&self, rules: &'a [ExpiryRule], day_ms: u64) -> Option<(Timestamp, &'a ExpiryRule)> {
         let due_ms = |rule: &ExpiryRule| match (rule.after_ms, rule.from_ms) {
             (0, 0) => None,

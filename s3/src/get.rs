@@ -1,4 +1,4 @@
-//! Objects are read.
+//! Gets and heads of objects, with their ranges and conditions.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::shares::Turn;
 use crate::verify::PartCheck;
 use crate::versions;
 
-/// How often a get begins anew since the object is replaced again and again.
+/// How often a get restarts when other requests keep replacing the object.
 const ATTEMPTS: u32 = 5;
 
 /// A request to read an object.
@@ -28,7 +28,7 @@ pub struct GetAsked {
     pub key: ObjectKey,
     /// Its version, as [`versions::parse`] gives it; 0 for the latest.
     pub version: u64,
-    /// Which bytes.
+    /// The range to read; `None` for the whole object.
     pub range: Option<Bytewise>,
     /// Conditions on the object.
     pub conditions: Conditions,
@@ -57,12 +57,12 @@ impl GetAsked {
     }
 }
 
-/// A range as HTTP has them.
+/// The range or the part that a request selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bytewise {
-    /// From one byte to another, which belongs to it; to the end without one.
+    /// The first and the last byte, inclusive. Without a last byte, the range extends to the end.
     From(u64, Option<u64>),
-    /// The last bytes of the object, as many as this.
+    /// This many bytes at the end of the object.
     Last(u64),
     /// A part of a multipart object; part 1 of any other object is the whole object.
     Part(u32),
@@ -77,7 +77,7 @@ impl Bytewise {
             Self::Part(number) => return part(object, number),
         };
         if range.is_empty() {
-            let text = format!("no byte of the object is in the range: it has {size} bytes");
+            let text = format!("the requested range is outside the object, which has {size} bytes");
             let headers = vec![("content-range", format!("bytes */{size}"))];
             return Err(Refusal { headers, ..Refusal::new(Code::InvalidRange, text) });
         }
@@ -85,7 +85,7 @@ impl Bytewise {
     }
 }
 
-/// Where a part lies.
+/// The range of a part.
 fn part(object: &S3Object, number: u32) -> Result<Range<u64>, Refusal> {
     let (mut start, mut left) = (0_u64, u64::from(number.saturating_sub(1)));
     for sizes in &object.facts.part_sizes {
@@ -114,11 +114,11 @@ pub struct Conditions {
     pub modified_since: Option<Timestamp>,
     /// `If-Unmodified-Since`.
     pub unmodified_since: Option<Timestamp>,
-    /// `If-Range`: if the object is another one, the client gets all of it instead of the range.
+    /// `If-Range`: if the object has changed, the client gets all of it instead of the range.
     pub if_range: Option<Validator>,
 }
 
-/// The mark by which a client knows the object of which it has a piece.
+/// The value of `If-Range`, which identifies the object that a client has partly downloaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Validator {
     /// Its ETag.
@@ -154,7 +154,7 @@ impl Conditions {
         if !expected {
             return Err(Refusal::new(
                 Code::PreconditionFailed,
-                "the object is not the one that was expected",
+                "the object does not meet the If-Match or If-Unmodified-Since condition",
             ));
         }
         let is_known = match (&self.none_match, self.modified_since) {
@@ -192,10 +192,12 @@ impl Head {
             return Ok(Self { object, version });
         }
         let refusal = if asked == 0 {
-            Refusal::new(Code::NoSuchKey, "the object was deleted: older versions of it may be there")
+            Refusal::new(
+                Code::NoSuchKey,
+                "the object was deleted: its latest version is a delete marker, and older versions may exist",
+            )
         } else {
-            let text =
-                "this version says that the object was deleted; it has no bytes, and can only be deleted";
+            let text = "this version is a delete marker: it has no content, and can only be deleted";
             Refusal::new(Code::MethodNotAllowed, text)
         };
         let headers = [("x-amz-delete-marker", Some("true".to_owned())), ("x-amz-version-id", version)];
@@ -211,7 +213,7 @@ pub(crate) async fn look<E: Env>(bucket: &Bucket<E>, key: &ObjectKey, version: u
     Head::parse(object, versioning, version)
 }
 
-/// An older version has an error of its own.
+/// Turns `NoSuchKey` into `NoSuchVersion` if the request names a version.
 pub(crate) fn missing(refusal: Refusal, version: u64) -> Refusal {
     let is_version = refusal.code == Code::NoSuchKey && version != 0;
     if is_version { Refusal { code: Code::NoSuchVersion, ..refusal } } else { refusal }
@@ -228,7 +230,7 @@ pub struct Found<E: Env> {
     offset: u64,
     /// Plain bytes that were read and not yet returned.
     pending: Bytes,
-    /// Large, and a copy of an object passes it on many times.
+    /// Boxed, because it is large and a copy moves it many times.
     stream: Box<ObjectStream<E>>,
     transfer: Transfer<E>,
 }
@@ -298,7 +300,7 @@ impl<E: Env> Work<E> {
             let Range { start: offset, end } = stream.range();
             let transfer = self.begin_transfer(end - offset).await?;
             let first = stream.next().await?;
-            // Until now another version may have taken its place, of another size and with another ETag.
+            // Until the first read, the stream may switch to a newer version with a different size and ETag.
             if stream.info().version == version {
                 let (stream, pending) = (Box::new(stream), Bytes::new());
                 let mut found = Found { head, range, cipher, offset, pending, stream, transfer };
@@ -307,7 +309,7 @@ impl<E: Env> Work<E> {
             }
             attempts += 1;
             if attempts >= ATTEMPTS {
-                let text = "the object is replaced again and again while it is read: try again";
+                let text = "other requests keep replacing the object while it is being read: try again";
                 return Err(Refusal::new(Code::SlowDown, text));
             }
         }
@@ -329,7 +331,7 @@ impl<E: Env> Work<E> {
         Ok((head, range))
     }
 
-    /// What everybody learns who may read the object, also without the key that it was encrypted with.
+    /// The metadata that any reader of the object may see, even without its SSE-C key.
     ///
     /// # Errors
     ///
@@ -363,7 +365,7 @@ pub(crate) mod tests {
         S3Object { info, facts, is_named: false, is_marker: false, is_latest: true }
     }
 
-    /// Ranges as S3 has them: none of an empty object, and ends behind the end are the end.
+    /// As in S3, an empty object has no valid range, and a range is cut at the end of the object.
     #[test]
     fn ranges() {
         let of = |range: Bytewise, size| {
@@ -382,7 +384,7 @@ pub(crate) mod tests {
         assert_eq!([of(Bytewise::Part(1), 0), of(Bytewise::Part(2), 9)], [Ok(0..0), Err(Code::InvalidPart)]);
     }
 
-    /// Parts lie one behind the other, whatever their sizes.
+    /// Parts are contiguous, whatever their sizes.
     #[test]
     fn parts() {
         let sizes = [(3, 10), (1, 4), (1, 2)].map(|(parts, size)| PartSizes { parts, size });
@@ -411,7 +413,7 @@ pub(crate) mod tests {
         }
     }
 
-    /// ETags count before times; a time is one of whole seconds.
+    /// ETags take precedence over times, and times are compared in whole seconds.
     #[test]
     fn conditions() {
         let object = object(0, S3Facts { md5: vec![0xaa; 16].into(), ..Default::default() });

@@ -11,7 +11,7 @@ use crate::access::Gateway;
 
 /// The metadata service has this time to answer. The election of a leader takes less.
 const ANSWER_TIME: Duration = Duration::from_secs(3);
-/// An answer is used this long, so that many checks cost the cluster no more than one.
+/// A response is used this long, so that many checks cost the cluster no more than one.
 const FRESH_FOR: Duration = Duration::from_secs(1);
 
 /// The gateway's knowledge of its own health.
@@ -40,24 +40,24 @@ impl<E: Env> Gateway<E> {
         let Health { last_probe, has_unsealed, has_failed_to_unseal } = self.health();
         if has_failed_to_unseal.load(Ordering::Relaxed) && !has_unsealed.load(Ordering::Relaxed) {
             return Err(
-                "the sealing key of this gateway opens no access key: give all gateways the same file"
+                "the sealing key of this gateway cannot decrypt any access key: give all gateways the same sealing key file"
                     .to_owned(),
             );
         }
         if !self.resources().has_room() {
-            return Err("the gateway has no room for further requests".to_owned());
+            return Err("the gateway is at its limit of requests or memory".to_owned());
         }
         let (clock, mut last) = (self.env().clock(), last_probe.lock().await);
         if let Some((_, answer)) = last.as_ref().filter(|(time, _)| clock.now().since(*time) < FRESH_FOR) {
             return answer.clone();
         }
-        // No key has an empty id. The question takes the same way as the first question for any request.
+        // No key has an empty id. The query takes the same path as the first query of any request.
         let answer = match clock.timeout(ANSWER_TIME, self.cluster().access_key("")).await {
             Ok(Err(error)) if error.code() != Some(ErrorCode::NoSuchAccessKey) => {
                 Err(format!("the metadata service refuses the gateway: {error}"))
             }
             Ok(_) => Ok(()),
-            Err(_) => Err("the metadata service does not answer".to_owned()),
+            Err(_) => Err("the metadata service is not responding".to_owned()),
         };
         last.insert((clock.now(), answer)).1.clone()
     }

@@ -32,7 +32,7 @@ impl Preset {
         }
     }
 
-    /// As a grant: for one bucket or all, and there for keys that begin with `prefix`.
+    /// A grant of these rights for one bucket or all, limited to keys that begin with `prefix`.
     pub fn grant(self, bucket: Option<&BucketName>, prefix: &str) -> Grant {
         Grant {
             bucket: bucket.map(ToString::to_string).unwrap_or_default(),

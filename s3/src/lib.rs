@@ -1,10 +1,10 @@
 //! S3 semantics of buckets, objects and access keys, over the client library.
 //!
-//! [`Gateway`] finds out who signs with an access key; a [`Caller`] may do what its grants say, and works on the buckets of its
-//! tenant alone. Each operation is a method of [`Work`]: it takes what an S3 request says, parsed, and answers with what S3
-//! wants to hear, or with a [`Refusal`] that has S3's code and a sentence that says what to do.
+//! [`Gateway`] looks up the holder of an access key. A [`Caller`] has the permissions of that key, within the buckets of its
+//! tenant. Each operation is a method of [`Work`]. It takes a parsed S3 request, and returns the values for the
+//! response, or an [`Refusal`] with S3's code and a message that names the remedy.
 //!
-//! There is no HTTP here and no XML: `gateway` has both. So all of this runs in the simulator.
+//! HTTP and XML belong to the program `bin/cadole-s3`, so all of this crate runs in the simulator.
 //!
 //! * [`access`]: authentication and grants. [`keys`]: new access keys. [`seal`]: secrets that metadata servers cannot read.
 //!   [`cipher`]: encryption of objects.

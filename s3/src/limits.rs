@@ -1,4 +1,4 @@
-//! What one client can take of a gateway: places for requests, memory, and the rates of its tenant.
+//! A tenant's limits at a gateway: concurrent requests, memory, and the rates of requests and bytes.
 //!
 //! Small transfers have a quarter of the memory for themselves, so large ones cannot delay them.
 
@@ -62,7 +62,7 @@ impl Limits {
     }
 }
 
-/// A tenant and the visitors of its public buckets have their own rates, so visitors cannot use up those of the tenant.
+/// A tenant and the anonymous readers of its public buckets have separate rates, so those readers cannot use up the tenant's.
 pub(crate) type RateOwner = (TenantName, Party);
 
 /// The resources of a gateway.
@@ -97,7 +97,7 @@ fn memory_for(bytes: u64) -> u64 {
 }
 
 impl<E: Env> Gateway<E> {
-    /// Counts a refusal that the limit with this name causes, and returns it.
+    /// Counts an error that the limit with this name causes, and returns it.
     pub fn over_limit(&self, limit: &'static str, code: Code, message: impl Into<String>) -> Refusal {
         self.cluster().local().requests().record_limit(limit);
         Refusal::new(code, message)
@@ -105,7 +105,7 @@ impl<E: Env> Gateway<E> {
 }
 
 impl<E: Env> Work<E> {
-    /// Admits a request, which keeps the turn until its response is sent.
+    /// Admits a request, which holds the permit until its response is sent.
     ///
     /// # Errors
     ///
@@ -116,14 +116,15 @@ impl<E: Env> Work<E> {
             let mut rates = self.resources().rates.lock();
             let rate = &mut rates.entry(self.caller.rate_owner()).or_default().0;
             if !rate.debt(per_s, now).is_zero() {
-                let text = format!("the tenant is limited to {per_s} requests a second: send fewer");
+                let text =
+                    format!("the tenant is limited to {per_s} requests per second: reduce the request rate");
                 return Err(self.gateway().over_limit("request-rate", Code::SlowDown, text));
             }
             rate.spend(1, per_s, now);
         }
         self.resources().requests.try_take(&party, 1).ok_or_else(|| {
             let text =
-                "the tenant has as many requests in progress as this gateway allows: send fewer at a time";
+                "the tenant has reached this gateway's limit of concurrent requests: send fewer at a time";
             self.gateway().over_limit("requests", Code::SlowDown, text)
         })
     }
@@ -137,7 +138,7 @@ impl<E: Env> Work<E> {
         let resources = self.resources();
         let pool = if bytes <= SMALL_BYTES_MAX { &resources.small } else { &resources.large };
         pool.take(self.env().clock(), &self.caller.party(), memory_for(bytes)).await.ok_or_else(|| {
-            let text = "the tenant's transfers use its share of this gateway's memory: send fewer at a time, or ask an operator \
+            let text = "the tenant has used up its share of this gateway's memory: run fewer transfers at a time, or ask an operator \
                         to give the gateway more memory";
             self.gateway().over_limit("memory", Code::SlowDown, text)
         })
@@ -151,7 +152,7 @@ impl<E: Env> Work<E> {
                 self.resources().rates.lock().entry(self.caller.rate_owner()).or_default().1.debt(per_s, now);
             if debt > DEBT_MAX {
                 let text = format!(
-                    "the tenant is limited to {per_s} bytes a second: transfer fewer objects at a time"
+                    "the tenant is limited to {per_s} bytes per second: transfer fewer objects at a time"
                 );
                 return Err(self.gateway().over_limit("byte-rate", Code::SlowDown, text));
             }

@@ -9,21 +9,21 @@ use proto::wire::{ListUploads, Right, Upload};
 use crate::access::Work;
 use crate::error::Refusal;
 
-/// Which objects to list.
+/// A request for one page of a listing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListAsked {
-    /// Only keys that begin so.
+    /// Only keys with this prefix.
     pub prefix: Bytes,
     /// Delimiter that folds keys into common prefixes; empty for none.
     pub delimiter: Bytes,
     /// Only keys after this key, or after all keys with this common prefix.
     pub after: Bytes,
-    /// Entries of the page; more than a thousand are a thousand.
+    /// The length of the page, which is capped at 1000.
     pub entries_max: usize,
 }
 
 impl ListAsked {
-    /// The key behind which the page begins, and its entries; none when it has none.
+    /// The key after which the page begins, and the length of the page. `None` if the page is empty.
     pub(crate) fn start(&self) -> Option<(Bytes, usize)> {
         let is_within = self.after.starts_with(&self.prefix);
         let is_behind = !is_within && self.after > self.prefix;
@@ -68,8 +68,8 @@ impl<E: Env> Work<E> {
         Ok(bucket.list(options).next_s3_page().await?.unwrap_or_default())
     }
 
-    /// One page of the uploads that are neither completed nor aborted. It begins behind the upload `after_upload` of the key
-    /// `asked.after`, or behind all uploads of that key if `after_upload` is empty.
+    /// One page of the uploads that are neither completed nor aborted. It begins after the upload `after_upload` of the key
+    /// `asked.after`, or after all uploads of that key if `after_upload` is empty.
     ///
     /// # Errors
     ///
@@ -89,7 +89,7 @@ impl<E: Env> Work<E> {
         let mut last = Upload { key: after_key, id: after_upload };
         loop {
             let after_key = match asked.fold(&last.key) {
-                // No key contains this byte, so it sorts behind all keys with the prefix.
+                // No key contains this byte, so it sorts after all keys with the prefix.
                 Some(prefix) => [&prefix[..], &[0xff]].concat().into(),
                 None => last.key.clone(),
             };

@@ -87,7 +87,7 @@ impl<E: Env> Work<E> {
         self.caller.may(Right::Bypass, bucket, key).is_ok()
     }
 
-    /// The cache only saves a question: a refusal never rests on it, and the cluster checks each change again.
+    /// The cache only saves a query: an error never rests on it, and the cluster checks each change again.
     async fn check_enabled(&self, bucket: &Bucket<E>) -> Result<(), Refusal> {
         if self.settings(bucket.name()).await?.lock.is_some() || bucket.settings().await?.lock.is_some() {
             return Ok(());
@@ -101,7 +101,7 @@ impl<E: Env> Work<E> {
         }
         Err(Refusal::new(
             Code::InvalidArgument,
-            format!("a retention must end after the present time, {}", self.now()),
+            format!("the retain-until date must be in the future: the current time is {}", self.now()),
         ))
     }
 }

@@ -1,7 +1,7 @@
 //! Large objects that come in one request.
 //!
-//! Whatever a put has written must be committed within an hour, which is too short for a large object on a slow line. So a gateway
-//! stores it as an upload of its own, which listings of uploads leave out: each half an hour ends a part, and the end completes it.
+//! A put must commit within an hour, which is too short for a large object on a slow link. So the gateway stores such an object
+//! as a hidden multipart upload. It starts a new part every half hour, and completes the upload at the end of the body.
 //! The object is like any other: its ETag and its checksum are those of all bytes.
 
 use std::future::ready;
@@ -39,7 +39,7 @@ impl<E: Env> Drop for Open<E> {
     }
 }
 
-/// A source up to a time; one piece comes in any case.
+/// A source that ends at a deadline, but returns at least one piece.
 struct Until<'a, S, C> {
     source: &'a mut S,
     first: Option<Bytes>,
@@ -65,7 +65,7 @@ impl<S: Source, C: Clock> Source for Until<'_, S, C> {
 }
 
 impl<E: Env> Work<E> {
-    /// Puts an object in as many parts as its time takes.
+    /// Puts an object as a hidden upload, with one part for each `part_time`.
     pub(crate) async fn put_long<S: Source>(
         &self,
         target: &Target<E>,
@@ -115,7 +115,7 @@ impl<E: Env> Work<E> {
         let encryption = data_key.as_ref().map(|data_key| data_key.encryption.clone());
         let facts = S3Facts { encryption, ..sums.await.map_err(PutError::Source)? };
         if parts.len() > 1 {
-            info!(parts = parts.len(), "an object came so slowly that it took several parts");
+            info!(parts = parts.len(), "a slow put was stored in several parts");
         }
         let made = bucket.complete_upload(key, id, parts, facts, *precondition).await?;
         open.id = None;

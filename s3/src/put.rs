@@ -22,14 +22,14 @@ use crate::versions;
 /// A condition on the object that a put replaces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Condition {
-    /// Nothing.
+    /// The put is unconditional.
     #[default]
     None,
     /// There is no object: `If-None-Match: *`.
     Absent,
     /// The object is this one: `If-Match`.
     Match(Matches),
-    /// There is none, or another one: `If-None-Match` with an ETag.
+    /// The object is missing or different: `If-None-Match` with an ETag.
     Other(Matches),
 }
 
@@ -38,15 +38,15 @@ pub enum Condition {
 pub struct Attributes {
     /// MIME type.
     pub content_type: String,
-    /// `x-amz-meta-…`, without that.
+    /// The headers `x-amz-meta-…`, by their names without that prefix.
     pub user_metadata: BTreeMap<String, String>,
     /// Headers such as `cache-control`, by their names in lower case.
     pub headers: BTreeMap<String, String>,
     /// Tags.
     pub tags: BTreeMap<String, String>,
-    /// Kept and given back; it changes nothing.
+    /// The storage class is stored and returned, but has no effect.
     pub storage_class: String,
-    /// With which key it is encrypted, if at all.
+    /// The kind of server-side encryption.
     pub encryption: Wanted,
     /// The retention and legal hold that the request asks for.
     pub lock: Option<Lock>,
@@ -62,12 +62,12 @@ impl Attributes {
     }
 }
 
-/// Facts with this encryption. The cluster refuses a plain object if its bucket has begun to encrypt meanwhile.
+/// S3 metadata with this encryption. The cluster refuses a plain object if its bucket has begun to encrypt meanwhile.
 fn encrypted(encryption: Option<Encryption>) -> S3Facts {
     S3Facts { assumes_plain_bucket: encryption.is_none(), encryption, ..Default::default() }
 }
 
-/// The place of a put that has passed the checks which need no byte of the body.
+/// The destination of a put that has passed all checks before its body is read.
 pub(crate) struct Target<E: Env> {
     pub(crate) bucket: Bucket<E>,
     pub(crate) key: ObjectKey,
@@ -77,7 +77,7 @@ pub(crate) struct Target<E: Env> {
 /// An object that was put.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Done {
-    /// Without quotes.
+    /// The ETag, without quotes.
     pub etag: String,
     /// Cluster time of the commit.
     pub modified: Timestamp,
@@ -88,7 +88,7 @@ pub struct Done {
 }
 
 impl Done {
-    /// An object that was put together, or copied from one with this CRC-32C.
+    /// The result of a completed upload, or of a copy whose source has this CRC-32C.
     pub(crate) fn of(made: CreatedVersion, crc32c: u32) -> Self {
         Self {
             etag: etag::text(made.version, crc32c, &made.facts),
@@ -104,7 +104,7 @@ impl<E: Env> Work<E> {
     ///
     /// # Errors
     ///
-    /// `BadDigest` and `IncompleteBody` when the bytes are not those that were announced; `PreconditionFailed`, `AccessDenied`,
+    /// `BadDigest` and `IncompleteBody` when the body differs from what the client declared; `PreconditionFailed`, `AccessDenied`,
     /// `NoSuchBucket`, `SlowDown` and so on.
     pub async fn put_object<S: Source>(
         &self,
@@ -157,7 +157,7 @@ impl<E: Env> Work<E> {
         };
         match put {
             Err(refusal) if self.missed_encryption(target.bucket.name(), &refusal).await => {
-                let text = "the bucket has just begun to encrypt its objects: send the request again";
+                let text = "default encryption was enabled for the bucket during this request: try again";
                 Err(Refusal::new(Code::SlowDown, text))
             }
             put => put,
@@ -278,13 +278,13 @@ pub(crate) async fn precondition<E: Env>(
     if holds {
         return Ok(Precondition::IfVersion(found.info.version));
     }
-    let text = "the object under the key is not as the condition wants it, or there should be none";
+    let text = "the existing object does not meet the If-Match or If-None-Match condition";
     Err(Refusal::new(Code::PreconditionFailed, text))
 }
 
-/// The refusal of a put whose object was replaced while the put was under way. It depends on whether the condition holds now.
+/// The error of a put whose object was replaced while the put was under way. It depends on whether the condition holds now.
 pub(crate) async fn conflict<E: Env>(target: &Target<E>, condition: &Condition) -> Refusal {
-    let text = "another request replaced the object while this one was under way: send it again";
+    let text = "another request replaced the object during this request: try again";
     match precondition(&target.bucket, &target.key, condition).await {
         Err(refusal) if [Code::PreconditionFailed, Code::NoSuchKey].contains(&refusal.code) => {
             Refusal { code: Code::PreconditionFailed, ..refusal }
@@ -297,7 +297,7 @@ fn check(attributes: &Attributes, size: Option<u64>) -> Result<(), Refusal> {
     if size.is_some_and(|size| size > OBJECT_BYTES_MAX) {
         return Err(Refusal::new(
             Code::EntityTooLarge,
-            format!("an object has at most {OBJECT_BYTES_MAX} bytes"),
+            format!("the object exceeds the maximum size of {OBJECT_BYTES_MAX} bytes"),
         ));
     }
     check_user_metadata(&attributes.user_metadata)
@@ -314,7 +314,7 @@ pub(crate) fn check_tags(tags: &BTreeMap<String, String>, most: usize) -> Result
         return Ok(());
     }
     let text = format!(
-        "there can be at most {most} tags, with names of 1 to {TAG_NAME_CHARS_MAX} and values of up to \
+        "at most {most} tags are allowed, with keys of 1 to {TAG_NAME_CHARS_MAX} and values of up to \
          {TAG_VALUE_CHARS_MAX} characters"
     );
     Err(Refusal::new(Code::InvalidTag, text))

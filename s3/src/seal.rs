@@ -1,7 +1,7 @@
 //! Secrets of access keys and keys of objects, sealed: gateways and operators have the key for them, metadata servers do not.
 //!
 //! A sealed secret is a byte for the format, 1, then 12 random bytes, then the secret under AES-256-GCM with the access key's id
-//! as what is authenticated besides. So no sealed secret passes for that of another access key, nor for the key of an object.
+//! as associated data. So a sealed secret cannot be used for another access key, or as the key of an object.
 
 use std::fmt;
 
@@ -28,14 +28,17 @@ impl SealingKey {
         hex(&random) + "\n"
     }
 
-    /// From the text of its file.
+    /// Parses the content of a sealing key file.
     ///
     /// # Errors
     ///
-    /// When the text is no sealing key.
+    /// When the text is not a valid sealing key.
     pub fn parse(text: &str) -> Result<Self, InvalidInput> {
         let wrong = || {
-            InvalidInput::new(format!("it is no sealing key: expected {} hexadecimal digits", 2 * KEY_BYTES))
+            InvalidInput::new(format!(
+                "not a valid sealing key: expected {} hexadecimal digits",
+                2 * KEY_BYTES
+            ))
         };
         from_hex(text.trim()).and_then(|bytes| Self::new(&bytes)).ok_or_else(wrong)
     }
@@ -77,7 +80,7 @@ impl SealingKey {
     /// When it was sealed with another key, for another id, or was damaged.
     pub fn open(&self, id: &str, sealed: &[u8]) -> Result<String, InvalidInput> {
         let wrong = || {
-            let text = "it was sealed with another key than this gateway has: give all gateways and operators the same file";
+            let text = "it was sealed with a different key: all gateways and operators must use the same sealing key file";
             InvalidInput::new(format!("the secret of access key {id} cannot be read: {text}"))
         };
         let secret = self.open_bytes(id.as_bytes(), sealed).ok_or_else(wrong)?;
@@ -89,7 +92,7 @@ impl SealingKey {
 mod tests {
     use super::*;
 
-    /// Only the right key opens a secret, and only for the access key that it belongs to. These bytes are the format.
+    /// Only the right key opens a secret, and only for the access key that it belongs to. The golden bytes freeze the format.
     #[test]
     fn secrets_are_sealed() {
         let [key, other] = [1, 2].map(|byte| SealingKey::parse(&SealingKey::text([byte; 32])).unwrap());
@@ -103,7 +106,7 @@ mod tests {
         for bad in ["", "00", &"0g".repeat(32)] {
             assert!(SealingKey::parse(bad).is_err());
         }
-        // As editors of other systems save it.
+        // Windows line endings are accepted.
         assert!(SealingKey::parse(&format!("{}\r\n", "0a".repeat(32))).is_ok());
     }
 }

@@ -1,8 +1,8 @@
 //! Fair shares of a gateway's resources among tenants.
 //!
-//! A [`Pool`] holds one resource: memory, or places for requests. A party gets more of it only while it holds at most twice as much
+//! A [`Pool`] holds one resource: memory, or slots for requests. A party gets more of it only while it holds at most twice as much
 //! as stays free. So one party gets two thirds at most, the next one two thirds of the rest, and so on. When
-//! requests wait, the next turn goes to the party that holds the least.
+//! requests wait, the next permit goes to the party that holds the least.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ const WAIT_MAX: Duration = Duration::from_secs(45);
 /// Requests do not wait behind transfers that have moved less than [`PROGRESS_BYTES`] in this time.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
 const PROGRESS_BYTES: u64 = 16 << 10;
-/// Time between two looks at the progress.
+/// Time between two checks of the progress.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// The owner of a share.
@@ -48,7 +48,7 @@ struct Queue {
     progressed: Monotonic,
 }
 
-/// A request's part of a pool. Dropping it makes room for others.
+/// A request's share of a resource. Dropping it releases the share.
 pub struct Turn {
     pool: Pool,
     party: Party,
@@ -106,10 +106,10 @@ impl Pool {
         turn
     }
 
-    /// Gives turns to waiting requests as long as there is room.
+    /// Grants permits to waiting requests while capacity is free.
     fn give(&self) {
         while let Some((sender, turn)) = self.next() {
-            // If the request is gone, the turn is dropped, which makes room again.
+            // If the request is gone, the permit is dropped, which releases it again.
             drop(sender.send(turn));
         }
     }
@@ -182,7 +182,7 @@ mod tests {
         assert_eq!((state.free, state.parties.len()), (90, 0));
     }
 
-    /// A tenant with a thousand waiting requests does not delay another tenant, whose share grows as the first one's turns end.
+    /// A tenant with a thousand waiting requests does not delay another tenant, whose share grows as the first one releases permits.
     #[test]
     fn one_backup_does_not_starve_the_others() {
         let pool = Pool::new(6);
@@ -197,7 +197,7 @@ mod tests {
         assert_eq!((granted(&mut backup).len(), granted(&mut other).len()), (0, 1));
     }
 
-    /// A request that is dropped makes room, whether it was waiting or not. A large request comes before small ones that arrived
+    /// A request that is dropped releases its share, whether it was waiting or not. A large request comes before small ones that arrived
     /// later.
     #[test]
     fn room_comes_back() {

@@ -15,7 +15,7 @@ use crate::error::{Code, Refusal};
 use crate::get::{Bytewise, GetAsked, seconds};
 use crate::put::{Attributes, Condition, Done};
 
-/// Which upload, as requests name it.
+/// A multipart upload, as a request identifies it.
 #[derive(Clone, Copy, Debug)]
 pub struct Named<'a> {
     /// Its bucket.
@@ -31,15 +31,16 @@ pub struct Named<'a> {
 impl Named<'_> {
     pub(crate) fn parse(&self) -> Result<(ObjectKey, CommandId), Refusal> {
         let id = from_hex(self.upload).and_then(|id| CommandId::from_wire(&id).ok());
-        let id = id
-            .ok_or_else(|| Refusal::new(Code::NoSuchUpload, format!("there is no upload {}", self.upload)))?;
+        let id = id.ok_or_else(|| {
+            Refusal::new(Code::NoSuchUpload, format!("upload {} does not exist", self.upload))
+        })?;
         Ok((self.key.parse()?, id))
     }
 }
 
 impl<E: Env> Work<E> {
-    /// Begins an upload, and returns its id. `checksum` is the kind that its parts will have, and whether that of the object is
-    /// one of the parts' checksums. Also returns how the object will be encrypted.
+    /// Begins an upload, and returns its id. `checksum` is the kind that its parts will have, and whether the object's checksum is
+    /// composite. Also returns how the object will be encrypted.
     ///
     /// # Errors
     ///
@@ -78,10 +79,10 @@ impl<E: Env> Work<E> {
         self.write_part(named, (created, number), transfer.of(source), announced).await
     }
 
-    /// The checks that need no byte of the part. Returns the facts with which the upload was created, which never change.
+    /// The checks that need no byte of the part. Returns the S3 metadata of the upload, which never changes.
     async fn check_part(&self, named: Named<'_>, number: u32) -> Result<S3Facts, Refusal> {
         if !(1..=PARTS_MAX).contains(&number) {
-            let text = format!("parts are numbered from 1 to {PARTS_MAX}");
+            let text = format!("the part number must be between 1 and {PARTS_MAX}");
             return Err(Refusal::new(Code::InvalidArgument, text));
         }
         Ok(self.list_parts(named, PARTS_MAX, 1).await?.0)
@@ -135,7 +136,7 @@ impl<E: Env> Work<E> {
         let found = Box::pin(self.get_object(from.0, from.1)).await.map_err(of_source)?;
         let (version, size) = (found.head.version.clone(), found.head.object.info.size);
         if matches!(range, Some(Bytewise::From(_, Some(last))) if last >= size) {
-            let text = format!("the range ends behind the source, which has {size} bytes");
+            let text = format!("the range extends past the end of the source object, which has {size} bytes");
             return Err(Refusal::new(Code::InvalidRange, text));
         }
         let announced = Announced { size: Some(found.length()), ..Default::default() };
@@ -143,7 +144,7 @@ impl<E: Env> Work<E> {
         Ok((done, version))
     }
 
-    /// Gives up an upload. With `initiated`, the upload must have been created at that time.
+    /// Aborts an upload. With `initiated`, the upload must have been created at that time.
     ///
     /// # Errors
     ///
@@ -152,13 +153,13 @@ impl<E: Env> Work<E> {
         let (key, upload) = named.parse()?;
         let bucket = self.bucket(Right::Write, named.bucket, key.as_bytes())?;
         if initiated.is_some_and(|time| seconds(time) != seconds(upload.made())) {
-            let text = "the upload was created at another time than the request expects: it was not aborted";
+            let text = "the upload was not initiated at the time in x-amz-if-match-initiated-time: it was not aborted";
             return Err(Refusal::new(Code::PreconditionFailed, text));
         }
         Ok(bucket.abort_upload(&key, upload).await?)
     }
 
-    /// A page of the parts of an upload behind one, and whether there are more.
+    /// The upload's S3 metadata, a page of its parts with numbers above `after`, and whether there are more.
     ///
     /// # Errors
     ///

@@ -10,14 +10,14 @@ use crate::access::Work;
 use crate::error::{Code, Refusal};
 use crate::list::ListAsked;
 
-/// The version that has no name of its own, since the bucket was not versioned when it was put.
+/// The id of a version that has no id of its own, because the bucket was not versioned when it was put.
 pub const NULL: &str = "null";
 
 /// The version that a request names; 0 for none, which is the latest.
 ///
 /// # Errors
 ///
-/// `InvalidArgument` when no version can be called so.
+/// `InvalidArgument` when the text is not a valid version id.
 pub fn parse(text: Option<&str>) -> Result<u64, Refusal> {
     match text {
         None | Some("") => Ok(0),
@@ -25,7 +25,11 @@ pub fn parse(text: Option<&str>) -> Result<u64, Refusal> {
         Some(text) => {
             let is_id = text.len() == 16 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
             let number = u64::from_str_radix(text, 16).ok().filter(|number| is_id && *number != 0);
-            let wrong = || format!("{text:?} is no version id: take one as a listing or a put returned it");
+            let wrong = || {
+                format!(
+                    "{text:?} is not a valid version ID: use one that ListObjectVersions or PutObject returned"
+                )
+            };
             number.ok_or_else(|| Refusal::new(Code::InvalidArgument, wrong()))
         }
     }
@@ -36,12 +40,12 @@ pub fn name(is_named: bool, version: Version) -> String {
     if is_named { format!("{:016x}", version.0) } else { NULL.to_owned() }
 }
 
-/// The version id in answers; none in a bucket that was never versioned.
+/// The version id in responses; none in a bucket that was never versioned.
 pub(crate) fn version_id(versioning: Versioning, is_named: bool, version: Version) -> Option<String> {
     (versioning != Versioning::Never).then(|| name(is_named, version))
 }
 
-/// The version id in the answer to a put; none unless versioning is enabled.
+/// The version id in the response to a put; none unless versioning is enabled.
 pub(crate) fn new_version_id(versioning: Versioning, version: Version) -> Option<String> {
     (versioning == Versioning::Enabled).then(|| name(true, version))
 }
@@ -60,8 +64,8 @@ pub(crate) async fn describe<E: Env>(
 }
 
 impl<E: Env> Work<E> {
-    /// A page of all versions and markers, from the one behind `after_version` of the key `after` on, or behind all of that key
-    /// with 0.
+    /// A page of versions and delete markers. It begins after the version `after_version` of the key `after`, or after all
+    /// versions of that key if `after_version` is 0.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! The checksums that a request announces, in headers or in trailers.
+//! The checksums that a request declares, in headers or in trailers.
 //!
 //! The crate `s3` computes and stores one checksum of an object. Further checksums, kinds that are not stored, and the checksums of XML
 //! documents are compared here.
@@ -15,7 +15,7 @@ use s3s::dto;
 use crate::text;
 
 const PREFIX: &str = "x-amz-checksum-";
-/// Headers with the prefix that are no checksums.
+/// Headers with the prefix that do not carry a checksum.
 const OTHER_HEADERS: [&str; 3] = ["algorithm", "mode", "type"];
 
 /// An algorithm of S3.
@@ -70,8 +70,9 @@ impl Algorithm {
 }
 
 fn unsupported(name: &str) -> Refusal {
-    let text =
-        format!("the checksum {name:?} is not supported here: use CRC32, CRC32C, CRC64NVME, SHA1 or SHA256");
+    let text = format!(
+        "the checksum algorithm {name:?} is not supported for this request: use CRC32, CRC32C, CRC64NVME, SHA1 or SHA256"
+    );
     Refusal::new(Code::InvalidRequest, text)
 }
 
@@ -86,7 +87,8 @@ pub(crate) fn from_base64(text: &str) -> Option<Bytes> {
 
 /// The value of a checksum in a request.
 pub(crate) fn value(text: &str) -> Result<Bytes, Refusal> {
-    from_base64(text).ok_or_else(|| Refusal::new(Code::BadDigest, "a checksum is not written in base64"))
+    from_base64(text)
+        .ok_or_else(|| Refusal::new(Code::BadDigest, "a checksum in the request is not valid base64"))
 }
 
 /// The value of `Content-MD5`.
@@ -165,7 +167,7 @@ impl Checksums {
             let expected = value.or_else(|| trailer(self.trailers.as_ref(), algorithm));
             if expected.is_none() || expected != (algorithm.result)(&sums).and_then(from_base64) {
                 let text = format!(
-                    "the bytes that came do not match their checksum ({}): they were damaged on the way; send them again",
+                    "the request body does not match its checksum ({}): it may have been damaged in transit; send it again",
                     algorithm.name.to_uppercase()
                 );
                 return Err(Refusal::new(Code::BadDigest, text));
@@ -197,7 +199,7 @@ mod tests {
         Checksums::of(&headers, None)?.with_content_md5(&headers)
     }
 
-    /// Every announced checksum is compared, and an unknown one is refused.
+    /// Every declared checksum is compared, and an unknown one is refused.
     #[test]
     fn all_checksums_count() {
         let compare = |headers: &[(&str, &str)]| {
@@ -215,7 +217,7 @@ mod tests {
         assert_eq!(compare(&[("content-md5", "AAAA")]), Err(Code::InvalidDigest));
     }
 
-    /// The stored checksum is the announced one, or else one of the chosen algorithm.
+    /// The stored checksum is the declared one, or else one of the chosen algorithm.
     #[test]
     fn one_checksum_is_stored() {
         let stored =

@@ -11,7 +11,7 @@ use s3::{Limits, Settings};
 use s3s::host::SingleDomain;
 use serde::Deserialize;
 
-/// TOML. An unknown key is an error. `docs/configuration.md` explains each key; a test holds the page to the code.
+/// The format is TOML. An unknown key is an error. `docs/configuration.md` explains each key; a test compares the page with the code.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
@@ -84,21 +84,23 @@ impl Config {
         Ok(config)
     }
 
-    /// What requests need of it.
+    /// The settings that the crate `s3` needs.
     ///
     /// # Errors
     ///
-    /// When `public` names something else than buckets, or two of the same name.
+    /// When an entry of `public` is invalid, or two entries have the same bucket name.
     pub(crate) fn settings(&self) -> anyhow::Result<Settings> {
         let mut public = BTreeMap::new();
         for name in &self.public {
             let (tenant, bucket) = name.split_once('/').with_context(|| {
-                format!("public: {name:?} is no bucket: write TENANT/BUCKET, for example dijon/website")
+                format!(
+                    "public: {name:?} is not a valid entry: write TENANT/BUCKET, for example dijon/website"
+                )
             })?;
             let bucket: BucketName = bucket.parse().context("public")?;
             if public.insert(bucket, tenant.parse().context("public")?).is_some() {
                 bail!(
-                    "public: two buckets have the name of {name}, and a request without a signature says no more: rename one"
+                    "public: {name} has the same bucket name as another entry, and unsigned requests do not name the tenant: rename one"
                 );
             }
         }
@@ -108,7 +110,7 @@ impl Config {
 
     fn check(&self) -> anyhow::Result<()> {
         if self.day_ms == 0 {
-            bail!("day_ms is 0: leave it out");
+            bail!("day_ms must not be 0: remove the key to use the default");
         }
         self.settings()?;
         if let Some(domain) = &self.domain {
@@ -117,7 +119,7 @@ impl Config {
         self.monitor.check(false)?;
         check_address(&self.listen).context("listen")?;
         if self.metas.is_empty() {
-            return Err(anyhow!("metas is empty: name at least one metadata server, host:port"));
+            return Err(anyhow!("metas is empty: list at least one metadata server as host:port"));
         }
         self.metas.iter().try_for_each(|address| check_address(address).context("metas"))
     }
@@ -135,7 +137,7 @@ mod tests {
     const GOOD: &str = "listen = \"127.0.0.1:9000\"\nmetas = [\"h:1\"]\nprofile = \"rs-4-2\"\nsealing_key = \"s3.key\"\n\
                         [tls]\nca = \"ca\"\ncertificate = \"c\"\nkey = \"k\"\n";
 
-    /// Paths are relative to the file; what cannot work is refused by name.
+    /// Paths are relative to the file; the error for an invalid value names its key.
     #[test]
     fn configuration_is_checked() {
         let dir = tempfile::tempdir().expect("a directory");

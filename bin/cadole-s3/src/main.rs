@@ -1,9 +1,9 @@
 //! `cadole-s3`: S3 over HTTP in front of a Cadole cluster.
 //!
-//! Any number of gateways may run, on machines of their own or beside services: they keep nothing. [`front`] authenticates a request
+//! Any number of gateways may run, on machines of their own or beside services: they are stateless. [`front`] authenticates a request
 //! and enforces the limits, [`api`] translates it with the library `s3s`, and the crate `s3` carries it out.
 
-// The binaries are where the machine begins.
+// The binaries access the machine directly.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod api;
@@ -47,7 +47,7 @@ const GRACE: Duration = Duration::from_secs(30);
 #[derive(Debug, Parser)]
 #[command(name = "cadole-s3", version, about = "Serves the objects of a Cadole cluster over S3.")]
 struct Arguments {
-    /// Its configuration file.
+    /// Configuration file of the gateway.
     #[arg(long, required_unless_present = "manual")]
     config: Option<PathBuf>,
     /// Check the configuration without starting anything.
@@ -82,14 +82,14 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let credentials = config.tls.credentials()?;
     let Identity::Gateway(name) = credentials.identity().clone() else {
         bail!(
-            "{}: the certificate is of {}: a gateway needs one of its own, from `cadoled ca issue --role gateway --id NAME`",
+            "{}: the certificate belongs to {}, not to a gateway: issue one with `cadoled ca issue --role gateway --id NAME`",
             file.display(),
             credentials.identity()
         );
     };
     let sealing = sealing_key(&config.sealing_key)?;
     if arguments.check {
-        // Nobody may read it.
+        // A closed standard output is not a failure.
         let _ = writeln!(io::stdout(), "{}: good for an S3 gateway, gateway/{name}", file.display());
         return Ok(());
     }
@@ -98,7 +98,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
         let files = config.https.clone().map(|https| (https.certificate, https.key));
         let server = Server::bind(&config.listen, files)
             .await
-            .with_context(|| format!("cannot serve {}", config.listen))?;
+            .with_context(|| format!("cannot listen on {}", config.listen))?;
         let host = Host::start(HostOptions::new(credentials))?;
         let monitoring = Monitoring::bind(&config.monitor, &host).await?;
         let cluster = Cluster::connect(host.clone(), client::Options::new(config.metas.clone())).await?;
@@ -133,7 +133,7 @@ fn connection_limits(limits: &s3::Limits, local: Local) -> os::http::Limits {
 }
 
 fn sealing_key(file: &Path) -> anyhow::Result<SealingKey> {
-    let made = "`clusterctl s3 sealing-key FILE` makes one, once for a cluster";
+    let made = "`clusterctl s3 sealing-key FILE` creates the key, once for each cluster";
     let text = os::text::read(file).with_context(|| format!("{}: cannot be read; {made}", file.display()))?;
     SealingKey::parse(&text).with_context(|| file.display().to_string())
 }

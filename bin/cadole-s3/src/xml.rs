@@ -1,6 +1,6 @@
 //! XML on its way to and from `s3s`.
 //!
-//! `s3s` drops CDATA sections and some unknown elements without a word, reads `1e3` as 1, and refuses some character references. So
+//! `s3s` drops CDATA sections and some unknown elements silently, reads `1e3` as 1, and refuses some character references. So
 //! each document is checked and rewritten in a plain form first. `s3s` also refuses to write control characters, which keys may
 //! have, so the gateway writes the documents that contain users' text.
 
@@ -62,7 +62,7 @@ const NUMBERS: [&str; 10] = [
 ];
 
 fn malformed(problem: impl std::fmt::Display) -> Refusal {
-    Refusal::new(Code::MalformedXML, format!("the XML of the request is wrong: {problem}"))
+    Refusal::new(Code::MalformedXML, format!("the XML of the request is not valid: {problem}"))
 }
 
 /// Rewrites a document with nothing but elements and text.
@@ -121,12 +121,14 @@ pub(crate) fn normalize(document: &[u8]) -> Result<Bytes, Refusal> {
             Event::GeneralRef(reference) => match reference.resolve_char_ref().map_err(malformed)? {
                 Some(character) => text.push(character),
                 None => text.push_str(
-                    resolve_xml_entity(&reference).ok_or_else(|| malformed("an entity is unknown"))?,
+                    resolve_xml_entity(&reference).ok_or_else(|| malformed("it uses an unknown entity"))?,
                 ),
             },
-            Event::DocType(_) => return Err(malformed("it has a document type")),
+            Event::DocType(_) => {
+                return Err(malformed("it has a document type declaration, which is not allowed"));
+            }
             Event::Eof if open.is_empty() && text.trim().is_empty() => return Ok(plain.into()),
-            Event::Eof => return Err(malformed("it does not end with its last element")),
+            Event::Eof => return Err(malformed("it does not end with the closing tag of its root element")),
             Event::Empty(_) | Event::Comment(_) | Event::Decl(_) | Event::PI(_) => {}
         }
     }
@@ -201,7 +203,7 @@ mod tests {
             (b"<Filter>tmp/</Filter>", "must contain elements"),
             (b"<!DOCTYPE a><a/>", "document type"),
             (b"<a>&e;</a>", "entity"),
-            (b"<a>", "does not end"),
+            (b"<a>", "closing tag"),
             (b"<a>\xe9</a>", "UTF-8"),
             ("<a/>".repeat(CHILDREN_MAX + 1).as_bytes(), "too many elements"),
             ("<a>".repeat(DEPTH_MAX + 1).as_bytes(), "levels"),

@@ -43,7 +43,7 @@ pub enum Command {
     },
     /// Run a development cluster of separate processes on loopback.
     Dev(dev::Arguments),
-    /// Make the cluster's certificates.
+    /// Manage the cluster's certificates.
     #[command(subcommand)]
     Ca(ca::Command),
     /// Work with configuration files.

@@ -117,7 +117,7 @@ pub fn run(command: &Command) -> anyhow::Result<String> {
         Command::Init { dir } => {
             Authority::init(dir)?;
             Ok(format!(
-                "made {}: keep ca.key on a machine that you trust, and back it up\nnext: cadoled ca issue --dir {} --role operator --id YOUR-NAME",
+                "created {}: keep ca.key on a machine that you trust, and back it up\nnext: cadoled ca issue --dir {} --role operator --id YOUR-NAME",
                 dir.display(),
                 dir.display()
             ))
@@ -137,7 +137,7 @@ pub fn run(command: &Command) -> anyhow::Result<String> {
         Command::Issue(issue) => {
             let identity = issue.identity()?;
             let paths = issue_into(&Authority::open(&issue.dir)?, &identity, issue.days, &issue.out)?;
-            Ok(format!("made {} and {}", paths.certificate.display(), paths.key.display()))
+            Ok(format!("created {} and {}", paths.certificate.display(), paths.key.display()))
         }
     }
 }
@@ -151,7 +151,7 @@ fn serve(authority: Authority, listen: &str) -> anyhow::Result<()> {
             .await
             .with_context(|| format!("cannot listen on {listen}"))?;
         let mut signals = Signals::ready()?;
-        tracing::info!(address = %listener.local_addr()?, "the authority serves");
+        tracing::info!(address = %listener.local_addr()?, "certificate authority started");
         tokio::select! {
             biased;
             () = signals.stop() => Ok(()),
@@ -167,18 +167,14 @@ fn serve(authority: Authority, listen: &str) -> anyhow::Result<()> {
 /// When the token is not for this node, or the authority refuses it.
 pub fn join(file: &Path, token: &Path) -> anyhow::Result<String> {
     let config = Config::read(file)?;
-    let text = os::text::read(token).context("cannot read the file of the token")?;
+    let text = os::text::read(token).context("cannot read the token file")?;
     let token: Token = text.parse().with_context(|| token.display().to_string())?;
     if config.node.map(|node| Identity::Node(node.id)).as_ref() != Some(&token.identity) {
-        bail!(
-            "the token is for {}, and {} is the configuration of another daemon",
-            token.identity,
-            file.display()
-        );
+        bail!("the token is for {}, but {} configures a different daemon", token.identity, file.display());
     }
     runtime()?.block_on(os::ca::join(&token, &config.tls))?;
     Ok(format!(
-        "made {} for {}\nnext: cadoled node --config {}",
+        "created {} for {}\nnext: cadoled node --config {}",
         config.tls.certificate.display(),
         token.identity,
         file.display()

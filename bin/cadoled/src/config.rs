@@ -294,11 +294,11 @@ impl Config {
             ));
         }
         match (&self.meta, &self.node) {
-            (None, None) => {
-                Err(InvalidInput::new("neither [meta] nor [node] is there: add the one that this daemon is"))
-            }
+            (None, None) => Err(InvalidInput::new(
+                "the file has neither [meta] nor [node]: add the section for this daemon's role",
+            )),
             (Some(_), Some(_)) => Err(InvalidInput::new(
-                "both [meta] and [node] are there: run two daemons, each with its own file",
+                "the file has both [meta] and [node]: run two daemons, each with its own file",
             )),
             (Some(meta), None) => {
                 check_reachable("meta", &meta.listen, meta.advertise.as_deref())?;
@@ -323,7 +323,7 @@ const CACHE_MIN: ByteSize = ByteSize(8 << 20);
 fn check_cache(section: &str, cache: Option<ByteSize>) -> Result<(), InvalidInput> {
     match cache {
         Some(size) if size < CACHE_MIN => Err(InvalidInput::new(format!(
-            "{section}.cache is {size}: give it {CACHE_MIN} or more, or leave it out"
+            "{section}.cache is {size}: set it to at least {CACHE_MIN}, or remove the key"
         ))),
         _ => Ok(()),
     }
@@ -336,7 +336,7 @@ fn check_reachable(section: &str, listen: &str, advertise: Option<&str>) -> Resu
     match advertise {
         Some(address) => check_address(&format!("{section}.advertise"), address),
         None if is_any => Err(InvalidInput::new(format!(
-            "{section}.listen is {listen}, any address of this machine: say in {section}.advertise at which others reach it"
+            "{section}.listen is {listen}, a wildcard address: set {section}.advertise to the address at which others reach this daemon"
         ))),
         None => Ok(()),
     }

@@ -48,7 +48,7 @@ pub fn run_meta(file: &Path) -> anyhow::Result<End> {
     let credentials = config.tls.credentials()?;
     if *credentials.identity() != Identity::Meta(meta.id) {
         bail!(
-            "{}: the certificate is of {}, but meta.id is {}",
+            "{}: the certificate belongs to {}, but meta.id is {}",
             file.display(),
             credentials.identity(),
             meta.id
@@ -70,18 +70,18 @@ pub fn run_meta(file: &Path) -> anyhow::Result<End> {
             () = signals.stop() => End::Stopped,
             never = renewals.run(&host, config.network.authority.as_deref(), anchor) => match never {},
             reason = server.stopped() => {
-                error!(?reason, "metadata server cannot go on; see the reason, mend the machine, start it again");
+                error!(?reason, "metadata server cannot go on; fix the cause, then restart it");
                 End::Failed
             }
         };
         if end == End::Stopped && tokio::time::timeout(STOP_TIMEOUT, server.stop()).await.is_err() {
-            error!("the stop took too long; the process ends now, which loses nothing that was acknowledged");
+            error!("the shutdown timed out; exiting now, which loses no acknowledged data");
         }
         Ok(end)
     })
 }
 
-/// Sends the newest hash of this server's copy of the audit to syslog, where the cluster cannot change it.
+/// Sends the newest hash of this server's copy of the audit log to syslog, where the cluster cannot change it.
 fn anchor_audit(server: &meta::Server<Host>, socket: &Path) {
     let totals = server.replica().map(|replica| replica.read_memory(|state| state.totals().clone()));
     let Some(totals) = totals.filter(|totals| totals.audit_newest > 0) else { return };
@@ -90,7 +90,7 @@ fn anchor_audit(server: &meta::Server<Host>, socket: &Path) {
         totals.cluster_id, totals.audit_newest, totals.audit_hash
     );
     if let Err(error) = os::syslog::notice(socket, "cadoled", &text) {
-        warn!(%error, socket = %socket.display(), text, "the audit's anchor was not sent to syslog: check meta.syslog");
+        warn!(%error, socket = %socket.display(), text, "cannot send the anchor of the audit log to syslog: check meta.syslog");
     }
 }
 
@@ -109,7 +109,7 @@ pub fn run_node(file: &Path) -> anyhow::Result<End> {
     let credentials = config.tls.credentials()?;
     if *credentials.identity() != Identity::Node(node.id) {
         bail!(
-            "{}: the certificate is of {}, but node.id is {}",
+            "{}: the certificate belongs to {}, but node.id is {}",
             file.display(),
             credentials.identity(),
             node.id
@@ -135,7 +135,7 @@ pub fn run_node(file: &Path) -> anyhow::Result<End> {
             never = power::follow(&config.power, node.disks.len(), |power| server.set_power(power)) => match never {},
         }
         if tokio::time::timeout(STOP_TIMEOUT, server.stop()).await.is_err() {
-            error!("the stop took too long; the process ends now, which loses nothing that was acknowledged");
+            error!("the shutdown timed out; exiting now, which loses no acknowledged data");
         }
         Ok(End::Stopped)
     })
@@ -156,7 +156,11 @@ pub fn check(file: &Path) -> anyhow::Result<String> {
         (None, None) => bail!("{}: neither [meta] nor [node]", file.display()),
     };
     if *credentials.identity() != expected {
-        bail!("{}: the certificate is of {}, expected {expected}", file.display(), credentials.identity());
+        bail!(
+            "{}: the certificate belongs to {}, expected {expected}",
+            file.display(),
+            credentials.identity()
+        );
     }
     filter(&config.log)?;
     let places = config.meta.iter().map(|meta| (&meta.listen, &meta.data));
@@ -172,7 +176,7 @@ pub fn check(file: &Path) -> anyhow::Result<String> {
         let problem = if !disk.path.is_dir() {
             "is not a directory: mount the disk, or correct its path"
         } else if node.only_mounted && !os::disk::is_mount_point(&disk.path)? {
-            "is a directory at which nothing is mounted: mount the disk, or set node.only_mounted = false to try things out"
+            "is not a mount point: mount the disk, or set node.only_mounted = false for a trial"
         } else {
             continue;
         };
@@ -190,7 +194,7 @@ pub(crate) fn check_listen(listen: &str) -> anyhow::Result<()> {
         address.set_port(0);
         outcome = outcome.or_else(|_| UdpSocket::bind(address).map(drop));
     }
-    outcome.with_context(|| format!("cannot listen on {listen}: name an address of this machine"))
+    outcome.with_context(|| format!("cannot listen on {listen}: use an address of this machine"))
 }
 
 /// Checks that the directory can be created or written to.
@@ -216,7 +220,7 @@ mod tests {
         check_listen("127.0.0.1:1").expect("loopback");
         // An address reserved for documentation by RFC 5737.
         let error = check_listen("192.0.2.7:7201").expect_err("another machine's address");
-        assert!(format!("{error:#}").contains("name an address of this machine"), "{error:#}");
+        assert!(format!("{error:#}").contains("use an address of this machine"), "{error:#}");
 
         let directory = tempfile::tempdir().expect("a directory");
         let (file, data) = (directory.path().join("file"), directory.path().join("a/b"));

@@ -470,7 +470,7 @@ async fn wrong_configurations_are_named() {
         ("node-1", "node-1.key", "node-9.key", &["node-9.key", "cannot read"]),
         ("node-1", "id = 1", "id = 2", &["certificate is of node/1"]),
         ("node-1", "path = \"disk-0\"", "path = \"disk-7\"", &["disk-7", "not a directory"]),
-        ("node-1", "only_mounted = false", "only_mounted = true", &["disk-0", "nothing is mounted"]),
+        ("node-1", "only_mounted = false", "only_mounted = true", &["disk-0", "is not a mount point"]),
         ("node-1", "127.0.0.1:", "0.0.0.0:", &["node.advertise"]),
         ("node-1", "level = \"info\"", "level = \"info,meta=loud\"", &["is not a valid filter"]),
         ("meta-1", "data = ", "dta = ", &["did you mean `data`?"]),

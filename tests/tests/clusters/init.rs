@@ -79,9 +79,9 @@ async fn one_command_on_each_machine() {
     let interrupted = begin();
     let token = tokens(2).await.remove(0);
     program::run(&mut others[0].with_disks(&["--token", &token[..token.len() - 1]]))
-        .failed_with(&["not a whole token"]);
+        .failed_with(&["the token is incomplete"]);
     program::run(&mut others[0].init(&["--token", &token, "--rack", "b", "--disk", "bay-1"]))
-        .failed_with(&["nothing is mounted"]);
+        .failed_with(&["is not a mount point"]);
     for _ in 0..2 {
         program::run(&mut others[0].with_disks(&["--token", &token])).ok();
     }

@@ -1,4 +1,4 @@
-//! Conversion of results of the crate `s3` into answers of `s3s`.
+//! Conversion of results of the crate `s3` into responses of `s3s`.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
@@ -32,14 +32,14 @@ pub(super) fn no_content<T>(output: T) -> Answer<T> {
     Ok(S3Response::with_status(output, StatusCode::NO_CONTENT))
 }
 
-/// An answer whose document contains users' text, which `s3s` might refuse to write. `headers` has the rest of the answer.
+/// A response whose document contains users' text, which `s3s` might refuse to write. `headers` has the rest of the response.
 pub(super) fn with_document<T>(document: Bytes, headers: T) -> Answer<T> {
     let mut response = S3Response::new(headers);
     response.extensions.insert(Document(document));
     Ok(response)
 }
 
-/// The same for an answer that is only a document.
+/// A response that consists only of such a document.
 pub(super) fn document<T: Serialize + Default>(output: &T) -> Answer<T> {
     with_document(xml::write(|xml| output.serialize(xml))?, T::default())
 }
@@ -60,7 +60,7 @@ pub(super) fn count(number: impl TryInto<i32>) -> i32 {
     number.try_into().unwrap_or(i32::MAX)
 }
 
-/// The header that announces when an object expires, and by which rule.
+/// The header that says when an object expires, and by which rule.
 pub(super) async fn expiration(call: &Call, bucket: &str, object: Expiring<'_>) -> Option<String> {
     let (due, rule) = call.work.expiry(bucket, object, call.day_ms).await?;
     let date = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(due.as_millis().min(LATEST_MS)));
@@ -77,29 +77,23 @@ pub(super) fn checksum(facts: &S3Facts) -> Option<(ChecksumKind, String)> {
     (!facts.checksum.is_empty()).then_some((kind, text))
 }
 
-/// Sets the fields of an answer that the checksum belongs to.
+/// Whether the checksum of an object is composite or covers the full object.
+pub(super) fn checksum_type(facts: &S3Facts) -> Option<dto::ChecksumType> {
+    let kind =
+        if facts.checksum_of_parts { dto::ChecksumType::COMPOSITE } else { dto::ChecksumType::FULL_OBJECT };
+    (!facts.checksum.is_empty()).then(|| dto::ChecksumType::from_static(kind))
+}
+
+/// Sets the checksum of an object and its type. Each output of `s3s` is a type of its own, so this cannot be a function.
 macro_rules! tell_checksum {
     ($answer:expr, $facts:expr) => {
         crate::api::answers::tell_part_checksum!($answer, $facts);
-        crate::api::answers::tell_checksum_type!($answer, $facts);
+        $answer.checksum_type = crate::api::answers::checksum_type($facts);
     };
 }
 pub(super) use tell_checksum;
 
-/// Says whether the checksum of an object is one of its parts' checksums.
-macro_rules! tell_checksum_type {
-    ($answer:expr, $facts:expr) => {
-        if !$facts.checksum.is_empty() {
-            let is_of_parts = $facts.checksum_of_parts;
-            let kind =
-                if is_of_parts { dto::ChecksumType::COMPOSITE } else { dto::ChecksumType::FULL_OBJECT };
-            $answer.checksum_type = Some(dto::ChecksumType::from_static(kind));
-        }
-    };
-}
-pub(super) use tell_checksum_type;
-
-/// Sets the checksum alone: answers about parts have no checksum type.
+/// Sets the checksum alone: responses about parts have no checksum type.
 macro_rules! tell_part_checksum {
     ($answer:expr, $facts:expr) => {
         if let Some((kind, text)) = crate::api::answers::checksum($facts) {
@@ -117,12 +111,12 @@ macro_rules! tell_part_checksum {
 }
 pub(super) use tell_part_checksum;
 
-/// Says how an object is encrypted; `$md5` is that of the key in the request.
+/// Sets the encryption fields of a response. `$md5` is the MD5 of the SSE-C key in the request.
 macro_rules! tell_encryption {
     ($answer:expr, $encryption:expr, $md5:expr) => {
         match &$encryption {
             Some(encryption) if encryption.is_customers => {
-                $answer.sse_customer_algorithm = Some(dto::ServerSideEncryption::AES256.to_owned());
+                $answer.sse_customer_algorithm = Some(s3s::dto::ServerSideEncryption::AES256.to_owned());
                 $answer.sse_customer_key_md5 = $md5;
             }
             _ => $answer.server_side_encryption = crate::api::answers::with_kept_key(&$encryption),
@@ -131,13 +125,13 @@ macro_rules! tell_encryption {
 }
 pub(super) use tell_encryption;
 
-/// Of an object whose key the cluster keeps.
+/// The value of `x-amz-server-side-encryption`, which only SSE-S3 objects have.
 pub(super) fn with_kept_key(encryption: &Option<Encryption>) -> Option<dto::ServerSideEncryption> {
     let is_kept = encryption.as_ref().is_some_and(|encryption| !encryption.is_customers);
     is_kept.then(|| dto::ServerSideEncryption::from_static(dto::ServerSideEncryption::AES256))
 }
 
-/// The checksum of a part of an object, which has them one behind the other.
+/// S3 metadata with only the checksum of one part of an object.
 pub(super) fn of_part(facts: &S3Facts, number: usize) -> S3Facts {
     S3Facts {
         checksum_kind: facts.checksum_kind,
@@ -169,7 +163,7 @@ pub(super) fn tag_set(tags: BTreeMap<String, String>) -> dto::TagSet {
     tags.into_iter().map(tag).collect()
 }
 
-/// The parts of an object behind the one with the number `after`.
+/// The parts of an object after the one with the number `after`.
 pub(super) fn parts(facts: &S3Facts, after: u32, most: usize) -> dto::GetObjectAttributesParts {
     let sizes = facts.part_sizes.iter().flat_map(|sizes| (0..sizes.parts).map(|_| sizes.size));
     let to_part = |(place, size): (usize, u64)| {

@@ -26,7 +26,7 @@ pub(super) async fn create_bucket(
     )?;
     if bucket_namespace.is_some_and(|namespace| namespace.as_str() != "global") {
         return Err(unsupported(
-            "there are no regional namespaces: each tenant has its own names of buckets anyway",
+            "regional bucket namespaces are not supported: omit x-amz-bucket-namespace; each tenant already has its own namespace",
         ));
     }
     object_ownership.as_ref().map_or(Ok(()), check_ownership)?;
@@ -42,7 +42,9 @@ pub(super) async fn create_bucket(
 fn initial_tags(configuration: dto::CreateBucketConfiguration) -> Result<dto::TagSet, Refusal> {
     fields!(configuration: CreateBucketConfiguration { bucket, location, tags } except { location_constraint });
     if bucket.is_some() || location.is_some() {
-        return Err(unsupported("there are no directory buckets: leave out Bucket and Location"));
+        return Err(unsupported(
+            "directory buckets are not supported: omit Bucket and Location from CreateBucketConfiguration",
+        ));
     }
     Ok(tags.unwrap_or_default())
 }
@@ -94,12 +96,12 @@ pub(super) async fn put_bucket_versioning(
     fields!(input: PutBucketVersioningInput { bucket, versioning_configuration } except { checksum_algorithm, content_md5, expected_bucket_owner, mfa });
     fields!(versioning_configuration: VersioningConfiguration { mfa_delete, status });
     if mfa_delete.is_some_and(|delete| delete.as_str() != dto::MFADelete::DISABLED) {
-        return Err(unsupported("this gateway does not ask for a second factor"));
+        return Err(unsupported("MFA delete is not supported: omit MfaDelete, or set it to Disabled"));
     }
     let versioning = match status.as_ref().map(dto::BucketVersioningStatus::as_str) {
         Some(dto::BucketVersioningStatus::ENABLED) => Versioning::Enabled,
         Some(dto::BucketVersioningStatus::SUSPENDED) => Versioning::Suspended,
-        _ => return Err(malformed("the status is Enabled or Suspended")),
+        _ => return Err(malformed("the versioning Status must be Enabled or Suspended")),
     };
     let set = SetBucket { versioning: Some(versioning.into()), ..Default::default() };
     call.work.set_bucket(&bucket, set).await?;
@@ -222,7 +224,7 @@ pub(super) async fn get_bucket_website(
 ) -> Answer<dto::GetBucketWebsiteOutput> {
     fields!(input: GetBucketWebsiteInput { bucket } except { expected_bucket_owner });
     call.work.head_bucket(&bucket).await?;
-    Err(Refusal::new(Code::NoSuchWebsiteConfiguration, "the bucket is no website"))
+    Err(Refusal::new(Code::NoSuchWebsiteConfiguration, "the bucket has no website configuration"))
 }
 
 pub(super) async fn get_bucket_replication(
@@ -231,25 +233,31 @@ pub(super) async fn get_bucket_replication(
 ) -> Answer<dto::GetBucketReplicationOutput> {
     fields!(input: GetBucketReplicationInput { bucket } except { expected_bucket_owner });
     call.work.head_bucket(&bucket).await?;
-    Err(Refusal::new(Code::ReplicationConfigurationNotFoundError, "the bucket is not replicated"))
+    Err(Refusal::new(
+        Code::ReplicationConfigurationNotFoundError,
+        "the bucket has no replication configuration",
+    ))
 }
 
-/// A rule as a client writes it.
+/// Parses a rule from a request.
 fn parse_cors(rule: dto::CORSRule) -> Result<CorsRule, Refusal> {
     const METHODS: [&str; 5] = ["GET", "PUT", "HEAD", "POST", "DELETE"];
     fields!(rule: CORSRule { allowed_headers, allowed_methods, allowed_origins, expose_headers, id, max_age_seconds });
     if allowed_origins.is_empty() || allowed_methods.is_empty() {
-        return Err(malformed("a CORS rule has an AllowedOrigin and an AllowedMethod"));
+        return Err(malformed("each CORS rule must have an AllowedOrigin and an AllowedMethod"));
     }
     if let Some(method) = allowed_methods.iter().find(|method| !METHODS.contains(&method.as_str())) {
-        let text = format!("{method:?} is no method of a CORS rule: {}", METHODS.join(", "));
+        let text = format!("{method:?} is not a valid AllowedMethod: use one of {}", METHODS.join(", "));
         return Err(Refusal::new(Code::InvalidRequest, text));
     }
     let headers = allowed_headers.unwrap_or_default();
     if let Some(pattern) =
         allowed_origins.iter().chain(&headers).find(|pattern| pattern.matches('*').count() > 1)
     {
-        return Err(Refusal::new(Code::InvalidRequest, format!("{pattern:?} has more than one *")));
+        return Err(Refusal::new(
+            Code::InvalidRequest,
+            format!("the CORS pattern {pattern:?} must not have more than one wildcard (*)"),
+        ));
     }
     Ok(CorsRule {
         id: id.unwrap_or_default(),
@@ -257,7 +265,7 @@ fn parse_cors(rule: dto::CORSRule) -> Result<CorsRule, Refusal> {
         methods: allowed_methods,
         headers,
         exposed: expose_headers.unwrap_or_default(),
-        // For browsers, a negative age is the same as 0: they keep no answer.
+        // For browsers, a negative age is the same as 0: they keep no response.
         max_age_s: max_age_seconds.map(|seconds| u32::try_from(seconds).unwrap_or(0)),
     })
 }

@@ -38,7 +38,7 @@ pub(crate) struct Call {
     pub(crate) exchange: Exchange,
     /// All headers, with those of the query or the form.
     pub(crate) headers: HeaderMap,
-    /// The parameters `response-…`, which replace headers in the answer to a read.
+    /// The parameters `response-…`, which replace headers in the response to a read.
     pub(crate) overrides: Vec<(String, String)>,
     pub(crate) trailers: Option<TrailingHeaders>,
     /// The length of the decoded body, if it is known.
@@ -58,19 +58,19 @@ impl Call {
         Checksums::of(&self.headers, self.trailers.clone())
     }
 
-    /// The bytes of an object or a part, and the properties that the request announces for them.
+    /// The bytes of an object or a part, and the properties that the request declares for them.
     pub(super) fn upload(&self, body: Option<StreamingBlob>) -> Result<(CheckedBody, Announced), Refusal> {
         if self.length.or(self.length_max).is_none() {
             return Err(Refusal::new(
                 Code::MissingContentLength,
-                "the request needs the header Content-Length",
+                "the request must have a Content-Length header",
             ));
         }
         let is_chunked = self.header("content-encoding").is_some_and(|text| text.contains("aws-chunked"));
         let decoded = self.header("x-amz-decoded-content-length").filter(|_| is_chunked);
         if decoded.is_some_and(|length| length.parse().ok() != self.length) {
             // The framing of the chunks would be stored as the object's bytes.
-            let text = "a body in chunks needs a signature of version 4 in the header, with x-amz-content-sha256: STREAMING-…";
+            let text = "an aws-chunked body requires Signature Version 4 in the Authorization header, with x-amz-content-sha256: STREAMING-…";
             return Err(Refusal::new(Code::InvalidRequest, text));
         }
         let (mut others, md5) = (self.checksums()?, checksums::content_md5(&self.headers)?);
@@ -98,7 +98,7 @@ impl Call {
     }
 
     /// The conditions of a read; with the prefix `x-amz-copy-source-`, those on the source of a copy. RFC 9110, section 13.1, says
-    /// that a date which is none is ignored.
+    /// that an invalid date is ignored.
     pub(super) fn conditions(&self, prefix: &str) -> Conditions {
         let header = |name: &str| self.header(&format!("{prefix}{name}"));
         let validator = |text: String| {
@@ -122,9 +122,10 @@ impl Call {
             (None, Some(Matches::Any)) => Ok(Condition::Absent),
             (Some(matches), None) => Ok(Condition::Match(matches)),
             (None, Some(other)) => Ok(Condition::Other(other)),
-            (Some(_), Some(_)) => {
-                Err(Refusal::new(Code::InvalidRequest, "If-Match and If-None-Match contradict each other"))
-            }
+            (Some(_), Some(_)) => Err(Refusal::new(
+                Code::InvalidRequest,
+                "If-Match and If-None-Match cannot be combined in a write: send only one of them",
+            )),
         }
     }
 
@@ -133,7 +134,7 @@ impl Call {
         if self.length.is_some_and(|length| length > 0) {
             return Err(Refusal::new(
                 Code::InvalidRequest,
-                "a copy has no body: leave out the body, or x-amz-copy-source",
+                "a copy request must not have a body: omit either the body or x-amz-copy-source",
             ));
         }
         let (bucket, asked) = parse_source(&self.header("x-amz-copy-source").unwrap_or_default())?;

@@ -28,7 +28,10 @@ pub(super) async fn get_bucket_lifecycle_configuration(
     fields!(input: GetBucketLifecycleConfigurationInput { bucket } except { expected_bucket_owner });
     let found = call.work.head_bucket(&bucket).await?;
     if found.expiry.is_empty() {
-        return Err(Refusal::new(Code::NoSuchLifecycleConfiguration, "the bucket has no expiry rules"));
+        return Err(Refusal::new(
+            Code::NoSuchLifecycleConfiguration,
+            "the bucket has no lifecycle configuration",
+        ));
     }
     let rules = Some(found.expiry.into_iter().map(|rule| rule_to_dto(rule, call.day_ms)).collect());
     let mut output = dto::GetBucketLifecycleConfigurationOutput {
@@ -49,13 +52,15 @@ pub(super) async fn put_bucket_lifecycle_configuration(
         && transition_default_minimum_object_size != transition_minimum()
     {
         return Err(unsupported(
-            "there is one storage class: leave out x-amz-transition-default-minimum-object-size",
+            "storage class transitions are not supported: omit x-amz-transition-default-minimum-object-size",
         ));
     }
     let asked =
         lifecycle_configuration.map(|dto::BucketLifecycleConfiguration { rules }| rules).unwrap_or_default();
     if asked.is_empty() {
-        return Err(malformed("there is no rule: delete the rules of a bucket with DELETE"));
+        return Err(malformed(
+            "a lifecycle configuration must have at least one rule: use DeleteBucketLifecycle to remove all rules",
+        ));
     }
     let mut rules =
         asked.into_iter().map(|rule| parse(rule, call.day_ms)).collect::<Result<Vec<_>, Refusal>>()?;
@@ -79,27 +84,31 @@ pub(super) async fn delete_bucket_lifecycle(
     no_content(dto::DeleteBucketLifecycleOutput {})
 }
 
-/// A rule as a client writes it.
+/// Parses a rule from a request.
 fn parse(rule: dto::LifecycleRule, day_ms: u64) -> Result<ExpiryRule, Refusal> {
     fields!(rule: LifecycleRule {
         abort_incomplete_multipart_upload, expiration, filter, id, noncurrent_version_expiration, noncurrent_version_transitions,
         prefix, status, transitions,
     });
     if transitions.is_some() || noncurrent_version_transitions.is_some() {
-        return Err(unsupported("there is one storage class: rules can only let objects expire"));
+        return Err(unsupported(
+            "storage class transitions are not supported: remove Transition and NoncurrentVersionTransition from the rules",
+        ));
     }
     let ms = |days| ms(days, day_ms);
     let is_off = match status.as_str() {
         dto::ExpirationStatus::ENABLED => false,
         dto::ExpirationStatus::DISABLED => true,
-        _ => return Err(malformed("the status of a rule is Enabled or Disabled")),
+        _ => return Err(malformed("the Status of a lifecycle rule must be Enabled or Disabled")),
     };
     let mut parsed = ExpiryRule { id: id.unwrap_or_default(), is_off, ..Default::default() };
     match (filter, prefix) {
         (Some(_), Some(_)) => {
-            return Err(malformed("a rule has a Filter or a Prefix, not both"));
+            return Err(malformed("a lifecycle rule must not have both a Filter and a Prefix"));
         }
-        (None, None) => return Err(malformed("a rule has a Filter, which may be empty")),
+        (None, None) => {
+            return Err(malformed("a lifecycle rule must have a Filter: use an empty one for all objects"));
+        }
         (None, Some(prefix)) => (parsed.is_plain, parsed.prefix) = (true, prefix.into()),
         (Some(filter), None) => set_filter(&mut parsed, filter)?,
     }
@@ -111,7 +120,7 @@ fn parse(rule: dto::LifecycleRule, day_ms: u64) -> Result<ExpiryRule, Refusal> {
             (None, Some(date), false) => parsed.from_ms = midnight(date)?,
             (None, None, true) => parsed.markers = expired_object_delete_marker == Some(true),
             _ => {
-                let text = "an Expiration has one of Days, Date and ExpiredObjectDeleteMarker";
+                let text = "an Expiration must have exactly one of Days, Date and ExpiredObjectDeleteMarker";
                 return Err(malformed(text));
             }
         }
@@ -159,18 +168,18 @@ fn narrow(rule: &mut ExpiryRule, conditions: dto::LifecycleRuleAndOperator) -> R
 fn ms(days: i32, day_ms: u64) -> Result<u64, Refusal> {
     match u64::try_from(days) {
         Ok(days @ 1..) => Ok(days.saturating_mul(day_ms)),
-        _ => Err(invalid("a number of days is 1 or more")),
+        _ => Err(invalid("the number of days in a lifecycle rule must be at least 1")),
     }
 }
 
 fn midnight(date: dto::Timestamp) -> Result<u64, Refusal> {
     match requests::time(date).as_millis() {
         time @ 1.. if time.is_multiple_of(DAY_MS) => Ok(time),
-        _ => Err(invalid("a Date is midnight UTC")),
+        _ => Err(invalid("the Date of an Expiration must be at midnight UTC")),
     }
 }
 
-/// A rule as clients read it.
+/// Converts a rule for a response.
 fn rule_to_dto(rule: ExpiryRule, day_ms: u64) -> dto::LifecycleRule {
     let days = |ms: u64| (ms > 0).then(|| i32::try_from(ms.div_ceil(day_ms)).unwrap_or(i32::MAX));
     let status = if rule.is_off { dto::ExpirationStatus::DISABLED } else { dto::ExpirationStatus::ENABLED };

@@ -1,7 +1,7 @@
 //! The decision on each field of each input of `s3s`.
 //!
 //! A call names every field of its input. A field before `except` is bound to a variable, and the call has to honour or refuse it, or
-//! the compiler reports the unused variable. A field behind `except` needs an entry in [`reasons`].
+//! the compiler reports the unused variable. A field after `except` needs an entry in [`reasons`].
 
 /// Takes an input apart: `fields!(input: GetObjectInput { bucket, key } except { request_payer })`.
 macro_rules! fields {

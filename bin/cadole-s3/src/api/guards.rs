@@ -1,4 +1,4 @@
-//! What buckets forbid, and whether they encrypt.
+//! The security settings of buckets: default encryption, the public access block and ownership controls.
 
 use proto::wire::{PublicAccess, SetBucket};
 use s3::{Code, Refusal};
@@ -17,7 +17,7 @@ pub(super) async fn get_bucket_encryption(
     if !call.work.head_bucket(&bucket).await?.encrypts {
         return Err(Refusal::new(
             Code::ServerSideEncryptionConfigurationNotFoundError,
-            "the bucket does not encrypt its objects",
+            "the bucket has no default encryption configuration",
         ));
     }
     let by_default = dto::ServerSideEncryptionByDefault {
@@ -38,19 +38,18 @@ pub(super) async fn put_bucket_encryption(
 ) -> Answer<dto::PutBucketEncryptionOutput> {
     fields!(input: PutBucketEncryptionInput { bucket, server_side_encryption_configuration } except { checksum_algorithm, content_md5, expected_bucket_owner });
     fields!(server_side_encryption_configuration: ServerSideEncryptionConfiguration { rules });
-    let [rule] =
-        <[_; 1]>::try_from(rules).map_err(|_| malformed("a configuration of encryption has one rule"))?;
+    let [rule] = <[_; 1]>::try_from(rules)
+        .map_err(|_| malformed("an encryption configuration must have exactly one rule"))?;
     fields!(rule: ServerSideEncryptionRule {
         apply_server_side_encryption_by_default, blocked_encryption_types
     } except { bucket_key_enabled });
     let blocked = blocked_encryption_types.and_then(|blocked| blocked.encryption_type).unwrap_or_default();
     if blocked.iter().any(|kind| kind.as_str() != "NONE") {
-        return Err(unsupported(
-            "a bucket cannot block kinds of encryption: leave out BlockedEncryptionTypes",
-        ));
+        return Err(unsupported("blocking encryption types is not supported: omit BlockedEncryptionTypes"));
     }
-    let by_default =
-        apply_server_side_encryption_by_default.ok_or_else(|| malformed("the rule names no algorithm"))?;
+    let by_default = apply_server_side_encryption_by_default.ok_or_else(|| {
+        malformed("the rule must have ApplyServerSideEncryptionByDefault with an SSEAlgorithm")
+    })?;
     fields!(by_default: ServerSideEncryptionByDefault { kms_master_key_id, sse_algorithm });
     wanted(Some(sse_algorithm.as_str()), kms_master_key_id.is_some(), None)?;
     let set = SetBucket { encrypts: Some(true), ..Default::default() };
@@ -136,7 +135,7 @@ pub(super) async fn get_bucket_ownership_controls(
     ok(dto::GetBucketOwnershipControlsOutput { ownership_controls })
 }
 
-/// All objects of a bucket belong to its tenant, whether that is written down or not.
+/// All objects of a bucket belong to its tenant, with or without this setting.
 pub(super) async fn put_bucket_ownership_controls(
     call: &Call,
     input: dto::PutBucketOwnershipControlsInput,
@@ -144,7 +143,7 @@ pub(super) async fn put_bucket_ownership_controls(
     fields!(input: PutBucketOwnershipControlsInput { bucket, ownership_controls } except { checksum_algorithm, content_md5, expected_bucket_owner });
     fields!(ownership_controls: OwnershipControls { rules });
     let [dto::OwnershipControlsRule { object_ownership }] = &rules[..] else {
-        return Err(malformed("ownership controls have one rule"));
+        return Err(malformed("ownership controls must have exactly one rule"));
     };
     check_ownership(object_ownership)?;
     let set = SetBucket { is_owner_enforced: Some(true), ..Default::default() };
@@ -166,6 +165,6 @@ pub(super) fn check_ownership(asked: &dto::ObjectOwnership) -> Result<(), Refusa
     if asked.as_str() == dto::ObjectOwnership::BUCKET_OWNER_ENFORCED {
         return Ok(());
     }
-    let text = "objects belong to the tenant of their bucket: take BucketOwnerEnforced";
+    let text = "objects always belong to the tenant of their bucket: set the object ownership to BucketOwnerEnforced";
     Err(Refusal::new(Code::AccessControlListNotSupported, text))
 }

@@ -33,7 +33,8 @@ struct Keys {
 
 /// The entries of a page: a thousand, unless the client asks for fewer.
 fn entries_max(asked: Option<i32>) -> Result<usize, Refusal> {
-    Ok(optional("the length of the page", asked)?.map_or(LIST_PAGE_MAX, |asked| LIST_PAGE_MAX.min(asked)))
+    Ok(optional("max-keys, max-uploads or max-parts", asked)?
+        .map_or(LIST_PAGE_MAX, |asked| LIST_PAGE_MAX.min(asked)))
 }
 
 impl Keys {
@@ -44,7 +45,7 @@ impl Keys {
         encoding: Option<&dto::EncodingType>,
     ) -> Result<Self, Refusal> {
         if encoding.is_some_and(|encoding| !encoding.as_str().eq_ignore_ascii_case(dto::EncodingType::URL)) {
-            return Err(invalid("the only encoding-type is url"));
+            return Err(invalid("encoding-type must be url"));
         }
         Ok(Self {
             prefix: prefix.unwrap_or_default(),
@@ -97,7 +98,7 @@ pub(super) async fn list_buckets(
     fields!(input: ListBucketsInput { bucket_region, continuation_token, max_buckets, prefix });
     let most = optional("max-buckets", max_buckets)?.unwrap_or(usize::MAX);
     if most == 0 {
-        return Err(invalid("max-buckets is 1 or more"));
+        return Err(invalid("max-buckets must be at least 1"));
     }
     let (start, after) = (prefix.clone().unwrap_or_default(), continuation_token.unwrap_or_default());
     let is_here = bucket_region.is_none_or(|region| region == REGION);
@@ -151,9 +152,9 @@ pub(super) async fn list_objects_v2(
     } except { expected_bucket_owner, optional_object_attributes, request_payer });
     let keys = Keys::new(prefix, delimiter, max_keys, encoding_type.as_ref())?;
     let after = match continuation_token.as_ref().filter(|token| !token.is_empty()) {
-        Some(token) => {
-            from_hex(token).ok_or_else(|| invalid("the continuation token is none of this gateway"))?
-        }
+        Some(token) => from_hex(token).ok_or_else(|| {
+            invalid("the continuation token is not valid: use the NextContinuationToken of the previous page")
+        })?,
         None => start_after.clone().unwrap_or_default().into(),
     };
     let page = call.work.list(&bucket, keys.after(after)).await?;
@@ -186,7 +187,7 @@ pub(super) async fn list_object_versions(
         (Keys::new(prefix, delimiter, max_keys, encoding_type.as_ref())?, key_marker.unwrap_or_default());
     let after = versions::parse(version_id_marker.as_deref())?;
     if after != 0 && key_marker.is_empty() {
-        return Err(invalid("a version-id-marker needs a key-marker"));
+        return Err(invalid("version-id-marker requires key-marker"));
     }
     let (page, owner) =
         (call.work.list_versions(&bucket, keys.after(key_marker.clone()), after).await?, owner(call));
@@ -254,7 +255,7 @@ pub(super) async fn list_multipart_uploads(
         (Keys::new(prefix, delimiter, max_uploads, encoding_type.as_ref())?, key_marker.unwrap_or_default());
     // S3 ignores this marker without one for the key.
     let after = upload_id_marker.as_deref().filter(|_| !key_marker.is_empty()).unwrap_or_default();
-    let after = from_hex(after).ok_or_else(|| invalid("the upload-id-marker is no id of an upload"))?;
+    let after = from_hex(after).ok_or_else(|| invalid("upload-id-marker is not a valid upload ID"))?;
     let (page, owner) =
         (call.work.list_uploads(&bucket, keys.after(key_marker.clone()), after.into()).await?, owner(call));
     let to_dto = |upload: &Upload| dto::MultipartUpload {

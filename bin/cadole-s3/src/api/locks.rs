@@ -22,7 +22,7 @@ pub(super) async fn get_object_lock_configuration(
     fields!(input: GetObjectLockConfigurationInput { bucket } except { expected_bucket_owner });
     let found = call.work.head_bucket(&bucket).await?;
     let lock = found.lock.ok_or_else(|| {
-        Refusal::new(Code::ObjectLockConfigurationNotFoundError, "the bucket has no object lock")
+        Refusal::new(Code::ObjectLockConfigurationNotFoundError, "Object Lock is not enabled for the bucket")
     })?;
     let rule = lock.default_retention.map(|default| {
         let count = |unit_ms| i32::try_from(default.period_ms.div_ceil(unit_ms)).ok();
@@ -48,7 +48,7 @@ pub(super) async fn put_object_lock_configuration(
     let asked = object_lock_configuration.unwrap_or_default();
     fields!(asked: ObjectLockConfiguration { object_lock_enabled, rule });
     if object_lock_enabled.is_none_or(|status| status.as_str() != dto::ObjectLockEnabled::ENABLED) {
-        return Err(malformed("ObjectLockEnabled must be Enabled: object lock cannot be switched off"));
+        return Err(malformed("ObjectLockEnabled must be Enabled: Object Lock cannot be disabled"));
     }
     let default = rule.map(|dto::ObjectLockRule { default_retention }| {
         parse_default(default_retention.unwrap_or_default())
@@ -65,8 +65,9 @@ pub(super) async fn get_object_retention(
     fields!(input: GetObjectRetentionInput { bucket, key, version_id } except { expected_bucket_owner, request_payer });
     let asked = GetAsked::new(&key, version_id.as_deref())?;
     let lock = call.work.get_lock(&bucket, &asked).await?;
-    lock.retention
-        .ok_or_else(|| Refusal::new(Code::NoSuchObjectLockConfiguration, "the version has no retention"))?;
+    lock.retention.ok_or_else(|| {
+        Refusal::new(Code::NoSuchObjectLockConfiguration, "the version has no retention period")
+    })?;
     let retention = Some(dto::ObjectLockRetention { mode: mode_of(lock), retain_until_date: end_of(lock) });
     ok(dto::GetObjectRetentionOutput { retention })
 }
@@ -78,7 +79,7 @@ pub(super) async fn put_object_retention(
     fields!(input: PutObjectRetentionInput { bucket, bypass_governance_retention, key, retention, version_id } except { checksum_algorithm, content_md5, expected_bucket_owner, request_payer });
     let asked = GetAsked::new(&key, version_id.as_deref())?;
     let work = call.work.asking_bypass(bypass_governance_retention == Some(true));
-    let wanted = retention.ok_or_else(|| malformed("the request has no Retention"))?;
+    let wanted = retention.ok_or_else(|| malformed("the request must have a Retention element"))?;
     fields!(wanted: ObjectLockRetention { mode, retain_until_date });
     let retention = parse_retention(
         mode.as_ref().map(dto::ObjectLockRetentionMode::as_str),
@@ -149,11 +150,11 @@ fn parse_default(asked: dto::DefaultRetention) -> Result<DefaultRetention, Refus
     let (count, unit_ms) = match (days, years) {
         (Some(days), None) => (days, DAY_MS),
         (None, Some(years)) => (years, YEAR_MS),
-        _ => return Err(malformed("a default retention has either Days or Years")),
+        _ => return Err(malformed("DefaultRetention must have either Days or Years")),
     };
     let count = u64::try_from(count).ok().filter(|count| *count > 0);
-    let count =
-        count.ok_or_else(|| Refusal::new(Code::InvalidRetentionPeriod, "Days and Years are 1 or more"))?;
+    let count = count
+        .ok_or_else(|| Refusal::new(Code::InvalidRetentionPeriod, "Days or Years must be at least 1"))?;
     Ok(DefaultRetention {
         mode: mode.into(),
         period_ms: count.saturating_mul(unit_ms),
@@ -172,7 +173,7 @@ fn parse_retention(
             mode: parse_mode(mode, code)?.into(),
             until_ms: requests::time(until).as_millis(),
         })),
-        _ => Err(Refusal::new(code, "a retention needs both a mode and a date")),
+        _ => Err(Refusal::new(code, "a retention must have both a mode and a retain-until date")),
     }
 }
 
@@ -180,7 +181,7 @@ fn parse_mode(text: &str, code: Code) -> Result<LockMode, Refusal> {
     match text {
         "GOVERNANCE" => Ok(LockMode::Governance),
         "COMPLIANCE" => Ok(LockMode::Compliance),
-        _ => Err(Refusal::new(code, "the mode of a retention is GOVERNANCE or COMPLIANCE")),
+        _ => Err(Refusal::new(code, "the retention mode must be GOVERNANCE or COMPLIANCE")),
     }
 }
 
@@ -188,6 +189,6 @@ fn parse_hold(text: &str, code: Code) -> Result<Hold, Refusal> {
     match text {
         "ON" => Ok(Hold::Set),
         "OFF" => Ok(Hold::Lifted),
-        _ => Err(Refusal::new(code, "the status of a legal hold is ON or OFF")),
+        _ => Err(Refusal::new(code, "the legal hold status must be ON or OFF")),
     }
 }

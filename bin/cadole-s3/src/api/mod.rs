@@ -1,6 +1,6 @@
 //! The calls of S3. The library `s3s` parses their headers and documents, and the crate `s3` carries them out.
 //!
-//! Each call takes its input apart with [`fields`](fields::fields), so the compiler names a field that nobody has decided on.
+//! Each call takes its input apart with [`fields`](fields::fields), so the compiler reports any field that is neither used nor ignored on purpose.
 
 mod answers;
 mod buckets;
@@ -32,7 +32,7 @@ pub(crate) use call::{Call, CheckedBody};
 /// The result of a call.
 type Answer<T> = Result<S3Response<T>, Refusal>;
 
-/// The service for requests that [`front`](crate::front) has admitted. Each has its [`Call`] as an extension. A refusal of a call is
+/// The service for requests that [`front`](crate::front) has admitted. Each has its [`Call`] as an extension. An error of a call is
 /// an extension of its response.
 pub(crate) fn service() -> S3Service {
     let mut config = S3Config::default();

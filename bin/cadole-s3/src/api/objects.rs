@@ -43,12 +43,15 @@ pub(super) async fn delete_objects(
     let is_checksum =
         |name: &str| ["content-md5", "x-amz-trailer"].contains(&name) || name.starts_with("x-amz-checksum-");
     if !call.headers.keys().any(|name| is_checksum(name.as_str())) {
-        let text = "a list of keys to delete needs a checksum: send Content-MD5 or x-amz-checksum-crc32";
+        let text = "DeleteObjects requires a checksum: send Content-MD5 or x-amz-checksum-crc32";
         return Err(Refusal::new(Code::InvalidRequest, text));
     }
     fields!(delete: Delete { objects, quiet });
     if objects.is_empty() || objects.len() > LIST_PAGE_MAX {
-        return Err(malformed(format!("a list has 1 to {LIST_PAGE_MAX} keys, this one {}", objects.len())));
+        return Err(malformed(format!(
+            "DeleteObjects accepts 1 to {LIST_PAGE_MAX} keys, but the request has {}",
+            objects.len()
+        )));
     }
     let deletions: Vec<Deletion> = objects.into_iter().map(deletion).collect::<Result<_, _>>()?;
     let work = call.work.asking_bypass(bypass_governance_retention == Some(true));

@@ -31,7 +31,7 @@ macro_rules! answered {
     };
 }
 
-/// A response that carries a refusal through `s3s`, which would drop some of its headers.
+/// A response that carries an error through `s3s`, which would drop some of its headers.
 fn refused<T: Default>(refusal: s3::Refusal) -> S3Response<T> {
     let mut response = S3Response::new(T::default());
     response.extensions.insert(refusal);

@@ -14,7 +14,7 @@ use s3s::dto::{self, StreamingBlob};
 use sync_wrapper::SyncStream;
 use tracing::error;
 
-use super::answers::{self, ok, tell_checksum, tell_checksum_type, tell_encryption, tell_part_checksum};
+use super::answers::{self, ok, tell_checksum, tell_encryption, tell_part_checksum};
 use super::fields::fields;
 use super::requests::{self, invalid, optional};
 use super::{Answer, Call, locks};
@@ -28,7 +28,7 @@ struct Read {
     key_md5: Option<String>,
 }
 
-/// The [`Read`] in the input of a get or a head, which have the same fields.
+/// Parses the [`Read`] in the input of a get or a head, which have the same fields.
 macro_rules! read {
     ($call:ident, $input:ident: $kind:ident) => {{
         fields!($input: $kind {
@@ -38,15 +38,15 @@ macro_rules! read {
             response_cache_control, response_content_disposition, response_content_encoding, response_content_language,
             response_content_type, response_expires,
         });
-        let customer_key = requests::customer_key([&sse_customer_algorithm, &sse_customer_key, &sse_customer_key_md5])?;
-        let asked = GetAsked { customer_key, ..asked($call, &key, version_id.as_deref(), part_number)? };
-        Read { bucket, asked, wants_checksum: checksum_mode.is_some(), key_md5: sse_customer_key_md5 }
+        let customer_key = [&sse_customer_algorithm, &sse_customer_key, &sse_customer_key_md5];
+        let asked = parse_request($call, &key, version_id.as_deref(), part_number, customer_key);
+        asked.map(|asked| Read { bucket, asked, wants_checksum: checksum_mode.is_some(), key_md5: sse_customer_key_md5 })
     }};
 }
 
 /// The response to a get or a head without the bytes. Their outputs have the same fields.
 macro_rules! describe {
-    ($kind:ident, $call:ident, $read:ident, $head:expr, $range:expr) => {{
+    ($kind:ident, $call:ident, $read:ident, $head:expr, $range:expr, $expiration:ident) => {{
         let (head, range): (&Head, &Option<Range<u64>>) = (&$head, &$range);
         let (info, facts) = (&head.object.info, &head.object.facts);
         let part = $read.part().filter(|_| facts.parts > 0);
@@ -59,7 +59,7 @@ macro_rules! describe {
             )),
             content_range: range.as_ref().and_then(|range| content_range(range, info.size)),
             e_tag: Some(answers::etag(etag::of(info, facts))),
-            expiration: $read.expiration($call, head).await,
+            expiration: $expiration,
             last_modified: Some(answers::time(info.modified)),
             // The client library can store names that no header can have.
             missing_meta: Some(answers::count(info.user_metadata.len() - metadata.len()))
@@ -80,7 +80,7 @@ macro_rules! describe {
         if $read.wants_checksum && range.is_none() {
             tell_checksum!(output, facts);
         } else if let Some(number) = part.filter(|_| $read.wants_checksum) {
-            tell_checksum_type!(output, facts);
+            output.checksum_type = answers::checksum_type(facts);
             tell_part_checksum!(output, &answers::of_part(facts, number as usize));
         }
         tell_encryption!(output, facts.encryption, $read.key_md5);
@@ -89,33 +89,47 @@ macro_rules! describe {
 }
 
 pub(super) async fn get_object(call: &Call, input: dto::GetObjectInput) -> Answer<dto::GetObjectOutput> {
-    let read = read!(call, input: GetObjectInput);
+    let read = read!(call, input: GetObjectInput)?;
     let found = call.work.get_object(&read.bucket, read.asked.clone()).await?;
     call.exchange.admit(found.turn());
-    let mut response = describe!(GetObjectOutput, call, read, found.head, found.range);
+    let expiration = read.expiration(call, &found.head).await;
+    let mut response = describe!(GetObjectOutput, call, read, found.head, found.range, expiration);
     response.output.body = Some(body(found));
     Ok(response)
 }
 
 pub(super) async fn head_object(call: &Call, input: dto::HeadObjectInput) -> Answer<dto::HeadObjectOutput> {
-    let read = read!(call, input: HeadObjectInput);
+    let read = read!(call, input: HeadObjectInput)?;
     let (head, range) = call.work.head_object(&read.bucket, read.asked.clone()).await?;
-    Ok(describe!(HeadObjectOutput, call, read, head, range))
+    let expiration = read.expiration(call, &head).await;
+    Ok(describe!(HeadObjectOutput, call, read, head, range, expiration))
 }
 
-fn asked(call: &Call, key: &str, version: Option<&str>, part: Option<i32>) -> Result<GetAsked, Refusal> {
+fn parse_request(
+    call: &Call,
+    key: &str,
+    version: Option<&str>,
+    part: Option<i32>,
+    customer_key: [&Option<String>; 3],
+) -> Result<GetAsked, Refusal> {
+    let customer_key = requests::customer_key(customer_key)?;
     if call.header("x-amz-server-side-encryption").is_some() {
-        return Err(invalid("x-amz-server-side-encryption is for objects that are put"));
+        return Err(invalid(
+            "x-amz-server-side-encryption is not allowed when reading an object: omit the header",
+        ));
     }
     // A request for several ranges or a wrong one gets the whole object, as RFC 9110, section 14.2, allows and S3 does.
     let range =
         match (call.header("range").and_then(|text| requests::range(&text)), optional("partNumber", part)?) {
             (Some(_), Some(_)) => {
-                return Err(Refusal::new(Code::InvalidRequest, "a request has a range or a part, not both"));
+                return Err(Refusal::new(
+                    Code::InvalidRequest,
+                    "a request must not have both Range and partNumber",
+                ));
             }
             (range, part) => range.or(part.map(Bytewise::Part)),
         };
-    Ok(GetAsked { range, conditions: call.conditions(""), ..GetAsked::new(key, version)? })
+    Ok(GetAsked { range, customer_key, conditions: call.conditions(""), ..GetAsked::new(key, version)? })
 }
 
 impl Read {
@@ -157,14 +171,14 @@ fn stored_headers(call: &Call, Head { object, .. }: &Head) -> HeaderMap {
     headers
 }
 
-/// The bytes of an object. When they break off, so does the connection: no client takes them for all.
+/// The bytes of an object. A failed read closes the connection, so no client mistakes a truncated body for the object.
 fn body(found: Found<Host>) -> StreamingBlob {
     let pieces = unfold(Some(found), |found| async {
         let mut found = found?;
         match found.next().await {
             Ok(bytes) => Some((Ok(bytes?), Some(found))),
             Err(refusal) => {
-                error!(%refusal, "an object broke off: the connection is closed, so that the client notices");
+                error!(%refusal, "a read failed in the middle of an object; closing the connection so that the client notices");
                 Some((Err(refusal), None))
             }
         }
@@ -184,7 +198,10 @@ pub(super) async fn get_object_attributes(
     let names: Vec<&str> =
         object_attributes.iter().flat_map(|names| names.as_str().split(',')).map(str::trim).collect();
     if let Some(name) = names.iter().find(|name| !KNOWN.contains(name)) {
-        return Err(invalid(format!("{name:?} is no attribute of an object: ask for {}", KNOWN.join(", "))));
+        return Err(invalid(format!(
+            "{name:?} is not a valid object attribute: use any of {}",
+            KNOWN.join(", ")
+        )));
     }
     let after = optional("x-amz-part-number-marker", part_number_marker)?.unwrap_or(0);
     let most = optional("x-amz-max-parts", max_parts)?.map_or(LIST_PAGE_MAX, |most| LIST_PAGE_MAX.min(most));

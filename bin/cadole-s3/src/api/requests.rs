@@ -31,7 +31,7 @@ pub(super) fn unsupported(text: impl Into<String>) -> Refusal {
 
 /// A number of the request that cannot be negative.
 pub(super) fn unsigned<T: TryInto<U>, U>(name: &str, number: T) -> Result<U, Refusal> {
-    number.try_into().map_err(|_| invalid(format!("{name} is negative")))
+    number.try_into().map_err(|_| invalid(format!("{name} must not be negative")))
 }
 
 /// The same for a number that may be absent.
@@ -43,40 +43,44 @@ pub(super) fn time(time: dto::Timestamp) -> Timestamp {
     text::timestamp(time::OffsetDateTime::from(time))
 }
 
-/// Tags, each of which is there once.
+/// Collects tags, and refuses duplicate keys.
 pub(super) fn distinct_tags(
     pairs: impl IntoIterator<Item = (String, String)>,
 ) -> Result<BTreeMap<String, String>, Refusal> {
     let mut tags = BTreeMap::new();
     for (name, value) in pairs {
         if tags.insert(name, value).is_some() {
-            return Err(Refusal::new(Code::InvalidTag, "a tag is there twice"));
+            return Err(Refusal::new(Code::InvalidTag, "a tag key appears more than once"));
         }
     }
     Ok(tags)
 }
 
-/// Tags as they stand in XML.
+/// Parses tags from XML.
 pub(super) fn tag_set(set: dto::TagSet) -> Result<BTreeMap<String, String>, Refusal> {
     distinct_tags(
         set.into_iter().map(|dto::Tag { key, value }| (key.unwrap_or_default(), value.unwrap_or_default())),
     )
 }
 
-/// A key of the client's own, from its algorithm, its bytes and their MD5.
+/// Parses the SSE-C headers: the algorithm, the key and its MD5.
 pub(super) fn customer_key(headers: [&Option<String>; 3]) -> Result<Option<CustomerKey>, Refusal> {
     let (algorithm, key, md5) = match headers {
         [None, None, None] => return Ok(None),
         [Some(algorithm), Some(key), Some(md5)] => (algorithm, key, md5),
-        _ => return Err(invalid("a key to encrypt with comes with its algorithm and its MD5")),
+        _ => {
+            return Err(invalid(
+                "SSE-C requires three headers: the customer algorithm, the key and the MD5 of the key",
+            ));
+        }
     };
     if algorithm != dto::ServerSideEncryption::AES256 {
-        return Err(invalid(format!("there is no encryption with {algorithm:?}: take AES256")));
+        return Err(invalid(format!("the SSE-C algorithm {algorithm:?} is not supported: use AES256")));
     }
     let key = from_base64(key).and_then(|key| CustomerKey::new(&key));
-    let key = key.ok_or_else(|| invalid("a key to encrypt with is 32 bytes in base64"))?;
+    let key = key.ok_or_else(|| invalid("the SSE-C key must be 32 bytes in base64"))?;
     if from_base64(md5) != Some(key.md5()) {
-        return Err(invalid("the MD5 of the key to encrypt with is that of another key"));
+        return Err(invalid("the SSE-C key does not match the key MD5 in the request"));
     }
     Ok(Some(key))
 }
@@ -86,7 +90,7 @@ pub(super) fn optional_key(headers: [&Option<String>; 3]) -> Option<CustomerKey>
     customer_key(headers).unwrap_or_default()
 }
 
-/// How an object is to be encrypted: by the store, with a key that only the client has, or as its bucket says.
+/// The encryption that a request selects, from `x-amz-server-side-encryption`, the presence of a KMS key, and the SSE-C key.
 pub(super) fn wanted(
     store: Option<&str>,
     names_key: bool,
@@ -98,16 +102,18 @@ pub(super) fn wanted(
         (None, None) if !names_key => Ok(Wanted::AsBucket),
         (Some(Known::AES256), None) if !names_key => Ok(Wanted::Store),
         (Some(Known::AWS_KMS | Known::AWS_KMS_DSSE), None) => {
-            Err(unsupported("there is no key management service: take AES256"))
+            Err(unsupported("SSE-KMS is not supported: use AES256"))
         }
-        (Some(store), None) if !names_key => {
-            Err(invalid(format!("there is no encryption with {store:?}: take AES256")))
-        }
-        _ => Err(invalid("the headers for encryption contradict each other: send those of one kind")),
+        (Some(store), None) if !names_key => Err(invalid(format!(
+            "the server-side encryption algorithm {store:?} is not supported: use AES256"
+        ))),
+        _ => Err(invalid(
+            "the encryption headers conflict: send either those for SSE-S3 (AES256) or those for SSE-C, and no KMS key",
+        )),
     }
 }
 
-/// `gzip, aws-chunked`: the second is how the body came, and no property of the object.
+/// Removes `aws-chunked` from a `Content-Encoding`, because it describes the transfer and not the object.
 pub(super) fn encoding(text: &str) -> Option<String> {
     let is_kept = |part: &&str| !part.eq_ignore_ascii_case("aws-chunked") && !part.is_empty();
     let kept: Vec<&str> = text.split(',').map(str::trim).filter(is_kept).collect();
@@ -169,12 +175,14 @@ pub(super) struct NewObject {
     pub(super) server_side_encryption: Option<dto::ServerSideEncryption>,
     /// The id and the context of a key in a key management service.
     pub(super) managed_key: [Option<String>; 2],
-    pub(super) customer_key: Option<CustomerKey>,
+    /// The headers of SSE-C: the algorithm, the key and its MD5.
+    pub(super) customer_key: [Option<String>; 3],
 }
 
 impl NewObject {
     /// Checks the access control list, and returns the attributes of the object.
     pub(super) fn attributes(self, call: &Call, bucket: &str) -> Result<Attributes, Refusal> {
+        let customer_key = customer_key(self.customer_key.each_ref())?;
         let canned = self.acl.as_ref().map(dto::ObjectCannedACL::as_str);
         call.work.check_acl(bucket, &acl(canned, self.grant_read, self.other_grants))?;
         let store = self.server_side_encryption.as_ref().map(dto::ServerSideEncryption::as_str);
@@ -182,7 +190,7 @@ impl NewObject {
             user_metadata: self.metadata.unwrap_or_default().into_iter().collect(),
             lock: locks::of_headers(self.lock)?,
             storage_class: self.storage_class.map(|class| class.as_str().to_owned()).unwrap_or_default(),
-            encryption: wanted(store, self.managed_key.iter().any(Option::is_some), self.customer_key)?,
+            encryption: wanted(store, self.managed_key.iter().any(Option::is_some), customer_key)?,
             ..call.attributes()?
         })
     }
@@ -208,7 +216,7 @@ macro_rules! new_object {
             storage_class,
             server_side_encryption,
             managed_key: [ssekms_key_id, ssekms_encryption_context],
-            customer_key: crate::api::requests::customer_key([&sse_customer_algorithm, &sse_customer_key, &sse_customer_key_md5])?,
+            customer_key: [sse_customer_algorithm, sse_customer_key, sse_customer_key_md5.clone()],
         };
         let $key_md5 = sse_customer_key_md5;
     };
@@ -219,7 +227,7 @@ pub(super) use new_object;
 mod tests {
     use super::*;
 
-    /// How a body came is no property of the object.
+    /// `aws-chunked` is not stored with the object.
     #[test]
     fn encodings() {
         assert_eq!(
@@ -228,7 +236,7 @@ mod tests {
         );
     }
 
-    /// Headers for encryption belong together; there is no service for keys.
+    /// The encryption headers must be consistent, and SSE-KMS is refused.
     #[test]
     fn encryption_is_asked_for() {
         let own = || CustomerKey::new(&[1; 32]);

@@ -1,4 +1,4 @@
-//! Objects that come in parts.
+//! Multipart uploads.
 
 use bytes::Bytes;
 use proto::wire::ChecksumKind;
@@ -41,8 +41,8 @@ pub(super) async fn create_multipart_upload(
     )
 }
 
-/// The kind of checksum that an upload's parts will have, and whether the object's is one of theirs. S3 says that by default it is,
-/// but for CRC-64/NVME.
+/// The kind of checksum that an upload's parts will have, and whether the object's checksum is composite. As in S3, that is the
+/// default except for CRC-64/NVME.
 fn checksum_of_upload(
     algorithm: Option<&dto::ChecksumAlgorithm>,
     checksum_type: Option<&dto::ChecksumType>,
@@ -52,9 +52,9 @@ fn checksum_of_upload(
     match (kind, is_of_parts(checksum_type)?) {
         // Without an algorithm, the object gets a CRC of all bytes.
         (None, None | Some(false)) => Ok(None),
-        (None, Some(true)) => wrong("a composite checksum needs x-amz-checksum-algorithm"),
+        (None, Some(true)) => wrong("the checksum type COMPOSITE requires x-amz-checksum-algorithm"),
         (Some(ChecksumKind::Sha1 | ChecksumKind::Sha256), Some(false)) => {
-            wrong("a full-object checksum of parts has to be a CRC")
+            wrong("the checksum type FULL_OBJECT requires CRC32, CRC32C or CRC64NVME in a multipart upload")
         }
         (Some(kind), is_of_parts) => Ok(Some((kind, is_of_parts.unwrap_or(kind != ChecksumKind::Crc64nvme)))),
     }
@@ -66,7 +66,7 @@ fn is_of_parts(checksum_type: Option<&dto::ChecksumType>) -> Result<Option<bool>
         Some(dto::ChecksumType::COMPOSITE) => Ok(Some(true)),
         Some(dto::ChecksumType::FULL_OBJECT) => Ok(Some(false)),
         Some(other) => {
-            Err(invalid(format!("{other:?} is no type of checksum: write COMPOSITE or FULL_OBJECT")))
+            Err(invalid(format!("{other:?} is not a valid checksum type: use COMPOSITE or FULL_OBJECT")))
         }
     }
 }
@@ -102,7 +102,7 @@ pub(super) async fn upload_part_copy(
         copy_source, copy_source_if_match, copy_source_if_modified_since, copy_source_if_none_match,
         copy_source_if_unmodified_since, expected_bucket_owner, expected_source_bucket_owner, request_payer,
     });
-    let wrong_range = || invalid("x-amz-copy-source-range has the form bytes=FIRST-LAST");
+    let wrong_range = || invalid("x-amz-copy-source-range must have the form bytes=FIRST-LAST");
     let range = copy_source_range.map(|text| requests::range(&text).ok_or_else(wrong_range)).transpose()?;
     let source_key = [
         &copy_source_sse_customer_algorithm,
@@ -131,22 +131,22 @@ pub(super) async fn upload_part_copy(
     ok(output)
 }
 
-/// Takes a value apart like [`fields`], and parses its checksums.
+/// Takes a value apart like [`fields`], and collects its checksums for [`expected_checksums`].
 macro_rules! with_checksums {
     ($sums:ident = $input:ident: $kind:ident { $($used:ident),* $(,)? } $($rest:tt)*) => {
         fields!($input: $kind {
             checksum_crc32, checksum_crc32c, checksum_crc64nvme, checksum_md5, checksum_sha1, checksum_sha256, checksum_sha512,
             checksum_xxhash128, checksum_xxhash3, checksum_xxhash64, $($used),*
         } $($rest)*);
-        let $sums = expected_checksums([
+        let $sums = [
             ("crc32", checksum_crc32), ("crc32c", checksum_crc32c), ("crc64nvme", checksum_crc64nvme), ("md5", checksum_md5),
             ("sha1", checksum_sha1), ("sha256", checksum_sha256), ("sha512", checksum_sha512), ("xxhash128", checksum_xxhash128),
             ("xxhash3", checksum_xxhash3), ("xxhash64", checksum_xxhash64),
-        ])?;
+        ];
     };
 }
 
-/// A composite checksum may have the number of its parts behind a hyphen, which the checksum itself implies.
+/// A composite checksum may have the number of its parts after a hyphen, which the checksum itself implies.
 fn expected_checksums(all: [(&str, Option<String>); 10]) -> Result<Vec<(ChecksumKind, Bytes)>, Refusal> {
     let given =
         all.into_iter().filter_map(|(name, text)| Some((name, text.filter(|text| !text.is_empty())?)));
@@ -162,6 +162,7 @@ fn expected_checksums(all: [(&str, Option<String>); 10]) -> Result<Vec<(Checksum
 
 fn listed_part(part: dto::CompletedPart) -> Result<ListedPart, Refusal> {
     with_checksums!(checksums = part: CompletedPart { e_tag, part_number });
+    let checksums = expected_checksums(checksums)?;
     let etag = e_tag.map(dto::ETag::into_value).unwrap_or_default();
     Ok(ListedPart { number: unsigned("PartNumber", part_number.unwrap_or_default())?, etag, checksums })
 }
@@ -174,6 +175,7 @@ pub(super) async fn complete_multipart_upload(
         bucket, checksum_type, key, mpu_object_size, multipart_upload, sse_customer_algorithm, sse_customer_key,
         sse_customer_key_md5, upload_id,
     } except { expected_bucket_owner, if_match, if_none_match, request_payer });
+    let checksums = expected_checksums(checksums)?;
     let listed =
         multipart_upload.and_then(|dto::CompletedMultipartUpload { parts }| parts).unwrap_or_default();
     let listed: Vec<ListedPart> = listed.into_iter().map(listed_part).collect::<Result<_, _>>()?;

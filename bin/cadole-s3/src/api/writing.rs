@@ -18,12 +18,12 @@ pub(super) async fn put_object(call: &Call, input: dto::PutObjectInput) -> Answe
         if_none_match,
     });
     if write_offset_bytes.is_some() {
-        return Err(unsupported("nothing can be appended to an object: put the whole object"));
+        return Err(unsupported("appending to an object is not supported: upload the whole object"));
     }
     let (attributes, condition) = (new.attributes(call, &bucket)?, call.condition()?);
     let (body, announced) = call.upload(body)?;
     let done = call.work.put_object(&bucket, &key, body, attributes, condition, announced).await?;
-    // The length of a form's file is unknown here, and the answer to a form announces no expiry.
+    // The length of a form's file is unknown here, and the response to a form has no expiry header.
     let expiration = match call.length {
         Some(size) => {
             let object = Expiring { key: &key, size, modified: done.modified, tags: &done.facts.tags };
@@ -86,6 +86,8 @@ fn replaces(directive: Option<&str>) -> Result<bool, Refusal> {
     match directive {
         None | Some("COPY") => Ok(false),
         Some("REPLACE") => Ok(true),
-        Some(other) => Err(invalid(format!("{other:?} is no directive of a copy: write COPY or REPLACE"))),
+        Some(other) => Err(invalid(format!(
+            "{other:?} is not a valid metadata or tagging directive: use COPY or REPLACE"
+        ))),
     }
 }

@@ -1,7 +1,7 @@
 //! The body of a request, with its deadline.
 //!
-//! A request may be refused before its body has arrived. Many clients and proxies read no answer until they have sent everything, and
-//! a closed connection would hide the refusal from them. So the rest of the body is read and discarded.
+//! A request may be refused before its body has arrived. Many clients and proxies read no response until they have sent everything, and
+//! a closed connection would hide the error from them. So the rest of the body is read and discarded.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ struct State {
 }
 
 impl RequestBody {
-    /// `decoded_bytes` is the length that a body in signed chunks announces. `s3s` buffers a chunk whatever that length says.
+    /// `decoded_bytes` is the length that a body in signed chunks declares. `s3s` buffers a chunk whatever that length says.
     pub(super) fn new(incoming: Incoming, gateway: Gateway<Host>, decoded_bytes: Option<u64>) -> Self {
         Self(Arc::new(Lock::new(State {
             has_ended: incoming.is_end_stream(),
@@ -73,7 +73,7 @@ impl State {
         let Poll::Ready(frame) = Pin::new(&mut self.incoming).poll_frame(context) else {
             ready!(self.timer.get_or_insert_with(|| Box::pin(sleep(self.time_left))).as_mut().poll(context));
             let text = format!(
-                "less than {PROGRESS_BYTES} bytes of the body came in {} seconds: send the request again",
+                "fewer than {PROGRESS_BYTES} bytes of the request body arrived in {} seconds: check the connection, and try again",
                 STALLED_AFTER.as_secs()
             );
             return Poll::Ready(Err(self.gateway.over_limit("stalled", Code::RequestTimeout, text).into()));
@@ -83,7 +83,7 @@ impl State {
         self.allowed_bytes = self.allowed_bytes.checked_sub(bytes as u64).ok_or_else(|| {
             s3::Refusal::new(
                 Code::IncompleteBody,
-                "the body is far longer than x-amz-decoded-content-length says",
+                "the request body is much longer than x-amz-decoded-content-length declares",
             )
         })?;
         if let Some(timer) = self.timer.take() {

@@ -46,18 +46,18 @@ impl FromPage {
         })
     }
 
-    /// The answer to a preflight.
+    /// The response to a preflight.
     pub(super) async fn answer_preflight(&self, gateway: &Gateway<Host>) -> Response<Body> {
         let mut response = Response::new(Body::empty());
         if !self.allow(gateway, response.headers_mut()).await {
             *response.status_mut() = StatusCode::FORBIDDEN;
-            let text = "no CORS rule of the bucket allows this to pages of this origin\n";
+            let text = "no CORS rule of the bucket allows this origin, method and set of headers\n";
             *response.body_mut() = Body::from(text.to_owned());
         }
         response
     }
 
-    /// Adds the headers that let the page read the answer, if a rule allows that.
+    /// Adds the headers that let the page read the response, if a rule allows that.
     pub(super) async fn allow(&self, gateway: &Gateway<Host>, headers: &mut HeaderMap) -> bool {
         let varies = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method";
         headers.insert(VARY, HeaderValue::from_static(varies));

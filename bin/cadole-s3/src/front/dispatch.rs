@@ -19,7 +19,7 @@ use crate::{text, xml};
 
 /// Lists of parts and of keys to delete are the largest documents.
 const DOCUMENT_BYTES_MAX: u64 = 8 << 20;
-/// The limit for a document whose length is not announced.
+/// The limit for a document whose length is not declared.
 const UNANNOUNCED_BYTES_MAX: u64 = 64 << 10;
 /// The memory that a page of a listing counts for.
 const LISTING_BYTES: u64 = 1 << 20;
@@ -86,7 +86,7 @@ pub(super) async fn dispatch(
 
 fn too_long(call: &Call) -> Refusal {
     let text = format!(
-        "the XML of a request has at most {DOCUMENT_BYTES_MAX} bytes, or {UNANNOUNCED_BYTES_MAX} without Content-Length"
+        "the XML of the request is too long: the limit is {DOCUMENT_BYTES_MAX} bytes, or {UNANNOUNCED_BYTES_MAX} without Content-Length"
     );
     call.work.gateway().over_limit("document", Code::MaxMessageLengthExceeded, text)
 }

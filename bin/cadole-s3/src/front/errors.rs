@@ -1,4 +1,4 @@
-//! Answers with errors.
+//! Error responses.
 
 use std::error::Error;
 
@@ -13,17 +13,14 @@ use tracing::error;
 
 use crate::{text, xml};
 
-/// The answer to a request that was refused, by the gateway or by `s3s`.
+/// The response to a request that was refused, by the gateway or by `s3s`.
 pub(super) struct Rejection(pub(super) Box<Response<Body>>);
 
 impl From<Refusal> for Rejection {
     fn from(refusal: Refusal) -> Self {
         let Refusal { code, message, headers } = refusal;
         if code == Code::InternalError {
-            error!(
-                message,
-                "a request failed, and asking again may not help: see whether the cluster is well"
-            );
+            error!(message, "a request failed, and a retry may not help: check `clusterctl status`");
         }
         let mut response = Response::new(Body::empty());
         *response.status_mut() =
@@ -46,14 +43,15 @@ impl From<Refusal> for Rejection {
     }
 }
 
-/// Sends a request through `s3s`. Only a successful answer is `Ok`.
+/// Sends a request through `s3s`. Only a successful response is `Ok`.
 pub(super) async fn through(
     service: &S3Service,
     request: http::Request<Body>,
 ) -> Result<Response<Body>, Rejection> {
     // `s3s` fails when its own error message would repeat a control character of the request.
-    let unwritable =
-        |_| Refusal::new(Code::InvalidArgument, "a header or parameter of the request has a wrong value");
+    let unwritable = |_| {
+        Refusal::new(Code::InvalidArgument, "a header or query parameter of the request has an invalid value")
+    };
     let mut response = Box::pin(service.call(request)).await.map_err(unwritable)?;
     match response.extensions_mut().remove::<Refusal>() {
         Some(refusal) => Err(refusal.into()),
@@ -72,7 +70,7 @@ pub(super) fn add_request_id(response: &mut Response<Body>, id: &str) {
     }
 }
 
-/// The refusal for a body that could not be read to its end.
+/// The error for a body that could not be read to its end.
 pub(crate) fn of_body(error: &(dyn Error + 'static)) -> Refusal {
     let causes = || std::iter::successors(Some(error), |error| (*error).source());
     if let Some(refusal) = causes().find_map(|cause| cause.downcast_ref::<Refusal>()) {
@@ -82,14 +80,17 @@ pub(crate) fn of_body(error: &(dyn Error + 'static)) -> Refusal {
     let code = chunked
         .or_else(|| error.downcast_ref::<UploadStreamError>().map(UploadStreamError::to_s3_error_code));
     let (code, text) = match code.as_ref().map(s3s::S3ErrorCode::as_str) {
-        Some("BadDigest") => (Code::BadDigest, "the bytes do not match the SHA-256 that was signed"),
+        Some("BadDigest") => (Code::BadDigest, "the request body does not match x-amz-content-sha256"),
         Some("SignatureDoesNotMatch") => {
-            (Code::SignatureDoesNotMatch, "a chunk of the body has a wrong signature")
+            (Code::SignatureDoesNotMatch, "the signature of a chunk does not match the request body")
         }
         Some("EntityTooLarge") => {
-            (Code::EntityTooLarge, "a signed chunk of the body is too large: send smaller ones")
+            (Code::EntityTooLarge, "a signed chunk of the request body is too large: send smaller chunks")
         }
-        _ => (Code::IncompleteBody, "the body has not arrived as it was announced: send the request again"),
+        _ => (
+            Code::IncompleteBody,
+            "the request body is incomplete or differs from its declared length: try again",
+        ),
     };
     Refusal::new(code, text)
 }

@@ -1,7 +1,7 @@
 //! Uploads from the forms of web pages.
 //!
 //! A form becomes a put: its fields become headers, and its file the body. So a form has the options and the checks of a put. The
-//! fields come first, and the signature is checked before any byte of the file is read. As in S3, fields behind the file are ignored,
+//! fields come first, and the signature is checked before any byte of the file is read. As in S3, fields after the file are ignored,
 //! because browsers send the submit button there. Fields with other names only serve the conditions of the policy.
 
 use std::ops::RangeInclusive;
@@ -74,7 +74,7 @@ impl Form {
     ) -> Result<(Self, File), Refusal> {
         let too_long = || {
             let text = format!(
-                "a form has at most {FIELDS_MAX} fields with {FIELDS_BYTES_MAX} bytes before its file"
+                "the form is too long: at most {FIELDS_MAX} fields and {FIELDS_BYTES_MAX} bytes may precede the file"
             );
             gateway.over_limit("form", Code::MaxMessageLengthExceeded, text)
         };
@@ -83,7 +83,7 @@ impl Form {
             Err(gateway.over_limit(
                 "stalled",
                 Code::RequestTimeout,
-                "the fields of the form took more than a minute",
+                "the fields of the form did not arrive within a minute: try again",
             ))
         };
         read.unwrap_or_else(late)
@@ -140,7 +140,7 @@ impl Form {
             if !name.starts_with("x-ignore-") && fields.insert(name.clone(), utf8(&value)?).is_some() {
                 return Err(Refusal::new(
                     Code::InvalidArgument,
-                    format!("the form has the field {name:?} twice"),
+                    format!("the form has the field {name:?} more than once"),
                 ));
             }
         }
@@ -153,7 +153,10 @@ impl Form {
 
     fn required(&self, name: &str) -> Result<&str, Refusal> {
         let missing = || {
-            Refusal::new(Code::InvalidArgument, format!("the form needs the field {name} before its file"))
+            Refusal::new(
+                Code::InvalidArgument,
+                format!("the form must have the field {name} before the file"),
+            )
         };
         self.field(name).ok_or_else(missing)
     }
@@ -180,8 +183,9 @@ impl Form {
             compare(signature, &s3s_sigv2::calculate_signature(&signer.secret, policy))?;
             return Ok(signer.caller.clone());
         };
-        let wrong =
-            |name: &str| Refusal::new(Code::InvalidRequest, format!("the field {name} of the form is wrong"));
+        let wrong = |name: &str| {
+            Refusal::new(Code::InvalidRequest, format!("the form field {name} has an invalid value"))
+        };
         if self.required("x-amz-algorithm")? != "AWS4-HMAC-SHA256" {
             return Err(wrong("x-amz-algorithm"));
         }
@@ -207,11 +211,17 @@ impl Form {
         let (key, mut fields) = (self.required("key")?, self.0.clone());
         if fields.insert("bucket".to_owned(), head.bucket.clone()).is_some_and(|bucket| bucket != head.bucket)
         {
-            return Err(Refusal::new(Code::AccessDenied, "the form names another bucket than its URL"));
+            return Err(Refusal::new(
+                Code::AccessDenied,
+                "the bucket field of the form differs from the bucket in the URL",
+            ));
         }
         let lengths = policy::check(self.required("policy")?, &fields, gateway.env().clock().wall())?;
         if self.redirect().is_some_and(|url| !url.parse::<Uri>().is_ok_and(|url| url.scheme().is_some())) {
-            return Err(Refusal::new(Code::InvalidArgument, "success_action_redirect must be a whole URL"));
+            return Err(Refusal::new(
+                Code::InvalidArgument,
+                "success_action_redirect must be an absolute URL",
+            ));
         }
         (head.parts.method, head.parts.headers) = (Method::PUT, self.headers()?);
         (head.key, head.query) = (key.to_owned(), Vec::new());
@@ -248,7 +258,7 @@ impl Form {
         format!("{}://{}{bucket}/{key}", if is_https { "https" } else { "http" }, host_of(&head.parts))
     }
 
-    /// Turns the answer to the put into the answer that the form asks for.
+    /// Turns the response to the put into the response that the form asks for.
     pub(super) fn answer(
         &self,
         bucket: &str,
@@ -276,7 +286,7 @@ impl Form {
                 response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
                 StatusCode::CREATED
             }
-            // S3 defines this answer for any other value.
+            // S3 defines this response for any other value.
             (None, _) => StatusCode::NO_CONTENT,
         };
         response.headers_mut().insert(LOCATION, text::header_value(&location));
@@ -287,8 +297,9 @@ impl Form {
 /// A form has its tags in XML, and a put has them as a query.
 fn tags_as_query(document: &str) -> Result<String, Refusal> {
     let tagging = dto::Tagging::deserialize(&mut Deserializer::new(&xml::normalize(document.as_bytes())?));
-    let tagging = tagging
-        .map_err(|error| Refusal::new(Code::MalformedXML, format!("the field tagging is wrong: {error}")))?;
+    let tagging = tagging.map_err(|error| {
+        Refusal::new(Code::MalformedXML, format!("the form field tagging is not valid: {error}"))
+    })?;
     let pairs =
         tagging.tag_set.into_iter().map(|tag| (tag.key.unwrap_or_default(), tag.value.unwrap_or_default()));
     Ok(form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish())

@@ -91,7 +91,7 @@ impl Head {
         if key.len() > KEY_BYTES_MAX {
             return Err(Refusal::new(
                 Code::KeyTooLongError,
-                format!("a key has at most {KEY_BYTES_MAX} bytes"),
+                format!("the object key is longer than {KEY_BYTES_MAX} bytes"),
             ));
         }
         let query = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes());

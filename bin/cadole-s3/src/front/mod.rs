@@ -1,10 +1,10 @@
-//! The way of a request through the gateway.
+//! The path of a request through the gateway.
 //!
 //! 1. [`head`] and [`routes`] find the call, and decide on each parameter.
-//! 2. [`signature`] or [`form`] authenticates the sender. Until then, at most the fields of a form are read of the [`body`].
+//! 2. [`signature`] or [`form`] authenticates the sender. Until then, the [`body`] is not read, except for the fields of a form.
 //! 3. The request is admitted if its tenant is within its rate and its share.
 //! 4. [`mod@dispatch`] checks a document, and hands the request to [`api`].
-//! 5. The answer gets the request's id and its [`cors`] headers, and is logged and counted.
+//! 5. The response gets the request's id and its [`cors`] headers, and is logged and counted.
 
 mod body;
 mod cors;
@@ -139,7 +139,7 @@ impl Service {
             errors::add_request_id(&mut response, &id);
         }
         response.headers_mut().insert("x-amz-request-id", text::header_value(&id));
-        // Such a request may get its answer without "100 Continue" before it. Then botocore misreads the next answer on the same
+        // Such a request may get its response without "100 Continue" before it. Then botocore misreads the next response on the same
         // connection, and waits for its end for a minute.
         if expects_continue && (is_empty || !status.is_success()) {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -147,7 +147,7 @@ impl Service {
         response
     }
 
-    /// The answer to a request, with its CORS headers.
+    /// The response to a request, with its CORS headers.
     async fn answer(&self, parts: Parts, body: Body, exchange: &Exchange) -> Response<Body> {
         let head = match Head::parse(parts, self.domain.as_deref()) {
             Ok(head) => head,
@@ -163,7 +163,7 @@ impl Service {
         if let Some(page) = page {
             Box::pin(page.allow(&self.gateway, response.headers_mut())).await;
         } else if is_get {
-            // Otherwise a browser would use this answer from its cache for a page, which cannot read it without CORS headers.
+            // Otherwise a browser would use this response from its cache for a page, which cannot read it without CORS headers.
             response.headers_mut().insert(VARY, HeaderValue::from_static("Origin"));
         }
         response
@@ -176,7 +176,8 @@ impl Service {
         exchange: &Exchange,
     ) -> Result<Response<Body>, Rejection> {
         if head.parts.method == Method::OPTIONS {
-            let text = "a preflight needs the headers Origin and Access-Control-Request-Method";
+            let text =
+                "a CORS preflight request must have the headers Origin and Access-Control-Request-Method";
             return Err(Refusal::new(Code::InvalidRequest, text).into());
         }
         if body.size_hint().exact().is_none() && ![Method::PUT, Method::POST].contains(&head.parts.method) {
@@ -207,7 +208,7 @@ impl Service {
         if head.bucket.is_empty() || !head.key.is_empty() {
             return Err(Refusal::new(
                 Code::MethodNotAllowed,
-                "send a form to its bucket, with the key in a field",
+                "a form must be posted to the URL of the bucket, with the object key in the field named key",
             )
             .into());
         }
@@ -237,7 +238,7 @@ impl Service {
         if head.query.iter().any(|(name, _)| Route::overrides_header(name)) {
             return Err(Refusal::new(
                 Code::InvalidRequest,
-                "only a signed request may choose the headers of its answer",
+                "the response-* parameters require a signed request",
             ));
         }
         Ok(caller)

@@ -28,7 +28,7 @@ fn is_free(name: &str) -> bool {
 /// Checks the fields, which include the bucket, and returns the lengths that the file may have.
 pub(super) fn check(policy: &str, fields: &Fields, now: Timestamp) -> Result<RangeInclusive<u64>, Refusal> {
     let PostPolicy { expiration, conditions } = PostPolicy::from_base64(policy).map_err(|error| {
-        Refusal::new(Code::InvalidPolicyDocument, format!("the policy of the form is wrong: {error}"))
+        Refusal::new(Code::InvalidPolicyDocument, format!("the policy of the form is not valid: {error}"))
     })?;
     let denied = |text: String| Err(Refusal::new(Code::AccessDenied, text));
     if now >= text::timestamp(time::OffsetDateTime::from(expiration)) {
@@ -61,7 +61,7 @@ pub(super) fn check(policy: &str, fields: &Fields, now: Timestamp) -> Result<Ran
     }
     match fields.keys().find(|name| !is_free(name) && !covered.contains(name)) {
         Some(name) => denied(format!(
-            "the policy of the form has no condition for {name:?}: add one, or leave the field out"
+            "the policy of the form has no condition for {name:?}: add one, or omit the field"
         )),
         None => Ok(lengths),
     }

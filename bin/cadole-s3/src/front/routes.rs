@@ -35,7 +35,7 @@ pub(super) enum Payload {
     Streamed,
     /// The request has a document. It is read only for a key with this right, or else with any grant for the bucket.
     Document(Option<Right>),
-    /// The answer is a listing or a long configuration.
+    /// The response is a listing or a long configuration.
     Listing,
 }
 
@@ -161,33 +161,34 @@ impl Route {
             head.query.iter().map(|(name, _)| name.as_str()).filter(|name| !name.is_empty()).filter(selects);
         let (subresource, method) = (names.next().unwrap_or_default(), &head.parts.method);
         if let Some(second) = names.next() {
-            let text =
-                format!("the query selects two calls, {subresource} and {second}: send one request for each");
+            let text = format!(
+                "the query selects two operations, {subresource} and {second}: send one request for each"
+            );
             return Err(Refusal::new(Code::InvalidRequest, text));
         }
         let route = routes().find(|route| route.method == *method && route.subresource == subresource);
         let route = route.ok_or_else(|| {
             let query = if subresource.is_empty() { String::new() } else { format!(" with ?{subresource}") };
-            Refusal::new(Code::NotImplemented, format!("this gateway does not support {method}{query} here"))
+            Refusal::new(
+                Code::NotImplemented,
+                format!("this gateway does not support {method}{query} on this resource"),
+            )
         })?;
         route.check_query(head)?;
         if method == Method::PUT && subresource == "uploadId" && head.parameter("partNumber").is_none() {
             // `s3s` would take the request for a put of the whole object.
-            return Err(Refusal::new(
-                Code::InvalidArgument,
-                "a part of an upload needs the parameter partNumber",
-            ));
+            return Err(Refusal::new(Code::InvalidArgument, "UploadPart requires the parameter partNumber"));
         }
         route.check_headers(head)?;
         Ok(route)
     }
 
-    /// Whether the call reads an object, which is the only call that a visitor may make.
+    /// Whether the call reads an object, which is the only call that an anonymous client may make.
     pub(super) fn reads_object(&self) -> bool {
         self.parameters == READING
     }
 
-    /// Whether this parameter replaces a header in the answer to a read.
+    /// Whether this parameter replaces a header in the response to a read.
     pub(super) fn overrides_header(name: &str) -> bool {
         name.starts_with("response-") && READING.contains(&name)
     }
@@ -213,7 +214,7 @@ impl Route {
                 ));
             }
             if !is_honoured && !self.is_read() && !lower.starts_with("x-") {
-                let text = format!("this call has no parameter {name:?}: nothing was changed");
+                let text = format!("this operation has no parameter {name:?}: nothing was changed");
                 return Err(Refusal::new(Code::InvalidArgument, text));
             }
         }
@@ -235,7 +236,7 @@ impl Route {
         match restrictions.into_iter().find(|name| !known.contains(name) && head.header(name).is_some()) {
             Some(name) => Err(Refusal::new(
                 Code::NotImplemented,
-                format!("this call does not support {name}: nothing was changed"),
+                format!("this operation does not support the header {name}: nothing was changed"),
             )),
             None => Ok(()),
         }

@@ -129,7 +129,7 @@ impl Verifier {
         }
         Err(Refusal::new(
             Code::AccessDenied,
-            "this gateway refuses signatures of version 2: sign with version 4",
+            "this gateway does not accept Signature Version 2: use Signature Version 4",
         ))
     }
 
@@ -155,7 +155,8 @@ impl Verifier {
 }
 
 fn check_time(head: &Head, mode: Mode, now: Timestamp) -> Result<(), Refusal> {
-    let missing = || Refusal::new(Code::AccessDenied, "the signature has no valid date");
+    let missing =
+        || Refusal::new(Code::AccessDenied, "the signed request has no valid Date, x-amz-date or Expires");
     if let Mode::PresignedUrl = mode {
         let expires_s: u64 =
             head.parameter("Expires").and_then(|text| text.parse().ok()).ok_or_else(missing)?;
@@ -171,7 +172,7 @@ fn check_time(head: &Head, mode: Mode, now: Timestamp) -> Result<(), Refusal> {
     let time = text::date(&date).or_else(as_in_version_4).ok_or_else(missing)?;
     if now.since(time).max(time.since(now)) > SKEW_MAX {
         let text = format!(
-            "the request is dated {time}, and the gateway's clock says {now}: set the client's clock"
+            "the request is dated {time}, but the gateway's time is {now}: correct the client's clock"
         );
         return Err(Refusal::new(Code::RequestTimeTooSkewed, text));
     }
@@ -185,7 +186,7 @@ fn strings_to_sign(head: &Head, route: &Route, mode: Mode) -> Result<[String; 2]
     let refuse = |what: &str| {
         Err(Refusal::new(
             Code::AccessDenied,
-            format!("a signature of version 2 does not cover {what}: sign with version 4"),
+            format!("Signature Version 2 does not cover {what}: use Signature Version 4"),
         ))
     };
     let mut headers = Vec::new();
@@ -196,7 +197,7 @@ fn strings_to_sign(head: &Head, route: &Route, mode: Mode) -> Result<[String; 2]
                 return refuse("repeated headers");
             }
             Ok(value) if name == "x-amz-content-sha256" && value.starts_with("STREAMING") => {
-                return refuse("chunks");
+                return refuse("chunked uploads");
             }
             Ok(value) => headers.push((name.as_str(), value)),
             Err(_) if is_single || name.as_str().starts_with("x-amz-") => {

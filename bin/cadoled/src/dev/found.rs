@@ -57,8 +57,8 @@ pub async fn found(dir: &Path, layout: &Layout) -> anyhow::Result<()> {
                 last = format!("{up} of {nodes} nodes are up, {known} of {disks} disks are known");
             }
             Err(error) if error.code() == Some(proto::ErrorCode::NotBootstrapped) => {
-                let id = admin.bootstrap(members.clone()).await.context("the cluster cannot be founded")?;
-                eprintln!("founded cluster {id}");
+                let id = admin.bootstrap(members.clone()).await.context("cannot bootstrap the cluster")?;
+                eprintln!("bootstrapped cluster {id}");
             }
             Err(error) => last = error.to_string(),
         }
@@ -87,11 +87,11 @@ async fn provision(cluster: &Cluster<Host>) -> anyhow::Result<()> {
         ..Default::default()
     };
     // These calls succeed without effect if the item exists already.
-    admin.create_profile(profile).await.context("the profile cannot be made")?;
+    admin.create_profile(profile).await.context("cannot create the profile")?;
     let tenant = super::TENANT.parse()?;
-    admin.create_tenant(&tenant).await.context("the tenant cannot be made")?;
+    admin.create_tenant(&tenant).await.context("cannot create the tenant")?;
     let bucket = super::BUCKET.parse()?;
     let profile = super::PROFILE.parse()?;
-    cluster.tenant(tenant).create_bucket(&bucket, &profile).await.context("the bucket cannot be made")?;
+    cluster.tenant(tenant).create_bucket(&bucket, &profile).await.context("cannot create the bucket")?;
     Ok(())
 }

@@ -165,7 +165,7 @@ impl Layout {
     }
 
     fn make(dir: &Path, shape: &Shape) -> anyhow::Result<Self> {
-        fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
+        fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let count = shape.metas + shape.racks * shape.nodes_per_rack;
         let mut ports = ports::free(shape.base_port, count)?.into_iter();
         let mut address = || format!("127.0.0.1:{}", ports.next().unwrap_or_default());

@@ -67,7 +67,7 @@ struct ShapeArguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Start the cluster and keep it until Ctrl-C (this is what `cadoled dev` does by itself).
+    /// Run the cluster until Ctrl-C. This is the default.
     Up,
     /// Kill daemons with SIGKILL: meta-1, node-3, s3-1, rack-2, metas, nodes, gateways, all.
     Kill {
@@ -147,11 +147,11 @@ fn listed(what: &str, daemons: &[Daemon]) -> String {
 }
 
 fn up(dir: &Path, shape: &Shape) -> anyhow::Result<String> {
-    fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
+    fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let lock = File::options().create(true).truncate(false).write(true).open(dir.join("lock"))?;
     if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
         bail!(
-            "another `cadoled dev` keeps the cluster in {}: stop it first, or choose another --dir",
+            "another `cadoled dev` is running the cluster in {}: stop it first, or choose another --dir",
             dir.display()
         );
     }
@@ -200,7 +200,7 @@ struct Family {
 
 impl Family {
     fn start(dir: &Path, layout: &Layout) -> anyhow::Result<Self> {
-        let program = std::env::current_exe().context("cannot tell where this program lies")?;
+        let program = std::env::current_exe().context("cannot find the path of this program")?;
         let names = layout.select("all")?;
         let mut family = Self {
             program,
@@ -246,7 +246,7 @@ impl Family {
                 let log = Daemon::new(dir, &name).log();
                 let then = match self.restarts.ended(&name, status, Instant::now()) {
                     Some(pause) => {
-                        format!("it has failed ({status}), and starts again in {} s", pause.as_secs())
+                        format!("it failed ({status}), and restarts in {} s", pause.as_secs())
                     }
                     None => format!("start it again: cadoled dev --dir {} start {name}", dir.display()),
                 };

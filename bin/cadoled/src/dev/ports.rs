@@ -30,10 +30,11 @@ fn row(base: u16, count: u32) -> anyhow::Result<Vec<u16>> {
     let mut held = Vec::new();
     for i in 0..count {
         let port = u16::try_from(i).ok().and_then(|i| base.checked_add(i));
-        let port =
-            port.with_context(|| format!("{count} ports from {base} on: there is none above 65535"))?;
+        let port = port.with_context(|| {
+            format!("{count} ports starting at {base} would exceed 65535: choose a lower --base-port")
+        })?;
         held.push(hold(port).with_context(|| {
-            format!("port {port} is taken: choose another with --base-port, or 0 for any free ones")
+            format!("port {port} is in use: choose another with --base-port, or 0 for any free ports")
         })?);
     }
     held.iter().map(|socket| Ok(socket.local_addr()?.port())).collect()

@@ -96,7 +96,7 @@ impl Daemon {
             .with_context(|| format!("cannot start {}", program.display()))?;
         let pid = child.id();
         let Some(started) = started_at(pid) else {
-            bail!("{} ended at once: see {}", self.name, self.log().display());
+            bail!("{} exited immediately: see {}", self.name, self.log().display());
         };
         fs::write(self.home.join("pid"), format!("{pid} {started}\n"))?;
         Ok(Some(child))
@@ -135,7 +135,7 @@ impl Daemon {
         let start = Instant::now();
         while let Some(pid) = self.pid() {
             if start.elapsed() > timeout {
-                bail!("{} (process {pid}) does not end", self.name);
+                bail!("{} (process {pid}) does not exit", self.name);
             }
             std::thread::sleep(Duration::from_millis(10));
         }

@@ -77,7 +77,7 @@ impl Files {
                     let (id, metas) = (id.0, metas.clone());
                     own.extend(toml! { id = id metas = metas }.into_iter().chain(storage.keys()?));
                 }
-                other => bail!("{other} is no daemon"),
+                other => bail!("{other} is not a daemon"),
             }
             let sections = [("tls", tls("certs", daemon)?), ("monitor", monitor), (role, own)];
             write_new(
@@ -92,14 +92,15 @@ impl Files {
             certificates.iter().chain([&self.certs()]).chain(storage.disks.iter().map(|disk| &disk.path))
         {
             if fs::metadata(path)?.uid() != owner.uid() {
-                chown(path, Some(owner.uid()), Some(owner.gid()))
-                    .with_context(|| format!("cannot give {} to the daemons' user", path.display()))?;
+                chown(path, Some(owner.uid()), Some(owner.gid())).with_context(|| {
+                    format!("cannot change the owner of {} to the daemons' user", path.display())
+                })?;
             }
         }
         Ok(())
     }
 
-    /// Writes a configuration of `clusterctl`, unless it exists. The certificate lies in `directory`.
+    /// Writes a configuration of `clusterctl`, unless it exists. The certificate is stored in `directory`.
     pub(super) fn write_client(
         &self,
         name: &str,
@@ -164,7 +165,7 @@ impl Storage {
         let Some(node) = machine.daemons.iter().find(|daemon| matches!(daemon, Identity::Node(_))) else {
             anyhow::ensure!(
                 self.disks.is_empty(),
-                "{} runs no storage node: leave --disk out, or add it to --nodes on the first machine",
+                "{} runs no storage node: omit --disk, or add it to --nodes on the first machine",
                 machine.host
             );
             return Ok(());
@@ -176,18 +177,16 @@ impl Storage {
         for (place, Disk { name, path }) in self.disks.iter().enumerate() {
             let mut entries = fs::read_dir(path)
                 .with_context(|| format!("disk {name}: {} cannot be read", path.display()))?;
-            let problem = if self.disks[..place]
-                .iter()
-                .any(|other| other.name == *name || other.path == *path)
-            {
-                "has the name or the path of another disk"
-            } else if !self.any_directory && !os::disk::is_mount_point(path)? {
-                "is a directory at which nothing is mounted: mount the disk, or add --any-directory to try things out"
-            } else if entries.any(|entry| !entry.is_ok_and(|entry| entry.file_name() == "lost+found")) {
-                "is not empty: a new node takes only empty disks"
-            } else {
-                continue;
-            };
+            let problem =
+                if self.disks[..place].iter().any(|other| other.name == *name || other.path == *path) {
+                    "has the name or the path of another disk"
+                } else if !self.any_directory && !os::disk::is_mount_point(path)? {
+                    "is not a mount point: mount the disk, or add --any-directory for a trial"
+                } else if entries.any(|entry| !entry.is_ok_and(|entry| entry.file_name() == "lost+found")) {
+                    "is not empty: a new node accepts only empty disks"
+                } else {
+                    continue;
+                };
             bail!("disk {name}: {} {problem}", path.display());
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! The first machine: it makes the authority, invites the other machines, and founds the cluster.
+//! The first machine: it makes the authority, invites the other machines, and bootstraps the cluster.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +16,7 @@ use super::invitation::{HostName, Invitation, Machine, listed};
 use super::{Arguments, ports, say, start};
 use crate::ca::{CERTIFICATE_DAYS, DAY, issue_into};
 
-/// Time between two looks at the cluster.
+/// Time between two polls of the cluster.
 const POLL: Duration = Duration::from_millis(500);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -57,7 +57,7 @@ pub(super) async fn run(arguments: &Arguments, files: &Files) -> anyhow::Result<
     let host = Host::start(HostOptions::new(credentials))?;
     let status = tokio::select! {
         biased;
-        _ = tokio::signal::ctrl_c() => bail!("the cluster is not complete: type the same command again to go on"),
+        _ = tokio::signal::ctrl_c() => bail!("the cluster is not complete: run the same command again to continue"),
         never = os::ca::serve(authority, listener) => match never {},
         status = wait(host, metas, nodes) => status,
     };
@@ -75,7 +75,7 @@ pub(super) async fn run(arguments: &Arguments, files: &Files) -> anyhow::Result<
 fn machines(metas: &[HostName], nodes: &[HostName]) -> anyhow::Result<Vec<Machine>> {
     ensure!(
         matches!(metas.len(), 1 | 3 | 5 | 7),
-        "--metas names {} machines: a majority needs an odd number, usually 3",
+        "--metas names {} machines: use 1, 3, 5 or 7, usually 3",
         metas.len()
     );
     let of_metas = (1..).zip(metas).map(|(id, host)| (host, Identity::Meta(MetaId(id))));
@@ -104,7 +104,7 @@ fn authority(files: &Files, own: &Machine, nodes: &[HostName]) -> anyhow::Result
         let earlier = fs::read_to_string(&record).unwrap_or_default();
         ensure!(
             lists.starts_with(&earlier),
-            "this cluster was begun with {}: repeat these lists, with new nodes at the end",
+            "this cluster was initialized with {}: repeat these lists, with new nodes at the end",
             earlier.trim_end_matches(',')
         );
         Authority::open(&directory)?
@@ -112,7 +112,7 @@ fn authority(files: &Files, own: &Machine, nodes: &[HostName]) -> anyhow::Result
         let belongs = files.certs().join("ca.crt").exists();
         ensure!(
             !belongs,
-            "this machine belongs to a cluster already: to add nodes, put its authority back into {}",
+            "this machine belongs to a cluster already: to add nodes, restore its certificate authority to {}",
             directory.display()
         );
         private_directory(&directory)?;
@@ -142,7 +142,7 @@ fn invite(authority: &Authority, machines: &[Machine]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Founds the cluster once all metadata servers answer, and waits for all nodes.
+/// Bootstraps the cluster once all metadata servers answer, and waits for all nodes.
 async fn wait(host: Host, metas: &[HostName], nodes: &[HostName]) -> wire::GetStatusReply {
     let options = client::Options { timeout: CALL_TIMEOUT, ..client::Options::new(ports::metas(metas)) };
     let mut said = String::new();
@@ -183,9 +183,9 @@ async fn step(
         let members =
             (1..).zip(ports::metas(metas)).map(|(id, address)| wire::Member { id, address, voter: true });
         match admin.bootstrap(members.collect()).await {
-            Ok(cluster) => say(&format!("founded cluster {cluster}")),
+            Ok(cluster) => say(&format!("bootstrapped cluster {cluster}")),
             Err(error) if error.code() == Some(ErrorCode::AlreadyBootstrapped) => {}
-            Err(error) => return Err(format!("the founding: {error}")),
+            Err(error) => return Err(format!("the bootstrap: {error}")),
         }
     }
     let status = admin.status().await.map_err(|error| format!("a leader: {error}"))?;

@@ -1,4 +1,4 @@
-//! Everything that a machine needs to join a new cluster, in one word.
+//! Everything that a machine needs to join a new cluster, as one argument.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -21,7 +21,7 @@ impl FromStr for HostName {
             host.ip().map_or(is_name, |ip| !ip.is_unspecified()) && check_address(&host.at(1)).is_ok();
         is_usable.then_some(host).ok_or_else(|| {
             InvalidInput::new(format!(
-                "{text:?} is no machine: write its DNS name or IP address, without a port"
+                "{text:?} is not a valid host: use a DNS name or an IP address, without a port"
             ))
         })
     }
@@ -54,7 +54,7 @@ impl HostName {
     }
 }
 
-/// The part of a machine in the cluster.
+/// The roles of a machine in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Machine {
     pub(super) host: HostName,
@@ -100,7 +100,7 @@ impl FromStr for Invitation {
             );
             is_whole.then_some(Self { machine: Machine { host, metas, daemons }, tokens })
         };
-        parse().ok_or_else(|| InvalidInput::new("this is not a whole token: copy the line that `cadoled init` has printed on the first machine"))
+        parse().ok_or_else(|| InvalidInput::new("the token is incomplete: copy the whole line that `cadoled init` printed on the first machine"))
     }
 }
 

@@ -1,8 +1,8 @@
 //! `cadoled init`: from nothing to a running cluster, with one command on each machine.
 //!
 //! The [`first`] machine makes the authority, and prints an [`invitation`] for each other machine. A machine redeems its
-//! invitation for certificates, writes its [`files`], and starts its daemons. Each step leaves existing files alone, so a command
-//! that broke off can be typed again.
+//! invitation for certificates, writes its [`files`], and starts its daemons. Each step leaves existing files alone, so an
+//! interrupted command can be run again.
 
 mod files;
 mod first;
@@ -27,7 +27,7 @@ pub struct Arguments {
     /// On the first machine: the DNS names or IP addresses of the metadata servers, this machine first.
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', required_unless_present = "token")]
     metas: Vec<HostName>,
-    /// On the first machine: those of the storage nodes. Default: the same machines.
+    /// On the first machine: the DNS names or IP addresses of the storage nodes. Default: the same machines.
     #[arg(long, value_name = "HOSTS", value_delimiter = ',')]
     nodes: Vec<HostName>,
     /// On the first machine: the name in the first operator's certificate.
@@ -91,15 +91,14 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<String> {
         return runtime.block_on(first::run(arguments, &files));
     };
     arguments.storage.check(machine, &files)?;
-    check_listen(&machine.host.listen(0))
-        .with_context(|| format!("this is the token of {}", machine.host))?;
+    check_listen(&machine.host.listen(0)).with_context(|| format!("this token is for {}", machine.host))?;
     for token in tokens {
         let paths = CredentialPaths::of(&files.certs(), &token.identity);
         if !paths.certificate.exists() {
             let file = files.config(&token.identity).0;
             ensure!(
                 !file.exists(),
-                "{} belongs to another daemon than {}: is this the right token?",
+                "{} configures a daemon other than {}: is this the right token?",
                 file.display(),
                 token.identity
             );

@@ -73,7 +73,7 @@ impl Monitoring {
         ] {
             let Some(address) = address else { continue };
             let server = Server::bind_for_members(address, files, &host.net().credentials()).await;
-            let server = server.with_context(|| format!("monitor.{key}: cannot serve {address}"))?;
+            let server = server.with_context(|| format!("monitor.{key}: cannot listen on {address}"))?;
             info!(target: LOG, site = key, address = %server.address(), https = server.is_https(), "monitoring server started");
             servers.push((site, server));
         }
