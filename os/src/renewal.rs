@@ -32,7 +32,7 @@ pub(crate) async fn watch(clock: impl Clock, mut net: WeakNet) {
         if let Some(open) = net.upgrade()
             && let Err(error) = renew(&clock, &open).await
         {
-            warn!(%error, "the certificate on disk is of no use: this process goes on with the one it has");
+            warn!(%error, "the certificate on disk cannot be used; keeping the current one");
         }
     }
 }

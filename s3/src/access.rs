@@ -12,21 +12,21 @@ use proto::wire::{AccessKey, Grant, RateLimit, Right};
 use proto::{BucketName, ProfileName, TenantName};
 use tokio::sync::Semaphore;
 
-use crate::buckets::KnownBuckets;
-use crate::error::{Code, Refusal};
+use crate::buckets::BucketCache;
+use crate::error::{Code, Error};
 use crate::health::Health;
 use crate::limits::{Limits, RateOwner, Resources};
 use crate::seal::SealingKey;
-use crate::shares::Party;
+use crate::semaphore::Party;
 
 /// How long a gateway uses cached access keys and settings of buckets.
-pub(crate) const KEPT: Duration = Duration::from_secs(10);
+pub(crate) const CACHE_TTL: Duration = Duration::from_secs(10);
 /// Access keys in the cache, unknown ids included.
 const KEYS_MAX: usize = 10_000;
 /// Concurrent queries to the cluster for clients that are not authenticated yet.
 const LOOKUPS_MAX: usize = 32;
 /// The timeout of such a query, including its time in the queue.
-const LOOKUP_TIME: Duration = Duration::from_secs(30);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// State that all requests to a gateway share. Clones are the same gateway.
 #[derive(Clone)]
@@ -37,9 +37,9 @@ struct GatewayState<E: Env> {
     cluster: Cluster<E>,
     sealing: SealingKey,
     settings: Settings,
-    keys: Lock<BTreeMap<String, Known>>,
+    keys: Lock<BTreeMap<String, CachedKey>>,
     lookups: Semaphore,
-    buckets: Lock<KnownBuckets>,
+    buckets: Lock<BucketCache>,
     resources: Resources,
     health: Health,
 }
@@ -57,9 +57,9 @@ pub struct Settings {
 
 /// A cached answer of the cluster about an access key.
 #[derive(Clone)]
-struct Known {
+struct CachedKey {
     since: Monotonic,
-    signer: Result<Arc<Signer>, Refusal>,
+    signer: Result<Arc<Signer>, Error>,
 }
 
 /// The holder of an access key.
@@ -123,22 +123,22 @@ impl<E: Env> Gateway<E> {
     /// # Errors
     ///
     /// `InvalidAccessKeyId` for an unknown or expired key; `SlowDown` when the cluster does not answer.
-    pub async fn signer(&self, id: &str) -> Result<Arc<Signer>, Refusal> {
+    pub async fn signer(&self, id: &str) -> Result<Arc<Signer>, Error> {
         if id.len() > ACCESS_KEY_BYTES_MAX {
             let text = format!("the access key ID is longer than {ACCESS_KEY_BYTES_MAX} characters");
             return Err(self.over_limit("key-id", Code::InvalidAccessKeyId, text));
         }
-        let signer = match self.known(id) {
+        let signer = match self.cached_key(id) {
             Some(signer) => signer,
             // A key that is in use does not wait behind a flood of unknown ids.
-            None if self.0.keys.lock().get(id).is_some_and(|known| known.signer.is_ok()) => {
-                Box::pin(self.ask(id)).await
+            None if self.0.keys.lock().get(id).is_some_and(|cached| cached.signer.is_ok()) => {
+                Box::pin(self.fetch_key(id)).await
             }
-            None => Box::pin(self.look_up(self.ask(id))).await,
+            None => Box::pin(self.look_up(self.fetch_key(id))).await,
         }?;
         if signer.expires_ms != 0 && self.0.cluster.now().as_millis() >= signer.expires_ms {
             let text = format!("access key {id} has expired: ask an operator for a new one");
-            return Err(Refusal::new(Code::InvalidAccessKeyId, text));
+            return Err(Error::new(Code::InvalidAccessKeyId, text));
         }
         Ok(signer)
     }
@@ -148,18 +148,18 @@ impl<E: Env> Gateway<E> {
     /// # Errors
     ///
     /// `AccessDenied` for any other bucket.
-    pub async fn visitor(&self, bucket: &str) -> Result<Caller, Refusal> {
+    pub async fn anonymous_caller(&self, bucket: &str) -> Result<Caller, Error> {
         let found = bucket.parse().ok().and_then(|name: BucketName| self.0.settings.public.get(&name));
         let tenant = found.cloned().ok_or_else(|| {
-            Refusal::new(Code::AccessDenied, "the request is not signed: sign it with an access key")
+            Error::new(Code::AccessDenied, "the request is not signed: sign it with an access key")
         })?;
         let rights = vec![Right::Read.into()];
         let grant = Grant { bucket: bucket.to_owned(), rights, ..Default::default() };
         let caller = Caller { tenant, key: None, grants: vec![grant], rate_limit: RateLimit::default() };
-        let settings = self.work(caller.clone()).settings(&bucket_name(bucket)?).await?;
+        let settings = self.context(caller.clone()).settings(&bucket_name(bucket)?).await?;
         if settings.public_access.is_some_and(|access| access.ignores_lists || access.is_restricted) {
             let text = "the bucket's public access block forbids requests without a signature";
-            return Err(Refusal::new(Code::AccessDenied, text));
+            return Err(Error::new(Code::AccessDenied, text));
         }
         Ok(Caller { rate_limit: settings.rate_limit.unwrap_or_default(), ..caller })
     }
@@ -167,26 +167,26 @@ impl<E: Env> Gateway<E> {
     /// Asks the cluster on behalf of a client that is not authenticated. Only a few such queries run at a time.
     pub(crate) async fn look_up<T: Send>(
         &self,
-        question: impl Future<Output = Result<T, Refusal>> + Send,
-    ) -> Result<T, Refusal> {
-        let answer = async {
+        query: impl Future<Output = Result<T, Error>> + Send,
+    ) -> Result<T, Error> {
+        let response = async {
             let _permit = self.0.lookups.acquire().await;
-            question.await
+            query.await
         };
         let late =
-            |_| Err(Refusal::new(Code::SlowDown, "the metadata service is not responding: try again later"));
-        self.env().clock().timeout(LOOKUP_TIME, answer).await.unwrap_or_else(late)
+            |_| Err(Error::new(Code::SlowDown, "the metadata service is not responding: try again later"));
+        self.env().clock().timeout(LOOKUP_TIMEOUT, response).await.unwrap_or_else(late)
     }
 
-    fn known(&self, id: &str) -> Option<Result<Arc<Signer>, Refusal>> {
+    fn cached_key(&self, id: &str) -> Option<Result<Arc<Signer>, Error>> {
         let now = self.0.env.clock().now();
-        let known = self.0.keys.lock().get(id).cloned();
-        known.filter(|known| now.since(known.since) < KEPT).map(|known| known.signer)
+        let cached = self.0.keys.lock().get(id).cloned();
+        cached.filter(|cached| now.since(cached.since) < CACHE_TTL).map(|cached| cached.signer)
     }
 
-    async fn ask(&self, id: &str) -> Result<Arc<Signer>, Refusal> {
+    async fn fetch_key(&self, id: &str) -> Result<Arc<Signer>, Error> {
         // Another request may have asked while this one waited.
-        if let Some(signer) = self.known(id) {
+        if let Some(signer) = self.cached_key(id) {
             return signer;
         }
         let since = self.0.env.clock().now();
@@ -195,24 +195,24 @@ impl<E: Env> Gateway<E> {
             Err(error) => Err(error.into()),
         };
         // An unavailable cluster is not cached.
-        if signer.as_ref().err().is_none_or(|refusal| refusal.code == Code::InvalidAccessKeyId) {
+        if signer.as_ref().err().is_none_or(|error| error.code == Code::InvalidAccessKeyId) {
             let mut keys = self.0.keys.lock();
             if keys.len() >= KEYS_MAX {
                 // A flood of unknown ids must not push out the real keys.
-                keys.retain(|_, known| known.signer.is_ok());
+                keys.retain(|_, cached| cached.signer.is_ok());
                 if keys.len() > KEYS_MAX / 2 {
                     keys.clear();
                 }
             }
-            keys.insert(id.to_owned(), Known { since, signer: signer.clone() });
+            keys.insert(id.to_owned(), CachedKey { since, signer: signer.clone() });
         }
         signer
     }
 
-    fn open(&self, key: AccessKey) -> Result<Signer, Refusal> {
+    fn open(&self, key: AccessKey) -> Result<Signer, Error> {
         let secret = self.0.sealing.open(&key.id, &key.sealed_secret);
         self.0.health.note_unsealing(secret.is_ok());
-        let secret = secret.map_err(|error| Refusal::new(Code::InternalError, error.to_string()))?;
+        let secret = secret.map_err(|error| Error::new(Code::InternalError, error.to_string()))?;
         let rate_limit = key.rate_limit.unwrap_or_default();
         let caller =
             Caller { tenant: key.tenant.parse()?, key: Some(key.id), grants: key.grants, rate_limit };
@@ -220,14 +220,14 @@ impl<E: Env> Gateway<E> {
     }
 
     /// Operations on behalf of a client.
-    pub fn work(&self, caller: Caller) -> Work<E> {
-        Work { gateway: self.clone(), caller, asks_bypass: false }
+    pub fn context(&self, caller: Caller) -> RequestContext<E> {
+        RequestContext { gateway: self.clone(), caller, requests_bypass: false }
     }
 }
 
 impl Caller {
     pub(crate) fn party(&self) -> Party {
-        if self.key.is_some() { Party::Tenant(self.tenant.clone()) } else { Party::Visitors }
+        if self.key.is_some() { Party::Tenant(self.tenant.clone()) } else { Party::Anonymous }
     }
 
     pub(crate) fn rate_owner(&self) -> RateOwner {
@@ -246,7 +246,7 @@ impl Caller {
     /// # Errors
     ///
     /// `AccessDenied`, with the missing right.
-    pub fn may(&self, right: Right, bucket: &BucketName, prefix: &[u8]) -> Result<(), Refusal> {
+    pub fn may(&self, right: Right, bucket: &BucketName, prefix: &[u8]) -> Result<(), Error> {
         let right_number = i32::from(right);
         let allows = |grant: &Grant| {
             is_of(grant, bucket) && prefix.starts_with(&grant.prefix) && grant.rights.contains(&right_number)
@@ -269,7 +269,7 @@ impl Caller {
             "{} may not {what} bucket {bucket}{scope}: ask an operator for an access key with this permission",
             self.name()
         );
-        Err(Refusal::new(Code::AccessDenied, text))
+        Err(Error::new(Code::AccessDenied, text))
     }
 
     /// Checks that one of the client's grants is for the bucket.
@@ -277,11 +277,11 @@ impl Caller {
     /// # Errors
     ///
     /// `AccessDenied`.
-    pub fn knows(&self, bucket: &BucketName) -> Result<(), Refusal> {
+    pub fn check_bucket(&self, bucket: &BucketName) -> Result<(), Error> {
         if self.grants.iter().any(|grant| is_of(grant, bucket)) {
             return Ok(());
         }
-        Err(Refusal::new(
+        Err(Error::new(
             Code::AccessDenied,
             format!(
                 "{} has no permissions for bucket {bucket}: ask an operator for an access key that does",
@@ -297,15 +297,15 @@ fn is_of(grant: &Grant, bucket: &BucketName) -> bool {
 
 /// Operations on behalf of an authenticated client.
 #[derive(Clone)]
-pub struct Work<E: Env> {
+pub struct RequestContext<E: Env> {
     gateway: Gateway<E>,
     /// The client.
     pub caller: Caller,
     /// Whether the request asks to override retentions in GOVERNANCE mode.
-    pub(crate) asks_bypass: bool,
+    pub(crate) requests_bypass: bool,
 }
 
-impl<E: Env> Work<E> {
+impl<E: Env> RequestContext<E> {
     /// The host on which the gateway runs.
     pub fn env(&self) -> &E {
         self.gateway.env()
@@ -319,7 +319,7 @@ impl<E: Env> Work<E> {
         &self.gateway.0.sealing
     }
 
-    pub(crate) fn known_buckets(&self) -> &Lock<KnownBuckets> {
+    pub(crate) fn bucket_cache(&self) -> &Lock<BucketCache> {
         &self.gateway.0.buckets
     }
 
@@ -335,8 +335,8 @@ impl<E: Env> Work<E> {
 
     /// The same operations for a request that does or does not ask to override retentions in GOVERNANCE mode.
     #[must_use]
-    pub fn asking_bypass(&self, asks_bypass: bool) -> Self {
-        Self { asks_bypass, ..self.clone() }
+    pub fn with_bypass(&self, requests_bypass: bool) -> Self {
+        Self { requests_bypass, ..self.clone() }
     }
 
     /// The gateway that serves the request.
@@ -357,7 +357,7 @@ impl<E: Env> Work<E> {
     }
 
     /// The bucket, if the client has this right on keys with the prefix `prefix`.
-    pub(crate) fn bucket(&self, right: Right, name: &str, prefix: &[u8]) -> Result<Bucket<E>, Refusal> {
+    pub(crate) fn bucket(&self, right: Right, name: &str, prefix: &[u8]) -> Result<Bucket<E>, Error> {
         let name = bucket_name(name)?;
         self.caller.may(right, &name, prefix)?;
         Ok(self.tenant().bucket(name))
@@ -369,9 +369,8 @@ impl<E: Env> Work<E> {
 /// # Errors
 ///
 /// `InvalidBucketName`.
-pub fn bucket_name(text: &str) -> Result<BucketName, Refusal> {
-    text.parse()
-        .map_err(|error: proto::InvalidInput| Refusal::new(Code::InvalidBucketName, error.to_string()))
+pub fn bucket_name(text: &str) -> Result<BucketName, Error> {
+    text.parse().map_err(|error: proto::InvalidInput| Error::new(Code::InvalidBucketName, error.to_string()))
 }
 
 #[cfg(test)]
@@ -399,11 +398,11 @@ mod tests {
             (Right::List, &other, "", true),
             (Right::Configure, &other, "", false),
         ] {
-            let found = caller.may(right, bucket, key.as_bytes()).map_err(|refusal| refusal.code);
+            let found = caller.may(right, bucket, key.as_bytes()).map_err(|error| error.code);
             assert_eq!(found.is_ok(), is_allowed, "{right:?} {bucket} {key}");
             assert!(is_allowed || found == Err(Code::AccessDenied));
         }
         let narrow = Caller { grants: caller.grants[..1].to_vec(), ..caller };
-        assert!(narrow.knows(&backup).is_ok() && narrow.knows(&other).is_err());
+        assert!(narrow.check_bucket(&backup).is_ok() && narrow.check_bucket(&other).is_err());
     }
 }

@@ -2,8 +2,8 @@
 
 use env::Env;
 
-use crate::access::Work;
-use crate::error::{Code, Refusal};
+use crate::access::RequestContext;
+use crate::error::{Code, Error};
 
 /// The access control list that a request asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,18 +41,18 @@ impl Acl {
     }
 }
 
-impl<E: Env> Work<E> {
+impl<E: Env> RequestContext<E> {
     /// Checks that a list for this bucket or one of its objects grants nothing that is not granted already.
     ///
     /// # Errors
     ///
     /// `AccessControlListNotSupported`.
-    pub fn check_acl(&self, bucket: &str, acl: &Acl) -> Result<(), Refusal> {
+    pub fn check_acl(&self, bucket: &str, acl: &Acl) -> Result<(), Error> {
         if acl.changes_nothing(self.caller.tenant.as_str(), self.is_public(bucket)) {
             return Ok(());
         }
         let text = "ACLs that grant access to others are not supported: ask an operator for an access key or a public bucket";
-        Err(Refusal::new(Code::AccessControlListNotSupported, text))
+        Err(Error::new(Code::AccessControlListNotSupported, text))
     }
 
     /// Checks the account that a request expects to own its bucket.
@@ -60,14 +60,14 @@ impl<E: Env> Work<E> {
     /// # Errors
     ///
     /// `AccessDenied` for any other name than that of the caller's tenant.
-    pub fn check_owner(&self, expected: &str) -> Result<(), Refusal> {
+    pub fn check_owner(&self, expected: &str) -> Result<(), Error> {
         if expected == self.caller.tenant.as_str() {
             return Ok(());
         }
         let text = format!(
             "the bucket does not belong to {expected:?}: use the name of the tenant as the expected bucket owner"
         );
-        Err(Refusal::new(Code::AccessDenied, text))
+        Err(Error::new(Code::AccessDenied, text))
     }
 }
 

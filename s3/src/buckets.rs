@@ -9,15 +9,15 @@ use proto::limits::BUCKET_TAGS_MAX;
 use proto::wire::{Bucket, Right, SetBucket, Tags, Versioning};
 use proto::{BucketName, TenantName};
 
-use crate::access::{KEPT, Work, bucket_name};
-use crate::error::{Code, Refusal};
+use crate::access::{CACHE_TTL, RequestContext, bucket_name};
+use crate::error::{Code, Error};
 use crate::put::check_tags;
 
 /// Buckets in the cache.
 const BUCKETS_MAX: usize = 10_000;
 
 /// Settings of buckets, each with the time at which they were read.
-pub(crate) type KnownBuckets = BTreeMap<(TenantName, BucketName), (Monotonic, Arc<Bucket>)>;
+pub(crate) type BucketCache = BTreeMap<(TenantName, BucketName), (Monotonic, Arc<Bucket>)>;
 
 /// The settings that a request gives a new bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,24 +30,24 @@ pub struct NewBucket {
     pub tags: BTreeMap<String, String>,
 }
 
-impl<E: Env> Work<E> {
+impl<E: Env> RequestContext<E> {
     /// Makes sure that a bucket exists with these settings. As in S3, a bucket that exists already is not an error. That holds for keys
     /// that may not create buckets, too, because rclone asks before each upload.
     ///
     /// # Errors
     ///
     /// `BucketAlreadyOwnedByYou` when the existing bucket lacks the lock or has other tags; `AccessDenied`, `InvalidBucketName`.
-    pub async fn ensure_bucket(&self, name: &str, new: NewBucket) -> Result<(), Refusal> {
+    pub async fn ensure_bucket(&self, name: &str, new: NewBucket) -> Result<(), Error> {
         let NewBucket { with_lock, is_owner_enforced, tags } = new;
         check_tags(&tags, BUCKET_TAGS_MAX)?;
-        if let Err(refusal) = self.create_bucket(name, with_lock).await {
+        if let Err(error) = self.create_bucket(name, with_lock).await {
             let may_exist = [Code::BucketAlreadyOwnedByYou, Code::AccessDenied, Code::InvalidBucketName];
             let found =
-                if may_exist.contains(&refusal.code) { self.head_bucket(name).await.ok() } else { None };
+                if may_exist.contains(&error.code) { self.head_bucket(name).await.ok() } else { None };
             let has_other_tags =
                 |found: &Bucket| !tags.is_empty() && !found.tags.is_empty() && found.tags != tags;
             if found.is_none_or(|found| with_lock && found.lock.is_none() || has_other_tags(&found)) {
-                return Err(refusal);
+                return Err(error);
             }
         }
         let set = SetBucket {
@@ -63,7 +63,7 @@ impl<E: Env> Work<E> {
     /// # Errors
     ///
     /// `BucketAlreadyOwnedByYou`, `AccessDenied`, `InvalidBucketName`.
-    pub async fn create_bucket(&self, name: &str, with_lock: bool) -> Result<(), Refusal> {
+    pub async fn create_bucket(&self, name: &str, with_lock: bool) -> Result<(), Error> {
         check_new_name(name)?;
         let name = bucket_name(name)?;
         self.caller.may(Right::Configure, &name, b"")?;
@@ -80,7 +80,7 @@ impl<E: Env> Work<E> {
     /// # Errors
     ///
     /// `NoSuchBucket`, `BucketNotEmpty`, `AccessDenied`.
-    pub async fn delete_bucket(&self, name: &str) -> Result<(), Refusal> {
+    pub async fn delete_bucket(&self, name: &str) -> Result<(), Error> {
         let name = bucket_name(name)?;
         self.caller.may(Right::Configure, &name, b"")?;
         let deleted = self.tenant().delete_bucket(&name).await;
@@ -93,9 +93,9 @@ impl<E: Env> Work<E> {
     /// # Errors
     ///
     /// `NoSuchBucket`, `AccessDenied`.
-    pub async fn head_bucket(&self, name: &str) -> Result<Bucket, Refusal> {
+    pub async fn head_bucket(&self, name: &str) -> Result<Bucket, Error> {
         let name = bucket_name(name)?;
-        self.caller.knows(&name)?;
+        self.caller.check_bucket(&name)?;
         Ok(self.tenant().bucket(name).settings().await?)
     }
 
@@ -104,19 +104,19 @@ impl<E: Env> Work<E> {
     /// # Errors
     ///
     /// `NoSuchBucket`, `AccessDenied`, `InvalidArgument`.
-    pub async fn set_bucket(&self, name: &str, set: SetBucket) -> Result<(), Refusal> {
+    pub async fn set_bucket(&self, name: &str, set: SetBucket) -> Result<(), Error> {
         let name = bucket_name(name)?;
         self.caller.may(Right::Configure, &name, b"")?;
         let suspends = set.versioning == Some(Versioning::Suspended.into());
         let set = self.tenant().bucket(name.clone()).set(set).await;
         self.forget_settings(&name);
-        set.map_err(|error| match Refusal::from(error) {
+        set.map_err(|error| match Error::from(error) {
             // Terraform recognises a locked bucket by the words of Amazon S3.
-            refusal if suspends && refusal.code == Code::InvalidBucketState => Refusal::new(
-                refusal.code,
+            error if suspends && error.code == Code::InvalidBucketState => Error::new(
+                error.code,
                 "An Object Lock configuration is present on this bucket, so the versioning state cannot be changed.",
             ),
-            refusal => refusal,
+            error => error,
         })
     }
 
@@ -126,8 +126,8 @@ impl<E: Env> Work<E> {
     }
 
     /// Whether the cluster has refused a plain object because the bucket encrypts by now. The cache then has the new settings.
-    pub(crate) async fn missed_encryption(&self, name: &BucketName, refusal: &Refusal) -> bool {
-        if refusal.code != Code::InvalidBucketState {
+    pub(crate) async fn missed_encryption(&self, name: &BucketName, error: &Error) -> bool {
+        if error.code != Code::InvalidBucketState {
             return false;
         }
         self.forget_settings(name);
@@ -139,10 +139,10 @@ impl<E: Env> Work<E> {
     /// # Errors
     ///
     /// `NoSuchBucket`; when the cluster does not answer.
-    pub async fn settings(&self, name: &BucketName) -> Result<Arc<Bucket>, Refusal> {
+    pub async fn settings(&self, name: &BucketName) -> Result<Arc<Bucket>, Error> {
         let (id, now) = ((self.caller.tenant.clone(), name.clone()), self.env().clock().now());
         if let Some((since, known)) = self.buckets().get(&id)
-            && now.since(*since) < KEPT
+            && now.since(*since) < CACHE_TTL
         {
             return Ok(known.clone());
         }
@@ -155,8 +155,8 @@ impl<E: Env> Work<E> {
         Ok(found)
     }
 
-    fn buckets(&self) -> MutexGuard<'_, KnownBuckets> {
-        self.known_buckets().lock()
+    fn buckets(&self) -> MutexGuard<'_, BucketCache> {
+        self.bucket_cache().lock()
     }
 
     /// The buckets for which the caller's key has grants, by name.
@@ -164,21 +164,22 @@ impl<E: Env> Work<E> {
     /// # Errors
     ///
     /// When the cluster does not answer.
-    pub async fn list_buckets(&self) -> Result<Vec<Bucket>, Refusal> {
+    pub async fn list_buckets(&self) -> Result<Vec<Bucket>, Error> {
         let mut buckets = self.tenant().buckets().await?;
-        buckets.retain(|bucket| bucket.name.parse().is_ok_and(|name| self.caller.knows(&name).is_ok()));
+        buckets
+            .retain(|bucket| bucket.name.parse().is_ok_and(|name| self.caller.check_bucket(&name).is_ok()));
         Ok(buckets)
     }
 }
 
-fn check_new_name(name: &str) -> Result<(), Refusal> {
+fn check_new_name(name: &str) -> Result<(), Error> {
     let is_good = name.len() >= 3
         && !["..", ".-", "-."].iter().any(|wrong| name.contains(wrong))
         && name.parse::<Ipv4Addr>().is_err();
     let text = format!(
         "{name:?} is not a valid bucket name: it must have 3 to 63 characters, must not be an IP address, and must not have a dot next to a dot or a hyphen"
     );
-    if is_good { Ok(()) } else { Err(Refusal::new(Code::InvalidBucketName, text)) }
+    if is_good { Ok(()) } else { Err(Error::new(Code::InvalidBucketName, text)) }
 }
 
 #[cfg(test)]

@@ -18,9 +18,9 @@ use proto::BucketName;
 use proto::prost::Message;
 use proto::wire::{Encryption, PartSizes, S3Facts};
 
-use crate::access::Work;
+use crate::access::RequestContext;
 use crate::digest::md5;
-use crate::error::{Code, Refusal};
+use crate::error::{Code, Error};
 use crate::seal::{KEY_BYTES, SealingKey};
 
 const BLOCK_BYTES: u64 = 16;
@@ -29,14 +29,14 @@ const OBJECT: &[u8] = b"object";
 
 /// How an object that is put will be encrypted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Wanted {
+pub enum SseMode {
     /// The default encryption of the bucket applies.
     #[default]
-    AsBucket,
+    BucketDefault,
     /// The cluster stores the key.
-    Store,
+    SseS3,
     /// Only the client has the key.
-    Customer(CustomerKey),
+    SseC(CustomerKey),
 }
 
 /// A key that a client sends with each request.
@@ -80,7 +80,7 @@ impl Cipher {
     /// # Errors
     ///
     /// When the cryptographic library fails.
-    pub fn apply(&self, salt: u64, offset: u64, bytes: &[u8]) -> Result<Bytes, Refusal> {
+    pub fn apply(&self, salt: u64, offset: u64, bytes: &[u8]) -> Result<Bytes, Error> {
         let start = u128::from(salt) << 64 | u128::from(offset / BLOCK_BYTES);
         let before = usize::try_from(offset % BLOCK_BYTES).unwrap_or_default();
         let mut all = Vec::with_capacity(before.saturating_add(bytes.len()));
@@ -89,18 +89,13 @@ impl Cipher {
         let context = EncryptionContext::Iv128(start.to_be_bytes().into());
         let done = self.0.less_safe_encrypt(&mut all, context);
         done.map_err(|_| {
-            Refusal::new(Code::InternalError, "the gateway failed to encrypt or decrypt the data")
+            Error::new(Code::InternalError, "the gateway failed to encrypt or decrypt the data")
         })?;
         Ok(Bytes::from(all).split_off(before))
     }
 
     /// Decrypts bytes that begin at `offset` in the object.
-    pub(crate) fn decrypt(
-        &self,
-        facts: &S3Facts,
-        mut offset: u64,
-        mut bytes: Bytes,
-    ) -> Result<Bytes, Refusal> {
+    pub(crate) fn decrypt(&self, facts: &S3Facts, mut offset: u64, mut bytes: Bytes) -> Result<Bytes, Error> {
         let salts = facts.encryption.as_ref().map_or(&[][..], |encryption| &encryption.salts);
         if salts.is_empty() {
             return self.apply(0, offset, &bytes);
@@ -108,7 +103,7 @@ impl Cipher {
         let mut plain = BytesMut::with_capacity(bytes.len());
         while !bytes.is_empty() {
             let missing = || {
-                Refusal::new(
+                Error::new(
                     Code::InternalError,
                     "the object cannot be decrypted, because its size exceeds the total size of its parts",
                 )
@@ -173,17 +168,17 @@ impl<S: Source> Source for Encrypted<'_, S> {
     }
 }
 
-impl<E: Env> Work<E> {
+impl<E: Env> RequestContext<E> {
     /// Whether the cluster will store a key for a new object. `None` for SSE-C.
-    pub(crate) async fn keeps_key(
+    pub(crate) async fn stores_key(
         &self,
         bucket: &BucketName,
-        wanted: &Wanted,
-    ) -> Result<Option<bool>, Refusal> {
-        Ok(match wanted {
-            Wanted::AsBucket => Some(self.settings(bucket).await?.encrypts),
-            Wanted::Store => Some(true),
-            Wanted::Customer(_) => None,
+        sse_mode: &SseMode,
+    ) -> Result<Option<bool>, Error> {
+        Ok(match sse_mode {
+            SseMode::BucketDefault => Some(self.settings(bucket).await?.encrypts),
+            SseMode::SseS3 => Some(true),
+            SseMode::SseC(_) => None,
         })
     }
 
@@ -191,24 +186,24 @@ impl<E: Env> Work<E> {
     pub(crate) async fn new_data_key(
         &self,
         bucket: &BucketName,
-        wanted: &Wanted,
-    ) -> Result<Option<DataKey>, Refusal> {
-        if self.keeps_key(bucket, wanted).await? == Some(false) {
+        sse_mode: &SseMode,
+    ) -> Result<Option<DataKey>, Error> {
+        if self.stores_key(bucket, sse_mode).await? == Some(false) {
             return Ok(None);
         }
         let (mut key, mut random) = ([0; KEY_BYTES], [0; NONCE_LEN]);
         self.env().rng().fill(&mut key);
         self.env().rng().fill(&mut random);
-        let sealed_key = match wanted {
-            Wanted::Customer(own) => {
+        let sealed_key = match sse_mode {
+            SseMode::SseC(own) => {
                 SealingKey::new(&own.0).and_then(|own| own.seal_bytes(OBJECT, &key, random))
             }
-            Wanted::AsBucket | Wanted::Store => self.sealing().seal_bytes(OBJECT, &key, random),
+            SseMode::BucketDefault | SseMode::SseS3 => self.sealing().seal_bytes(OBJECT, &key, random),
         };
         let failed = || {
-            Refusal::new(Code::InternalError, "the gateway failed to create an encryption key for the object")
+            Error::new(Code::InternalError, "the gateway failed to create an encryption key for the object")
         };
-        let is_customers = matches!(wanted, Wanted::Customer(_));
+        let is_customers = matches!(sse_mode, SseMode::SseC(_));
         let encryption =
             Encryption { sealed_key: sealed_key.ok_or_else(failed)?, is_customers, ..Default::default() };
         Ok(Some(DataKey { cipher: Cipher::new(&key).ok_or_else(failed)?, encryption }))
@@ -219,14 +214,14 @@ impl<E: Env> Work<E> {
         &self,
         facts: &S3Facts,
         own: Option<&CustomerKey>,
-    ) -> Result<Option<Cipher>, Refusal> {
-        let wrong = |text| Err(Refusal::new(Code::InvalidRequest, text));
+    ) -> Result<Option<Cipher>, Error> {
+        let wrong = |text| Err(Error::new(Code::InvalidRequest, text));
         match (&facts.encryption, own) {
             (None, None) => Ok(None),
             (Some(encryption), None) if !encryption.is_customers => {
                 let text = "the object was encrypted with a different sealing key: an operator must give all gateways the same sealing key file";
                 let cipher = Cipher::open(self.sealing(), encryption);
-                cipher.map(Some).ok_or_else(|| Refusal::new(Code::InternalError, text))
+                cipher.map(Some).ok_or_else(|| Error::new(Code::InternalError, text))
             }
             (Some(encryption), Some(own)) if encryption.is_customers => {
                 let cipher = SealingKey::new(&own.0).and_then(|own| Cipher::open(&own, encryption));
@@ -307,9 +302,6 @@ mod tests {
             Cipher::open(&other, &sealed(OBJECT)).is_none() && Cipher::open(&one, &sealed(b"AKIA")).is_none()
         );
         assert!(CustomerKey::new(&[1; 31]).is_none());
-        assert_eq!(
-            format!("{:?}", Wanted::Customer(CustomerKey::new(&[1; 32]).unwrap())),
-            "Customer(CustomerKey)"
-        );
+        assert_eq!(format!("{:?}", SseMode::SseC(CustomerKey::new(&[1; 32]).unwrap())), "SseC(CustomerKey)");
     }
 }

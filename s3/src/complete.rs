@@ -8,11 +8,11 @@ use env::Env;
 use proto::text::from_hex;
 use proto::wire::{ChecksumKind, Encryption, NamedPart, Part, PartSizes, Right, S3Facts};
 
-use crate::access::Work;
+use crate::access::RequestContext;
 use crate::digest;
-use crate::error::{Code, Refusal};
-use crate::put::{Condition, Done, Target, conflict, precondition};
-use crate::uploads::Named;
+use crate::error::{Code, Error};
+use crate::put::{Condition, PutResult, Target, conflict, precondition};
+use crate::uploads::UploadRef;
 
 /// A part in the list with which a client completes an upload.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,10 +33,10 @@ pub struct ExpectedObject {
     /// Its checksums.
     pub checksums: Vec<(ChecksumKind, Bytes)>,
     /// Whether its checksum is composite (computed from the parts' checksums) instead of covering all bytes.
-    pub is_of_parts: Option<bool>,
+    pub is_composite: Option<bool>,
 }
 
-impl<E: Env> Work<E> {
+impl<E: Env> RequestContext<E> {
     /// Assembles the object from the listed parts. A repeated request gets the response of the first one.
     ///
     /// # Errors
@@ -45,41 +45,42 @@ impl<E: Env> Work<E> {
     /// `PreconditionFailed`.
     pub async fn complete_upload(
         &self,
-        named: Named<'_>,
+        upload_ref: UploadRef<'_>,
         listed: &[ListedPart],
         condition: Condition,
         expected: ExpectedObject,
-    ) -> Result<Done, Refusal> {
-        let (key, upload) = named.parse()?;
-        let bucket = self.bucket(Right::Write, named.bucket, key.as_bytes())?;
-        let asked = name_parts(listed)?;
-        let md5 = digest::md5(&asked.iter().flat_map(|part| part.md5.to_vec()).collect::<Vec<u8>>());
+    ) -> Result<PutResult, Error> {
+        let (key, upload) = upload_ref.parse()?;
+        let bucket = self.bucket(Right::Write, upload_ref.bucket, key.as_bytes())?;
+        let requested = name_parts(listed)?;
+        let md5 = digest::md5(&requested.iter().flat_map(|part| part.md5.to_vec()).collect::<Vec<u8>>());
         // The condition counts only if the upload is still open afterwards. Otherwise it may have met the upload's own object.
         let precondition = precondition(&bucket, &key, &condition).await;
-        let (facts, precondition) = match self.all_parts(named).await {
+        let (facts, precondition) = match self.all_parts(upload_ref).await {
             Ok((created, stored)) => {
                 let parts = find_parts(&stored, listed, self.limits().part_bytes_min)?;
                 expected.check(&created, &parts)?;
-                (S3Facts { md5: md5.clone(), ..put_together(&created, &parts) }, precondition?)
+                (S3Facts { md5: md5.clone(), ..combine_parts(&created, &parts) }, precondition?)
             }
             // If the upload is completed already, the cluster returns the first result.
-            Err(refusal) if refusal.code == Code::NoSuchUpload => Default::default(),
-            Err(refusal) => return Err(refusal),
+            Err(error) if error.code == Code::NoSuchUpload => Default::default(),
+            Err(error) => return Err(error),
         };
-        match bucket.complete_upload(&key, upload, asked, facts, precondition).await.map_err(Refusal::from) {
-            Ok(made) if made.facts.md5 == md5 && expected.fits(&made.facts) => Ok(Done::of(made, 0)),
-            Ok(_) => Err(Refusal::new(
+        match bucket.complete_upload(&key, upload, requested, facts, precondition).await.map_err(Error::from)
+        {
+            Ok(made) if made.facts.md5 == md5 && expected.fits(&made.facts) => Ok(PutResult::of(made, 0)),
+            Ok(_) => Err(Error::new(
                 Code::NoSuchUpload,
                 "the upload was already completed with different parts or a different size",
             )),
             // Another request has just replaced a part.
-            Err(refusal) if refusal.code == Code::InvalidArgument => {
-                Err(Refusal { code: Code::InvalidPart, ..refusal })
+            Err(error) if error.code == Code::InvalidArgument => {
+                Err(Error { code: Code::InvalidPart, ..error })
             }
-            Err(refusal) if refusal.code == Code::PreconditionFailed => {
+            Err(error) if error.code == Code::PreconditionFailed => {
                 Err(conflict(&Target { bucket, key, precondition }, &condition).await)
             }
-            Err(refusal) => Err(refusal),
+            Err(error) => Err(error),
         }
     }
 }
@@ -94,17 +95,17 @@ impl ExpectedObject {
         self.size.is_none_or(|expected| expected == size)
     }
 
-    fn check(&self, created: &S3Facts, parts: &[Stored<'_>]) -> Result<(), Refusal> {
+    fn check(&self, created: &S3Facts, parts: &[Stored<'_>]) -> Result<(), Error> {
         let size: u64 = parts.iter().map(|(part, _)| part.size).sum();
         if let Some(expected) = self.size.filter(|expected| *expected != size) {
             let text = format!("the parts total {size} bytes, but x-amz-mp-object-size is {expected}");
-            return Err(Refusal::new(Code::InvalidRequest, text));
+            return Err(Error::new(Code::InvalidRequest, text));
         }
         let declared =
             (created.checksum_kind() != ChecksumKind::Unspecified).then_some(created.checksum_of_parts);
-        if declared.zip(self.is_of_parts).is_some_and(|(declared, expected)| declared != expected) {
+        if declared.zip(self.is_composite).is_some_and(|(declared, expected)| declared != expected) {
             let text = "x-amz-checksum-type differs from the checksum type that the upload was created with";
-            return Err(Refusal::new(Code::BadDigest, text));
+            return Err(Error::new(Code::BadDigest, text));
         }
         for (kind, value) in &self.checksums {
             if parts.iter().any(|(_, facts)| facts.checksum_kind() != *kind) {
@@ -112,15 +113,15 @@ impl ExpectedObject {
                     "the object's {0} checksum cannot be verified, because the parts use a different algorithm: create the upload with the checksum algorithm {0}",
                     digest::name(*kind)
                 );
-                return Err(Refusal::new(Code::InvalidRequest, text));
+                return Err(Error::new(Code::InvalidRequest, text));
             }
-            let fits = |is_of_parts| {
-                declared.or(self.is_of_parts).is_none_or(|chosen| chosen == is_of_parts)
-                    && digest::combined(*kind, is_of_parts, &checksums(parts)).as_ref() == Some(value)
+            let fits = |is_composite| {
+                declared.or(self.is_composite).is_none_or(|chosen| chosen == is_composite)
+                    && digest::combined(*kind, is_composite, &checksums(parts)).as_ref() == Some(value)
             };
             if !fits(false) && !fits(true) {
                 let text = "the checksum in the request does not match the uploaded parts: compare the parts with their source";
-                return Err(Refusal::new(Code::BadDigest, text));
+                return Err(Error::new(Code::BadDigest, text));
             }
         }
         Ok(())
@@ -128,12 +129,12 @@ impl ExpectedObject {
 }
 
 /// Converts the client's list of parts for the metadata service.
-fn name_parts(listed: &[ListedPart]) -> Result<Vec<NamedPart>, Refusal> {
+fn name_parts(listed: &[ListedPart]) -> Result<Vec<NamedPart>, Error> {
     if listed.is_empty() {
-        return Err(Refusal::new(Code::MalformedXML, "the request must list at least one part"));
+        return Err(Error::new(Code::MalformedXML, "the request must list at least one part"));
     }
-    if !listed.is_sorted_by(|before, behind| before.number < behind.number) {
-        return Err(Refusal::new(
+    if !listed.is_sorted_by(|before, later| before.number < later.number) {
+        return Err(Error::new(
             Code::InvalidPartOrder,
             "the parts must be listed in ascending order of their part numbers",
         ));
@@ -145,11 +146,11 @@ fn name_parts(listed: &[ListedPart]) -> Result<Vec<NamedPart>, Refusal> {
     listed.iter().map(name).collect()
 }
 
-fn wrong_part(number: u32) -> Refusal {
+fn wrong_part(number: u32) -> Error {
     let text = format!(
         "part {number} was not uploaded, or has a different ETag or checksum: use the values that UploadPart returned"
     );
-    Refusal::new(Code::InvalidPart, text)
+    Error::new(Code::InvalidPart, text)
 }
 
 /// The stored parts that the list names.
@@ -157,7 +158,7 @@ fn find_parts<'a>(
     stored: &'a [Part],
     listed: &[ListedPart],
     part_bytes_min: u64,
-) -> Result<Vec<Stored<'a>>, Refusal> {
+) -> Result<Vec<Stored<'a>>, Error> {
     let find = |listed: &ListedPart| {
         let part = stored.get(stored.binary_search_by_key(&listed.number, |part| part.number).ok()?)?;
         let facts =
@@ -175,7 +176,7 @@ fn find_parts<'a>(
             "part {} has {} bytes: every part except the last must have at least {part_bytes_min} bytes",
             part.number, part.size
         );
-        return Err(Refusal::new(Code::EntityTooSmall, text));
+        return Err(Error::new(Code::EntityTooSmall, text));
     }
     Ok(parts)
 }
@@ -185,7 +186,7 @@ fn checksums(parts: &[Stored<'_>]) -> Vec<(Bytes, u64)> {
 }
 
 /// Combines the checksums, sizes and salts of the parts into those of the object.
-fn put_together(created: &S3Facts, parts: &[Stored<'_>]) -> S3Facts {
+fn combine_parts(created: &S3Facts, parts: &[Stored<'_>]) -> S3Facts {
     let kind = parts.first().map_or(0, |(_, facts)| facts.checksum_kind);
     let is_alike = parts.iter().all(|(_, facts)| facts.checksum_kind == kind);
     let kind = ChecksumKind::try_from(kind).unwrap_or_default();
@@ -241,7 +242,7 @@ mod tests {
         let stored = [part(1, PART_BYTES_MIN, 1), part(2, PART_BYTES_MIN - 1, 2), part(7, 1, 7)];
         let of = |listed: &[ListedPart]| {
             let parts = name_parts(listed).and_then(|_| find_parts(&stored, listed, PART_BYTES_MIN));
-            parts.map(|parts| put_together(&S3Facts::default(), &parts)).map_err(|refusal| refusal.code)
+            parts.map(|parts| combine_parts(&S3Facts::default(), &parts)).map_err(|error| error.code)
         };
         let with = |kind, byte| ListedPart { checksums: vec![(kind, vec![byte; 4].into())], ..listed(1, 1) };
         let made = of(&[with(ChecksumKind::Crc32, 1), listed(7, 7)]).unwrap();
@@ -269,8 +270,7 @@ mod tests {
         let stored = [part(1, 5, 1)];
         let parts = find_parts(&stored, &[listed(1, 1)], 0).unwrap();
         let created = S3Facts { checksum_kind: ChecksumKind::Crc32.into(), ..Default::default() };
-        let check =
-            |expected: ExpectedObject| expected.check(&created, &parts).map_err(|refusal| refusal.code);
+        let check = |expected: ExpectedObject| expected.check(&created, &parts).map_err(|error| error.code);
         let sum = |kind, byte| ExpectedObject {
             checksums: vec![(kind, vec![byte; 4].into())],
             ..Default::default()
@@ -280,7 +280,7 @@ mod tests {
         assert_eq!(check(sum(ChecksumKind::Crc32c, 1)), Err(Code::InvalidRequest));
         assert_eq!(check(ExpectedObject { size: Some(6), ..Default::default() }), Err(Code::InvalidRequest));
         assert_eq!(
-            check(ExpectedObject { is_of_parts: Some(true), ..Default::default() }),
+            check(ExpectedObject { is_composite: Some(true), ..Default::default() }),
             Err(Code::BadDigest)
         );
     }

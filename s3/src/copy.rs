@@ -9,12 +9,12 @@ use env::Env;
 use proto::ObjectKey;
 use proto::wire::{ChecksumKind, Right, S3Facts, SourceExpectation, Tags};
 
-use crate::access::Work;
-use crate::cipher::Wanted;
-use crate::digest::{Announced, Value};
-use crate::error::{Code, Refusal};
-use crate::get::GetAsked;
-use crate::put::{Attributes, Condition, Done};
+use crate::access::RequestContext;
+use crate::cipher::SseMode;
+use crate::digest::{ExpectedBody, ExpectedChecksum};
+use crate::error::{Code, Error};
+use crate::get::GetRequest;
+use crate::put::{Attributes, Condition, PutResult};
 
 /// How often a copy begins when other requests keep changing its objects.
 const ATTEMPTS: u32 = 5;
@@ -41,7 +41,7 @@ impl CopyOptions {
             || self.checksum.is_some()
             || headers.contains_key(REDIRECT)
             || !storage_class.is_empty()
-            || *encryption != Wanted::AsBucket
+            || *encryption != SseMode::BucketDefault
             || lock.is_some()
     }
 
@@ -60,15 +60,15 @@ impl CopyOptions {
         if !self.replaces_tags {
             merged.tags = facts.tags.clone();
         }
-        if merged.encryption == Wanted::AsBucket && keeps_key(facts) == Some(true) {
-            merged.encryption = Wanted::Store;
+        if merged.encryption == SseMode::BucketDefault && stores_key(facts) == Some(true) {
+            merged.encryption = SseMode::SseS3;
         }
         merged
     }
 }
 
 /// Whether the cluster keeps a key of the object. `None` when only the customer has one.
-fn keeps_key(facts: &S3Facts) -> Option<bool> {
+fn stores_key(facts: &S3Facts) -> Option<bool> {
     match &facts.encryption {
         Some(encryption) if encryption.is_customers => None,
         encryption => Some(encryption.is_some()),
@@ -88,14 +88,14 @@ fn sharing(source: S3Object, attributes: Attributes) -> S3Object {
 }
 
 /// The error of a copy whose source does not meet its conditions: a copy has no response "not modified".
-pub(crate) fn of_source(refusal: Refusal) -> Refusal {
-    if refusal.code != Code::NotModified {
-        return refusal;
+pub(crate) fn of_source(error: Error) -> Error {
+    if error.code != Code::NotModified {
+        return error;
     }
-    Refusal::new(Code::PreconditionFailed, "the source does not meet the conditions of the copy")
+    Error::new(Code::PreconditionFailed, "the source does not meet the conditions of the copy")
 }
 
-impl<E: Env> Work<E> {
+impl<E: Env> RequestContext<E> {
     /// Copies an object, and also returns the version id of the source. The copy shares the bytes of the source, unless it needs
     /// another profile, key or checksum.
     ///
@@ -104,11 +104,11 @@ impl<E: Env> Work<E> {
     /// The errors of a get and of a put; `ConditionalRequestConflict`.
     pub async fn copy_object(
         &self,
-        from: (&str, GetAsked),
+        from: (&str, GetRequest),
         to: (&str, &str),
         options: CopyOptions,
         condition: Condition,
-    ) -> Result<(Done, Option<String>), Refusal> {
+    ) -> Result<(PutResult, Option<String>), Error> {
         let to = (to.0, &to.1.parse()?);
         for _ in 0..ATTEMPTS {
             if let Some(copied) = Box::pin(self.try_copy((from.0, &from.1), to, &options, &condition)).await?
@@ -117,24 +117,24 @@ impl<E: Env> Work<E> {
             }
         }
         let text = "other requests keep changing the source or the destination of the copy: try again";
-        Err(Refusal::new(Code::ConditionalRequestConflict, text))
+        Err(Error::new(Code::ConditionalRequestConflict, text))
     }
 
     /// Returns `None` when a row on which the copy relied has changed.
     async fn try_copy(
         &self,
-        (from_bucket, from): (&str, &GetAsked),
+        (from_bucket, from): (&str, &GetRequest),
         (to_bucket, key): (&str, &ObjectKey),
         options: &CopyOptions,
         condition: &Condition,
-    ) -> Result<Option<(Done, Option<String>)>, Refusal> {
+    ) -> Result<Option<(PutResult, Option<String>)>, Error> {
         let source_bucket = self.bucket(Right::Read, from_bucket, from.key.as_bytes())?;
         let (head, _) = self.head_object(from_bucket, from.clone()).await.map_err(of_source)?;
         let source = head.object;
         let is_itself = from_bucket == to_bucket && from.key == *key && from.version == 0;
         if is_itself && !options.changes_something() {
             let text = "an object cannot be copied onto itself without a change: replace its metadata, tags, storage class or encryption";
-            return Err(Refusal::new(Code::InvalidRequest, text));
+            return Err(Error::new(Code::InvalidRequest, text));
         }
         let attributes = options.merge(&source);
         let size = source.info.size;
@@ -147,35 +147,35 @@ impl<E: Env> Work<E> {
             }
             target.precondition = unchanged;
         }
-        let will_keep_key = self.keeps_key(target.bucket.name(), &attributes.encryption).await?;
+        let will_store_key = self.stores_key(target.bucket.name(), &attributes.encryption).await?;
         let has_checksum = |kind| source.facts.checksum_kind() == kind && !source.facts.checksum_of_parts;
-        let can_share = will_keep_key.is_some()
-            && will_keep_key == keeps_key(&source.facts)
+        let can_share = will_store_key.is_some()
+            && will_store_key == stores_key(&source.facts)
             && options.checksum.is_none_or(has_checksum);
         if can_share {
             let tags = (!options.replaces_tags).then(|| Tags { tags: source.facts.tags.clone() });
-            let expected = Some(SourceExpectation { is_latest: from.version == 0, tags });
+            let expectation = Some(SourceExpectation { is_latest: from.version == 0, tags });
             let copy = sharing(source.clone(), attributes.clone());
             let copied =
-                target.bucket.copy_expecting(key, &source_bucket, copy, target.precondition, expected);
-            match copied.await.map_err(Refusal::from) {
-                Ok(Some(made)) => return Ok(Some((Done::of(made, source.info.crc32c), head.version))),
+                target.bucket.copy_expecting(key, &source_bucket, copy, target.precondition, expectation);
+            match copied.await.map_err(Error::from) {
+                Ok(Some(made)) => return Ok(Some((PutResult::of(made, source.info.crc32c), head.version))),
                 Ok(None) => {}
-                Err(refusal) if refusal.code == Code::PreconditionFailed => return Ok(None),
-                Err(refusal) if self.missed_encryption(target.bucket.name(), &refusal).await => {
+                Err(error) if error.code == Code::PreconditionFailed => return Ok(None),
+                Err(error) if self.missed_encryption(target.bucket.name(), &error).await => {
                     return Ok(None);
                 }
-                Err(refusal) => return Err(refusal),
+                Err(error) => return Err(error),
             }
         }
-        let found = Box::pin(self.get_object(from_bucket, from.clone())).await.map_err(of_source)?;
-        if found.head.object.info.version != source.info.version {
+        let reader = Box::pin(self.get_object(from_bucket, from.clone())).await.map_err(of_source)?;
+        if reader.head.object.info.version != source.info.version {
             return Ok(None);
         }
-        let checksum = options.checksum.map(|kind| (kind, Value::Unknown));
-        let announced = Announced { size: Some(size), checksum, ..Default::default() };
-        match Box::pin(self.write_object(&target, found, attributes, announced)).await {
-            Err(refusal) if refusal.code == Code::PreconditionFailed => Ok(None),
+        let checksum = options.checksum.map(|kind| (kind, ExpectedChecksum::Unknown));
+        let expected = ExpectedBody { size: Some(size), checksum, ..Default::default() };
+        match Box::pin(self.write_object(&target, reader, attributes, expected)).await {
+            Err(error) if error.code == Code::PreconditionFailed => Ok(None),
             written => Ok(Some((written?, head.version))),
         }
     }
@@ -208,7 +208,10 @@ mod tests {
             (&merged.headers, &merged.tags, &*merged.storage_class),
             (&map("old"), &map("old"), "OLD")
         );
-        assert_eq!((merged.encryption, merged.lock, plain.changes_something()), (Wanted::Store, None, false));
+        assert_eq!(
+            (merged.encryption, merged.lock, plain.changes_something()),
+            (SseMode::SseS3, None, false)
+        );
         let merged = CopyOptions { replaces_metadata: true, ..plain.clone() }.merge(&source);
         assert_eq!((merged.headers, merged.tags), (map("new"), map("old")));
         let merged = CopyOptions { replaces_tags: true, ..plain.clone() }.merge(&source);

@@ -10,7 +10,7 @@ use crate::access::{Gateway, bucket_name};
 
 /// A cross-origin request, or the request that a preflight describes.
 #[derive(Clone, Copy, Debug)]
-pub struct Asked<'a> {
+pub struct CorsRequest<'a> {
     /// The origin of the page.
     pub origin: &'a str,
     /// The method of the request.
@@ -20,12 +20,12 @@ pub struct Asked<'a> {
 }
 
 /// The first rule that allows the request. As in S3, later rules are ignored.
-pub fn allowing<'a>(rules: &'a [CorsRule], asked: Asked<'_>) -> Option<&'a CorsRule> {
+pub fn allowing<'a>(rules: &'a [CorsRule], request: CorsRequest<'_>) -> Option<&'a CorsRule> {
     let any = |patterns: &[String], text: &str| patterns.iter().any(|pattern| fits(pattern, text));
     rules.iter().find(|rule| {
-        any(&rule.origins, asked.origin)
-            && rule.methods.iter().any(|method| method == asked.method)
-            && asked.headers.iter().all(|header| any(&rule.headers, header))
+        any(&rule.origins, request.origin)
+            && rule.methods.iter().any(|method| method == request.method)
+            && request.headers.iter().all(|header| any(&rule.headers, header))
     })
 }
 
@@ -41,18 +41,18 @@ fn fits(pattern: &str, text: &str) -> bool {
 impl<E: Env> Gateway<E> {
     /// The CORS rules of a bucket, which belongs to the tenant of the access key or is public. A preflight usually has no
     /// key. Then the rules of every bucket with this name apply.
-    pub async fn cors_rules(&self, key: Option<&str>, bucket: &str, is_question: bool) -> Vec<CorsRule> {
-        if is_question && key.is_none() {
+    pub async fn cors_rules(&self, key: Option<&str>, bucket: &str, is_preflight: bool) -> Vec<CorsRule> {
+        if is_preflight && key.is_none() {
             let rules = async { Ok(self.cluster().cors_rules(bucket_name(bucket)?.as_str()).await?) };
             return self.look_up(rules).await.unwrap_or_default();
         }
         let caller = match key {
             Some(key) => self.signer(key).await.map(|signer| signer.caller.clone()),
-            None => self.visitor(bucket).await,
+            None => self.anonymous_caller(bucket).await,
         };
         let Ok(caller) = caller else { return Vec::new() };
-        let work = self.work(caller);
-        self.look_up(work.head_bucket(bucket)).await.map(|bucket| bucket.cors).unwrap_or_default()
+        let context = self.context(caller);
+        self.look_up(context.head_bucket(bucket)).await.map(|bucket| bucket.cors).unwrap_or_default()
     }
 }
 
@@ -74,7 +74,7 @@ mod tests {
             rule(&["*"], &["GET"], &[]),
         ];
         let found = |origin, method, headers: &[&str]| {
-            let found = allowing(&rules, Asked { origin, method, headers });
+            let found = allowing(&rules, CorsRequest { origin, method, headers });
             found.map(|found| found.origins == ["*"])
         };
         assert_eq!(found("https://www.Dijon.example", "PUT", &["X-Amz-Date", "content-type"]), Some(false));

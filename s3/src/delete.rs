@@ -6,8 +6,8 @@ use proto::limits::NULL_VERSION;
 use proto::wire::{DeleteObjectReply, Right, Versioning};
 use proto::{BucketName, ObjectKey, Timestamp, Version};
 
-use crate::access::{Work, bucket_name};
-use crate::error::{Code, Refusal};
+use crate::access::{RequestContext, bucket_name};
+use crate::error::{Code, Error};
 use crate::etag::Matches;
 use crate::get::seconds;
 use crate::versions::{self, describe};
@@ -46,13 +46,13 @@ pub struct Deleted {
     pub marker: Option<String>,
 }
 
-impl<E: Env> Work<E> {
+impl<E: Env> RequestContext<E> {
     /// Deletes an object. A missing object is not an error.
     ///
     /// # Errors
     ///
     /// `PreconditionFailed`, `AccessDenied`, `NoSuchBucket`.
-    pub async fn delete_object(&self, bucket: &str, deletion: &Deletion) -> Result<Deleted, Refusal> {
+    pub async fn delete_object(&self, bucket: &str, deletion: &Deletion) -> Result<Deleted, Error> {
         let name = bucket_name(bucket)?;
         let (key, version) = self.deletable(&name, deletion)?;
         let bucket = self.bypassing(self.tenant().bucket(name), &key);
@@ -60,14 +60,14 @@ impl<E: Env> Work<E> {
             let Some(precondition) = deletion.expected.check(&bucket, &key, version).await? else {
                 return Ok(Deleted::default());
             };
-            match bucket.delete_version(&key, version, precondition).await.map_err(Refusal::from) {
+            match bucket.delete_version(&key, version, precondition).await.map_err(Error::from) {
                 // The object was replaced since it was checked. The new one may meet the conditions, too.
-                Err(refusal) if refusal.code == Code::PreconditionFailed => {}
+                Err(error) if error.code == Code::PreconditionFailed => {}
                 reply => return Ok(deletion.result(&reply?)),
             }
         }
         let text = "other requests keep replacing the object: try again";
-        Err(Refusal::new(Code::ConditionalRequestConflict, text))
+        Err(Error::new(Code::ConditionalRequestConflict, text))
     }
 
     /// Deletes many objects, and returns the result of each. A refused deletion does not stop the others.
@@ -79,9 +79,9 @@ impl<E: Env> Work<E> {
         &self,
         bucket: &str,
         deletions: &[Deletion],
-    ) -> Result<Vec<Result<Deleted, Refusal>>, Refusal> {
+    ) -> Result<Vec<Result<Deleted, Error>>, Error> {
         let name = bucket_name(bucket)?;
-        let bypasses = |key: &str| self.asks_bypass && self.may_bypass(&name, key.as_bytes());
+        let bypasses = |key: &str| self.requests_bypass && self.may_bypass(&name, key.as_bytes());
         let is_plain = |deletion: &Deletion| {
             deletion.expected == Expected::default() && bypasses(&deletion.key) == bypasses("")
         };
@@ -102,9 +102,9 @@ impl<E: Env> Work<E> {
         let mut outcomes = Vec::with_capacity(deletions.len());
         for (parsed, deletion) in parsed.into_iter().zip(deletions) {
             outcomes.push(match parsed {
-                Err(refusal) => Err(refusal),
+                Err(error) => Err(error),
                 Ok(_) if is_plain(deletion) => match replies.next().unwrap_or_default() {
-                    reply if reply.is_locked => Err(Refusal::new(
+                    reply if reply.is_locked => Err(Error::new(
                         Code::AccessDenied,
                         "the version is protected by an Object Lock retention period or legal hold",
                     )),
@@ -117,12 +117,14 @@ impl<E: Env> Work<E> {
     }
 
     /// Deleting a version permanently needs the right `configure`, too, so a stolen backup key cannot destroy older versions.
-    fn deletable(&self, bucket: &BucketName, deletion: &Deletion) -> Result<(ObjectKey, u64), Refusal> {
+    fn deletable(&self, bucket: &BucketName, deletion: &Deletion) -> Result<(ObjectKey, u64), Error> {
         let key: ObjectKey = deletion.key.parse()?;
         let version = versions::parse(deletion.version.as_deref())?;
         self.caller.may(Right::Delete, bucket, key.as_bytes())?;
         if version != 0 {
-            self.caller.may(Right::Configure, bucket, key.as_bytes())?;
+            let text = "deleting a version permanently also requires the right `configure`: omit the version ID, or ask an operator";
+            let allowed = self.caller.may(Right::Configure, bucket, key.as_bytes());
+            allowed.map_err(|error| Error::new(error.code, text))?;
         }
         Ok((key, version))
     }
@@ -144,7 +146,7 @@ impl Expected {
         bucket: &Bucket<E>,
         key: &ObjectKey,
         version: u64,
-    ) -> Result<Option<Precondition>, Refusal> {
+    ) -> Result<Option<Precondition>, Error> {
         if *self == Self::default() {
             return Ok(Some(Precondition::None));
         }
@@ -156,7 +158,7 @@ impl Expected {
             && self.modified.is_none_or(|time| seconds(time) == seconds(found.info.modified));
         if !holds {
             let text = "the object does not meet the conditions of the request: nothing was deleted";
-            return Err(Refusal::new(Code::PreconditionFailed, text));
+            return Err(Error::new(Code::PreconditionFailed, text));
         }
         let latest = match version {
             0 => Some(found),

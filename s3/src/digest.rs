@@ -13,14 +13,14 @@ use proto::checksum::Joined;
 use proto::wire::{ChecksumKind, S3Facts};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::error::{Code, Refusal};
+use crate::error::{Code, Error};
 
 /// Pieces on their way to the task.
 const PIECES: usize = 4;
 
 /// Size and checksums that a client declares for a body.
 #[derive(Default)]
-pub struct Announced {
+pub struct ExpectedBody {
     /// The length in bytes.
     pub size: Option<u64>,
     /// An upper bound on the length, if the exact length is unknown.
@@ -28,15 +28,15 @@ pub struct Announced {
     /// The MD5 of the body, 16 bytes.
     pub md5: Option<Bytes>,
     /// Another checksum. Where the client has none, CRC-64/NVME is computed.
-    pub checksum: Option<(ChecksumKind, Value)>,
+    pub checksum: Option<(ChecksumKind, ExpectedChecksum)>,
 }
 
 /// A checksum that a client sends.
-pub enum Value {
+pub enum ExpectedChecksum {
     /// The value is in a header.
     Known(Bytes),
     /// The value is in a trailer. The function returns it once the body has ended.
-    Behind(Box<dyn FnOnce() -> Option<Bytes> + Send>),
+    Trailer(Box<dyn FnOnce() -> Option<Bytes> + Send>),
     /// The client has only chosen the algorithm.
     Unknown,
 }
@@ -74,9 +74,9 @@ struct Sums {
 pub(crate) fn digested<E: Env, S: Source>(
     env: &E,
     source: S,
-    announced: Announced,
+    expected: ExpectedBody,
 ) -> (Digested<S>, impl Future<Output = Result<S3Facts, SourceError>> + Send) {
-    let kind = announced.checksum.as_ref().map_or(ChecksumKind::Crc64nvme, |(kind, _)| *kind);
+    let kind = expected.checksum.as_ref().map_or(ChecksumKind::Crc64nvme, |(kind, _)| *kind);
     let (pieces, mut arriving) = mpsc::channel::<Bytes>(PIECES);
     let (done, sums) = oneshot::channel();
     env.spawn().spawn("digest", async move {
@@ -91,37 +91,37 @@ pub(crate) fn digested<E: Env, S: Source>(
     });
     let facts = async move {
         let sums = sums.await.map_err(SourceError::new)?;
-        compare(sums, kind, announced).map_err(SourceError::new)
+        compare(sums, kind, expected).map_err(SourceError::new)
     };
     (Digested { source, pieces: Some(pieces) }, facts)
 }
 
-fn compare(sums: Sums, kind: ChecksumKind, announced: Announced) -> Result<S3Facts, Refusal> {
-    if announced.size.is_some_and(|size| size != sums.size) {
+fn compare(sums: Sums, kind: ChecksumKind, expected: ExpectedBody) -> Result<S3Facts, Error> {
+    if expected.size.is_some_and(|size| size != sums.size) {
         let text = format!(
             "the request body has {} bytes, but its declared length is {}",
             sums.size,
-            announced.size.unwrap_or_default()
+            expected.size.unwrap_or_default()
         );
-        return Err(Refusal::new(Code::IncompleteBody, text));
+        return Err(Error::new(Code::IncompleteBody, text));
     }
     let damaged = |what: &str| {
         let text = format!(
             "the request body does not match its {what}: it may have been damaged in transit; send it again"
         );
-        Refusal::new(Code::BadDigest, text)
+        Error::new(Code::BadDigest, text)
     };
-    if announced.md5.is_some_and(|md5| md5 != sums.md5) {
+    if expected.md5.is_some_and(|md5| md5 != sums.md5) {
         return Err(damaged("Content-MD5"));
     }
-    if let Some((_, value)) = announced.checksum {
+    if let Some((_, value)) = expected.checksum {
         let value = match value {
-            Value::Known(value) => Some(value),
-            Value::Behind(ask) => ask(),
-            Value::Unknown => Some(sums.checksum.clone()),
+            ExpectedChecksum::Known(value) => Some(value),
+            ExpectedChecksum::Trailer(ask) => ask(),
+            ExpectedChecksum::Unknown => Some(sums.checksum.clone()),
         };
         let missing = "the checksum trailer that x-amz-trailer declares is missing";
-        let value = value.ok_or_else(|| Refusal::new(Code::InvalidRequest, missing))?;
+        let value = value.ok_or_else(|| Error::new(Code::InvalidRequest, missing))?;
         if value != sums.checksum {
             return Err(damaged(&format!("checksum ({})", name(kind))));
         }
@@ -136,8 +136,8 @@ pub(crate) fn md5(bytes: &[u8]) -> Bytes {
 
 /// Computes the composite or full-object checksum from the checksums and lengths of the parts. Returns `None` if the algorithm
 /// does not allow that.
-pub(crate) fn combined(kind: ChecksumKind, is_of_parts: bool, parts: &[(Bytes, u64)]) -> Option<Bytes> {
-    if is_of_parts {
+pub(crate) fn combined(kind: ChecksumKind, is_composite: bool, parts: &[(Bytes, u64)]) -> Option<Bytes> {
+    if is_composite {
         let mut checksum = Checksum::new(kind);
         parts.iter().for_each(|(part, _)| checksum.update(part));
         return Some(checksum.finish()).filter(|checksum| !checksum.is_empty());
@@ -267,21 +267,21 @@ mod tests {
 
     /// Each declared value must match, and a missing trailer has its own error code.
     #[test]
-    fn what_was_announced_is_compared() {
+    fn declared_values_are_compared() {
         let sums = || Sums { size: 3, md5: vec![1; 16].into(), checksum: vec![2; 4].into() };
-        let of = |announced| compare(sums(), ChecksumKind::Crc32, announced).map_err(|refusal| refusal.code);
+        let of = |expected| compare(sums(), ChecksumKind::Crc32, expected).map_err(|error| error.code);
         let checksum =
-            |value| Announced { checksum: Some((ChecksumKind::Crc32, value)), ..Default::default() };
-        assert!(of(Announced::default()).is_ok());
-        assert!(of(checksum(Value::Known(vec![2; 4].into()))).is_ok());
-        assert!(of(checksum(Value::Behind(Box::new(|| Some(vec![2; 4].into()))))).is_ok());
-        for (announced, code) in [
-            (Announced { size: Some(4), ..Default::default() }, Code::IncompleteBody),
-            (Announced { md5: Some(vec![2; 16].into()), ..Default::default() }, Code::BadDigest),
-            (checksum(Value::Known(vec![1; 4].into())), Code::BadDigest),
-            (checksum(Value::Behind(Box::new(|| None))), Code::InvalidRequest),
+            |value| ExpectedBody { checksum: Some((ChecksumKind::Crc32, value)), ..Default::default() };
+        assert!(of(ExpectedBody::default()).is_ok());
+        assert!(of(checksum(ExpectedChecksum::Known(vec![2; 4].into()))).is_ok());
+        assert!(of(checksum(ExpectedChecksum::Trailer(Box::new(|| Some(vec![2; 4].into()))))).is_ok());
+        for (expected, code) in [
+            (ExpectedBody { size: Some(4), ..Default::default() }, Code::IncompleteBody),
+            (ExpectedBody { md5: Some(vec![2; 16].into()), ..Default::default() }, Code::BadDigest),
+            (checksum(ExpectedChecksum::Known(vec![1; 4].into())), Code::BadDigest),
+            (checksum(ExpectedChecksum::Trailer(Box::new(|| None))), Code::InvalidRequest),
         ] {
-            assert_eq!(of(announced), Err(code));
+            assert_eq!(of(expected), Err(code));
         }
     }
 }

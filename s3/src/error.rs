@@ -3,7 +3,7 @@
 use std::error::Error as _;
 use std::fmt;
 
-use client::{DeleteError, Error, GetError, PutError};
+use client::{DeleteError, GetError, PutError};
 use proto::{ErrorCode, InvalidInput, Remedy};
 
 macro_rules! codes {
@@ -139,7 +139,7 @@ codes! {
 
 /// Why a request was not carried out.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct Error {
     /// The code that programs act on.
     pub code: Code,
     /// The problem and its remedy, for users.
@@ -148,7 +148,7 @@ pub struct Refusal {
     pub headers: Vec<(&'static str, String)>,
 }
 
-impl Refusal {
+impl Error {
     /// An error without further headers.
     pub fn new(code: Code, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), headers: Vec::new() }
@@ -160,22 +160,22 @@ impl Refusal {
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({})", self.message, self.code.name())
     }
 }
 
-impl std::error::Error for Refusal {}
+impl std::error::Error for Error {}
 
-impl From<InvalidInput> for Refusal {
+impl From<InvalidInput> for Error {
     fn from(error: InvalidInput) -> Self {
         Self::invalid(&error)
     }
 }
 
-impl From<Error> for Refusal {
-    fn from(error: Error) -> Self {
+impl From<client::Error> for Error {
+    fn from(error: client::Error) -> Self {
         let code = match (error.code(), error.remedy()) {
             (Some(ErrorCode::NoSuchBucket | ErrorCode::NoSuchTenant), _) => Code::NoSuchBucket,
             (Some(ErrorCode::NoSuchObject), _) => Code::NoSuchKey,
@@ -196,7 +196,7 @@ impl From<Error> for Refusal {
     }
 }
 
-impl From<PutError> for Refusal {
+impl From<PutError> for Error {
     fn from(error: PutError) -> Self {
         let code = match error {
             PutError::Service(error) => return error.into(),
@@ -216,7 +216,7 @@ impl From<PutError> for Refusal {
     }
 }
 
-impl From<GetError> for Refusal {
+impl From<GetError> for Error {
     fn from(error: GetError) -> Self {
         let code = match error {
             GetError::Service(error) => return error.into(),
@@ -232,7 +232,7 @@ impl From<GetError> for Refusal {
     }
 }
 
-impl From<DeleteError> for Refusal {
+impl From<DeleteError> for Error {
     fn from(error: DeleteError) -> Self {
         let code = match error {
             DeleteError::Service(error) => return error.into(),
@@ -253,7 +253,7 @@ mod tests {
     /// The code alone tells a client whether to retry.
     #[test]
     fn codes_fit() {
-        let refused = |code| Refusal::from(Error::Refused(Failure::new(code, "x"))).code;
+        let refused = |code| Error::from(client::Error::Refused(Failure::new(code, "x"))).code;
         assert_eq!(refused(ErrorCode::NoSuchTenant), Code::NoSuchBucket);
         assert_eq!(refused(ErrorCode::InvalidRequest), Code::InvalidArgument);
         assert_eq!(refused(ErrorCode::UpgradeNeeded), Code::InternalError);
@@ -263,11 +263,11 @@ mod tests {
 
     /// A checksum mismatch reaches the client with its own code, not as a generic failure of the source.
     #[test]
-    fn refusals_pass_through() {
-        let digest = Refusal::new(Code::BadDigest, "the MD5 is another one");
+    fn errors_pass_through() {
+        let digest = Error::new(Code::BadDigest, "the MD5 is another one");
         let error = PutError::Source(SourceError::new(digest.clone()));
-        assert_eq!(Refusal::from(error), digest);
+        assert_eq!(Error::from(error), digest);
         let error = PutError::Source(SourceError::new("the connection was lost"));
-        assert_eq!(Refusal::from(error).code, Code::IncompleteBody);
+        assert_eq!(Error::from(error).code, Code::IncompleteBody);
     }
 }

@@ -32,7 +32,7 @@ impl Matches {
     pub fn holds(&self, info: &ObjectInfo, facts: &S3Facts) -> bool {
         match self {
             Self::Any => true,
-            Self::OneOf(asked) => asked.contains(&of(info, facts)),
+            Self::OneOf(requested) => requested.contains(&of(info, facts)),
         }
     }
 }

@@ -7,7 +7,7 @@ use proto::Timestamp;
 use proto::limits::DAY_MS;
 use proto::wire::ExpiryRule;
 
-use crate::access::Work;
+use crate::access::RequestContext;
 
 /// The properties of an object that expiry rules look at.
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +38,7 @@ impl Expiring<'_> {
     }
 }
 
-impl<E: Env> Work<E> {
+impl<E: Env> RequestContext<E> {
     /// When the latest version of an object expires, and the id of the rule. `None` also when the rules cannot be read just now.
     pub async fn expiry(
         &self,

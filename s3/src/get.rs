@@ -9,12 +9,12 @@ use env::Env;
 use proto::wire::{Right, Versioning};
 use proto::{ObjectKey, Timestamp};
 
-use crate::access::Work;
+use crate::access::RequestContext;
 use crate::cipher::{Cipher, CustomerKey};
-use crate::error::{Code, Refusal};
+use crate::error::{Code, Error};
 use crate::etag::{self, Matches};
 use crate::limits::Transfer;
-use crate::shares::Turn;
+use crate::semaphore::Permit;
 use crate::verify::PartCheck;
 use crate::versions;
 
@@ -23,43 +23,43 @@ const ATTEMPTS: u32 = 5;
 
 /// A request to read an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GetAsked {
+pub struct GetRequest {
     /// Its key.
     pub key: ObjectKey,
     /// Its version, as [`versions::parse`] gives it; 0 for the latest.
     pub version: u64,
     /// The range to read; `None` for the whole object.
-    pub range: Option<Bytewise>,
+    pub range: Option<RangeSpec>,
     /// Conditions on the object.
     pub conditions: Conditions,
     /// The key that the client has encrypted the object with.
     pub customer_key: Option<CustomerKey>,
 }
 
-impl GetAsked {
+impl GetRequest {
     /// The whole object, without conditions.
     ///
     /// # Errors
     ///
     /// When the key or the version breaks a rule.
-    pub fn new(key: &str, version: Option<&str>) -> Result<Self, Refusal> {
+    pub fn new(key: &str, version: Option<&str>) -> Result<Self, Error> {
         let version = versions::parse(version)?;
         let conditions = Conditions::default();
         Ok(Self { key: key.parse()?, version, range: None, conditions, customer_key: None })
     }
 
     /// Checks the conditions, and returns the range to send; `None` for the whole object.
-    fn select(&self, head: &Head) -> Result<Option<Range<u64>>, Refusal> {
+    fn select(&self, head: &Head) -> Result<Option<Range<u64>>, Error> {
         self.conditions.check(head)?;
         let is_current = self.conditions.if_range.as_ref().is_none_or(|known| known.is_of(&head.object));
-        let range = self.range.filter(|range| is_current || matches!(range, Bytewise::Part(_)));
+        let range = self.range.filter(|range| is_current || matches!(range, RangeSpec::Part(_)));
         range.map(|range| range.of(&head.object)).transpose()
     }
 }
 
 /// The range or the part that a request selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Bytewise {
+pub enum RangeSpec {
     /// The first and the last byte, inclusive. Without a last byte, the range extends to the end.
     From(u64, Option<u64>),
     /// This many bytes at the end of the object.
@@ -68,8 +68,8 @@ pub enum Bytewise {
     Part(u32),
 }
 
-impl Bytewise {
-    fn of(self, object: &S3Object) -> Result<Range<u64>, Refusal> {
+impl RangeSpec {
+    fn of(self, object: &S3Object) -> Result<Range<u64>, Error> {
         let size = object.info.size;
         let range = match self {
             Self::From(first, last) => first..last.map_or(size, |last| last.saturating_add(1).min(size)),
@@ -79,14 +79,14 @@ impl Bytewise {
         if range.is_empty() {
             let text = format!("the requested range is outside the object, which has {size} bytes");
             let headers = vec![("content-range", format!("bytes */{size}"))];
-            return Err(Refusal { headers, ..Refusal::new(Code::InvalidRange, text) });
+            return Err(Error { headers, ..Error::new(Code::InvalidRange, text) });
         }
         Ok(range)
     }
 }
 
 /// The range of a part.
-fn part(object: &S3Object, number: u32) -> Result<Range<u64>, Refusal> {
+fn part(object: &S3Object, number: u32) -> Result<Range<u64>, Error> {
     let (mut start, mut left) = (0_u64, u64::from(number.saturating_sub(1)));
     for sizes in &object.facts.part_sizes {
         let parts = u64::from(sizes.parts);
@@ -100,7 +100,7 @@ fn part(object: &S3Object, number: u32) -> Result<Range<u64>, Refusal> {
     if number == 1 && object.facts.parts == 0 {
         return Ok(0..object.info.size);
     }
-    Err(Refusal::new(Code::InvalidPart, format!("the object has no part {number}")))
+    Err(Error::new(Code::InvalidPart, format!("the object has no part {number}")))
 }
 
 /// Conditions of a get or head.
@@ -143,7 +143,7 @@ pub(crate) fn seconds(time: Timestamp) -> u64 {
 
 impl Conditions {
     /// RFC 9110, section 13.2.2: ETags count before times, which have whole seconds.
-    fn check(&self, Head { object, version }: &Head) -> Result<(), Refusal> {
+    fn check(&self, Head { object, version }: &Head) -> Result<(), Error> {
         let holds = |matches: &Matches| matches.holds(&object.info, &object.facts);
         let is_newer = |time: Timestamp| seconds(object.info.modified) > seconds(time);
         let expected = match (&self.matches, self.unmodified_since) {
@@ -152,7 +152,7 @@ impl Conditions {
             (None, None) => true,
         };
         if !expected {
-            return Err(Refusal::new(
+            return Err(Error::new(
                 Code::PreconditionFailed,
                 "the object does not meet the If-Match or If-Unmodified-Since condition",
             ));
@@ -168,8 +168,8 @@ impl Conditions {
             let stored = |name| Some((name, object.facts.headers.get(name)?.clone()));
             let version = version.clone().map(|version| ("x-amz-version-id", version));
             let headers = [Some(("etag", etag)), stored("cache-control"), stored("expires"), version];
-            let refusal = Refusal::new(Code::NotModified, "the object has not changed");
-            return Err(Refusal { headers: headers.into_iter().flatten().collect(), ..refusal });
+            let error = Error::new(Code::NotModified, "the object has not changed");
+            return Err(Error { headers: headers.into_iter().flatten().collect(), ..error });
         }
         Ok(())
     }
@@ -185,42 +185,46 @@ pub struct Head {
 }
 
 impl Head {
-    /// `asked` is the version in the request. A delete marker is refused.
-    fn parse(object: S3Object, versioning: Versioning, asked: u64) -> Result<Self, Refusal> {
+    /// `requested` is the version in the request. A delete marker is refused.
+    fn parse(object: S3Object, versioning: Versioning, requested: u64) -> Result<Self, Error> {
         let version = versions::version_id(versioning, object.is_named, object.info.version);
         if !object.is_marker {
             return Ok(Self { object, version });
         }
-        let refusal = if asked == 0 {
-            Refusal::new(
+        let error = if requested == 0 {
+            Error::new(
                 Code::NoSuchKey,
                 "the object was deleted: its latest version is a delete marker, and older versions may exist",
             )
         } else {
             let text = "this version is a delete marker: it has no content, and can only be deleted";
-            Refusal::new(Code::MethodNotAllowed, text)
+            Error::new(Code::MethodNotAllowed, text)
         };
         let headers = [("x-amz-delete-marker", Some("true".to_owned())), ("x-amz-version-id", version)];
         let headers = headers.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
-        Err(Refusal { headers, ..refusal })
+        Err(Error { headers, ..error })
     }
 }
 
 /// Metadata of the object under a key.
-pub(crate) async fn look<E: Env>(bucket: &Bucket<E>, key: &ObjectKey, version: u64) -> Result<Head, Refusal> {
+pub(crate) async fn read_head<E: Env>(
+    bucket: &Bucket<E>,
+    key: &ObjectKey,
+    version: u64,
+) -> Result<Head, Error> {
     let described = bucket.describe(key, version).await;
     let (object, versioning) = described.map_err(|error| missing(error.into(), version))?;
     Head::parse(object, versioning, version)
 }
 
 /// Turns `NoSuchKey` into `NoSuchVersion` if the request names a version.
-pub(crate) fn missing(refusal: Refusal, version: u64) -> Refusal {
-    let is_version = refusal.code == Code::NoSuchKey && version != 0;
-    if is_version { Refusal { code: Code::NoSuchVersion, ..refusal } } else { refusal }
+pub(crate) fn missing(error: Error, version: u64) -> Error {
+    let is_version = error.code == Code::NoSuchKey && version != 0;
+    if is_version { Error { code: Code::NoSuchVersion, ..error } } else { error }
 }
 
 /// An object, or a range of it, whose bytes are being read.
-pub struct Found<E: Env> {
+pub struct ObjectReader<E: Env> {
     /// The object.
     pub head: Head,
     /// The range that is read; `None` for the whole object.
@@ -235,13 +239,13 @@ pub struct Found<E: Env> {
     transfer: Transfer<E>,
 }
 
-impl<E: Env> Found<E> {
+impl<E: Env> ObjectReader<E> {
     /// The next bytes; none after the last.
     ///
     /// # Errors
     ///
     /// The object is incomplete.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         if self.pending.is_empty() {
             let Some(piece) = self.stream.next().await? else { return Ok(None) };
             self.receive(piece)?;
@@ -255,11 +259,11 @@ impl<E: Env> Found<E> {
     }
 
     /// The memory of the transfer. A caller that buffers the bytes keeps it until they are sent.
-    pub fn turn(&self) -> Arc<Turn> {
-        self.transfer.turn.clone()
+    pub fn permit(&self) -> Arc<Permit> {
+        self.transfer.permit.clone()
     }
 
-    fn receive(&mut self, mut piece: Bytes) -> Result<(), Refusal> {
+    fn receive(&mut self, mut piece: Bytes) -> Result<(), Error> {
         if let Some((cipher, check)) = &mut self.cipher {
             piece = cipher.decrypt(&self.head.object.facts, self.offset, piece)?;
             check.update(&self.head.object.facts, self.offset, &piece)?;
@@ -271,28 +275,28 @@ impl<E: Env> Found<E> {
 }
 
 /// For copies.
-impl<E: Env> Source for Found<E> {
+impl<E: Env> Source for ObjectReader<E> {
     async fn read(&mut self, _: usize) -> Result<Option<Bytes>, SourceError> {
         self.next().await.map_err(SourceError::new)
     }
 }
 
-impl<E: Env> Work<E> {
+impl<E: Env> RequestContext<E> {
     /// Reads an object. Its version is fixed once this returns.
     ///
     /// # Errors
     ///
     /// `NoSuchKey`, `NoSuchBucket`, `InvalidRange`, `PreconditionFailed`, `NotModified`, `AccessDenied`, `SlowDown`.
-    pub async fn get_object(&self, bucket: &str, asked: GetAsked) -> Result<Found<E>, Refusal> {
-        let bucket = self.bucket(Right::Read, bucket, asked.key.as_bytes())?;
+    pub async fn get_object(&self, bucket: &str, request: GetRequest) -> Result<ObjectReader<E>, Error> {
+        let bucket = self.bucket(Right::Read, bucket, request.key.as_bytes())?;
         let mut attempts = 0;
         loop {
-            let stream = bucket.get_version(&asked.key, asked.version, GetOptions::default()).await;
-            let mut stream = stream.map_err(|error| missing(error.into(), asked.version))?;
-            let head = Head::parse(stream.s3_object().clone(), stream.versioning(), asked.version)?;
+            let stream = bucket.get_version(&request.key, request.version, GetOptions::default()).await;
+            let mut stream = stream.map_err(|error| missing(error.into(), request.version))?;
+            let head = Head::parse(stream.s3_object().clone(), stream.versioning(), request.version)?;
             let version = head.object.info.version;
-            let range = asked.select(&head)?;
-            let cipher = self.cipher_of(&head.object.facts, asked.customer_key.as_ref())?;
+            let range = request.select(&head)?;
+            let cipher = self.cipher_of(&head.object.facts, request.customer_key.as_ref())?;
             let cipher = cipher.map(|cipher| (cipher, PartCheck::default()));
             if let Some(range) = &range {
                 stream.narrow(range.clone())?;
@@ -303,14 +307,14 @@ impl<E: Env> Work<E> {
             // Until the first read, the stream may switch to a newer version with a different size and ETag.
             if stream.info().version == version {
                 let (stream, pending) = (Box::new(stream), Bytes::new());
-                let mut found = Found { head, range, cipher, offset, pending, stream, transfer };
-                found.receive(first.unwrap_or_default())?;
-                return Ok(found);
+                let mut reader = ObjectReader { head, range, cipher, offset, pending, stream, transfer };
+                reader.receive(first.unwrap_or_default())?;
+                return Ok(reader);
             }
             attempts += 1;
             if attempts >= ATTEMPTS {
                 let text = "other requests keep replacing the object while it is being read: try again";
-                return Err(Refusal::new(Code::SlowDown, text));
+                return Err(Error::new(Code::SlowDown, text));
             }
         }
     }
@@ -323,11 +327,11 @@ impl<E: Env> Work<E> {
     pub async fn head_object(
         &self,
         bucket: &str,
-        asked: GetAsked,
-    ) -> Result<(Head, Option<Range<u64>>), Refusal> {
-        let head = self.describe(bucket, &asked).await?;
-        let range = asked.select(&head)?;
-        self.cipher_of(&head.object.facts, asked.customer_key.as_ref())?;
+        request: GetRequest,
+    ) -> Result<(Head, Option<Range<u64>>), Error> {
+        let head = self.describe(bucket, &request).await?;
+        let range = request.select(&head)?;
+        self.cipher_of(&head.object.facts, request.customer_key.as_ref())?;
         Ok((head, range))
     }
 
@@ -336,9 +340,9 @@ impl<E: Env> Work<E> {
     /// # Errors
     ///
     /// `NoSuchKey`, `NoSuchBucket`, `AccessDenied`.
-    pub async fn describe(&self, bucket: &str, asked: &GetAsked) -> Result<Head, Refusal> {
-        let bucket = self.bucket(Right::Read, bucket, asked.key.as_bytes())?;
-        look(&bucket, &asked.key, asked.version).await
+    pub async fn describe(&self, bucket: &str, request: &GetRequest) -> Result<Head, Error> {
+        let bucket = self.bucket(Right::Read, bucket, request.key.as_bytes())?;
+        read_head(&bucket, &request.key, request.version).await
     }
 }
 
@@ -368,20 +372,22 @@ pub(crate) mod tests {
     /// As in S3, an empty object has no valid range, and a range is cut at the end of the object.
     #[test]
     fn ranges() {
-        let of = |range: Bytewise, size| {
-            range.of(&object(size, S3Facts::default())).map_err(|refusal| refusal.code)
-        };
-        assert_eq!(of(Bytewise::From(4, None), 11), Ok(4..11));
-        assert_eq!(of(Bytewise::From(4, Some(4)), 11), Ok(4..5));
-        assert_eq!(of(Bytewise::From(0, Some(u64::MAX)), 11), Ok(0..11));
-        assert_eq!(of(Bytewise::Last(3), 11), Ok(8..11));
-        assert_eq!(of(Bytewise::Last(30), 11), Ok(0..11));
+        let of =
+            |range: RangeSpec, size| range.of(&object(size, S3Facts::default())).map_err(|error| error.code);
+        assert_eq!(of(RangeSpec::From(4, None), 11), Ok(4..11));
+        assert_eq!(of(RangeSpec::From(4, Some(4)), 11), Ok(4..5));
+        assert_eq!(of(RangeSpec::From(0, Some(u64::MAX)), 11), Ok(0..11));
+        assert_eq!(of(RangeSpec::Last(3), 11), Ok(8..11));
+        assert_eq!(of(RangeSpec::Last(30), 11), Ok(0..11));
         for (range, size) in
-            [(Bytewise::From(11, None), 11), (Bytewise::From(0, None), 0), (Bytewise::Last(0), 5)]
+            [(RangeSpec::From(11, None), 11), (RangeSpec::From(0, None), 0), (RangeSpec::Last(0), 5)]
         {
             assert_eq!(of(range, size), Err(Code::InvalidRange));
         }
-        assert_eq!([of(Bytewise::Part(1), 0), of(Bytewise::Part(2), 9)], [Ok(0..0), Err(Code::InvalidPart)]);
+        assert_eq!(
+            [of(RangeSpec::Part(1), 0), of(RangeSpec::Part(2), 9)],
+            [Ok(0..0), Err(Code::InvalidPart)]
+        );
     }
 
     /// Parts are contiguous, whatever their sizes.
@@ -389,7 +395,7 @@ pub(crate) mod tests {
     fn parts() {
         let sizes = [(3, 10), (1, 4), (1, 2)].map(|(parts, size)| PartSizes { parts, size });
         let object = object(36, S3Facts { parts: 5, part_sizes: sizes.to_vec(), ..Default::default() });
-        let of = |number| part(&object, number).map_err(|refusal| refusal.code);
+        let of = |number| part(&object, number).map_err(|error| error.code);
         assert_eq!([of(1), of(3), of(4), of(5)], [Ok(0..10), Ok(20..30), Ok(30..34), Ok(34..36)]);
         assert!([0, 6, u32::MAX].into_iter().all(|number| of(number) == Err(Code::InvalidPart)));
     }
@@ -407,9 +413,9 @@ pub(crate) mod tests {
             (time(5_000), Some(3..6)),
             (time(6_000), None),
         ] {
-            let mut asked = GetAsked::new("k", None).unwrap();
-            (asked.range, asked.conditions.if_range) = (Some(Bytewise::From(3, None)), Some(known));
-            assert_eq!(asked.select(&head), Ok(range));
+            let mut request = GetRequest::new("k", None).unwrap();
+            (request.range, request.conditions.if_range) = (Some(RangeSpec::From(3, None)), Some(known));
+            assert_eq!(request.select(&head), Ok(range));
         }
     }
 
@@ -420,7 +426,7 @@ pub(crate) mod tests {
         let (right, wrong) = (Matches::parse(&"aa".repeat(16), false), Matches::parse("b", false));
         let [before, then] = [4_000, 5_000].map(Timestamp::from_millis);
         let head = Head { object, version: None };
-        let check = |conditions: Conditions| conditions.check(&head).map_err(|refusal| refusal.code);
+        let check = |conditions: Conditions| conditions.check(&head).map_err(|error| error.code);
         let none = Conditions::default();
         assert_eq!(check(none.clone()), Ok(()));
         assert_eq!(

@@ -10,7 +10,7 @@ use tokio::sync::Mutex;
 use crate::access::Gateway;
 
 /// The metadata service has this time to answer. The election of a leader takes less.
-const ANSWER_TIME: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A response is used this long, so that many checks cost the cluster no more than one.
 const FRESH_FOR: Duration = Duration::from_secs(1);
 
@@ -44,21 +44,21 @@ impl<E: Env> Gateway<E> {
                     .to_owned(),
             );
         }
-        if !self.resources().has_room() {
+        if !self.resources().has_capacity() {
             return Err("the gateway is at its limit of requests or memory".to_owned());
         }
         let (clock, mut last) = (self.env().clock(), last_probe.lock().await);
-        if let Some((_, answer)) = last.as_ref().filter(|(time, _)| clock.now().since(*time) < FRESH_FOR) {
-            return answer.clone();
+        if let Some((_, response)) = last.as_ref().filter(|(time, _)| clock.now().since(*time) < FRESH_FOR) {
+            return response.clone();
         }
         // No key has an empty id. The query takes the same path as the first query of any request.
-        let answer = match clock.timeout(ANSWER_TIME, self.cluster().access_key("")).await {
+        let response = match clock.timeout(PROBE_TIMEOUT, self.cluster().access_key("")).await {
             Ok(Err(error)) if error.code() != Some(ErrorCode::NoSuchAccessKey) => {
                 Err(format!("the metadata service refuses the gateway: {error}"))
             }
             Ok(_) => Ok(()),
             Err(_) => Err("the metadata service is not responding".to_owned()),
         };
-        last.insert((clock.now(), answer)).1.clone()
+        last.insert((clock.now(), response)).1.clone()
     }
 }

@@ -1,15 +1,15 @@
 //! S3 semantics of buckets, objects and access keys, over the client library.
 //!
 //! [`Gateway`] looks up the holder of an access key. A [`Caller`] has the permissions of that key, within the buckets of its
-//! tenant. Each operation is a method of [`Work`]. It takes a parsed S3 request, and returns the values for the
-//! response, or an [`Refusal`] with S3's code and a message that names the remedy.
+//! tenant. Each operation is a method of [`RequestContext`]. It takes a parsed S3 request, and returns the values for the
+//! response, or an [`Error`] with S3's code and a message that names the remedy.
 //!
 //! HTTP and XML belong to the program `bin/cadole-s3`, so all of this crate runs in the simulator.
 //!
 //! * [`access`]: authentication and grants. [`keys`]: new access keys. [`seal`]: secrets that metadata servers cannot read.
 //!   [`cipher`]: encryption of objects.
 //! * [`digest`]: MD5 and the other checksums, computed beside the put, and compared before anything becomes visible.
-//! * `limits`, `shares`, `rate`: how tenants share a gateway. `health`: whether it can serve.
+//! * `limits`, `semaphore`, `rate`: how tenants share a gateway. `health`: whether it can serve.
 //! * [`put`], [`get`], [`copy`], [`delete`], [`uploads`], [`complete`], [`list`], [`versions`], [`buckets`], `locks`: the operations.
 //!   `long`: large objects that come in one request.
 //! * [`acl`], [`cors`], [`expiry`], [`etag`]: further rules of S3.
@@ -36,13 +36,13 @@ mod long;
 pub mod put;
 mod rate;
 pub mod seal;
-mod shares;
+mod semaphore;
 pub mod uploads;
 mod verify;
 pub mod versions;
 
-pub use access::{Caller, Gateway, Settings, Work};
-pub use error::{Code, Refusal};
+pub use access::{Caller, Gateway, RequestContext, Settings};
+pub use error::{Code, Error};
 pub use limits::Limits;
 pub use seal::SealingKey;
-pub use shares::Turn;
+pub use semaphore::Permit;

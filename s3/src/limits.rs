@@ -11,10 +11,10 @@ use client::{Source, SourceError};
 use env::{Clock, Env, Lock};
 use proto::TenantName;
 
-use crate::access::{Gateway, Work};
-use crate::error::{Code, Refusal};
+use crate::access::{Gateway, RequestContext};
+use crate::error::{Code, Error};
 use crate::rate::Rate;
-use crate::shares::{Party, Pool, Turn};
+use crate::semaphore::{FairSemaphore, Party, Permit};
 
 /// Least and most memory that a transfer counts for. The most is about the memory of its stripes, whatever the object's length.
 const TRANSFER_BYTES_MIN: u64 = 64 << 10;
@@ -67,9 +67,9 @@ pub(crate) type RateOwner = (TenantName, Party);
 
 /// The resources of a gateway.
 pub(crate) struct Resources {
-    requests: Pool,
-    small: Pool,
-    large: Pool,
+    requests: FairSemaphore,
+    small: FairSemaphore,
+    large: FairSemaphore,
     /// The use of requests and of bytes, for parties with a limit.
     rates: Lock<BTreeMap<RateOwner, (Rate, Rate)>>,
 }
@@ -78,16 +78,16 @@ impl Resources {
     pub(crate) fn new(limits: &Limits) -> Self {
         let quarter = limits.memory_bytes.max(MEMORY_BYTES_MIN) / 4;
         Self {
-            requests: Pool::new(limits.connections_max() / 4 * 3),
-            small: Pool::new(quarter),
-            large: Pool::new(quarter * 3),
+            requests: FairSemaphore::new(limits.connections_max() / 4 * 3),
+            small: FairSemaphore::new(quarter),
+            large: FairSemaphore::new(quarter * 3),
             rates: Lock::default(),
         }
     }
 
     /// Whether a small request of a further tenant would be served now.
-    pub(crate) fn has_room(&self) -> bool {
-        self.requests.has_room(1) && self.small.has_room(TRANSFER_BYTES_MIN)
+    pub(crate) fn has_capacity(&self) -> bool {
+        self.requests.has_capacity(1) && self.small.has_capacity(TRANSFER_BYTES_MIN)
     }
 }
 
@@ -98,19 +98,19 @@ fn memory_for(bytes: u64) -> u64 {
 
 impl<E: Env> Gateway<E> {
     /// Counts an error that the limit with this name causes, and returns it.
-    pub fn over_limit(&self, limit: &'static str, code: Code, message: impl Into<String>) -> Refusal {
+    pub fn over_limit(&self, limit: &'static str, code: Code, message: impl Into<String>) -> Error {
         self.cluster().local().requests().record_limit(limit);
-        Refusal::new(code, message)
+        Error::new(code, message)
     }
 }
 
-impl<E: Env> Work<E> {
+impl<E: Env> RequestContext<E> {
     /// Admits a request, which holds the permit until its response is sent.
     ///
     /// # Errors
     ///
     /// `SlowDown` when the tenant exceeds its rate, or has its share of the requests in progress.
-    pub fn admit(&self) -> Result<Turn, Refusal> {
+    pub fn admit(&self) -> Result<Permit, Error> {
         let (party, now) = (self.caller.party(), self.env().clock().now());
         if let Some(per_s) = self.caller.rate_limit.requests_per_s {
             let mut rates = self.resources().rates.lock();
@@ -134,10 +134,10 @@ impl<E: Env> Work<E> {
     /// # Errors
     ///
     /// `SlowDown` when the memory does not become free soon.
-    pub async fn reserve(&self, bytes: u64) -> Result<Turn, Refusal> {
+    pub async fn reserve(&self, bytes: u64) -> Result<Permit, Error> {
         let resources = self.resources();
-        let pool = if bytes <= SMALL_BYTES_MAX { &resources.small } else { &resources.large };
-        pool.take(self.env().clock(), &self.caller.party(), memory_for(bytes)).await.ok_or_else(|| {
+        let semaphore = if bytes <= SMALL_BYTES_MAX { &resources.small } else { &resources.large };
+        semaphore.take(self.env().clock(), &self.caller.party(), memory_for(bytes)).await.ok_or_else(|| {
             let text = "the tenant has used up its share of this gateway's memory: run fewer transfers at a time, or ask an operator \
                         to give the gateway more memory";
             self.gateway().over_limit("memory", Code::SlowDown, text)
@@ -145,7 +145,7 @@ impl<E: Env> Work<E> {
     }
 
     /// Waits until the request may transfer this many bytes of an object.
-    pub(crate) async fn begin_transfer(&self, bytes: u64) -> Result<Transfer<E>, Refusal> {
+    pub(crate) async fn begin_transfer(&self, bytes: u64) -> Result<Transfer<E>, Error> {
         if let Some(per_s) = self.caller.rate_limit.bytes_per_s {
             let now = self.env().clock().now();
             let debt =
@@ -158,7 +158,7 @@ impl<E: Env> Work<E> {
             }
         }
         Ok(Transfer {
-            turn: Arc::new(self.reserve(bytes).await?),
+            permit: Arc::new(self.reserve(bytes).await?),
             gateway: self.gateway().clone(),
             paced: self.caller.rate_limit.bytes_per_s.map(|per_s| (self.caller.rate_owner(), per_s)),
         })
@@ -167,7 +167,7 @@ impl<E: Env> Work<E> {
 
 /// The transfer of an object's bytes, with its memory and its rate.
 pub(crate) struct Transfer<E: Env> {
-    pub(crate) turn: Arc<Turn>,
+    pub(crate) permit: Arc<Permit>,
     gateway: Gateway<E>,
     paced: Option<(RateOwner, u64)>,
 }
@@ -182,7 +182,7 @@ impl<E: Env> Transfer<E> {
             let debt = rates.lock().entry(owner.clone()).or_default().1.spend(bytes, *per_s, clock.now());
             clock.sleep(debt).await;
         }
-        self.turn.note_progress(bytes);
+        self.permit.note_progress(bytes);
         pending.split_to(usize::try_from(bytes).unwrap_or(pending.len()))
     }
 

@@ -6,12 +6,12 @@ use env::Env;
 use proto::limits::LIST_PAGE_MAX;
 use proto::wire::{ListUploads, Right, Upload};
 
-use crate::access::Work;
-use crate::error::Refusal;
+use crate::access::RequestContext;
+use crate::error::Error;
 
 /// A request for one page of a listing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ListAsked {
+pub struct ListRequest {
     /// Only keys with this prefix.
     pub prefix: Bytes,
     /// Delimiter that folds keys into common prefixes; empty for none.
@@ -22,7 +22,7 @@ pub struct ListAsked {
     pub entries_max: usize,
 }
 
-impl ListAsked {
+impl ListRequest {
     /// The key after which the page begins, and the length of the page. `None` if the page is empty.
     pub(crate) fn start(&self) -> Option<(Bytes, usize)> {
         let is_within = self.after.starts_with(&self.prefix);
@@ -50,26 +50,26 @@ pub struct UploadsPage {
     pub next: Option<Upload>,
 }
 
-impl<E: Env> Work<E> {
+impl<E: Env> RequestContext<E> {
     /// One page. Its token is the `after` of the next one, and empty on the last.
     ///
     /// # Errors
     ///
     /// `NoSuchBucket`, `AccessDenied`.
-    pub async fn list(&self, bucket: &str, asked: ListAsked) -> Result<S3ObjectPage, Refusal> {
-        let bucket = self.bucket(Right::List, bucket, &asked.prefix)?;
-        let Some((token, entries)) = asked.start() else {
+    pub async fn list(&self, bucket: &str, request: ListRequest) -> Result<S3ObjectPage, Error> {
+        let bucket = self.bucket(Right::List, bucket, &request.prefix)?;
+        let Some((token, entries)) = request.start() else {
             // A missing bucket is an error even for an empty page.
             bucket.settings().await?;
             return Ok(S3ObjectPage::default());
         };
         let options =
-            ListOptions { prefix: asked.prefix, delimiter: asked.delimiter, page: Some(entries), token };
+            ListOptions { prefix: request.prefix, delimiter: request.delimiter, page: Some(entries), token };
         Ok(bucket.list(options).next_s3_page().await?.unwrap_or_default())
     }
 
     /// One page of the uploads that are neither completed nor aborted. It begins after the upload `after_upload` of the key
-    /// `asked.after`, or after all uploads of that key if `after_upload` is empty.
+    /// `request.after`, or after all uploads of that key if `after_upload` is empty.
     ///
     /// # Errors
     ///
@@ -77,29 +77,29 @@ impl<E: Env> Work<E> {
     pub async fn list_uploads(
         &self,
         bucket: &str,
-        asked: ListAsked,
+        request: ListRequest,
         after_upload: Bytes,
-    ) -> Result<UploadsPage, Refusal> {
-        let bucket = self.bucket(Right::List, bucket, &asked.prefix)?;
+    ) -> Result<UploadsPage, Error> {
+        let bucket = self.bucket(Right::List, bucket, &request.prefix)?;
         let mut page = UploadsPage::default();
-        let Some((after_key, entries)) = asked.start() else {
+        let Some((after_key, entries)) = request.start() else {
             bucket.settings().await?;
             return Ok(page);
         };
         let mut last = Upload { key: after_key, id: after_upload };
         loop {
-            let after_key = match asked.fold(&last.key) {
+            let after_key = match request.fold(&last.key) {
                 // No key contains this byte, so it sorts after all keys with the prefix.
                 Some(prefix) => [&prefix[..], &[0xff]].concat().into(),
                 None => last.key.clone(),
             };
             let limit = u32::try_from(entries + 1).unwrap_or(u32::MAX);
-            let (prefix, after_upload) = (asked.prefix.clone(), last.id.clone());
+            let (prefix, after_upload) = (request.prefix.clone(), last.id.clone());
             let reply =
                 bucket.uploads(ListUploads { prefix, after_key, after_upload, limit, ..Default::default() });
             let reply = reply.await?;
             for upload in reply.uploads {
-                let folded = asked.fold(&upload.key);
+                let folded = request.fold(&upload.key);
                 if folded.is_some() && folded.as_ref() == page.prefixes.last() {
                     continue;
                 }

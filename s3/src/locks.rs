@@ -5,17 +5,17 @@ use env::Env;
 use proto::wire::{DefaultRetention, Lock, Retention, Right};
 use proto::{BucketName, ObjectKey};
 
-use crate::access::Work;
-use crate::error::{Code, Refusal};
-use crate::get::{GetAsked, look, missing};
+use crate::access::RequestContext;
+use crate::error::{Code, Error};
+use crate::get::{GetRequest, missing, read_head};
 
-impl<E: Env> Work<E> {
+impl<E: Env> RequestContext<E> {
     /// Enables object lock for a bucket, and replaces its default retention.
     ///
     /// # Errors
     ///
     /// `InvalidBucketState` without versioning; `AccessDenied`, also for a change that takes two operators.
-    pub async fn set_object_lock(&self, bucket: &str, default: DefaultRetention) -> Result<(), Refusal> {
+    pub async fn set_object_lock(&self, bucket: &str, default: DefaultRetention) -> Result<(), Error> {
         Ok(self.bucket(Right::Configure, bucket, b"")?.set_object_lock(Some(default), None).await?)
     }
 
@@ -24,10 +24,10 @@ impl<E: Env> Work<E> {
     /// # Errors
     ///
     /// `InvalidRequest` in a bucket without object lock; `NoSuchKey`, `NoSuchVersion`, `AccessDenied`.
-    pub async fn get_lock(&self, bucket: &str, asked: &GetAsked) -> Result<Lock, Refusal> {
-        let bucket = self.bucket(Right::Read, bucket, asked.key.as_bytes())?;
+    pub async fn get_lock(&self, bucket: &str, request: &GetRequest) -> Result<Lock, Error> {
+        let bucket = self.bucket(Right::Read, bucket, request.key.as_bytes())?;
         self.check_enabled(&bucket).await?;
-        Ok(look(&bucket, &asked.key, asked.version).await?.object.facts.lock.unwrap_or_default())
+        Ok(read_head(&bucket, &request.key, request.version).await?.object.facts.lock.unwrap_or_default())
     }
 
     /// Sets the retention of a version. The default retention removes it.
@@ -38,14 +38,14 @@ impl<E: Env> Work<E> {
     pub async fn set_retention(
         &self,
         bucket: &str,
-        asked: &GetAsked,
+        request: &GetRequest,
         retention: Retention,
-    ) -> Result<(), Refusal> {
-        let bucket = self.bypassing(self.bucket(Right::Lock, bucket, asked.key.as_bytes())?, &asked.key);
+    ) -> Result<(), Error> {
+        let bucket = self.bypassing(self.bucket(Right::Lock, bucket, request.key.as_bytes())?, &request.key);
         self.check_enabled(&bucket).await?;
         self.check_date(retention)?;
-        let set = bucket.set_lock(&asked.key, asked.version, Some(retention), None).await;
-        set.map_err(|error| missing(error.into(), asked.version))
+        let set = bucket.set_lock(&request.key, request.version, Some(retention), None).await;
+        set.map_err(|error| missing(error.into(), request.version))
     }
 
     /// Sets or lifts the legal hold of a version. Lifting it takes the right to bypass locks, for which S3 has no header here.
@@ -53,15 +53,15 @@ impl<E: Env> Work<E> {
     /// # Errors
     ///
     /// As [`get_lock`](Self::get_lock).
-    pub async fn set_hold(&self, bucket: &str, asked: &GetAsked, is_held: bool) -> Result<(), Refusal> {
-        let bucket = self.bucket(Right::Lock, bucket, asked.key.as_bytes())?;
+    pub async fn set_hold(&self, bucket: &str, request: &GetRequest, is_held: bool) -> Result<(), Error> {
+        let bucket = self.bucket(Right::Lock, bucket, request.key.as_bytes())?;
         self.check_enabled(&bucket).await?;
-        let bypass = !is_held && self.may_bypass(bucket.name(), asked.key.as_bytes());
+        let bypass = !is_held && self.may_bypass(bucket.name(), request.key.as_bytes());
         let set = bucket
             .bypassing_governance(bypass)
-            .set_lock(&asked.key, asked.version, None, Some(is_held))
+            .set_lock(&request.key, request.version, None, Some(is_held))
             .await;
-        set.map_err(|error| missing(error.into(), asked.version))
+        set.map_err(|error| missing(error.into(), request.version))
     }
 
     /// Checks the lock of a new object before its bytes arrive.
@@ -70,7 +70,7 @@ impl<E: Env> Work<E> {
         bucket: &Bucket<E>,
         key: &ObjectKey,
         lock: Option<Lock>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Error> {
         let Some(lock) = lock else { return Ok(()) };
         self.caller.may(Right::Lock, bucket.name(), key.as_bytes())?;
         self.check_enabled(bucket).await?;
@@ -79,7 +79,7 @@ impl<E: Env> Work<E> {
 
     /// A bypass takes both the header and the right. The header alone does no harm, since tools send it with every delete.
     pub(crate) fn bypassing(&self, bucket: Bucket<E>, key: &ObjectKey) -> Bucket<E> {
-        let bypass = self.asks_bypass && self.may_bypass(bucket.name(), key.as_bytes());
+        let bypass = self.requests_bypass && self.may_bypass(bucket.name(), key.as_bytes());
         bucket.bypassing_governance(bypass)
     }
 
@@ -88,18 +88,18 @@ impl<E: Env> Work<E> {
     }
 
     /// The cache only saves a query: an error never rests on it, and the cluster checks each change again.
-    async fn check_enabled(&self, bucket: &Bucket<E>) -> Result<(), Refusal> {
+    async fn check_enabled(&self, bucket: &Bucket<E>) -> Result<(), Error> {
         if self.settings(bucket.name()).await?.lock.is_some() || bucket.settings().await?.lock.is_some() {
             return Ok(());
         }
-        Err(Refusal::new(Code::InvalidRequest, "Bucket is missing Object Lock Configuration"))
+        Err(Error::new(Code::InvalidRequest, "Bucket is missing Object Lock Configuration"))
     }
 
-    fn check_date(&self, retention: Retention) -> Result<(), Refusal> {
+    fn check_date(&self, retention: Retention) -> Result<(), Error> {
         if retention == Retention::default() || self.now().as_millis() < retention.until_ms {
             return Ok(());
         }
-        Err(Refusal::new(
+        Err(Error::new(
             Code::InvalidArgument,
             format!("the retain-until date must be in the future: the current time is {}", self.now()),
         ))

@@ -13,14 +13,14 @@ use proto::wire::{NamedPart, S3Facts};
 use proto::{CommandId, ObjectKey};
 use tracing::info;
 
-use crate::access::Work;
+use crate::access::RequestContext;
 use crate::cipher::Encrypted;
-use crate::digest::{Announced, digested};
-use crate::error::Refusal;
-use crate::put::{Attributes, Done, Target};
+use crate::digest::{ExpectedBody, digested};
+use crate::error::Error;
+use crate::put::{Attributes, PutResult, Target};
 
 /// Bytes that are read to see whether there are more.
-const LOOK_BYTES: usize = 64 << 10;
+const PEEK_BYTES: usize = 64 << 10;
 
 /// An upload that is aborted unless it is completed, also when the client goes away.
 struct Open<E: Env> {
@@ -64,21 +64,21 @@ impl<S: Source, C: Clock> Source for Until<'_, S, C> {
     }
 }
 
-impl<E: Env> Work<E> {
+impl<E: Env> RequestContext<E> {
     /// Puts an object as a hidden upload, with one part for each `part_time`.
     pub(crate) async fn put_long<S: Source>(
         &self,
         target: &Target<E>,
         source: S,
         attributes: Attributes,
-        announced: Announced,
-    ) -> Result<Done, Refusal> {
+        expected: ExpectedBody,
+    ) -> Result<PutResult, Error> {
         let Target { bucket, key, precondition } = target;
         let (id, data_key) = self.begin_upload(target, attributes, |create| create.is_hidden = true).await?;
         let mut open =
             Open { env: self.env().clone(), bucket: bucket.clone(), key: key.clone(), id: Some(id) };
-        let mut size_hint = announced.size;
-        let (source, sums) = digested(self.env(), source, announced);
+        let mut size_hint = expected.size;
+        let (source, sums) = digested(self.env(), source, expected);
         let mut source = Encrypted {
             source,
             cipher: data_key.as_ref().map(|data_key| &data_key.cipher),
@@ -106,7 +106,7 @@ impl<E: Env> Work<E> {
                 .await?;
             parts.push(NamedPart { number, md5: Bytes::new() });
             if !has_ended {
-                first = source.read(LOOK_BYTES).await.map_err(PutError::Source)?;
+                first = source.read(PEEK_BYTES).await.map_err(PutError::Source)?;
             }
             if first.is_none() {
                 break;
@@ -119,6 +119,6 @@ impl<E: Env> Work<E> {
         }
         let made = bucket.complete_upload(key, id, parts, facts, *precondition).await?;
         open.id = None;
-        Ok(Done::of(made, 0))
+        Ok(PutResult::of(made, 0))
     }
 }

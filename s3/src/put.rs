@@ -11,12 +11,12 @@ use proto::text::hex;
 use proto::wire::{CreateUpload, Encryption, Lock, Right, S3Facts};
 use proto::{CommandId, ObjectKey, Timestamp};
 
-use crate::access::Work;
-use crate::cipher::{DataKey, Encrypted, Wanted};
-use crate::digest::{Announced, digested};
-use crate::error::{Code, Refusal};
+use crate::access::RequestContext;
+use crate::cipher::{DataKey, Encrypted, SseMode};
+use crate::digest::{ExpectedBody, digested};
+use crate::error::{Code, Error};
 use crate::etag::{self, Matches};
-use crate::get::{look, missing};
+use crate::get::{missing, read_head};
 use crate::versions;
 
 /// A condition on the object that a put replaces.
@@ -47,7 +47,7 @@ pub struct Attributes {
     /// The storage class is stored and returned, but has no effect.
     pub storage_class: String,
     /// The kind of server-side encryption.
-    pub encryption: Wanted,
+    pub encryption: SseMode,
     /// The retention and legal hold that the request asks for.
     pub lock: Option<Lock>,
 }
@@ -76,7 +76,7 @@ pub(crate) struct Target<E: Env> {
 
 /// An object that was put.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Done {
+pub struct PutResult {
     /// The ETag, without quotes.
     pub etag: String,
     /// Cluster time of the commit.
@@ -87,7 +87,7 @@ pub struct Done {
     pub version: Option<String>,
 }
 
-impl Done {
+impl PutResult {
     /// The result of a completed upload, or of a copy whose source has this CRC-32C.
     pub(crate) fn of(made: CreatedVersion, crc32c: u32) -> Self {
         Self {
@@ -99,7 +99,7 @@ impl Done {
     }
 }
 
-impl<E: Env> Work<E> {
+impl<E: Env> RequestContext<E> {
     /// Puts an object. After an error the previous object is unchanged, unless the code is `InternalError`.
     ///
     /// # Errors
@@ -113,14 +113,12 @@ impl<E: Env> Work<E> {
         source: S,
         attributes: Attributes,
         condition: Condition,
-        announced: Announced,
-    ) -> Result<Done, Refusal> {
-        let target = self.check_put(bucket, key, &attributes, &condition, announced.size).await?;
-        let transfer = self.begin_transfer(announced.size.or(announced.size_max).unwrap_or(u64::MAX)).await?;
-        match self.write_object(&target, transfer.of(source), attributes, announced).await {
-            Err(refusal) if refusal.code == Code::PreconditionFailed => {
-                Err(conflict(&target, &condition).await)
-            }
+        expected: ExpectedBody,
+    ) -> Result<PutResult, Error> {
+        let target = self.check_put(bucket, key, &attributes, &condition, expected.size).await?;
+        let transfer = self.begin_transfer(expected.size.or(expected.size_max).unwrap_or(u64::MAX)).await?;
+        match self.write_object(&target, transfer.of(source), attributes, expected).await {
+            Err(error) if error.code == Code::PreconditionFailed => Err(conflict(&target, &condition).await),
             put => put,
         }
     }
@@ -133,7 +131,7 @@ impl<E: Env> Work<E> {
         attributes: &Attributes,
         condition: &Condition,
         size: Option<u64>,
-    ) -> Result<Target<E>, Refusal> {
+    ) -> Result<Target<E>, Error> {
         let key: ObjectKey = key.parse()?;
         let bucket = self.bucket(Right::Write, bucket, key.as_bytes())?;
         check(attributes, size)?;
@@ -147,18 +145,17 @@ impl<E: Env> Work<E> {
         target: &Target<E>,
         source: S,
         attributes: Attributes,
-        announced: Announced,
-    ) -> Result<Done, Refusal> {
-        let put = if announced.size.or(announced.size_max).is_some_and(|size| size < self.limits().long_bytes)
-        {
-            Box::pin(self.put_short(target, source, attributes, announced)).await
+        expected: ExpectedBody,
+    ) -> Result<PutResult, Error> {
+        let put = if expected.size.or(expected.size_max).is_some_and(|size| size < self.limits().long_bytes) {
+            Box::pin(self.put_short(target, source, attributes, expected)).await
         } else {
-            Box::pin(self.put_long(target, source, attributes, announced)).await
+            Box::pin(self.put_long(target, source, attributes, expected)).await
         };
         match put {
-            Err(refusal) if self.missed_encryption(target.bucket.name(), &refusal).await => {
+            Err(error) if self.missed_encryption(target.bucket.name(), &error).await => {
                 let text = "default encryption was enabled for the bucket during this request: try again";
-                Err(Refusal::new(Code::SlowDown, text))
+                Err(Error::new(Code::SlowDown, text))
             }
             put => put,
         }
@@ -170,7 +167,7 @@ impl<E: Env> Work<E> {
         Target { bucket, key, .. }: &Target<E>,
         attributes: Attributes,
         adjust: impl Fn(&mut CreateUpload),
-    ) -> Result<(CommandId, Option<DataKey>), Refusal> {
+    ) -> Result<(CommandId, Option<DataKey>), Error> {
         let begin = || async {
             let data_key = self.new_data_key(bucket.name(), &attributes.encryption).await?;
             let mut create = attributes.clone().upload(data_key.as_ref());
@@ -178,7 +175,7 @@ impl<E: Env> Work<E> {
             Ok((bucket.create_upload(key, create).await?, data_key))
         };
         match begin().await {
-            Err(refusal) if self.missed_encryption(bucket.name(), &refusal).await => begin().await,
+            Err(error) if self.missed_encryption(bucket.name(), &error).await => begin().await,
             begun => begun,
         }
     }
@@ -188,18 +185,18 @@ impl<E: Env> Work<E> {
         Target { bucket, key, precondition }: &Target<E>,
         source: S,
         attributes: Attributes,
-        announced: Announced,
-    ) -> Result<Done, Refusal> {
+        expected: ExpectedBody,
+    ) -> Result<PutResult, Error> {
         let data_key = self.new_data_key(bucket.name(), &attributes.encryption).await?;
         let Attributes { content_type, user_metadata, headers, tags, storage_class, lock, .. } = attributes;
         let options = PutOptions {
             content_type,
             user_metadata,
             precondition: *precondition,
-            size_hint: announced.size.or(announced.size_max),
+            size_hint: expected.size.or(expected.size_max),
             timeout: None,
         };
-        let (source, sums) = digested(self.env(), source, announced);
+        let (source, sums) = digested(self.env(), source, expected);
         let source = Encrypted {
             source,
             cipher: data_key.as_ref().map(|data_key| &data_key.cipher),
@@ -226,7 +223,7 @@ impl<E: Env> Work<E> {
         };
         let (receipt, versioning) =
             bucket.put_with_facts(key, source, options, hint_encryption, facts).await?;
-        Ok(Done {
+        Ok(PutResult {
             etag: hex(&kept.md5),
             modified: receipt.modified,
             facts: kept,
@@ -245,7 +242,7 @@ impl<E: Env> Work<E> {
         key: &str,
         version: Option<&str>,
         tags: BTreeMap<String, String>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Error> {
         check_tags(&tags, TAGS_MAX)?;
         let (key, version): (ObjectKey, _) = (key.parse()?, versions::parse(version)?);
         let bucket = self.bucket(Right::Write, bucket, key.as_bytes())?;
@@ -258,16 +255,16 @@ pub(crate) async fn precondition<E: Env>(
     bucket: &Bucket<E>,
     key: &ObjectKey,
     condition: &Condition,
-) -> Result<Precondition, Refusal> {
+) -> Result<Precondition, Error> {
     if *condition == Condition::None {
         return Ok(Precondition::None);
     }
-    let found = match look(bucket, key, 0).await {
+    let found = match read_head(bucket, key, 0).await {
         Ok(head) => head.object,
-        Err(refusal) if refusal.code == Code::NoSuchKey && !matches!(condition, Condition::Match(_)) => {
+        Err(error) if error.code == Code::NoSuchKey && !matches!(condition, Condition::Match(_)) => {
             return Ok(Precondition::IfAbsent);
         }
-        Err(refusal) => return Err(refusal),
+        Err(error) => return Err(error),
     };
     let holds = match condition {
         Condition::None => true,
@@ -279,33 +276,33 @@ pub(crate) async fn precondition<E: Env>(
         return Ok(Precondition::IfVersion(found.info.version));
     }
     let text = "the existing object does not meet the If-Match or If-None-Match condition";
-    Err(Refusal::new(Code::PreconditionFailed, text))
+    Err(Error::new(Code::PreconditionFailed, text))
 }
 
 /// The error of a put whose object was replaced while the put was under way. It depends on whether the condition holds now.
-pub(crate) async fn conflict<E: Env>(target: &Target<E>, condition: &Condition) -> Refusal {
+pub(crate) async fn conflict<E: Env>(target: &Target<E>, condition: &Condition) -> Error {
     let text = "another request replaced the object during this request: try again";
     match precondition(&target.bucket, &target.key, condition).await {
-        Err(refusal) if [Code::PreconditionFailed, Code::NoSuchKey].contains(&refusal.code) => {
-            Refusal { code: Code::PreconditionFailed, ..refusal }
+        Err(error) if [Code::PreconditionFailed, Code::NoSuchKey].contains(&error.code) => {
+            Error { code: Code::PreconditionFailed, ..error }
         }
-        _ => Refusal::new(Code::ConditionalRequestConflict, text),
+        _ => Error::new(Code::ConditionalRequestConflict, text),
     }
 }
 
-fn check(attributes: &Attributes, size: Option<u64>) -> Result<(), Refusal> {
+fn check(attributes: &Attributes, size: Option<u64>) -> Result<(), Error> {
     if size.is_some_and(|size| size > OBJECT_BYTES_MAX) {
-        return Err(Refusal::new(
+        return Err(Error::new(
             Code::EntityTooLarge,
             format!("the object exceeds the maximum size of {OBJECT_BYTES_MAX} bytes"),
         ));
     }
     check_user_metadata(&attributes.user_metadata)
-        .map_err(|error| Refusal::new(Code::MetadataTooLarge, error.to_string()))?;
+        .map_err(|error| Error::new(Code::MetadataTooLarge, error.to_string()))?;
     check_tags(&attributes.tags, TAGS_MAX)
 }
 
-pub(crate) fn check_tags(tags: &BTreeMap<String, String>, most: usize) -> Result<(), Refusal> {
+pub(crate) fn check_tags(tags: &BTreeMap<String, String>, most: usize) -> Result<(), Error> {
     let is_wrong = |(name, value): (&String, &String)| {
         !(1..=TAG_NAME_CHARS_MAX).contains(&name.chars().count())
             || value.chars().count() > TAG_VALUE_CHARS_MAX
@@ -317,5 +314,5 @@ pub(crate) fn check_tags(tags: &BTreeMap<String, String>, most: usize) -> Result
         "at most {most} tags are allowed, with keys of 1 to {TAG_NAME_CHARS_MAX} and values of up to \
          {TAG_VALUE_CHARS_MAX} characters"
     );
-    Err(Refusal::new(Code::InvalidTag, text))
+    Err(Error::new(Code::InvalidTag, text))
 }

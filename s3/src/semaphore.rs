@@ -1,6 +1,6 @@
 //! Fair shares of a gateway's resources among tenants.
 //!
-//! A [`Pool`] holds one resource: memory, or slots for requests. A party gets more of it only while it holds at most twice as much
+//! A [`FairSemaphore`] holds one resource: memory, or slots for requests. A party gets more of it only while it holds at most twice as much
 //! as stays free. So one party gets two thirds at most, the next one two thirds of the rest, and so on. When
 //! requests wait, the next permit goes to the party that holds the least.
 
@@ -25,12 +25,12 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 pub(crate) enum Party {
     Tenant(TenantName),
     /// All readers of public buckets together. They need no key, so one of them could otherwise take the shares of many tenants.
-    Visitors,
+    Anonymous,
 }
 
 /// A limited resource. Clones share the same limit.
 #[derive(Clone)]
-pub(crate) struct Pool(Arc<Lock<State>>);
+pub(crate) struct FairSemaphore(Arc<Lock<State>>);
 
 struct State {
     free: u64,
@@ -42,49 +42,49 @@ struct State {
 struct Queue {
     /// The amount that the party holds.
     taken: u64,
-    waiting: VecDeque<(u64, oneshot::Sender<Turn>)>,
+    waiting: VecDeque<(u64, oneshot::Sender<Permit>)>,
     /// Bytes that the party's transfers have moved since `progressed`.
     moved_bytes: u64,
     progressed: Monotonic,
 }
 
 /// A request's share of a resource. Dropping it releases the share.
-pub struct Turn {
-    pool: Pool,
+pub struct Permit {
+    semaphore: FairSemaphore,
     party: Party,
     amount: u64,
 }
 
-impl Pool {
+impl FairSemaphore {
     pub(crate) fn new(capacity: u64) -> Self {
         Self(Arc::new(Lock::new(State { free: capacity, parties: BTreeMap::new() })))
     }
 
     /// Whether a party that holds nothing would get this amount now.
-    pub(crate) fn has_room(&self, amount: u64) -> bool {
+    pub(crate) fn has_capacity(&self, amount: u64) -> bool {
         self.0.lock().free >= amount
     }
 
     /// Takes the amount if the party's share allows it now.
-    pub(crate) fn try_take(&self, party: &Party, amount: u64) -> Option<Turn> {
+    pub(crate) fn try_take(&self, party: &Party, amount: u64) -> Option<Permit> {
         let State { free, parties } = &mut *self.0.lock();
         let taken = parties.get(party).map_or(0, |queue| queue.taken);
         is_fair(taken, amount, *free).then(|| {
             *free -= amount;
             parties.entry(party.clone()).or_default().taken += amount;
-            Turn { pool: self.clone(), party: party.clone(), amount }
+            Permit { semaphore: self.clone(), party: party.clone(), amount }
         })
     }
 
     /// Waits for the amount. Gives up when that takes long, and at once when the party's own transfers have stalled.
-    pub(crate) async fn take(&self, clock: &impl Clock, party: &Party, amount: u64) -> Option<Turn> {
-        let (mut turn, deadline) = (self.queue(party, amount), clock.now().after(WAIT_MAX));
-        if let Ok(turn) = turn.try_recv() {
-            return Some(turn);
+    pub(crate) async fn take(&self, clock: &impl Clock, party: &Party, amount: u64) -> Option<Permit> {
+        let (mut permit, deadline) = (self.queue(party, amount), clock.now().after(WAIT_MAX));
+        if let Ok(permit) = permit.try_recv() {
+            return Some(permit);
         }
         while clock.now() < deadline && !self.has_stalled(party, clock.now()) {
-            if let Ok(turn) = clock.timeout(CHECK_EVERY, &mut turn).await {
-                return turn.ok();
+            if let Ok(permit) = clock.timeout(CHECK_EVERY, &mut permit).await {
+                return permit.ok();
             }
         }
         None
@@ -99,22 +99,22 @@ impl Pool {
         queue.taken > 0 && now.since(queue.progressed) >= STALLED_AFTER
     }
 
-    fn queue(&self, party: &Party, amount: u64) -> oneshot::Receiver<Turn> {
-        let (sender, turn) = oneshot::channel();
+    fn queue(&self, party: &Party, amount: u64) -> oneshot::Receiver<Permit> {
+        let (sender, permit) = oneshot::channel();
         self.0.lock().parties.entry(party.clone()).or_default().waiting.push_back((amount, sender));
         self.give();
-        turn
+        permit
     }
 
     /// Grants permits to waiting requests while capacity is free.
     fn give(&self) {
-        while let Some((sender, turn)) = self.next() {
+        while let Some((sender, permit)) = self.next() {
             // If the request is gone, the permit is dropped, which releases it again.
-            drop(sender.send(turn));
+            drop(sender.send(permit));
         }
     }
 
-    fn next(&self) -> Option<(oneshot::Sender<Turn>, Turn)> {
+    fn next(&self) -> Option<(oneshot::Sender<Permit>, Permit)> {
         let State { free, parties } = &mut *self.0.lock();
         for queue in parties.values_mut() {
             while queue.waiting.front().is_some_and(|(_, sender)| sender.is_closed()) {
@@ -130,7 +130,7 @@ impl Pool {
         *free -= amount;
         queue.taken += amount;
         queue.moved_bytes = PROGRESS_BYTES;
-        Some((sender, Turn { pool: self.clone(), party: party.clone(), amount }))
+        Some((sender, Permit { semaphore: self.clone(), party: party.clone(), amount }))
     }
 }
 
@@ -139,25 +139,25 @@ fn is_fair(taken: u64, amount: u64, free: u64) -> bool {
     free.checked_sub(amount).is_some_and(|left| taken == 0 || (taken + amount).div_ceil(2) <= left)
 }
 
-impl Turn {
+impl Permit {
     /// Notes that the transfer has moved these bytes.
     pub(crate) fn note_progress(&self, bytes: u64) {
-        if let Some(queue) = self.pool.0.lock().parties.get_mut(&self.party) {
+        if let Some(queue) = self.semaphore.0.lock().parties.get_mut(&self.party) {
             queue.moved_bytes = queue.moved_bytes.saturating_add(bytes);
         }
     }
 }
 
-impl Drop for Turn {
+impl Drop for Permit {
     fn drop(&mut self) {
         {
-            let mut state = self.pool.0.lock();
+            let mut state = self.semaphore.0.lock();
             state.free += self.amount;
             if let Some(queue) = state.parties.get_mut(&self.party) {
                 queue.taken = queue.taken.saturating_sub(self.amount);
             }
         }
-        self.pool.give();
+        self.semaphore.give();
     }
 }
 
@@ -172,23 +172,24 @@ mod tests {
     /// Parties that take all they can get leave something for the next one.
     #[test]
     fn no_party_takes_everything() {
-        let pool = Pool::new(90);
-        let all = |name: &str| std::iter::from_fn(|| pool.try_take(&party(name), 1)).collect::<Vec<_>>();
+        let semaphore = FairSemaphore::new(90);
+        let all = |name: &str| std::iter::from_fn(|| semaphore.try_take(&party(name), 1)).collect::<Vec<_>>();
         let held = ["dijon", "beaune", "autun"].map(all);
         assert_eq!(held.each_ref().map(Vec::len), [60, 20, 6]);
-        assert!(pool.has_room(4));
+        assert!(semaphore.has_capacity(4));
         drop(held);
-        let state = pool.0.lock();
+        let state = semaphore.0.lock();
         assert_eq!((state.free, state.parties.len()), (90, 0));
     }
 
     /// A tenant with a thousand waiting requests does not delay another tenant, whose share grows as the first one releases permits.
     #[test]
     fn one_backup_does_not_starve_the_others() {
-        let pool = Pool::new(6);
-        let ask = |name: &str, count| (0..count).map(|_| pool.queue(&party(name), 1)).collect::<Vec<_>>();
-        let granted = |waiting: &mut [oneshot::Receiver<Turn>]| -> Vec<Turn> {
-            waiting.iter_mut().filter_map(|turn| turn.try_recv().ok()).collect()
+        let semaphore = FairSemaphore::new(6);
+        let ask =
+            |name: &str, count| (0..count).map(|_| semaphore.queue(&party(name), 1)).collect::<Vec<_>>();
+        let granted = |waiting: &mut [oneshot::Receiver<Permit>]| -> Vec<Permit> {
+            waiting.iter_mut().filter_map(|permit| permit.try_recv().ok()).collect()
         };
         let (mut backup, mut other) = (ask("dijon", 1_000), ask("beaune", 10));
         let (mut of_backup, of_other) = (granted(&mut backup), granted(&mut other));
@@ -200,29 +201,29 @@ mod tests {
     /// A request that is dropped releases its share, whether it was waiting or not. A large request comes before small ones that arrived
     /// later.
     #[test]
-    fn room_comes_back() {
-        let (pool, dijon) = (Pool::new(8), party("dijon"));
-        let small = pool.queue(&dijon, 1).try_recv().unwrap();
+    fn dropped_requests_release_their_share() {
+        let (semaphore, dijon) = (FairSemaphore::new(8), party("dijon"));
+        let small = semaphore.queue(&dijon, 1).try_recv().unwrap();
         let (gone, mut large, mut later) =
-            (pool.queue(&dijon, 8), pool.queue(&dijon, 8), pool.queue(&dijon, 1));
+            (semaphore.queue(&dijon, 8), semaphore.queue(&dijon, 8), semaphore.queue(&dijon, 1));
         drop(gone);
         assert!(large.try_recv().is_err() && later.try_recv().is_err());
         drop(small);
-        let turn = large.try_recv().unwrap();
+        let permit = large.try_recv().unwrap();
         assert!(later.try_recv().is_err());
-        drop(turn);
+        drop(permit);
         drop(later.try_recv().unwrap());
-        assert_eq!(pool.0.lock().free, 8);
+        assert_eq!(semaphore.0.lock().free, 8);
     }
 
     /// Transfers that trickle have stalled; slow ones have not.
     #[test]
     fn stalls_are_recognised() {
-        let (pool, dijon) = (Pool::new(1), party("dijon"));
-        let turn = pool.queue(&dijon, 1).try_recv().unwrap();
+        let (semaphore, dijon) = (FairSemaphore::new(1), party("dijon"));
+        let permit = semaphore.queue(&dijon, 1).try_recv().unwrap();
         for (step, (bytes, has_stalled)) in (1..).zip([(0, false), (PROGRESS_BYTES, false), (10, true)]) {
-            turn.note_progress(bytes);
-            assert_eq!(pool.has_stalled(&dijon, Monotonic::new(STALLED_AFTER * step)), has_stalled);
+            permit.note_progress(bytes);
+            assert_eq!(semaphore.has_stalled(&dijon, Monotonic::new(STALLED_AFTER * step)), has_stalled);
         }
     }
 }

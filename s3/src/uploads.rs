@@ -7,17 +7,17 @@ use proto::text::{from_hex, hex};
 use proto::wire::{ChecksumKind, Encryption, Part, Right, S3Facts};
 use proto::{CommandId, ObjectKey, Timestamp};
 
-use crate::access::Work;
+use crate::access::RequestContext;
 use crate::cipher::{CustomerKey, DataKey, Encrypted};
 use crate::copy::of_source;
-use crate::digest::{Announced, Value, digested};
-use crate::error::{Code, Refusal};
-use crate::get::{Bytewise, GetAsked, seconds};
-use crate::put::{Attributes, Condition, Done};
+use crate::digest::{ExpectedBody, ExpectedChecksum, digested};
+use crate::error::{Code, Error};
+use crate::get::{GetRequest, RangeSpec, seconds};
+use crate::put::{Attributes, Condition, PutResult};
 
 /// A multipart upload, as a request identifies it.
 #[derive(Clone, Copy, Debug)]
-pub struct Named<'a> {
+pub struct UploadRef<'a> {
     /// Its bucket.
     pub bucket: &'a str,
     /// The key of the object that it becomes.
@@ -28,17 +28,17 @@ pub struct Named<'a> {
     pub customer_key: Option<&'a CustomerKey>,
 }
 
-impl Named<'_> {
-    pub(crate) fn parse(&self) -> Result<(ObjectKey, CommandId), Refusal> {
+impl UploadRef<'_> {
+    pub(crate) fn parse(&self) -> Result<(ObjectKey, CommandId), Error> {
         let id = from_hex(self.upload).and_then(|id| CommandId::from_wire(&id).ok());
         let id = id.ok_or_else(|| {
-            Refusal::new(Code::NoSuchUpload, format!("upload {} does not exist", self.upload))
+            Error::new(Code::NoSuchUpload, format!("upload {} does not exist", self.upload))
         })?;
         Ok((self.key.parse()?, id))
     }
 }
 
-impl<E: Env> Work<E> {
+impl<E: Env> RequestContext<E> {
     /// Begins an upload, and returns its id. `checksum` is the kind that its parts will have, and whether the object's checksum is
     /// composite. Also returns how the object will be encrypted.
     ///
@@ -51,7 +51,7 @@ impl<E: Env> Work<E> {
         key: &str,
         attributes: Attributes,
         checksum: Option<(ChecksumKind, bool)>,
-    ) -> Result<(String, Option<Encryption>), Refusal> {
+    ) -> Result<(String, Option<Encryption>), Error> {
         let target = self.check_put(bucket, key, &attributes, &Condition::None, None).await?;
         let (kind, checksum_of_parts) = checksum.unwrap_or((ChecksumKind::Unspecified, false));
         let begun = self.begin_upload(&target, attributes, |create| {
@@ -69,42 +69,42 @@ impl<E: Env> Work<E> {
     /// The errors of a put; `NoSuchUpload`.
     pub async fn put_part<S: Source>(
         &self,
-        named: Named<'_>,
+        upload_ref: UploadRef<'_>,
         number: u32,
         source: S,
-        announced: Announced,
-    ) -> Result<Done, Refusal> {
-        let created = self.check_part(named, number).await?;
-        let transfer = self.begin_transfer(announced.size.unwrap_or(u64::MAX)).await?;
-        self.write_part(named, (created, number), transfer.of(source), announced).await
+        expected: ExpectedBody,
+    ) -> Result<PutResult, Error> {
+        let created = self.check_part(upload_ref, number).await?;
+        let transfer = self.begin_transfer(expected.size.unwrap_or(u64::MAX)).await?;
+        self.write_part(upload_ref, (created, number), transfer.of(source), expected).await
     }
 
     /// The checks that need no byte of the part. Returns the S3 metadata of the upload, which never changes.
-    async fn check_part(&self, named: Named<'_>, number: u32) -> Result<S3Facts, Refusal> {
+    async fn check_part(&self, upload_ref: UploadRef<'_>, number: u32) -> Result<S3Facts, Error> {
         if !(1..=PARTS_MAX).contains(&number) {
             let text = format!("the part number must be between 1 and {PARTS_MAX}");
-            return Err(Refusal::new(Code::InvalidArgument, text));
+            return Err(Error::new(Code::InvalidArgument, text));
         }
-        Ok(self.list_parts(named, PARTS_MAX, 1).await?.0)
+        Ok(self.list_parts(upload_ref, PARTS_MAX, 1).await?.0)
     }
 
     async fn write_part<S: Source>(
         &self,
-        named: Named<'_>,
+        upload_ref: UploadRef<'_>,
         (created, number): (S3Facts, u32),
         source: S,
-        mut announced: Announced,
-    ) -> Result<Done, Refusal> {
-        let (key, upload) = named.parse()?;
-        let bucket = self.bucket(Right::Write, named.bucket, key.as_bytes())?;
+        mut expected: ExpectedBody,
+    ) -> Result<PutResult, Error> {
+        let (key, upload) = upload_ref.parse()?;
+        let bucket = self.bucket(Right::Write, upload_ref.bucket, key.as_bytes())?;
         if created.checksum_kind() != ChecksumKind::Unspecified {
-            announced.checksum.get_or_insert((created.checksum_kind(), Value::Unknown));
+            expected.checksum.get_or_insert((created.checksum_kind(), ExpectedChecksum::Unknown));
         }
-        let data_key = self.cipher_of(&created, named.customer_key)?.zip(created.encryption);
+        let data_key = self.cipher_of(&created, upload_ref.customer_key)?.zip(created.encryption);
         let data_key = data_key.map(|(cipher, encryption)| DataKey { cipher, encryption });
         let salt = if data_key.is_some() { self.env().rng().u64() } else { 0 };
-        let size = announced.size;
-        let (source, sums) = digested(self.env(), source, announced);
+        let size = expected.size;
+        let (source, sums) = digested(self.env(), source, expected);
         let source =
             Encrypted { source, cipher: data_key.as_ref().map(|data_key| &data_key.cipher), salt, offset: 0 };
         let hint_encryption =
@@ -118,7 +118,7 @@ impl<E: Env> Work<E> {
         };
         let put = bucket.put_part(&key, (upload, number), source, size, hint_encryption, facts);
         let receipt = Box::pin(put).await?;
-        Ok(Done { etag: hex(&kept.md5), modified: receipt.modified, facts: kept, version: None })
+        Ok(PutResult { etag: hex(&kept.md5), modified: receipt.modified, facts: kept, version: None })
     }
 
     /// Copies another object, or a range of it, into a part. Also returns the version id of the source.
@@ -128,20 +128,20 @@ impl<E: Env> Work<E> {
     /// The errors of a get and of a put.
     pub async fn copy_part(
         &self,
-        named: Named<'_>,
+        upload_ref: UploadRef<'_>,
         number: u32,
-        from: (&str, GetAsked),
-    ) -> Result<(Done, Option<String>), Refusal> {
-        let (created, range) = (self.check_part(named, number).await?, from.1.range);
-        let found = Box::pin(self.get_object(from.0, from.1)).await.map_err(of_source)?;
-        let (version, size) = (found.head.version.clone(), found.head.object.info.size);
-        if matches!(range, Some(Bytewise::From(_, Some(last))) if last >= size) {
+        from: (&str, GetRequest),
+    ) -> Result<(PutResult, Option<String>), Error> {
+        let (created, range) = (self.check_part(upload_ref, number).await?, from.1.range);
+        let reader = Box::pin(self.get_object(from.0, from.1)).await.map_err(of_source)?;
+        let (version, size) = (reader.head.version.clone(), reader.head.object.info.size);
+        if matches!(range, Some(RangeSpec::From(_, Some(last))) if last >= size) {
             let text = format!("the range extends past the end of the source object, which has {size} bytes");
-            return Err(Refusal::new(Code::InvalidRange, text));
+            return Err(Error::new(Code::InvalidRange, text));
         }
-        let announced = Announced { size: Some(found.length()), ..Default::default() };
-        let done = self.write_part(named, (created, number), found, announced).await?;
-        Ok((done, version))
+        let expected = ExpectedBody { size: Some(reader.length()), ..Default::default() };
+        let stored = self.write_part(upload_ref, (created, number), reader, expected).await?;
+        Ok((stored, version))
     }
 
     /// Aborts an upload. With `initiated`, the upload must have been created at that time.
@@ -149,12 +149,16 @@ impl<E: Env> Work<E> {
     /// # Errors
     ///
     /// `NoSuchUpload`, `PreconditionFailed`, `AccessDenied`.
-    pub async fn abort_upload(&self, named: Named<'_>, initiated: Option<Timestamp>) -> Result<(), Refusal> {
-        let (key, upload) = named.parse()?;
-        let bucket = self.bucket(Right::Write, named.bucket, key.as_bytes())?;
+    pub async fn abort_upload(
+        &self,
+        upload_ref: UploadRef<'_>,
+        initiated: Option<Timestamp>,
+    ) -> Result<(), Error> {
+        let (key, upload) = upload_ref.parse()?;
+        let bucket = self.bucket(Right::Write, upload_ref.bucket, key.as_bytes())?;
         if initiated.is_some_and(|time| seconds(time) != seconds(upload.made())) {
             let text = "the upload was not initiated at the time in x-amz-if-match-initiated-time: it was not aborted";
-            return Err(Refusal::new(Code::PreconditionFailed, text));
+            return Err(Error::new(Code::PreconditionFailed, text));
         }
         Ok(bucket.abort_upload(&key, upload).await?)
     }
@@ -166,27 +170,27 @@ impl<E: Env> Work<E> {
     /// `NoSuchUpload`, `AccessDenied`.
     pub async fn list_parts(
         &self,
-        named: Named<'_>,
+        upload_ref: UploadRef<'_>,
         after: u32,
         limit: usize,
-    ) -> Result<(S3Facts, Vec<Part>, bool), Refusal> {
-        let (key, upload) = named.parse()?;
-        let bucket = self.bucket(Right::Write, named.bucket, key.as_bytes())?;
-        let asked = u32::try_from(limit.clamp(1, LIST_PAGE_MAX)).unwrap_or(u32::MAX);
-        let mut reply = bucket.parts(&key, upload, after, asked).await?;
+    ) -> Result<(S3Facts, Vec<Part>, bool), Error> {
+        let (key, upload) = upload_ref.parse()?;
+        let bucket = self.bucket(Right::Write, upload_ref.bucket, key.as_bytes())?;
+        let requested = u32::try_from(limit.clamp(1, LIST_PAGE_MAX)).unwrap_or(u32::MAX);
+        let mut reply = bucket.parts(&key, upload, after, requested).await?;
         let created = reply.s3.unwrap_or_default();
-        if named.customer_key.is_some() {
-            self.cipher_of(&created, named.customer_key)?;
+        if upload_ref.customer_key.is_some() {
+            self.cipher_of(&created, upload_ref.customer_key)?;
         }
         reply.parts.truncate(limit);
         Ok((created, reply.parts, reply.more && limit > 0))
     }
 
-    pub(crate) async fn all_parts(&self, named: Named<'_>) -> Result<(S3Facts, Vec<Part>), Refusal> {
+    pub(crate) async fn all_parts(&self, upload_ref: UploadRef<'_>) -> Result<(S3Facts, Vec<Part>), Error> {
         let mut all: Vec<Part> = Vec::new();
         loop {
             let after = all.last().map_or(0, |part| part.number);
-            let (created, parts, more) = self.list_parts(named, after, LIST_PAGE_MAX).await?;
+            let (created, parts, more) = self.list_parts(upload_ref, after, LIST_PAGE_MAX).await?;
             all.extend(parts);
             if !more {
                 return Ok((created, all));

@@ -7,7 +7,7 @@ use proto::wire::S3Facts;
 
 use crate::cipher::part_at;
 use crate::digest::{Checksum, of_part};
-use crate::error::{Code, Refusal};
+use crate::error::{Code, Error};
 
 /// The check of the parts that a read covers from their first byte.
 #[derive(Default)]
@@ -15,12 +15,7 @@ pub(crate) struct PartCheck(Option<Checksum>);
 
 impl PartCheck {
     /// Takes the next plain bytes, which begin at `offset` in the object. Fails if they end a part whose checksum is wrong.
-    pub(crate) fn update(
-        &mut self,
-        facts: &S3Facts,
-        mut offset: u64,
-        mut plain: &[u8],
-    ) -> Result<(), Refusal> {
+    pub(crate) fn update(&mut self, facts: &S3Facts, mut offset: u64, mut plain: &[u8]) -> Result<(), Error> {
         while !plain.is_empty()
             && !facts.part_checksums.is_empty()
             && let Some((part, within, left)) = part_at(&facts.part_sizes, offset)
@@ -39,7 +34,7 @@ impl PartCheck {
                      `clusterctl s3 verify` finds all such objects",
                     part + 1
                 );
-                return Err(Refusal::new(Code::InternalError, text));
+                return Err(Error::new(Code::InternalError, text));
             }
         }
         Ok(())

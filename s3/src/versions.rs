@@ -6,9 +6,9 @@ use proto::limits::NULL_VERSION;
 use proto::wire::Versioning;
 use proto::{ObjectKey, Version};
 
-use crate::access::Work;
-use crate::error::{Code, Refusal};
-use crate::list::ListAsked;
+use crate::access::RequestContext;
+use crate::error::{Code, Error};
+use crate::list::ListRequest;
 
 /// The id of a version that has no id of its own, because the bucket was not versioned when it was put.
 pub const NULL: &str = "null";
@@ -18,7 +18,7 @@ pub const NULL: &str = "null";
 /// # Errors
 ///
 /// `InvalidArgument` when the text is not a valid version id.
-pub fn parse(text: Option<&str>) -> Result<u64, Refusal> {
+pub fn parse(text: Option<&str>) -> Result<u64, Error> {
     match text {
         None | Some("") => Ok(0),
         Some(NULL) => Ok(NULL_VERSION),
@@ -30,7 +30,7 @@ pub fn parse(text: Option<&str>) -> Result<u64, Refusal> {
                     "{text:?} is not a valid version ID: use one that ListObjectVersions or PutObject returned"
                 )
             };
-            number.ok_or_else(|| Refusal::new(Code::InvalidArgument, wrong()))
+            number.ok_or_else(|| Error::new(Code::InvalidArgument, wrong()))
         }
     }
 }
@@ -55,15 +55,15 @@ pub(crate) async fn describe<E: Env>(
     bucket: &Bucket<E>,
     key: &ObjectKey,
     version: u64,
-) -> Result<Option<S3Object>, Refusal> {
-    match bucket.describe(key, version).await.map_err(Refusal::from) {
+) -> Result<Option<S3Object>, Error> {
+    match bucket.describe(key, version).await.map_err(Error::from) {
         Ok((found, _)) => Ok(Some(found)),
-        Err(refusal) if refusal.code == Code::NoSuchKey => Ok(None),
-        Err(refusal) => Err(refusal),
+        Err(error) if error.code == Code::NoSuchKey => Ok(None),
+        Err(error) => Err(error),
     }
 }
 
-impl<E: Env> Work<E> {
+impl<E: Env> RequestContext<E> {
     /// A page of versions and delete markers. It begins after the version `after_version` of the key `after`, or after all
     /// versions of that key if `after_version` is 0.
     ///
@@ -73,11 +73,11 @@ impl<E: Env> Work<E> {
     pub async fn list_versions(
         &self,
         bucket: &str,
-        asked: ListAsked,
+        request: ListRequest,
         mut after_version: u64,
-    ) -> Result<client::VersionsPage, Refusal> {
-        let bucket = self.bucket(proto::wire::Right::List, bucket, &asked.prefix)?;
-        let Some((after_key, limit)) = asked.start() else {
+    ) -> Result<client::VersionsPage, Error> {
+        let bucket = self.bucket(proto::wire::Right::List, bucket, &request.prefix)?;
+        let Some((after_key, limit)) = request.start() else {
             bucket.settings().await?;
             return Ok(client::VersionsPage::default());
         };
@@ -89,8 +89,8 @@ impl<E: Env> Work<E> {
             after_version = null.map_or(NULL_VERSION - 1, |null| null.info.version.0);
         }
         let ask = proto::wire::ListVersions {
-            prefix: asked.prefix,
-            delimiter: asked.delimiter,
+            prefix: request.prefix,
+            delimiter: request.delimiter,
             after_version: if after_key.is_empty() { 0 } else { after_version },
             after_key,
             limit: u32::try_from(limit).unwrap_or(u32::MAX),
@@ -113,11 +113,7 @@ mod tests {
         for wrong in
             ["0", "1f", "0000000000000000", "+00000000000001f", "NULL", "3/L4kqtJlcpXroDTDmJ+rmSpXd3dIbrHY"]
         {
-            assert_eq!(
-                parse(Some(wrong)).map_err(|refusal| refusal.code),
-                Err(Code::InvalidArgument),
-                "{wrong}"
-            );
+            assert_eq!(parse(Some(wrong)).map_err(|error| error.code), Err(Code::InvalidArgument), "{wrong}");
         }
         assert_eq!(version_id(Versioning::Never, false, Version(1)), None);
         assert_eq!(version_id(Versioning::Suspended, false, Version(1)), Some(NULL.to_owned()));

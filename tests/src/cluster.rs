@@ -308,7 +308,7 @@ impl TestCluster {
 
     /// Bootstraps a cluster whose daemons are running.
     pub async fn found(&self) {
-        if let Err(error) = dev::found(self.path(), &self.layout).await {
+        if let Err(error) = dev::bootstrap(self.path(), &self.layout).await {
             let ended = self.names("all").into_iter().filter(|name| !self.runs(name));
             let last = |name: &str| self.log_of(name).lines().last().unwrap_or_default().to_owned();
             let ended: Vec<_> = ended.map(|name| format!("{name} has ended: {}", last(&name))).collect();

@@ -6,8 +6,8 @@
 use bytes::Bytes;
 use http::HeaderMap;
 use proto::wire::ChecksumKind;
-use s3::digest::Value;
-use s3::{Code, Refusal};
+use s3::digest::ExpectedChecksum;
+use s3::{Code, Error};
 use s3s::TrailingHeaders;
 use s3s::checksum::ChecksumHasher;
 use s3s::dto;
@@ -52,12 +52,12 @@ algorithms! {
 }
 
 impl Algorithm {
-    pub(crate) fn named(name: &str) -> Result<&'static Self, Refusal> {
+    pub(crate) fn named(name: &str) -> Result<&'static Self, Error> {
         ALGORITHMS.iter().find(|known| known.name.eq_ignore_ascii_case(name)).ok_or_else(|| unsupported(name))
     }
 
     /// The kind as which the checksum is stored. Other algorithms are refused.
-    pub(crate) fn stored(&self) -> Result<ChecksumKind, Refusal> {
+    pub(crate) fn stored(&self) -> Result<ChecksumKind, Error> {
         self.kind.ok_or_else(|| unsupported(self.name))
     }
 
@@ -69,15 +69,15 @@ impl Algorithm {
     }
 }
 
-fn unsupported(name: &str) -> Refusal {
+fn unsupported(name: &str) -> Error {
     let text = format!(
         "the checksum algorithm {name:?} is not supported for this request: use CRC32, CRC32C, CRC64NVME, SHA1 or SHA256"
     );
-    Refusal::new(Code::InvalidRequest, text)
+    Error::new(Code::InvalidRequest, text)
 }
 
 /// The algorithm of a header that carries a checksum; `None` for other headers.
-pub(crate) fn algorithm_of(header: &str) -> Option<Result<&'static Algorithm, Refusal>> {
+pub(crate) fn algorithm_of(header: &str) -> Option<Result<&'static Algorithm, Error>> {
     header.strip_prefix(PREFIX).filter(|name| !OTHER_HEADERS.contains(name)).map(Algorithm::named)
 }
 
@@ -86,15 +86,15 @@ pub(crate) fn from_base64(text: &str) -> Option<Bytes> {
 }
 
 /// The value of a checksum in a request.
-pub(crate) fn value(text: &str) -> Result<Bytes, Refusal> {
+pub(crate) fn value(text: &str) -> Result<Bytes, Error> {
     from_base64(text)
-        .ok_or_else(|| Refusal::new(Code::BadDigest, "a checksum in the request is not valid base64"))
+        .ok_or_else(|| Error::new(Code::BadDigest, "a checksum in the request is not valid base64"))
 }
 
 /// The value of `Content-MD5`.
-pub(crate) fn content_md5(headers: &HeaderMap) -> Result<Option<Bytes>, Refusal> {
+pub(crate) fn content_md5(headers: &HeaderMap) -> Result<Option<Bytes>, Error> {
     let parse = |text: String| from_base64(&text).filter(|bytes| bytes.len() == 16);
-    let wrong = || Refusal::new(Code::InvalidDigest, "Content-MD5 must be 16 bytes in base64");
+    let wrong = || Error::new(Code::InvalidDigest, "Content-MD5 must be 16 bytes in base64");
     text::header(headers, "content-md5").map(|text| parse(text).ok_or_else(wrong)).transpose()
 }
 
@@ -111,7 +111,7 @@ pub(crate) struct Checksums {
 
 impl Checksums {
     /// The checksums in `x-amz-checksum-…`.
-    pub(crate) fn of(headers: &HeaderMap, trailers: Option<TrailingHeaders>) -> Result<Self, Refusal> {
+    pub(crate) fn of(headers: &HeaderMap, trailers: Option<TrailingHeaders>) -> Result<Self, Error> {
         let mut expected = Vec::new();
         for name in headers.keys() {
             if let Some((algorithm, text)) = algorithm_of(name.as_str()).zip(text::header(headers, name)) {
@@ -133,7 +133,7 @@ impl Checksums {
     }
 
     /// Adds `Content-MD5`.
-    pub(crate) fn with_content_md5(mut self, headers: &HeaderMap) -> Result<Self, Refusal> {
+    pub(crate) fn with_content_md5(mut self, headers: &HeaderMap) -> Result<Self, Error> {
         if let Some(md5) = content_md5(headers)? {
             self.expected.push((Algorithm::named("md5")?, Some(md5)));
         }
@@ -141,13 +141,14 @@ impl Checksums {
     }
 
     /// Removes the checksum that the crate `s3` will compare and store.
-    pub(crate) fn take_stored(&mut self) -> Option<(ChecksumKind, Value)> {
+    pub(crate) fn take_stored(&mut self) -> Option<(ChecksumKind, ExpectedChecksum)> {
         let Some(place) = self.expected.iter().position(|(algorithm, _)| algorithm.kind.is_some()) else {
-            return Some((self.chosen?.kind?, Value::Unknown));
+            return Some((self.chosen?.kind?, ExpectedChecksum::Unknown));
         };
         let ((algorithm, value), trailers) = (self.expected.remove(place), self.trailers.clone());
-        let behind = || Value::Behind(Box::new(move || trailer(trailers.as_ref(), algorithm)));
-        Some((algorithm.kind?, value.map_or_else(behind, Value::Known)))
+        let in_trailer =
+            || ExpectedChecksum::Trailer(Box::new(move || trailer(trailers.as_ref(), algorithm)));
+        Some((algorithm.kind?, value.map_or_else(in_trailer, ExpectedChecksum::Known)))
     }
 
     /// Takes the next bytes of the body.
@@ -158,7 +159,7 @@ impl Checksums {
     }
 
     /// Compares the checksums at the end of the body.
-    pub(crate) fn compare(&mut self) -> Result<(), Refusal> {
+    pub(crate) fn compare(&mut self) -> Result<(), Error> {
         if self.expected.is_empty() {
             return Ok(());
         }
@@ -170,7 +171,7 @@ impl Checksums {
                     "the request body does not match its checksum ({}): it may have been damaged in transit; send it again",
                     algorithm.name.to_uppercase()
                 );
-                return Err(Refusal::new(Code::BadDigest, text));
+                return Err(Error::new(Code::BadDigest, text));
             }
         }
         Ok(())
@@ -193,7 +194,7 @@ fn trailer(trailers: Option<&TrailingHeaders>, algorithm: &Algorithm) -> Option<
 mod tests {
     use super::*;
 
-    fn checksums(headers: &[(&str, &str)]) -> Result<Checksums, Refusal> {
+    fn checksums(headers: &[(&str, &str)]) -> Result<Checksums, Error> {
         let headers =
             headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
         Checksums::of(&headers, None)?.with_content_md5(&headers)
@@ -207,7 +208,7 @@ mod tests {
                 checksums.update(b"x");
                 checksums.compare()
             });
-            compared.map_err(|refusal| refusal.code)
+            compared.map_err(|error| error.code)
         };
         let (crc, md5) = (("x-amz-checksum-crc32", "jNwWgw=="), ("content-md5", "ndTkYSaMgDT1yFZOFVxnpg=="));
         assert_eq!(compare(&[crc, md5, ("x-amz-checksum-type", "FULL_OBJECT")]), Ok(()));

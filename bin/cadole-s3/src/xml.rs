@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quick_xml::Reader;
 use quick_xml::escape::{partial_escape, resolve_xml_entity};
 use quick_xml::events::Event;
-use s3::{Code, Refusal};
+use s3::{Code, Error};
 use s3s::xml::{SerResult, Serializer};
 
 /// The deepest document of S3 has 6 levels.
@@ -61,12 +61,12 @@ const NUMBERS: [&str; 10] = [
     "Years",
 ];
 
-fn malformed(problem: impl std::fmt::Display) -> Refusal {
-    Refusal::new(Code::MalformedXML, format!("the XML of the request is not valid: {problem}"))
+fn malformed(problem: impl std::fmt::Display) -> Error {
+    Error::new(Code::MalformedXML, format!("the XML of the request is not valid: {problem}"))
 }
 
 /// Rewrites a document with nothing but elements and text.
-pub(crate) fn normalize(document: &[u8]) -> Result<Bytes, Refusal> {
+pub(crate) fn normalize(document: &[u8]) -> Result<Bytes, Error> {
     let document = str::from_utf8(document).map_err(|_| malformed("it is not in UTF-8"))?;
     let mut reader = Reader::from_str(document);
     reader.config_mut().expand_empty_elements = true;
@@ -134,7 +134,7 @@ pub(crate) fn normalize(document: &[u8]) -> Result<Bytes, Refusal> {
     }
 }
 
-fn check_child(open: &[String], name: &str) -> Result<(), Refusal> {
+fn check_child(open: &[String], name: &str) -> Result<(), Error> {
     if open.len() >= DEPTH_MAX {
         return Err(malformed(format!("it has more than {DEPTH_MAX} levels")));
     }
@@ -149,12 +149,12 @@ fn check_child(open: &[String], name: &str) -> Result<(), Refusal> {
 /// Writes a document. Control characters become character references, as in Amazon S3.
 pub(crate) fn write(
     content: impl FnOnce(&mut Serializer<&mut Vec<u8>>) -> SerResult,
-) -> Result<Bytes, Refusal> {
+) -> Result<Bytes, Error> {
     let mut raw = Vec::new();
     let mut serializer = Serializer::new(&mut raw);
     let written = serializer.decl().and_then(|()| content(&mut serializer));
-    written.map_err(|error| Refusal::new(Code::InternalError, error.to_string()))?;
-    let raw = String::from_utf8(raw).map_err(|error| Refusal::new(Code::InternalError, error.to_string()))?;
+    written.map_err(|error| Error::new(Code::InternalError, error.to_string()))?;
+    let raw = String::from_utf8(raw).map_err(|error| Error::new(Code::InternalError, error.to_string()))?;
     let is_special =
         |character| matches!(character, '\0'..='\x08' | '\x0b'..='\x1f' | '\u{fffe}' | '\u{ffff}');
     if !raw.contains(is_special) {
@@ -208,8 +208,8 @@ mod tests {
             ("<a/>".repeat(CHILDREN_MAX + 1).as_bytes(), "too many elements"),
             ("<a>".repeat(DEPTH_MAX + 1).as_bytes(), "levels"),
         ] {
-            let refusal = normalize(document).unwrap_err();
-            assert!(refusal.code == Code::MalformedXML && refusal.message.contains(cause), "{refusal}");
+            let error = normalize(document).unwrap_err();
+            assert!(error.code == Code::MalformedXML && error.message.contains(cause), "{error}");
         }
     }
 

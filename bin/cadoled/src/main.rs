@@ -33,7 +33,7 @@ fn main() -> ExitCode {
 }
 
 fn run(command: Command) -> anyhow::Result<End> {
-    let said = match command {
+    let printed = match command {
         Command::Meta { config } => return run_meta(&config),
         Command::Node { config } => return run_node(&config),
         Command::Init(arguments) => init::run(&arguments)?,
@@ -50,8 +50,8 @@ fn run(command: Command) -> anyhow::Result<End> {
             clap_mangen::generate_to(Arguments::command(), directory).map(|()| String::new())?
         }
     };
-    if !said.is_empty() {
-        match writeln!(io::stdout(), "{said}") {
+    if !printed.is_empty() {
+        match writeln!(io::stdout(), "{printed}") {
             // The reader of a pipe, such as `head`, may close it early. That is not a failure.
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
                 return Err(error).context("cannot write to standard output");

@@ -70,7 +70,7 @@ async fn reload(host: &Host) {
         Ok(true) => {}
         Ok(false) => info!(target: LOG, "the certificate on disk is already in use"),
         Err(error) => {
-            warn!(target: LOG, %error, "the certificate on disk is of no use: this process goes on with the one it has")
+            warn!(target: LOG, %error, "the certificate on disk cannot be used; keeping the current one")
         }
     }
 }

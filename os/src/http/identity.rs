@@ -54,7 +54,7 @@ impl Certificate {
                     info!(file = %self.chain.display(), "the certificate has changed: new connections use it")
                 }
                 Ok(Err(error)) => {
-                    warn!(%error, "the certificate on disk is of no use: the one that was there before stays");
+                    warn!(%error, "the certificate on disk cannot be used; keeping the current one");
                 }
                 Ok(Ok(false)) | Err(_) => {}
             }

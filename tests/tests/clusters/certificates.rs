@@ -64,7 +64,7 @@ async fn certificates_are_renewed_under_running_daemons() {
     std::fs::write(cluster.path().join("certs/node-1.crt"), "half a certif").expect("written");
     hang_up();
     wait_until_ending(&cluster, &["node 1"]).await;
-    assert!(cluster.log_of("node-1").contains("of no use"));
+    assert!(cluster.log_of("node-1").contains("cannot be used"));
     assert_eq!(pids(), before, "no daemon has ended");
 
     // A reload also sends the newest hash of the audit.

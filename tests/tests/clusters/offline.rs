@@ -58,7 +58,7 @@ async fn start() -> TestCluster {
         fs::write(&config, limited).expect("written");
     }
     cluster.start_again("all");
-    dev::found(cluster.path(), cluster.layout()).await.expect("the cluster is founded");
+    dev::bootstrap(cluster.path(), cluster.layout()).await.expect("the cluster is founded");
     cluster
 }
 

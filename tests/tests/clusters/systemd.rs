@@ -83,7 +83,7 @@ async fn daemons_report_to_systemd() {
             |priority, text| log().lines().any(|line| line.starts_with(priority) && line.contains(text));
         assert!(
             has("<6>", "told to stop")
-                && has("<4>", "of no use")
+                && has("<4>", "cannot be used")
                 && log().lines().all(|line| line.starts_with('<')),
             "{}",
             log()

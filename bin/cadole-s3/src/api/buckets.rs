@@ -2,25 +2,25 @@
 
 use proto::wire::{CorsRule, CorsRules, SetBucket, Tags, Versioning};
 use s3::buckets::NewBucket;
-use s3::{Code, Refusal};
+use s3::{Code, Error};
 use s3s::dto;
 
-use super::answers::{REGION, document, grants, no_content, ok, owner, tag_set};
 use super::fields::fields;
-use super::guards::check_ownership;
 use super::requests::{self, malformed, unsupported};
-use super::{Answer, Call};
+use super::responses::{REGION, document, grants, no_content, ok, owner, tag_set};
+use super::security::check_ownership;
+use super::{ApiResult, Call};
 
 pub(super) async fn create_bucket(
     call: &Call,
     input: dto::CreateBucketInput,
-) -> Answer<dto::CreateBucketOutput> {
+) -> ApiResult<dto::CreateBucketOutput> {
     fields!(input: CreateBucketInput {
         acl, bucket, bucket_namespace, create_bucket_configuration, grant_full_control, grant_read, grant_read_acp, grant_write,
         grant_write_acp, object_lock_enabled_for_bucket, object_ownership,
     });
     let others = [grant_full_control, grant_read_acp, grant_write, grant_write_acp];
-    call.work.check_acl(
+    call.context.check_acl(
         &bucket,
         &requests::acl(acl.as_ref().map(dto::BucketCannedACL::as_str), grant_read, others),
     )?;
@@ -35,11 +35,11 @@ pub(super) async fn create_bucket(
         is_owner_enforced: object_ownership.is_some(),
         tags: requests::tag_set(initial_tags(create_bucket_configuration.unwrap_or_default())?)?,
     };
-    call.work.ensure_bucket(&bucket, new).await?;
+    call.context.ensure_bucket(&bucket, new).await?;
     ok(dto::CreateBucketOutput { location: Some(format!("/{bucket}")), ..Default::default() })
 }
 
-fn initial_tags(configuration: dto::CreateBucketConfiguration) -> Result<dto::TagSet, Refusal> {
+fn initial_tags(configuration: dto::CreateBucketConfiguration) -> Result<dto::TagSet, Error> {
     fields!(configuration: CreateBucketConfiguration { bucket, location, tags } except { location_constraint });
     if bucket.is_some() || location.is_some() {
         return Err(unsupported(
@@ -52,15 +52,18 @@ fn initial_tags(configuration: dto::CreateBucketConfiguration) -> Result<dto::Ta
 pub(super) async fn delete_bucket(
     call: &Call,
     input: dto::DeleteBucketInput,
-) -> Answer<dto::DeleteBucketOutput> {
+) -> ApiResult<dto::DeleteBucketOutput> {
     fields!(input: DeleteBucketInput { bucket } except { expected_bucket_owner });
-    call.work.delete_bucket(&bucket).await?;
+    call.context.delete_bucket(&bucket).await?;
     no_content(dto::DeleteBucketOutput {})
 }
 
-pub(super) async fn head_bucket(call: &Call, input: dto::HeadBucketInput) -> Answer<dto::HeadBucketOutput> {
+pub(super) async fn head_bucket(
+    call: &Call,
+    input: dto::HeadBucketInput,
+) -> ApiResult<dto::HeadBucketOutput> {
     fields!(input: HeadBucketInput { bucket } except { expected_bucket_owner });
-    call.work.head_bucket(&bucket).await?;
+    call.context.head_bucket(&bucket).await?;
     let bucket_region = Some(REGION.to_owned());
     ok(dto::HeadBucketOutput { bucket_region, ..Default::default() })
 }
@@ -68,18 +71,18 @@ pub(super) async fn head_bucket(call: &Call, input: dto::HeadBucketInput) -> Ans
 pub(super) async fn get_bucket_location(
     call: &Call,
     input: dto::GetBucketLocationInput,
-) -> Answer<dto::GetBucketLocationOutput> {
+) -> ApiResult<dto::GetBucketLocationOutput> {
     fields!(input: GetBucketLocationInput { bucket } except { expected_bucket_owner });
-    call.work.head_bucket(&bucket).await?;
+    call.context.head_bucket(&bucket).await?;
     ok(dto::GetBucketLocationOutput::default())
 }
 
 pub(super) async fn get_bucket_versioning(
     call: &Call,
     input: dto::GetBucketVersioningInput,
-) -> Answer<dto::GetBucketVersioningOutput> {
+) -> ApiResult<dto::GetBucketVersioningOutput> {
     fields!(input: GetBucketVersioningInput { bucket } except { expected_bucket_owner });
-    let found = call.work.head_bucket(&bucket).await?;
+    let found = call.context.head_bucket(&bucket).await?;
     let status = match found.versioning() {
         Versioning::Never => None,
         Versioning::Enabled => Some(dto::BucketVersioningStatus::ENABLED),
@@ -92,7 +95,7 @@ pub(super) async fn get_bucket_versioning(
 pub(super) async fn put_bucket_versioning(
     call: &Call,
     input: dto::PutBucketVersioningInput,
-) -> Answer<dto::PutBucketVersioningOutput> {
+) -> ApiResult<dto::PutBucketVersioningOutput> {
     fields!(input: PutBucketVersioningInput { bucket, versioning_configuration } except { checksum_algorithm, content_md5, expected_bucket_owner, mfa });
     fields!(versioning_configuration: VersioningConfiguration { mfa_delete, status });
     if mfa_delete.is_some_and(|delete| delete.as_str() != dto::MFADelete::DISABLED) {
@@ -104,18 +107,18 @@ pub(super) async fn put_bucket_versioning(
         _ => return Err(malformed("the versioning Status must be Enabled or Suspended")),
     };
     let set = SetBucket { versioning: Some(versioning.into()), ..Default::default() };
-    call.work.set_bucket(&bucket, set).await?;
+    call.context.set_bucket(&bucket, set).await?;
     ok(dto::PutBucketVersioningOutput {})
 }
 
 pub(super) async fn get_bucket_tagging(
     call: &Call,
     input: dto::GetBucketTaggingInput,
-) -> Answer<dto::GetBucketTaggingOutput> {
+) -> ApiResult<dto::GetBucketTaggingOutput> {
     fields!(input: GetBucketTaggingInput { bucket } except { expected_bucket_owner });
-    let found = call.work.head_bucket(&bucket).await?;
+    let found = call.context.head_bucket(&bucket).await?;
     if found.tags.is_empty() {
-        return Err(Refusal::new(Code::NoSuchTagSet, "the bucket has no tags"));
+        return Err(Error::new(Code::NoSuchTagSet, "the bucket has no tags"));
     }
     document(&dto::GetBucketTaggingOutput { tag_set: tag_set(found.tags) })
 }
@@ -123,33 +126,33 @@ pub(super) async fn get_bucket_tagging(
 pub(super) async fn put_bucket_tagging(
     call: &Call,
     input: dto::PutBucketTaggingInput,
-) -> Answer<dto::PutBucketTaggingOutput> {
+) -> ApiResult<dto::PutBucketTaggingOutput> {
     fields!(input: PutBucketTaggingInput { bucket, tagging } except { checksum_algorithm, content_md5, expected_bucket_owner });
     fields!(tagging: Tagging { tag_set });
     let tags = requests::tag_set(tag_set)?;
     let set = SetBucket { tags: Some(Tags { tags }), ..Default::default() };
-    call.work.set_bucket(&bucket, set).await?;
+    call.context.set_bucket(&bucket, set).await?;
     no_content(dto::PutBucketTaggingOutput {})
 }
 
 pub(super) async fn delete_bucket_tagging(
     call: &Call,
     input: dto::DeleteBucketTaggingInput,
-) -> Answer<dto::DeleteBucketTaggingOutput> {
+) -> ApiResult<dto::DeleteBucketTaggingOutput> {
     fields!(input: DeleteBucketTaggingInput { bucket } except { expected_bucket_owner });
     let set = SetBucket { tags: Some(Tags::default()), ..Default::default() };
-    call.work.set_bucket(&bucket, set).await?;
+    call.context.set_bucket(&bucket, set).await?;
     no_content(dto::DeleteBucketTaggingOutput {})
 }
 
 pub(super) async fn get_bucket_cors(
     call: &Call,
     input: dto::GetBucketCorsInput,
-) -> Answer<dto::GetBucketCorsOutput> {
+) -> ApiResult<dto::GetBucketCorsOutput> {
     fields!(input: GetBucketCorsInput { bucket } except { expected_bucket_owner });
-    let found = call.work.head_bucket(&bucket).await?;
+    let found = call.context.head_bucket(&bucket).await?;
     if found.cors.is_empty() {
-        return Err(Refusal::new(Code::NoSuchCORSConfiguration, "the bucket has no CORS rules"));
+        return Err(Error::new(Code::NoSuchCORSConfiguration, "the bucket has no CORS rules"));
     }
     let some = |list: Vec<String>| (!list.is_empty()).then_some(list);
     let to_dto = |rule: CorsRule| dto::CORSRule {
@@ -167,31 +170,31 @@ pub(super) async fn get_bucket_cors(
 pub(super) async fn put_bucket_cors(
     call: &Call,
     input: dto::PutBucketCorsInput,
-) -> Answer<dto::PutBucketCorsOutput> {
+) -> ApiResult<dto::PutBucketCorsOutput> {
     fields!(input: PutBucketCorsInput { bucket, cors_configuration } except { checksum_algorithm, content_md5, expected_bucket_owner });
     fields!(cors_configuration: CORSConfiguration { cors_rules });
     let rules = cors_rules.into_iter().map(parse_cors);
-    let cors = Some(CorsRules { rules: rules.collect::<Result<_, Refusal>>()? });
-    call.work.set_bucket(&bucket, SetBucket { cors, ..Default::default() }).await?;
+    let cors = Some(CorsRules { rules: rules.collect::<Result<_, Error>>()? });
+    call.context.set_bucket(&bucket, SetBucket { cors, ..Default::default() }).await?;
     ok(dto::PutBucketCorsOutput {})
 }
 
 pub(super) async fn delete_bucket_cors(
     call: &Call,
     input: dto::DeleteBucketCorsInput,
-) -> Answer<dto::DeleteBucketCorsOutput> {
+) -> ApiResult<dto::DeleteBucketCorsOutput> {
     fields!(input: DeleteBucketCorsInput { bucket } except { expected_bucket_owner });
     let set = SetBucket { cors: Some(CorsRules::default()), ..Default::default() };
-    call.work.set_bucket(&bucket, set).await?;
+    call.context.set_bucket(&bucket, set).await?;
     no_content(dto::DeleteBucketCorsOutput {})
 }
 
 pub(super) async fn get_bucket_acl(
     call: &Call,
     input: dto::GetBucketAclInput,
-) -> Answer<dto::GetBucketAclOutput> {
+) -> ApiResult<dto::GetBucketAclOutput> {
     fields!(input: GetBucketAclInput { bucket } except { expected_bucket_owner });
-    call.work.head_bucket(&bucket).await?;
+    call.context.head_bucket(&bucket).await?;
     let owner = owner(call);
     ok(dto::GetBucketAclOutput { grants: Some(grants(&owner)), owner: Some(owner) })
 }
@@ -199,48 +202,48 @@ pub(super) async fn get_bucket_acl(
 pub(super) async fn put_bucket_acl(
     call: &Call,
     input: dto::PutBucketAclInput,
-) -> Answer<dto::PutBucketAclOutput> {
+) -> ApiResult<dto::PutBucketAclOutput> {
     fields!(input: PutBucketAclInput { access_control_policy, acl, bucket, grant_full_control, grant_read, grant_read_acp, grant_write, grant_write_acp } except { checksum_algorithm, content_md5, expected_bucket_owner });
     let others = [grant_full_control, grant_read_acp, grant_write, grant_write_acp];
     let mut acl = requests::acl(acl.as_ref().map(dto::BucketCannedACL::as_str), grant_read, others);
     acl.grants.extend(requests::grants(access_control_policy));
-    call.work.check_acl(&bucket, &acl)?;
-    call.work.head_bucket(&bucket).await?;
+    call.context.check_acl(&bucket, &acl)?;
+    call.context.head_bucket(&bucket).await?;
     ok(dto::PutBucketAclOutput {})
 }
 
 pub(super) async fn get_bucket_policy(
     call: &Call,
     input: dto::GetBucketPolicyInput,
-) -> Answer<dto::GetBucketPolicyOutput> {
+) -> ApiResult<dto::GetBucketPolicyOutput> {
     fields!(input: GetBucketPolicyInput { bucket } except { expected_bucket_owner });
-    call.work.head_bucket(&bucket).await?;
-    Err(Refusal::new(Code::NoSuchBucketPolicy, "the bucket has no policy"))
+    call.context.head_bucket(&bucket).await?;
+    Err(Error::new(Code::NoSuchBucketPolicy, "the bucket has no policy"))
 }
 
 pub(super) async fn get_bucket_website(
     call: &Call,
     input: dto::GetBucketWebsiteInput,
-) -> Answer<dto::GetBucketWebsiteOutput> {
+) -> ApiResult<dto::GetBucketWebsiteOutput> {
     fields!(input: GetBucketWebsiteInput { bucket } except { expected_bucket_owner });
-    call.work.head_bucket(&bucket).await?;
-    Err(Refusal::new(Code::NoSuchWebsiteConfiguration, "the bucket has no website configuration"))
+    call.context.head_bucket(&bucket).await?;
+    Err(Error::new(Code::NoSuchWebsiteConfiguration, "the bucket has no website configuration"))
 }
 
 pub(super) async fn get_bucket_replication(
     call: &Call,
     input: dto::GetBucketReplicationInput,
-) -> Answer<dto::GetBucketReplicationOutput> {
+) -> ApiResult<dto::GetBucketReplicationOutput> {
     fields!(input: GetBucketReplicationInput { bucket } except { expected_bucket_owner });
-    call.work.head_bucket(&bucket).await?;
-    Err(Refusal::new(
+    call.context.head_bucket(&bucket).await?;
+    Err(Error::new(
         Code::ReplicationConfigurationNotFoundError,
         "the bucket has no replication configuration",
     ))
 }
 
 /// Parses a rule from a request.
-fn parse_cors(rule: dto::CORSRule) -> Result<CorsRule, Refusal> {
+fn parse_cors(rule: dto::CORSRule) -> Result<CorsRule, Error> {
     const METHODS: [&str; 5] = ["GET", "PUT", "HEAD", "POST", "DELETE"];
     fields!(rule: CORSRule { allowed_headers, allowed_methods, allowed_origins, expose_headers, id, max_age_seconds });
     if allowed_origins.is_empty() || allowed_methods.is_empty() {
@@ -248,13 +251,13 @@ fn parse_cors(rule: dto::CORSRule) -> Result<CorsRule, Refusal> {
     }
     if let Some(method) = allowed_methods.iter().find(|method| !METHODS.contains(&method.as_str())) {
         let text = format!("{method:?} is not a valid AllowedMethod: use one of {}", METHODS.join(", "));
-        return Err(Refusal::new(Code::InvalidRequest, text));
+        return Err(Error::new(Code::InvalidRequest, text));
     }
     let headers = allowed_headers.unwrap_or_default();
     if let Some(pattern) =
         allowed_origins.iter().chain(&headers).find(|pattern| pattern.matches('*').count() > 1)
     {
-        return Err(Refusal::new(
+        return Err(Error::new(
             Code::InvalidRequest,
             format!("the CORS pattern {pattern:?} must not have more than one wildcard (*)"),
         ));

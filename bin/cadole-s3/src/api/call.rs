@@ -9,11 +9,11 @@ use http::HeaderMap;
 use os::Host;
 use os::http::Exchange;
 use percent_encoding::percent_decode_str;
-use s3::digest::Announced;
+use s3::digest::ExpectedBody;
 use s3::etag::Matches;
-use s3::get::{Conditions, GetAsked, Validator};
+use s3::get::{Conditions, GetRequest, Validator};
 use s3::put::{Attributes, Condition};
-use s3::{Code, Refusal, Work};
+use s3::{Code, Error, RequestContext};
 use s3s::dto::StreamingBlob;
 use s3s::{Body, TrailingHeaders};
 
@@ -34,7 +34,7 @@ pub(super) const STORED_HEADERS: [&str; 6] = [
 /// An admitted request.
 pub(crate) struct Call {
     /// Operations on behalf of its sender.
-    pub(crate) work: Work<Host>,
+    pub(crate) context: RequestContext<Host>,
     pub(crate) exchange: Exchange,
     /// All headers, with those of the query or the form.
     pub(crate) headers: HeaderMap,
@@ -54,14 +54,14 @@ impl Call {
         text::header(&self.headers, name)
     }
 
-    pub(crate) fn checksums(&self) -> Result<Checksums, Refusal> {
+    pub(crate) fn checksums(&self) -> Result<Checksums, Error> {
         Checksums::of(&self.headers, self.trailers.clone())
     }
 
     /// The bytes of an object or a part, and the properties that the request declares for them.
-    pub(super) fn upload(&self, body: Option<StreamingBlob>) -> Result<(CheckedBody, Announced), Refusal> {
+    pub(super) fn upload(&self, body: Option<StreamingBlob>) -> Result<(CheckedBody, ExpectedBody), Error> {
         if self.length.or(self.length_max).is_none() {
-            return Err(Refusal::new(
+            return Err(Error::new(
                 Code::MissingContentLength,
                 "the request must have a Content-Length header",
             ));
@@ -71,16 +71,20 @@ impl Call {
         if decoded.is_some_and(|length| length.parse().ok() != self.length) {
             // The framing of the chunks would be stored as the object's bytes.
             let text = "an aws-chunked body requires Signature Version 4 in the Authorization header, with x-amz-content-sha256: STREAMING-…";
-            return Err(Refusal::new(Code::InvalidRequest, text));
+            return Err(Error::new(Code::InvalidRequest, text));
         }
         let (mut others, md5) = (self.checksums()?, checksums::content_md5(&self.headers)?);
-        let announced =
-            Announced { size: self.length, size_max: self.length_max, md5, checksum: others.take_stored() };
-        Ok((CheckedBody::new(body.map(Body::from).unwrap_or_default(), others), announced))
+        let expected = ExpectedBody {
+            size: self.length,
+            size_max: self.length_max,
+            md5,
+            checksum: others.take_stored(),
+        };
+        Ok((CheckedBody::new(body.map(Body::from).unwrap_or_default(), others), expected))
     }
 
     /// The content type, the headers and the tags of a new object.
-    pub(super) fn attributes(&self) -> Result<Attributes, Refusal> {
+    pub(super) fn attributes(&self) -> Result<Attributes, Error> {
         let stored = |name: &str| {
             let text = self.header(name);
             Some((
@@ -115,14 +119,14 @@ impl Call {
     }
 
     /// The condition on the object that the call replaces.
-    pub(super) fn condition(&self) -> Result<Condition, Refusal> {
+    pub(super) fn condition(&self) -> Result<Condition, Error> {
         let Conditions { matches, none_match, .. } = self.conditions("");
         match (matches, none_match) {
             (None, None) => Ok(Condition::None),
             (None, Some(Matches::Any)) => Ok(Condition::Absent),
             (Some(matches), None) => Ok(Condition::Match(matches)),
             (None, Some(other)) => Ok(Condition::Other(other)),
-            (Some(_), Some(_)) => Err(Refusal::new(
+            (Some(_), Some(_)) => Err(Error::new(
                 Code::InvalidRequest,
                 "If-Match and If-None-Match cannot be combined in a write: send only one of them",
             )),
@@ -130,30 +134,29 @@ impl Call {
     }
 
     /// The bucket and the object from which a copy is made.
-    pub(super) fn source(&self) -> Result<(String, GetAsked), Refusal> {
+    pub(super) fn source(&self) -> Result<(String, GetRequest), Error> {
         if self.length.is_some_and(|length| length > 0) {
-            return Err(Refusal::new(
+            return Err(Error::new(
                 Code::InvalidRequest,
                 "a copy request must not have a body: omit either the body or x-amz-copy-source",
             ));
         }
-        let (bucket, asked) = parse_source(&self.header("x-amz-copy-source").unwrap_or_default())?;
-        Ok((bucket, GetAsked { conditions: self.conditions("x-amz-copy-source-"), ..asked }))
+        let (bucket, request) = parse_source(&self.header("x-amz-copy-source").unwrap_or_default())?;
+        Ok((bucket, GetRequest { conditions: self.conditions("x-amz-copy-source-"), ..request }))
     }
 }
 
 /// Parses `BUCKET/KEY?versionId=ID`, which is encoded like a query: `+` is a space.
-fn parse_source(text: &str) -> Result<(String, GetAsked), Refusal> {
+fn parse_source(text: &str) -> Result<(String, GetRequest), Error> {
     let (path, version) =
         text.rsplit_once("?versionId=").map_or((text, None), |(path, version)| (path, Some(version)));
     let path = path.replace('+', " ");
     let path = percent_decode_str(&path).decode_utf8().ok();
     let split = path.as_deref().and_then(|path| path.strip_prefix('/').unwrap_or(path).split_once('/'));
-    let wrong = || {
-        Refusal::new(Code::InvalidArgument, "x-amz-copy-source must be BUCKET/KEY, URL-encoded from UTF-8")
-    };
+    let wrong =
+        || Error::new(Code::InvalidArgument, "x-amz-copy-source must be BUCKET/KEY, URL-encoded from UTF-8");
     let (bucket, key) = split.ok_or_else(wrong)?;
-    Ok((bucket.to_owned(), GetAsked::new(key, version)?))
+    Ok((bucket.to_owned(), GetRequest::new(key, version)?))
 }
 
 /// The bytes of a request. They end with an error unless they match their checksums.
@@ -167,7 +170,7 @@ impl CheckedBody {
         Self { body, checksums }
     }
 
-    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         let piece = self.body.next().await.transpose().map_err(|error| front::of_body(&*error))?;
         match &piece {
             Some(piece) => self.checksums.update(piece),
@@ -192,7 +195,7 @@ mod tests {
     fn sources_parse() {
         let of = |text| {
             parse_source(text)
-                .map(|(bucket, asked)| format!("{bucket}|{}|{}", asked.key.as_str(), asked.version))
+                .map(|(bucket, request)| format!("{bucket}|{}|{}", request.key.as_str(), request.version))
         };
         assert_eq!(of("ab/c+d%2Be/é").unwrap(), "ab|c d+e/é|0");
         assert_eq!(of("/ab%2Fc%3FversionId=?versionId=000000000000000a").unwrap(), "ab|c?versionId=|10");

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use env::{Env, Rng};
 use proto::limits::DAY_MS;
 use proto::wire::{ExpiryRule, ExpiryRules, SetBucket};
-use s3::{Code, Refusal};
+use s3::{Code, Error};
 use s3s::dto;
 use s3s::xml::Serialize;
 
-use super::answers::{self, no_content, ok, tag_set, with_document};
 use super::fields::fields;
 use super::requests::{self, invalid, malformed, optional, unsupported};
-use super::{Answer, Call};
+use super::responses::{self, no_content, ok, tag_set, with_document};
+use super::{ApiResult, Call};
 use crate::xml;
 
 /// The smallest size of objects that rules move to another storage class. No rule does that here, so every bucket has the default.
@@ -24,11 +24,11 @@ fn transition_minimum() -> Option<dto::TransitionDefaultMinimumObjectSize> {
 pub(super) async fn get_bucket_lifecycle_configuration(
     call: &Call,
     input: dto::GetBucketLifecycleConfigurationInput,
-) -> Answer<dto::GetBucketLifecycleConfigurationOutput> {
+) -> ApiResult<dto::GetBucketLifecycleConfigurationOutput> {
     fields!(input: GetBucketLifecycleConfigurationInput { bucket } except { expected_bucket_owner });
-    let found = call.work.head_bucket(&bucket).await?;
+    let found = call.context.head_bucket(&bucket).await?;
     if found.expiry.is_empty() {
-        return Err(Refusal::new(
+        return Err(Error::new(
             Code::NoSuchLifecycleConfiguration,
             "the bucket has no lifecycle configuration",
         ));
@@ -46,7 +46,7 @@ pub(super) async fn get_bucket_lifecycle_configuration(
 pub(super) async fn put_bucket_lifecycle_configuration(
     call: &Call,
     input: dto::PutBucketLifecycleConfigurationInput,
-) -> Answer<dto::PutBucketLifecycleConfigurationOutput> {
+) -> ApiResult<dto::PutBucketLifecycleConfigurationOutput> {
     fields!(input: PutBucketLifecycleConfigurationInput { bucket, lifecycle_configuration, transition_default_minimum_object_size } except { checksum_algorithm, expected_bucket_owner });
     if transition_default_minimum_object_size.is_some()
         && transition_default_minimum_object_size != transition_minimum()
@@ -55,20 +55,20 @@ pub(super) async fn put_bucket_lifecycle_configuration(
             "storage class transitions are not supported: omit x-amz-transition-default-minimum-object-size",
         ));
     }
-    let asked =
+    let requested =
         lifecycle_configuration.map(|dto::BucketLifecycleConfiguration { rules }| rules).unwrap_or_default();
-    if asked.is_empty() {
+    if requested.is_empty() {
         return Err(malformed(
             "a lifecycle configuration must have at least one rule: use DeleteBucketLifecycle to remove all rules",
         ));
     }
     let mut rules =
-        asked.into_iter().map(|rule| parse(rule, call.day_ms)).collect::<Result<Vec<_>, Refusal>>()?;
+        requested.into_iter().map(|rule| parse(rule, call.day_ms)).collect::<Result<Vec<_>, Error>>()?;
     for rule in rules.iter_mut().filter(|rule| rule.id.is_empty()) {
-        rule.id = format!("{:016x}", call.work.env().rng().u64());
+        rule.id = format!("{:016x}", call.context.env().rng().u64());
     }
     let set = SetBucket { expiry: Some(ExpiryRules { rules }), ..Default::default() };
-    call.work.set_bucket(&bucket, set).await?;
+    call.context.set_bucket(&bucket, set).await?;
     ok(dto::PutBucketLifecycleConfigurationOutput {
         transition_default_minimum_object_size: transition_minimum(),
     })
@@ -77,15 +77,15 @@ pub(super) async fn put_bucket_lifecycle_configuration(
 pub(super) async fn delete_bucket_lifecycle(
     call: &Call,
     input: dto::DeleteBucketLifecycleInput,
-) -> Answer<dto::DeleteBucketLifecycleOutput> {
+) -> ApiResult<dto::DeleteBucketLifecycleOutput> {
     fields!(input: DeleteBucketLifecycleInput { bucket } except { expected_bucket_owner });
     let set = SetBucket { expiry: Some(ExpiryRules::default()), ..Default::default() };
-    call.work.set_bucket(&bucket, set).await?;
+    call.context.set_bucket(&bucket, set).await?;
     no_content(dto::DeleteBucketLifecycleOutput {})
 }
 
 /// Parses a rule from a request.
-fn parse(rule: dto::LifecycleRule, day_ms: u64) -> Result<ExpiryRule, Refusal> {
+fn parse(rule: dto::LifecycleRule, day_ms: u64) -> Result<ExpiryRule, Error> {
     fields!(rule: LifecycleRule {
         abort_incomplete_multipart_upload, expiration, filter, id, noncurrent_version_expiration, noncurrent_version_transitions,
         prefix, status, transitions,
@@ -139,7 +139,7 @@ fn parse(rule: dto::LifecycleRule, day_ms: u64) -> Result<ExpiryRule, Refusal> {
     Ok(parsed)
 }
 
-fn set_filter(rule: &mut ExpiryRule, filter: dto::LifecycleRuleFilter) -> Result<(), Refusal> {
+fn set_filter(rule: &mut ExpiryRule, filter: dto::LifecycleRuleFilter) -> Result<(), Error> {
     fields!(filter: LifecycleRuleFilter { and, object_size_greater_than, object_size_less_than, prefix, tag });
     let tags = tag.map(|tag| vec![tag]);
     let alone =
@@ -149,7 +149,7 @@ fn set_filter(rule: &mut ExpiryRule, filter: dto::LifecycleRuleFilter) -> Result
 }
 
 /// Adds conditions to those that the rule has.
-fn narrow(rule: &mut ExpiryRule, conditions: dto::LifecycleRuleAndOperator) -> Result<(), Refusal> {
+fn narrow(rule: &mut ExpiryRule, conditions: dto::LifecycleRuleAndOperator) -> Result<(), Error> {
     fields!(conditions: LifecycleRuleAndOperator { object_size_greater_than, object_size_less_than, prefix, tags });
     rule.larger_than = rule.larger_than.max(optional("ObjectSizeGreaterThan", object_size_greater_than)?);
     let smaller_than = optional("ObjectSizeLessThan", object_size_less_than)?;
@@ -165,14 +165,14 @@ fn narrow(rule: &mut ExpiryRule, conditions: dto::LifecycleRuleAndOperator) -> R
     Ok(())
 }
 
-fn ms(days: i32, day_ms: u64) -> Result<u64, Refusal> {
+fn ms(days: i32, day_ms: u64) -> Result<u64, Error> {
     match u64::try_from(days) {
         Ok(days @ 1..) => Ok(days.saturating_mul(day_ms)),
         _ => Err(invalid("the number of days in a lifecycle rule must be at least 1")),
     }
 }
 
-fn midnight(date: dto::Timestamp) -> Result<u64, Refusal> {
+fn midnight(date: dto::Timestamp) -> Result<u64, Error> {
     match requests::time(date).as_millis() {
         time @ 1.. if time.is_multiple_of(DAY_MS) => Ok(time),
         _ => Err(invalid("the Date of an Expiration must be at midnight UTC")),
@@ -186,7 +186,7 @@ fn rule_to_dto(rule: ExpiryRule, day_ms: u64) -> dto::LifecycleRule {
     let expiration =
         (rule.after_ms > 0 || rule.from_ms > 0 || rule.markers).then(|| dto::LifecycleExpiration {
             days: days(rule.after_ms),
-            date: (rule.from_ms > 0).then(|| answers::time(proto::Timestamp::from_millis(rule.from_ms))),
+            date: (rule.from_ms > 0).then(|| responses::time(proto::Timestamp::from_millis(rule.from_ms))),
             expired_object_delete_marker: rule.markers.then_some(true),
         });
     let older = days(rule.older_after_ms).map(|days| dto::NoncurrentVersionExpiration {
@@ -221,7 +221,7 @@ fn filter_to_dto(
     let prefix = (!prefix.is_empty()).then_some(prefix);
     let conditions = [prefix.is_some(), larger_than.is_some(), smaller_than.is_some()];
     let count = conditions.into_iter().filter(|is_there| *is_there).count() + tags.len();
-    let (larger, smaller) = (larger_than.map(answers::number), smaller_than.map(answers::number));
+    let (larger, smaller) = (larger_than.map(responses::number), smaller_than.map(responses::number));
     let mut tags = tag_set(tags);
     if count > 1 {
         let and = dto::LifecycleRuleAndOperator {

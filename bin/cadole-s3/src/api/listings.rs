@@ -7,18 +7,18 @@ use proto::text::{from_hex, hex};
 use proto::wire::{Part, Upload};
 use proto::{CommandId, Timestamp, Version};
 use s3::etag;
-use s3::list::ListAsked;
-use s3::uploads::Named;
-use s3::{Refusal, versions};
+use s3::list::ListRequest;
+use s3::uploads::UploadRef;
+use s3::{Error, versions};
 use s3s::dto;
 use s3s::xml::SerializeContent;
 
-use super::answers::{
-    self, REGION, count, document, owner, storage_class, tell_part_checksum, with_document,
-};
 use super::fields::fields;
 use super::requests::{self, invalid, optional};
-use super::{Answer, Call};
+use super::responses::{
+    self, REGION, count, document, owner, set_part_checksum, storage_class, with_document,
+};
+use super::{ApiResult, Call};
 use crate::{text, xml};
 
 const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
@@ -32,9 +32,9 @@ struct Keys {
 }
 
 /// The entries of a page: a thousand, unless the client asks for fewer.
-fn entries_max(asked: Option<i32>) -> Result<usize, Refusal> {
-    Ok(optional("max-keys, max-uploads or max-parts", asked)?
-        .map_or(LIST_PAGE_MAX, |asked| LIST_PAGE_MAX.min(asked)))
+fn entries_max(requested: Option<i32>) -> Result<usize, Error> {
+    Ok(optional("max-keys, max-uploads or max-parts", requested)?
+        .map_or(LIST_PAGE_MAX, |requested| LIST_PAGE_MAX.min(requested)))
 }
 
 impl Keys {
@@ -43,7 +43,7 @@ impl Keys {
         delimiter: Option<String>,
         most: Option<i32>,
         encoding: Option<&dto::EncodingType>,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<Self, Error> {
         if encoding.is_some_and(|encoding| !encoding.as_str().eq_ignore_ascii_case(dto::EncodingType::URL)) {
             return Err(invalid("encoding-type must be url"));
         }
@@ -55,10 +55,10 @@ impl Keys {
         })
     }
 
-    fn after(&self, after: impl Into<Bytes>) -> ListAsked {
+    fn after(&self, after: impl Into<Bytes>) -> ListRequest {
         let (prefix, delimiter) =
             (self.prefix.clone().into(), self.delimiter.clone().unwrap_or_default().into());
-        ListAsked { prefix, delimiter, after: after.into(), entries_max: self.entries_max }
+        ListRequest { prefix, delimiter, after: after.into(), entries_max: self.entries_max }
     }
 
     /// A key as it is, or encoded for a client that cannot read every character in XML.
@@ -81,9 +81,9 @@ impl Keys {
     fn object(&self, S3Object { info, facts, .. }: &S3Object, owner: Option<&dto::Owner>) -> dto::Object {
         dto::Object {
             key: Some(self.show(info.key.as_bytes())),
-            e_tag: Some(answers::etag(etag::of(info, facts))),
-            last_modified: Some(answers::time(info.modified)),
-            size: Some(answers::number(info.size)),
+            e_tag: Some(responses::etag(etag::of(info, facts))),
+            last_modified: Some(responses::time(info.modified)),
+            size: Some(responses::number(info.size)),
             storage_class: Some(storage_class(facts).into()),
             owner: owner.cloned(),
             ..Default::default()
@@ -94,7 +94,7 @@ impl Keys {
 pub(super) async fn list_buckets(
     call: &Call,
     input: dto::ListBucketsInput,
-) -> Answer<dto::ListBucketsOutput> {
+) -> ApiResult<dto::ListBucketsOutput> {
     fields!(input: ListBucketsInput { bucket_region, continuation_token, max_buckets, prefix });
     let most = optional("max-buckets", max_buckets)?.unwrap_or(usize::MAX);
     if most == 0 {
@@ -102,13 +102,13 @@ pub(super) async fn list_buckets(
     }
     let (start, after) = (prefix.clone().unwrap_or_default(), continuation_token.unwrap_or_default());
     let is_here = bucket_region.is_none_or(|region| region == REGION);
-    let mut buckets = call.work.list_buckets().await?;
+    let mut buckets = call.context.list_buckets().await?;
     buckets.retain(|bucket| is_here && bucket.name.starts_with(&start) && bucket.name > after);
     let is_cut = buckets.len() > most;
     buckets.truncate(most);
     let continuation_token = buckets.last().map(|bucket| bucket.name.clone()).filter(|_| is_cut);
     let to_dto = |bucket: proto::wire::Bucket| dto::Bucket {
-        creation_date: Some(answers::time(Timestamp::from_millis(bucket.created_ms))),
+        creation_date: Some(responses::time(Timestamp::from_millis(bucket.created_ms))),
         name: Some(bucket.name),
         ..Default::default()
     };
@@ -119,13 +119,13 @@ pub(super) async fn list_buckets(
 pub(super) async fn list_objects(
     call: &Call,
     input: dto::ListObjectsInput,
-) -> Answer<dto::ListObjectsOutput> {
+) -> ApiResult<dto::ListObjectsOutput> {
     fields!(input: ListObjectsInput {
         bucket, delimiter, encoding_type, marker, max_keys, prefix
     } except { expected_bucket_owner, optional_object_attributes, request_payer });
     let (keys, marker) =
         (Keys::new(prefix, delimiter, max_keys, encoding_type.as_ref())?, marker.unwrap_or_default());
-    let (page, owner) = (call.work.list(&bucket, keys.after(marker.clone())).await?, owner(call));
+    let (page, owner) = (call.context.list(&bucket, keys.after(marker.clone())).await?, owner(call));
     let is_truncated = !page.token.is_empty();
     document(&dto::ListObjectsOutput {
         contents: Some(page.objects.iter().map(|object| keys.object(object, Some(&owner))).collect()),
@@ -146,7 +146,7 @@ pub(super) async fn list_objects(
 pub(super) async fn list_objects_v2(
     call: &Call,
     input: dto::ListObjectsV2Input,
-) -> Answer<dto::ListObjectsV2Output> {
+) -> ApiResult<dto::ListObjectsV2Output> {
     fields!(input: ListObjectsV2Input {
         bucket, continuation_token, delimiter, encoding_type, fetch_owner, max_keys, prefix, start_after
     } except { expected_bucket_owner, optional_object_attributes, request_payer });
@@ -157,7 +157,7 @@ pub(super) async fn list_objects_v2(
         })?,
         None => start_after.clone().unwrap_or_default().into(),
     };
-    let page = call.work.list(&bucket, keys.after(after)).await?;
+    let page = call.context.list(&bucket, keys.after(after)).await?;
     let (owner, is_truncated) = ((fetch_owner == Some(true)).then(|| owner(call)), !page.token.is_empty());
     document(&dto::ListObjectsV2Output {
         contents: Some(page.objects.iter().map(|object| keys.object(object, owner.as_ref())).collect()),
@@ -179,7 +179,7 @@ pub(super) async fn list_objects_v2(
 pub(super) async fn list_object_versions(
     call: &Call,
     input: dto::ListObjectVersionsInput,
-) -> Answer<dto::ListObjectVersionsOutput> {
+) -> ApiResult<dto::ListObjectVersionsOutput> {
     fields!(input: ListObjectVersionsInput {
         bucket, delimiter, encoding_type, key_marker, max_keys, prefix, version_id_marker
     } except { expected_bucket_owner, optional_object_attributes, request_payer });
@@ -190,7 +190,7 @@ pub(super) async fn list_object_versions(
         return Err(invalid("version-id-marker requires key-marker"));
     }
     let (page, owner) =
-        (call.work.list_versions(&bucket, keys.after(key_marker.clone()), after).await?, owner(call));
+        (call.context.list_versions(&bucket, keys.after(key_marker.clone()), after).await?, owner(call));
     let (next_key, next_version) = page.next.unzip();
     let frame = dto::ListObjectVersionsOutput {
         is_truncated: Some(next_key.is_some()),
@@ -247,7 +247,7 @@ pub(super) async fn list_object_versions(
 pub(super) async fn list_multipart_uploads(
     call: &Call,
     input: dto::ListMultipartUploadsInput,
-) -> Answer<dto::ListMultipartUploadsOutput> {
+) -> ApiResult<dto::ListMultipartUploadsOutput> {
     fields!(input: ListMultipartUploadsInput {
         bucket, delimiter, encoding_type, key_marker, max_uploads, prefix, upload_id_marker
     } except { expected_bucket_owner, request_payer });
@@ -256,12 +256,14 @@ pub(super) async fn list_multipart_uploads(
     // S3 ignores this marker without one for the key.
     let after = upload_id_marker.as_deref().filter(|_| !key_marker.is_empty()).unwrap_or_default();
     let after = from_hex(after).ok_or_else(|| invalid("upload-id-marker is not a valid upload ID"))?;
-    let (page, owner) =
-        (call.work.list_uploads(&bucket, keys.after(key_marker.clone()), after.into()).await?, owner(call));
+    let (page, owner) = (
+        call.context.list_uploads(&bucket, keys.after(key_marker.clone()), after.into()).await?,
+        owner(call),
+    );
     let to_dto = |upload: &Upload| dto::MultipartUpload {
         key: Some(keys.show(&upload.key)),
         upload_id: Some(hex(&upload.id)),
-        initiated: CommandId::from_wire(&upload.id).map(|id| answers::time(id.made())).ok(),
+        initiated: CommandId::from_wire(&upload.id).map(|id| responses::time(id.made())).ok(),
         owner: Some(owner.clone()),
         storage_class: Some(dto::StorageClass::from_static(dto::StorageClass::STANDARD)),
         ..Default::default()
@@ -283,7 +285,7 @@ pub(super) async fn list_multipart_uploads(
     })
 }
 
-pub(super) async fn list_parts(call: &Call, input: dto::ListPartsInput) -> Answer<dto::ListPartsOutput> {
+pub(super) async fn list_parts(call: &Call, input: dto::ListPartsInput) -> ApiResult<dto::ListPartsOutput> {
     fields!(input: ListPartsInput {
         bucket, key, max_parts, part_number_marker, sse_customer_algorithm, sse_customer_key, sse_customer_key_md5, upload_id
     } except { expected_bucket_owner, request_payer });
@@ -291,19 +293,20 @@ pub(super) async fn list_parts(call: &Call, input: dto::ListPartsInput) -> Answe
         (optional("part-number-marker", part_number_marker)?.unwrap_or(0), entries_max(max_parts)?);
     let customer_key =
         requests::optional_key([&sse_customer_algorithm, &sse_customer_key, &sse_customer_key_md5]);
-    let named = Named { bucket: &bucket, key: &key, upload: &upload_id, customer_key: customer_key.as_ref() };
-    let (created, parts, is_truncated) = call.work.list_parts(named, after, most).await?;
+    let upload_ref =
+        UploadRef { bucket: &bucket, key: &key, upload: &upload_id, customer_key: customer_key.as_ref() };
+    let (created, parts, is_truncated) = call.context.list_parts(upload_ref, after, most).await?;
     let to_dto = |part: &Part| {
         let facts = part.s3.clone().unwrap_or_default();
-        let mut answer = dto::Part {
+        let mut response = dto::Part {
             part_number: Some(count(part.number)),
-            size: Some(answers::number(part.size)),
-            e_tag: Some(answers::etag(hex(&facts.md5))),
-            last_modified: Some(answers::time(Timestamp::from_millis(part.modified_ms))),
+            size: Some(responses::number(part.size)),
+            e_tag: Some(responses::etag(hex(&facts.md5))),
+            last_modified: Some(responses::time(Timestamp::from_millis(part.modified_ms))),
             ..Default::default()
         };
-        tell_part_checksum!(answer, &facts);
-        answer
+        set_part_checksum!(response, &facts);
+        response
     };
     let algorithm = s3::digest::name(created.checksum_kind());
     document(&dto::ListPartsOutput {

@@ -2,35 +2,35 @@
 //!
 //! Each call takes its input apart with [`fields`](fields::fields), so the compiler reports any field that is neither used nor ignored on purpose.
 
-mod answers;
 mod buckets;
 mod call;
 mod expiry;
 mod fields;
-mod guards;
 mod listings;
 mod locks;
 mod objects;
 mod operations;
 mod reading;
 mod requests;
+mod responses;
+mod security;
 mod uploads;
 mod writing;
 
 use std::sync::Arc;
 
 use proto::BucketName;
-use s3::Refusal;
+use s3::Error;
 use s3s::S3Response;
 use s3s::config::{S3Config, StaticConfigProvider};
 use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::validation::NameValidation;
 
-pub(crate) use answers::Document;
 pub(crate) use call::{Call, CheckedBody};
+pub(crate) use responses::Document;
 
 /// The result of a call.
-type Answer<T> = Result<S3Response<T>, Refusal>;
+type ApiResult<T> = Result<S3Response<T>, Error>;
 
 /// The service for requests that [`front`](crate::front) has admitted. Each has its [`Call`] as an extension. An error of a call is
 /// an extension of its response.

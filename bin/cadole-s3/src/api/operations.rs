@@ -5,13 +5,13 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use s3s::{S3, S3Request, S3Response, S3Result, dto, s3_error};
 
-use super::{Call, buckets, expiry, guards, listings, locks, objects, reading, uploads, writing};
+use super::{Call, buckets, expiry, listings, locks, objects, reading, security, uploads, writing};
 
 /// The calls, for `s3s`.
 pub(super) struct Api;
 
 /// Methods of [`S3`] as `async_trait` writes them, which does not look into macros.
-macro_rules! answered {
+macro_rules! operations {
     ($($module:ident::$method:ident($input:ident -> $output:ident);)*) => {
         $(
             fn $method<'a, 'async_trait>(
@@ -24,7 +24,7 @@ macro_rules! answered {
             {
                 Box::pin(async move {
                     let call: Arc<Call> = request.extensions.remove().ok_or_else(|| s3_error!(AccessDenied))?;
-                    Ok($module::$method(&call, request.input).await.unwrap_or_else(refused))
+                    Ok($module::$method(&call, request.input).await.unwrap_or_else(error_response))
                 })
             }
         )*
@@ -32,14 +32,14 @@ macro_rules! answered {
 }
 
 /// A response that carries an error through `s3s`, which would drop some of its headers.
-fn refused<T: Default>(refusal: s3::Refusal) -> S3Response<T> {
+fn error_response<T: Default>(error: s3::Error) -> S3Response<T> {
     let mut response = S3Response::new(T::default());
-    response.extensions.insert(refusal);
+    response.extensions.insert(error);
     response
 }
 
 impl S3 for Api {
-    answered! {
+    operations! {
         buckets::create_bucket(CreateBucketInput -> CreateBucketOutput);
         buckets::delete_bucket(DeleteBucketInput -> DeleteBucketOutput);
         buckets::head_bucket(HeadBucketInput -> HeadBucketOutput);
@@ -60,15 +60,15 @@ impl S3 for Api {
         expiry::get_bucket_lifecycle_configuration(GetBucketLifecycleConfigurationInput -> GetBucketLifecycleConfigurationOutput);
         expiry::put_bucket_lifecycle_configuration(PutBucketLifecycleConfigurationInput -> PutBucketLifecycleConfigurationOutput);
         expiry::delete_bucket_lifecycle(DeleteBucketLifecycleInput -> DeleteBucketLifecycleOutput);
-        guards::get_bucket_encryption(GetBucketEncryptionInput -> GetBucketEncryptionOutput);
-        guards::put_bucket_encryption(PutBucketEncryptionInput -> PutBucketEncryptionOutput);
-        guards::delete_bucket_encryption(DeleteBucketEncryptionInput -> DeleteBucketEncryptionOutput);
-        guards::get_public_access_block(GetPublicAccessBlockInput -> GetPublicAccessBlockOutput);
-        guards::put_public_access_block(PutPublicAccessBlockInput -> PutPublicAccessBlockOutput);
-        guards::delete_public_access_block(DeletePublicAccessBlockInput -> DeletePublicAccessBlockOutput);
-        guards::get_bucket_ownership_controls(GetBucketOwnershipControlsInput -> GetBucketOwnershipControlsOutput);
-        guards::put_bucket_ownership_controls(PutBucketOwnershipControlsInput -> PutBucketOwnershipControlsOutput);
-        guards::delete_bucket_ownership_controls(DeleteBucketOwnershipControlsInput -> DeleteBucketOwnershipControlsOutput);
+        security::get_bucket_encryption(GetBucketEncryptionInput -> GetBucketEncryptionOutput);
+        security::put_bucket_encryption(PutBucketEncryptionInput -> PutBucketEncryptionOutput);
+        security::delete_bucket_encryption(DeleteBucketEncryptionInput -> DeleteBucketEncryptionOutput);
+        security::get_public_access_block(GetPublicAccessBlockInput -> GetPublicAccessBlockOutput);
+        security::put_public_access_block(PutPublicAccessBlockInput -> PutPublicAccessBlockOutput);
+        security::delete_public_access_block(DeletePublicAccessBlockInput -> DeletePublicAccessBlockOutput);
+        security::get_bucket_ownership_controls(GetBucketOwnershipControlsInput -> GetBucketOwnershipControlsOutput);
+        security::put_bucket_ownership_controls(PutBucketOwnershipControlsInput -> PutBucketOwnershipControlsOutput);
+        security::delete_bucket_ownership_controls(DeleteBucketOwnershipControlsInput -> DeleteBucketOwnershipControlsOutput);
         listings::list_buckets(ListBucketsInput -> ListBucketsOutput);
         listings::list_objects(ListObjectsInput -> ListObjectsOutput);
         listings::list_objects_v2(ListObjectsV2Input -> ListObjectsV2Output);

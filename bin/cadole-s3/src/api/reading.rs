@@ -7,23 +7,23 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use os::Host;
 use proto::limits::LIST_PAGE_MAX;
 use s3::expiry::Expiring;
-use s3::get::{Bytewise, Found, GetAsked, Head};
-use s3::{Code, Refusal, etag};
+use s3::get::{GetRequest, Head, ObjectReader, RangeSpec};
+use s3::{Code, Error, etag};
 use s3s::S3Response;
 use s3s::dto::{self, StreamingBlob};
 use sync_wrapper::SyncStream;
 use tracing::error;
 
-use super::answers::{self, ok, tell_checksum, tell_encryption, tell_part_checksum};
 use super::fields::fields;
 use super::requests::{self, invalid, optional};
-use super::{Answer, Call, locks};
+use super::responses::{self, ok, set_checksum, set_encryption, set_part_checksum};
+use super::{ApiResult, Call, locks};
 use crate::text;
 
 /// A get or a head.
 struct Read {
     bucket: String,
-    asked: GetAsked,
+    request: GetRequest,
     wants_checksum: bool,
     key_md5: Option<String>,
 }
@@ -39,8 +39,8 @@ macro_rules! read {
             response_content_type, response_expires,
         });
         let customer_key = [&sse_customer_algorithm, &sse_customer_key, &sse_customer_key_md5];
-        let asked = parse_request($call, &key, version_id.as_deref(), part_number, customer_key);
-        asked.map(|asked| Read { bucket, asked, wants_checksum: checksum_mode.is_some(), key_md5: sse_customer_key_md5 })
+        let request = parse_request($call, &key, version_id.as_deref(), part_number, customer_key);
+        request.map(|request| Read { bucket, request, wants_checksum: checksum_mode.is_some(), key_md5: sse_customer_key_md5 })
     }};
 }
 
@@ -54,53 +54,56 @@ macro_rules! describe {
         let metadata: dto::Metadata = metadata.map(|(name, value)| (name.clone(), value.clone())).collect();
         let mut output = dto::$kind {
             accept_ranges: Some("bytes".to_owned()),
-            content_length: Some(answers::number(
+            content_length: Some(responses::number(
                 range.as_ref().map_or(info.size, |range| range.end - range.start),
             )),
             content_range: range.as_ref().and_then(|range| content_range(range, info.size)),
-            e_tag: Some(answers::etag(etag::of(info, facts))),
+            e_tag: Some(responses::etag(etag::of(info, facts))),
             expiration: $expiration,
-            last_modified: Some(answers::time(info.modified)),
+            last_modified: Some(responses::time(info.modified)),
             // The client library can store names that no header can have.
-            missing_meta: Some(answers::count(info.user_metadata.len() - metadata.len()))
+            missing_meta: Some(responses::count(info.user_metadata.len() - metadata.len()))
                 .filter(|missing| *missing > 0),
             metadata: Some(metadata),
             object_lock_legal_hold_status: facts.lock.and_then(locks::hold_of),
             object_lock_mode: facts.lock.and_then(locks::mode_of),
             object_lock_retain_until_date: facts.lock.and_then(locks::end_of),
-            parts_count: part.map(|_| answers::count(facts.parts)),
-            storage_class: Some(answers::storage_class(facts))
+            parts_count: part.map(|_| responses::count(facts.parts)),
+            storage_class: Some(responses::storage_class(facts))
                 .filter(|class| class != "STANDARD")
                 .map(Into::into),
-            tag_count: Some(answers::count(facts.tags.len())).filter(|tags| *tags > 0),
+            tag_count: Some(responses::count(facts.tags.len())).filter(|tags| *tags > 0),
             version_id: head.version.clone(),
             ..Default::default()
         };
         // A client would compare the checksum of the whole object with a range.
         if $read.wants_checksum && range.is_none() {
-            tell_checksum!(output, facts);
+            set_checksum!(output, facts);
         } else if let Some(number) = part.filter(|_| $read.wants_checksum) {
-            output.checksum_type = answers::checksum_type(facts);
-            tell_part_checksum!(output, &answers::of_part(facts, number as usize));
+            output.checksum_type = responses::checksum_type(facts);
+            set_part_checksum!(output, &responses::of_part(facts, number as usize));
         }
-        tell_encryption!(output, facts.encryption, $read.key_md5);
+        set_encryption!(output, facts.encryption, $read.key_md5);
         S3Response::with_headers(output, stored_headers($call, head))
     }};
 }
 
-pub(super) async fn get_object(call: &Call, input: dto::GetObjectInput) -> Answer<dto::GetObjectOutput> {
+pub(super) async fn get_object(call: &Call, input: dto::GetObjectInput) -> ApiResult<dto::GetObjectOutput> {
     let read = read!(call, input: GetObjectInput)?;
-    let found = call.work.get_object(&read.bucket, read.asked.clone()).await?;
-    call.exchange.admit(found.turn());
-    let expiration = read.expiration(call, &found.head).await;
-    let mut response = describe!(GetObjectOutput, call, read, found.head, found.range, expiration);
-    response.output.body = Some(body(found));
+    let reader = call.context.get_object(&read.bucket, read.request.clone()).await?;
+    call.exchange.admit(reader.permit());
+    let expiration = read.expiration(call, &reader.head).await;
+    let mut response = describe!(GetObjectOutput, call, read, reader.head, reader.range, expiration);
+    response.output.body = Some(body(reader));
     Ok(response)
 }
 
-pub(super) async fn head_object(call: &Call, input: dto::HeadObjectInput) -> Answer<dto::HeadObjectOutput> {
+pub(super) async fn head_object(
+    call: &Call,
+    input: dto::HeadObjectInput,
+) -> ApiResult<dto::HeadObjectOutput> {
     let read = read!(call, input: HeadObjectInput)?;
-    let (head, range) = call.work.head_object(&read.bucket, read.asked.clone()).await?;
+    let (head, range) = call.context.head_object(&read.bucket, read.request.clone()).await?;
     let expiration = read.expiration(call, &head).await;
     Ok(describe!(HeadObjectOutput, call, read, head, range, expiration))
 }
@@ -111,7 +114,7 @@ fn parse_request(
     version: Option<&str>,
     part: Option<i32>,
     customer_key: [&Option<String>; 3],
-) -> Result<GetAsked, Refusal> {
+) -> Result<GetRequest, Error> {
     let customer_key = requests::customer_key(customer_key)?;
     if call.header("x-amz-server-side-encryption").is_some() {
         return Err(invalid(
@@ -122,29 +125,29 @@ fn parse_request(
     let range =
         match (call.header("range").and_then(|text| requests::range(&text)), optional("partNumber", part)?) {
             (Some(_), Some(_)) => {
-                return Err(Refusal::new(
+                return Err(Error::new(
                     Code::InvalidRequest,
                     "a request must not have both Range and partNumber",
                 ));
             }
-            (range, part) => range.or(part.map(Bytewise::Part)),
+            (range, part) => range.or(part.map(RangeSpec::Part)),
         };
-    Ok(GetAsked { range, customer_key, conditions: call.conditions(""), ..GetAsked::new(key, version)? })
+    Ok(GetRequest { range, customer_key, conditions: call.conditions(""), ..GetRequest::new(key, version)? })
 }
 
 impl Read {
     fn part(&self) -> Option<u32> {
-        if let Some(Bytewise::Part(number)) = self.asked.range { Some(number) } else { None }
+        if let Some(RangeSpec::Part(number)) = self.request.range { Some(number) } else { None }
     }
 
     async fn expiration(&self, call: &Call, Head { object, .. }: &Head) -> Option<String> {
         // Older versions have rules of their own.
-        if self.asked.version != 0 {
+        if self.request.version != 0 {
             return None;
         }
         let (info, tags) = (&object.info, &object.facts.tags);
         let object = Expiring { key: info.key.as_str(), size: info.size, modified: info.modified, tags };
-        answers::expiration(call, &self.bucket, object).await
+        responses::expiration(call, &self.bucket, object).await
     }
 }
 
@@ -172,14 +175,14 @@ fn stored_headers(call: &Call, Head { object, .. }: &Head) -> HeaderMap {
 }
 
 /// The bytes of an object. A failed read closes the connection, so no client mistakes a truncated body for the object.
-fn body(found: Found<Host>) -> StreamingBlob {
-    let pieces = unfold(Some(found), |found| async {
-        let mut found = found?;
-        match found.next().await {
-            Ok(bytes) => Some((Ok(bytes?), Some(found))),
-            Err(refusal) => {
-                error!(%refusal, "a read failed in the middle of an object; closing the connection so that the client notices");
-                Some((Err(refusal), None))
+fn body(reader: ObjectReader<Host>) -> StreamingBlob {
+    let pieces = unfold(Some(reader), |reader| async {
+        let mut reader = reader?;
+        match reader.next().await {
+            Ok(bytes) => Some((Ok(bytes?), Some(reader))),
+            Err(error) => {
+                error!(%error, "a read failed in the middle of an object; closing the connection so that the client notices");
+                Some((Err(error), None))
             }
         }
     });
@@ -189,7 +192,7 @@ fn body(found: Found<Host>) -> StreamingBlob {
 pub(super) async fn get_object_attributes(
     call: &Call,
     input: dto::GetObjectAttributesInput,
-) -> Answer<dto::GetObjectAttributesOutput> {
+) -> ApiResult<dto::GetObjectAttributesOutput> {
     const KNOWN: [&str; 5] = ["Checksum", "ETag", "ObjectParts", "ObjectSize", "StorageClass"];
     fields!(input: GetObjectAttributesInput {
         bucket, key, max_parts, object_attributes, part_number_marker, sse_customer_algorithm, sse_customer_key,
@@ -207,18 +210,18 @@ pub(super) async fn get_object_attributes(
     let most = optional("x-amz-max-parts", max_parts)?.map_or(LIST_PAGE_MAX, |most| LIST_PAGE_MAX.min(most));
     let customer_key =
         requests::customer_key([&sse_customer_algorithm, &sse_customer_key, &sse_customer_key_md5])?;
-    let asked = GetAsked { customer_key, ..GetAsked::new(&key, version_id.as_deref())? };
-    let (Head { object, version }, _) = call.work.head_object(&bucket, asked).await?;
+    let request = GetRequest { customer_key, ..GetRequest::new(&key, version_id.as_deref())? };
+    let (Head { object, version }, _) = call.context.head_object(&bucket, request).await?;
     let (info, facts, wants) = (&object.info, &object.facts, |name: &str| names.contains(&name));
     let mut checksum = dto::Checksum::default();
-    tell_checksum!(checksum, facts);
+    set_checksum!(checksum, facts);
     ok(dto::GetObjectAttributesOutput {
-        e_tag: wants("ETag").then(|| answers::etag(etag::of(info, facts))),
+        e_tag: wants("ETag").then(|| responses::etag(etag::of(info, facts))),
         checksum: (wants("Checksum") && !facts.checksum.is_empty()).then_some(checksum),
-        object_parts: (wants("ObjectParts") && facts.parts > 0).then(|| answers::parts(facts, after, most)),
-        object_size: wants("ObjectSize").then(|| answers::number(info.size)),
-        storage_class: wants("StorageClass").then(|| answers::storage_class(facts).into()),
-        last_modified: Some(answers::time(info.modified)),
+        object_parts: (wants("ObjectParts") && facts.parts > 0).then(|| responses::parts(facts, after, most)),
+        object_size: wants("ObjectSize").then(|| responses::number(info.size)),
+        storage_class: wants("StorageClass").then(|| responses::storage_class(facts).into()),
+        last_modified: Some(responses::time(info.modified)),
         version_id: version,
         ..Default::default()
     })

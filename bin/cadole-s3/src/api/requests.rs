@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use proto::Timestamp;
 use s3::acl::{Acl, AclGrant};
-use s3::cipher::{CustomerKey, Wanted};
-use s3::get::Bytewise;
+use s3::cipher::{CustomerKey, SseMode};
+use s3::get::RangeSpec;
 use s3::put::Attributes;
-use s3::{Code, Refusal};
+use s3::{Code, Error};
 use s3s::dto;
 
 use super::fields::fields;
@@ -17,25 +17,25 @@ use crate::text;
 
 const EVERYONE: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
 
-pub(super) fn invalid(text: impl Into<String>) -> Refusal {
-    Refusal::new(Code::InvalidArgument, text)
+pub(super) fn invalid(text: impl Into<String>) -> Error {
+    Error::new(Code::InvalidArgument, text)
 }
 
-pub(super) fn malformed(text: impl Into<String>) -> Refusal {
-    Refusal::new(Code::MalformedXML, text)
+pub(super) fn malformed(text: impl Into<String>) -> Error {
+    Error::new(Code::MalformedXML, text)
 }
 
-pub(super) fn unsupported(text: impl Into<String>) -> Refusal {
-    Refusal::new(Code::NotImplemented, text)
+pub(super) fn unsupported(text: impl Into<String>) -> Error {
+    Error::new(Code::NotImplemented, text)
 }
 
 /// A number of the request that cannot be negative.
-pub(super) fn unsigned<T: TryInto<U>, U>(name: &str, number: T) -> Result<U, Refusal> {
+pub(super) fn unsigned<T: TryInto<U>, U>(name: &str, number: T) -> Result<U, Error> {
     number.try_into().map_err(|_| invalid(format!("{name} must not be negative")))
 }
 
 /// The same for a number that may be absent.
-pub(super) fn optional<T: TryInto<U>, U>(name: &str, number: Option<T>) -> Result<Option<U>, Refusal> {
+pub(super) fn optional<T: TryInto<U>, U>(name: &str, number: Option<T>) -> Result<Option<U>, Error> {
     number.map(|number| unsigned(name, number)).transpose()
 }
 
@@ -46,25 +46,25 @@ pub(super) fn time(time: dto::Timestamp) -> Timestamp {
 /// Collects tags, and refuses duplicate keys.
 pub(super) fn distinct_tags(
     pairs: impl IntoIterator<Item = (String, String)>,
-) -> Result<BTreeMap<String, String>, Refusal> {
+) -> Result<BTreeMap<String, String>, Error> {
     let mut tags = BTreeMap::new();
     for (name, value) in pairs {
         if tags.insert(name, value).is_some() {
-            return Err(Refusal::new(Code::InvalidTag, "a tag key appears more than once"));
+            return Err(Error::new(Code::InvalidTag, "a tag key appears more than once"));
         }
     }
     Ok(tags)
 }
 
 /// Parses tags from XML.
-pub(super) fn tag_set(set: dto::TagSet) -> Result<BTreeMap<String, String>, Refusal> {
+pub(super) fn tag_set(set: dto::TagSet) -> Result<BTreeMap<String, String>, Error> {
     distinct_tags(
         set.into_iter().map(|dto::Tag { key, value }| (key.unwrap_or_default(), value.unwrap_or_default())),
     )
 }
 
 /// Parses the SSE-C headers: the algorithm, the key and its MD5.
-pub(super) fn customer_key(headers: [&Option<String>; 3]) -> Result<Option<CustomerKey>, Refusal> {
+pub(super) fn customer_key(headers: [&Option<String>; 3]) -> Result<Option<CustomerKey>, Error> {
     let (algorithm, key, md5) = match headers {
         [None, None, None] => return Ok(None),
         [Some(algorithm), Some(key), Some(md5)] => (algorithm, key, md5),
@@ -91,21 +91,21 @@ pub(super) fn optional_key(headers: [&Option<String>; 3]) -> Option<CustomerKey>
 }
 
 /// The encryption that a request selects, from `x-amz-server-side-encryption`, the presence of a KMS key, and the SSE-C key.
-pub(super) fn wanted(
-    store: Option<&str>,
-    names_key: bool,
+pub(super) fn sse_mode(
+    algorithm: Option<&str>,
+    has_kms_key: bool,
     own: Option<CustomerKey>,
-) -> Result<Wanted, Refusal> {
+) -> Result<SseMode, Error> {
     use dto::ServerSideEncryption as Known;
-    match (store, own) {
-        (None, Some(own)) if !names_key => Ok(Wanted::Customer(own)),
-        (None, None) if !names_key => Ok(Wanted::AsBucket),
-        (Some(Known::AES256), None) if !names_key => Ok(Wanted::Store),
+    match (algorithm, own) {
+        (None, Some(own)) if !has_kms_key => Ok(SseMode::SseC(own)),
+        (None, None) if !has_kms_key => Ok(SseMode::BucketDefault),
+        (Some(Known::AES256), None) if !has_kms_key => Ok(SseMode::SseS3),
         (Some(Known::AWS_KMS | Known::AWS_KMS_DSSE), None) => {
             Err(unsupported("SSE-KMS is not supported: use AES256"))
         }
-        (Some(store), None) if !names_key => Err(invalid(format!(
-            "the server-side encryption algorithm {store:?} is not supported: use AES256"
+        (Some(algorithm), None) if !has_kms_key => Err(invalid(format!(
+            "the server-side encryption algorithm {algorithm:?} is not supported: use AES256"
         ))),
         _ => Err(invalid(
             "the encryption headers conflict: send either those for SSE-S3 (AES256) or those for SSE-C, and no KMS key",
@@ -121,10 +121,10 @@ pub(super) fn encoding(text: &str) -> Option<String> {
 }
 
 /// One range of bytes; `None` for any other text.
-pub(super) fn range(text: &str) -> Option<Bytewise> {
+pub(super) fn range(text: &str) -> Option<RangeSpec> {
     Some(match dto::Range::parse(text).ok()? {
-        dto::Range::Int { first, last } => Bytewise::From(first, last),
-        dto::Range::Suffix { length } => Bytewise::Last(length),
+        dto::Range::Int { first, last } => RangeSpec::From(first, last),
+        dto::Range::Suffix { length } => RangeSpec::Last(length),
     })
 }
 
@@ -174,23 +174,23 @@ pub(super) struct NewObject {
     pub(super) storage_class: Option<dto::StorageClass>,
     pub(super) server_side_encryption: Option<dto::ServerSideEncryption>,
     /// The id and the context of a key in a key management service.
-    pub(super) managed_key: [Option<String>; 2],
+    pub(super) kms_key: [Option<String>; 2],
     /// The headers of SSE-C: the algorithm, the key and its MD5.
     pub(super) customer_key: [Option<String>; 3],
 }
 
 impl NewObject {
     /// Checks the access control list, and returns the attributes of the object.
-    pub(super) fn attributes(self, call: &Call, bucket: &str) -> Result<Attributes, Refusal> {
+    pub(super) fn attributes(self, call: &Call, bucket: &str) -> Result<Attributes, Error> {
         let customer_key = customer_key(self.customer_key.each_ref())?;
         let canned = self.acl.as_ref().map(dto::ObjectCannedACL::as_str);
-        call.work.check_acl(bucket, &acl(canned, self.grant_read, self.other_grants))?;
-        let store = self.server_side_encryption.as_ref().map(dto::ServerSideEncryption::as_str);
+        call.context.check_acl(bucket, &acl(canned, self.grant_read, self.other_grants))?;
+        let algorithm = self.server_side_encryption.as_ref().map(dto::ServerSideEncryption::as_str);
         Ok(Attributes {
             user_metadata: self.metadata.unwrap_or_default().into_iter().collect(),
             lock: locks::of_headers(self.lock)?,
             storage_class: self.storage_class.map(|class| class.as_str().to_owned()).unwrap_or_default(),
-            encryption: wanted(store, self.managed_key.iter().any(Option::is_some), customer_key)?,
+            encryption: sse_mode(algorithm, self.kms_key.iter().any(Option::is_some), customer_key)?,
             ..call.attributes()?
         })
     }
@@ -215,7 +215,7 @@ macro_rules! new_object {
             lock: (object_lock_mode, object_lock_retain_until_date, object_lock_legal_hold_status),
             storage_class,
             server_side_encryption,
-            managed_key: [ssekms_key_id, ssekms_encryption_context],
+            kms_key: [ssekms_key_id, ssekms_encryption_context],
             customer_key: [sse_customer_algorithm, sse_customer_key, sse_customer_key_md5.clone()],
         };
         let $key_md5 = sse_customer_key_md5;
@@ -238,19 +238,19 @@ mod tests {
 
     /// The encryption headers must be consistent, and SSE-KMS is refused.
     #[test]
-    fn encryption_is_asked_for() {
+    fn encryption_headers_parse() {
         let own = || CustomerKey::new(&[1; 32]);
-        assert_eq!(wanted(None, false, None).unwrap(), Wanted::AsBucket);
-        assert_eq!(wanted(Some("AES256"), false, None).unwrap(), Wanted::Store);
-        assert!(matches!(wanted(None, false, own()).unwrap(), Wanted::Customer(_)));
-        for (store, names_key, own, code) in [
+        assert_eq!(sse_mode(None, false, None).unwrap(), SseMode::BucketDefault);
+        assert_eq!(sse_mode(Some("AES256"), false, None).unwrap(), SseMode::SseS3);
+        assert!(matches!(sse_mode(None, false, own()).unwrap(), SseMode::SseC(_)));
+        for (algorithm, has_kms_key, own, code) in [
             (Some("AES256"), false, own(), Code::InvalidArgument),
             (Some("AES256"), true, None, Code::InvalidArgument),
             (Some("aes:kms"), false, None, Code::InvalidArgument),
             (None, true, None, Code::InvalidArgument),
             (Some("aws:kms"), true, None, Code::NotImplemented),
         ] {
-            assert_eq!(wanted(store, names_key, own).unwrap_err().code, code);
+            assert_eq!(sse_mode(algorithm, has_kms_key, own).unwrap_err().code, code);
         }
         let text = |bytes: &[u8]| base64_simd::STANDARD.encode_to_string(bytes);
         let (key, md5) = (text(&[1; 32]), text(&own().unwrap().md5()));

@@ -12,7 +12,7 @@ use s3::expiry::Expiring;
 use s3s::xml::Serialize;
 use s3s::{S3Response, dto};
 
-use super::{Answer, Call};
+use super::{ApiResult, Call};
 use crate::{text, xml};
 
 /// The region in which the gateway says that its buckets are.
@@ -24,23 +24,23 @@ const LATEST_MS: u64 = 253_402_300_799_000;
 #[derive(Clone)]
 pub(crate) struct Document(pub(crate) Bytes);
 
-pub(super) fn ok<T>(output: T) -> Answer<T> {
+pub(super) fn ok<T>(output: T) -> ApiResult<T> {
     Ok(S3Response::new(output))
 }
 
-pub(super) fn no_content<T>(output: T) -> Answer<T> {
+pub(super) fn no_content<T>(output: T) -> ApiResult<T> {
     Ok(S3Response::with_status(output, StatusCode::NO_CONTENT))
 }
 
 /// A response whose document contains users' text, which `s3s` might refuse to write. `headers` has the rest of the response.
-pub(super) fn with_document<T>(document: Bytes, headers: T) -> Answer<T> {
+pub(super) fn with_document<T>(document: Bytes, headers: T) -> ApiResult<T> {
     let mut response = S3Response::new(headers);
     response.extensions.insert(Document(document));
     Ok(response)
 }
 
 /// A response that consists only of such a document.
-pub(super) fn document<T: Serialize + Default>(output: &T) -> Answer<T> {
+pub(super) fn document<T: Serialize + Default>(output: &T) -> ApiResult<T> {
     with_document(xml::write(|xml| output.serialize(xml))?, T::default())
 }
 
@@ -62,7 +62,7 @@ pub(super) fn count(number: impl TryInto<i32>) -> i32 {
 
 /// The header that says when an object expires, and by which rule.
 pub(super) async fn expiration(call: &Call, bucket: &str, object: Expiring<'_>) -> Option<String> {
-    let (due, rule) = call.work.expiry(bucket, object, call.day_ms).await?;
+    let (due, rule) = call.context.expiry(bucket, object, call.day_ms).await?;
     let date = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(due.as_millis().min(LATEST_MS)));
     Some(format!("expiry-date=\"{date}\", rule-id=\"{}\"", text::url_encoded(rule.as_bytes())))
 }
@@ -85,48 +85,50 @@ pub(super) fn checksum_type(facts: &S3Facts) -> Option<dto::ChecksumType> {
 }
 
 /// Sets the checksum of an object and its type. Each output of `s3s` is a type of its own, so this cannot be a function.
-macro_rules! tell_checksum {
-    ($answer:expr, $facts:expr) => {
-        crate::api::answers::tell_part_checksum!($answer, $facts);
-        $answer.checksum_type = crate::api::answers::checksum_type($facts);
+macro_rules! set_checksum {
+    ($response:expr, $facts:expr) => {
+        crate::api::responses::set_part_checksum!($response, $facts);
+        $response.checksum_type = crate::api::responses::checksum_type($facts);
     };
 }
-pub(super) use tell_checksum;
+pub(super) use set_checksum;
 
 /// Sets the checksum alone: responses about parts have no checksum type.
-macro_rules! tell_part_checksum {
-    ($answer:expr, $facts:expr) => {
-        if let Some((kind, text)) = crate::api::answers::checksum($facts) {
+macro_rules! set_part_checksum {
+    ($response:expr, $facts:expr) => {
+        if let Some((kind, text)) = crate::api::responses::checksum($facts) {
             use proto::wire::ChecksumKind;
             match kind {
                 ChecksumKind::Unspecified => {}
-                ChecksumKind::Crc32 => $answer.checksum_crc32 = Some(text),
-                ChecksumKind::Crc32c => $answer.checksum_crc32c = Some(text),
-                ChecksumKind::Crc64nvme => $answer.checksum_crc64nvme = Some(text),
-                ChecksumKind::Sha1 => $answer.checksum_sha1 = Some(text),
-                ChecksumKind::Sha256 => $answer.checksum_sha256 = Some(text),
+                ChecksumKind::Crc32 => $response.checksum_crc32 = Some(text),
+                ChecksumKind::Crc32c => $response.checksum_crc32c = Some(text),
+                ChecksumKind::Crc64nvme => $response.checksum_crc64nvme = Some(text),
+                ChecksumKind::Sha1 => $response.checksum_sha1 = Some(text),
+                ChecksumKind::Sha256 => $response.checksum_sha256 = Some(text),
             }
         }
     };
 }
-pub(super) use tell_part_checksum;
+pub(super) use set_part_checksum;
 
 /// Sets the encryption fields of a response. `$md5` is the MD5 of the SSE-C key in the request.
-macro_rules! tell_encryption {
-    ($answer:expr, $encryption:expr, $md5:expr) => {
+macro_rules! set_encryption {
+    ($response:expr, $encryption:expr, $md5:expr) => {
         match &$encryption {
             Some(encryption) if encryption.is_customers => {
-                $answer.sse_customer_algorithm = Some(s3s::dto::ServerSideEncryption::AES256.to_owned());
-                $answer.sse_customer_key_md5 = $md5;
+                $response.sse_customer_algorithm = Some(s3s::dto::ServerSideEncryption::AES256.to_owned());
+                $response.sse_customer_key_md5 = $md5;
             }
-            _ => $answer.server_side_encryption = crate::api::answers::with_kept_key(&$encryption),
+            _ => {
+                $response.server_side_encryption = crate::api::responses::server_side_encryption(&$encryption)
+            }
         }
     };
 }
-pub(super) use tell_encryption;
+pub(super) use set_encryption;
 
 /// The value of `x-amz-server-side-encryption`, which only SSE-S3 objects have.
-pub(super) fn with_kept_key(encryption: &Option<Encryption>) -> Option<dto::ServerSideEncryption> {
+pub(super) fn server_side_encryption(encryption: &Option<Encryption>) -> Option<dto::ServerSideEncryption> {
     let is_kept = encryption.as_ref().is_some_and(|encryption| !encryption.is_customers);
     is_kept.then(|| dto::ServerSideEncryption::from_static(dto::ServerSideEncryption::AES256))
 }
@@ -141,7 +143,7 @@ pub(super) fn of_part(facts: &S3Facts, number: usize) -> S3Facts {
 }
 
 pub(super) fn owner(call: &Call) -> dto::Owner {
-    let tenant = call.work.caller.tenant.to_string();
+    let tenant = call.context.caller.tenant.to_string();
     dto::Owner { display_name: Some(tenant.clone()), id: Some(tenant) }
 }
 
@@ -172,7 +174,7 @@ pub(super) fn parts(facts: &S3Facts, after: u32, most: usize) -> dto::GetObjectA
             size: Some(number(size)),
             ..Default::default()
         };
-        tell_part_checksum!(part, &of_part(facts, place + 1));
+        set_part_checksum!(part, &of_part(facts, place + 1));
         part
     };
     let parts: Vec<dto::ObjectPart> =

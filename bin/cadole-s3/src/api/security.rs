@@ -1,21 +1,21 @@
 //! The security settings of buckets: default encryption, the public access block and ownership controls.
 
 use proto::wire::{PublicAccess, SetBucket};
-use s3::{Code, Refusal};
+use s3::{Code, Error};
 use s3s::dto;
 
-use super::answers::{no_content, ok};
 use super::fields::fields;
-use super::requests::{malformed, unsupported, wanted};
-use super::{Answer, Call};
+use super::requests::{malformed, sse_mode, unsupported};
+use super::responses::{no_content, ok};
+use super::{ApiResult, Call};
 
 pub(super) async fn get_bucket_encryption(
     call: &Call,
     input: dto::GetBucketEncryptionInput,
-) -> Answer<dto::GetBucketEncryptionOutput> {
+) -> ApiResult<dto::GetBucketEncryptionOutput> {
     fields!(input: GetBucketEncryptionInput { bucket } except { expected_bucket_owner });
-    if !call.work.head_bucket(&bucket).await?.encrypts {
-        return Err(Refusal::new(
+    if !call.context.head_bucket(&bucket).await?.encrypts {
+        return Err(Error::new(
             Code::ServerSideEncryptionConfigurationNotFoundError,
             "the bucket has no default encryption configuration",
         ));
@@ -35,7 +35,7 @@ pub(super) async fn get_bucket_encryption(
 pub(super) async fn put_bucket_encryption(
     call: &Call,
     input: dto::PutBucketEncryptionInput,
-) -> Answer<dto::PutBucketEncryptionOutput> {
+) -> ApiResult<dto::PutBucketEncryptionOutput> {
     fields!(input: PutBucketEncryptionInput { bucket, server_side_encryption_configuration } except { checksum_algorithm, content_md5, expected_bucket_owner });
     fields!(server_side_encryption_configuration: ServerSideEncryptionConfiguration { rules });
     let [rule] = <[_; 1]>::try_from(rules)
@@ -51,31 +51,31 @@ pub(super) async fn put_bucket_encryption(
         malformed("the rule must have ApplyServerSideEncryptionByDefault with an SSEAlgorithm")
     })?;
     fields!(by_default: ServerSideEncryptionByDefault { kms_master_key_id, sse_algorithm });
-    wanted(Some(sse_algorithm.as_str()), kms_master_key_id.is_some(), None)?;
+    sse_mode(Some(sse_algorithm.as_str()), kms_master_key_id.is_some(), None)?;
     let set = SetBucket { encrypts: Some(true), ..Default::default() };
-    call.work.set_bucket(&bucket, set).await?;
+    call.context.set_bucket(&bucket, set).await?;
     ok(dto::PutBucketEncryptionOutput {})
 }
 
 pub(super) async fn delete_bucket_encryption(
     call: &Call,
     input: dto::DeleteBucketEncryptionInput,
-) -> Answer<dto::DeleteBucketEncryptionOutput> {
+) -> ApiResult<dto::DeleteBucketEncryptionOutput> {
     fields!(input: DeleteBucketEncryptionInput { bucket } except { expected_bucket_owner });
     let set = SetBucket { encrypts: Some(false), ..Default::default() };
-    call.work.set_bucket(&bucket, set).await?;
+    call.context.set_bucket(&bucket, set).await?;
     no_content(dto::DeleteBucketEncryptionOutput {})
 }
 
 pub(super) async fn get_public_access_block(
     call: &Call,
     input: dto::GetPublicAccessBlockInput,
-) -> Answer<dto::GetPublicAccessBlockOutput> {
+) -> ApiResult<dto::GetPublicAccessBlockOutput> {
     fields!(input: GetPublicAccessBlockInput { bucket } except { expected_bucket_owner });
-    let found = call.work.head_bucket(&bucket).await?;
+    let found = call.context.head_bucket(&bucket).await?;
     let none = || {
         let text = "the bucket has no public access block";
-        Refusal::new(Code::NoSuchPublicAccessBlockConfiguration, text)
+        Error::new(Code::NoSuchPublicAccessBlockConfiguration, text)
     };
     let access = found.public_access.ok_or_else(none)?;
     let configuration = dto::PublicAccessBlockConfiguration {
@@ -91,7 +91,7 @@ pub(super) async fn get_public_access_block(
 pub(super) async fn put_public_access_block(
     call: &Call,
     input: dto::PutPublicAccessBlockInput,
-) -> Answer<dto::PutPublicAccessBlockOutput> {
+) -> ApiResult<dto::PutPublicAccessBlockOutput> {
     fields!(input: PutPublicAccessBlockInput { bucket, public_access_block_configuration } except { checksum_algorithm, content_md5, expected_bucket_owner });
     fields!(public_access_block_configuration: PublicAccessBlockConfiguration {
         block_public_acls, block_public_policy, ignore_public_acls, restrict_public_buckets
@@ -103,31 +103,28 @@ pub(super) async fn put_public_access_block(
         is_restricted: restrict_public_buckets.unwrap_or_default(),
     };
     let set = SetBucket { public_access: Some(access), ..Default::default() };
-    call.work.set_bucket(&bucket, set).await?;
+    call.context.set_bucket(&bucket, set).await?;
     ok(dto::PutPublicAccessBlockOutput {})
 }
 
 pub(super) async fn delete_public_access_block(
     call: &Call,
     input: dto::DeletePublicAccessBlockInput,
-) -> Answer<dto::DeletePublicAccessBlockOutput> {
+) -> ApiResult<dto::DeletePublicAccessBlockOutput> {
     fields!(input: DeletePublicAccessBlockInput { bucket } except { expected_bucket_owner });
     let set = SetBucket { public_access: Some(PublicAccess::default()), ..Default::default() };
-    call.work.set_bucket(&bucket, set).await?;
+    call.context.set_bucket(&bucket, set).await?;
     no_content(dto::DeletePublicAccessBlockOutput {})
 }
 
 pub(super) async fn get_bucket_ownership_controls(
     call: &Call,
     input: dto::GetBucketOwnershipControlsInput,
-) -> Answer<dto::GetBucketOwnershipControlsOutput> {
+) -> ApiResult<dto::GetBucketOwnershipControlsOutput> {
     fields!(input: GetBucketOwnershipControlsInput { bucket } except { expected_bucket_owner });
-    let found = call.work.head_bucket(&bucket).await?;
+    let found = call.context.head_bucket(&bucket).await?;
     if !found.is_owner_enforced {
-        return Err(Refusal::new(
-            Code::OwnershipControlsNotFoundError,
-            "the bucket has no ownership controls",
-        ));
+        return Err(Error::new(Code::OwnershipControlsNotFoundError, "the bucket has no ownership controls"));
     }
     let object_ownership = dto::ObjectOwnership::from_static(dto::ObjectOwnership::BUCKET_OWNER_ENFORCED);
     let controls = dto::OwnershipControls { rules: vec![dto::OwnershipControlsRule { object_ownership }] };
@@ -139,7 +136,7 @@ pub(super) async fn get_bucket_ownership_controls(
 pub(super) async fn put_bucket_ownership_controls(
     call: &Call,
     input: dto::PutBucketOwnershipControlsInput,
-) -> Answer<dto::PutBucketOwnershipControlsOutput> {
+) -> ApiResult<dto::PutBucketOwnershipControlsOutput> {
     fields!(input: PutBucketOwnershipControlsInput { bucket, ownership_controls } except { checksum_algorithm, content_md5, expected_bucket_owner });
     fields!(ownership_controls: OwnershipControls { rules });
     let [dto::OwnershipControlsRule { object_ownership }] = &rules[..] else {
@@ -147,24 +144,24 @@ pub(super) async fn put_bucket_ownership_controls(
     };
     check_ownership(object_ownership)?;
     let set = SetBucket { is_owner_enforced: Some(true), ..Default::default() };
-    call.work.set_bucket(&bucket, set).await?;
+    call.context.set_bucket(&bucket, set).await?;
     ok(dto::PutBucketOwnershipControlsOutput {})
 }
 
 pub(super) async fn delete_bucket_ownership_controls(
     call: &Call,
     input: dto::DeleteBucketOwnershipControlsInput,
-) -> Answer<dto::DeleteBucketOwnershipControlsOutput> {
+) -> ApiResult<dto::DeleteBucketOwnershipControlsOutput> {
     fields!(input: DeleteBucketOwnershipControlsInput { bucket } except { expected_bucket_owner });
     let set = SetBucket { is_owner_enforced: Some(false), ..Default::default() };
-    call.work.set_bucket(&bucket, set).await?;
+    call.context.set_bucket(&bucket, set).await?;
     no_content(dto::DeleteBucketOwnershipControlsOutput {})
 }
 
-pub(super) fn check_ownership(asked: &dto::ObjectOwnership) -> Result<(), Refusal> {
-    if asked.as_str() == dto::ObjectOwnership::BUCKET_OWNER_ENFORCED {
+pub(super) fn check_ownership(requested: &dto::ObjectOwnership) -> Result<(), Error> {
+    if requested.as_str() == dto::ObjectOwnership::BUCKET_OWNER_ENFORCED {
         return Ok(());
     }
     let text = "objects always belong to the tenant of their bucket: set the object ownership to BucketOwnerEnforced";
-    Err(Refusal::new(Code::AccessControlListNotSupported, text))
+    Err(Error::new(Code::AccessControlListNotSupported, text))
 }

@@ -3,29 +3,29 @@
 use bytes::Bytes;
 use proto::wire::ChecksumKind;
 use s3::complete::{ExpectedObject, ListedPart};
-use s3::get::GetAsked;
-use s3::uploads::Named;
-use s3::{Code, Refusal};
+use s3::get::GetRequest;
+use s3::uploads::UploadRef;
+use s3::{Code, Error};
 use s3s::dto;
 use s3s::xml::Serialize;
 
-use super::answers::{
-    self, no_content, ok, tell_checksum, tell_encryption, tell_part_checksum, with_document,
-};
 use super::fields::fields;
 use super::requests::{self, invalid, new_object, optional, unsigned};
-use super::{Answer, Call};
+use super::responses::{
+    self, no_content, ok, set_checksum, set_encryption, set_part_checksum, with_document,
+};
+use super::{ApiResult, Call};
 use crate::checksums::{self, Algorithm};
 use crate::{text, xml};
 
 pub(super) async fn create_multipart_upload(
     call: &Call,
     input: dto::CreateMultipartUploadInput,
-) -> Answer<dto::CreateMultipartUploadOutput> {
+) -> ApiResult<dto::CreateMultipartUploadOutput> {
     new_object!(new, key_md5 = input: CreateMultipartUploadInput { bucket, checksum_algorithm, checksum_type, key } except {});
     let checksum = checksum_of_upload(checksum_algorithm.as_ref(), checksum_type.as_ref())?;
     let (id, encryption) =
-        call.work.create_upload(&bucket, &key, new.attributes(call, &bucket)?, checksum).await?;
+        call.context.create_upload(&bucket, &key, new.attributes(call, &bucket)?, checksum).await?;
     let mut output = dto::CreateMultipartUploadOutput {
         bucket: Some(bucket),
         key: Some(key),
@@ -34,7 +34,7 @@ pub(super) async fn create_multipart_upload(
         checksum_type,
         ..Default::default()
     };
-    tell_encryption!(output, encryption, key_md5);
+    set_encryption!(output, encryption, key_md5);
     with_document(
         xml::write(|xml| output.serialize(xml))?,
         dto::CreateMultipartUploadOutput { key: None, ..output },
@@ -46,21 +46,23 @@ pub(super) async fn create_multipart_upload(
 fn checksum_of_upload(
     algorithm: Option<&dto::ChecksumAlgorithm>,
     checksum_type: Option<&dto::ChecksumType>,
-) -> Result<Option<(ChecksumKind, bool)>, Refusal> {
+) -> Result<Option<(ChecksumKind, bool)>, Error> {
     let kind = algorithm.map(|name| Algorithm::named(name.as_str())?.stored()).transpose()?;
-    let wrong = |text| Err(Refusal::new(Code::InvalidRequest, text));
-    match (kind, is_of_parts(checksum_type)?) {
+    let wrong = |text| Err(Error::new(Code::InvalidRequest, text));
+    match (kind, is_composite(checksum_type)?) {
         // Without an algorithm, the object gets a CRC of all bytes.
         (None, None | Some(false)) => Ok(None),
         (None, Some(true)) => wrong("the checksum type COMPOSITE requires x-amz-checksum-algorithm"),
         (Some(ChecksumKind::Sha1 | ChecksumKind::Sha256), Some(false)) => {
             wrong("the checksum type FULL_OBJECT requires CRC32, CRC32C or CRC64NVME in a multipart upload")
         }
-        (Some(kind), is_of_parts) => Ok(Some((kind, is_of_parts.unwrap_or(kind != ChecksumKind::Crc64nvme)))),
+        (Some(kind), is_composite) => {
+            Ok(Some((kind, is_composite.unwrap_or(kind != ChecksumKind::Crc64nvme))))
+        }
     }
 }
 
-fn is_of_parts(checksum_type: Option<&dto::ChecksumType>) -> Result<Option<bool>, Refusal> {
+fn is_composite(checksum_type: Option<&dto::ChecksumType>) -> Result<Option<bool>, Error> {
     match checksum_type.map(dto::ChecksumType::as_str) {
         None => Ok(None),
         Some(dto::ChecksumType::COMPOSITE) => Ok(Some(true)),
@@ -71,7 +73,10 @@ fn is_of_parts(checksum_type: Option<&dto::ChecksumType>) -> Result<Option<bool>
     }
 }
 
-pub(super) async fn upload_part(call: &Call, input: dto::UploadPartInput) -> Answer<dto::UploadPartOutput> {
+pub(super) async fn upload_part(
+    call: &Call,
+    input: dto::UploadPartInput,
+) -> ApiResult<dto::UploadPartOutput> {
     fields!(input: UploadPartInput {
         body, bucket, key, part_number, sse_customer_algorithm, sse_customer_key, sse_customer_key_md5, upload_id,
     } except {
@@ -81,19 +86,22 @@ pub(super) async fn upload_part(call: &Call, input: dto::UploadPartInput) -> Ans
     });
     let customer_key =
         requests::customer_key([&sse_customer_algorithm, &sse_customer_key, &sse_customer_key_md5])?;
-    let named = Named { bucket: &bucket, key: &key, upload: &upload_id, customer_key: customer_key.as_ref() };
-    let (body, announced) = call.upload(body)?;
-    let done = call.work.put_part(named, unsigned("partNumber", part_number)?, body, announced).await?;
-    let mut output = dto::UploadPartOutput { e_tag: Some(answers::etag(done.etag)), ..Default::default() };
-    tell_part_checksum!(output, &done.facts);
-    tell_encryption!(output, done.facts.encryption, sse_customer_key_md5);
+    let upload_ref =
+        UploadRef { bucket: &bucket, key: &key, upload: &upload_id, customer_key: customer_key.as_ref() };
+    let (body, expected) = call.upload(body)?;
+    let stored =
+        call.context.put_part(upload_ref, unsigned("partNumber", part_number)?, body, expected).await?;
+    let mut output =
+        dto::UploadPartOutput { e_tag: Some(responses::etag(stored.etag)), ..Default::default() };
+    set_part_checksum!(output, &stored.facts);
+    set_encryption!(output, stored.facts.encryption, sse_customer_key_md5);
     ok(output)
 }
 
 pub(super) async fn upload_part_copy(
     call: &Call,
     input: dto::UploadPartCopyInput,
-) -> Answer<dto::UploadPartCopyOutput> {
+) -> ApiResult<dto::UploadPartCopyOutput> {
     fields!(input: UploadPartCopyInput {
         bucket, copy_source_range, copy_source_sse_customer_algorithm, copy_source_sse_customer_key,
         copy_source_sse_customer_key_md5, key, part_number, sse_customer_algorithm, sse_customer_key, sse_customer_key_md5,
@@ -110,24 +118,26 @@ pub(super) async fn upload_part_copy(
         &copy_source_sse_customer_key_md5,
     ];
     let (from_bucket, from) = call.source()?;
-    let from = GetAsked { range, customer_key: requests::customer_key(source_key)?, ..from };
+    let from = GetRequest { range, customer_key: requests::customer_key(source_key)?, ..from };
     let customer_key =
         requests::customer_key([&sse_customer_algorithm, &sse_customer_key, &sse_customer_key_md5])?;
-    let named = Named { bucket: &bucket, key: &key, upload: &upload_id, customer_key: customer_key.as_ref() };
-    let copied = call.work.copy_part(named, unsigned("partNumber", part_number)?, (&from_bucket, from));
-    let (done, copy_source_version_id) = copied.await?;
+    let upload_ref =
+        UploadRef { bucket: &bucket, key: &key, upload: &upload_id, customer_key: customer_key.as_ref() };
+    let copied =
+        call.context.copy_part(upload_ref, unsigned("partNumber", part_number)?, (&from_bucket, from));
+    let (stored, copy_source_version_id) = copied.await?;
     let mut result = dto::CopyPartResult {
-        e_tag: Some(answers::etag(done.etag)),
-        last_modified: Some(answers::time(done.modified)),
+        e_tag: Some(responses::etag(stored.etag)),
+        last_modified: Some(responses::time(stored.modified)),
         ..Default::default()
     };
-    tell_part_checksum!(result, &done.facts);
+    set_part_checksum!(result, &stored.facts);
     let mut output = dto::UploadPartCopyOutput {
         copy_part_result: Some(result),
         copy_source_version_id,
         ..Default::default()
     };
-    tell_encryption!(output, done.facts.encryption, sse_customer_key_md5);
+    set_encryption!(output, stored.facts.encryption, sse_customer_key_md5);
     ok(output)
 }
 
@@ -147,7 +157,7 @@ macro_rules! with_checksums {
 }
 
 /// A composite checksum may have the number of its parts after a hyphen, which the checksum itself implies.
-fn expected_checksums(all: [(&str, Option<String>); 10]) -> Result<Vec<(ChecksumKind, Bytes)>, Refusal> {
+fn expected_checksums(all: [(&str, Option<String>); 10]) -> Result<Vec<(ChecksumKind, Bytes)>, Error> {
     let given =
         all.into_iter().filter_map(|(name, text)| Some((name, text.filter(|text| !text.is_empty())?)));
     given
@@ -160,7 +170,7 @@ fn expected_checksums(all: [(&str, Option<String>); 10]) -> Result<Vec<(Checksum
         .collect()
 }
 
-fn listed_part(part: dto::CompletedPart) -> Result<ListedPart, Refusal> {
+fn listed_part(part: dto::CompletedPart) -> Result<ListedPart, Error> {
     with_checksums!(checksums = part: CompletedPart { e_tag, part_number });
     let checksums = expected_checksums(checksums)?;
     let etag = e_tag.map(dto::ETag::into_value).unwrap_or_default();
@@ -170,7 +180,7 @@ fn listed_part(part: dto::CompletedPart) -> Result<ListedPart, Refusal> {
 pub(super) async fn complete_multipart_upload(
     call: &Call,
     input: dto::CompleteMultipartUploadInput,
-) -> Answer<dto::CompleteMultipartUploadOutput> {
+) -> ApiResult<dto::CompleteMultipartUploadOutput> {
     with_checksums!(checksums = input: CompleteMultipartUploadInput {
         bucket, checksum_type, key, mpu_object_size, multipart_upload, sse_customer_algorithm, sse_customer_key,
         sse_customer_key_md5, upload_id,
@@ -180,21 +190,22 @@ pub(super) async fn complete_multipart_upload(
         multipart_upload.and_then(|dto::CompletedMultipartUpload { parts }| parts).unwrap_or_default();
     let listed: Vec<ListedPart> = listed.into_iter().map(listed_part).collect::<Result<_, _>>()?;
     let size = optional("x-amz-mp-object-size", mpu_object_size)?;
-    let expected = ExpectedObject { size, checksums, is_of_parts: is_of_parts(checksum_type.as_ref())? };
+    let expected = ExpectedObject { size, checksums, is_composite: is_composite(checksum_type.as_ref())? };
     let customer_key =
         requests::optional_key([&sse_customer_algorithm, &sse_customer_key, &sse_customer_key_md5]);
-    let named = Named { bucket: &bucket, key: &key, upload: &upload_id, customer_key: customer_key.as_ref() };
-    let done = call.work.complete_upload(named, &listed, call.condition()?, expected).await?;
+    let upload_ref =
+        UploadRef { bucket: &bucket, key: &key, upload: &upload_id, customer_key: customer_key.as_ref() };
+    let stored = call.context.complete_upload(upload_ref, &listed, call.condition()?, expected).await?;
     let mut output = dto::CompleteMultipartUploadOutput {
         location: Some(format!("/{bucket}/{}", text::url_encoded(key.as_bytes()))),
         bucket: Some(bucket),
         key: Some(key),
-        e_tag: Some(answers::etag(done.etag)),
-        server_side_encryption: answers::with_kept_key(&done.facts.encryption),
-        version_id: done.version,
+        e_tag: Some(responses::etag(stored.etag)),
+        server_side_encryption: responses::server_side_encryption(&stored.facts.encryption),
+        version_id: stored.version,
         ..Default::default()
     };
-    tell_checksum!(output, &done.facts);
+    set_checksum!(output, &stored.facts);
     with_document(
         xml::write(|xml| output.serialize(xml))?,
         dto::CompleteMultipartUploadOutput { key: None, ..output },
@@ -204,11 +215,11 @@ pub(super) async fn complete_multipart_upload(
 pub(super) async fn abort_multipart_upload(
     call: &Call,
     input: dto::AbortMultipartUploadInput,
-) -> Answer<dto::AbortMultipartUploadOutput> {
+) -> ApiResult<dto::AbortMultipartUploadOutput> {
     fields!(input: AbortMultipartUploadInput {
         bucket, if_match_initiated_time, key, upload_id
     } except { expected_bucket_owner, request_payer });
-    let named = Named { bucket: &bucket, key: &key, upload: &upload_id, customer_key: None };
-    call.work.abort_upload(named, if_match_initiated_time.map(requests::time)).await?;
+    let upload_ref = UploadRef { bucket: &bucket, key: &key, upload: &upload_id, customer_key: None };
+    call.context.abort_upload(upload_ref, if_match_initiated_time.map(requests::time)).await?;
     no_content(dto::AbortMultipartUploadOutput::default())
 }

@@ -1,17 +1,17 @@
 //! Puts and copies of objects.
 
-use s3::Refusal;
+use s3::Error;
 use s3::copy::CopyOptions;
 use s3::expiry::Expiring;
-use s3::get::GetAsked;
+use s3::get::GetRequest;
 use s3s::dto;
 
-use super::answers::{self, ok, tell_checksum, tell_encryption};
 use super::requests::{self, invalid, new_object, unsupported};
-use super::{Answer, Call};
+use super::responses::{self, ok, set_checksum, set_encryption};
+use super::{ApiResult, Call};
 use crate::checksums::Algorithm;
 
-pub(super) async fn put_object(call: &Call, input: dto::PutObjectInput) -> Answer<dto::PutObjectOutput> {
+pub(super) async fn put_object(call: &Call, input: dto::PutObjectInput) -> ApiResult<dto::PutObjectOutput> {
     new_object!(new, key_md5 = input: PutObjectInput { body, bucket, key, write_offset_bytes } except {
         checksum_algorithm, checksum_crc32, checksum_crc32c, checksum_crc64nvme, checksum_md5, checksum_sha1, checksum_sha256,
         checksum_sha512, checksum_xxhash128, checksum_xxhash3, checksum_xxhash64, content_length, content_md5, if_match,
@@ -21,28 +21,31 @@ pub(super) async fn put_object(call: &Call, input: dto::PutObjectInput) -> Answe
         return Err(unsupported("appending to an object is not supported: upload the whole object"));
     }
     let (attributes, condition) = (new.attributes(call, &bucket)?, call.condition()?);
-    let (body, announced) = call.upload(body)?;
-    let done = call.work.put_object(&bucket, &key, body, attributes, condition, announced).await?;
+    let (body, expected) = call.upload(body)?;
+    let stored = call.context.put_object(&bucket, &key, body, attributes, condition, expected).await?;
     // The length of a form's file is unknown here, and the response to a form has no expiry header.
     let expiration = match call.length {
         Some(size) => {
-            let object = Expiring { key: &key, size, modified: done.modified, tags: &done.facts.tags };
-            answers::expiration(call, &bucket, object).await
+            let object = Expiring { key: &key, size, modified: stored.modified, tags: &stored.facts.tags };
+            responses::expiration(call, &bucket, object).await
         }
         None => None,
     };
     let mut output = dto::PutObjectOutput {
         expiration,
-        e_tag: Some(answers::etag(done.etag)),
-        version_id: done.version,
+        e_tag: Some(responses::etag(stored.etag)),
+        version_id: stored.version,
         ..Default::default()
     };
-    tell_checksum!(output, &done.facts);
-    tell_encryption!(output, done.facts.encryption, key_md5);
+    set_checksum!(output, &stored.facts);
+    set_encryption!(output, stored.facts.encryption, key_md5);
     ok(output)
 }
 
-pub(super) async fn copy_object(call: &Call, input: dto::CopyObjectInput) -> Answer<dto::CopyObjectOutput> {
+pub(super) async fn copy_object(
+    call: &Call,
+    input: dto::CopyObjectInput,
+) -> ApiResult<dto::CopyObjectOutput> {
     new_object!(new, key_md5 = input: CopyObjectInput {
         bucket, checksum_algorithm, copy_source_sse_customer_algorithm, copy_source_sse_customer_key,
         copy_source_sse_customer_key_md5, key, metadata_directive, tagging_directive,
@@ -62,27 +65,27 @@ pub(super) async fn copy_object(call: &Call, input: dto::CopyObjectInput) -> Ans
         &copy_source_sse_customer_key_md5,
     ];
     let (from_bucket, from) = call.source()?;
-    let from = GetAsked { customer_key: requests::customer_key(source_key)?, ..from };
-    let copied = call.work.copy_object((&from_bucket, from), (&bucket, &key), options, call.condition()?);
-    let (done, copy_source_version_id) = copied.await?;
+    let from = GetRequest { customer_key: requests::customer_key(source_key)?, ..from };
+    let copied = call.context.copy_object((&from_bucket, from), (&bucket, &key), options, call.condition()?);
+    let (stored, copy_source_version_id) = copied.await?;
     let mut result = dto::CopyObjectResult {
-        e_tag: Some(answers::etag(done.etag)),
-        last_modified: Some(answers::time(done.modified)),
+        e_tag: Some(responses::etag(stored.etag)),
+        last_modified: Some(responses::time(stored.modified)),
         ..Default::default()
     };
-    tell_checksum!(result, &done.facts);
+    set_checksum!(result, &stored.facts);
     let mut output = dto::CopyObjectOutput {
         copy_object_result: Some(result),
-        version_id: done.version,
+        version_id: stored.version,
         copy_source_version_id,
         ..Default::default()
     };
-    tell_encryption!(output, done.facts.encryption, key_md5);
+    set_encryption!(output, stored.facts.encryption, key_md5);
     ok(output)
 }
 
 /// Whether a directive of a copy takes attributes from the request instead of the source.
-fn replaces(directive: Option<&str>) -> Result<bool, Refusal> {
+fn replaces(directive: Option<&str>) -> Result<bool, Error> {
     match directive {
         None | Some("COPY") => Ok(false),
         Some("REPLACE") => Ok(true),

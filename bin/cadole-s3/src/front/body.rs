@@ -81,7 +81,7 @@ impl State {
         let frame = frame.transpose()?;
         let bytes = frame.as_ref().and_then(Frame::data_ref).map_or(0, Bytes::len);
         self.allowed_bytes = self.allowed_bytes.checked_sub(bytes as u64).ok_or_else(|| {
-            s3::Refusal::new(
+            s3::Error::new(
                 Code::IncompleteBody,
                 "the request body is much longer than x-amz-decoded-content-length declares",
             )

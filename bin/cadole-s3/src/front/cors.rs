@@ -9,7 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode};
 use os::Host;
 use proto::wire::CorsRule;
 use s3::Gateway;
-use s3::cors::{Asked, allowing};
+use s3::cors::{CorsRequest, allowing};
 use s3s::Body;
 
 use super::head::Head;
@@ -17,7 +17,7 @@ use super::signature::key_of;
 use crate::text;
 
 /// A request that a page of another origin makes, or wants to.
-pub(super) struct FromPage {
+pub(super) struct CrossOrigin {
     origin: String,
     method: String,
     headers: Vec<String>,
@@ -28,18 +28,19 @@ pub(super) struct FromPage {
     pub(super) is_preflight: bool,
 }
 
-impl FromPage {
+impl CrossOrigin {
     /// `None` for a request that no page makes.
     pub(super) fn of(head: &Head) -> Option<Self> {
         let header = |name: HeaderName| text::header(&head.parts.headers, name);
         let (origin, method) = (header(ORIGIN)?, &head.parts.method);
-        let asked = header(ACCESS_CONTROL_REQUEST_METHOD).filter(|_| method == Method::OPTIONS);
-        let headers = header(ACCESS_CONTROL_REQUEST_HEADERS).filter(|_| asked.is_some()).unwrap_or_default();
+        let requested = header(ACCESS_CONTROL_REQUEST_METHOD).filter(|_| method == Method::OPTIONS);
+        let headers =
+            header(ACCESS_CONTROL_REQUEST_HEADERS).filter(|_| requested.is_some()).unwrap_or_default();
         let headers = headers.split(',').map(|name| name.trim().to_owned());
         Some(Self {
             origin,
-            is_preflight: asked.is_some(),
-            method: asked.unwrap_or_else(|| method.to_string()),
+            is_preflight: requested.is_some(),
+            method: requested.unwrap_or_else(|| method.to_string()),
             headers: headers.filter(|name| !name.is_empty()).collect(),
             bucket: head.bucket.clone(),
             key: key_of(head),
@@ -47,7 +48,7 @@ impl FromPage {
     }
 
     /// The response to a preflight.
-    pub(super) async fn answer_preflight(&self, gateway: &Gateway<Host>) -> Response<Body> {
+    pub(super) async fn serve_preflight(&self, gateway: &Gateway<Host>) -> Response<Body> {
         let mut response = Response::new(Body::empty());
         if !self.allow(gateway, response.headers_mut()).await {
             *response.status_mut() = StatusCode::FORBIDDEN;
@@ -62,32 +63,32 @@ impl FromPage {
         let varies = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method";
         headers.insert(VARY, HeaderValue::from_static(varies));
         let rules = gateway.cors_rules(self.key.as_deref(), &self.bucket, self.is_preflight).await;
-        let asked: Vec<&str> = self.headers.iter().map(String::as_str).collect();
-        let asked = Asked { origin: &self.origin, method: &self.method, headers: &asked };
-        let Some(rule) = allowing(&rules, asked) else { return false };
-        for (name, value) in answers(rule, self) {
+        let requested: Vec<&str> = self.headers.iter().map(String::as_str).collect();
+        let requested = CorsRequest { origin: &self.origin, method: &self.method, headers: &requested };
+        let Some(rule) = allowing(&rules, requested) else { return false };
+        for (name, value) in cors_headers(rule, self) {
             headers.insert(name, text::header_value(&value));
         }
         true
     }
 }
 
-fn answers(rule: &CorsRule, page: &FromPage) -> Vec<(HeaderName, String)> {
+fn cors_headers(rule: &CorsRule, page: &CrossOrigin) -> Vec<(HeaderName, String)> {
     let is_for_all = rule.origins.iter().any(|origin| origin == "*");
     let origin = if is_for_all { "*" } else { &page.origin };
-    let mut answers = vec![(ACCESS_CONTROL_ALLOW_ORIGIN, origin.to_owned())];
+    let mut cors_headers = vec![(ACCESS_CONTROL_ALLOW_ORIGIN, origin.to_owned())];
     if !is_for_all {
-        answers.push((ACCESS_CONTROL_ALLOW_CREDENTIALS, "true".to_owned()));
+        cors_headers.push((ACCESS_CONTROL_ALLOW_CREDENTIALS, "true".to_owned()));
     }
     if !rule.exposed.is_empty() {
-        answers.push((ACCESS_CONTROL_EXPOSE_HEADERS, rule.exposed.join(", ")));
+        cors_headers.push((ACCESS_CONTROL_EXPOSE_HEADERS, rule.exposed.join(", ")));
     }
-    answers.push((ACCESS_CONTROL_ALLOW_METHODS, rule.methods.join(", ")));
+    cors_headers.push((ACCESS_CONTROL_ALLOW_METHODS, rule.methods.join(", ")));
     if page.is_preflight {
         if !page.headers.is_empty() {
-            answers.push((ACCESS_CONTROL_ALLOW_HEADERS, page.headers.join(", ")));
+            cors_headers.push((ACCESS_CONTROL_ALLOW_HEADERS, page.headers.join(", ")));
         }
-        answers.extend(rule.max_age_s.map(|seconds| (ACCESS_CONTROL_MAX_AGE, seconds.to_string())));
+        cors_headers.extend(rule.max_age_s.map(|seconds| (ACCESS_CONTROL_MAX_AGE, seconds.to_string())));
     }
-    answers
+    cors_headers
 }

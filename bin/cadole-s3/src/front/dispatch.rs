@@ -6,11 +6,11 @@ use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
 use http::{HeaderValue, Request, Response};
 use s3::access::bucket_name;
-use s3::{Code, Refusal};
+use s3::{Code, Error};
 use s3s::Body;
 use s3s::service::S3Service;
 
-use super::errors::{Rejection, through};
+use super::errors::{ErrorResponse, through};
 use super::head::Head;
 use super::routes::{Payload, Route};
 use crate::api::{Call, CheckedBody, Document};
@@ -20,7 +20,7 @@ use crate::{text, xml};
 /// Lists of parts and of keys to delete are the largest documents.
 const DOCUMENT_BYTES_MAX: u64 = 8 << 20;
 /// The limit for a document whose length is not declared.
-const UNANNOUNCED_BYTES_MAX: u64 = 64 << 10;
+const UNDECLARED_BYTES_MAX: u64 = 64 << 10;
 /// The memory that a page of a listing counts for.
 const LISTING_BYTES: u64 = 1 << 20;
 
@@ -52,26 +52,26 @@ pub(super) async fn dispatch(
     head: Head,
     mut call: Call,
     mut body: Body,
-) -> Result<Response<Body>, Rejection> {
+) -> Result<Response<Body>, ErrorResponse> {
     for name in ["x-amz-expected-bucket-owner", "x-amz-source-expected-bucket-owner"] {
-        head.header(name).map_or(Ok(()), |owner| call.work.check_owner(&owner))?;
+        head.header(name).map_or(Ok(()), |owner| call.context.check_owner(&owner))?;
     }
     let mut _document_memory = None;
     match route.payload {
         Payload::Streamed => {}
-        Payload::Listing => call.exchange.admit(call.work.reserve(LISTING_BYTES).await?),
+        Payload::Listing => call.exchange.admit(call.context.reserve(LISTING_BYTES).await?),
         Payload::Document(right) => {
-            let (caller, bucket) = (&call.work.caller, bucket_name(&head.bucket)?);
+            let (caller, bucket) = (&call.context.caller, bucket_name(&head.bucket)?);
             right.map_or_else(
-                || caller.knows(&bucket),
+                || caller.check_bucket(&bucket),
                 |right| caller.may(right, &bucket, head.key.as_bytes()),
             )?;
-            let bytes_max = call.length.unwrap_or(UNANNOUNCED_BYTES_MAX);
+            let bytes_max = call.length.unwrap_or(UNDECLARED_BYTES_MAX);
             if bytes_max > DOCUMENT_BYTES_MAX {
                 return Err(too_long(&call).into());
             }
             // The document is in memory as it came, in its plain form, and parsed.
-            _document_memory = Some(call.work.reserve(2 * bytes_max).await?);
+            _document_memory = Some(call.context.reserve(2 * bytes_max).await?);
             let document = xml::normalize(&read_document(&call, route, body, bytes_max).await?)?;
             call.length = Some(document.len() as u64);
             body = document.into();
@@ -84,14 +84,14 @@ pub(super) async fn dispatch(
     Ok(response)
 }
 
-fn too_long(call: &Call) -> Refusal {
+fn too_long(call: &Call) -> Error {
     let text = format!(
-        "the XML of the request is too long: the limit is {DOCUMENT_BYTES_MAX} bytes, or {UNANNOUNCED_BYTES_MAX} without Content-Length"
+        "the XML of the request is too long: the limit is {DOCUMENT_BYTES_MAX} bytes, or {UNDECLARED_BYTES_MAX} without Content-Length"
     );
-    call.work.gateway().over_limit("document", Code::MaxMessageLengthExceeded, text)
+    call.context.gateway().over_limit("document", Code::MaxMessageLengthExceeded, text)
 }
 
-async fn read_document(call: &Call, route: &Route, body: Body, bytes_max: u64) -> Result<Bytes, Refusal> {
+async fn read_document(call: &Call, route: &Route, body: Body, bytes_max: u64) -> Result<Bytes, Error> {
     // In the completion of an upload, the checksums of S3 are those of the object.
     let checksums = if route.subresource == "uploadId" { Checksums::default() } else { call.checksums()? };
     let mut body = CheckedBody::new(body, checksums.with_content_md5(&call.headers)?);
@@ -106,13 +106,13 @@ async fn read_document(call: &Call, route: &Route, body: Body, bytes_max: u64) -
 }
 
 /// The request in path style, without its signature, and with only those parameters that its route honours.
-fn plain_request(route: &Route, head: Head, call: Call, body: Body) -> Result<Request<Body>, Refusal> {
+fn plain_request(route: &Route, head: Head, call: Call, body: Body) -> Result<Request<Body>, Error> {
     let Head { mut parts, bucket, key, query, .. } = head;
     let kept = query.iter().filter(|(name, _)| route.honours(name) && !Route::overrides_header(name));
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(kept).finish();
     let path =
         if key.is_empty() { bucket } else { format!("{bucket}/{}", text::url_encoded(key.as_bytes())) };
-    let too_long = |_| Refusal::new(Code::InvalidURI, "the URL of the request is too long");
+    let too_long = |_| Error::new(Code::InvalidURI, "the URL of the request is too long");
     parts.uri = format!("/{path}?{query}").parse().map_err(too_long)?;
     for name in WITHHELD.into_iter().chain(["authorization", "content-length", "x-amz-trailer"]) {
         parts.headers.remove(name);

@@ -1,10 +1,8 @@
 //! Error responses.
 
-use std::error::Error;
-
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderValue, Response, StatusCode};
-use s3::{Code, Refusal};
+use s3::{Code, Error};
 use s3s::Body;
 use s3s::service::S3Service;
 use s3s::stream::aws_chunked_stream::AwsChunkedStreamError;
@@ -14,11 +12,10 @@ use tracing::error;
 use crate::{text, xml};
 
 /// The response to a request that was refused, by the gateway or by `s3s`.
-pub(super) struct Rejection(pub(super) Box<Response<Body>>);
+pub(super) struct ErrorResponse(pub(super) Box<Response<Body>>);
 
-impl From<Refusal> for Rejection {
-    fn from(refusal: Refusal) -> Self {
-        let Refusal { code, message, headers } = refusal;
+impl From<Error> for ErrorResponse {
+    fn from(Error { code, message, headers }: Error) -> Self {
         if code == Code::InternalError {
             error!(message, "a request failed, and a retry may not help: check `clusterctl status`");
         }
@@ -47,16 +44,16 @@ impl From<Refusal> for Rejection {
 pub(super) async fn through(
     service: &S3Service,
     request: http::Request<Body>,
-) -> Result<Response<Body>, Rejection> {
+) -> Result<Response<Body>, ErrorResponse> {
     // `s3s` fails when its own error message would repeat a control character of the request.
     let unwritable = |_| {
-        Refusal::new(Code::InvalidArgument, "a header or query parameter of the request has an invalid value")
+        Error::new(Code::InvalidArgument, "a header or query parameter of the request has an invalid value")
     };
     let mut response = Box::pin(service.call(request)).await.map_err(unwritable)?;
-    match response.extensions_mut().remove::<Refusal>() {
-        Some(refusal) => Err(refusal.into()),
+    match response.extensions_mut().remove::<Error>() {
+        Some(error) => Err(error.into()),
         None if response.status().is_success() => Ok(response),
-        None => Err(Rejection(Box::new(response))),
+        None => Err(ErrorResponse(Box::new(response))),
     }
 }
 
@@ -71,10 +68,10 @@ pub(super) fn add_request_id(response: &mut Response<Body>, id: &str) {
 }
 
 /// The error for a body that could not be read to its end.
-pub(crate) fn of_body(error: &(dyn Error + 'static)) -> Refusal {
+pub(crate) fn of_body(error: &(dyn std::error::Error + 'static)) -> Error {
     let causes = || std::iter::successors(Some(error), |error| (*error).source());
-    if let Some(refusal) = causes().find_map(|cause| cause.downcast_ref::<Refusal>()) {
-        return refusal.clone();
+    if let Some(error) = causes().find_map(|cause| cause.downcast_ref::<Error>()) {
+        return error.clone();
     }
     let chunked = error.downcast_ref::<AwsChunkedStreamError>().map(AwsChunkedStreamError::to_s3_error_code);
     let code = chunked
@@ -92,5 +89,5 @@ pub(crate) fn of_body(error: &(dyn Error + 'static)) -> Refusal {
             "the request body is incomplete or differs from its declared length: try again",
         ),
     };
-    Refusal::new(code, text)
+    Error::new(code, text)
 }

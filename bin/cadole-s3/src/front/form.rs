@@ -14,7 +14,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use http::header::{CONTENT_TYPE, ETAG, LOCATION};
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Uri};
 use os::Host;
-use s3::{Caller, Code, Gateway, Refusal};
+use s3::{Caller, Code, Error, Gateway};
 use s3s::Body;
 use s3s::dto::{self, StreamingBlob};
 use s3s::xml::{Deserialize, Deserializer};
@@ -48,18 +48,18 @@ pub(super) fn boundary_of(head: &Head) -> Option<String> {
     Some(boundary.map_or("", |(_, value)| value.trim_matches('"')).to_owned())
 }
 
-fn malformed(problem: &str) -> Refusal {
-    Refusal::new(Code::MalformedPOSTRequest, format!("the form cannot be read: {problem}"))
+fn malformed(problem: &str) -> Error {
+    Error::new(Code::MalformedPOSTRequest, format!("the form cannot be read: {problem}"))
 }
 
-fn unreadable(error: s3s_multipart::Error) -> Refusal {
+fn unreadable(error: s3s_multipart::Error) -> Error {
     match error {
         s3s_multipart::Error::StreamReadFailed(cause) => of_body(&*cause),
         error => malformed(&error.to_string()),
     }
 }
 
-fn utf8(bytes: &[u8]) -> Result<String, Refusal> {
+fn utf8(bytes: &[u8]) -> Result<String, Error> {
     let wrong =
         |_| malformed("a field is not in UTF-8: give the form the attribute accept-charset=\"utf-8\"");
     str::from_utf8(bytes).map(ToOwned::to_owned).map_err(wrong)
@@ -71,7 +71,7 @@ impl Form {
         gateway: &Gateway<Host>,
         boundary: &str,
         body: Body,
-    ) -> Result<(Self, File), Refusal> {
+    ) -> Result<(Self, File), Error> {
         let too_long = || {
             let text = format!(
                 "the form is too long: at most {FIELDS_MAX} fields and {FIELDS_BYTES_MAX} bytes may precede the file"
@@ -92,8 +92,8 @@ impl Form {
     async fn read_fields(
         boundary: &str,
         body: Body,
-        too_long: impl Fn() -> Refusal,
-    ) -> Result<(Self, File), Refusal> {
+        too_long: impl Fn() -> Error,
+    ) -> Result<(Self, File), Error> {
         let boundary = Boundary::new(boundary.as_bytes()).map_err(unreadable)?;
         let mut parser = Multipart::new(
             body.map_err(s3s_multipart::Error::stream_read_failed),
@@ -138,7 +138,7 @@ impl Form {
                 break;
             }
             if !name.starts_with("x-ignore-") && fields.insert(name.clone(), utf8(&value)?).is_some() {
-                return Err(Refusal::new(
+                return Err(Error::new(
                     Code::InvalidArgument,
                     format!("the form has the field {name:?} more than once"),
                 ));
@@ -151,12 +151,9 @@ impl Form {
         self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    fn required(&self, name: &str) -> Result<&str, Refusal> {
+    fn required(&self, name: &str) -> Result<&str, Error> {
         let missing = || {
-            Refusal::new(
-                Code::InvalidArgument,
-                format!("the form must have the field {name} before the file"),
-            )
+            Error::new(Code::InvalidArgument, format!("the form must have the field {name} before the file"))
         };
         self.field(name).ok_or_else(missing)
     }
@@ -169,13 +166,9 @@ impl Form {
     }
 
     /// Checks the signature of the policy. The date of the signature does not count, because the policy says when it expires.
-    pub(super) async fn verify(
-        &self,
-        gateway: &Gateway<Host>,
-        verifier: &Verifier,
-    ) -> Result<Caller, Refusal> {
+    pub(super) async fn verify(&self, gateway: &Gateway<Host>, verifier: &Verifier) -> Result<Caller, Error> {
         let unsigned =
-            || Refusal::new(Code::AccessDenied, "the form is not signed: sign its policy with an access key");
+            || Error::new(Code::AccessDenied, "the form is not signed: sign its policy with an access key");
         let (key, policy) = (self.access_key().ok_or_else(unsigned)?, self.required("policy")?);
         let Some(credential) = self.field("x-amz-credential") else {
             verifier.check_version_2_is_accepted()?;
@@ -184,7 +177,7 @@ impl Form {
             return Ok(signer.caller.clone());
         };
         let wrong = |name: &str| {
-            Refusal::new(Code::InvalidRequest, format!("the form field {name} has an invalid value"))
+            Error::new(Code::InvalidRequest, format!("the form field {name} has an invalid value"))
         };
         if self.required("x-amz-algorithm")? != "AWS4-HMAC-SHA256" {
             return Err(wrong("x-amz-algorithm"));
@@ -202,33 +195,25 @@ impl Form {
     }
 
     /// Checks the policy, and turns `head` into that of the put. Returns the put's body.
-    pub(super) fn to_put(
-        &self,
-        gateway: &Gateway<Host>,
-        head: &mut Head,
-        file: File,
-    ) -> Result<Body, Refusal> {
+    pub(super) fn to_put(&self, gateway: &Gateway<Host>, head: &mut Head, file: File) -> Result<Body, Error> {
         let (key, mut fields) = (self.required("key")?, self.0.clone());
         if fields.insert("bucket".to_owned(), head.bucket.clone()).is_some_and(|bucket| bucket != head.bucket)
         {
-            return Err(Refusal::new(
+            return Err(Error::new(
                 Code::AccessDenied,
                 "the bucket field of the form differs from the bucket in the URL",
             ));
         }
         let lengths = policy::check(self.required("policy")?, &fields, gateway.env().clock().wall())?;
         if self.redirect().is_some_and(|url| !url.parse::<Uri>().is_ok_and(|url| url.scheme().is_some())) {
-            return Err(Refusal::new(
-                Code::InvalidArgument,
-                "success_action_redirect must be an absolute URL",
-            ));
+            return Err(Error::new(Code::InvalidArgument, "success_action_redirect must be an absolute URL"));
         }
         (head.parts.method, head.parts.headers) = (Method::PUT, self.headers()?);
         (head.key, head.query) = (key.to_owned(), Vec::new());
         Ok(within(lengths, file))
     }
 
-    fn headers(&self) -> Result<HeaderMap, Refusal> {
+    fn headers(&self) -> Result<HeaderMap, Error> {
         let mut headers = HeaderMap::new();
         for (name, value) in self.0.iter().filter(|(_, value)| !value.is_empty()) {
             let (name, value) = match name.as_str() {
@@ -236,7 +221,7 @@ impl Form {
                 "tagging" => to_header("x-amz-tagging", &tags_as_query(value)?)?,
                 "expires" | "if-match" | "if-none-match" => to_header(name, value)?,
                 name if name.starts_with("x-amz-copy-source") => {
-                    return Err(Refusal::new(Code::InvalidArgument, "a form cannot copy an object"));
+                    return Err(Error::new(Code::InvalidArgument, "a form cannot copy an object"));
                 }
                 name if is_header(name) => to_header(name, value)?,
                 _ => continue,
@@ -259,12 +244,12 @@ impl Form {
     }
 
     /// Turns the response to the put into the response that the form asks for.
-    pub(super) fn answer(
+    pub(super) fn finish_response(
         &self,
         bucket: &str,
         mut location: String,
         mut response: Response<Body>,
-    ) -> Result<Response<Body>, Refusal> {
+    ) -> Result<Response<Body>, Error> {
         let (key, etag) = (self.required("key")?, text::header(response.headers(), ETAG).unwrap_or_default());
         *response.status_mut() = match (self.redirect(), self.field("success_action_status")) {
             (Some(url), _) => {
@@ -295,10 +280,10 @@ impl Form {
 }
 
 /// A form has its tags in XML, and a put has them as a query.
-fn tags_as_query(document: &str) -> Result<String, Refusal> {
+fn tags_as_query(document: &str) -> Result<String, Error> {
     let tagging = dto::Tagging::deserialize(&mut Deserializer::new(&xml::normalize(document.as_bytes())?));
     let tagging = tagging.map_err(|error| {
-        Refusal::new(Code::MalformedXML, format!("the form field tagging is not valid: {error}"))
+        Error::new(Code::MalformedXML, format!("the form field tagging is not valid: {error}"))
     })?;
     let pairs =
         tagging.tag_set.into_iter().map(|tag| (tag.key.unwrap_or_default(), tag.value.unwrap_or_default()));
@@ -310,7 +295,7 @@ fn within(lengths: RangeInclusive<u64>, file: File) -> Body {
     let (least, most) = lengths.into_inner();
     let pieces = unfold((file, 0), move |(mut file, bytes)| async move {
         let wrong = |code| {
-            Refusal::new(code, format!("the policy of the form allows files of {least} to {most} bytes"))
+            Error::new(code, format!("the policy of the form allows files of {least} to {most} bytes"))
         };
         let piece = match file.next().await {
             None if bytes < least => Err(wrong(Code::EntityTooSmall)),

@@ -5,7 +5,7 @@ use http::request::Parts;
 use http::{HeaderName, HeaderValue};
 use percent_encoding::percent_decode_str;
 use proto::limits::KEY_BYTES_MAX;
-use s3::{Code, Refusal};
+use s3::{Code, Error};
 
 use crate::{checksums, text};
 
@@ -62,22 +62,22 @@ pub(super) fn is_of_signature(name: &str) -> bool {
 }
 
 /// A parameter of the query or a field of a form as a header.
-pub(super) fn to_header(name: &str, text: &str) -> Result<(HeaderName, HeaderValue), Refusal> {
+pub(super) fn to_header(name: &str, text: &str) -> Result<(HeaderName, HeaderValue), Error> {
     let encoded = || s3s_rfc2047::encode(text).ok().filter(|_| name.starts_with("x-amz-meta-"))?.parse().ok();
     let header = name.parse().ok().zip(HeaderValue::from_bytes(text.as_bytes()).ok().or_else(encoded));
     header.ok_or_else(|| {
         let text = format!("{name:?} cannot be returned as a header: use a name of letters, digits and hyphens, and one line of text");
-        Refusal::new(Code::InvalidArgument, text)
+        Error::new(Code::InvalidArgument, text)
     })
 }
 
 impl Head {
     /// A request to `BUCKET.DOMAIN` is for that bucket. In other requests, the path begins with the bucket.
-    pub(super) fn parse(parts: Parts, domain: Option<&str>) -> Result<Self, Refusal> {
+    pub(super) fn parse(parts: Parts, domain: Option<&str>) -> Result<Self, Error> {
         let path = percent_decode_str(parts.uri.path()).decode_utf8().ok();
         let path = path.as_deref().and_then(|path| path.strip_prefix('/'));
         let path =
-            path.ok_or_else(|| Refusal::new(Code::InvalidURI, "the path of the request is not in UTF-8"))?;
+            path.ok_or_else(|| Error::new(Code::InvalidURI, "the path of the request is not in UTF-8"))?;
         let without_port = |host: &str| host.split(':').next().unwrap_or_default().to_ascii_lowercase();
         let host = without_port(&host_of(&parts));
         let of_host = domain.and_then(|domain| host.strip_suffix(&without_port(domain))?.strip_suffix('.'));
@@ -89,7 +89,7 @@ impl Head {
             s3::access::bucket_name(bucket)?;
         }
         if key.len() > KEY_BYTES_MAX {
-            return Err(Refusal::new(
+            return Err(Error::new(
                 Code::KeyTooLongError,
                 format!("the object key is longer than {KEY_BYTES_MAX} bytes"),
             ));
@@ -110,7 +110,7 @@ impl Head {
     }
 
     /// Adds the headers that a presigned URL has in its query. They replace headers of the request, which may be unsigned.
-    pub(super) fn adopt_query(&mut self) -> Result<(), Refusal> {
+    pub(super) fn adopt_query(&mut self) -> Result<(), Error> {
         for (name, text) in &self.query {
             let name = name.to_ascii_lowercase();
             // The SDK for JavaScript signs the checksum of an empty body when it does not know the body yet.
@@ -122,7 +122,7 @@ impl Head {
             let (header, value) = to_header(&name, text)?;
             let replaced = self.parts.headers.insert(header, value.clone());
             if replaced.is_some_and(|replaced| replaced != value) && name.starts_with("x-amz-") {
-                return Err(Refusal::new(
+                return Err(Error::new(
                     Code::InvalidArgument,
                     format!("the request has two different values of {name}"),
                 ));
@@ -136,7 +136,7 @@ impl Head {
 pub(super) mod tests {
     use super::*;
 
-    pub(in crate::front) fn head(method: &str, url: &str, headers: &[(&str, &str)]) -> Result<Head, Refusal> {
+    pub(in crate::front) fn head(method: &str, url: &str, headers: &[(&str, &str)]) -> Result<Head, Error> {
         let request = http::Request::builder().method(method).uri(url);
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         Head::parse(request.body(()).unwrap().into_parts().0, Some("s3.example.org"))

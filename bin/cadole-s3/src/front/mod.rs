@@ -30,7 +30,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
 use hyper::body::{Body as _, Incoming};
 use os::Host;
 use os::http::Exchange;
-use s3::{Caller, Code, Gateway, Refusal};
+use s3::{Caller, Code, Error, Gateway};
 use s3s::Body;
 use s3s::service::S3Service;
 use tracing::info;
@@ -39,9 +39,9 @@ use crate::api::{self, Call};
 use crate::config::Config;
 use crate::text;
 use body::RequestBody;
-use cors::FromPage;
+use cors::CrossOrigin;
 use dispatch::dispatch;
-use errors::Rejection;
+use errors::ErrorResponse;
 pub(crate) use errors::of_body;
 use form::Form;
 use head::Head;
@@ -123,11 +123,11 @@ impl Service {
         let body = RequestBody::new(incoming, self.gateway.clone(), decoded_bytes);
         let mut response = match parts.extensions.remove::<Exchange>() {
             Some(exchange) => {
-                let response = self.answer(parts, Body::http_body(body.clone()), &exchange).await;
+                let response = self.respond(parts, Body::http_body(body.clone()), &exchange).await;
                 body.discard(exchange);
                 response
             }
-            None => *Rejection::from(Refusal::new(Code::InternalError, "the request has no connection")).0,
+            None => *ErrorResponse::from(Error::new(Code::InternalError, "the request has no connection")).0,
         };
         let (status, took) = (response.status(), began.elapsed());
         let kind = METHODS.into_iter().find(|known| *known == method).unwrap_or("other");
@@ -148,18 +148,18 @@ impl Service {
     }
 
     /// The response to a request, with its CORS headers.
-    async fn answer(&self, parts: Parts, body: Body, exchange: &Exchange) -> Response<Body> {
+    async fn respond(&self, parts: Parts, body: Body, exchange: &Exchange) -> Response<Body> {
         let head = match Head::parse(parts, self.domain.as_deref()) {
             Ok(head) => head,
-            Err(refusal) => return *Rejection::from(refusal).0,
+            Err(error) => return *ErrorResponse::from(error).0,
         };
-        let (mut page, is_get) = (FromPage::of(&head), head.parts.method == Method::GET);
-        let answered = match (&mut page, form::boundary_of(&head)) {
-            (Some(page), _) if page.is_preflight => return page.answer_preflight(&self.gateway).await,
-            (page, Some(boundary)) => Box::pin(self.answer_form(head, &boundary, body, exchange, page)).await,
-            (_, None) => Box::pin(self.answer_call(head, body, exchange)).await,
+        let (mut page, is_get) = (CrossOrigin::of(&head), head.parts.method == Method::GET);
+        let result = match (&mut page, form::boundary_of(&head)) {
+            (Some(page), _) if page.is_preflight => return page.serve_preflight(&self.gateway).await,
+            (page, Some(boundary)) => Box::pin(self.serve_form(head, &boundary, body, exchange, page)).await,
+            (_, None) => Box::pin(self.serve_call(head, body, exchange)).await,
         };
-        let mut response = answered.unwrap_or_else(|rejection| *rejection.0);
+        let mut response = result.unwrap_or_else(|failed| *failed.0);
         if let Some(page) = page {
             Box::pin(page.allow(&self.gateway, response.headers_mut())).await;
         } else if is_get {
@@ -169,16 +169,16 @@ impl Service {
         response
     }
 
-    async fn answer_call(
+    async fn serve_call(
         &self,
         mut head: Head,
         mut body: Body,
         exchange: &Exchange,
-    ) -> Result<Response<Body>, Rejection> {
+    ) -> Result<Response<Body>, ErrorResponse> {
         if head.parts.method == Method::OPTIONS {
             let text =
                 "a CORS preflight request must have the headers Origin and Access-Control-Request-Method";
-            return Err(Refusal::new(Code::InvalidRequest, text).into());
+            return Err(Error::new(Code::InvalidRequest, text).into());
         }
         if body.size_hint().exact().is_none() && ![Method::PUT, Method::POST].contains(&head.parts.method) {
             // The call has no body, but HTTP/2 may not have said so yet.
@@ -190,23 +190,23 @@ impl Service {
         route.check_headers(&head)?;
         let caller = match caller {
             Some(caller) => caller,
-            None => self.visitor(&head, route).await?,
+            None => self.anonymous_caller(&head, route).await?,
         };
         let call =
             Call { trailers, length: body.size_hint().exact(), ..self.admit(caller, &head, exchange)? };
         dispatch(&self.api, route, head, call, body).await
     }
 
-    async fn answer_form(
+    async fn serve_form(
         &self,
         mut head: Head,
         boundary: &str,
         body: Body,
         exchange: &Exchange,
-        page: &mut Option<FromPage>,
-    ) -> Result<Response<Body>, Rejection> {
+        page: &mut Option<CrossOrigin>,
+    ) -> Result<Response<Body>, ErrorResponse> {
         if head.bucket.is_empty() || !head.key.is_empty() {
-            return Err(Refusal::new(
+            return Err(Error::new(
                 Code::MethodNotAllowed,
                 "a form must be posted to the URL of the bucket, with the object key in the field named key",
             )
@@ -222,21 +222,21 @@ impl Service {
         let body = form.to_put(&self.gateway, &mut head, file)?;
         let call = Call { length_max: Some(length_max), ..self.admit(caller, &head, exchange)? };
         let response = dispatch(&self.api, Route::of(&head)?, head, call, body).await?;
-        Ok(form.answer(&bucket, location, response)?)
+        Ok(form.finish_response(&bucket, location, response)?)
     }
 
     /// A request without a signature may read the current version of an object in a public bucket, as it is stored. A page that was
     /// replaced may have been replaced for a reason, and ids of versions are easy to guess.
-    async fn visitor(&self, head: &Head, route: &Route) -> Result<Caller, Refusal> {
+    async fn anonymous_caller(&self, head: &Head, route: &Route) -> Result<Caller, Error> {
         if !route.reads_object() || head.parameter("versionId").is_some() {
-            return Err(Refusal::new(
+            return Err(Error::new(
                 Code::AccessDenied,
                 "the request is not signed: sign it with an access key",
             ));
         }
-        let caller = self.gateway.visitor(&head.bucket).await?;
+        let caller = self.gateway.anonymous_caller(&head.bucket).await?;
         if head.query.iter().any(|(name, _)| Route::overrides_header(name)) {
-            return Err(Refusal::new(
+            return Err(Error::new(
                 Code::InvalidRequest,
                 "the response-* parameters require a signed request",
             ));
@@ -244,12 +244,12 @@ impl Service {
         Ok(caller)
     }
 
-    fn admit(&self, caller: Caller, head: &Head, exchange: &Exchange) -> Result<Call, Refusal> {
-        let work = self.gateway.work(caller);
-        exchange.admit(work.admit()?);
+    fn admit(&self, caller: Caller, head: &Head, exchange: &Exchange) -> Result<Call, Error> {
+        let context = self.gateway.context(caller);
+        exchange.admit(context.admit()?);
         let overrides = head.query.iter().filter(|(name, _)| Route::overrides_header(name));
         Ok(Call {
-            work,
+            context,
             exchange: exchange.clone(),
             headers: head.parts.headers.clone(),
             overrides: overrides.cloned().collect(),

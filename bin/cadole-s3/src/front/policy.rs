@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use proto::Timestamp;
-use s3::{Code, Refusal};
+use s3::{Code, Error};
 use s3s::post_policy::{PostPolicy, PostPolicyCondition};
 
 use crate::text;
@@ -26,11 +26,11 @@ fn is_free(name: &str) -> bool {
 }
 
 /// Checks the fields, which include the bucket, and returns the lengths that the file may have.
-pub(super) fn check(policy: &str, fields: &Fields, now: Timestamp) -> Result<RangeInclusive<u64>, Refusal> {
+pub(super) fn check(policy: &str, fields: &Fields, now: Timestamp) -> Result<RangeInclusive<u64>, Error> {
     let PostPolicy { expiration, conditions } = PostPolicy::from_base64(policy).map_err(|error| {
-        Refusal::new(Code::InvalidPolicyDocument, format!("the policy of the form is not valid: {error}"))
+        Error::new(Code::InvalidPolicyDocument, format!("the policy of the form is not valid: {error}"))
     })?;
-    let denied = |text: String| Err(Refusal::new(Code::AccessDenied, text));
+    let denied = |text: String| Err(Error::new(Code::AccessDenied, text));
     if now >= text::timestamp(time::OffsetDateTime::from(expiration)) {
         return denied("Request has expired".to_owned());
     }

@@ -7,7 +7,7 @@
 
 use http::Method;
 use proto::wire::Right;
-use s3::{Code, Refusal};
+use s3::{Code, Error};
 
 use super::head::{Head, is_header, is_of_signature};
 
@@ -148,7 +148,7 @@ const UNSUPPORTED_OF_OBJECTS: &[&str] = &["annotation", "renameObject", "restore
 
 impl Route {
     /// The call that a request makes.
-    pub(super) fn of(head: &Head) -> Result<&'static Self, Refusal> {
+    pub(super) fn of(head: &Head) -> Result<&'static Self, Error> {
         let (scope, unsupported) = match (head.bucket.is_empty(), head.key.is_empty()) {
             (true, _) => (Scope::Service, &[][..]),
             (false, true) => (Scope::Bucket, UNSUPPORTED_OF_BUCKETS),
@@ -164,12 +164,12 @@ impl Route {
             let text = format!(
                 "the query selects two operations, {subresource} and {second}: send one request for each"
             );
-            return Err(Refusal::new(Code::InvalidRequest, text));
+            return Err(Error::new(Code::InvalidRequest, text));
         }
         let route = routes().find(|route| route.method == *method && route.subresource == subresource);
         let route = route.ok_or_else(|| {
             let query = if subresource.is_empty() { String::new() } else { format!(" with ?{subresource}") };
-            Refusal::new(
+            Error::new(
                 Code::NotImplemented,
                 format!("this gateway does not support {method}{query} on this resource"),
             )
@@ -177,7 +177,7 @@ impl Route {
         route.check_query(head)?;
         if method == Method::PUT && subresource == "uploadId" && head.parameter("partNumber").is_none() {
             // `s3s` would take the request for a put of the whole object.
-            return Err(Refusal::new(Code::InvalidArgument, "UploadPart requires the parameter partNumber"));
+            return Err(Error::new(Code::InvalidArgument, "UploadPart requires the parameter partNumber"));
         }
         route.check_headers(head)?;
         Ok(route)
@@ -202,27 +202,27 @@ impl Route {
         self.method == Method::GET || self.method == Method::HEAD
     }
 
-    fn check_query(&self, head: &Head) -> Result<(), Refusal> {
+    fn check_query(&self, head: &Head) -> Result<(), Error> {
         for same in head.query.chunk_by(|one, other| one.0 == other.0) {
             let [(name, _), repeats @ ..] = same else { continue };
             let lower = name.to_ascii_lowercase();
             let is_honoured = self.honours(name) || is_of_signature(&lower) || is_header(&lower);
             if is_honoured && !repeats.is_empty() {
-                return Err(Refusal::new(
+                return Err(Error::new(
                     Code::InvalidRequest,
                     format!("the query has {name:?} more than once"),
                 ));
             }
             if !is_honoured && !self.is_read() && !lower.starts_with("x-") {
                 let text = format!("this operation has no parameter {name:?}: nothing was changed");
-                return Err(Refusal::new(Code::InvalidArgument, text));
+                return Err(Error::new(Code::InvalidArgument, text));
             }
         }
         Ok(())
     }
 
     /// Refuses headers that restrict a change, where the call would make the change without looking at them.
-    pub(super) fn check_headers(&self, head: &Head) -> Result<(), Refusal> {
+    pub(super) fn check_headers(&self, head: &Head) -> Result<(), Error> {
         let known: &[&str] = match (self.method, self.scope, self.subresource) {
             _ if self.is_read() => return Ok(()),
             ("PUT", Scope::Object, "uploadId") => &["if-match", "if-none-match", "x-amz-copy-source-range"],
@@ -234,7 +234,7 @@ impl Route {
         let restrictions =
             ["if-match", "if-none-match", "if-unmodified-since", "content-range", "x-amz-copy-source-range"];
         match restrictions.into_iter().find(|name| !known.contains(name) && head.header(name).is_some()) {
-            Some(name) => Err(Refusal::new(
+            Some(name) => Err(Error::new(
                 Code::NotImplemented,
                 format!("this operation does not support the header {name}: nothing was changed"),
             )),
@@ -270,7 +270,7 @@ mod tests {
             let headers = [(header, "1")];
             let found = Route::of(&head(method, url, &headers[..usize::from(!header.is_empty())]).unwrap());
             assert_eq!(
-                found.map(|route| route.subresource).map_err(|refusal| refusal.code),
+                found.map(|route| route.subresource).map_err(|error| error.code),
                 expected,
                 "{method} {url}"
             );

@@ -10,7 +10,7 @@ use env::{Clock, Env};
 use http::{Extensions, HeaderMap, Method, Request, Uri};
 use os::Host;
 use proto::Timestamp;
-use s3::{Caller, Code, Gateway, Refusal};
+use s3::{Caller, Code, Error, Gateway};
 use s3s::auth::{S3Auth, SecretKey};
 use s3s::config::{S3Config, StaticConfigProvider};
 use s3s::route::S3Route;
@@ -19,7 +19,7 @@ use s3s::{Body, S3Error, S3ErrorCode, S3Request, S3Response, S3Result, TrailingH
 use s3s_sigv2::{Mode, create_string_to_sign};
 use subtle::ConstantTimeEq;
 
-use super::errors::{Rejection, through};
+use super::errors::{ErrorResponse, through};
 use super::head::Head;
 use super::routes::Route;
 use crate::text;
@@ -63,12 +63,12 @@ fn version_2(authorization: &str) -> Option<(&str, &str)> {
 }
 
 /// Compares a signature in constant time.
-pub(super) fn compare(given: &str, right: &str) -> Result<(), Refusal> {
+pub(super) fn compare(given: &str, right: &str) -> Result<(), Error> {
     if given.as_bytes().ct_eq(right.as_bytes()).into() {
         return Ok(());
     }
     let text = "the signature does not match the request: check the secret key, and send the request as it was signed";
-    Err(Refusal::new(Code::SignatureDoesNotMatch, text))
+    Err(Error::new(Code::SignatureDoesNotMatch, text))
 }
 
 impl Verifier {
@@ -80,10 +80,10 @@ impl Verifier {
         // `s3s` takes more content types for forms than the gateway does, and would buffer their fields.
         (config.form_max_field_size, config.form_max_fields_size, config.form_max_parts) = (0, 0, 0);
         config.sig_v4_allowed_services = vec!["s3".to_owned()];
-        let mut builder = S3ServiceBuilder::new(HandBack);
+        let mut builder = S3ServiceBuilder::new(PassThrough);
         builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
         builder.set_auth(Secrets(gateway.clone()));
-        builder.set_route(HandBack);
+        builder.set_route(PassThrough);
         Self { gateway, version_4: builder.build(), accepts_version_2 }
     }
 
@@ -93,7 +93,7 @@ impl Verifier {
         head: &mut Head,
         route: &Route,
         body: Body,
-    ) -> Result<Verified, Rejection> {
+    ) -> Result<Verified, ErrorResponse> {
         let authorization = head.header("authorization");
         if head.parameter("Signature").is_some() || authorization.as_deref().and_then(version_2).is_some() {
             self.check_version_2_is_accepted()?;
@@ -117,23 +117,23 @@ impl Verifier {
         }
         let (parts, body) =
             through(&self.version_4, Request::from_parts(head.parts.clone(), body)).await?.into_parts();
-        let unsigned = || Refusal::new(Code::AccessDenied, "the request has no valid signature");
+        let unsigned = || Error::new(Code::AccessDenied, "the request has no valid signature");
         let Signed { key, trailers } = parts.extensions.get().cloned().ok_or_else(unsigned)?;
         head.adopt_query()?;
         Ok(Verified { caller: Some(self.gateway.signer(&key).await?.caller.clone()), body, trailers })
     }
 
-    pub(super) fn check_version_2_is_accepted(&self) -> Result<(), Refusal> {
+    pub(super) fn check_version_2_is_accepted(&self) -> Result<(), Error> {
         if self.accepts_version_2 {
             return Ok(());
         }
-        Err(Refusal::new(
+        Err(Error::new(
             Code::AccessDenied,
             "this gateway does not accept Signature Version 2: use Signature Version 4",
         ))
     }
 
-    async fn verify_version_2(&self, head: &Head, route: &Route) -> Result<Caller, Refusal> {
+    async fn verify_version_2(&self, head: &Head, route: &Route) -> Result<Caller, Error> {
         let (authorization, now) =
             (head.header("authorization").unwrap_or_default(), self.gateway.env().clock().wall());
         let (mode, (key, signature)) = match (head.parameter("Signature"), version_2(&authorization)) {
@@ -154,18 +154,14 @@ impl Verifier {
     }
 }
 
-fn check_time(head: &Head, mode: Mode, now: Timestamp) -> Result<(), Refusal> {
+fn check_time(head: &Head, mode: Mode, now: Timestamp) -> Result<(), Error> {
     let missing =
-        || Refusal::new(Code::AccessDenied, "the signed request has no valid Date, x-amz-date or Expires");
+        || Error::new(Code::AccessDenied, "the signed request has no valid Date, x-amz-date or Expires");
     if let Mode::PresignedUrl = mode {
         let expires_s: u64 =
             head.parameter("Expires").and_then(|text| text.parse().ok()).ok_or_else(missing)?;
         let has_expired = now.as_millis() > expires_s.saturating_mul(1000);
-        return if has_expired {
-            Err(Refusal::new(Code::AccessDenied, "Request has expired"))
-        } else {
-            Ok(())
-        };
+        return if has_expired { Err(Error::new(Code::AccessDenied, "Request has expired")) } else { Ok(()) };
     }
     let date = head.header("x-amz-date").or_else(|| head.header("date")).unwrap_or_default();
     let as_in_version_4 = || Some(text::timestamp(s3s_sigv4::AmzDate::parse(&date).ok()?.to_time()?));
@@ -174,17 +170,17 @@ fn check_time(head: &Head, mode: Mode, now: Timestamp) -> Result<(), Refusal> {
         let text = format!(
             "the request is dated {time}, but the gateway's time is {now}: correct the client's clock"
         );
-        return Err(Refusal::new(Code::RequestTimeTooSkewed, text));
+        return Err(Error::new(Code::RequestTimeTooSkewed, text));
     }
     Ok(())
 }
 
 /// The texts that a client may have signed: the path of a bucket is signed with or without a final slash. A request is refused
 /// if another request would have the same text.
-fn strings_to_sign(head: &Head, route: &Route, mode: Mode) -> Result<[String; 2], Refusal> {
+fn strings_to_sign(head: &Head, route: &Route, mode: Mode) -> Result<[String; 2], Error> {
     let Head { parts, bucket, is_virtual_host, key, query } = head;
     let refuse = |what: &str| {
-        Err(Refusal::new(
+        Err(Error::new(
             Code::AccessDenied,
             format!("Signature Version 2 does not cover {what}: use Signature Version 4"),
         ))
@@ -231,16 +227,16 @@ struct Secrets(Gateway<Host>);
 #[async_trait::async_trait]
 impl S3Auth for Secrets {
     async fn get_secret_key(&self, access_key: &str) -> S3Result<SecretKey> {
-        let signer = self.0.signer(access_key).await.map_err(|refusal| {
-            let code = S3ErrorCode::from_bytes(refusal.code.name().as_bytes());
-            S3Error::with_message(code.unwrap_or(S3ErrorCode::InternalError), refusal.message)
+        let signer = self.0.signer(access_key).await.map_err(|error| {
+            let code = S3ErrorCode::from_bytes(error.code.name().as_bytes());
+            S3Error::with_message(code.unwrap_or(S3ErrorCode::InternalError), error.message)
         })?;
         Ok(signer.secret.clone().into())
     }
 }
 
 /// The route that hands a request back after `s3s` has checked its signature.
-struct HandBack;
+struct PassThrough;
 
 #[derive(Clone)]
 struct Signed {
@@ -248,10 +244,10 @@ struct Signed {
     trailers: Option<TrailingHeaders>,
 }
 
-impl s3s::S3 for HandBack {}
+impl s3s::S3 for PassThrough {}
 
 #[async_trait::async_trait]
-impl S3Route for HandBack {
+impl S3Route for PassThrough {
     fn is_match(&self, _: &Method, _: &Uri, _: &HeaderMap, _: &mut Extensions) -> bool {
         true
     }

@@ -32,7 +32,7 @@ pub async fn connect(dir: &Path, layout: &Layout) -> anyhow::Result<Cluster<Host
 /// # Errors
 ///
 /// When the cluster does not start in time, or the profile, tenant or bucket cannot be created.
-pub async fn found(dir: &Path, layout: &Layout) -> anyhow::Result<()> {
+pub async fn bootstrap(dir: &Path, layout: &Layout) -> anyhow::Result<()> {
     let start = Instant::now();
     let cluster = connect(dir, layout).await?;
     let admin = cluster.admin();

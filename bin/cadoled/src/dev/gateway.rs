@@ -18,7 +18,7 @@ use s3::keys::{self, Preset};
 use serde::Serialize;
 
 use super::layout::{CERTIFICATE_DAYS, Layout, S3Gateway, paths, write_toml};
-use super::{BUCKET, PROFILE, TENANT, found, ports};
+use super::{BUCKET, PROFILE, TENANT, bootstrap, ports};
 use crate::ca::issue_into;
 
 /// The name of the gateway.
@@ -119,7 +119,7 @@ async fn make(dir: &Path, layout: &Layout, variables: &Path) -> anyhow::Result<S
     let tenant: TenantName = TENANT.parse()?;
     let grants = vec![Preset::Full.grant(None, "")];
     let key = keys::sealed(&SealingKey::parse(&sealing)?, &rng, &tenant, (&id, &secret), grants)?;
-    found::connect(dir, layout).await?.admin().add_access_key(key).await?;
+    bootstrap::connect(dir, layout).await?.admin().add_access_key(key).await?;
     let mut layout = layout.clone();
     layout.gateways = vec![S3Gateway { name: NAME.to_owned(), address: address.clone() }];
     layout.save(dir)?;

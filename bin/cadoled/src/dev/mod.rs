@@ -1,6 +1,6 @@
 //! `cadoled dev`: a cluster of separate processes on loopback, for development and tests.
 
-mod found;
+mod bootstrap;
 mod gateway;
 mod layout;
 pub mod ports;
@@ -18,7 +18,7 @@ use clap::{Args, Subcommand};
 use proto::Level;
 use rustix::fs::{FlockOperation, flock};
 
-pub use found::{connect, found};
+pub use bootstrap::{bootstrap, connect};
 pub use gateway::Access;
 pub use layout::{Layout, MetaServer, S3Gateway, Shape, StorageNode};
 pub use process::Daemon;
@@ -163,14 +163,14 @@ fn up(dir: &Path, shape: &Shape) -> anyhow::Result<String> {
 }
 
 async fn supervise(dir: &Path, layout: &Layout) -> anyhow::Result<()> {
-    let mut family = Family::start(dir, layout)?;
+    let mut supervisor = Supervisor::start(dir, layout)?;
     let outcome = tokio::select! {
         biased;
         () = stop_signal() => Ok(()),
-        outcome = family.keep(dir, layout) => outcome,
+        outcome = supervisor.run(dir, layout) => outcome,
     };
     eprintln!("stopping the cluster; its data stays under {}", dir.display());
-    drop(family);
+    drop(supervisor);
     outcome
 }
 
@@ -191,18 +191,18 @@ async fn stop_signal() {
 }
 
 /// The daemons of a cluster under one supervisor. Dropping it stops them.
-struct Family {
+struct Supervisor {
     program: PathBuf,
     daemons: Vec<Daemon>,
     children: Vec<(String, Child)>,
     restarts: Restarts,
 }
 
-impl Family {
+impl Supervisor {
     fn start(dir: &Path, layout: &Layout) -> anyhow::Result<Self> {
         let program = std::env::current_exe().context("cannot find the path of this program")?;
         let names = layout.select("all")?;
-        let mut family = Self {
+        let mut supervisor = Self {
             program,
             daemons: names.iter().map(|name| Daemon::new(dir, name)).collect(),
             children: Vec::new(),
@@ -210,9 +210,9 @@ impl Family {
         };
         // Gateways start when the cluster serves.
         for name in [layout.select("metas")?, layout.select("nodes")?].concat() {
-            family.start_one(&Daemon::new(dir, &name))?;
+            supervisor.start_one(&Daemon::new(dir, &name))?;
         }
-        Ok(family)
+        Ok(supervisor)
     }
 
     /// Starts a daemon unless it is running.
@@ -225,14 +225,14 @@ impl Family {
 
     /// Bootstraps the cluster if necessary and prints how to use it. Then reports daemons that end and restarts those
     /// that failed.
-    async fn keep(&mut self, dir: &Path, layout: &Layout) -> anyhow::Result<()> {
+    async fn run(&mut self, dir: &Path, layout: &Layout) -> anyhow::Result<()> {
         {
-            let founding = found::found(dir, layout);
-            tokio::pin!(founding);
+            let bootstrapping = bootstrap::bootstrap(dir, layout);
+            tokio::pin!(bootstrapping);
             loop {
                 tokio::select! {
                     biased;
-                    outcome = &mut founding => break outcome?,
+                    outcome = &mut bootstrapping => break outcome?,
                     () = tokio::time::sleep(Duration::from_millis(500)) => self.fail_when_one_ended(dir)?,
                 }
             }
@@ -318,7 +318,7 @@ impl Family {
     }
 }
 
-impl Drop for Family {
+impl Drop for Supervisor {
     fn drop(&mut self) {
         use rustix::process::Signal;
         // Storage nodes stop first, while the metadata servers still answer them. Then all metadata servers stop.

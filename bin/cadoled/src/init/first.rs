@@ -145,7 +145,7 @@ fn invite(authority: &Authority, machines: &[Machine]) -> anyhow::Result<()> {
 /// Bootstraps the cluster once all metadata servers answer, and waits for all nodes.
 async fn wait(host: Host, metas: &[HostName], nodes: &[HostName]) -> wire::GetStatusReply {
     let options = client::Options { timeout: CALL_TIMEOUT, ..client::Options::new(ports::metas(metas)) };
-    let mut said = String::new();
+    let mut printed = String::new();
     loop {
         let progress = match Cluster::connect(host.clone(), options.clone()).await {
             Ok(cluster) => step(&cluster.admin(), metas, nodes).await,
@@ -153,10 +153,10 @@ async fn wait(host: Host, metas: &[HostName], nodes: &[HostName]) -> wire::GetSt
         };
         match progress {
             Ok(status) => return status,
-            Err(missing) if missing == said => {}
+            Err(missing) if missing == printed => {}
             Err(missing) => {
-                say(&format!("{}waiting for {missing}", if said.is_empty() { "\n" } else { "" }));
-                said = missing;
+                say(&format!("{}waiting for {missing}", if printed.is_empty() { "\n" } else { "" }));
+                printed = missing;
             }
         }
         tokio::time::sleep(POLL).await;
@@ -169,17 +169,17 @@ async fn step(
     metas: &[HostName],
     nodes: &[HostName],
 ) -> Result<wire::GetStatusReply, String> {
-    let (mut absent, mut is_founded) = (Vec::new(), true);
+    let (mut absent, mut is_bootstrapped) = (Vec::new(), true);
     for host in metas {
         match admin.cluster_info_of(&host.at(ports::META)).await {
-            Ok(info) => is_founded &= !info.members.is_empty(),
+            Ok(info) => is_bootstrapped &= !info.members.is_empty(),
             Err(_) => absent.push(host.clone()),
         }
     }
     if !absent.is_empty() {
         return Err(format!("the metadata servers of {}", listed(&absent)));
     }
-    if !is_founded {
+    if !is_bootstrapped {
         let members =
             (1..).zip(ports::metas(metas)).map(|(id, address)| wire::Member { id, address, voter: true });
         match admin.bootstrap(members.collect()).await {

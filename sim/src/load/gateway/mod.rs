@@ -19,8 +19,8 @@ use client::{Cluster as Client, Options};
 use env::{Clock, Env};
 use proto::{Level, wire};
 use s3::keys::{Preset, sealed};
-use s3::list::ListAsked;
-use s3::{Gateway, Limits, Refusal, SealingKey, Settings, Work};
+use s3::list::ListRequest;
+use s3::{Gateway, Limits, RequestContext, SealingKey, Settings};
 use simhost::{Host, SimEnv, Stream};
 
 use crate::world::cluster::{Cluster, PROFILE, TENANT};
@@ -136,7 +136,7 @@ impl Load {
         let found = async {
             let gateway = connect(cluster, host.boot()).await.ok_or("nobody answers the gateway")?;
             let signer = gateway.signer(KEY).await.map_err(|refusal| refusal.to_string())?;
-            let work = gateway.work(signer.caller.clone());
+            let work = gateway.context(signer.caller.clone());
             let draws = cluster.world.stream("s3 auditor");
             for (name, bucket) in buckets.iter().filter(|(_, bucket)| !bucket.is_doubtful) {
                 check_bucket(&work, name, bucket, &draws).await.map_err(|text| format!("{name}: {text}"))?;
@@ -155,7 +155,7 @@ impl Load {
 }
 
 /// A deleted bucket is invisible at once, and all its data is removed after some time.
-async fn deleted(cluster: &Cluster, work: &Work<SimEnv>, name: &str) -> Result<(), String> {
+async fn deleted(cluster: &Cluster, work: &RequestContext<SimEnv>, name: &str) -> Result<(), String> {
     if work.head_bucket(name).await.is_ok() {
         return Err(format!("{name} was deleted, and is there"));
     }
@@ -177,12 +177,12 @@ async fn deleted(cluster: &Cluster, work: &Work<SimEnv>, name: &str) -> Result<(
 }
 
 async fn check_bucket(
-    work: &Work<SimEnv>,
+    work: &RequestContext<SimEnv>,
     name: &str,
     bucket: &Bucket,
     draws: &Stream,
 ) -> Result<(), String> {
-    let text = |refusal: Refusal| refusal.to_string();
+    let text = |refusal: s3::Error| refusal.to_string();
     expired(work, name, draws).await?;
     let all = list(work, name, draws).await.map_err(text)?;
     compare(bucket, &all)?;
@@ -207,13 +207,13 @@ async fn check_bucket(
 }
 
 /// Waits until all expired objects, versions and uploads are gone.
-async fn expired(work: &Work<SimEnv>, name: &str, draws: &Stream) -> Result<(), String> {
-    let text = |refusal: Refusal| refusal.to_string();
+async fn expired(work: &RequestContext<SimEnv>, name: &str, draws: &Stream) -> Result<(), String> {
+    let text = |refusal: s3::Error| refusal.to_string();
     let deadline = work.env().clock().now().after(EXPIRED_WITHIN);
     loop {
         let all = list(work, name, draws).await.map_err(text)?;
         let left = all.iter().find(|found| found.info.key.as_str().starts_with(EXPIRING));
-        let asked = ListAsked { prefix: EXPIRING.into(), entries_max: 1, ..ListAsked::default() };
+        let asked = ListRequest { prefix: EXPIRING.into(), entries_max: 1, ..ListRequest::default() };
         let uploads = work.list_uploads(name, asked, bytes::Bytes::new()).await.map_err(text)?.uploads;
         if left.is_none() && uploads.is_empty() {
             return Ok(());
@@ -226,11 +226,15 @@ async fn expired(work: &Work<SimEnv>, name: &str, draws: &Stream) -> Result<(), 
 }
 
 /// Lists all versions and markers of a bucket, in small pages.
-async fn list(work: &Work<SimEnv>, bucket: &str, draws: &Stream) -> Result<Vec<client::S3Object>, Refusal> {
+async fn list(
+    work: &RequestContext<SimEnv>,
+    bucket: &str,
+    draws: &Stream,
+) -> Result<Vec<client::S3Object>, s3::Error> {
     let (mut all, mut after) = (Vec::new(), (bytes::Bytes::new(), 0));
     loop {
         let entries_max = usize::try_from(draws.between(1, PAGE_MAX)).unwrap_or(1);
-        let asked = ListAsked { after: after.0, entries_max, ..ListAsked::default() };
+        let asked = ListRequest { after: after.0, entries_max, ..ListRequest::default() };
         let page = work.list_versions(bucket, asked, after.1).await?;
         all.extend(page.versions);
         match page.next {

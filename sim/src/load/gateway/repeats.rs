@@ -6,10 +6,10 @@ use bytes::Bytes;
 use env::{Clock, Env};
 use futures_util::future::join;
 use s3::complete::ListedPart;
-use s3::digest::Announced;
-use s3::put::{Condition, Done};
-use s3::uploads::Named;
-use s3::{Code, Refusal, Work};
+use s3::digest::ExpectedBody;
+use s3::put::{Condition, PutResult};
+use s3::uploads::UploadRef;
+use s3::{Code, RequestContext};
 use simhost::SimEnv;
 
 use super::worker::{Worker, own_key};
@@ -26,7 +26,7 @@ pub(super) struct Completed {
     pub(super) upload: String,
     pub(super) needs_key: bool,
     pub(super) listed: Listed,
-    pub(super) done: Done,
+    pub(super) done: PutResult,
 }
 
 /// A part that is sent once more, with the same bytes.
@@ -37,7 +37,11 @@ pub(super) struct Resent {
     pub(super) took: Duration,
 }
 
-async fn complete(work: &Work<SimEnv>, named: Named<'_>, listed: &Listed) -> Result<Done, Refusal> {
+async fn complete(
+    work: &RequestContext<SimEnv>,
+    named: UploadRef<'_>,
+    listed: &Listed,
+) -> Result<PutResult, s3::Error> {
     let part = |(number, etag): &(u32, String)| ListedPart {
         number: *number,
         etag: etag.clone(),
@@ -51,16 +55,16 @@ impl Worker {
     /// Completes an upload while one of its parts arrives again. The completion may arrive twice, too.
     pub(super) async fn complete_among_repeats(
         &self,
-        work: &Work<SimEnv>,
-        named: Named<'_>,
+        work: &RequestContext<SimEnv>,
+        named: UploadRef<'_>,
         listed: &Listed,
         Resent { number, bytes, took }: Resent,
-    ) -> Result<Done, Refusal> {
+    ) -> Result<PutResult, s3::Error> {
         let (draws, clock) = (&self.draws, self.env.clock());
         let within = || took * u32::try_from(draws.below(1_200)).unwrap_or_default() / 1_000;
         // The sender of the part may go away while its commit is under way.
         let patience = if draws.chance(200_000) { within() } else { Duration::from_secs(60) };
-        let announced = Announced { size: Some(bytes.len() as u64), ..Default::default() };
+        let announced = ExpectedBody { size: Some(bytes.len() as u64), ..Default::default() };
         let part = clock.timeout(patience, Box::pin(work.put_part(named, number, bytes, announced)));
         let after = async |delay| {
             clock.sleep(delay).await;
@@ -79,7 +83,7 @@ impl Worker {
             let place = listed.iter().position(|(listed, _)| *listed == number).unwrap_or_default();
             let (sent, stored) = (salt(part, 0), salt(done, place));
             if sent != stored {
-                let Named { bucket, key, .. } = named;
+                let UploadRef { bucket, key, .. } = named;
                 self.judge(Err(format!(
                     "{bucket}/{key}: part {number} has the salt {sent:?}, the object {stored:?}"
                 )));
@@ -91,10 +95,10 @@ impl Worker {
     /// The result of a completion that was sent twice.
     fn one_result(
         &self,
-        named: Named<'_>,
-        one: Result<Done, Refusal>,
-        other: Result<Done, Refusal>,
-    ) -> Result<Done, Refusal> {
+        named: UploadRef<'_>,
+        one: Result<PutResult, s3::Error>,
+        other: Result<PutResult, s3::Error>,
+    ) -> Result<PutResult, s3::Error> {
         match (one, other) {
             (Ok(one), Ok(other)) => {
                 self.compare_answers(named.key, &one, &other);
@@ -110,17 +114,17 @@ impl Worker {
     }
 
     /// Repeats the last completion. It must have no effect, although its key may have another object by now.
-    pub(super) async fn complete_late(&self, work: &Work<SimEnv>) {
+    pub(super) async fn complete_late(&self, work: &RequestContext<SimEnv>) {
         let Some(earlier) = lock(&self.state.completed).clone() else { return };
         let Completed { bucket, key, upload, needs_key, listed, done } = &earlier;
         let customer_key = own_key().filter(|_| *needs_key);
-        let named = Named { bucket, key, upload, customer_key: customer_key.as_ref() };
+        let named = UploadRef { bucket, key, upload, customer_key: customer_key.as_ref() };
         if let Ok(again) = complete(work, named, listed).await {
             self.compare_answers(key, done, &again);
         }
     }
 
-    fn compare_answers(&self, key: &str, one: &Done, other: &Done) {
+    fn compare_answers(&self, key: &str, one: &PutResult, other: &PutResult) {
         self.cluster.world.probe("a completion came again");
         if (&one.etag, &one.version, one.modified) != (&other.etag, &other.version, other.modified) {
             self.judge(Err(format!("{key}: one upload was completed as {one:?} and as {other:?}")));
@@ -128,6 +132,6 @@ impl Worker {
     }
 }
 
-fn salt(done: &Done, place: usize) -> Option<u64> {
+fn salt(done: &PutResult, place: usize) -> Option<u64> {
     done.facts.encryption.as_ref()?.salts.get(place).copied()
 }

@@ -10,14 +10,14 @@ use env::Clock;
 use env::Env;
 use futures_util::future::join_all;
 use proto::wire::{BeginTask, ExpiryRule, ExpiryRules, Quota, SetBucket, TaskKind, Versioning};
-use s3::cipher::{CustomerKey, Wanted};
+use s3::cipher::{CustomerKey, SseMode};
 use s3::copy::CopyOptions;
 use s3::delete::Deletion;
-use s3::digest::Announced;
-use s3::get::GetAsked;
-use s3::put::{Attributes, Condition, Done};
-use s3::uploads::Named;
-use s3::{Code, Refusal, Work};
+use s3::digest::ExpectedBody;
+use s3::get::GetRequest;
+use s3::put::{Attributes, Condition, PutResult};
+use s3::uploads::UploadRef;
+use s3::{Code, RequestContext};
 use simhost::{SimEnv, Stream};
 
 use super::model::{Bucket, NULL, Pieces, Version, bytes_of};
@@ -58,7 +58,7 @@ impl Worker {
                     let pause = self.draws.between(PAUSE_MS.0, PAUSE_MS.1);
                     self.env.clock().sleep(Duration::from_millis(pause)).await;
                     let done = match gateway.signer(KEY).await {
-                        Ok(signer) => self.one(&gateway.work(signer.caller.clone())).await,
+                        Ok(signer) => self.one(&gateway.context(signer.caller.clone())).await,
                         Err(_) => None,
                     };
                     failures = if done.is_some() { 0 } else { failures + 1 };
@@ -69,7 +69,7 @@ impl Worker {
     }
 
     /// Executes one operation. `None` if its outcome is unknown.
-    async fn one(&self, work: &Work<SimEnv>) -> Option<()> {
+    async fn one(&self, work: &RequestContext<SimEnv>) -> Option<()> {
         let bucket = self.bucket(work).await?;
         let draws = &self.draws;
         match draws.below(21) {
@@ -121,7 +121,7 @@ impl Worker {
     }
 
     /// The newest bucket, or a new one if the newest is doubtful.
-    async fn bucket(&self, work: &Work<SimEnv>) -> Option<String> {
+    async fn bucket(&self, work: &RequestContext<SimEnv>) -> Option<String> {
         let (newest, number) = {
             let buckets = lock(&self.state.buckets);
             let newest = buckets.iter().next_back().filter(|(_, bucket)| !bucket.is_doubtful);
@@ -154,16 +154,16 @@ impl Worker {
     }
 
     /// Puts an object that expires, or a part of an upload that is never completed.
-    async fn let_expire(&self, work: &Work<SimEnv>, bucket: &str) {
+    async fn let_expire(&self, work: &RequestContext<SimEnv>, bucket: &str) {
         let key = format!("{EXPIRING}{}", self.draws.below(KEYS));
         let bytes = Bytes::from(bytes_of(&vec![self.piece()]));
-        let announced = Announced { size: u64::try_from(bytes.len()).ok(), ..Default::default() };
+        let announced = ExpectedBody { size: u64::try_from(bytes.len()).ok(), ..Default::default() };
         // The outcome does not matter, because the object must be gone in the end.
         if self.draws.chance(700_000) {
             let put = work.put_object(bucket, &key, bytes, Attributes::default(), Condition::None, announced);
             drop(put.await);
         } else if let Ok((upload, _)) = work.create_upload(bucket, &key, Attributes::default(), None).await {
-            let named = Named { bucket, key: &key, upload: &upload, customer_key: None };
+            let named = UploadRef { bucket, key: &key, upload: &upload, customer_key: None };
             drop(work.put_part(named, 1, bytes, announced).await);
         }
     }
@@ -197,7 +197,7 @@ impl Worker {
     fn ended<T>(
         &self,
         (bucket, key): (&str, &str),
-        result: Result<T, Refusal>,
+        result: Result<T, s3::Error>,
         expected: Option<Code>,
     ) -> Option<Option<T>> {
         let is_limited = || self.with(bucket, |bucket| bucket.quota.is_some());
@@ -230,26 +230,26 @@ impl Worker {
     /// Attributes of a new object. Some objects are encrypted, and some of these with a key that only the client has.
     fn attributes(&self) -> Attributes {
         let encryption = match self.draws.below(6) {
-            0 => Wanted::Store,
-            1 => own_key().map_or(Wanted::AsBucket, Wanted::Customer),
-            _ => Wanted::AsBucket,
+            0 => SseMode::SseS3,
+            1 => own_key().map_or(SseMode::BucketDefault, SseMode::SseC),
+            _ => SseMode::BucketDefault,
         };
         Attributes { encryption, ..Default::default() }
     }
 
-    fn add(&self, bucket: &str, key: &str, done: Done, pieces: Pieces) {
+    fn add(&self, bucket: &str, key: &str, done: PutResult, pieces: Pieces) {
         let id = done.version.unwrap_or_else(|| NULL.to_owned());
         let needs_key = done.facts.encryption.is_some_and(|encryption| encryption.is_customers);
         let version = Version { id, pieces: Some(pieces), tag: None, needs_key };
         self.with(bucket, |bucket| bucket.add(key, version));
     }
 
-    async fn put(&self, work: &Work<SimEnv>, bucket: &str, key: &str) -> Option<()> {
+    async fn put(&self, work: &RequestContext<SimEnv>, bucket: &str, key: &str) -> Option<()> {
         let pieces = vec![self.piece()];
         let bytes = bytes_of(&pieces);
         let sent: VecDeque<Bytes> = bytes.chunks(PIECE_BYTES).map(Bytes::copy_from_slice).collect();
         let is_wrong = self.draws.chance(50_000);
-        let announced = Announced {
+        let announced = ExpectedBody {
             size: u64::try_from(bytes.len()).ok(),
             md5: is_wrong.then(|| vec![0; 16].into()),
             ..Default::default()
@@ -263,10 +263,10 @@ impl Worker {
     }
 
     /// Uploads an object in a few parts. A part may be sent twice, and another may be left out.
-    async fn upload(&self, work: &Work<SimEnv>, bucket: &str, key: &str) -> Option<()> {
+    async fn upload(&self, work: &RequestContext<SimEnv>, bucket: &str, key: &str) -> Option<()> {
         let (created, encryption) = work.create_upload(bucket, key, self.attributes(), None).await.ok()?;
         let customer_key = own_key().filter(|_| encryption.is_some_and(|encryption| encryption.is_customers));
-        let named = Named { bucket, key, upload: &created, customer_key: customer_key.as_ref() };
+        let named = UploadRef { bucket, key, upload: &created, customer_key: customer_key.as_ref() };
         let mut parts: BTreeMap<u32, (String, (ValueId, u64))> = BTreeMap::new();
         let mut took = Duration::ZERO;
         for _ in 0..self.draws.between(1, 5) {
@@ -274,7 +274,7 @@ impl Worker {
             let (number, piece) = (u32::try_from(self.draws.between(1, 6)).ok()?, self.piece());
             let piece = (piece.0, piece.1.max(super::LIMITS.part_bytes_min));
             let bytes = Bytes::from(bytes_of(&vec![piece]));
-            let announced = Announced { size: Some(piece.1), ..Default::default() };
+            let announced = ExpectedBody { size: Some(piece.1), ..Default::default() };
             match work.put_part(named, number, bytes, announced).await {
                 Ok(done) => drop(parts.insert(number, (done.etag, piece))),
                 Err(refusal) if refusal.code == Code::QuotaExceeded => {
@@ -312,12 +312,12 @@ impl Worker {
     }
 
     /// Copies a version. A copy to another key may arrive twice at once, and then makes two versions.
-    async fn copy(&self, work: &Work<SimEnv>, bucket: &str) -> Option<()> {
+    async fn copy(&self, work: &RequestContext<SimEnv>, bucket: &str) -> Option<()> {
         let (from, version) = self.version(bucket)?;
         let pieces = version.pieces?;
         let key = self.key(bucket);
-        let asked = GetAsked::new(&from, Some(&version.id)).ok()?;
-        let asked = GetAsked { customer_key: own_key().filter(|_| version.needs_key), ..asked };
+        let asked = GetRequest::new(&from, Some(&version.id)).ok()?;
+        let asked = GetRequest { customer_key: own_key().filter(|_| version.needs_key), ..asked };
         let options = CopyOptions {
             attributes: self.attributes(),
             replaces_metadata: true,
@@ -338,7 +338,7 @@ impl Worker {
         Some(())
     }
 
-    async fn delete(&self, work: &Work<SimEnv>, bucket: &str, key: &str) -> Option<()> {
+    async fn delete(&self, work: &RequestContext<SimEnv>, bucket: &str, key: &str) -> Option<()> {
         let versions = self.with(bucket, |bucket| bucket.versions(key).to_vec());
         let version =
             self.draws.pick(&versions).filter(|_| self.draws.chance(500_000)).map(|it| it.id.clone());
@@ -358,7 +358,7 @@ impl Worker {
         Some(())
     }
 
-    async fn tag(&self, work: &Work<SimEnv>, bucket: &str) -> Option<()> {
+    async fn tag(&self, work: &RequestContext<SimEnv>, bucket: &str) -> Option<()> {
         let (key, version) = self.version(bucket)?;
         version.pieces?;
         let value = self.draws.below(1_000);
@@ -384,7 +384,7 @@ impl Worker {
         Some(())
     }
 
-    async fn set(&self, work: &Work<SimEnv>, bucket: &str) -> Option<()> {
+    async fn set(&self, work: &RequestContext<SimEnv>, bucket: &str) -> Option<()> {
         let versioning = [Versioning::Enabled, Versioning::Suspended][self.draws.index(2)];
         self.with(bucket, |bucket| bucket.is_doubtful = true);
         let set = SetBucket { versioning: Some(versioning.into()), ..Default::default() };
@@ -404,14 +404,14 @@ pub(super) fn own_key() -> Option<CustomerKey> {
 
 /// Reads a version. The inner error describes a broken promise.
 pub(super) async fn read(
-    work: &Work<SimEnv>,
+    work: &RequestContext<SimEnv>,
     bucket: &str,
     key: &str,
     version: &Version,
-) -> Result<Result<(), String>, Refusal> {
+) -> Result<Result<(), String>, s3::Error> {
     let broken = |text: String| Ok(Err(format!("{bucket}/{key}, version {}: {text}", version.id)));
-    let asked = GetAsked::new(key, Some(&version.id))?;
-    let asked = GetAsked { customer_key: own_key().filter(|_| version.needs_key), ..asked };
+    let asked = GetRequest::new(key, Some(&version.id))?;
+    let asked = GetRequest { customer_key: own_key().filter(|_| version.needs_key), ..asked };
     let mut found = match (work.get_object(bucket, asked).await, &version.pieces) {
         (Err(refusal), None) if refusal.code == Code::MethodNotAllowed => return Ok(Ok(())),
         (Err(refusal), _) if refusal.code.status() < 500 => return broken(refusal.to_string()),
