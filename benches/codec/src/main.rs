@@ -226,7 +226,6 @@ fn checksums(arguments: &Arguments, arena: &mut Arena) {
     let mut all: Vec<(&str, Box<dyn Fn(&[u8]) -> u32>)> = vec![
         ("cadole", Box::new(|block| block_checksums(block)[0])),
         ("crc32c", Box::new(crc32c::crc32c)),
-        ("crc-fast", Box::new(crc_fast::crc32_iscsi)),
     ];
     all.extend(isal::crc32c().map(|crc| ("ISA-L", Box::new(crc) as _)));
     let names: Vec<&str> = all.iter().map(|(name, _)| *name).collect();
