@@ -84,24 +84,6 @@ impl Change {
     }
 }
 
-impl TaskKind {
-    /// Whether tasks of this kind delete a bucket or a tenant.
-    pub fn is_deletion(self) -> bool {
-        matches!(self, Self::DeleteBucket | Self::DeleteTenant)
-    }
-}
-
-impl BeginTask {
-    /// The signed form of a task that deletes a bucket or a tenant.
-    pub fn deletion(&self) -> Option<Change> {
-        let (tenant, bucket, command_id) = (self.tenant.clone(), self.bucket.clone(), Bytes::new());
-        self.kind().is_deletion().then(|| match self.kind() {
-            TaskKind::DeleteTenant => Change::DeleteTenant(wire::DeleteTenant { tenant, command_id }),
-            _ => Change::DeleteBucket(wire::DeleteBucket { tenant, bucket, command_id }),
-        })
-    }
-}
-
 impl SignedChange {
     /// Whether the change was carried out.
     pub fn is_done(&self) -> bool {

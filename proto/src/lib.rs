@@ -26,6 +26,7 @@ pub mod name;
 mod pages;
 pub mod serial;
 mod statement;
+mod task;
 pub mod text;
 pub mod time;
 pub mod units;

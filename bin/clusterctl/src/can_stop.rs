@@ -38,7 +38,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<b
         Command::Node { id } => (format!("node {id}"), Daemons::Node(id)),
         Command::Rack { rack } => (format!("the nodes of rack {rack}"), Daemons::Rack(rack)),
     };
-    let answer = answer(session.connect().await?.admin().can_stop(daemons).await)?;
+    let answer = answer(session.admin().await?.can_stop(daemons).await)?;
     let json = json!({ "can_stop": answer.yes, "obstacles": answer.obstacles, "nodes": answer.nodes });
     session.format.print(&json, || text(&name, &answer));
     Ok(answer.yes)

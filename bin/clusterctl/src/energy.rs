@@ -12,7 +12,7 @@ use crate::output::{size, table};
 ///
 /// When no metadata server answers.
 pub(crate) async fn run(session: &Session) -> anyhow::Result<()> {
-    let status = session.connect().await?.admin().status().await?;
+    let status = session.admin().await?.status().await?;
     let (nodes, total) = (Vec::from_iter(Energy::of_nodes(&status)), Energy::total(&status));
     let to_json = |node: Option<u32>, energy: &Energy| {
         json!({

@@ -25,7 +25,7 @@ pub(crate) enum Verdict {
 ///
 /// When no metadata server answers.
 pub(crate) async fn run(session: &Session) -> anyhow::Result<Verdict> {
-    let status = session.connect().await?.admin().status().await?;
+    let status = session.admin().await?.status().await?;
     let (problems, not_known) = (session.problems(&status)?, not_known(&status));
     let json = json!({
         "view_of": status.leader_id, "term": status.term,

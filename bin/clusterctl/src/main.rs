@@ -410,6 +410,11 @@ impl Session {
         self.connect_as().await.map(|(cluster, _)| cluster)
     }
 
+    /// Connects for the calls of operators.
+    pub(crate) async fn admin(&self) -> anyhow::Result<client::Admin<Host>> {
+        Ok(self.connect().await?.admin())
+    }
+
     /// Connects as the tenant of the command line, of the configuration, or of the certificate, whichever
     /// comes first.
     ///
@@ -677,7 +682,7 @@ async fn meta(session: &Session, command: MetaCommand) -> anyhow::Result<ExitCod
         MetaCommand::Rm { id } => {
             approval::request(session, Change::RemoveMember(wire::RemoveMember { id }), false).await?;
         }
-        MetaCommand::Lead { id } => session.connect().await?.admin().transfer_leader(MetaId(id)).await?,
+        MetaCommand::Lead { id } => session.admin().await?.transfer_leader(MetaId(id)).await?,
     }
     names::list_members(session).await.map(|()| ExitCode::SUCCESS)
 }

@@ -16,7 +16,7 @@ use crate::{Session, rate_limit};
 ///
 /// When no metadata server answers.
 pub(crate) async fn create_tenant(session: &Session, name: &TenantName) -> anyhow::Result<()> {
-    let tenant = session.connect().await?.admin().create_tenant(name).await?;
+    let tenant = session.admin().await?.create_tenant(name).await?;
     session.format.print(&tenant_json(&tenant), || {
         format!(
             "tenant {name} exists; its services need a certificate: cadoled ca issue --role tenant --id {name}"
@@ -31,7 +31,7 @@ pub(crate) async fn create_tenant(session: &Session, name: &TenantName) -> anyho
 ///
 /// When no metadata server answers.
 pub(crate) async fn list_tenants(session: &Session) -> anyhow::Result<()> {
-    let tenants = session.connect().await?.admin().tenants().await?;
+    let tenants = session.admin().await?.tenants().await?;
     session.format.print(&tenants.iter().map(tenant_json).collect::<Value>(), || {
         let row = |t: &wire::Tenant| {
             vec![
@@ -161,7 +161,7 @@ pub(crate) async fn create_profile(session: &Session, new: &NewProfile) -> anyho
         refuse_below_policy: new.refuse_below_policy,
         ..Default::default()
     };
-    let made = session.connect().await?.admin().create_profile(request).await?;
+    let made = session.admin().await?.create_profile(request).await?;
     let profile = made.profile.unwrap_or_default();
     session.format.print(&profile_json(&profile), || {
         format!("profile {} exists, with {}", profile.name, count(made.groups.into(), "group"))
@@ -183,7 +183,7 @@ pub(crate) async fn remove_tenant(
         return task::delete(session, name, None, deletion).await;
     }
     let change = Change::DeleteTenant(wire::DeleteTenant { tenant: name.to_string(), ..Default::default() });
-    let admin = session.connect().await?.admin();
+    let admin = session.admin().await?;
     remove_empty(session, change, admin.delete_tenant(name), &format!("tenant rm {name}")).await?;
     session
         .format
@@ -198,7 +198,7 @@ async fn remove_empty(
     remove: impl Future<Output = Result<(), client::Error>>,
     command: &str,
 ) -> anyhow::Result<()> {
-    let admin = session.connect().await?.admin();
+    let admin = session.admin().await?;
     let checked = approval::check(session, &admin, &change).await;
     let removed = if checked.is_ok() { remove.await } else { checked };
     if removed
@@ -248,7 +248,7 @@ pub(crate) async fn remove_bucket(
 ///
 /// When no metadata server answers.
 pub(crate) async fn list_profiles(session: &Session) -> anyhow::Result<()> {
-    let map = session.connect().await?.admin().map().await?;
+    let map = session.admin().await?.map().await?;
     session.format.print(&map.profiles.iter().map(profile_json).collect::<Value>(), || {
         let groups = |id: u32| map.groups.iter().filter(|group| group.profile == id).count();
         let row = |p: &wire::Profile| {
@@ -299,7 +299,7 @@ pub(crate) fn parse_member(text: &str) -> Result<wire::Member, String> {
 ///
 /// When the cluster exists already, or not all members answer.
 pub(crate) async fn bootstrap(session: &Session, members: Vec<wire::Member>) -> anyhow::Result<()> {
-    let id = session.connect().await?.admin().bootstrap(members).await?;
+    let id = session.admin().await?.bootstrap(members).await?;
     session.format.print(&json!({ "cluster_id": id.to_string() }), || {
         format!("created cluster {id}\nnext: start the storage nodes, then clusterctl profile create")
     });
@@ -312,7 +312,7 @@ pub(crate) async fn bootstrap(session: &Session, members: Vec<wire::Member>) -> 
 ///
 /// When no metadata server answers.
 pub(crate) async fn list_members(session: &Session) -> anyhow::Result<()> {
-    let status = session.connect().await?.admin().status().await?;
+    let status = session.admin().await?.status().await?;
     let members: Vec<(wire::Member, &wire::MemberStatus)> =
         status.members.iter().filter_map(|status| Some((status.member.clone()?, status))).collect();
     let to_json = |(member, status): &(wire::Member, &wire::MemberStatus)| {

@@ -28,7 +28,7 @@ pub(crate) struct RateLimits {
 ///
 /// When the tenant does not exist, a limit is 0, or the cluster is below level 3.
 pub(crate) async fn run(session: &Session, name: &TenantName, limits: RateLimits) -> anyhow::Result<()> {
-    let admin = session.connect().await?.admin();
+    let admin = session.admin().await?;
     let changes = wire::RateLimit {
         requests_per_s: limits.requests.map(|Limit(count)| count.map_or(NO_QUOTA, NonZeroU64::get)),
         bytes_per_s: limits.bytes.map(|Limit(rate)| rate.map_or(NO_QUOTA, |Rate(bytes)| bytes)),

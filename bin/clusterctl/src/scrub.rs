@@ -45,7 +45,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
 }
 
 async fn status(session: &Session) -> anyhow::Result<()> {
-    let admin = session.connect().await?.admin();
+    let admin = session.admin().await?;
     let (status, tasks) = (admin.status().await?, admin.tasks().await?);
     let disks: Value = served_disks(&status).map(|(disk, status)| to_json(disk, status)).collect();
     let pace = |scrub: &wire::Task| task::pace(&tasks, scrub.id);

@@ -36,7 +36,7 @@ pub(crate) async fn run(session: &Session, wait: Option<Duration>) -> anyhow::Re
         left = left.saturating_sub(POLL);
     };
     let mut tasks = admin.tasks().await?;
-    tasks.tasks.retain(task::is_active);
+    tasks.tasks.retain(wire::Task::is_active);
     let problems = session.problems(&status)?;
     session.format.print(&to_json(&status, &tasks, &problems), || to_text(&status, &tasks, &problems));
     Ok(if problems.is_empty() { Verdict::Good } else { Verdict::Problems })

@@ -15,7 +15,7 @@ use crate::status::time;
 ///
 /// When no metadata server answers.
 pub(crate) async fn nodes(session: &Session) -> anyhow::Result<()> {
-    let status = session.connect().await?.admin().status().await?;
+    let status = session.admin().await?.status().await?;
     let heard =
         |ms: Option<u64>| ms.map_or_else(|| "never".to_owned(), |ms| format!("{:.1} s ago", seconds(ms)));
     let nodes: Vec<(wire::Node, &wire::NodeStatus)> =
@@ -64,7 +64,7 @@ fn is_removed(status: &wire::GetStatusReply, node: &wire::Node) -> bool {
 ///
 /// When no metadata server answers.
 pub(crate) async fn disks(session: &Session) -> anyhow::Result<()> {
-    let status = session.connect().await?.admin().status().await?;
+    let status = session.admin().await?.status().await?;
     let disks: Vec<(wire::Disk, wire::DiskReport, u32)> = status
         .disks
         .iter()
@@ -150,7 +150,7 @@ fn trouble(trouble: DiskTrouble) -> Option<&'static str> {
 ///
 /// When no metadata server answers.
 pub(crate) async fn groups(session: &Session, only_problems: bool) -> anyhow::Result<()> {
-    let map = session.connect().await?.admin().map().await?;
+    let map = session.admin().await?.map().await?;
     let rebuilding = i32::from(wire::SlotState::Rebuilding);
     let profile =
         |id: u32| map.profiles.iter().find(|p| p.id == id).map_or_else(|| id.to_string(), |p| p.name.clone());

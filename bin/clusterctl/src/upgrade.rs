@@ -34,7 +34,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
 }
 
 async fn status(session: &Session) -> anyhow::Result<()> {
-    let reply = toward_newest(session.connect().await?.admin().upgrade().await?);
+    let reply = toward_newest(session.admin().await?.upgrade().await?);
     session.format.print(&to_json(&reply), || text(&reply));
     Ok(())
 }

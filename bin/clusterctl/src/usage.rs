@@ -65,7 +65,7 @@ impl From<Limits> for wire::Quota {
 ///
 /// When the tenant does not exist.
 pub(crate) async fn limit_tenant(session: &Session, name: &TenantName, limits: Limits) -> anyhow::Result<()> {
-    let admin = session.connect().await?.admin();
+    let admin = session.admin().await?;
     admin.set_tenant_quota(name, limits.into()).await?;
     let tenant = admin.tenants().await?.into_iter().find(|tenant| tenant.name == name.as_str());
     tell_quota(session, &format!("tenant {name}"), tenant.and_then(|tenant| tenant.quota));

@@ -96,7 +96,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     }
     question.new_nodes =
         arguments.add.iter().flat_map(|Added(node, count)| vec![node.clone(); (*count).into()]).collect();
-    let admin = session.connect().await?.admin();
+    let admin = session.admin().await?;
     let (answer, status, tasks) =
         (admin.what_if(question).await?, admin.status().await?, admin.tasks().await?);
     let given = arguments.rate.map(|Rate(rate)| (rate, "as given")).filter(|(rate, _)| *rate > 0);

@@ -12,7 +12,6 @@ use crate::health::liveness::Liveness;
 use crate::options::Throttle;
 use crate::planning::plan::why_stuck;
 use crate::state::MetaState;
-use crate::state::tasks::is_active;
 
 /// Period over which progress is measured …
 const WINDOW: Duration = Duration::from_mins(1);
@@ -56,7 +55,7 @@ impl Pace {
             serving.filter_map(|disk| reports.report(map, *disk)).map(|report| report.made_bytes_per_s);
         self.made_bytes_per_s_max = self.made_bytes_per_s_max.max(made.fold(0, u64::saturating_add));
         let tasks = state.tasks();
-        self.seen.retain(|task, _| tasks.get(TaskId(*task)).is_some_and(is_active));
+        self.seen.retain(|task, _| tasks.get(TaskId(*task)).is_some_and(wire::Task::is_active));
         for task in tasks.active() {
             let seen = self.seen.entry(task.id).or_default();
             if !seen.sample(Sample { at: now, slots: task.slots_done, bytes: task.bytes_done }) {

@@ -23,7 +23,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// its certificate.
 pub(super) async fn report_calls<E: DaemonEnv>(service: Service<E>) {
     while let Some(shared) = service.shared() {
-        let leader = shared.leader().filter(|_| shared.raft.replica().read_memory(MetaState::is_protected));
+        let leader = shared.leader().filter(|_| shared.read_local(MetaState::is_protected));
         let caller = shared.caller.clone();
         drop(shared);
         if let Some(target) = leader {
@@ -91,7 +91,7 @@ impl<E: DaemonEnv> ServerState<E> {
 
     pub(super) async fn list_changes(&self) -> Result<wire::ListChangesReply, Failure> {
         let mut changes: Vec<_> =
-            self.read_memory(|state| Ok(state.waiting_changes().cloned().collect())).await?;
+            self.read_linearized(|state| Ok(state.waiting_changes().cloned().collect())).await?;
         changes.sort_by_key(|change| change.number);
         Ok(wire::ListChangesReply { changes })
     }
@@ -106,7 +106,7 @@ impl<E: DaemonEnv> ServerState<E> {
         if let Change::AddMember(add) = &change {
             check_new_member(add)?;
         }
-        self.read_memory(|state| Ok(state.check_change(&change, true)?))
+        self.read_linearized(|state| Ok(state.check_change(&change, true)?))
             .await
             .map(|()| wire::CheckChangeReply {})
     }

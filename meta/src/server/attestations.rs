@@ -68,7 +68,7 @@ impl<E: DaemonEnv> ServerState<E> {
             return Ok(());
         }
         self.raft.linearize().await?;
-        if !self.raft.replica().read_memory(MetaState::is_protected) {
+        if !self.read_local(MetaState::is_protected) {
             let mut key = vec![0; 32];
             self.env.rng().fill(&mut key);
             let grace_ms = millis(self.options.first_grace);
@@ -77,7 +77,7 @@ impl<E: DaemonEnv> ServerState<E> {
         } else if self.is_time_due(age_ms) {
             let clocks =
                 self.genuine(self.ask_voters().await.into_iter().map(|reply| reply.clock), Statement::Clock);
-            if self.raft.replica().read_memory(|state| state.majority_time(&clocks) > state.witnessed_ms()) {
+            if self.read_local(|state| state.majority_time(&clocks) > state.witnessed_ms()) {
                 let elapsed_ms = millis(self.since_attested());
                 self.propose(Action::WitnessTime(wire::WitnessTime { clocks, elapsed_ms })).await?;
             }

@@ -31,7 +31,7 @@ impl<E: DaemonEnv> ServerState<E> {
         if let Reply::CommitObject(commit) = &mut reply {
             commit.tolerance.get_or_insert_with(|| self.raft.tolerance());
         } else if let Reply::RegisterNode(registered) = &mut reply {
-            registered.grants = self.raft.replica().read_memory(MetaState::grant_rules);
+            registered.grants = self.read_local(MetaState::grant_rules);
         }
         Ok(reply)
     }
@@ -46,7 +46,7 @@ impl<E: DaemonEnv> ServerState<E> {
         if !leadership.leads || !self.raft.is_followed() {
             return Err(self.raft.not_leader_now());
         }
-        self.raft.replica().read_memory(|state| {
+        self.read_local(|state| {
             let LeaderState { liveness, duplicates, .. } = &mut *self.leader_state(leadership.term);
             duplicates.admit(state.map(), liveness, &register, now)
         })?;
@@ -64,7 +64,7 @@ impl<E: DaemonEnv> ServerState<E> {
         let action = self.known_to_all(action).await?;
         let by_operator = matches!(sender.identity, Identity::Operator(_));
         let is_audited = action.audit(AuditContext { by_operator, level: Level::FIRST }).is_some()
-            && self.raft.replica().read_memory(MetaState::is_protected);
+            && self.read_local(MetaState::is_protected);
         self.propose_for(action, is_audited.then(|| wire::Holder::new(&sender.identity, &sender.serial)))
             .await
     }
@@ -74,7 +74,7 @@ impl<E: DaemonEnv> ServerState<E> {
         if let Action::AddAccessKey(wire::AddAccessKey { key: Some(key), .. }) = &mut action {
             key.rate_limit = None;
         }
-        let is_early = || self.raft.replica().read_memory(MetaState::level) < Level::RECHECKS;
+        let is_early = || self.read_local(MetaState::level) < Level::RECHECKS;
         if action.level() >= Level::RECHECKS && is_early() {
             if !self.raft.has_applied_its_term() {
                 // A new leader may not have applied the end of the upgrade yet.
@@ -93,10 +93,10 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     async fn propose_for(&self, action: Action, caller: Option<wire::Holder>) -> Result<Outcome, Failure> {
-        if self.raft.replica().read_memory(|state| state.allows(&action)).is_err() {
+        if self.read_local(|state| state.allows(&action)).is_err() {
             // A follower or a new leader may not have applied the end of the upgrade yet.
             self.raft.linearize().await?;
-            self.raft.replica().read_memory(|state| state.allows(&action))?;
+            self.read_local(|state| state.allows(&action))?;
         }
         let needed = action.level().max(if caller.is_some() { Level::PROTECTION } else { Level::FIRST });
         let (level, software) = if needed == Level::FIRST {

@@ -38,7 +38,7 @@ impl Gates {
 impl<E: DaemonEnv> ServerState<E> {
     /// Proposes a command. Below level 3, completions of encrypted uploads take turns with the commits of their parts.
     pub(super) async fn propose_in_turn(&self, mut command: wire::Command) -> Result<wire::Outcome, Failure> {
-        let is_early = || self.raft.replica().read_memory(MetaState::level) < Level::RECHECKS;
+        let is_early = || self.read_local(MetaState::level) < Level::RECHECKS;
         match &mut command.action {
             Some(Action::CommitObject(wire::CommitObject { part: Some(part), .. })) if is_early() => {
                 let _passing = self.gates.of(&part.upload).read().await;

@@ -40,7 +40,7 @@ async fn turn<E: DaemonEnv>(shared: &ServerState<E>) -> Result<Option<Duration>,
     if !leadership.leads || !shared.raft.is_followed() {
         return Ok(None);
     }
-    let deletions = shared.raft.replica().read_memory(MetaState::deletions);
+    let deletions = shared.read_local(MetaState::deletions);
     let purge = shared.next_purge(leadership.term).await?;
     // An early purge does not hurry, since disks need time to report the space that it frees.
     let hurries = purge.as_ref().map_or(!deletions.is_empty(), |purge| purge.full.is_empty());
@@ -55,7 +55,7 @@ async fn turn<E: DaemonEnv>(shared: &ServerState<E>) -> Result<Option<Duration>,
     let removed = cleared.max(purged);
     // Drops are not held back while disks are short of space, since an early purge would go on until their space is free.
     let has_room = |state: &MetaState| shared.full_nodes(state, leadership.term).is_empty();
-    let batches_drops = hurries && removed >= BULK_VERSIONS && shared.raft.replica().read_memory(has_room);
+    let batches_drops = hurries && removed >= BULK_VERSIONS && shared.read_local(has_room);
     shared.leader_state(leadership.term).batches_drops = batches_drops;
     let millis = (removed * 1000).checked_div(shared.options.delete_objects_per_s);
     let length = Duration::from_millis(millis.unwrap_or(0));

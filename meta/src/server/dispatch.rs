@@ -49,12 +49,12 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::GetCorsRules(get) => {
                 self.scan(|state, kv| tenants::get_cors_rules(state, kv, &get)).await.map(Reply::GetCorsRules)
             }
-            Call::ListTenants(_) => self.read_memory(tenants::list_tenants).await.map(Reply::ListTenants),
+            Call::ListTenants(_) => self.read_linearized(tenants::list_tenants).await.map(Reply::ListTenants),
             Call::GetAccessKey(get) => {
-                self.read_memory(|state| access_keys::get(state, &get)).await.map(Reply::GetAccessKey)
+                self.read_linearized(|state| access_keys::get(state, &get)).await.map(Reply::GetAccessKey)
             }
             Call::ListAccessKeys(list) => {
-                self.read_memory(|state| access_keys::list(state, &list)).await.map(Reply::ListAccessKeys)
+                self.read_linearized(|state| access_keys::list(state, &list)).await.map(Reply::ListAccessKeys)
             }
 
             Call::Heartbeat(beat) => self.heartbeat(beat, peer_software).map(Reply::Heartbeat),
@@ -62,7 +62,7 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::GetMap(get) => self.get_map(&get).await.map(Reply::GetMap),
             Call::GetNodeMap(get) => self.get_node_map(&get).await.map(Reply::GetNodeMap),
             Call::GetPlacement(get) => {
-                self.read_memory(|state| get::get_placement(state, &get)).await.map(Reply::GetPlacement)
+                self.read_linearized(|state| get::get_placement(state, &get)).await.map(Reply::GetPlacement)
             }
             Call::ListGroupExtents(list) => {
                 self.reach(list.not_before_ms).await?;

@@ -121,12 +121,12 @@ async fn round<E: DaemonEnv>(
     let now = shared.env.clock().now();
     update_health(shared, term).await?;
     let wall = shared.raft.wall();
-    let out_disks = shared.raft.replica().read_memory(|state| {
+    let out_disks = shared.read_local(|state| {
         shared.leader_state(term).liveness.out_disks(now, state.map(), state.cluster_time())
     });
     memory.learn(out_disks);
     let Memory { healer, scrubs, expiry, out, .. } = memory;
-    let conditions = shared.raft.replica().read_memory(|state| {
+    let conditions = shared.read_local(|state| {
         let liveness = &shared.leader_state(term).liveness;
         DiskConditions {
             at: now,
@@ -138,16 +138,13 @@ async fn round<E: DaemonEnv>(
             settled_after: Some(shared.options.detection.out_after),
         }
     });
-    shared.raft.replica().read_memory(|state| {
+    shared.read_local(|state| {
         let LeaderState { liveness, pace, .. } = &mut *shared.leader_state(term);
         pace.note(now, state, liveness, &conditions.full);
     });
     let actions =
         shared.read_long(|state, kv| healer.next(state, kv, wall, &conditions)).map_err(unreadable)?;
-    let noted = shared
-        .raft
-        .replica()
-        .read_memory(|state| scrubs.next(state, &shared.leader_state(term).liveness, now));
+    let noted = shared.read_local(|state| scrubs.next(state, &shared.leader_state(term).liveness, now));
     let every = shared.options.expiry_every;
     let expired = shared.read_long(|state, kv| expiry.next(kv, state.retention_time_at(wall), now, every));
     let expired = expired.map_err(unreadable)?;
@@ -171,10 +168,7 @@ async fn round<E: DaemonEnv>(
 pub(super) async fn update_health<E: DaemonEnv>(shared: &ServerState<E>, term: u64) -> Result<(), Failure> {
     let _alone = shared.updating_health.lock().await;
     let now = shared.env.clock().now();
-    let health = shared
-        .raft
-        .replica()
-        .read_memory(|state| shared.leader_state(term).liveness.changes(now, state.map()));
+    let health = shared.read_local(|state| shared.leader_state(term).liveness.changes(now, state.map()));
     if let Some(health) = health {
         tell(&health);
         propose(shared, Action::SetHealth(health)).await?;

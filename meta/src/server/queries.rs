@@ -83,18 +83,18 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     /// Answers from the memory of the state, after all changes that were committed before. No snapshot of the store is taken.
-    pub(super) async fn read_memory<T>(
+    pub(super) async fn read_linearized<T>(
         &self,
         query: impl FnOnce(&MetaState) -> Result<T, Error>,
     ) -> Result<T, Failure> {
         self.raft.linearize().await?;
-        self.raft.replica().read_memory(query).map_err(failed)
+        self.read_local(query).map_err(failed)
     }
 
     /// Moves cluster time on to the leader's clock, if that reaches `wanted_ms`. Cluster time stands still while
     /// nothing else is committed.
     pub(super) async fn reach(&self, wanted_ms: u64) -> Result<(), Failure> {
-        let reached_ms = self.raft.replica().read_memory(|state| state.cluster_time()).as_millis();
+        let reached_ms = self.read_local(|state| state.cluster_time()).as_millis();
         if reached_ms < wanted_ms && wanted_ms <= self.raft.wall().as_millis() {
             self.propose(Action::Tick(wire::Tick {})).await?;
         }
@@ -113,7 +113,7 @@ impl<E: DaemonEnv> ServerState<E> {
         }
         let (node, incarnation) = (NodeId(beat.node), Incarnation(beat.incarnation));
         let now = self.env.clock().now();
-        self.raft.replica().read_memory(|state| {
+        self.read_local(|state| {
             let LeaderState { liveness, duplicates, software: known, certificate_ends, power, .. } =
                 &mut *self.leader_state(leadership.term);
             if beat.waits_for_disks {
@@ -156,16 +156,13 @@ impl<E: DaemonEnv> ServerState<E> {
 
     pub(super) async fn open_put(&self, request: &wire::OpenPut) -> Result<wire::OpenPutReply, Failure> {
         self.raft.linearize().await?;
-        if self.raft.replica().read_memory(|state| state.is_limited(request)) {
+        if self.read_local(|state| state.is_limited(request)) {
             let checked = self.raft.replica().read(|state, kv| quota::check_open(state, kv, request));
             checked.map_err(failed)?;
         }
         let term = self.raft.leadership().term;
         let failed_disks = &request.avoid_disks;
-        if self
-            .raft
-            .replica()
-            .read_memory(|state| self.leader_state(term).liveness.client_failed(state.map(), failed_disks))
+        if self.read_local(|state| self.leader_state(term).liveness.client_failed(state.map(), failed_disks))
         {
             update_health(self, term).await?;
         }
@@ -177,7 +174,7 @@ impl<E: DaemonEnv> ServerState<E> {
         loop {
             let (spread, now) = (self.env.rng().u64(), self.raft.wall());
             let options = OpenOptions { spread, now, tried: &tried, full_disks: &full_disks };
-            let opened = self.raft.replica().read_memory(|state| open_put(state, request, options));
+            let opened = self.read_local(|state| open_put(state, request, options));
             let profile = match opened.map_err(failed)? {
                 Opened::Granted(reply) => return Ok(*reply),
                 Opened::NeedSubstitutes { profile } => profile,

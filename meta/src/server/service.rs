@@ -184,6 +184,11 @@ impl<E: DaemonEnv> ServerState<E> {
         Answer { cluster_time_ms, members_version: self.info_version(), ..Answer::new(result) }
     }
 
+    /// Reads the memory of this server's state, which may be behind the leader's.
+    pub(super) fn read_local<T>(&self, query: impl FnOnce(&MetaState) -> T) -> T {
+        self.raft.replica().read_memory(query)
+    }
+
     /// Reads the state for work that may take long. The work gets a thread of its own, so that no other task waits for it.
     pub(super) fn read_long<T>(&self, query: impl FnOnce(&MetaState, &Rows<'_, E>) -> T) -> T {
         self.env.spawn().compute(|| self.raft.replica().read(query))
@@ -200,7 +205,7 @@ impl<E: DaemonEnv> ServerState<E> {
 
     /// Cluster time now. It never falls on one server, and is never behind the entries that the server has applied.
     pub(super) fn cluster_time_ms(&self) -> u64 {
-        let applied = self.raft.replica().read_memory(|state| state.cluster_time());
+        let applied = self.read_local(|state| state.cluster_time());
         self.raft.wall().max(applied).as_millis()
     }
 

@@ -49,9 +49,7 @@ impl<E: DaemonEnv> ServerState<E> {
         }
         if begin.dry_run {
             let running = match planned.found {
-                ExistingTask::Runs(task) => {
-                    self.raft.replica().read_memory(|state| state.tasks().get(task).cloned())
-                }
+                ExistingTask::Runs(task) => self.read_local(|state| state.tasks().get(task).cloned()),
                 ExistingTask::TakesOver(_) | ExistingTask::New(_) => None,
             };
             return Ok(wire::BeginTaskReply { task: running, plan: planned.plan });
@@ -70,7 +68,7 @@ impl<E: DaemonEnv> ServerState<E> {
         begin: wire::BeginTask,
         sender: &Sender,
     ) -> Result<wire::BeginTaskReply, Failure> {
-        let found = self.raft.replica().read_memory(|state| state.plan_deletion(&begin));
+        let found = self.read_local(|state| state.plan_deletion(&begin));
         // A deletion that will be refused is proposed, too, so that the audit records it.
         let task = if begin.dry_run { None } else { Some(self.task_of(begin, sender).await?) };
         let (_, slots, bytes) =
@@ -82,7 +80,7 @@ impl<E: DaemonEnv> ServerState<E> {
     pub(super) async fn list_tasks(&self) -> Result<wire::ListTasksReply, Failure> {
         self.raft.linearize().await?;
         let (term, cluster_time_ms) = (self.raft.leadership().term, self.cluster_time_ms());
-        self.raft.replica().read_memory(|state| {
+        self.read_local(|state| {
             state.require_bootstrapped()?;
             Ok(wire::ListTasksReply {
                 tasks: state.tasks().all().cloned().collect(),
@@ -110,7 +108,7 @@ impl<E: DaemonEnv> ServerState<E> {
     fn are_down(&self, disks: &[DiskId]) -> bool {
         let is_down = |state: &MetaState, disk| state.map().disk_health(disk) == placement::Health::Down;
         let all = |state: &MetaState| disks.iter().all(|disk| is_down(state, *disk));
-        !disks.is_empty() && self.raft.replica().read_memory(|state| all(state))
+        !disks.is_empty() && self.read_local(|state| all(state))
     }
 
     /// The rate at which slots of a task with this limit may move to this number of nodes; 0 nodes stands for all
@@ -119,7 +117,7 @@ impl<E: DaemonEnv> ServerState<E> {
         if asked_bytes_per_s > 0 {
             return asked_bytes_per_s;
         }
-        self.raft.replica().read_memory(|state| {
+        self.read_local(|state| {
             let map = state.map();
             let up = map.nodes().values().filter(|node| node.health == placement::Health::Up).count();
             let disks = map.disks().values().filter(|disk| map.is_usable(disk)).count();
@@ -132,6 +130,6 @@ impl<E: DaemonEnv> ServerState<E> {
     fn fills(&self) -> Fills {
         let term = self.raft.leadership().term;
         let percent = self.options.fullness.backfill_full_percent;
-        self.raft.replica().read_memory(|state| Fills::of(state, &self.leader_state(term).liveness, percent))
+        self.read_local(|state| Fills::of(state, &self.leader_state(term).liveness, percent))
     }
 }

@@ -24,7 +24,7 @@ impl<E: DaemonEnv> ServerState<E> {
         let asked = self.ask_members().await.into_iter();
         let mut daemons: Vec<_> = asked.map(|(id, answer)| self.describe_member(id, answer)).collect();
         daemons.extend(self.describe_nodes());
-        let level = self.raft.replica().read_memory(|state| state.level());
+        let level = self.read_local(|state| state.level());
         let newest_level = self.local.knows().number();
         Ok(wire::GetUpgradeReply { level: level.number(), newest_level, daemons })
     }
@@ -91,7 +91,7 @@ impl<E: DaemonEnv> ServerState<E> {
     /// The nodes that send heartbeats, and the unresponsive nodes that still have disks in the cluster.
     fn describe_nodes(&self) -> Vec<wire::DaemonVersion> {
         let (now, term) = (self.env.clock().now(), self.raft.leadership().term);
-        self.raft.replica().read_memory(|state| {
+        self.read_local(|state| {
             let (map, leader_state) = (state.map(), self.leader_state(term));
             let describe = |node: &NodeId| {
                 let daemon = Identity::Node(*node).to_string();

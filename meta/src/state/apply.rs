@@ -9,7 +9,7 @@ use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
 use crate::state::db::tx::row;
-use crate::state::error::{Error, invalid};
+use crate::state::error::{Error, Result, invalid};
 use crate::state::parse::{TIME_MS_MAX, check_age, command_id, is_over};
 use crate::state::protect::audit::Act;
 use crate::state::{MetaState, Pending, Tx, invariants};
@@ -65,7 +65,7 @@ impl MetaState {
     }
 
     /// Carries out an action unless an action with the same id was carried out before.
-    fn once(&mut self, tx: &mut Tx<'_>, action: Option<Action>) -> Result<Outcome, Error> {
+    fn once(&mut self, tx: &mut Tx<'_>, action: Option<Action>) -> Result<Outcome> {
         let action = action.ok_or_else(|| invalid("the command has no action"))?;
         self.allows(&action)?;
         if !matches!(action, Action::FoundCluster(_) | Action::Tick(_)) {
@@ -97,13 +97,13 @@ impl MetaState {
     /// # Errors
     ///
     /// When `id` is not a command id; those of the store.
-    pub(crate) fn is_carried_out(&self, kv: &dyn KvRead, id: &[u8]) -> Result<bool, Error> {
+    pub(crate) fn is_carried_out(&self, kv: &dyn KvRead, id: &[u8]) -> Result<bool> {
         let found: Option<wire::CommandRow> = row(kv, t::COMMANDS, &t::command_key(command_id(id)?))?;
         Ok(found.is_some())
     }
 
     /// Applies an action that needs no second operator, and records it or its refusal in the audit log.
-    fn audited(&mut self, tx: &mut Tx<'_>, action: Action) -> Result<Outcome, Error> {
+    fn audited(&mut self, tx: &mut Tx<'_>, action: Action) -> Result<Outcome> {
         let caller = tx.caller.clone();
         let by_operator = caller.as_ref().is_some_and(wire::Holder::is_operator);
         let Some(text) = action.audit(AuditContext { by_operator, level: self.level() }) else {
@@ -131,16 +131,16 @@ impl MetaState {
         done.map(|(outcome, _)| outcome)
     }
 
-    pub(super) fn handle(&mut self, tx: &mut Tx<'_>, action: Action) -> Result<Outcome, Error> {
+    pub(super) fn handle(&mut self, tx: &mut Tx<'_>, action: Action) -> Result<Outcome> {
         proto::call_handler!(self, tx, action)
     }
 
-    fn tick(&mut self, tx: &mut Tx<'_>, _: wire::Tick) -> Result<Outcome, Error> {
+    fn tick(&mut self, tx: &mut Tx<'_>, _: wire::Tick) -> Result<Outcome> {
         self.expire_uploads(tx).map(|()| Outcome::Done(true))
     }
 
     /// The command is only checked and recorded. An entry of Raft itself changes the membership.
-    fn permit_membership_change<C>(&mut self, _: &mut Tx<'_>, _: C) -> Result<Outcome, Error> {
+    fn permit_membership_change<C>(&mut self, _: &mut Tx<'_>, _: C) -> Result<Outcome> {
         Ok(Outcome::Done(true))
     }
 
@@ -166,7 +166,7 @@ impl MetaState {
 }
 
 /// The stored outcome, if it belongs to an action of this kind.
-fn repeated(action: &Action, stored: wire::CommandRow) -> Result<Outcome, Error> {
+fn repeated(action: &Action, stored: wire::CommandRow) -> Result<Outcome> {
     let outcome =
         stored.outcome.and_then(|outcome| outcome.outcome).filter(|outcome| action.can_have(outcome));
     let other =

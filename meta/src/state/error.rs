@@ -14,6 +14,9 @@ pub enum Error {
     Storage(StorageError),
 }
 
+/// The result of a command or a query.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
 impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
         Self::Refused(failure)

@@ -7,7 +7,7 @@ use proto::{ErrorCode, Failure, Level, wire};
 use wire::command::Action;
 use wire::outcome::Outcome;
 
-use crate::state::{Error, MetaState, Tx};
+use crate::state::{MetaState, Result, Tx};
 
 impl MetaState {
     /// The level that the cluster has reached.
@@ -34,7 +34,7 @@ impl MetaState {
         Err(Failure::new(ErrorCode::UpgradeNeeded, sentence))
     }
 
-    pub(super) fn raise_level(&mut self, _: &mut Tx<'_>, raise: wire::RaiseLevel) -> Result<Outcome, Error> {
+    pub(super) fn raise_level(&mut self, _: &mut Tx<'_>, raise: wire::RaiseLevel) -> Result<Outcome> {
         let level = Level::from_wire(raise.level).max(self.level());
         // The first level is stored as 0, since a state from before levels has no such field.
         self.totals.level = if level == Level::FIRST { 0 } else { level.number() };

@@ -57,7 +57,7 @@ use proto::{
 pub use apply::refused;
 pub use cluster::profiles::SUBSTITUTES_MAX;
 pub use db::pending::{Overlay, Pending};
-pub use error::Error;
+pub use error::{Error, Result};
 pub use invariants::Invariant;
 pub use work::report::REPORT_ITEMS_MAX;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use proto::limits::GRANT_MS;
 use proto::{CommandId, ErrorCode, ExtentId, Timestamp, wire};
 
-use crate::state::error::{Error, invalid, refuse};
+use crate::state::error::{Result, invalid, refuse};
 
 const GRANT: Duration = Duration::from_millis(GRANT_MS);
 
@@ -23,7 +23,7 @@ fn is_far_ahead(began: Timestamp, now: Timestamp) -> bool {
 }
 
 /// Parses the id of a command.
-pub(crate) fn command_id(bytes: &[u8]) -> Result<CommandId, Error> {
+pub(crate) fn command_id(bytes: &[u8]) -> Result<CommandId> {
     let id = CommandId::from_wire(bytes)?;
     if id == CommandId(0) {
         return Err(invalid("the command id is 0; make one from cluster time and random bits"));
@@ -32,7 +32,7 @@ pub(crate) fn command_id(bytes: &[u8]) -> Result<CommandId, Error> {
 }
 
 /// Checks that a command with this id is still accepted.
-pub(crate) fn check_age(id: CommandId, now: Timestamp) -> Result<(), Error> {
+pub(crate) fn check_age(id: CommandId, now: Timestamp) -> Result<()> {
     if is_over(id.made(), now) {
         let sentence = format!(
             "the command was made at {}, more than {} minutes before cluster time {now}; whether it was carried \
@@ -51,7 +51,7 @@ pub(crate) fn check_age(id: CommandId, now: Timestamp) -> Result<(), Error> {
 }
 
 /// Parses the id of an extent, whose grant must not be over.
-pub(crate) fn granted_extent(bytes: &[u8], now: Timestamp) -> Result<ExtentId, Error> {
+pub(crate) fn granted_extent(bytes: &[u8], now: Timestamp) -> Result<ExtentId> {
     let id = ExtentId::from_wire(bytes)?;
     let granted = id.granted();
     if id == ExtentId(0) {
@@ -74,7 +74,7 @@ pub(crate) fn granted_extent(bytes: &[u8], now: Timestamp) -> Result<ExtentId, E
 pub(crate) fn check_precondition(
     precondition: Option<&wire::Precondition>,
     found: Option<u64>,
-) -> Result<(), Error> {
+) -> Result<()> {
     use wire::precondition::Condition;
     let Some(precondition) = precondition else { return Ok(()) };
     let (holds, wanted) = match &precondition.condition {

@@ -114,7 +114,7 @@ async fn make(
 }
 
 async fn only_profile(session: &Session) -> anyhow::Result<ProfileName> {
-    let map = match session.connect().await?.admin().map().await {
+    let map = match session.admin().await?.map().await {
         Err(error) if error.code() == Some(ErrorCode::Forbidden) => {
             bail!("this certificate may not list the profiles: give --profile NAME or --bucket NAME")
         }
@@ -138,7 +138,7 @@ async fn only_profile(session: &Session) -> anyhow::Result<ProfileName> {
 pub(super) async fn ask_status(
     session: &Session,
 ) -> anyhow::Result<Option<(wire::GetStatusReply, wire::Map)>> {
-    let admin = session.connect().await?.admin();
+    let admin = session.admin().await?;
     let asked: Result<_, Error> = async { Ok((admin.status().await?, admin.map().await?)) }.await;
     match asked {
         Err(error) if error.code() == Some(ErrorCode::Forbidden) => Ok(None),

@@ -20,7 +20,7 @@ use crate::output::size;
 pub(super) async fn run(session: &Session, path: &Path) -> anyhow::Result<()> {
     let (bucket, key) = path.object(session).await?;
     let stat = bucket.stat(&key).await?;
-    let map = ClusterMap::try_from(session.connect().await?.admin().map().await?)?;
+    let map = ClusterMap::try_from(session.admin().await?.map().await?)?;
     let mut extents = Vec::new();
     for extent in &stat.extents {
         extents.push(explain_extent(&map, extent)?);

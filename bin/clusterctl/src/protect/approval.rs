@@ -135,7 +135,7 @@ pub(crate) enum Submitted {
 
 /// Makes the change with a plain command if the cluster allows that, and signs a request otherwise.
 pub(crate) async fn submit(session: &Session, change: Change, yes: bool) -> anyhow::Result<Submitted> {
-    let admin = session.connect().await?.admin();
+    let admin = session.admin().await?;
     if change.command(Bytes::new()).is_some() {
         let plain = async {
             check(session, &admin, &change).await?;
@@ -178,7 +178,7 @@ async fn make(admin: &Admin<Host>, change: &Change) -> Result<Option<Task>, clie
 
 /// Lists, approves or rejects requests.
 pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
-    let admin = session.connect().await?.admin();
+    let admin = session.admin().await?;
     if let (Some(id), true) = (arguments.id, arguments.reject) {
         admin.reject_change(id).await?;
         session

@@ -177,7 +177,7 @@ async fn read(
     after: impl FnOnce(u64) -> u64,
     mut visit: impl FnMut(wire::AuditRecord) -> anyhow::Result<bool>,
 ) -> anyhow::Result<(u64, Bytes)> {
-    let admin = session.connect().await?.admin();
+    let admin = session.admin().await?;
     let wire::ListAuditReply { newest, newest_hash, .. } = admin.audit(u64::MAX).await?;
     let mut after = after(newest);
     'pages: while after < newest {

@@ -42,7 +42,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
             approval::request(session, Change::Revoke(serial.to_wire()), yes).await.map(drop)
         }
         Command::Revoked => {
-            let admin = session.connect().await?.admin();
+            let admin = session.admin().await?;
             // Only the leader answers this, and then the next question, too.
             admin.tasks().await?;
             let serials: Vec<_> = admin

@@ -56,7 +56,7 @@ enum Command {
 
 /// Shows the settings, or signs a change of them.
 pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
-    let status = session.connect().await?.admin().status().await?;
+    let status = session.admin().await?.status().await?;
     let protection = status.protection.context("protection begins with `clusterctl upgrade finalize`")?;
     let Some(command) = arguments.command else {
         show(session, &protection);

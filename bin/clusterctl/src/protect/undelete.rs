@@ -158,7 +158,7 @@ async fn plan(mut search: Search<'_>, lists: bool) -> anyhow::Result<Plan> {
 
 /// Warns when objects of that time may have been purged.
 async fn check_reach(session: &Session, as_of_ms: u64) -> anyhow::Result<()> {
-    let status = session.connect().await?.admin().status().await?;
+    let status = session.admin().await?.status().await?;
     let protection = status.protection.unwrap_or_default();
     let grace_ms = protection.safeguards.unwrap_or_default().grace_ms;
     if as_of_ms > status.cluster_time_ms {

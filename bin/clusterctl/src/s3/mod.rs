@@ -106,7 +106,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::Key(KeyCommand::Add(new)) => add(session, &new).await?,
         Command::Key(KeyCommand::Ls) => list(session).await?,
         Command::Key(KeyCommand::Rm { id }) => {
-            session.connect().await?.admin().delete_access_key(&id).await?;
+            session.admin().await?.delete_access_key(&id).await?;
             session
                 .format
                 .print(&json!({ "id": id, "removed": true }), || format!("access key {id} is removed"));
@@ -208,7 +208,7 @@ fn lines(config: &S3, id: &str, secret: &str, new: &NewKey) -> String {
 }
 
 async fn list(session: &Session) -> anyhow::Result<()> {
-    let keys = session.connect().await?.admin().access_keys(session.tenant.as_ref()).await?;
+    let keys = session.admin().await?.access_keys(session.tenant.as_ref()).await?;
     session.format.print(&keys.iter().map(key_json).collect::<Value>(), || {
         let row = |key: &AccessKey| {
             let expires = if key.expires_ms == 0 { "never".to_owned() } else { time(key.expires_ms) };

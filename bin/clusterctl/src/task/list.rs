@@ -6,7 +6,7 @@ use serde_json::Value;
 use wire::{TaskKind, TaskState};
 
 use super::progress::progress;
-use super::{Rate, is_active, kind_name, pace, state_name, to_json, what};
+use super::{Rate, kind_name, pace, to_json, what};
 use crate::Session;
 use crate::output::{size, table};
 use crate::status::time;
@@ -17,7 +17,7 @@ use crate::status::time;
 ///
 /// When no metadata server answers.
 pub(crate) async fn list(session: &Session) -> anyhow::Result<()> {
-    let tasks = session.connect().await?.admin().tasks().await?;
+    let tasks = session.admin().await?.tasks().await?;
     let json = tasks.tasks.iter().map(|task| to_json(task, pace(&tasks, task.id))).collect::<Value>();
     session.format.print(&json, || list_text(&tasks));
     Ok(())
@@ -28,14 +28,8 @@ fn list_text(tasks: &wire::ListTasksReply) -> String {
         return "no task is running, and no task has ended recently".to_owned();
     }
     let row = |task: &wire::Task| {
-        let left = if is_active(task) { progress(task, pace(tasks, task.id)) } else { progress(task, None) };
-        vec![
-            task.id.to_string(),
-            what(task),
-            state_name(task.state()).to_owned(),
-            time(task.created_ms),
-            left,
-        ]
+        let left = if task.is_active() { progress(task, pace(tasks, task.id)) } else { progress(task, None) };
+        vec![task.id.to_string(), what(task), task.state().name().to_owned(), time(task.created_ms), left]
     };
     let header = ["task", "what", "state", "since", "progress"];
     table(&header, &[0], tasks.tasks.iter().map(row).collect())
@@ -47,7 +41,7 @@ fn list_text(tasks: &wire::ListTasksReply) -> String {
 ///
 /// When there is no such task, or no metadata server answers.
 pub(crate) async fn show(session: &Session, id: u32) -> anyhow::Result<()> {
-    let tasks = session.connect().await?.admin().tasks().await?;
+    let tasks = session.admin().await?.tasks().await?;
     let found = tasks.tasks.iter().find(|task| task.id == id);
     let task = found.with_context(|| format!("there is no task {id}: see `clusterctl task ls`"))?;
     print(session, task, pace(&tasks, id));
@@ -60,9 +54,9 @@ pub(crate) async fn show(session: &Session, id: u32) -> anyhow::Result<()> {
 ///
 /// When there was no rebalance, or no metadata server answers.
 pub(crate) async fn rebalance_status(session: &Session) -> anyhow::Result<()> {
-    let tasks = session.connect().await?.admin().tasks().await?;
+    let tasks = session.admin().await?.tasks().await?;
     let rebalances = tasks.tasks.iter().filter(|task| task.kind() == TaskKind::Rebalance);
-    let Some(task) = rebalances.max_by_key(|task| (is_active(task), task.id)) else {
+    let Some(task) = rebalances.max_by_key(|task| (task.is_active(), task.id)) else {
         bail!("there was no rebalance: begin one with `clusterctl rebalance`");
     };
     print(session, task, pace(&tasks, task.id));
@@ -71,7 +65,7 @@ pub(crate) async fn rebalance_status(session: &Session) -> anyhow::Result<()> {
 
 /// Running scrubs.
 pub(crate) fn scrubs(tasks: &wire::ListTasksReply) -> Vec<&wire::Task> {
-    tasks.tasks.iter().filter(|task| task.kind() == TaskKind::Scrub && is_active(task)).collect()
+    tasks.tasks.iter().filter(|task| task.kind() == TaskKind::Scrub && task.is_active()).collect()
 }
 
 /// Pauses, resumes or cancels a task.
@@ -81,7 +75,7 @@ pub(crate) fn scrubs(tasks: &wire::ListTasksReply) -> Vec<&wire::Task> {
 /// What the cluster refused.
 pub(crate) async fn set(session: &Session, id: u32, state: TaskState) -> anyhow::Result<()> {
     let set = wire::SetTask { id, state: state.into(), ..Default::default() };
-    print(session, &session.connect().await?.admin().set_task(set).await?, None);
+    print(session, &session.admin().await?.set_task(set).await?, None);
     Ok(())
 }
 
@@ -91,8 +85,8 @@ pub(crate) async fn set(session: &Session, id: u32, state: TaskState) -> anyhow:
 ///
 /// When no rebalance is running, or the cluster refuses.
 pub(crate) async fn set_rebalance(session: &Session, state: TaskState) -> anyhow::Result<()> {
-    let tasks = session.connect().await?.admin().tasks().await?;
-    let mut active = tasks.tasks.iter().filter(|task| is_active(task));
+    let tasks = session.admin().await?.tasks().await?;
+    let mut active = tasks.tasks.iter().filter(|task| task.is_active());
     let Some(task) = active.find(|task| task.kind() == TaskKind::Rebalance) else {
         bail!("no rebalance is running: see `clusterctl task ls`");
     };
@@ -106,7 +100,7 @@ pub(crate) async fn set_rebalance(session: &Session, state: TaskState) -> anyhow
 /// What the cluster refused.
 pub(crate) async fn set_limit(session: &Session, id: u32, limit: Rate) -> anyhow::Result<()> {
     let set = wire::SetTask { id, limit_bytes_per_s: Some(limit.0), ..Default::default() };
-    print(session, &session.connect().await?.admin().set_task(set).await?, None);
+    print(session, &session.admin().await?.set_task(set).await?, None);
     Ok(())
 }
 
@@ -123,7 +117,7 @@ fn show_text(task: &wire::Task, pace: Option<&wire::TaskPace>) -> String {
     let rows = [
         ("task", format!("{} ({})", task.id, kind_name(task.kind()))),
         ("what", what(task)),
-        ("state", state_name(task.state()).to_owned()),
+        ("state", task.state().name().to_owned()),
         ("reason", task.reason.clone()),
         ("disks", disks.join(" ")),
         ("new disk", if task.to_disk == 0 { String::new() } else { task.to_disk.to_string() }),

@@ -18,7 +18,7 @@ pub(crate) use replace::replace;
 
 use crate::Session;
 use crate::question::ask;
-use wire::{TaskKind, TaskState};
+use wire::TaskKind;
 
 /// Options of commands that begin a task.
 #[derive(Clone, Debug, clap::Args)]
@@ -75,7 +75,7 @@ impl std::str::FromStr for Rate {
 ///
 /// What the cluster refused.
 pub(crate) async fn undrain_node(session: &Session, node: NodeId) -> anyhow::Result<()> {
-    session.connect().await?.admin().undrain_node(node).await?;
+    session.admin().await?.undrain_node(node).await?;
     session.format.print(&json!({ "node": node.0, "in_service": true }), || {
         format!(
             "the drained disks of node {node} are in service again; to move slots to them: clusterctl rebalance"
@@ -90,7 +90,7 @@ pub(crate) async fn undrain_node(session: &Session, node: NodeId) -> anyhow::Res
 ///
 /// What the cluster refused.
 pub(crate) async fn undrain_disk(session: &Session, disk: DiskId) -> anyhow::Result<()> {
-    session.connect().await?.admin().undrain_disk(disk).await?;
+    session.admin().await?.undrain_disk(disk).await?;
     session.format.print(&json!({ "disk": disk.0, "in_service": true }), || {
         format!("disk {disk} is in service again; to move slots to it: clusterctl rebalance")
     });
@@ -161,21 +161,6 @@ fn kind_name(kind: TaskKind) -> &'static str {
     }
 }
 
-fn state_name(state: TaskState) -> &'static str {
-    match state {
-        TaskState::Running => "running",
-        TaskState::Paused => "paused",
-        TaskState::Done => "done",
-        TaskState::Cancelled => "cancelled",
-        TaskState::Failed => "failed",
-        TaskState::Unspecified => "unknown",
-    }
-}
-
-pub(crate) fn is_active(task: &wire::Task) -> bool {
-    matches!(task.state(), TaskState::Running | TaskState::Paused)
-}
-
 /// The task as JSON. `pace` is its recent rate, if known.
 pub(crate) fn to_json(task: &wire::Task, pace: Option<&wire::TaskPace>) -> Value {
     let scrub = task.scrub.as_ref().map(|scrub| {
@@ -183,7 +168,7 @@ pub(crate) fn to_json(task: &wire::Task, pace: Option<&wire::TaskPace>) -> Value
         json!({ "disk": disk, "deep": scrub.deep, "damaged_extents": scrub.damaged })
     });
     json!({
-        "scrub": scrub, "id": task.id, "kind": kind_name(task.kind()), "state": state_name(task.state()), "reason": task.reason,
+        "scrub": scrub, "id": task.id, "kind": kind_name(task.kind()), "state": task.state().name(), "reason": task.reason,
         "created_ms": task.created_ms, "ended_ms": (task.ended_ms != 0).then_some(task.ended_ms),
         "limit_bytes_per_s": task.limit_bytes_per_s, "node": (task.node != 0).then_some(task.node),
         "tenant": (!task.tenant.is_empty()).then_some(&task.tenant),

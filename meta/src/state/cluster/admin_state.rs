@@ -7,7 +7,7 @@ use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
 use crate::state::db::tx::decode;
-use crate::state::error::{Error, broken, invalid};
+use crate::state::error::{Result, broken, invalid};
 use crate::state::tasks::{Ending, describe};
 use crate::state::{MetaState, Tx};
 
@@ -26,7 +26,7 @@ impl MetaState {
         disks: &[u32],
         duty: AdminState,
         reason: &str,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let mut changed = false;
         for disk in disks {
             let disk = self.map.disks().get(&DiskId(*disk)).filter(|disk| disk.duty != AdminState::Retired);
@@ -51,7 +51,7 @@ impl MetaState {
 
     /// Brings disks back into service, and cancels the tasks that empty them. For a node, these are the disks that are being
     /// drained: a disk that was given up must be named itself.
-    pub(crate) fn undrain(&mut self, tx: &mut Tx<'_>, undrain: wire::Undrain) -> Result<Outcome, Error> {
+    pub(crate) fn undrain(&mut self, tx: &mut Tx<'_>, undrain: wire::Undrain) -> Result<Outcome> {
         let disks: Vec<Disk> = match (undrain.node, undrain.disk) {
             (node @ 1.., 0) => {
                 let node = self.known_node(node)?;
@@ -90,11 +90,7 @@ impl MetaState {
     }
 
     /// Retires the disks of a node that is removed for good.
-    pub(crate) fn forget_node(
-        &mut self,
-        tx: &mut Tx<'_>,
-        forget: wire::ForgetNode,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn forget_node(&mut self, tx: &mut Tx<'_>, forget: wire::ForgetNode) -> Result<Outcome> {
         let id = self.known_node(forget.node)?;
         let disks = self.map.disks_of(id).filter(|disk| disk.duty != AdminState::Retired);
         let disks: Vec<u32> = disks.map(|disk| disk.id.0).collect();
@@ -139,7 +135,7 @@ impl MetaState {
         &mut self,
         tx: &mut Tx<'_>,
         forget: wire::ForgetLeftovers,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<Outcome> {
         let disk = self.known_disk(forget.disk)?;
         if disk.duty != AdminState::Retired {
             return Err(invalid(format!(
@@ -202,7 +198,7 @@ impl MetaState {
     }
 
     /// Adds `found` to the count of damaged extents of the disk. A count that is a day old starts over.
-    pub(crate) fn count_damage(&mut self, tx: &mut Tx<'_>, disk: DiskId, found: u32) -> Result<(), Error> {
+    pub(crate) fn count_damage(&mut self, tx: &mut Tx<'_>, disk: DiskId, found: u32) -> Result<()> {
         let Some(mut disk) = self.map.disks().get(&disk).cloned() else { return Ok(()) };
         if damage_is_old(&disk, tx.now) {
             (disk.damaged_shards, disk.damaged_since) = (0, tx.now);
@@ -215,12 +211,12 @@ impl MetaState {
         Ok(())
     }
 
-    pub(crate) fn known_disk(&self, disk: u32) -> Result<&Disk, Error> {
+    pub(crate) fn known_disk(&self, disk: u32) -> Result<&Disk> {
         let known = self.map.disks().get(&DiskId(disk));
         known.ok_or_else(|| invalid(format!("there is no disk {disk}: see `clusterctl status`")))
     }
 
-    pub(crate) fn known_node(&self, node: u32) -> Result<NodeId, Error> {
+    pub(crate) fn known_node(&self, node: u32) -> Result<NodeId> {
         let known = self.map.nodes().get(&NodeId(node)).map(|node| node.id);
         known.ok_or_else(|| invalid(format!("there is no node {node}: see `clusterctl status`")))
     }

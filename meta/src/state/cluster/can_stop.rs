@@ -13,7 +13,7 @@ use proto::{DiskId, ErrorCode, GroupId, NodeId, ProfileId, wire};
 
 use crate::state::MetaState;
 use crate::state::cluster::status::missing_of;
-use crate::state::error::{Error, refuse};
+use crate::state::error::{Result, refuse};
 use crate::state::objects::open_put::stays_open;
 use crate::state::tasks::{self};
 
@@ -36,9 +36,9 @@ pub struct ReportedDisks {
 /// # Errors
 ///
 /// `StaleNode` when no node has this name.
-pub fn nodes_meant(state: &MetaState, daemons: &Daemons) -> Result<BTreeSet<NodeId>, Error> {
+pub fn nodes_meant(state: &MetaState, daemons: &Daemons) -> Result<BTreeSet<NodeId>> {
     let nodes = state.map().nodes();
-    let named = |name: &str| -> Result<BTreeSet<NodeId>, Error> {
+    let named = |name: &str| -> Result<BTreeSet<NodeId>> {
         let (site, rack) = name.split_once('/').map_or((None, name), |(site, rack)| (Some(site), rack));
         let stands =
             |node: &&Node| node.rack.as_str() == rack && site.is_none_or(|site| node.site.as_str() == site);
@@ -203,7 +203,7 @@ pub fn majority_without(
     members: &[wire::MemberStatus],
     last_index: u64,
     silence_max_ms: u64,
-) -> Result<Option<String>, Error> {
+) -> Result<Option<String>> {
     let members = || members.iter().filter_map(|status| Some((status.member.as_ref()?, status)));
     if !members().any(|(member, _)| member.id == id) {
         return Err(refuse(ErrorCode::StaleNode, format!("there is no metadata server {id}")));

@@ -5,7 +5,7 @@ use proto::{Timestamp, wire};
 use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
-use crate::state::{Error, MetaState, Tx};
+use crate::state::{MetaState, Result, Tx};
 
 /// Samples of the usage that are kept: those of a month.
 const SAMPLES_MAX: usize = 31;
@@ -24,11 +24,7 @@ impl MetaState {
         keeping.map_or(self.cluster_time(), |last| Timestamp::from_millis(last.state_ms))
     }
 
-    pub(crate) fn record_backup(
-        &mut self,
-        tx: &mut Tx<'_>,
-        note: wire::NoteBackup,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn record_backup(&mut self, tx: &mut Tx<'_>, note: wire::NoteBackup) -> Result<Outcome> {
         let now_ms = tx.now.as_millis();
         self.change_maintenance(tx, |row| {
             if note.is_drill { row.drill_ms = now_ms } else { row.backup_ms = now_ms }

@@ -10,7 +10,7 @@ use proto::{DiskId, GroupId, NodeId, wire};
 
 use crate::state::MetaState;
 use crate::state::cluster::{known_node, wrong_map};
-use crate::state::error::Error;
+use crate::state::error::Result;
 
 /// A page ends with the row that takes it to this many bytes.
 pub const PAGE_BYTES: usize = HEADER_BYTES_MAX / 4;
@@ -64,7 +64,7 @@ pub fn get_node_map(
     get: &wire::GetNodeMap,
     source: u64,
     page_bytes: usize,
-) -> Result<wire::GetNodeMapReply, Error> {
+) -> Result<wire::GetNodeMapReply> {
     let (map, node) = (state.map(), NodeId(get.node));
     known_node(state, node)?;
     let difference = map

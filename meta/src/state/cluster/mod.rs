@@ -15,9 +15,9 @@ use env::StorageError;
 use proto::{ErrorCode, NodeId};
 
 use crate::state::MetaState;
-use crate::state::error::{Error, corrupt, refuse};
+use crate::state::error::{Result, corrupt, refuse};
 
-pub(super) fn known_node(state: &MetaState, node: NodeId) -> Result<(), Error> {
+pub(super) fn known_node(state: &MetaState, node: NodeId) -> Result<()> {
     state.require_bootstrapped()?;
     if state.map().nodes().contains_key(&node) {
         return Ok(());

@@ -10,11 +10,11 @@ use wire::outcome::Outcome;
 use crate::state::cluster::wrong_map;
 use crate::state::db::tables as t;
 use crate::state::db::tx::row;
-use crate::state::error::{Error, invalid};
+use crate::state::error::{Result, invalid};
 use crate::state::{MetaState, Tx};
 
 impl MetaState {
-    pub(crate) fn move_slot(&mut self, tx: &mut Tx<'_>, to: wire::MoveSlot) -> Result<Outcome, Error> {
+    pub(crate) fn move_slot(&mut self, tx: &mut Tx<'_>, to: wire::MoveSlot) -> Result<Outcome> {
         let slot = wire::slot_index(to.slot)?;
         let group = GroupId(to.group);
         let before = self.map.groups().get(&group);
@@ -92,7 +92,7 @@ pub(crate) fn to_placement_with_kept(
     state: &MetaState,
     kv: &dyn KvRead,
     group: &Group,
-) -> Result<wire::Placement, Error> {
+) -> Result<wire::Placement> {
     let map = state.map();
     let mut placement = to_placement(map, group).map_err(wrong_map)?;
     let is_complete =

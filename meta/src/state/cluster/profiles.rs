@@ -9,7 +9,7 @@ use proto::{ErrorCode, GroupId, Level, ProfileId, ProfileName, wire};
 use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
-use crate::state::error::{Error, broken, invalid, refuse};
+use crate::state::error::{Error, Result, broken, invalid, refuse};
 use crate::state::tenants::{SMALL_SUFFIX, next_id};
 use crate::state::{MetaState, Tx};
 
@@ -21,11 +21,7 @@ pub const SUBSTITUTES_MAX: u32 = 64;
 const GROWTH_STEP: u32 = 256;
 
 impl MetaState {
-    pub(crate) fn create_profile(
-        &mut self,
-        tx: &mut Tx<'_>,
-        create: wire::CreateProfile,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn create_profile(&mut self, tx: &mut Tx<'_>, create: wire::CreateProfile) -> Result<Outcome> {
         let name: ProfileName = create.name.parse()?;
         let known = self.map.profile_named(name.as_str());
         let ids = match known.and_then(|known| Some((known.small()?.profile, known.id()))) {
@@ -77,7 +73,7 @@ impl MetaState {
         main: Profile,
         slots_per_disk: u32,
         next_profile: u32,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let mut groups = Vec::new();
         let mut next = self.totals.next_group.max(1);
         for profile in [&small, &main] {
@@ -102,7 +98,7 @@ impl MetaState {
         &mut self,
         tx: &mut Tx<'_>,
         form: wire::FormSubstitutes,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<Outcome> {
         let id = ProfileId(form.profile);
         let profile = self.profile(id)?;
         if form.groups == 0 || form.groups > SUBSTITUTES_MAX {
@@ -126,11 +122,7 @@ impl MetaState {
     }
 
     /// Forms some of the legal groups that the profile lacks. They go to the disks with the fewest slots, and no data moves.
-    pub(crate) fn grow_profile(
-        &mut self,
-        tx: &mut Tx<'_>,
-        grow: wire::GrowProfile,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn grow_profile(&mut self, tx: &mut Tx<'_>, grow: wire::GrowProfile) -> Result<Outcome> {
         let profile = self.profile(ProfileId(grow.profile))?;
         let count =
             u32::try_from(Growth::of(&self.map, profile).lacking()).unwrap_or(u32::MAX).min(GROWTH_STEP);
@@ -144,12 +136,12 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    fn profile(&self, id: ProfileId) -> Result<&Profile, Error> {
+    fn profile(&self, id: ProfileId) -> Result<&Profile> {
         let profile = self.map.profiles().get(&id);
         profile.ok_or_else(|| refuse(ErrorCode::NoSuchProfile, format!("there is no profile {id}")))
     }
 
-    fn add_groups(&mut self, tx: &mut Tx<'_>, groups: Vec<Group>, next: u32) -> Result<(), Error> {
+    fn add_groups(&mut self, tx: &mut Tx<'_>, groups: Vec<Group>, next: u32) -> Result<()> {
         for group in groups {
             self.put_group(tx, group)?;
         }
@@ -164,7 +156,7 @@ fn parse_profiles(
     name: ProfileName,
     small_id: ProfileId,
     main_id: ProfileId,
-) -> Result<(Profile, Profile), Error> {
+) -> Result<(Profile, Profile)> {
     if name.as_str().ends_with(SMALL_SUFFIX) {
         return Err(invalid(format!("names that end in {SMALL_SUFFIX} are for the companions of profiles")));
     }
@@ -212,7 +204,7 @@ fn parse_profiles(
     Ok((small, main))
 }
 
-fn after(made: &[Group], first: u32) -> Result<u32, Error> {
+fn after(made: &[Group], first: u32) -> Result<u32> {
     let next = u32::try_from(made.len()).ok().and_then(|made| first.checked_add(made));
     next.ok_or_else(|| invalid("the ids of groups are used up"))
 }

@@ -7,7 +7,7 @@ use proto::{DiskId, DiskUuid, ErrorCode, GroupId, Label, NodeId, Timestamp, wire
 use wire::outcome::Outcome;
 
 use crate::state::cluster::admin_state::RETIRED;
-use crate::state::error::{Error, broken, invalid, refuse};
+use crate::state::error::{Result, broken, invalid, refuse};
 use crate::state::tasks::describe;
 use crate::state::{MetaState, Tx};
 
@@ -24,11 +24,7 @@ struct Reported {
 }
 
 impl MetaState {
-    pub(crate) fn register_node(
-        &mut self,
-        tx: &mut Tx<'_>,
-        register: wire::RegisterNode,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn register_node(&mut self, tx: &mut Tx<'_>, register: wire::RegisterNode) -> Result<Outcome> {
         let node = parse_node(&register)?;
         let reported = parse_disks(&register.disks)?;
         let known = self.map.nodes().get(&node.id);
@@ -135,7 +131,7 @@ impl MetaState {
     }
 
     /// Marks the node's other disks as down, since no daemon serves them.
-    fn detach_others(&mut self, tx: &mut Tx<'_>, node: NodeId, attached: &[DiskId]) -> Result<bool, Error> {
+    fn detach_others(&mut self, tx: &mut Tx<'_>, node: NodeId, attached: &[DiskId]) -> Result<bool> {
         let others: Vec<Disk> =
             self.map.disks_of(node).filter(|disk| !attached.contains(&disk.id)).cloned().collect();
         let mut changed = false;
@@ -148,7 +144,7 @@ impl MetaState {
     }
 
     /// Checks the groups on disks that are now in another failure domain against the policy again.
-    fn judge_again(&mut self, tx: &mut Tx<'_>, disks: &BTreeSet<DiskId>) -> Result<(), Error> {
+    fn judge_again(&mut self, tx: &mut Tx<'_>, disks: &BTreeSet<DiskId>) -> Result<()> {
         let groups: BTreeMap<GroupId, &Group> =
             disks.iter().flat_map(|disk| self.map.groups_on(*disk)).map(|group| (group.id, group)).collect();
         let mut judged = Vec::new();
@@ -166,7 +162,7 @@ impl MetaState {
     }
 }
 
-fn parse_node(register: &wire::RegisterNode) -> Result<Node, Error> {
+fn parse_node(register: &wire::RegisterNode) -> Result<Node> {
     if register.node == 0 {
         return Err(invalid("the node id is 0; node ids begin at 1"));
     }
@@ -180,7 +176,7 @@ fn parse_node(register: &wire::RegisterNode) -> Result<Node, Error> {
     })?)
 }
 
-fn parse_disks(reports: &[wire::DiskReport]) -> Result<Vec<Reported>, Error> {
+fn parse_disks(reports: &[wire::DiskReport]) -> Result<Vec<Reported>> {
     if reports.len() > DISKS_MAX {
         return Err(invalid(format!(
             "the node reports {} disks; at most {DISKS_MAX} are allowed",

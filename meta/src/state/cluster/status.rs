@@ -10,7 +10,7 @@ use proto::{BucketId, DiskId, ExtentId, GroupId, wire};
 use crate::state::MetaState;
 use crate::state::db::tables as t;
 use crate::state::db::tx::row;
-use crate::state::error::Error;
+use crate::state::error::Result;
 
 /// Incomplete extents of one group that are checked. In a group with more, a slot that any extent misses counts as lost for all
 /// extents.
@@ -25,7 +25,7 @@ const INCOMPLETE_MAX: usize = 4096;
 /// # Errors
 ///
 /// Those of the store.
-pub fn get_status(state: &MetaState, kv: &dyn KvRead) -> Result<wire::GetStatusReply, Error> {
+pub fn get_status(state: &MetaState, kv: &dyn KvRead) -> Result<wire::GetStatusReply> {
     let (map, totals) = (state.map(), state.totals());
     let nodes =
         map.nodes().values().map(|node| wire::NodeStatus { node: Some(node.into()), ..Default::default() });
@@ -77,7 +77,7 @@ pub fn disks(state: &MetaState, after: u32) -> impl Iterator<Item = wire::DiskSt
 /// # Errors
 ///
 /// Those of the store.
-pub fn name_objects(state: &MetaState, kv: &dyn KvRead, aside: &mut [wire::SetAside]) -> Result<(), Error> {
+pub fn name_objects(state: &MetaState, kv: &dyn KvRead, aside: &mut [wire::SetAside]) -> Result<()> {
     for aside in aside {
         let Some(shard) = &aside.shard else { continue };
         let Ok(extent) = ExtentId::from_wire(&shard.extent) else { continue };

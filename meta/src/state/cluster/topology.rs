@@ -7,11 +7,11 @@ use proto::{ClusterId, DiskId, ErrorCode, Incarnation, InvalidInput, NodeId, Tim
 use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
-use crate::state::error::{Error, broken, invalid, refuse};
+use crate::state::error::{Result, broken, invalid, refuse};
 use crate::state::{MetaState, Tx};
 
 impl MetaState {
-    pub(crate) fn bootstrap(&mut self, tx: &mut Tx<'_>, found: wire::FoundCluster) -> Result<Outcome, Error> {
+    pub(crate) fn bootstrap(&mut self, tx: &mut Tx<'_>, found: wire::FoundCluster) -> Result<Outcome> {
         let id = ClusterId::from_wire(&found.cluster_id)?;
         if id == ClusterId(0) {
             return Err(invalid("the cluster id is 0; make one of random bits"));
@@ -29,7 +29,7 @@ impl MetaState {
 
     /// Sets the health of nodes and disks. Items about an unknown one, or about an earlier run of a node, are ignored: the leader
     /// decided on an older state.
-    pub(crate) fn set_health(&mut self, tx: &mut Tx<'_>, set: wire::SetHealth) -> Result<Outcome, Error> {
+    pub(crate) fn set_health(&mut self, tx: &mut Tx<'_>, set: wire::SetHealth) -> Result<Outcome> {
         let mut nodes = BTreeMap::new();
         for item in &set.nodes {
             let health = Health::from_wire(item.health)?;

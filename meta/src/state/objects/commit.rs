@@ -11,7 +11,7 @@ use proto::{BucketId, Detail, Epoch, ErrorCode, ExtentId, Failure, GroupId, Obje
 use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
-use crate::state::error::{Error, invalid, refuse};
+use crate::state::error::{Result, invalid, refuse};
 use crate::state::objects::{ObjectEntry, rechecks, s3_metadata};
 use crate::state::parse::{check_precondition, granted_extent};
 use crate::state::tenants::quota::Usage;
@@ -26,11 +26,7 @@ pub(crate) struct NewExtent {
 }
 
 impl MetaState {
-    pub(crate) fn commit_object(
-        &mut self,
-        tx: &mut Tx<'_>,
-        commit: wire::CommitObject,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn commit_object(&mut self, tx: &mut Tx<'_>, commit: wire::CommitObject) -> Result<Outcome> {
         if let Some(part) = &commit.part {
             return self.commit_part(tx, &commit, part);
         }
@@ -72,7 +68,7 @@ impl MetaState {
         tx: &Tx<'_>,
         commit: &wire::CommitObject,
         profile: ProfileId,
-    ) -> Result<(Vec<NewExtent>, Option<wire::Tolerance>), Error> {
+    ) -> Result<(Vec<NewExtent>, Option<wire::Tolerance>)> {
         let mut ids = BTreeSet::new();
         let mut tolerance = Tolerance::UNLIMITED;
         let mut extents = Vec::with_capacity(commit.extents.len());
@@ -97,12 +93,7 @@ impl MetaState {
         Ok((extents, tolerance))
     }
 
-    fn check_extent(
-        &self,
-        extent: &wire::Extent,
-        id: ExtentId,
-        of_bucket: ProfileId,
-    ) -> Result<Tolerance, Error> {
+    fn check_extent(&self, extent: &wire::Extent, id: ExtentId, of_bucket: ProfileId) -> Result<Tolerance> {
         let group = self.map.groups().get(&GroupId(extent.group));
         let group =
             group.ok_or_else(|| invalid(format!("extent {id}: there is no group {}", extent.group)))?;
@@ -132,7 +123,7 @@ impl MetaState {
         bucket: BucketId,
         key: &ObjectKey,
         extents: &[NewExtent],
-    ) -> Result<Vec<wire::ExtentRef>, Error> {
+    ) -> Result<Vec<wire::ExtentRef>> {
         for extent in extents {
             self.add_extent(tx, bucket, key, extent)?;
         }
@@ -145,7 +136,7 @@ impl MetaState {
         bucket: BucketId,
         key: &ObjectKey,
         extent: &NewExtent,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let row = wire::ExtentRow {
             length: extent.length,
             missing: 0,
@@ -166,7 +157,7 @@ impl NewExtent {
 }
 
 /// Checks that the slots that the writer wrote still belong to the group, and are enough.
-fn check_mask(extent: &wire::Extent, id: ExtentId, group: &Group, profile: &Profile) -> Result<(), Error> {
+fn check_mask(extent: &wire::Extent, id: ExtentId, group: &Group, profile: &Profile) -> Result<()> {
     let epoch = Epoch(extent.epoch);
     if epoch.0 == 0 || epoch > group.epoch {
         let sentence = format!("extent {id}: group {} was never in epoch {epoch}", group.id);
@@ -199,7 +190,7 @@ fn check_mask(extent: &wire::Extent, id: ExtentId, group: &Group, profile: &Prof
     Ok(())
 }
 
-pub(crate) fn check_attributes(content_type: &str, metadata: &BTreeMap<String, String>) -> Result<(), Error> {
+pub(crate) fn check_attributes(content_type: &str, metadata: &BTreeMap<String, String>) -> Result<()> {
     let type_bytes = content_type.len();
     if type_bytes > CONTENT_TYPE_BYTES_MAX {
         return Err(invalid(format!(
@@ -217,7 +208,7 @@ pub(crate) fn check_attributes(content_type: &str, metadata: &BTreeMap<String, S
 }
 
 /// Checks that the inline bytes or the extents add up to the size.
-pub(crate) fn check_content(commit: &wire::CommitObject) -> Result<(), Error> {
+pub(crate) fn check_content(commit: &wire::CommitObject) -> Result<()> {
     let size = commit.size;
     if size > OBJECT_BYTES_MAX {
         return Err(invalid(format!(
@@ -251,7 +242,7 @@ pub(crate) fn check_content(commit: &wire::CommitObject) -> Result<(), Error> {
     Ok(())
 }
 
-fn check_inline(commit: &wire::CommitObject) -> Result<(), Error> {
+fn check_inline(commit: &wire::CommitObject) -> Result<()> {
     let found = commit.inline.len();
     if found > INLINE_BYTES_MAX {
         return Err(invalid(format!(

@@ -10,7 +10,7 @@ use proto::{Level, wire};
 
 use crate::state::db::tables as t;
 use crate::state::db::tx::decode;
-use crate::state::error::{Error, corrupt};
+use crate::state::error::{Result, corrupt};
 use crate::state::{MetaState, Tx};
 
 /// Most extents in an object's row. With more, a page of a listing would be slow.
@@ -61,7 +61,7 @@ impl MetaState {
 
     /// Moves the extents of a version that is no longer reachable to the garbage, unless another object shares them. Returns the
     /// number of extents that were moved.
-    pub(crate) fn discard(&mut self, tx: &mut Tx<'_>, object: &wire::ObjectRow) -> Result<usize, Error> {
+    pub(crate) fn discard(&mut self, tx: &mut Tx<'_>, object: &wire::ObjectRow) -> Result<usize> {
         self.retire_extents(tx, &object.extents)?;
         let mut retired = object.extents.len();
         if object.content.is_empty() {

@@ -4,7 +4,7 @@ use proto::{BucketId, ErrorCode, ObjectKey, wire};
 use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
-use crate::state::error::{Error, refuse};
+use crate::state::error::{Result, refuse};
 use crate::state::objects::commit::check_attributes;
 use crate::state::objects::{ObjectEntry, rechecks, s3_metadata};
 use crate::state::parse::check_precondition;
@@ -13,7 +13,7 @@ use crate::state::{MetaState, Tx};
 
 impl MetaState {
     /// Gives the copy the extents of the source. No byte moves.
-    pub(crate) fn copy_object(&mut self, tx: &mut Tx<'_>, copy: wire::CopyObject) -> Result<Outcome, Error> {
+    pub(crate) fn copy_object(&mut self, tx: &mut Tx<'_>, copy: wire::CopyObject) -> Result<Outcome> {
         let (from_key, key) = (ObjectKey::parse(copy.from_key)?, ObjectKey::parse(copy.key)?);
         check_attributes(&copy.content_type, &copy.user_metadata)?;
         copy.s3.as_ref().map_or(Ok(()), s3_metadata::check)?;

@@ -4,7 +4,7 @@ use proto::limits::DELETE_KEYS_MAX;
 use proto::{BucketId, ErrorCode, ObjectKey, wire};
 use wire::outcome::Outcome;
 
-use crate::state::error::{Error, invalid};
+use crate::state::error::{Error, Result, invalid};
 use crate::state::objects::ObjectEntry;
 use crate::state::parse::check_precondition;
 use crate::state::{MetaState, Tx};
@@ -14,11 +14,7 @@ pub(crate) const EXTENTS_PER_COMMAND: usize = 4_096;
 
 impl MetaState {
     /// Removes the object, or one version of it.
-    pub(crate) fn delete_object(
-        &mut self,
-        tx: &mut Tx<'_>,
-        delete: wire::DeleteObject,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn delete_object(&mut self, tx: &mut Tx<'_>, delete: wire::DeleteObject) -> Result<Outcome> {
         let key = ObjectKey::parse(delete.key)?;
         let bucket = BucketId(self.bucket(&delete.tenant, &delete.bucket)?.id);
         let found = ObjectEntry::read(tx, bucket, key.as_bytes())?;
@@ -28,11 +24,7 @@ impl MetaState {
     }
 
     /// Deletes many objects, without preconditions. Locked versions stay, and the reply says so.
-    pub(crate) fn delete_objects(
-        &mut self,
-        tx: &mut Tx<'_>,
-        delete: wire::DeleteObjects,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn delete_objects(&mut self, tx: &mut Tx<'_>, delete: wire::DeleteObjects) -> Result<Outcome> {
         if delete.keys.len() > DELETE_KEYS_MAX {
             let sentence =
                 format!("{} keys at once; at most {DELETE_KEYS_MAX} are allowed", delete.keys.len());

@@ -18,7 +18,7 @@ use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
 use crate::state::db::tx::{decode, row};
-use crate::state::error::Error;
+use crate::state::error::Result;
 use crate::state::objects::delete::EXTENTS_PER_COMMAND;
 use crate::state::objects::s3_metadata;
 use crate::state::objects::versions::Versions;
@@ -131,7 +131,7 @@ fn rules_of(kv: &dyn KvRead, bucket: BucketId) -> Result<Vec<ExpiryRule>, Storag
 
 impl MetaState {
     /// Deletes those versions and uploads of a leader's command that have expired.
-    pub(crate) fn expire(&mut self, tx: &mut Tx<'_>, expire: wire::Expire) -> Result<Outcome, Error> {
+    pub(crate) fn expire(&mut self, tx: &mut Tx<'_>, expire: wire::Expire) -> Result<Outcome> {
         let uploads = expire.uploads.iter().take(UPLOADS_PER_COMMAND).map(|upload| command_id(upload));
         let uploads = uploads.collect::<Result<Vec<_>, _>>()?;
         let bucket = BucketId(expire.bucket);

@@ -10,7 +10,7 @@ use proto::{BucketId, ErrorCode, ExtentId, GroupId, ObjectKey, wire};
 use crate::state::cluster::wrong_map;
 use crate::state::db::tables as t;
 use crate::state::db::tx::decode;
-use crate::state::error::{Error, corrupt, invalid, refuse};
+use crate::state::error::{Result, corrupt, invalid, refuse};
 use crate::state::objects::contents::extents_from;
 use crate::state::objects::versions::{find_version, newest_older};
 use crate::state::objects::{describe, no_such_object, page_limit};
@@ -27,11 +27,7 @@ const EXTENTS_PAGE_MAX: usize = 16 * WORK_PAGE_MAX;
 /// # Errors
 ///
 /// `NoSuchTenant`, `NoSuchBucket`, `NoSuchObject`, `InvalidRequest`; those of the store.
-pub fn get_object(
-    state: &MetaState,
-    kv: &dyn KvRead,
-    get: &wire::GetObject,
-) -> Result<wire::GetObjectReply, Error> {
+pub fn get_object(state: &MetaState, kv: &dyn KvRead, get: &wire::GetObject) -> Result<wire::GetObjectReply> {
     let bucket = BucketId(state.bucket(&get.tenant, &get.bucket)?.id);
     let key = ObjectKey::parse(get.key.clone())?;
     let versioning = state.versioning(bucket);
@@ -101,7 +97,7 @@ fn group_of(state: &MetaState, group: GroupId) -> Result<&Group, StorageError> {
 /// # Errors
 ///
 /// `NotMine` when there is no such group.
-pub fn get_placement(state: &MetaState, get: &wire::GetPlacement) -> Result<wire::GetPlacementReply, Error> {
+pub fn get_placement(state: &MetaState, get: &wire::GetPlacement) -> Result<wire::GetPlacementReply> {
     let group = state.map().groups().get(&GroupId(get.group));
     let group =
         group.ok_or_else(|| refuse(ErrorCode::NotMine, format!("there is no group {}", get.group)))?;
@@ -121,7 +117,7 @@ pub fn list_group_extents(
     state: &MetaState,
     kv: &dyn KvRead,
     list: &wire::ListGroupExtents,
-) -> Result<wire::ListGroupExtentsReply, Error> {
+) -> Result<wire::ListGroupExtentsReply> {
     state.require_bootstrapped()?;
     let group = state.map().groups().get(&GroupId(list.group));
     let group = group

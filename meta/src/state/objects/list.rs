@@ -12,7 +12,7 @@ use proto::{BucketId, wire};
 use crate::state::MetaState;
 use crate::state::db::tables as t;
 use crate::state::db::tx::decode;
-use crate::state::error::{Error, invalid};
+use crate::state::error::{Result, invalid};
 use crate::state::objects::{describe, page_limit};
 
 /// Rows that one scan reads when the next row may be folded away.
@@ -30,7 +30,7 @@ pub fn list_objects(
     state: &MetaState,
     kv: &dyn KvRead,
     list: &wire::ListObjects,
-) -> Result<wire::ListObjectsReply, Error> {
+) -> Result<wire::ListObjectsReply> {
     let bucket = BucketId(state.bucket(&list.tenant, &list.bucket)?.id);
     for (what, bytes) in [("prefix", &list.prefix), ("token", &list.token), ("delimiter", &list.delimiter)] {
         if bytes.len() > KEY_BYTES_MAX {

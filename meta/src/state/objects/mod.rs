@@ -20,7 +20,7 @@ use proto::{BucketId, ErrorCode, ExtentId, GroupId, ObjectKey, wire};
 
 use crate::state::db::cow::SharedMap;
 use crate::state::db::tables as t;
-use crate::state::error::{Error, corrupt, refuse};
+use crate::state::error::{Error, Result, corrupt, refuse};
 use crate::state::{MetaState, Tx};
 
 /// An object's row with its key.
@@ -63,7 +63,7 @@ impl MetaState {
         bucket: BucketId,
         before: Option<u64>,
         after: Option<u64>,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let change = |objects: &mut u64, bytes: &mut u64| {
             *objects = changed(*objects, before.map(|_| 1), after.map(|_| 1));
             *bytes = changed(*bytes, before, after);
@@ -74,18 +74,14 @@ impl MetaState {
     }
 
     /// Moves extents that are no longer reachable to the garbage.
-    pub(super) fn retire_extents(
-        &mut self,
-        tx: &mut Tx<'_>,
-        extents: &[wire::ExtentRef],
-    ) -> Result<(), Error> {
+    pub(super) fn retire_extents(&mut self, tx: &mut Tx<'_>, extents: &[wire::ExtentRef]) -> Result<()> {
         for extent in extents {
             self.retire_extent(tx, GroupId(extent.group), extent_id(extent)?)?;
         }
         Ok(())
     }
 
-    fn retire_extent(&mut self, tx: &mut Tx<'_>, id: GroupId, extent: ExtentId) -> Result<(), Error> {
+    fn retire_extent(&mut self, tx: &mut Tx<'_>, id: GroupId, extent: ExtentId) -> Result<()> {
         let key = t::extent_key(id, extent);
         let row: Option<wire::ExtentRow> = tx.row(t::EXTENTS, &key)?;
         let row = row.ok_or_else(|| corrupt(format!("extent {extent} of group {id} has no row")))?;
@@ -114,7 +110,7 @@ impl MetaState {
         extent: ExtentId,
         row: wire::ExtentRow,
         missing: u32,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let known =
             self.map.groups().get(&group).ok_or_else(|| corrupt(format!("group {group} is unknown")))?;
         self.work.missing(known, row.missing, missing);

@@ -8,7 +8,7 @@ use proto::{DiskId, ErrorCode, GroupId, ProfileId, Timestamp, wire};
 
 use crate::state::MetaState;
 use crate::state::cluster::wrong_map;
-use crate::state::error::{Error, invalid, refuse};
+use crate::state::error::{Error, Result, invalid, refuse};
 
 /// Groups of each kind in an answer: one for the write, and others in case that it fails.
 const CHOICES: usize = 4;
@@ -56,7 +56,7 @@ pub struct OpenOptions<'a> {
 ///
 /// `NoSuchTenant`, `NoSuchBucket`, `InvalidRequest`; `NoLegalPlace` when no group can be written, and `ClusterFull` when the
 /// reason is a lack of room.
-pub fn open_put(state: &MetaState, open: &wire::OpenPut, options: OpenOptions<'_>) -> Result<Opened, Error> {
+pub fn open_put(state: &MetaState, open: &wire::OpenPut, options: OpenOptions<'_>) -> Result<Opened> {
     let bucket = state.bucket(&open.tenant, &open.bucket)?;
     if !open.size_unknown && open.bytes_hint > OBJECT_BYTES_MAX {
         let sentence = format!(
@@ -135,7 +135,7 @@ fn choose<'a>(
     profile: ProfileId,
     avoid: &Avoid,
     options: OpenOptions<'_>,
-) -> Result<Choice<'a>, Error> {
+) -> Result<Choice<'a>> {
     let map = state.map();
     let profile = map.profiles().get(&profile);
     let profile = profile.ok_or_else(|| wrong_map(proto::InvalidInput::new("a small profile is unknown")))?;

@@ -12,7 +12,7 @@ use proto::{ErrorCode, wire};
 
 use crate::state::Tx;
 use crate::state::db::tables as t;
-use crate::state::error::{Error, corrupt, invalid, refuse};
+use crate::state::error::{Result, corrupt, invalid, refuse};
 
 /// Removes the fields that only servers of level 3 know.
 pub fn strip(action: &mut Action) {
@@ -38,7 +38,7 @@ pub(crate) fn check_plain_bucket(
     tx: &Tx<'_>,
     bucket: &wire::BucketRow,
     facts: Option<&wire::S3Facts>,
-) -> Result<(), Error> {
+) -> Result<()> {
     if !facts.is_some_and(|facts| facts.assumes_plain_bucket) {
         return Ok(());
     }
@@ -57,7 +57,7 @@ pub(crate) fn check_source(
     expected: &wire::SourceExpectation,
     source: &wire::ObjectRow,
     is_latest: bool,
-) -> Result<(), Error> {
+) -> Result<()> {
     let wire::SourceExpectation { is_latest: must_be_latest, tags } = expected;
     let no_tags = BTreeMap::new();
     let found = source.s3.as_ref().map_or(&no_tags, |facts| &facts.tags);
@@ -78,7 +78,7 @@ pub(crate) fn completed_facts(
     created: Option<&wire::S3Facts>,
     parts: &[&wire::PartRow],
     mut made: wire::S3Facts,
-) -> Result<wire::S3Facts, Error> {
+) -> Result<wire::S3Facts> {
     let differs = |property: &str| {
         invalid(format!(
             "the parts have {property} than the completion names: list the parts, and complete again"

@@ -16,7 +16,7 @@ use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
 use crate::state::db::tx::{decode, row};
-use crate::state::error::{Error, invalid, refuse};
+use crate::state::error::{Error, Result, invalid, refuse};
 use crate::state::objects::commit::{check_attributes, check_content};
 use crate::state::objects::list::Cursor;
 use crate::state::objects::{ObjectEntry, page_limit, rechecks, s3_metadata};
@@ -55,11 +55,7 @@ impl MetaState {
         self.oldest_upload.is_some_and(|oldest| is_old(oldest, now.max(self.cluster_time()), UPLOAD_MS))
     }
 
-    pub(crate) fn create_upload(
-        &mut self,
-        tx: &mut Tx<'_>,
-        create: wire::CreateUpload,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn create_upload(&mut self, tx: &mut Tx<'_>, create: wire::CreateUpload) -> Result<Outcome> {
         let key = ObjectKey::parse(create.key)?;
         check_attributes(&create.content_type, &create.user_metadata)?;
         create.s3.as_ref().map_or(Ok(()), s3_metadata::check)?;
@@ -91,7 +87,7 @@ impl MetaState {
         tx: &mut Tx<'_>,
         commit: &wire::CommitObject,
         part: &wire::PartOf,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<Outcome> {
         if !(1..=PARTS_MAX).contains(&part.number) {
             return Err(invalid(format!("part {}: parts are numbered from 1 to {PARTS_MAX}", part.number)));
         }
@@ -138,7 +134,7 @@ impl MetaState {
         &mut self,
         tx: &mut Tx<'_>,
         complete: wire::CompleteUpload,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<Outcome> {
         let (id, upload) = find(self, &tx.view(), &asked!(complete))?;
         if let Some(completed) = upload.completed {
             let modified_ms = completed.object.as_ref().map_or(0, |object| object.modified_ms);
@@ -194,18 +190,14 @@ impl MetaState {
         Ok(Outcome::CompleteUpload(completed))
     }
 
-    pub(crate) fn abort_upload(
-        &mut self,
-        tx: &mut Tx<'_>,
-        abort: wire::AbortUpload,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn abort_upload(&mut self, tx: &mut Tx<'_>, abort: wire::AbortUpload) -> Result<Outcome> {
         let (id, upload) = self.open_upload(&tx.view(), &asked!(abort))?;
         self.drop_upload(tx, id, &upload)?;
         Ok(Outcome::Done(true))
     }
 
     /// Aborts open uploads that are a week old, and removes the rows of completed ones.
-    pub(crate) fn expire_uploads(&mut self, tx: &mut Tx<'_>) -> Result<(), Error> {
+    pub(crate) fn expire_uploads(&mut self, tx: &mut Tx<'_>) -> Result<()> {
         let Some(oldest) = self.oldest_upload.filter(|oldest| is_old(*oldest, tx.now, UPLOAD_MS)) else {
             return Ok(());
         };
@@ -228,7 +220,7 @@ impl MetaState {
         tx: &mut Tx<'_>,
         id: CommandId,
         upload: &wire::UploadRow,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let parts = parts_of(tx, id)?;
         if !parts.is_empty() {
             let held = bytes_of_parts(&parts);
@@ -249,7 +241,7 @@ impl MetaState {
         &self,
         kv: &dyn KvRead,
         asked: &UploadRequest<'_>,
-    ) -> Result<(CommandId, wire::UploadRow), Error> {
+    ) -> Result<(CommandId, wire::UploadRow)> {
         let (id, upload) = find(self, kv, asked)?;
         if upload.completed.is_some() { Err(missing(id)) } else { Ok((id, upload)) }
     }
@@ -275,7 +267,7 @@ fn find(
     state: &MetaState,
     kv: &dyn KvRead,
     asked: &UploadRequest<'_>,
-) -> Result<(CommandId, wire::UploadRow), Error> {
+) -> Result<(CommandId, wire::UploadRow)> {
     let bucket = state.bucket(asked.tenant, asked.bucket)?.id;
     let id = command_id(asked.upload)?;
     let found: Option<wire::UploadRow> = row(kv, t::UPLOADS, &t::command_key(id))?;
@@ -303,7 +295,7 @@ struct Named {
 }
 
 /// Removes the named parts from `parts`, and combines them.
-fn take_named(parts: &mut BTreeMap<u32, wire::PartRow>, asked: &[wire::NamedPart]) -> Result<Named, Error> {
+fn take_named(parts: &mut BTreeMap<u32, wire::PartRow>, asked: &[wire::NamedPart]) -> Result<Named> {
     let mut named = Named { size: 0, crc32c: 0, extents: Vec::new() };
     let narrow = |number: u64| u32::try_from(number & u64::from(u32::MAX)).unwrap_or_default();
     let mut crc32c = Joined::new(|before, part, length| {
@@ -347,7 +339,7 @@ fn rechecked(
     parts: &BTreeMap<u32, wire::PartRow>,
     asked: &[wire::NamedPart],
     made: wire::S3Facts,
-) -> Result<wire::S3Facts, Error> {
+) -> Result<wire::S3Facts> {
     let named = asked.iter().map(|named| parts.get(&named.number).filter(|part| has_md5(part, &named.md5)));
     match named.collect::<Option<Vec<_>>>() {
         Some(named) if !named.is_empty() => rechecks::completed_facts(upload.s3.as_ref(), &named, made),
@@ -361,7 +353,7 @@ fn rechecked(
 /// # Errors
 ///
 /// `InvalidRequest` when the parts differ from the S3 metadata in the command, and the errors of the store.
-pub fn correct(state: &MetaState, kv: &dyn KvRead, complete: &mut wire::CompleteUpload) -> Result<(), Error> {
+pub fn correct(state: &MetaState, kv: &dyn KvRead, complete: &mut wire::CompleteUpload) -> Result<()> {
     let (id, upload) = match state.open_upload(kv, &asked!(complete)) {
         Err(Error::Refused(_)) => return Ok(()),
         found => found?,
@@ -397,7 +389,7 @@ pub fn list_uploads(
     state: &MetaState,
     kv: &dyn KvRead,
     list: &wire::ListUploads,
-) -> Result<wire::ListUploadsReply, Error> {
+) -> Result<wire::ListUploadsReply> {
     let bucket = state.bucket(&list.tenant, &list.bucket)?.id;
     let mut range = KeyRange::prefix(&t::object_key(BucketId(bucket), &list.prefix));
     if !list.after_key.is_empty() {
@@ -436,7 +428,7 @@ pub fn list_parts(
     state: &MetaState,
     kv: &dyn KvRead,
     list: &wire::ListParts,
-) -> Result<wire::ListPartsReply, Error> {
+) -> Result<wire::ListPartsReply> {
     let (id, upload) = state.open_upload(kv, &asked!(list))?;
     let range = t::rows_of_id(&id.to_bytes()).after(&t::part_key(id, list.after));
     let limit = page_limit(list.limit, LIST_PAGE_MAX);

@@ -13,7 +13,7 @@ use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
 use crate::state::db::tx::{decode, row};
-use crate::state::error::{Error, invalid};
+use crate::state::error::{Result, invalid};
 use crate::state::objects::list::{Cursor, FOLDING_CHUNK, Fold, briefly};
 use crate::state::objects::{ObjectEntry, describe, no_such_object, page_limit, s3_metadata};
 use crate::state::protect::lock::Released;
@@ -33,7 +33,7 @@ impl MetaState {
         key: &[u8],
         found: ObjectEntry,
         mut new: wire::ObjectRow,
-    ) -> Result<wire::CommitObjectReply, Error> {
+    ) -> Result<wire::CommitObjectReply> {
         let versioning = self.versioning(bucket);
         new.named = versioning == Versioning::Enabled;
         self.make_room(tx, bucket, key, found.row)?;
@@ -56,7 +56,7 @@ impl MetaState {
         key: &[u8],
         version: u64,
         bypass: bool,
-    ) -> Result<(wire::DeleteObjectReply, usize), Error> {
+    ) -> Result<(wire::DeleteObjectReply, usize)> {
         let versioning = self.versioning(bucket);
         let found = ObjectEntry::read(tx, bucket, key)?;
         let mut reply = wire::DeleteObjectReply { versioning: versioning.into(), ..Default::default() };
@@ -114,11 +114,7 @@ impl MetaState {
     }
 
     /// Sets the tags of a version.
-    pub(crate) fn set_object_tags(
-        &self,
-        tx: &mut Tx<'_>,
-        set: wire::SetObjectTags,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn set_object_tags(&self, tx: &mut Tx<'_>, set: wire::SetObjectTags) -> Result<Outcome> {
         let key = ObjectKey::parse(set.key)?;
         let tags = set.tags.unwrap_or_default().tags;
         s3_metadata::check_tags(&tags, TAGS_MAX)?;
@@ -139,7 +135,7 @@ impl MetaState {
         bucket: BucketId,
         key: &[u8],
         latest: Option<wire::ObjectRow>,
-    ) -> Result<usize, Error> {
+    ) -> Result<usize> {
         let versioning = self.versioning(bucket);
         let mut retired = 0;
         if let Some(latest) = latest {
@@ -160,7 +156,7 @@ impl MetaState {
     }
 
     /// Restores the invariant after a deletion: the newest remaining version moves to `objects`, unless it is a marker.
-    fn promote(&mut self, tx: &mut Tx<'_>, bucket: BucketId, key: &[u8]) -> Result<(), Error> {
+    fn promote(&mut self, tx: &mut Tx<'_>, bucket: BucketId, key: &[u8]) -> Result<()> {
         let newest = newest_older(&tx.view(), bucket, key)?;
         let Some(row) = newest.filter(|row| !row.is_marker) else { return Ok(()) };
         self.forget_older(tx, bucket, key, &row)?;
@@ -176,7 +172,7 @@ impl MetaState {
         bucket: BucketId,
         key: &[u8],
         row: &wire::ObjectRow,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         if !row.named {
             tx.put_bytes(t::NULLS, t::object_key(bucket, key), t::bytes_value(row.version));
         }
@@ -192,7 +188,7 @@ impl MetaState {
         bucket: BucketId,
         key: &[u8],
         released: &Released<'_>,
-    ) -> Result<usize, Error> {
+    ) -> Result<usize> {
         self.forget_older(tx, bucket, key, released.row())?;
         self.retire(tx, bucket, key, released)
     }
@@ -203,7 +199,7 @@ impl MetaState {
         bucket: BucketId,
         key: &[u8],
         row: &wire::ObjectRow,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         if !row.named {
             tx.delete(t::NULLS, t::object_key(bucket, key));
         }
@@ -218,7 +214,7 @@ impl MetaState {
         tx: &mut Tx<'_>,
         bucket: BucketId,
         change: impl Fn(u64, u64) -> (u64, u64),
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         self.count(tx, bucket, |row| {
             (row.older_versions, row.older_bytes) = change(row.older_versions, row.older_bytes);
         })?;
@@ -312,7 +308,7 @@ pub fn list_versions(
     state: &MetaState,
     kv: &dyn KvRead,
     list: &wire::ListVersions,
-) -> Result<wire::ListVersionsReply, Error> {
+) -> Result<wire::ListVersionsReply> {
     let bucket = BucketId(state.bucket(&list.tenant, &list.bucket)?.id);
     if [&list.prefix, &list.delimiter, &list.after_key].iter().any(|bytes| bytes.len() > KEY_BYTES_MAX) {
         return Err(invalid(format!("a prefix, delimiter or key has more than {KEY_BYTES_MAX} bytes")));

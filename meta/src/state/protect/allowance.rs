@@ -12,7 +12,7 @@ use wire::command::Action;
 
 use super::audit::Act;
 use crate::state::db::tables as t;
-use crate::state::error::{Error, refuse};
+use crate::state::error::{Result, refuse};
 use crate::state::{MetaState, Tx};
 
 /// For buckets and their settings: some 40 000 ordinary changes, or the largest set of expiry rules.
@@ -50,7 +50,7 @@ impl MetaState {
     }
 
     /// The usage of the tenant after the act is recorded. Refuses an act that does not fit.
-    pub(crate) fn usage_after(&self, allowance: &Charge, act: &Act) -> Result<wire::AuditUsage, Error> {
+    pub(crate) fn usage_after(&self, allowance: &Charge, act: &Act) -> Result<wire::AuditUsage> {
         let mut usage = self.audit_usage(self.tenant(&allowance.tenant)?);
         let (used, limit, changes) = match allowance.kind {
             Allowance::Settings => {

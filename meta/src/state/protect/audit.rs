@@ -12,7 +12,7 @@ use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
 use crate::state::db::tx::decode;
-use crate::state::error::{Error, invalid};
+use crate::state::error::{Result, invalid};
 use crate::state::{MetaState, Tx};
 
 /// Records are kept at least this long, by retention time.
@@ -123,7 +123,7 @@ impl MetaState {
     }
 
     /// Records the calls that a daemon has seen: one record for each certificate, and another one for its forbidden calls.
-    pub(crate) fn record_calls(&mut self, tx: &mut Tx<'_>, note: wire::NoteCalls) -> Result<Outcome, Error> {
+    pub(crate) fn record_calls(&mut self, tx: &mut Tx<'_>, note: wire::NoteCalls) -> Result<Outcome> {
         self.protected()?;
         let is_name =
             |call: &str| call.len() <= 32 && call.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'-'));
@@ -168,7 +168,7 @@ pub fn list_audit(
     state: &MetaState,
     kv: &dyn KvRead,
     list: &wire::ListAudit,
-) -> Result<wire::ListAuditReply, Error> {
+) -> Result<wire::ListAuditReply> {
     let totals = state.totals();
     let range = t::whole_table().after(&t::audit_key(list.after.max(totals.audit_dropped)));
     let rows = kv.scan(t::AUDIT, &range, Order::Ascending, PAGE)?.into_iter();

@@ -14,7 +14,7 @@ use wire::outcome::Outcome;
 
 use super::audit::Act;
 use crate::state::db::tables as t;
-use crate::state::error::{Error, invalid, refuse};
+use crate::state::error::{Result, invalid, refuse};
 use crate::state::parse::check_age;
 use crate::state::tenants::next_id;
 use crate::state::{MetaState, Tx};
@@ -168,7 +168,7 @@ impl MetaState {
             .collect()
     }
 
-    pub(crate) fn sign_change(&mut self, tx: &mut Tx<'_>, sign: wire::SignChange) -> Result<Outcome, Error> {
+    pub(crate) fn sign_change(&mut self, tx: &mut Tx<'_>, sign: wire::SignChange) -> Result<Outcome> {
         self.protected()?;
         let signature = sign.signature.unwrap_or_default();
         let signer = self.operators([&signature], tx.now).pop_first();
@@ -210,7 +210,7 @@ impl MetaState {
     }
 
     /// The known request with these bytes, or a new one.
-    fn find_request(&self, request: Bytes, signer: &Identity) -> Result<(CommandId, Request), Error> {
+    fn find_request(&self, request: Bytes, signer: &Identity) -> Result<(CommandId, Request)> {
         if request.len() > REQUEST_BYTES_MAX {
             return Err(invalid(format!("the request has more than {REQUEST_BYTES_MAX} bytes")));
         }
@@ -247,7 +247,7 @@ impl MetaState {
         &mut self,
         tx: &mut Tx<'_>,
         wire::RejectChange { number }: wire::RejectChange,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<Outcome> {
         let found = self
             .requests
             .iter()
@@ -273,7 +273,7 @@ impl MetaState {
     }
 
     /// Applies a change that has all its signatures.
-    fn carry_out(&mut self, tx: &mut Tx<'_>, change: &Change) -> Result<(), Error> {
+    fn carry_out(&mut self, tx: &mut Tx<'_>, change: &Change) -> Result<()> {
         let mut safeguards = self.safeguards();
         match change {
             Change::NeedsTwoPersons(is_on) => safeguards.needs_two_persons = *is_on,
@@ -293,7 +293,7 @@ impl MetaState {
         Ok(())
     }
 
-    fn release_time(&mut self, tx: &mut Tx<'_>, ms: u64) -> Result<(), Error> {
+    fn release_time(&mut self, tx: &mut Tx<'_>, ms: u64) -> Result<()> {
         let held_ms = self.protection.held_back_ms;
         let left_ms = held_ms
             .checked_sub(ms)
@@ -304,7 +304,7 @@ impl MetaState {
         Ok(())
     }
 
-    fn revoke(&mut self, tx: &mut Tx<'_>, serial: Serial) -> Result<(), Error> {
+    fn revoke(&mut self, tx: &mut Tx<'_>, serial: Serial) -> Result<()> {
         if tx.caller.as_ref().is_some_and(|caller| Serial::new(&caller.serial) == serial) {
             return Err(invalid(
                 "this is your own certificate: issue a new one, and revoke the old one with it",

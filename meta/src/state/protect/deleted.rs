@@ -12,7 +12,7 @@ use wire::outcome::Outcome;
 use super::audit::Act;
 use super::lock::Released;
 use crate::state::db::tables as t;
-use crate::state::error::{Error, corrupt, invalid};
+use crate::state::error::{Result, corrupt, invalid};
 use crate::state::objects::delete::EXTENTS_PER_COMMAND;
 use crate::state::{MetaState, Tx};
 
@@ -24,7 +24,7 @@ impl MetaState {
         bucket: BucketId,
         key: &[u8],
         released: &Released<'_>,
-    ) -> Result<usize, Error> {
+    ) -> Result<usize> {
         let row = released.row();
         // No client has seen a version that its own command deletes.
         if self.safeguards().grace_ms == 0 || row.version == tx.version.0 {
@@ -88,7 +88,7 @@ impl MetaState {
         self.protection.full.as_ref().map_or(0, |full| full.time_ms)
     }
 
-    pub(crate) fn purge(&mut self, tx: &mut Tx<'_>, purge: wire::Purge) -> Result<Outcome, Error> {
+    pub(crate) fn purge(&mut self, tx: &mut Tx<'_>, purge: wire::Purge) -> Result<Outcome> {
         self.protected()?;
         let full_ms = self.proven_full_ms(&purge.full);
         if full_ms.is_none() && !purge.full.is_empty() {

@@ -7,7 +7,7 @@ use proto::{ExtentId, GroupId, wire};
 use crate::state::MetaState;
 use crate::state::db::tables as t;
 use crate::state::db::tx::row;
-use crate::state::error::{Error, corrupt, invalid};
+use crate::state::error::{Result, corrupt, invalid};
 use crate::state::parse::is_over;
 
 /// The stripes of each extent that are needed. The state may be old: an extent that it releases is released in every later
@@ -20,13 +20,13 @@ pub fn confirm_drops(
     state: &MetaState,
     kv: &dyn KvRead,
     confirm: &wire::ConfirmDrops,
-) -> Result<wire::ConfirmDropsReply, Error> {
+) -> Result<wire::ConfirmDropsReply> {
     state.protected()?;
     if confirm.extents.len() > WORK_PAGE_MAX {
         return Err(invalid(format!("at most {WORK_PAGE_MAX} extents are confirmed at once")));
     }
     let profile = |group| state.map.profiles().get(&state.map.groups().get(&group)?.profile);
-    let needed = |name: &wire::ExtentName| -> Result<u32, Error> {
+    let needed = |name: &wire::ExtentName| -> Result<u32> {
         let (group, extent) = (GroupId(name.group), ExtentId::from_wire(&name.extent)?);
         let key = t::extent_key(group, extent);
         let Some(wire::ExtentRow { length, .. }) = row(kv, t::EXTENTS, &key)? else {

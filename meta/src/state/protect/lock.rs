@@ -5,7 +5,7 @@ use proto::{BucketId, ErrorCode, ObjectKey, Timestamp, wire};
 use wire::outcome::Outcome;
 use wire::{Hold, LockMode, Retention};
 
-use crate::state::error::{Error, invalid, refuse};
+use crate::state::error::{Error, Result, invalid, refuse};
 use crate::state::objects::no_such_object;
 use crate::state::objects::versions::{find_version, rewrite_version};
 use crate::state::{Invariant, MetaState, Tx};
@@ -21,7 +21,7 @@ impl<'a> Released<'a> {
 
 impl MetaState {
     /// The one gate. `bypass` overrides a retention in GOVERNANCE mode, and nothing else.
-    pub(crate) fn release<'a>(&self, row: &'a wire::ObjectRow, bypass: bool) -> Result<Released<'a>, Error> {
+    pub(crate) fn release<'a>(&self, row: &'a wire::ObjectRow, bypass: bool) -> Result<Released<'a>> {
         let lock = row.lock();
         if lock.is_held() {
             return Err(refuse(ErrorCode::Locked, "the version is under a legal hold: have it lifted first"));
@@ -33,12 +33,12 @@ impl MetaState {
     }
 
     /// Releases a version of a bucket that can have no locked versions. The command has begun its changes, so it cannot be refused.
-    pub(crate) fn release_unlocked<'a>(&self, row: &'a wire::ObjectRow) -> Result<Released<'a>, Error> {
+    pub(crate) fn release_unlocked<'a>(&self, row: &'a wire::ObjectRow) -> Result<Released<'a>> {
         self.release(row, false).map_err(|error| Invariant::LockedBucket.broken(error).into())
     }
 
     /// Refuses to delete a whole bucket that may have locked versions.
-    pub(crate) fn check_unlocked(&self, bucket: &wire::BucketRow) -> Result<(), Error> {
+    pub(crate) fn check_unlocked(&self, bucket: &wire::BucketRow) -> Result<()> {
         let Some(lock) = bucket.lock.filter(|_| bucket.objects > 0 || bucket.older_versions > 0) else {
             return Ok(());
         };
@@ -58,7 +58,7 @@ impl MetaState {
         &self,
         bucket: &wire::BucketRow,
         facts: Option<&wire::S3Facts>,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let Some(lock) = facts.and_then(|facts| facts.lock) else { return Ok(()) };
         let settings = self.lock_settings(bucket).ok_or_else(|| without_lock(bucket))?;
         if Hold::try_from(lock.hold).is_err() || lock.hold() == Hold::SetByOperator {
@@ -73,7 +73,7 @@ impl MetaState {
         tx: &mut Tx<'_>,
         bucket: BucketId,
         row: &mut wire::ObjectRow,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let Some(settings) = self.buckets.get(&bucket).and_then(|bucket| bucket.lock) else { return Ok(()) };
         if let Some(default) = settings.default_retention {
             let until_ms = tx.now.as_millis().saturating_add(default.period_ms);
@@ -83,7 +83,7 @@ impl MetaState {
         self.count_lock(tx, bucket, wire::Lock::default(), row.lock())
     }
 
-    pub(crate) fn set_lock(&mut self, tx: &mut Tx<'_>, set: wire::SetLock) -> Result<Outcome, Error> {
+    pub(crate) fn set_lock(&mut self, tx: &mut Tx<'_>, set: wire::SetLock) -> Result<Outcome> {
         let key = ObjectKey::parse(set.key.clone())?;
         let bucket = self.bucket(&set.tenant, &set.bucket)?;
         let settings = self.lock_settings(bucket).ok_or_else(|| without_lock(bucket))?;
@@ -112,11 +112,7 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    pub(crate) fn set_bucket_lock(
-        &mut self,
-        tx: &mut Tx<'_>,
-        set: wire::SetBucketLock,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn set_bucket_lock(&mut self, tx: &mut Tx<'_>, set: wire::SetBucketLock) -> Result<Outcome> {
         self.protected()?;
         let bucket = self.bucket(&set.tenant, &set.bucket)?;
         if bucket.versioning() != wire::Versioning::Enabled {
@@ -163,7 +159,7 @@ impl MetaState {
         if of_bucket == 0 { self.safeguards().longest_retention_ms } else { of_bucket }
     }
 
-    fn check_retention(&self, settings: wire::BucketLock, retention: Retention) -> Result<(), Error> {
+    fn check_retention(&self, settings: wire::BucketLock, retention: Retention) -> Result<()> {
         let period_ms = retention.until_ms.saturating_sub(self.totals.cluster_time_ms);
         check_period(retention.mode(), period_ms, settings.longest_retention_ms)
     }
@@ -174,7 +170,7 @@ impl MetaState {
         bucket: BucketId,
         before: wire::Lock,
         after: wire::Lock,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         Ok(self.count(tx, bucket, |row| {
             let sums = row.lock.get_or_insert_default();
             sums.holds =
@@ -198,7 +194,7 @@ fn yields(retention: Retention, bypass: bool) -> bool {
     bypass && retention.mode() == LockMode::Governance
 }
 
-fn next_hold(hold: Hold, is_wanted: bool, by_operator: bool, bypass: bool) -> Result<Hold, Error> {
+fn next_hold(hold: Hold, is_wanted: bool, by_operator: bool, bypass: bool) -> Result<Hold> {
     match (hold, is_wanted) {
         (_, true) if by_operator => Ok(Hold::SetByOperator),
         (Hold::SetByOperator, true) => Ok(hold),
@@ -213,7 +209,7 @@ fn next_hold(hold: Hold, is_wanted: bool, by_operator: bool, bypass: bool) -> Re
     }
 }
 
-fn check_period(mode: LockMode, period_ms: u64, longest_ms: u64) -> Result<(), Error> {
+fn check_period(mode: LockMode, period_ms: u64, longest_ms: u64) -> Result<()> {
     if mode == LockMode::None {
         return Err(invalid("a retention has the mode GOVERNANCE or COMPLIANCE"));
     }

@@ -30,7 +30,7 @@ use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
 use crate::state::db::tx::{for_each_row, row};
-use crate::state::{Error, MetaState, Pending, Tx, load_rows};
+use crate::state::{MetaState, Pending, Result, Tx, load_rows};
 
 /// The longest retention, until operators set another one.
 const LONGEST_RETENTION_MS: u64 = 400 * DAY_MS;
@@ -94,7 +94,7 @@ impl MetaState {
         &mut self,
         tx: &mut Tx<'_>,
         begin: wire::BeginProtection,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<Outcome> {
         if !self.is_protected() {
             let (grace_ms, time_ms) = (begin.grace_ms, tx.now.as_millis());
             self.change_protection(tx, |row| {

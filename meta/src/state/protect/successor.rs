@@ -24,7 +24,7 @@ use super::changes::{Request, signatures_needed};
 use crate::state::MetaState;
 use crate::state::db::tables as t;
 use crate::state::db::tx::{CHUNK, decode, row};
-use crate::state::error::{Error, refuse};
+use crate::state::error::{Error, Result, refuse};
 use crate::state::objects::contents::extents_from;
 use crate::state::objects::extent_id;
 
@@ -61,7 +61,7 @@ pub struct Comparison<'a> {
     secret: u128,
 }
 
-fn require(holds: bool, problem: impl Into<String>) -> Result<(), Error> {
+fn require(holds: bool, problem: impl Into<String>) -> Result<()> {
     if holds { Ok(()) } else { Err(refuse(ErrorCode::Forbidden, problem)) }
 }
 
@@ -71,7 +71,7 @@ impl<'a> Comparison<'a> {
     /// # Errors
     ///
     /// `Forbidden`, with the difference that commands could not have made.
-    pub fn new(own: &'a MetaState, new: &'a MetaState, secret: u128) -> Result<Self, Error> {
+    pub fn new(own: &'a MetaState, new: &'a MetaState, secret: u128) -> Result<Self> {
         require(
             new.cluster_id() == own.cluster_id() && new.level() >= own.level() && new.is_protected(),
             "it has no protection",
@@ -140,7 +140,7 @@ impl<'a> Comparison<'a> {
     /// # Errors
     ///
     /// As [`new`](Self::new); those of the stores.
-    pub fn step(&mut self, own: &dyn KvRead, new: &dyn KvRead) -> Result<bool, Error> {
+    pub fn step(&mut self, own: &dyn KvRead, new: &dyn KvRead) -> Result<bool> {
         let Some((&(side, table), rest)) = self.passes.split_first() else {
             return require(self.balance == 0, "its extents do not have one owner each").map(|()| false);
         };
@@ -162,7 +162,7 @@ impl<'a> Comparison<'a> {
         Ok(true)
     }
 
-    fn check_record(&self, new: &dyn KvRead, key: &[u8], value: Bytes) -> Result<(), Error> {
+    fn check_record(&self, new: &dyn KvRead, key: &[u8], value: Bytes) -> Result<()> {
         let record: wire::AuditRecord = decode(t::AUDIT, value.clone())?;
         let is_kept = record.number > self.new.totals.audit_dropped && new.get(t::AUDIT, key)? == Some(value);
         require(is_kept || self.new.may_drop_record(&record), "it changes the audit")
@@ -175,7 +175,7 @@ impl<'a> Comparison<'a> {
         table: Table,
         key: &Bytes,
         old: &ObjectRow,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let now = self.new.retention_time();
         let strict = old
             .lock()
@@ -218,7 +218,7 @@ impl<'a> Comparison<'a> {
         table: Table,
         key: &Bytes,
         version: u64,
-    ) -> Result<Option<(Table, ObjectRow)>, Error> {
+    ) -> Result<Option<(Table, ObjectRow)>> {
         let get = |table, key: &[u8]| {
             Ok::<_, Error>(
                 row::<ObjectRow>(new, table, key)?
@@ -245,7 +245,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// Enters a row of the snapshot in the balance.
-    fn enter(&mut self, table: Table, key: &Bytes, value: Bytes) -> Result<(), Error> {
+    fn enter(&mut self, table: Table, key: &Bytes, value: Bytes) -> Result<()> {
         let extents = match table {
             t::EXTENTS => {
                 self.book((t::extent_of(key)?, decode::<wire::ExtentRow>(table, value)?.length), -1);
@@ -281,7 +281,7 @@ impl<'a> Comparison<'a> {
 }
 
 /// The fields of a version that no command changes, with all its extents.
-fn constant(kv: &dyn KvRead, row: &ObjectRow) -> Result<ObjectRow, Error> {
+fn constant(kv: &dyn KvRead, row: &ObjectRow) -> Result<ObjectRow> {
     let (_, extents) = extents_from(kv, row, 0, usize::MAX)?;
     let s3 = wire::S3Facts { tags: Default::default(), lock: None, ..row.s3.clone().unwrap_or_default() };
     Ok(ObjectRow {
@@ -302,7 +302,7 @@ fn changed_requests<'a>(
 }
 
 /// The weakest settings that signed changes allow between the two states, and the time that they release, if any does.
-fn signed_changes(own: &MetaState, new: &MetaState) -> Result<(wire::Safeguards, Option<u64>), Error> {
+fn signed_changes(own: &MetaState, new: &MetaState) -> Result<(wire::Safeguards, Option<u64>)> {
     let is_kept = |(id, request): (_, &Request)| !request.is_proof() || new.requests.get(id) == Some(request);
     require(own.requests.iter().all(is_kept), "it forgets a signed change")?;
     let mut done: Vec<_> = changed_requests(own, new).filter(|(_, request)| request.is_proof()).collect();
@@ -322,7 +322,7 @@ fn signed_changes(own: &MetaState, new: &MetaState) -> Result<(wire::Safeguards,
     Ok((weakest, released_ms))
 }
 
-fn check_time(own: &MetaState, new: &MetaState, released_ms: Option<u64>) -> Result<(), Error> {
+fn check_time(own: &MetaState, new: &MetaState, released_ms: Option<u64>) -> Result<()> {
     let (before, after) = (own.protection(), new.protection());
     let is_signed = |time: &wire::Witnessed| own.seconded_time(&time.testimonies) >= Some(time.time_ms);
     let is_witnessed = after.time == before.time || after.time.as_ref().is_some_and(is_signed);

@@ -14,7 +14,7 @@ use proto::{Identity, Timestamp, wire};
 use wire::outcome::Outcome;
 
 use super::audit::Act;
-use crate::state::error::{Error, invalid};
+use crate::state::error::{Result, invalid};
 use crate::state::parse::TIME_MS_MAX;
 use crate::state::{MetaState, Tx};
 
@@ -80,11 +80,7 @@ impl MetaState {
         times.get(times.len().checked_sub(needed)?).copied()
     }
 
-    pub(crate) fn attest_time(
-        &mut self,
-        tx: &mut Tx<'_>,
-        witness: wire::WitnessTime,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn attest_time(&mut self, tx: &mut Tx<'_>, witness: wire::WitnessTime) -> Result<Outcome> {
         let time_ms =
             self.majority_time(&witness.clocks).filter(|ms| *ms <= TIME_MS_MAX - UNWITNESSED_MS_MAX);
         let time_ms = time_ms.ok_or_else(|| invalid("no majority of the voters has signed this time"))?;

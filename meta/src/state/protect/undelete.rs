@@ -13,7 +13,7 @@ use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
 use crate::state::db::tx::{decode, row};
-use crate::state::error::{Error, invalid, refuse};
+use crate::state::error::{Result, invalid, refuse};
 use crate::state::objects::ObjectEntry;
 use crate::state::objects::list::Cursor;
 use crate::state::{MetaState, Tx};
@@ -75,7 +75,7 @@ pub fn find_deleted(
     state: &MetaState,
     kv: &dyn KvRead,
     find: &wire::FindDeleted,
-) -> Result<wire::FindDeletedReply, Error> {
+) -> Result<wire::FindDeletedReply> {
     find.tenant.parse::<TenantName>()?;
     find.bucket.parse::<BucketName>()?;
     if find.prefix.len().max(find.after_key.len()) > KEY_BYTES_MAX {
@@ -156,7 +156,7 @@ fn copy_of(row: &wire::ObjectRow) -> wire::ObjectRow {
 
 impl MetaState {
     /// Quotas do not stand in the way, since the encrypted copies of a tenant's files may have used them up.
-    pub(crate) fn undelete(&mut self, tx: &mut Tx<'_>, undelete: wire::Undelete) -> Result<Outcome, Error> {
+    pub(crate) fn undelete(&mut self, tx: &mut Tx<'_>, undelete: wire::Undelete) -> Result<Outcome> {
         let keys = undelete.versions.iter().map(|version| ObjectKey::parse(version.key.clone()));
         let count = keys.collect::<Result<BTreeSet<_>, _>>()?.len();
         if count > WORK_PAGE_MAX || count != undelete.versions.len() {

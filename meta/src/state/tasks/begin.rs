@@ -8,7 +8,7 @@ use proto::{DiskId, NodeId, TaskId, wire};
 use wire::outcome::Outcome;
 use wire::{TaskKind, TaskState};
 
-use crate::state::error::{Error, invalid};
+use crate::state::error::{Error, Result, invalid};
 use crate::state::tasks::{ExistingTask, Scope, describe};
 use crate::state::tenants::next_id;
 use crate::state::{MetaState, Tx, shortened};
@@ -73,7 +73,7 @@ impl MetaState {
     ///
     /// `InvalidRequest` for a node or disk that does not exist or has nothing to move, or when another task conflicts. The
     /// message names that task.
-    pub fn find_goal(&self, begin: &wire::BeginTask) -> Result<(TaskGoal, ExistingTask), Error> {
+    pub fn find_goal(&self, begin: &wire::BeginTask) -> Result<(TaskGoal, ExistingTask)> {
         self.require_bootstrapped()?;
         let goal = self.parse_goal(begin)?;
         let found = match goal {
@@ -91,7 +91,7 @@ impl MetaState {
         Ok((goal, found))
     }
 
-    fn parse_goal(&self, begin: &wire::BeginTask) -> Result<TaskGoal, Error> {
+    fn parse_goal(&self, begin: &wire::BeginTask) -> Result<TaskGoal> {
         let disk = || Ok::<DiskId, Error>(self.known_disk(begin.disk)?.id);
         let goal = match TaskKind::try_from(begin.kind) {
             Ok(TaskKind::DrainNode) => TaskGoal::DrainNode(self.known_node(begin.node)?),
@@ -118,13 +118,13 @@ impl MetaState {
         Ok(goal)
     }
 
-    fn parse_scope(&self, begin: &wire::BeginTask) -> Result<Scope, Error> {
+    fn parse_scope(&self, begin: &wire::BeginTask) -> Result<Scope> {
         let node = (begin.node != 0).then(|| self.known_node(begin.node)).transpose()?;
         let disk = (begin.disk != 0).then(|| self.known_disk(begin.disk)).transpose()?;
         Ok(Scope { node, disk: disk.map(|disk| disk.id), deep: begin.deep })
     }
 
-    fn parse_new_disk(&self, begin: &wire::BeginTask) -> Result<Option<DiskId>, Error> {
+    fn parse_new_disk(&self, begin: &wire::BeginTask) -> Result<Option<DiskId>> {
         if begin.to_disk == 0 {
             return Ok(None);
         }
@@ -137,7 +137,7 @@ impl MetaState {
         Ok(Some(new.id))
     }
 
-    fn look_at_node(&self, node: NodeId) -> Result<ExistingTask, Error> {
+    fn look_at_node(&self, node: NodeId) -> Result<ExistingTask> {
         let mut disks = Vec::new();
         for disk in self.map.disks_of(node).filter(|disk| disk.duty != AdminState::Retired) {
             match self.tasks.of_disk(disk.id) {
@@ -155,7 +155,7 @@ impl MetaState {
         Ok(ExistingTask::New(disks))
     }
 
-    fn look_at_disk(&self, disk: DiskId, why: Leave) -> Result<ExistingTask, Error> {
+    fn look_at_disk(&self, disk: DiskId, why: Leave) -> Result<ExistingTask> {
         if let Some(task) = self.tasks.of_disk(disk) {
             return match Leave::of(task) {
                 Some(Leave::Replace(_)) if why >= Leave::Fail => Ok(ExistingTask::Runs(TaskId(task.id))),
@@ -178,7 +178,7 @@ impl MetaState {
         }
     }
 
-    pub(crate) fn begin_task(&mut self, tx: &mut Tx<'_>, begin: wire::BeginTask) -> Result<Outcome, Error> {
+    pub(crate) fn begin_task(&mut self, tx: &mut Tx<'_>, begin: wire::BeginTask) -> Result<Outcome> {
         if begin.dry_run {
             return Err(invalid("a dry run changes nothing: it is no command"));
         }
@@ -195,7 +195,7 @@ impl MetaState {
     }
 
     /// The cluster itself gives up a disk.
-    pub(crate) fn fail_disk(&mut self, tx: &mut Tx<'_>, fail: wire::FailDisk) -> Result<Outcome, Error> {
+    pub(crate) fn fail_disk(&mut self, tx: &mut Tx<'_>, fail: wire::FailDisk) -> Result<Outcome> {
         let kind = TaskKind::FailDisk.into();
         let begin = wire::BeginTask { kind, disk: fail.disk, reason: fail.reason, ..Default::default() };
         self.begin_task(tx, begin)
@@ -207,7 +207,7 @@ impl MetaState {
         reason: &str,
         goal: TaskGoal,
         task: TaskId,
-    ) -> Result<wire::Task, Error> {
+    ) -> Result<wire::Task> {
         let mut task = self.tasks.known(task)?.clone();
         if let TaskGoal::LeaveDisk(disk, why) = goal {
             if task.kind() == TaskKind::DrainNode {
@@ -228,7 +228,7 @@ impl MetaState {
 
     /// Called when the drain of a node with these disks is cancelled. Disks that were given up meanwhile are still emptied, each
     /// by a task of its own from now on. Returns the other disks.
-    pub(crate) fn keep_given_up(&mut self, tx: &mut Tx<'_>, disks: &[u32]) -> Result<Vec<u32>, Error> {
+    pub(crate) fn keep_given_up(&mut self, tx: &mut Tx<'_>, disks: &[u32]) -> Result<Vec<u32>> {
         let (given_up, others): (Vec<u32>, Vec<u32>) =
             disks.iter().partition(|disk| self.map.disk_duty(DiskId(**disk)) == AdminState::Failed);
         let ids = u32::try_from(given_up.len()).ok().and_then(|new| self.totals.next_task.checked_add(new));
@@ -250,7 +250,7 @@ impl MetaState {
         begin: &wire::BeginTask,
         goal: TaskGoal,
         disks: &[DiskId],
-    ) -> Result<wire::Task, Error> {
+    ) -> Result<wire::Task> {
         let (id, next) = next_id(self.totals.next_task, "tasks")?;
         let (slots, bytes) = match goal {
             TaskGoal::Rebalance | TaskGoal::Scrub(_) => (begin.slots_total, begin.bytes_total),

@@ -11,10 +11,10 @@ use wire::{TaskKind, TaskState};
 
 use crate::state::db::tables as t;
 use crate::state::db::tx::decode;
-use crate::state::error::Error;
+use crate::state::error::Result;
 use crate::state::objects::delete::EXTENTS_PER_COMMAND;
 use crate::state::objects::row_of;
-use crate::state::tasks::{Ending, is_active};
+use crate::state::tasks::Ending;
 use crate::state::tenants::next_id;
 use crate::state::{MetaState, Tx};
 
@@ -37,7 +37,7 @@ impl MetaState {
     }
 
     /// The buckets that a task would delete, and the number and bytes of their versions.
-    pub(crate) fn plan_deletion(&self, begin: &wire::BeginTask) -> Result<(Vec<BucketId>, u64, u64), Error> {
+    pub(crate) fn plan_deletion(&self, begin: &wire::BeginTask) -> Result<(Vec<BucketId>, u64, u64)> {
         let rows: Vec<&wire::BucketRow> = if begin.kind() == TaskKind::DeleteTenant {
             self.buckets_of(TenantId(self.tenant(&begin.tenant)?.id)).collect()
         } else {
@@ -49,11 +49,7 @@ impl MetaState {
         Ok((rows.into_iter().map(|row| BucketId(row.id)).collect(), versions, bytes))
     }
 
-    pub(crate) fn begin_deletion(
-        &mut self,
-        tx: &mut Tx<'_>,
-        begin: &wire::BeginTask,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn begin_deletion(&mut self, tx: &mut Tx<'_>, begin: &wire::BeginTask) -> Result<Outcome> {
         let (buckets, versions, bytes) = self.plan_deletion(begin)?;
         let (id, next) = next_id(self.totals.next_task, "tasks")?;
         for bucket in buckets {
@@ -84,12 +80,8 @@ impl MetaState {
     }
 
     /// Deletes some rows of a task's buckets. The task ends when no row is left.
-    pub(crate) fn continue_deletion(
-        &mut self,
-        tx: &mut Tx<'_>,
-        clear: wire::Clear,
-    ) -> Result<Outcome, Error> {
-        let task = self.tasks.get(TaskId(clear.task)).filter(|task| is_active(task)).cloned();
+    pub(crate) fn continue_deletion(&mut self, tx: &mut Tx<'_>, clear: wire::Clear) -> Result<Outcome> {
+        let task = self.tasks.get(TaskId(clear.task)).filter(|task| task.is_active()).cloned();
         let Some(mut task) = task.filter(|task| task.kind().is_deletion()) else {
             return Ok(Outcome::Done(true));
         };
@@ -123,7 +115,7 @@ impl MetaState {
         bucket: BucketId,
         to: &mut Bytes,
         deleted: &mut Deleted,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         for (key, value) in tx.scan(t::OBJECTS, &t::rows_of(bucket.0).after(to), DELETE_KEYS_MAX)? {
             if deleted.extents >= EXTENTS_PER_COMMAND {
                 break;
@@ -143,7 +135,7 @@ impl MetaState {
         bucket: BucketId,
         to: &mut Bytes,
         deleted: &mut Deleted,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let most = DELETE_KEYS_MAX.saturating_sub(usize::try_from(deleted.versions).unwrap_or(usize::MAX));
         for (key, value) in tx.scan(t::VERSIONS, &t::rows_of(bucket.0).after(to), most)? {
             if deleted.extents >= EXTENTS_PER_COMMAND {
@@ -157,7 +149,7 @@ impl MetaState {
         Ok(())
     }
 
-    fn clear_uploads(&mut self, tx: &mut Tx<'_>, bucket: BucketId) -> Result<usize, Error> {
+    fn clear_uploads(&mut self, tx: &mut Tx<'_>, bucket: BucketId) -> Result<usize> {
         let rows = tx.scan(t::OPEN_UPLOADS, &t::rows_of(bucket.0), UPLOADS_PER_COMMAND)?;
         for (key, _) in &rows {
             let (_, id) = t::open_upload_of(key)?;

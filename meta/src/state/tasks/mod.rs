@@ -18,7 +18,7 @@ use wire::outcome::Outcome;
 use wire::{TaskKind, TaskState};
 
 use crate::state::db::tables as t;
-use crate::state::error::{Error, corrupt, invalid};
+use crate::state::error::{Result, corrupt, invalid};
 use crate::state::{MetaState, Tx, shortened};
 
 /// Finished tasks that are kept for operators.
@@ -93,7 +93,7 @@ impl Tasks {
 
     /// Tasks that run or are paused, by id.
     pub fn active(&self) -> impl Iterator<Item = &wire::Task> {
-        self.rows.values().filter(|task| is_active(task))
+        self.rows.values().filter(|task| task.is_active())
     }
 
     /// The task with this id.
@@ -114,11 +114,6 @@ impl Tasks {
     pub(crate) fn remember(&mut self, task: wire::Task) {
         self.rows.insert(task.id, task);
     }
-}
-
-/// Whether the task runs or is paused.
-pub(crate) fn is_active(task: &wire::Task) -> bool {
-    matches!(task.state(), TaskState::Running | TaskState::Paused)
 }
 
 /// `task 4 (drain of node 3)`.
@@ -162,14 +157,16 @@ impl MetaState {
 
     /// Ends a task. The caller handles the task's disks. Only the latest `ENDED_MAX` finished tasks are kept.
     pub(super) fn finish_task(&mut self, tx: &mut Tx<'_>, id: u32, ending: &Ending) {
-        let Some(mut task) = self.tasks.rows.get(&id).filter(|task| is_active(task)).cloned() else { return };
+        let Some(mut task) = self.tasks.rows.get(&id).filter(|task| task.is_active()).cloned() else {
+            return;
+        };
         task.set_state(ending.state);
         if !ending.reason.is_empty() {
             task.reason.clone_from(&ending.reason);
         }
         task.ended_ms = tx.now.as_millis();
         self.put_task(tx, task);
-        let ended = self.tasks.all().filter(|task| !is_active(task));
+        let ended = self.tasks.all().filter(|task| !task.is_active());
         let mut ended: Vec<(u64, u32)> = ended.map(|task| (task.ended_ms, task.id)).collect();
         ended.sort_unstable();
         for (_, id) in ended.iter().take(ended.len().saturating_sub(ENDED_MAX)) {
@@ -179,7 +176,7 @@ impl MetaState {
     }
 
     /// Pauses, resumes or cancels a task, or sets its limit.
-    pub(super) fn set_task(&mut self, tx: &mut Tx<'_>, set: wire::SetTask) -> Result<Outcome, Error> {
+    pub(super) fn set_task(&mut self, tx: &mut Tx<'_>, set: wire::SetTask) -> Result<Outcome> {
         let task = self.tasks.rows.get(&set.id);
         let mut task = task
             .ok_or_else(|| invalid(format!("there is no task {}: see `clusterctl task ls`", set.id)))?
@@ -194,11 +191,12 @@ impl MetaState {
                 return Err(invalid("a task can be paused, resumed or cancelled, nothing else"));
             }
         };
-        if !is_active(&task) {
+        if !task.is_active() {
             if wanted == task.state() && set.limit_bytes_per_s.is_none() {
                 return Ok(Outcome::Task(task));
             }
-            let sentence = format!("{} has ended ({}): begin a new one", describe(&task), state_name(&task));
+            let sentence =
+                format!("{} has ended ({}): begin a new one", describe(&task), task.state().name());
             return Err(invalid(sentence));
         }
         if task.kind().is_deletion() && wanted == TaskState::Cancelled {
@@ -232,8 +230,8 @@ impl MetaState {
     }
 
     /// Ends a task that has no work left. The leader has found that, and this function checks it again.
-    pub(super) fn end_task(&mut self, tx: &mut Tx<'_>, end: wire::EndTask) -> Result<Outcome, Error> {
-        let task = self.tasks.rows.get(&end.id).filter(|task| is_active(task));
+    pub(super) fn end_task(&mut self, tx: &mut Tx<'_>, end: wire::EndTask) -> Result<Outcome> {
+        let task = self.tasks.rows.get(&end.id).filter(|task| task.is_active());
         let Some(task) = task.cloned() else { return Ok(Outcome::Done(true)) };
         let state = match end.state() {
             TaskState::Done if self.is_finished(&task) => TaskState::Done,
@@ -271,7 +269,7 @@ impl MetaState {
     pub(super) fn task_of_move(&self, before: &Slot, to: DiskId, asked: u32) -> Option<TaskId> {
         let by_disk = self.tasks.of_disk(before.disk).map(|task| TaskId(task.id));
         let asked = self.tasks.get(TaskId(asked));
-        let asked = asked.filter(|task| is_active(task) && task.kind() == TaskKind::Rebalance);
+        let asked = asked.filter(|task| task.is_active() && task.kind() == TaskKind::Rebalance);
         let task = by_disk.or(before.task).or(asked.map(|task| TaskId(task.id)))?;
         // A move to another disk that the task has to empty is no progress.
         let leaves = self.tasks.get(task).is_some_and(|row| row.disks.binary_search(&to.0).is_ok());
@@ -281,22 +279,11 @@ impl MetaState {
     /// Counts a slot that the task moved and that has become whole.
     pub(super) fn count_moved(&mut self, tx: &mut Tx<'_>, task: TaskId, group: GroupId) {
         let bytes = self.slot_bytes(group);
-        let Some(mut task) = self.tasks.get(task).filter(|task| is_active(task)).cloned() else { return };
+        let Some(mut task) = self.tasks.get(task).filter(|task| task.is_active()).cloned() else { return };
         task.slots_done = task.slots_done.saturating_add(1);
         task.bytes_done = task.bytes_done.saturating_add(bytes);
         task.slots_total = task.slots_total.max(task.slots_done);
         task.bytes_total = task.bytes_total.max(task.bytes_done);
         self.put_task(tx, task);
-    }
-}
-
-fn state_name(task: &wire::Task) -> &'static str {
-    match task.state() {
-        TaskState::Running => "running",
-        TaskState::Paused => "paused",
-        TaskState::Done => "done",
-        TaskState::Cancelled => "cancelled",
-        TaskState::Failed => "failed",
-        TaskState::Unspecified => "unknown",
     }
 }

@@ -8,8 +8,8 @@ use proto::{DiskId, wire};
 use wire::outcome::Outcome;
 use wire::{TaskKind, TaskState};
 
-use crate::state::error::{Error, invalid};
-use crate::state::tasks::{ExistingTask, Scope, describe, is_active};
+use crate::state::error::{Result, invalid};
+use crate::state::tasks::{ExistingTask, Scope, describe};
 use crate::state::{MetaState, Tx};
 
 impl MetaState {
@@ -20,7 +20,7 @@ impl MetaState {
     }
 
     /// Looks for a scrub that reads the disks already. Each disk is read for one task at a time.
-    pub(crate) fn look_at_scrub(&self, scope: Scope) -> Result<ExistingTask, Error> {
+    pub(crate) fn look_at_scrub(&self, scope: Scope) -> Result<ExistingTask> {
         if self.disks_to_read(scope).next().is_none() {
             return Err(invalid("there is nothing to read: none of these disks has a slot of any group"));
         }
@@ -41,8 +41,8 @@ impl MetaState {
     }
 
     /// Takes over the progress of a scrub from the leader. Progress never falls, and the scrub ends when all slots are read.
-    pub(crate) fn record_scrub(&mut self, tx: &mut Tx<'_>, note: wire::NoteScrub) -> Result<Outcome, Error> {
-        let task = self.tasks.get(proto::TaskId(note.id)).filter(|task| is_active(task));
+    pub(crate) fn record_scrub(&mut self, tx: &mut Tx<'_>, note: wire::NoteScrub) -> Result<Outcome> {
+        let task = self.tasks.get(proto::TaskId(note.id)).filter(|task| task.is_active());
         let Some(before) = task.filter(|task| task.kind() == TaskKind::Scrub) else {
             return Err(invalid(format!("task {} is no scrub that is under way", note.id)));
         };

@@ -7,7 +7,7 @@ use proto::{BucketName, ErrorCode, InvalidInput, wire};
 use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
-use crate::state::error::{Error, invalid, refuse};
+use crate::state::error::{Result, invalid, refuse};
 use crate::state::{MetaState, Tx};
 
 /// Longest description of a key.
@@ -16,11 +16,7 @@ const DESCRIPTION_BYTES_MAX: usize = 255;
 const SECRET_BYTES_MAX: usize = 512;
 
 impl MetaState {
-    pub(crate) fn add_access_key(
-        &mut self,
-        tx: &mut Tx<'_>,
-        add: wire::AddAccessKey,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn add_access_key(&mut self, tx: &mut Tx<'_>, add: wire::AddAccessKey) -> Result<Outcome> {
         let key = add.key.ok_or_else(|| invalid("the request has no access key"))?;
         check(&key)?;
         self.tenant(&key.tenant)?;
@@ -38,7 +34,7 @@ impl MetaState {
         &mut self,
         tx: &mut Tx<'_>,
         delete: wire::DeleteAccessKey,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<Outcome> {
         self.access_key(&delete.id)?;
         self.forget_access_key(tx, &delete.id);
         Ok(Outcome::Done(true))
@@ -57,7 +53,7 @@ impl MetaState {
         self.access_keys.remove(id);
     }
 
-    fn access_key(&self, id: &str) -> Result<&wire::AccessKey, Error> {
+    fn access_key(&self, id: &str) -> Result<&wire::AccessKey> {
         let missing = || refuse(ErrorCode::NoSuchAccessKey, format!("there is no access key {id}"));
         self.access_keys.get(id).ok_or_else(missing)
     }
@@ -99,7 +95,7 @@ fn check(key: &wire::AccessKey) -> Result<(), InvalidInput> {
 /// # Errors
 ///
 /// `NoSuchAccessKey`.
-pub fn get(state: &MetaState, get: &wire::GetAccessKey) -> Result<wire::GetAccessKeyReply, Error> {
+pub fn get(state: &MetaState, get: &wire::GetAccessKey) -> Result<wire::GetAccessKeyReply> {
     let key = state.access_key(&get.id)?;
     let rate_limit = state.tenants.get(&key.tenant).and_then(|tenant| tenant.rate_limit);
     Ok(wire::GetAccessKeyReply { key: Some(wire::AccessKey { rate_limit, ..key.clone() }) })
@@ -110,7 +106,7 @@ pub fn get(state: &MetaState, get: &wire::GetAccessKey) -> Result<wire::GetAcces
 /// # Errors
 ///
 /// `NoSuchTenant`.
-pub fn list(state: &MetaState, list: &wire::ListAccessKeys) -> Result<wire::ListAccessKeysReply, Error> {
+pub fn list(state: &MetaState, list: &wire::ListAccessKeys) -> Result<wire::ListAccessKeysReply> {
     if !list.tenant.is_empty() {
         state.tenant(&list.tenant)?;
     }

@@ -6,7 +6,7 @@ use proto::{TenantId, wire};
 use crate::state::MetaState;
 use crate::state::db::tables as t;
 use crate::state::db::tx::row;
-use crate::state::error::Error;
+use crate::state::error::Result;
 
 /// The buckets of a tenant, by name, or one bucket with all of its settings.
 ///
@@ -17,7 +17,7 @@ pub fn list_buckets(
     state: &MetaState,
     kv: &dyn KvRead,
     list: &wire::ListBuckets,
-) -> Result<wire::ListBucketsReply, Error> {
+) -> Result<wire::ListBucketsReply> {
     let tenant = state.tenant(&list.tenant)?;
     let (tenant, rate_limit) = (TenantId(tenant.id), tenant.rate_limit);
     if !list.bucket.is_empty() {
@@ -50,7 +50,7 @@ pub fn get_cors_rules(
     state: &MetaState,
     kv: &dyn KvRead,
     get: &wire::GetCorsRules,
-) -> Result<wire::GetCorsRulesReply, Error> {
+) -> Result<wire::GetCorsRulesReply> {
     let mut reply = wire::GetCorsRulesReply::default();
     for tenant in state.tenants.values() {
         if let Some(bucket) = state.bucket_ids.get(&(TenantId(tenant.id), get.bucket.clone())) {
@@ -68,7 +68,7 @@ pub fn get_cors_rules(
 /// # Errors
 ///
 /// `NotBootstrapped`.
-pub fn list_tenants(state: &MetaState) -> Result<wire::ListTenantsReply, Error> {
+pub fn list_tenants(state: &MetaState) -> Result<wire::ListTenantsReply> {
     state.require_bootstrapped()?;
     let tenants = state.tenants.values().map(|row| state.describe_tenant(row)).collect();
     Ok(wire::ListTenantsReply { tenants })

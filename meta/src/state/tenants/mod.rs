@@ -12,7 +12,7 @@ use wire::outcome::Outcome;
 pub use list::{get_cors_rules, list_buckets, list_tenants};
 
 use crate::state::db::tables as t;
-use crate::state::error::{Error, invalid, refuse};
+use crate::state::error::{Result, invalid, refuse};
 use crate::state::objects::{expiry, row_of, s3_metadata};
 use crate::state::{MetaState, Tx};
 
@@ -20,11 +20,7 @@ use crate::state::{MetaState, Tx};
 pub(super) const SMALL_SUFFIX: &str = ".small";
 
 impl MetaState {
-    pub(super) fn create_tenant(
-        &mut self,
-        tx: &mut Tx<'_>,
-        create: wire::CreateTenant,
-    ) -> Result<Outcome, Error> {
+    pub(super) fn create_tenant(&mut self, tx: &mut Tx<'_>, create: wire::CreateTenant) -> Result<Outcome> {
         let name: TenantName = create.tenant.parse()?;
         if !self.tenants.contains_key(name.as_str()) {
             let (id, next) = next_id(self.totals.next_tenant, "tenants")?;
@@ -38,11 +34,7 @@ impl MetaState {
         Ok(Outcome::CreateTenant(wire::CreateTenantReply { tenant: Some(self.describe_tenant(row)) }))
     }
 
-    pub(super) fn create_bucket(
-        &mut self,
-        tx: &mut Tx<'_>,
-        create: wire::CreateBucket,
-    ) -> Result<Outcome, Error> {
+    pub(super) fn create_bucket(&mut self, tx: &mut Tx<'_>, create: wire::CreateBucket) -> Result<Outcome> {
         let tenant = TenantId(self.tenant(&create.tenant)?.id);
         let name: BucketName = create.bucket.parse()?;
         let profile = self.profile_for_bucket(&create.profile)?;
@@ -80,11 +72,7 @@ impl MetaState {
         Ok(Outcome::CreateBucket(wire::CreateBucketReply { bucket: Some(self.describe_bucket(row)) }))
     }
 
-    pub(super) fn delete_bucket(
-        &mut self,
-        tx: &mut Tx<'_>,
-        delete: wire::DeleteBucket,
-    ) -> Result<Outcome, Error> {
+    pub(super) fn delete_bucket(&mut self, tx: &mut Tx<'_>, delete: wire::DeleteBucket) -> Result<Outcome> {
         let row = self.bucket(&delete.tenant, &delete.bucket)?;
         if row.objects > 0 {
             let sentence = format!("bucket {} has {} objects: remove them first", row.name, row.objects);
@@ -111,7 +99,7 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    pub(super) fn set_bucket(&mut self, tx: &mut Tx<'_>, set: wire::SetBucket) -> Result<Outcome, Error> {
+    pub(super) fn set_bucket(&mut self, tx: &mut Tx<'_>, set: wire::SetBucket) -> Result<Outcome> {
         let id = BucketId(self.bucket(&set.tenant, &set.bucket)?.id);
         let key = t::number_key(id.0);
         let tags = set.tags.map(|tags| tags.tags);
@@ -161,7 +149,7 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    pub(super) fn set_tenant(&mut self, tx: &mut Tx<'_>, set: wire::SetTenant) -> Result<Outcome, Error> {
+    pub(super) fn set_tenant(&mut self, tx: &mut Tx<'_>, set: wire::SetTenant) -> Result<Outcome> {
         let mut row = self.tenant(&set.tenant)?.clone();
         if let Some(quota) = set.quota {
             quota::set(&mut row.quota, quota);
@@ -174,11 +162,7 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    pub(super) fn delete_tenant(
-        &mut self,
-        tx: &mut Tx<'_>,
-        delete: wire::DeleteTenant,
-    ) -> Result<Outcome, Error> {
+    pub(super) fn delete_tenant(&mut self, tx: &mut Tx<'_>, delete: wire::DeleteTenant) -> Result<Outcome> {
         let row = self.tenant(&delete.tenant)?;
         let buckets = self.buckets_of(TenantId(row.id)).count();
         if buckets > 0 {
@@ -190,7 +174,7 @@ impl MetaState {
     }
 
     /// Removes the row of a tenant and its access keys.
-    pub(super) fn forget_tenant(&mut self, tx: &mut Tx<'_>, name: &str) -> Result<(), Error> {
+    pub(super) fn forget_tenant(&mut self, tx: &mut Tx<'_>, name: &str) -> Result<()> {
         let id = self.tenant(name)?.id;
         self.forget_access_keys(tx, name);
         tx.delete(t::TENANTS, t::number_key(id));
@@ -198,7 +182,7 @@ impl MetaState {
         Ok(())
     }
 
-    fn profile_for_bucket(&self, name: &str) -> Result<ProfileId, Error> {
+    fn profile_for_bucket(&self, name: &str) -> Result<ProfileId> {
         let name: ProfileName = name.parse()?;
         if name.as_str().ends_with(SMALL_SUFFIX) {
             let sentence =
@@ -258,10 +242,7 @@ impl MetaState {
 }
 
 /// Applies the limits that a request changes.
-fn changed_rate_limit(
-    old: wire::RateLimit,
-    changes: wire::RateLimit,
-) -> Result<Option<wire::RateLimit>, Error> {
+fn changed_rate_limit(old: wire::RateLimit, changes: wire::RateLimit) -> Result<Option<wire::RateLimit>> {
     if [changes.requests_per_s, changes.bytes_per_s].contains(&Some(0)) {
         return Err(invalid(
             "a rate limit of 0 would refuse everything: to stop a tenant, remove its access keys",
@@ -275,7 +256,7 @@ fn changed_rate_limit(
 }
 
 /// An id from a counter that begins at 1, and the counter after it.
-pub(super) fn next_id(counter: u32, of: &str) -> Result<(u32, u32), Error> {
+pub(super) fn next_id(counter: u32, of: &str) -> Result<(u32, u32)> {
     let id = counter.max(1);
     let next = id.checked_add(1).ok_or_else(|| invalid(format!("the ids of {of} are used up")))?;
     Ok((id, next))

@@ -13,7 +13,7 @@ use proto::{BucketId, ByteSize, ErrorCode, TenantId, wire};
 use crate::state::db::cow::SharedMap;
 use crate::state::db::tables as t;
 use crate::state::db::tx::row;
-use crate::state::error::{Error, refuse};
+use crate::state::error::{Error, Result, refuse};
 use crate::state::objects::row_of;
 use crate::state::objects::versions::{is_kept, older_version};
 use crate::state::parse::command_id;
@@ -133,7 +133,7 @@ impl MetaState {
         bucket: BucketId,
         comes: Usage,
         goes: impl FnOnce() -> Result<Usage, StorageError>,
-    ) -> Result<(), Error> {
+    ) -> Result<()> {
         let mut quotas = self.quotas(bucket).peekable();
         if quotas.peek().is_none() {
             return Ok(());
@@ -193,7 +193,7 @@ fn exceeded(name: &str, used: &dyn std::fmt::Display, limit: &dyn std::fmt::Disp
 /// # Errors
 ///
 /// `QuotaExceeded`, `NoSuchBucket`, `InvalidRequest`; those of the store.
-pub fn check_open(state: &MetaState, kv: &dyn KvRead, open: &wire::OpenPut) -> Result<(), Error> {
+pub fn check_open(state: &MetaState, kv: &dyn KvRead, open: &wire::OpenPut) -> Result<()> {
     if open.key.is_empty() {
         return Ok(());
     }

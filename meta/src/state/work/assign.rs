@@ -13,7 +13,7 @@ use proto::{DiskId, GroupId, NodeId, SlotIndex, wire};
 use crate::state::cluster::{known_node, wrong_map};
 use crate::state::db::tables as t;
 use crate::state::db::tx::{decode, row};
-use crate::state::error::{Error, corrupt};
+use crate::state::error::{Result, corrupt};
 use crate::state::objects::page_limit;
 use crate::state::work::batching::Batching;
 use crate::state::{MetaState, to_placement_with_kept};
@@ -74,7 +74,7 @@ pub fn assign_work(
     request: &wire::TakeWork,
     cursors: &mut Cursors,
     batching: Batching,
-) -> Result<wire::TakeWorkReply, Error> {
+) -> Result<wire::TakeWorkReply> {
     let node = NodeId(request.node);
     known_node(state, node)?;
     cursors.forget_done(state);
@@ -115,8 +115,8 @@ fn share_out<T>(
     disks: Vec<DiskId>,
     limit: usize,
     page: &mut Vec<T>,
-    mut take: impl FnMut(DiskId, usize, &mut Vec<T>) -> Result<(), Error>,
-) -> Result<(), Error> {
+    mut take: impl FnMut(DiskId, usize, &mut Vec<T>) -> Result<()>,
+) -> Result<()> {
     let mut sharers = disks.len();
     for disk in disks {
         let left = limit.saturating_sub(page.len());
@@ -140,7 +140,7 @@ fn take_fills(
     limit: usize,
     (cursors, waiting): (&mut Cursors, &Waiting),
     fills: &mut Vec<wire::FillExtent>,
-) -> Result<(), Error> {
+) -> Result<()> {
     // Without enough sources, a slot can be filled only when its shard was taken for lost and is whole all the same.
     let mut without_sources = Vec::new();
     let mut groups = Vec::new();
@@ -259,7 +259,7 @@ fn take_rebuilds(
     limit: usize,
     waiting: &Waiting,
     rebuilds: &mut Vec<wire::RebuildSlot>,
-) -> Result<(), Error> {
+) -> Result<()> {
     let mut groups = Vec::new();
     for id in state.work().rebuilds(disk) {
         let group = group_of(state, id)?;
@@ -295,7 +295,7 @@ fn take_drops(
     limit: usize,
     cursors: &mut Cursors,
     drops: &mut Vec<wire::DropExtent>,
-) -> Result<(), Error> {
+) -> Result<()> {
     for (id, count) in groups {
         if drops.len() >= limit {
             break;

@@ -12,7 +12,7 @@ use proto::{DiskId, Epoch, ExtentId, GroupId, NodeId, SlotIndex, wire};
 use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
-use crate::state::error::{Error, broken, invalid};
+use crate::state::error::{Error, Result, broken, invalid};
 use crate::state::work::assign::{can_be_made, misses_for_good};
 use crate::state::{MetaState, Tx};
 
@@ -29,11 +29,7 @@ struct Item {
 }
 
 impl MetaState {
-    pub(crate) fn report_work(
-        &mut self,
-        tx: &mut Tx<'_>,
-        report: wire::ReportWork,
-    ) -> Result<Outcome, Error> {
+    pub(crate) fn report_work(&mut self, tx: &mut Tx<'_>, report: wire::ReportWork) -> Result<Outcome> {
         let items = [
             report.dropped.len(),
             report.filled.len(),
@@ -135,7 +131,7 @@ impl MetaState {
         Ok(is_lost && can_be_made(self, kv, group)?)
     }
 
-    fn filled(&mut self, tx: &mut Tx<'_>, item: &Item) -> Result<(), Error> {
+    fn filled(&mut self, tx: &mut Tx<'_>, item: &Item) -> Result<()> {
         if self.slot_in_epoch(item).is_some() {
             self.mark(tx, item, |missing| missing & !slot_bit(item.slot))?;
         }
@@ -143,7 +139,7 @@ impl MetaState {
     }
 
     /// Returns true when the loss was not known.
-    fn lost(&mut self, tx: &mut Tx<'_>, item: &Item) -> Result<bool, Error> {
+    fn lost(&mut self, tx: &mut Tx<'_>, item: &Item) -> Result<bool> {
         let group = self.map.groups().get(&item.group);
         let slot = group.and_then(|group| group.slot(item.slot).ok());
         if slot.is_none_or(|slot| slot.disk != item.disk) {
@@ -153,7 +149,7 @@ impl MetaState {
     }
 
     /// Marks shards as lost and counts them by disk. Repeated reports before the repair count once.
-    fn newly_lost(&mut self, tx: &mut Tx<'_>, items: Vec<Item>) -> Result<BTreeMap<DiskId, u32>, Error> {
+    fn newly_lost(&mut self, tx: &mut Tx<'_>, items: Vec<Item>) -> Result<BTreeMap<DiskId, u32>> {
         let mut found: BTreeMap<DiskId, u32> = BTreeMap::new();
         for item in items {
             if self.lost(tx, &item)? {
@@ -173,7 +169,7 @@ impl MetaState {
         Ok(())
     }
 
-    fn mark(&mut self, tx: &mut Tx<'_>, item: &Item, mask: impl Fn(u32) -> u32) -> Result<bool, Error> {
+    fn mark(&mut self, tx: &mut Tx<'_>, item: &Item, mask: impl Fn(u32) -> u32) -> Result<bool> {
         let row = tx.row::<wire::ExtentRow>(t::EXTENTS, &t::extent_key(item.group, item.extent))?;
         let Some(row) = row.filter(|row| mask(row.missing) != row.missing) else { return Ok(false) };
         let missing = mask(row.missing);
@@ -182,7 +178,7 @@ impl MetaState {
     }
 
     /// Returns true when the map has changed.
-    fn rebuilt(&mut self, tx: &mut Tx<'_>, item: &Item) -> Result<bool, Error> {
+    fn rebuilt(&mut self, tx: &mut Tx<'_>, item: &Item) -> Result<bool> {
         let Some((group, slot)) = self.slot_in_epoch(item) else { return Ok(false) };
         if slot.state == SlotState::Whole {
             return Ok(false);
@@ -206,7 +202,7 @@ impl MetaState {
     }
 }
 
-fn parse<T>(items: Vec<T>) -> Result<Vec<Item>, Error>
+fn parse<T>(items: Vec<T>) -> Result<Vec<Item>>
 where
     Item: TryFrom<T, Error = Error>,
 {
@@ -216,7 +212,7 @@ where
 impl TryFrom<wire::DropExtent> for Item {
     type Error = Error;
 
-    fn try_from(drop: wire::DropExtent) -> Result<Self, Error> {
+    fn try_from(drop: wire::DropExtent) -> Result<Self> {
         let extent = if drop.extent.is_empty() { t::WHOLE_SLOT } else { named_extent(&drop.extent)? };
         Ok(Self {
             group: GroupId(drop.group),
@@ -231,7 +227,7 @@ impl TryFrom<wire::DropExtent> for Item {
 impl TryFrom<wire::SlotFilled> for Item {
     type Error = Error;
 
-    fn try_from(filled: wire::SlotFilled) -> Result<Self, Error> {
+    fn try_from(filled: wire::SlotFilled) -> Result<Self> {
         Ok(Self {
             group: GroupId(filled.group),
             extent: named_extent(&filled.extent)?,
@@ -245,7 +241,7 @@ impl TryFrom<wire::SlotFilled> for Item {
 impl TryFrom<wire::SlotRebuilt> for Item {
     type Error = Error;
 
-    fn try_from(rebuilt: wire::SlotRebuilt) -> Result<Self, Error> {
+    fn try_from(rebuilt: wire::SlotRebuilt) -> Result<Self> {
         Ok(Self {
             group: GroupId(rebuilt.group),
             extent: t::WHOLE_SLOT,
@@ -256,7 +252,7 @@ impl TryFrom<wire::SlotRebuilt> for Item {
     }
 }
 
-fn named_extent(bytes: &[u8]) -> Result<ExtentId, Error> {
+fn named_extent(bytes: &[u8]) -> Result<ExtentId> {
     match ExtentId::from_wire(bytes)? {
         t::WHOLE_SLOT => Err(invalid("a report names extent 0; leave the extent out to name a whole slot")),
         extent => Ok(extent),
