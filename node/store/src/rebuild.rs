@@ -287,7 +287,7 @@ impl<D: Disk, K: Kv> Rebuild<'_, '_, D, K> {
         let (mut cut, mut found) = (BTreeSet::new(), Vec::new());
         let mut last = self.done.sequence;
         while let Some((sequence, (record, file))) = self.waiting.pop_first() {
-            // The record before this one may lie in a segment that was freed since.
+            // A missing predecessor that was durable is no torn write: it is damaged, or its segment was freed since.
             let follows = record.previous == last || record.previous <= self.durable_to;
             if !follows || !write_again(self.parts, &record, &file).await? {
                 let (disk, place, count) = (self.parts.realm.disk, record.place, self.waiting.len() + 1);

@@ -407,3 +407,71 @@ fn a_torn_tail_is_no_damage() {
         with(&torn.disk, &kv(), async |store| assert_eq!(fate(&store, 6).await, Whole));
     }
 }
+
+/// A disk whose log ends with these many shards of [`LENGTHS`], and the places of its records in the order of the log.
+/// A seal has no shard number.
+fn log_of(shards: usize) -> (SimDisk, Vec<(Option<usize>, String, usize)>) {
+    let disk = disk();
+    let mut records = with(&disk, &kv(), async |store| {
+        let mut records = Vec::new();
+        for number in 0..shards {
+            put(&store, name_of(number), &bytes_of(number)).await.unwrap();
+            let (file, offset) = place(&store, name_of(number));
+            records.push((Some(number), file, offset));
+        }
+        records
+    });
+    let seal = records[3].2 + usize::try_from(record_bytes(LENGTHS[3])).unwrap();
+    records.insert(4, (None, SEALED.to_owned(), seal));
+    (disk, records)
+}
+
+/// No later record proves that the last record of the log is durable. A rebuild keeps that record even if the records
+/// before it are damaged, because it says itself that they were durable. This tries each set of damaged headers among the
+/// last four records. The shards also survive a further write, a restart and another rebuild.
+#[test]
+fn a_rebuild_keeps_intact_records_after_damage_at_the_end() {
+    for shards in 5..=LENGTHS.len() {
+        let (intact, records) = log_of(shards);
+        for set in 1..16_u8 {
+            let (disk, index, mut expected) = (intact.copy(), kv(), vec![Whole; shards]);
+            // Without an index, only a later record of the same segment shows that a record is missing.
+            let (mut with_later, mut is_known) = (BTreeSet::new(), false);
+            for (back, (number, file, offset)) in records.iter().rev().take(4).enumerate() {
+                if set & (1 << back) == 0 {
+                    with_later.insert(file);
+                } else {
+                    is_known |= with_later.contains(file);
+                    disk.flip(file, offset + 40);
+                    number.inspect(|number| expected[*number] = Gone);
+                }
+            }
+            let case = format!("{shards} shards, damaged from the end: {set:04b}");
+            for (start, index) in [&index, &index, &kv()].into_iter().enumerate() {
+                with(&disk, index, async |store| {
+                    if start == 0 {
+                        assert!(!is_known || store.report().await.damaged_blocks > 0, "{case}: not counted");
+                        put(&store, numbered(9), &content(9, 128)).await.unwrap();
+                    }
+                    for (number, expected) in expected.iter().enumerate() {
+                        assert_eq!(fate(&store, number).await, *expected, "{case}, start {start}: {number}");
+                    }
+                    assert_eq!(get(&store, numbered(9)).await, Ok(content(9, 128)), "{case}, start {start}");
+                });
+            }
+        }
+    }
+}
+
+/// A deletion at the end of the log holds in a rebuild, even if the record before it is damaged.
+#[test]
+fn a_rebuild_keeps_a_last_deletion_after_damage() {
+    let prepared = prepared();
+    with(&prepared.disk, &prepared.kv, async |store| store.delete(name_of(1)).await.unwrap());
+    prepared.flip(6, 40);
+    with(&prepared.disk, &kv(), async |store| {
+        for (number, expected) in but(&[1, 6], Gone).into_iter().enumerate() {
+            assert_eq!(fate(&store, number).await, expected, "{number}");
+        }
+    });
+}
