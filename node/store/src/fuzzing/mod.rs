@@ -1,4 +1,4 @@
-//! The functions that the fuzzers in `node/fuzz` call, and the tests of this module with them. There is one function
+//! The functions that the fuzzers in `node/store/fuzz` and the tests of this module call. There is one function
 //! for each parser of the store. It takes any bytes, and asserts what must hold for the parser's result.
 //!
 //! No parser panics, or reads beyond its bounds. A decoded value keeps the rules of its fields. Encoding the value

@@ -273,6 +273,7 @@ impl<D: Disk, K: Kv> Writer<D, K> {
     /// Waits for the next request, and settles the batches that end meanwhile.
     async fn next_request(&mut self) -> Option<Request> {
         loop {
+            // Either order is correct, so this is not `biased`, and the simulator tries both.
             tokio::select! {
                 request = self.requests.recv() => return request,
                 Some(ended) = self.under_way.next() => self.settle(ended),
