@@ -1,4 +1,4 @@
-//! What the codec's benches and its table measure: the same stripes, given to each contestant in turn.
+//! The parts of the codec's benchmark, which gives the same stripes to each library in turn.
 
 #![allow(missing_docs)]
 
