@@ -28,14 +28,6 @@ pub struct Imbalance {
     pub outside: usize,
 }
 
-impl Imbalance {
-    /// The difference between the fullest and the emptiest disk, in thousandths.
-    pub fn spread_permille(&self) -> u32 {
-        let permille = |fill: Option<DiskFill>| fill.map_or(0, |fill| fill.permille);
-        permille(self.fullest).saturating_sub(permille(self.emptiest))
-    }
-}
-
 /// `mean 52.0 %, emptiest disk 7 at 0.0 %, fullest disk 3 at 57.8 %, 12 disks outside the goal`.
 impl fmt::Display for Imbalance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

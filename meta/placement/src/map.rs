@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proto::{DiskId, DiskUuid, GroupId, InvalidInput, NodeId, ProfileId, wire};
 
-use crate::domain::{Domain, DomainRef, FailureDomain};
+use crate::domain::{DomainRef, FailureDomain};
 use crate::group::Group;
 use crate::profile::Profile;
 use crate::revisions::Revisions;
@@ -104,11 +104,6 @@ impl ClusterMap {
     /// The worse of the disk's health and its node's health. A disk that the map does not know is down.
     pub fn disk_health(&self, disk: DiskId) -> Health {
         self.disk_and_node(disk).map_or(Health::Down, |(disk, node)| disk.health.max(node.health))
-    }
-
-    /// The domain of `kind` that contains a disk; `None` when the map does not know the disk.
-    pub fn domain_of(&self, kind: FailureDomain, disk: DiskId) -> Option<Domain> {
-        self.domain_ref(kind, disk).map(DomainRef::to_domain)
     }
 
     /// Inserts or replaces a node.

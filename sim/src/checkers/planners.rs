@@ -199,7 +199,10 @@ fn even_out(mut map: ClusterMap, draws: &Stream) -> Result<(), String> {
         let moves = question(&map, &bytes, &barred).next_moves(room);
         if moves.is_empty() {
             let after = question(&map, &bytes, &barred).imbalance();
-            let is_worse = after.spread_permille() > before.before.spread_permille();
+            let permille = |fill: Option<placement::DiskFill>| fill.map_or(0, |fill| fill.permille);
+            let spread =
+                |of: placement::Imbalance| permille(of.fullest).saturating_sub(permille(of.emptiest));
+            let is_worse = spread(after) > spread(before.before);
             return if is_worse {
                 Err(format!("less even than before: {}; {after}", before.before))
             } else {

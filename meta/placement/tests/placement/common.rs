@@ -1,7 +1,8 @@
 //! Topologies.
 
 use placement::{
-    ClusterMap, Disk, FailureDomain, Group, Health, Node, Profile, ProfileSettings, SlotState, slot_rebuilt,
+    ClusterMap, Disk, Domain, FailureDomain, Group, Health, Node, Profile, ProfileSettings, SlotState,
+    slot_rebuilt,
 };
 use proptest::prelude::*;
 use proto::{DiskId, DiskUuid, Incarnation, NodeId, ProfileId, SlotIndex};
@@ -137,7 +138,7 @@ pub fn healthy_in(
     let mut healthy = std::collections::BTreeMap::new();
     for disk in map.disks().values() {
         if map.disk_health(disk.id) == Health::Up && disk.capacity_bytes > 0 {
-            *healthy.entry(map.domain_of(kind, disk.id).unwrap()).or_default() += 1;
+            *healthy.entry(domain_of(map, kind, disk.id)).or_default() += 1;
         }
     }
     healthy
@@ -146,4 +147,15 @@ pub fn healthy_in(
 /// The counting argument: slots of a group that the healthy disks have room for.
 pub fn room(map: &ClusterMap, profile: &Profile) -> usize {
     healthy_in(map, profile.failure_domain()).values().map(|disks| profile.losses_max().min(*disks)).sum()
+}
+
+/// The domain of `kind` that contains a disk of the map.
+pub fn domain_of(map: &ClusterMap, kind: FailureDomain, disk: DiskId) -> Domain {
+    let node = &map.nodes()[&map.disks()[&disk].node];
+    match kind {
+        FailureDomain::Disk => Domain::Disk(disk),
+        FailureDomain::Node => Domain::Node(node.id),
+        FailureDomain::Rack => Domain::Rack { site: node.site.clone(), rack: node.rack.clone() },
+        FailureDomain::Site => Domain::Site(node.site.clone()),
+    }
 }

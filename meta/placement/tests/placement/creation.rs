@@ -39,7 +39,7 @@ proptest! {
         let kind = profile.failure_domain();
         let mut nodes_in: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         for disk in map.disks().values().filter(|d| d.capacity_bytes > 0 && map.disk_health(d.id) == Health::Up) {
-            let outer = map.domain_of(kind.max(FailureDomain::Node), disk.id).unwrap();
+            let outer = domain_of(&map, kind.max(FailureDomain::Node), disk.id);
             nodes_in.entry(outer).or_default().insert(disk.node);
         }
         let at_most = if kind == FailureDomain::Disk { 1 } else { profile.losses_max() };

@@ -135,7 +135,7 @@ fn a_rebuilding_slot_keeps_its_source() {
 #[test]
 fn the_gate_refuses_bad_moves() {
     let (mut map, group) = cluster(3);
-    let rack = |map: &ClusterMap, disk| map.domain_of(FailureDomain::Rack, disk).unwrap();
+    let rack = |map: &ClusterMap, disk| domain_of(map, FailureDomain::Rack, disk);
     let home = rack(&map, group.slots[0].disk);
     let used: Vec<DiskId> = group.disks().collect();
     let free = |map: &ClusterMap, here: bool| {
@@ -168,7 +168,7 @@ fn substitutes_come_home() {
     assert!(matches!(legalize(&map, &substitutes[0]), Legalize::Stuck { .. }));
     // Both racks use three of six disks, so the dead one can be replaced.
     let step = relocate(&map, &substitutes[0], SlotIndex(0)).unwrap();
-    let rack = |disk| map.domain_of(FailureDomain::Rack, disk);
+    let rack = |disk| domain_of(&map, FailureDomain::Rack, disk);
     assert_eq!(rack(step.to), rack(lost));
     let mended = apply_move(&map, &substitutes[0], SlotIndex(0), step.to).unwrap();
     assert!(mended.below_policy);

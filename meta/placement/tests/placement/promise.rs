@@ -58,7 +58,7 @@ proptest! {
             if let Some(disk) = holder && !gone && map.disk_health(disk) != Health::Down { shards.push(disk); }
         }
         let found = tolerance(&map, &profile, &group.slots, missing);
-        let domains = |kind| shards.iter().map(|d| map.domain_of(kind, *d).unwrap()).collect::<Vec<_>>();
+        let domains = |kind| shards.iter().map(|d| domain_of(&map, kind, *d)).collect::<Vec<_>>();
         let of = |kind| brute_force(profile.k(), &domains(kind));
         prop_assert_eq!(found.readable, shards.len() >= profile.k());
         if found.readable {

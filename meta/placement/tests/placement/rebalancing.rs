@@ -305,7 +305,7 @@ fn large_slots() {
     let plan = plan(&map, &bytes);
     assert_eq!(plan.moves, [], "{plan:?}");
     assert_eq!(plan.stuck.map(|stuck| stuck.why), Some(StuckBy::SlotSize));
-    assert_eq!(plan.before.spread_permille(), 250);
+    assert_eq!(plan.before.fullest.unwrap().permille - plan.before.emptiest.unwrap().permille, 250);
 }
 
 proptest! {
