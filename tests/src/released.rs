@@ -14,10 +14,12 @@
 //! - `deleted.tsv`: the deleted objects that are in their grace, in the form of `objects.tsv`.
 
 use std::fs::{self, File, Permissions};
-use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+use prerequisites::Prerequisite;
+use proto::Level;
 
 use crate::TestCluster;
 
@@ -43,15 +45,11 @@ pub struct ReleasedObject {
 }
 
 impl Released {
-    /// Returns all released versions. If the environment variable is missing, reports that `test` is skipped and
-    /// returns none.
-    pub fn versions(test: &str) -> Vec<Self> {
+    /// Returns all released versions. Missing versions are skipped as [`prerequisites`] describes.
+    pub fn versions() -> Vec<Self> {
         let Some(folder) = std::env::var_os(VARIABLE) else {
-            // Writes to standard error directly, because the test harness hides the output of passing tests.
-            let _ = writeln!(
-                std::io::stderr(),
-                "{test}: left out, since {VARIABLE} does not name a folder with released versions"
-            );
+            Prerequisite::ReleasedVersions
+                .skip(&format!("{VARIABLE} does not name a folder with released versions"));
             return Vec::new();
         };
         let entries = fs::read_dir(&folder).unwrap_or_else(|error| panic!("{VARIABLE}={folder:?}: {error}"));
@@ -59,6 +57,13 @@ impl Released {
         let mut versions: Vec<Self> = folders.map(Self).collect();
         versions.sort_by(|a, b| a.0.cmp(&b.0));
         assert!(!versions.is_empty(), "{VARIABLE}={folder:?} has no folder of a released version");
+        let releases = (1..Level::NEWEST.number()).filter_map(|level| Level::from_wire(level).release());
+        let releases: Vec<&str> = releases.collect();
+        if versions.len() < releases.len() {
+            let reason =
+                format!("{VARIABLE}={folder:?} has only {} of the versions {releases:?}", versions.len());
+            Prerequisite::ReleasedVersions.skip(&reason);
+        }
         versions
     }
 

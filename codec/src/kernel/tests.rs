@@ -2,6 +2,7 @@
 
 #![allow(unsafe_code)]
 
+use prerequisites::Prerequisite;
 use proptest::prelude::*;
 
 use super::factors::bit_matrix;
@@ -140,6 +141,13 @@ fn all_kernels_agree_on_long_stripes() {
     let expected = made(Kernel::Scalar);
     for kernel in Kernel::ALL.into_iter().filter(|kernel| kernel.is_supported()) {
         assert!(made(kernel) == expected, "{kernel}");
+    }
+    let is_x86 = cfg!(target_arch = "x86_64");
+    let is_native = |kernel: &Kernel| (*kernel == Kernel::Neon) != is_x86;
+    let missing: Vec<Kernel> =
+        Kernel::ALL.into_iter().filter(|kernel| is_native(kernel) && !kernel.is_supported()).collect();
+    if !missing.is_empty() {
+        Prerequisite::Simd.skip(&format!("this processor cannot run the kernels {missing:?}"));
     }
 }
 

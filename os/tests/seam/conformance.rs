@@ -10,15 +10,17 @@ use os::disk::{EngineChoice, OsDisks};
 use os::kv::OsKvs;
 use os::rng::OsRng;
 use os::spawn::OsSpawn;
+use prerequisites::Prerequisite;
 
 /// A directory on a disk (as far as the build directory is on one), where direct I/O is likely.
 fn on_disk() -> tempfile::TempDir {
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }
 
-/// A directory in memory, where there is no direct I/O; none when this machine has no such place.
+/// A directory in memory, where there is no direct I/O. Without one, the test is skipped.
 fn in_memory() -> Option<tempfile::TempDir> {
-    tempfile::tempdir_in("/dev/shm").ok()
+    let directory = tempfile::tempdir_in("/dev/shm");
+    directory.inspect_err(|error| Prerequisite::SharedMemory.skip(&error.to_string())).ok()
 }
 
 fn text(path: &Path) -> &str {
@@ -55,6 +57,9 @@ async fn check_disks(choice: EngineChoice, directory: &Path) -> String {
     let served_by_threads = engine.starts_with("threads (");
     assert!(served_by_threads || engine.starts_with("io_uring, "), "{engine}");
     assert!(served_by_threads || choice == EngineChoice::Best, "{engine}");
+    if served_by_threads && choice == EngineChoice::Best {
+        Prerequisite::IoUring.skip(&format!("the best engine is {engine}"));
+    }
     engine
 }
 

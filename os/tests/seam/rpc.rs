@@ -20,8 +20,6 @@ use proto::{ClusterId, ErrorCode, Failure, Level, Role, frame, wire};
 const SECONDS: Duration = Duration::from_secs(20);
 /// The disk whose requests take forever.
 const STUCK: u32 = 9;
-/// The disk whose requests are answered without payload.
-const SINK: u32 = 8;
 
 /// Answers writes with their payload reversed, and reads with as many blocks as asked for.
 #[derive(Clone, Default)]
@@ -48,11 +46,6 @@ impl Handler<Host> for Echo {
         let _guard = Guard(self.under_way.clone());
         match incoming.call {
             Call::WriteShard(call) if call.disk == STUCK => std::future::pending().await,
-            Call::WriteShard(call) if call.disk == SINK => {
-                let payload = incoming.payload.collect().await?;
-                assert_eq!(payload.len(), 1 << 20);
-                Ok(Answer::new(response::Result::WriteShard(wire::WriteShardReply::default())))
-            }
             Call::WriteShard(_) => {
                 let mut payload = incoming.payload.collect().await?.to_vec();
                 payload.reverse();
@@ -331,37 +324,6 @@ async fn callers_outlive_their_server() {
     while caller.call(&rpc.target, write(1), Vec::new(), SECONDS).await.is_err() {
         tries += 1;
         assert!(tries < 5, "the caller does not find the new server");
-    }
-}
-
-/// How fast it is, for a person to read: `cargo test -p cadole-os --test seam rpc -- --ignored --nocapture`.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a measurement"]
-async fn throughput() {
-    const CALLS: usize = 4096;
-    const IN_FLIGHT: usize = 16;
-    let rpc = Rpc::start().await;
-    let caller = rpc.caller("operator/alice");
-    let payload = Bytes::from(vec![1; 1 << 20]);
-    let read = Call::ReadShard(wire::ReadShard { blocks: 16, ..Default::default() });
-    for (what, call, payload) in [("write", write(SINK), vec![payload]), ("read", read, Vec::new())] {
-        let start = Instant::now();
-        let workers: Vec<_> = (0..IN_FLIGHT)
-            .map(|_| {
-                let (caller, target) = (caller.clone(), rpc.target.clone());
-                let (call, payload) = (call.clone(), payload.clone());
-                tokio::spawn(async move {
-                    for _ in 0..CALLS / IN_FLIGHT {
-                        caller.call(&target, call.clone(), payload.clone(), SECONDS).await.unwrap();
-                    }
-                })
-            })
-            .collect();
-        for worker in workers {
-            worker.await.unwrap();
-        }
-        let bytes_per_s = 1024.0 * 1024.0 * 4096.0 / start.elapsed().as_secs_f64();
-        println!("{what}: {:.0} MB/s of 1 MiB payloads, {IN_FLIGHT} in flight", bytes_per_s / 1e6);
     }
 }
 

@@ -7,7 +7,7 @@
 //! contains the data that must be found there.
 //!
 //! These tests need root. [`isolated`] runs a test in its own mount namespace, so that no mount outlives the process,
-//! and reports if that is impossible.
+//! and skips the test if that is impossible.
 
 mod device;
 mod image;
@@ -16,8 +16,9 @@ mod promises;
 mod trace;
 
 use std::fs::OpenOptions;
-use std::io::Write;
 use std::process::Command;
+
+use prerequisites::Prerequisite;
 
 pub use device::{Device, Recorder, keep};
 pub use image::Image;
@@ -29,7 +30,7 @@ pub use trace::{Cut, Cutter, Event, Trace};
 const ISOLATED: &str = "CADOLE_TEST_ISOLATED";
 
 /// Returns the reason why this machine cannot provide such devices, if there is one.
-pub fn unavailable(file_system: FileSystem) -> Option<String> {
+fn unavailable() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some("only root may make devices and mount file systems".to_owned());
     }
@@ -38,11 +39,9 @@ pub fn unavailable(file_system: FileSystem) -> Option<String> {
             return Some(format!("{device}: {error}"));
         }
     }
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    for program in ["losetup", "mount", "umount", "unshare", file_system.maker()] {
-        if !std::env::split_paths(&path).any(|dir| dir.join(program).is_file()) {
-            return Some(format!("{program} is not installed"));
-        }
+    let programs = ["losetup", "mount", "umount", "unshare", FileSystem::Ext4.maker()];
+    if let Some(reason) = programs.into_iter().find_map(not_installed) {
+        return Some(reason);
     }
     match Command::new("unshare").args(["--mount", "true"]).output() {
         Ok(output) if output.status.success() => None,
@@ -51,14 +50,24 @@ pub fn unavailable(file_system: FileSystem) -> Option<String> {
     }
 }
 
+fn not_installed(program: &str) -> Option<String> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let is_installed = std::env::split_paths(&path).any(|dir| dir.join(program).is_file());
+    (!is_installed).then(|| format!("{program} is not installed"))
+}
+
 /// Returns true in a process with its own mount namespace, where the caller continues. Elsewhere, runs the test of this
-/// name in such a process, or skips it with a message on standard error that the test harness does not hide.
+/// name in such a process, or skips it as [`prerequisites`] describes.
 pub fn isolated(test: &str, file_system: FileSystem) -> bool {
     if std::env::var_os(ISOLATED).is_some() {
         return true;
     }
-    if let Some(why) = unavailable(file_system) {
-        writeln!(std::io::stderr(), "test {test} is SKIPPED: {why}").expect("told");
+    if let Some(reason) = unavailable() {
+        Prerequisite::Root.skip(&reason);
+        return false;
+    }
+    if let Some(reason) = not_installed(file_system.maker()) {
+        Prerequisite::Xfs.skip(&reason);
         return false;
     }
     let output = Command::new("unshare")

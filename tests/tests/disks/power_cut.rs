@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use env::{Disk, Kv, Priority};
-use os::disk::EngineChoice;
+use env::{Disk, Disks, Kv, Priority};
+use os::disk::{EngineChoice, OsDisks};
+use prerequisites::Prerequisite;
 use proto::{Epoch, TenantTag};
 use store::{NewShard, ShardStore, StoreError, survey};
 use tests::Random;
@@ -272,8 +273,21 @@ fn cut(at: usize, trace: &Trace, file_system: FileSystem, random: &mut Random) -
     Cut { at, lies_from: trace.end(), kept_percent, sector_bytes }
 }
 
+/// Returns the reason why the best engine falls back on threads here, if it does.
+fn without_io_uring() -> Option<String> {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().to_str().expect("UTF-8");
+    let engine = runtime().block_on(async { OsDisks::default().open(path).await.expect("a disk").engine() });
+    (!engine.starts_with("io_uring")).then(|| format!("the best engine is {engine}"))
+}
+
 /// Cuts the power at many positions, and sometimes a second time while the machine restarts.
 fn survive(test: &str, file_system: FileSystem, engine: EngineChoice) {
+    if engine == EngineChoice::Best
+        && let Some(reason) = without_io_uring()
+    {
+        return Prerequisite::IoUring.skip(&reason);
+    }
     if !isolated(&format!("power_cut::{test}"), file_system) {
         return;
     }

@@ -6,17 +6,19 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use prerequisites::Prerequisite;
+
 use crate::{run, tools};
 
 /// The newest version of `cargo deny` that supports the workspace's oldest compiler.
 const VERSION: &str = "0.20.2";
 
-/// Checks all dependencies.
+/// Checks all dependencies, and returns a line for each check that was skipped.
 ///
 /// # Errors
 ///
 /// When a dependency breaks a rule, or `cargo deny` is missing and cannot be installed.
-pub(super) fn check() -> anyhow::Result<()> {
+pub(super) fn check() -> anyhow::Result<Vec<String>> {
     check_features()?;
     check_gateway()?;
     let program = tools::of_cargo("cargo-deny", VERSION)?;
@@ -24,10 +26,10 @@ pub(super) fn check() -> anyhow::Result<()> {
     let databases = cargo_home().map(|home| home.join("advisory-dbs"));
     if databases.is_some_and(|dir| fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some())) {
         // Works offline, because a change must not fail when a remote server is unavailable.
-        return deny(&program, &["--locked", "--offline", "check", "advisories"]);
+        return deny(&program, &["--locked", "--offline", "check", "advisories"]).map(|()| Vec::new());
     }
-    eprintln!("security advisories were left out: `cargo deny fetch db` downloads them");
-    Ok(())
+    let reason = "the database of security advisories is missing; `cargo deny fetch db` downloads it";
+    Ok(vec![Prerequisite::Advisories.excuse("cargo deny", reason).map_err(anyhow::Error::msg)?])
 }
 
 /// A feature that only tests enable makes cargo compile its library twice, together with everything that depends on it.

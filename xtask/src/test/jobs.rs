@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use std::vec;
 
 use anyhow::{Context, bail};
+use prerequisites::SKIPPED;
 
 use crate::sim::{cores, pool};
 
@@ -44,25 +45,26 @@ impl Job {
 }
 
 /// Starts the jobs in this order, as many at a time as there are cores, and prints the output of each job when it has
-/// ended.
+/// ended. Returns the lines with which tests reported that they were skipped.
 ///
 /// # Errors
 ///
 /// The names of the failed jobs.
-pub(super) fn run(jobs: Vec<Job>) -> anyhow::Result<()> {
+pub(super) fn run(jobs: Vec<Job>) -> anyhow::Result<Vec<String>> {
     let count = jobs.len();
-    let mut work = Work { left: jobs.into_iter(), failed: Vec::new() };
+    let mut work = Work { left: jobs.into_iter(), failed: Vec::new(), skipped: Vec::new() };
     pool::run(cores().max(2), &mut work, &|job: &Job| job.perform().map(Some))?;
     if !work.failed.is_empty() {
         bail!("failed: {}", work.failed.join(", "));
     }
     eprintln!("all {count} passed");
-    Ok(())
+    Ok(work.skipped)
 }
 
 struct Work {
     left: vec::IntoIter<Job>,
     failed: Vec<String>,
+    skipped: Vec<String>,
 }
 
 struct Done {
@@ -84,6 +86,9 @@ impl pool::Work for Work {
     fn finished(&mut self, job: Job, done: Done) {
         let Done { status, printed, repeat, took } = done;
         println!("\n{}: {:.1} s\n{}", job.name, took.as_secs_f64(), printed.trim());
+        // The test harness may have begun the line with the name of a test.
+        let skipped = printed.lines().filter_map(|line| line.get(line.find(SKIPPED)?..));
+        self.skipped.extend(skipped.map(str::to_owned));
         if !status.success() {
             println!("{} failed: {status}; to repeat it: {repeat}", job.name);
             self.failed.push(job.name);
@@ -107,6 +112,15 @@ mod tests {
         let failed = run(vec![job("bad", "exit 3"), job("good", ": >ran")]);
         assert_eq!(failed.expect_err("one failed").to_string(), "failed: bad");
         assert!(dir.path().join("ran").exists());
+        Ok(())
+    }
+
+    /// The lines of skipped tests are collected, also from the middle of a line.
+    #[test]
+    fn skipped_tests_are_collected() -> anyhow::Result<()> {
+        let mut command = Command::new("echo");
+        command.arg(format!("test one ... {SKIPPED}one (root): no root\nok"));
+        assert_eq!(run(vec![Job::new("job", command)])?, [format!("{SKIPPED}one (root): no root")]);
         Ok(())
     }
 }

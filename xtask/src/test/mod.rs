@@ -20,7 +20,7 @@ use times::Times;
 /// The programs that tests start.
 const STARTED: [&str; 4] = ["cadoled", "clusterctl", "cadole-s3", "cadole-sim"];
 
-/// Runs all steps, and ends after the first one that fails.
+/// Runs all steps, and ends after the first one that fails. The last lines name the checks that were skipped.
 ///
 /// # Errors
 ///
@@ -29,7 +29,7 @@ pub(crate) fn run() -> anyhow::Result<ExitCode> {
     packages::ensure()?;
     let mut times = Times::default();
     times.step("format", || run::cargo(&["fmt", "--all", "--check"], &[]))?;
-    times.step("dependencies", dependencies::check)?;
+    let mut skipped = times.step("dependencies", dependencies::check)?;
     let clippy = [
         "clippy",
         "--workspace",
@@ -47,8 +47,9 @@ pub(crate) fn run() -> anyhow::Result<ExitCode> {
     let programs = times.step("build the tests", programs::build)?;
     let mut jobs = programs::jobs(&programs, &[], &[]);
     jobs.extend(others(&bin));
-    times.step("tests, documentation, simulator", || jobs::run(jobs))?;
+    skipped.extend(times.step("tests, documentation, simulator", || jobs::run(jobs))?);
     eprintln!("{times}");
+    skipped.iter().for_each(|line| eprintln!("{line}"));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -108,8 +109,9 @@ pub(crate) fn nightly(arguments: &Nightly) -> anyhow::Result<ExitCode> {
         ("CADOLE_OVERLOAD_SCALE", "10"),
     ];
     eprintln!("more cases: {}", more.map(|(name, value)| format!("{name}={value}")).join(" "));
-    jobs::run(programs::jobs(&programs, &["--include-ignored"], &more))?;
+    let skipped = jobs::run(programs::jobs(&programs, &["--include-ignored"], &more))?;
     let minutes = arguments.minutes.to_string();
     run::check(Command::new(env::current_exe()?).args(["sim", "--keep-going", "--minutes", &minutes]))?;
+    skipped.iter().for_each(|line| eprintln!("{line}"));
     Ok(ExitCode::SUCCESS)
 }

@@ -108,6 +108,7 @@ mod tests {
     use std::process::{Command, Stdio};
 
     use env::{AlignedBuf, Disk, DiskFile, Disks, Read, StorageErrorKind, Write};
+    use prerequisites::Prerequisite;
     use rustix::pipe::pipe;
     use rustix::process::{Pid, Signal, kill_process};
 
@@ -122,13 +123,17 @@ mod tests {
         OsDisks::new(EngineChoice::Best).open(directory.path().to_str().unwrap()).await.unwrap()
     }
 
+    fn ring_or_skip(limit: Duration) -> Option<Ring> {
+        Ring::start(limit).inspect_err(|reason| Prerequisite::IoUring.skip(reason)).ok()
+    }
+
     /// When the kernel does not answer a call, its caller gets an error in time, and new calls are refused. Once the
     /// kernel has answered after all, the disk serves again.
     #[tokio::test(flavor = "multi_thread")]
     async fn a_stuck_disk_is_reported() {
         let directory = tempfile::tempdir().unwrap();
         let disk = disk(&directory).await;
-        let Ok(ring) = Ring::start(Duration::from_secs(1)) else { return };
+        let Some(ring) = ring_or_skip(Duration::from_secs(1)) else { return };
         let (out, into) = pipe().unwrap();
         // A read from an empty pipe is not answered.
         let file = OsFile::new(disk, out, &"pipe".parse().unwrap()).unwrap();
@@ -157,7 +162,7 @@ mod tests {
     async fn a_busy_disk_is_not_stuck() {
         let directory = tempfile::tempdir().unwrap();
         let disk = disk(&directory).await;
-        let Ok(ring) = Ring::start(Duration::from_secs(2)) else { return };
+        let Some(ring) = ring_or_skip(Duration::from_secs(2)) else { return };
         let (out, into) = pipe().unwrap();
         let file = OsFile::new(disk, out, &"pipe".parse().unwrap()).unwrap();
         let reads =
@@ -177,7 +182,7 @@ mod tests {
     async fn a_lost_call_is_reported() {
         let directory = tempfile::tempdir().unwrap();
         let disk = disk(&directory).await;
-        let Ok(ring) = Ring::start(Duration::from_secs(1)) else { return };
+        let Some(ring) = ring_or_skip(Duration::from_secs(1)) else { return };
         let file = |out| OsFile::new(disk.clone(), out, &"pipe".parse().unwrap()).unwrap();
         let read = || vec![Transfer::new(Direction::FromDisk, 0, AlignedBuf::zeroed(PAGE))];
         let ((silent, _into), (out, into)) = (pipe().unwrap(), pipe().unwrap());
@@ -219,7 +224,7 @@ mod tests {
             eprintln!("waits");
             return assert!(read.await.is_ok());
         }
-        if Ring::start(Duration::from_secs(2)).is_err() {
+        if ring_or_skip(Duration::from_secs(2)).is_none() {
             return;
         }
         let name = "disk::ring::tests::a_stopped_process_blames_no_disk";
@@ -243,8 +248,8 @@ mod tests {
     async fn too_much_is_refused() {
         let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let disk = disk(&directory).await;
-        if disk.0.ring.is_err() {
-            return;
+        if let Err(reason) = &disk.0.ring {
+            return Prerequisite::IoUring.skip(reason);
         }
         let file = disk.create(&"file".parse().unwrap(), PAGE as u64).await.unwrap();
         let batch = || (0..1000).map(|_| Read { offset: 0, buf: AlignedBuf::zeroed(PAGE) }).collect();

@@ -12,7 +12,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use cadoled::dev::Layout;
 use client::{Bucket, Cluster, GetError, ListOptions};
 use os::Host;
-use proto::{Level, wire};
+use proto::{Level, MetaId, wire};
 use tests::released::{Released, ReleasedObject};
 use tests::{Content, Ledger, Load, TestCluster, eventually, get, key, program, put};
 
@@ -26,7 +26,7 @@ const HEALING: Duration = Duration::from_secs(120);
 /// are unchanged. The cluster goes to the newest level in one step, and has the features of all levels after a restart.
 #[tokio::test(flavor = "multi_thread")]
 async fn released_clusters_open() {
-    for version in Released::versions("released_clusters_open") {
+    for version in Released::versions() {
         let cluster = version.cluster().await;
         let dev = Dev::start(&cluster).await;
         let operator = cluster.operator().await;
@@ -124,10 +124,11 @@ fn hex(bytes: &[u8]) -> String {
 /// last release is then downgraded and upgraded again. After the last released daemon has gone, the upgrade can be
 /// finalized, and released daemons are refused from then on. No operation fails, no data is lost, and the released
 /// `clusterctl` works all the time. The released and the current gateway read each other's objects, before and after.
+/// Whenever the metadata servers run different versions, a server of each version leads for a while.
 #[tokio::test(flavor = "multi_thread")]
 async fn clusters_are_upgraded_under_load_and_taken_back() {
     let last = Level::from_wire(Level::NEWEST.number() - 1).release();
-    for version in Released::versions("clusters_are_upgraded_under_load_and_taken_back") {
+    for version in Released::versions() {
         upgrade(&version, |release| Some(release) == last).await;
     }
 }
@@ -136,7 +137,7 @@ async fn clusters_are_upgraded_under_load_and_taken_back() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "nightly: it restarts daemons thirty times for each released version"]
 async fn clusters_are_taken_back_to_every_release() {
-    for version in Released::versions("clusters_are_taken_back_to_every_release") {
+    for version in Released::versions() {
         upgrade(&version, |_| true).await;
     }
 }
@@ -205,6 +206,11 @@ fn daemons(cluster: &TestCluster) -> Vec<String> {
     [cluster.names("metas"), cluster.names("nodes")].concat()
 }
 
+/// The id of the daemon with this name, if it is a metadata server.
+fn meta_id(name: &str) -> Option<MetaId> {
+    name.strip_prefix("meta-")?.parse().ok().map(MetaId)
+}
+
 /// A cluster whose daemons are replaced while clients work.
 struct Rolling {
     cluster: TestCluster,
@@ -218,7 +224,7 @@ impl Rolling {
     /// For each step, waits until its daemons may stop, stops them, and starts `cadoled` in their place.
     async fn replace<const N: usize>(&self, steps: &[[&str; N]], cadoled: &Path) {
         let Self { cluster, operator, load, .. } = self;
-        for names in steps {
+        for (step, names) in steps.iter().enumerate() {
             cluster.wait_for(operator, HEALING, "nothing is away", away).await;
             for name in names {
                 self.wait_until_it_may_stop(name).await;
@@ -230,7 +236,28 @@ impl Rolling {
             }
             load.go_on(20, &format!("{names:?} run {}", cadoled.display())).await;
             self.use_released_tool(names[0]);
+            // A metadata server of a later step still runs the other version.
+            let later = steps[step + 1..].iter().flatten().find_map(|name| meta_id(name));
+            if let (Some(replaced), Some(later)) = (names.iter().find_map(|name| meta_id(name)), later) {
+                self.lead(replaced).await;
+                self.lead(later).await;
+            }
         }
+    }
+
+    /// Makes a metadata server the leader, and waits until clients have worked under it and the others have its entries.
+    async fn lead(&self, id: MetaId) {
+        let Self { cluster, operator, load, .. } = self;
+        cluster.wait_for(operator, HEALING, "nothing is away", away).await;
+        let leads = format!("meta-{id} leads");
+        eventually(&leads, async || operator.admin().transfer_leader(id).await.ok()).await;
+        load.go_on(20, &leads).await;
+        let index = operator.admin().status().await.expect("a status").applied_index;
+        let behind = |status: &wire::GetStatusReply| {
+            let member = status.members.iter().find(|member| member.matched_index < index);
+            member.map(|member| format!("entry {index} is missing on {member:?}"))
+        };
+        cluster.wait_for(operator, HEALING, "all metadata servers follow", behind).await;
     }
 
     /// Asks `can-stop` first, as operators do. Older leaders do not know this request.

@@ -1,0 +1,100 @@
+//! Decides what happens to a test that lacks something on this machine. No test passes silently without having run.
+//!
+//! On a contributor's machine, the test is skipped and prints a line that says why. In CI, which is wherever the variable
+//! `CI` is set, the test fails unless `CADOLE_SKIP` names the missing [`Prerequisite`]. That variable is a list of names
+//! with commas between them, such as `released,xfs`. It only allows skipping: a test that can run always runs.
+
+use std::io::Write;
+use std::{env, thread};
+
+/// The beginning of the line that a skipped test prints.
+pub const SKIPPED: &str = "SKIPPED ";
+
+/// Something that tests need, and that a machine may lack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Prerequisite {
+    /// `released`: the programs and data of all released versions.
+    ReleasedVersions,
+    /// `root`: root, with FUSE, loop devices, mount namespaces and `mkfs.ext4`.
+    Root,
+    /// `xfs`: the program `mkfs.xfs`.
+    Xfs,
+    /// `io-uring`: a kernel that allows io_uring.
+    IoUring,
+    /// `shm`: a writable `/dev/shm`.
+    SharedMemory,
+    /// `simd`: a processor with all vector instructions that the erasure code can use.
+    Simd,
+    /// `advisories`: a downloaded database of security advisories.
+    Advisories,
+}
+
+impl Prerequisite {
+    fn name(self) -> &'static str {
+        match self {
+            Self::ReleasedVersions => "released",
+            Self::Root => "root",
+            Self::Xfs => "xfs",
+            Self::IoUring => "io-uring",
+            Self::SharedMemory => "shm",
+            Self::Simd => "simd",
+            Self::Advisories => "advisories",
+        }
+    }
+
+    /// Reports that the running test leaves out all or a part of its checks, because this prerequisite is missing.
+    ///
+    /// # Panics
+    ///
+    /// When the test may not be skipped.
+    #[track_caller]
+    #[allow(clippy::panic, reason = "a panic is how a test fails")]
+    pub fn skip(self, reason: &str) {
+        // The test harness names each thread after its test.
+        match self.excuse(thread::current().name().unwrap_or("a test"), reason) {
+            // The harness hides the output of `eprintln!` when a test passes. One write keeps the line in one piece.
+            Ok(line) => drop(std::io::stderr().write_all(format!("{line}\n").as_bytes())),
+            Err(failure) => panic!("{failure}"),
+        }
+    }
+
+    /// Returns the line that reports `check` as skipped, because this prerequisite is missing.
+    ///
+    /// # Errors
+    ///
+    /// When the check may not be skipped. The text says how to allow it.
+    pub fn excuse(self, check: &str, reason: &str) -> Result<String, String> {
+        let variable = |name| env::var(name).unwrap_or_default();
+        let name = self.name();
+        if self.may_be_missing(&variable("CI"), &variable("CADOLE_SKIP")) {
+            Ok(format!("{SKIPPED}{check} ({name}): {reason}"))
+        } else {
+            Err(format!("{check} cannot run: {reason}. To skip it in CI, add `{name}` to CADOLE_SKIP"))
+        }
+    }
+
+    fn may_be_missing(self, ci: &str, allowed: &str) -> bool {
+        matches!(ci, "" | "0" | "false") || allowed.split(',').any(|name| name.trim() == self.name())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Outside of CI, anything may be missing. In CI, only a prerequisite that the list names exactly may be missing.
+    #[test]
+    fn ci_skips_only_what_is_named() {
+        for (ci, allowed, expected) in [
+            ("", "", true),
+            ("false", "", true),
+            ("true", "", false),
+            ("1", "released,xfs", false),
+            ("true", "roots", false),
+            ("true", "root", true),
+            ("true", "released, root", true),
+        ] {
+            assert_eq!(Prerequisite::Root.may_be_missing(ci, allowed), expected, "{ci:?}, {allowed:?}");
+        }
+    }
+}
