@@ -7,7 +7,7 @@ use env::Disk;
 use proto::{
     ClusterId, DiskUuid, Epoch, ExtentId, GroupId, ShardName, SlotIndex, StripeIndex, TenantTag, Timestamp,
 };
-use store::superblock::{self, Found, Superblock};
+use store::superblock::{self, DiskState, Superblock};
 use store::{CheckedShard, NewShard, StoreError};
 
 const CLUSTER: ClusterId = ClusterId(1);
@@ -25,8 +25,8 @@ pub const STRIPES: u64 = 256;
 /// When the disk cannot be used.
 pub async fn formatted<D: Disk>(disk: &D) -> anyhow::Result<Superblock> {
     match superblock::inspect(disk, CLUSTER).await.context("the disk")? {
-        Found::Ours(superblock) => Ok(superblock),
-        Found::Fresh => {
+        DiskState::Ours(superblock) => Ok(superblock),
+        DiskState::Fresh => {
             let segment_bytes = superblock::segment_bytes(disk.space().await?.capacity_bytes);
             let (uuid, created) = (DiskUuid(2), Timestamp::ZERO);
             let superblock = Superblock { cluster: CLUSTER, uuid, created, salt: 3, segment_bytes };

@@ -60,7 +60,7 @@ impl<E: Env> Bucket<E> {
     /// as the receipt says. Before that, no part of the object is visible. A put holds at most three stripes in
     /// memory.
     ///
-    /// The whole put must end within an hour of cluster time, the lifetime of a grant. If the future is dropped
+    /// The whole put must end within an hour of cluster time, the lifetime of a write lease. If the future is dropped
     /// before the end, the key stays unchanged, unless the commit was in progress at that moment.
     ///
     /// # Errors

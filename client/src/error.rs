@@ -85,7 +85,7 @@ impl SourceError {
 /// A put ended without a receipt.
 ///
 /// Unless the error is [`PutError::Unknown`], the put changed nothing that is visible under the key. The nodes
-/// drop the written shards once the grant is over.
+/// drop the written shards once the write lease has expired.
 #[derive(Debug, thiserror::Error)]
 pub enum PutError {
     /// The request breaks a rule.

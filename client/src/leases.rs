@@ -1,4 +1,4 @@
-//! Grants to write. Several short puts share a grant, which saves each of them a question to the metadata service.
+//! Write leases. Several short puts share a lease, which saves each of them a question to the metadata service.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,25 +9,25 @@ use proto::{BucketName, TenantName, Timestamp};
 
 use crate::group::Group;
 
-/// Number of puts that use a kept grant. Then the metadata service chooses other groups, which spreads the load.
+/// Number of puts that use a kept lease. Then the metadata service chooses other groups, which spreads the load.
 const USES: usize = 16;
-/// How long a grant is kept. The metadata service may prefer other groups by then.
+/// How long a lease is kept. The metadata service may prefer other groups by then.
 const KEPT_FOR: Duration = Duration::from_secs(1);
-/// Maximum number of buckets whose grants are kept.
+/// Maximum number of buckets whose leases are kept.
 const BUCKETS_MAX: usize = 256;
 
-/// A grant, and the groups to which the put may write.
+/// A lease, and the groups to which the put may write.
 #[derive(Clone)]
-pub(crate) struct Grant {
+pub(crate) struct WriteLease {
     pub(crate) granted: Timestamp,
-    /// The proof of the grant for nodes.
-    pub(crate) proof: bytes::Bytes,
+    /// The capability token that proves the lease to nodes.
+    pub(crate) token: bytes::Bytes,
     pub(crate) small_bytes_max: usize,
     pub(crate) small_groups: Vec<Group>,
     pub(crate) groups: Vec<Group>,
 }
 
-impl Grant {
+impl WriteLease {
     /// The groups for small objects, or the groups for larger objects.
     pub(crate) fn offered(&self, is_small: bool) -> &[Group] {
         if is_small { &self.small_groups } else { &self.groups }
@@ -44,59 +44,65 @@ impl Grant {
         groups.map(|group| group.geometry().stripe_bytes()).max().unwrap_or(0)
     }
 
-    /// An object size for which the next grants have groups of this kind only.
+    /// An object size for which the next leases have groups of this kind only.
     pub(crate) fn size_of_kind(&self, is_small: bool) -> u64 {
         let small_max = self.small_bytes_max as u64;
         if is_small { small_max } else { small_max.max(INLINE_BYTES_MAX as u64) + 1 }
     }
 }
 
-/// The latest grant of each bucket.
+/// The latest lease of each bucket.
 #[derive(Default)]
-pub(crate) struct Grants(BTreeMap<(TenantName, BucketName), Kept>);
+pub(crate) struct WriteLeases(BTreeMap<(TenantName, BucketName), Kept>);
 
 struct Kept {
-    grant: Grant,
+    lease: WriteLease,
     until: Monotonic,
     uses: usize,
 }
 
-impl Grants {
-    /// Keeps a grant that offers groups for objects of all sizes. Any other grant would send objects to groups that are
+impl WriteLeases {
+    /// Keeps a lease that offers groups for objects of all sizes. Any other lease would send objects to groups that are
     /// not the best for their size.
-    pub(crate) fn keep(&mut self, tenant: &TenantName, bucket: &BucketName, grant: &Grant, now: Monotonic) {
-        if !grant.offers_all_kinds() {
+    pub(crate) fn keep(
+        &mut self,
+        tenant: &TenantName,
+        bucket: &BucketName,
+        lease: &WriteLease,
+        now: Monotonic,
+    ) {
+        if !lease.offers_all_kinds() {
             return;
         }
         if self.0.len() >= BUCKETS_MAX {
             self.0.retain(|_, kept| kept.until > now);
         }
         if self.0.len() < BUCKETS_MAX {
-            let kept = Kept { grant: grant.clone(), until: now.after(KEPT_FOR), uses: 0 };
+            let kept = Kept { lease: lease.clone(), until: now.after(KEPT_FOR), uses: 0 };
             self.0.insert((tenant.clone(), bucket.clone()), kept);
         }
     }
 
-    /// Returns the kept grant of the bucket. Each use begins with another group.
+    /// Returns the kept lease of the bucket. Each use begins with another group.
     pub(crate) fn reuse(
         &mut self,
         tenant: &TenantName,
         bucket: &BucketName,
         now: Monotonic,
-    ) -> Option<Grant> {
+    ) -> Option<WriteLease> {
         let kept = self.0.get_mut(&(tenant.clone(), bucket.clone()))?;
         if kept.until <= now || kept.uses == USES {
             return None;
         }
         kept.uses += 1;
-        for groups in [&mut kept.grant.small_groups, &mut kept.grant.groups] {
+        for groups in [&mut kept.lease.small_groups, &mut kept.lease.groups] {
             let used = 1.min(groups.len());
             groups.rotate_left(used);
         }
-        Some(kept.grant.clone())
+        Some(kept.lease.clone())
     }
 
-    /// Forgets the grant of the bucket, after a put that used it has failed.
+    /// Forgets the lease of the bucket, after a put that used it has failed.
     pub(crate) fn forget(&mut self, tenant: &TenantName, bucket: &BucketName) {
         self.0.remove(&(tenant.clone(), bucket.clone()));
     }
@@ -109,10 +115,10 @@ mod tests {
     use super::*;
     use crate::group::tests::group;
 
-    fn grant(groups: u32) -> Grant {
+    fn lease(groups: u32) -> WriteLease {
         let numbered = |id| Group { id: GroupId(id), ..group(4, 2) };
-        Grant {
-            proof: bytes::Bytes::new(),
+        WriteLease {
+            token: bytes::Bytes::new(),
             granted: Timestamp::from_millis(5),
             small_bytes_max: 0,
             small_groups: Vec::new(),
@@ -120,56 +126,57 @@ mod tests {
         }
     }
 
-    /// A grant is used a limited number of times and for a limited time, for its own bucket only. The first group changes
+    /// A lease is used a limited number of times and for a limited time, for its own bucket only. The first group changes
     /// with each use.
     #[test]
-    fn grants_are_used_for_a_while() {
+    fn leases_are_used_for_a_while() {
         let (tenant, bucket): (TenantName, BucketName) =
             ("dijon".parse().unwrap(), "archive".parse().unwrap());
-        let (mut grants, start) = (Grants::default(), Monotonic::new(Duration::from_secs(5)));
-        assert!(grants.reuse(&tenant, &bucket, start).is_none());
-        grants.keep(&tenant, &bucket, &grant(3), start);
-        assert!(grants.reuse(&tenant, &"other".parse().unwrap(), start).is_none());
-        let firsts = |grants: &mut Grants, now| -> Vec<u32> {
-            let grants = std::iter::from_fn(|| grants.reuse(&tenant, &bucket, now));
-            grants.map(|grant| grant.groups[0].id.0).collect()
+        let (mut leases, start) = (WriteLeases::default(), Monotonic::new(Duration::from_secs(5)));
+        assert!(leases.reuse(&tenant, &bucket, start).is_none());
+        leases.keep(&tenant, &bucket, &lease(3), start);
+        assert!(leases.reuse(&tenant, &"other".parse().unwrap(), start).is_none());
+        let firsts = |leases: &mut WriteLeases, now| -> Vec<u32> {
+            let leases = std::iter::from_fn(|| leases.reuse(&tenant, &bucket, now));
+            leases.map(|lease| lease.groups[0].id.0).collect()
         };
-        let firsts_used = firsts(&mut grants, start);
+        let firsts_used = firsts(&mut leases, start);
         assert_eq!((firsts_used.len(), &firsts_used[..4]), (USES, &[2, 3, 1, 2][..]));
 
-        grants.keep(&tenant, &bucket, &grant(3), start);
-        assert!(firsts(&mut grants, start.after(KEPT_FOR)).is_empty());
-        grants.keep(&tenant, &bucket, &grant(3), start);
-        grants.forget(&tenant, &bucket);
-        assert!(firsts(&mut grants, start).is_empty());
+        leases.keep(&tenant, &bucket, &lease(3), start);
+        assert!(firsts(&mut leases, start.after(KEPT_FOR)).is_empty());
+        leases.keep(&tenant, &bucket, &lease(3), start);
+        leases.forget(&tenant, &bucket);
+        assert!(firsts(&mut leases, start).is_empty());
     }
 
-    /// A grant for objects of one kind is not kept, because it would be used for objects of the other kind.
+    /// A lease for objects of one kind is not kept, because it would be used for objects of the other kind.
     #[test]
-    fn grants_for_one_kind_are_not_kept() {
+    fn leases_for_one_kind_are_not_kept() {
         let (tenant, bucket): (TenantName, BucketName) =
             ("dijon".parse().unwrap(), "archive".parse().unwrap());
-        let (mut grants, now) = (Grants::default(), Monotonic::default());
-        let only_large = Grant { small_bytes_max: 65_536, ..grant(3) };
-        let only_small = Grant { groups: Vec::new(), small_groups: grant(3).groups, ..only_large.clone() };
-        for one_kind in [only_large, only_small, grant(0)] {
-            grants.keep(&tenant, &bucket, &one_kind, now);
-            assert!(grants.reuse(&tenant, &bucket, now).is_none());
+        let (mut leases, now) = (WriteLeases::default(), Monotonic::default());
+        let only_large = WriteLease { small_bytes_max: 65_536, ..lease(3) };
+        let only_small =
+            WriteLease { groups: Vec::new(), small_groups: lease(3).groups, ..only_large.clone() };
+        for one_kind in [only_large, only_small, lease(0)] {
+            leases.keep(&tenant, &bucket, &one_kind, now);
+            assert!(leases.reuse(&tenant, &bucket, now).is_none());
         }
     }
 
-    /// The number of buckets is bounded. New grants replace expired grants.
+    /// The number of buckets is bounded. New leases replace expired leases.
     #[test]
     fn memory_is_bounded() {
         let tenant: TenantName = "dijon".parse().unwrap();
         let bucket = |number: usize| -> BucketName { format!("bucket-{number}").parse().unwrap() };
-        let (mut grants, now) = (Grants::default(), Monotonic::default());
+        let (mut leases, now) = (WriteLeases::default(), Monotonic::default());
         for number in 0..2 * BUCKETS_MAX {
-            grants.keep(&tenant, &bucket(number), &grant(1), now);
+            leases.keep(&tenant, &bucket(number), &lease(1), now);
         }
-        assert_eq!(grants.0.len(), BUCKETS_MAX);
+        assert_eq!(leases.0.len(), BUCKETS_MAX);
         let later = now.after(KEPT_FOR);
-        grants.keep(&tenant, &bucket(9999), &grant(1), later);
-        assert!(grants.0.len() == 1 && grants.reuse(&tenant, &bucket(9999), later).is_some());
+        leases.keep(&tenant, &bucket(9999), &lease(1), later);
+        assert!(leases.0.len() == 1 && leases.reuse(&tenant, &bucket(9999), later).is_some());
     }
 }

@@ -9,9 +9,9 @@ use env::{Clock, Env, Lock, NetError, Rng};
 use proto::{ClusterId, CommandId, ErrorCode, ExtentId, GroupId, Request, Timestamp, limits, wire};
 
 use crate::error::Error;
-use crate::grants::Grants;
 use crate::group::{Group, SlotPlace};
 use crate::latency::Latencies;
+use crate::leases::WriteLeases;
 use crate::options::Options;
 use crate::suspects::Suspects;
 
@@ -25,7 +25,7 @@ pub(crate) struct Session<E: Env> {
     pub(crate) extent_stripes_max: AtomicU64,
     suspects: Lock<Suspects>,
     latencies: Lock<Latencies>,
-    grants: Lock<Grants>,
+    leases: Lock<WriteLeases>,
 }
 
 impl<E: Env> Session<E> {
@@ -33,8 +33,8 @@ impl<E: Env> Session<E> {
         let local = Local::new();
         let leader = Leader::new(Caller::new(env.clone(), local.clone()), options.metas.clone());
         let extent_stripes_max = AtomicU64::new(u64::MAX);
-        let (suspects, latencies, grants) = (Lock::default(), Lock::default(), Lock::default());
-        Self { env, local, leader, options, extent_stripes_max, suspects, latencies, grants }
+        let (suspects, latencies, leases) = (Lock::default(), Lock::default(), Lock::default());
+        Self { env, local, leader, options, extent_stripes_max, suspects, latencies, leases }
     }
 
     /// Asks the metadata service, within `Options::timeout`.
@@ -129,8 +129,8 @@ impl<E: Env> Session<E> {
         self.latencies.lock()
     }
 
-    pub(crate) fn grants(&self) -> MutexGuard<'_, Grants> {
-        self.grants.lock()
+    pub(crate) fn leases(&self) -> MutexGuard<'_, WriteLeases> {
+        self.leases.lock()
     }
 
     fn suspects(&self) -> MutexGuard<'_, Suspects> {

@@ -22,8 +22,8 @@ use tracing::{debug, error, info, warn};
 
 use crate::options::DiskOptions;
 use crate::retry::Retry;
-use store::superblock::{self, Found, Superblock, SuperblockError};
-use store::trouble;
+use store::fault_cause;
+use store::superblock::{self, DiskState, Superblock, SuperblockError};
 use store::{ShardStore, StoreError, StoreReport, open_index};
 
 /// How long a report waits for the answer of a disk. Heartbeats wait for reports.
@@ -135,10 +135,10 @@ impl OpenError {
 
     fn trouble(&self) -> DiskTrouble {
         match self {
-            Self::Superblock(SuperblockError::Storage(error)) => trouble::of_disk(error),
+            Self::Superblock(SuperblockError::Storage(error)) => fault_cause::of_disk(error),
             Self::Superblock(_) => DiskTrouble::Refused,
             Self::ReadOnly(_) => DiskTrouble::ReadOnly,
-            Self::Index(error) => trouble::of_index(error),
+            Self::Index(error) => fault_cause::of_index(error),
             Self::Store(StoreError::IndexFailed(_) | StoreError::IndexDamaged(_)) => DiskTrouble::Index,
             Self::Store(StoreError::Busy(_)) => DiskTrouble::OpenFiles,
             Self::Store(_) => DiskTrouble::Broken,
@@ -410,8 +410,8 @@ impl<E: DaemonEnv> Slot<E> {
     ) -> Result<StoreOf<E>, OpenError> {
         let limit_bytes = self.options.capacity.map(|capacity| capacity.0);
         let superblock = match superblock::inspect(&disk, cluster).await? {
-            Found::Ours(superblock) => superblock,
-            Found::Fresh => {
+            DiskState::Ours(superblock) => superblock,
+            DiskState::Fresh => {
                 let (uuid, salt) = (DiskUuid(env.rng().u128()), env.rng().u64());
                 let room = disk.space().await.map_err(SuperblockError::from)?.capacity_bytes;
                 let segment_bytes = superblock::segment_bytes(limit_bytes.unwrap_or(u64::MAX).min(room));

@@ -6,7 +6,7 @@
 //!  metadata ◄── agent: register, heartbeat │ lost shards
 //!  service  ◄── work: take, do, report ────┤
 //!           │          └─ rebuild: copy or reconstruct from peers
-//!           ◄── audit: compare ─────────────┤
+//!           ◄── reconcile: compare ─────────┤
 //!               scrub: read and verify ─────┘
 //! ```
 //!
@@ -24,7 +24,7 @@
 //! The seam, `env`, provides disks and the network.
 //!
 //! Decisions are plain functions with tests of their own: which writes to accept, which disks to ask for a shard, which
-//! work to begin, and which shards an audit finds orphaned, superfluous or lost. The crate [`store`] has the superblock
+//! work to begin, and which shards reconciliation finds orphaned, superfluous or lost. The crate [`store`] has the superblock
 //! of a disk and the records of its log.
 
 mod coalesce;

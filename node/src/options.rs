@@ -44,21 +44,21 @@ pub struct Options {
     /// Stripes of one extent that the node reconstructs at the same time.
     pub repair_stripes_in_flight: usize,
     /// The node reads and verifies each shard once in about this time.
-    pub audit_period: Duration,
+    pub scrub_period: Duration,
     /// The node compares the shards of each stripe with one another once in about this time; [`Duration::MAX`] to compare
     /// them only when an operator starts a scrub.
     pub parity_period: Duration,
-    /// Largest rate at which audits and comparisons read a disk; 0 for no limit. A scrub that an operator starts may
+    /// Largest rate at which scrubs and parity checks read a disk; 0 for no limit. A scrub that an operator starts may
     /// have another rate.
     pub scrub_bytes_per_s: u64,
-    /// The hours in which audits and comparisons read disks. A scrub that an operator starts reads at any hour.
+    /// The hours in which scrubs and parity checks read disks. A scrub that an operator starts reads at any hour.
     pub scrub_hours: Hours,
     /// Time between two searches for orphaned shards.
     pub orphan_period: Duration,
     /// Largest number of entries in a page of work, extents or shards. Simulations set a small one, since their clusters would
     /// otherwise have a single page.
     pub page_max: usize,
-    /// Largest number of lost shards that wait for a report, and of doubted shards that wait for their nodes. Further ones are
+    /// Largest number of lost shards that wait for a report, and of suspect shards that wait for their nodes. Further ones are
     /// found again later. Simulations set a small one, too.
     pub queue_max: usize,
     /// The newest level that this node knows. Only simulations of older software set an older one.
@@ -100,7 +100,7 @@ impl Options {
             payload_bytes_in_flight: ByteSize(64 << 20),
             repair_bytes_in_flight,
             repair_stripes_in_flight: 4,
-            audit_period: Duration::from_hours(14 * 24),
+            scrub_period: Duration::from_hours(14 * 24),
             parity_period: Duration::from_hours(56 * 24),
             scrub_bytes_per_s: 64 << 20,
             scrub_hours: Hours::default(),
@@ -148,12 +148,12 @@ impl Options {
             return refuse("times between heartbeats and retries cannot be zero".to_owned());
         }
         let periods = [
-            ("audit_period_s", self.audit_period),
+            ("audit_period_s", self.scrub_period),
             ("parity_period_s", self.parity_period),
             ("orphan_period_s", self.orphan_period),
         ];
         if let Some((key, _)) = periods.iter().find(|(_, period)| period.is_zero()) {
-            return refuse(format!("node.{key} is 0: audits would read the disks without a pause"));
+            return refuse(format!("node.{key} is 0: the node would read its disks without a pause"));
         }
         if self.repair_stripes_in_flight == 0 {
             return refuse("repair_stripes_in_flight cannot be 0".to_owned());
@@ -198,15 +198,15 @@ mod tests {
         no_meta.metas.clear();
         let mut tiny = options(vec![disk("a", "/a")]);
         tiny.payload_bytes_in_flight = ByteSize(1);
-        let mut no_audit = options(vec![disk("a", "/a")]);
-        no_audit.orphan_period = Duration::ZERO;
+        let mut no_pause = options(vec![disk("a", "/a")]);
+        no_pause.orphan_period = Duration::ZERO;
         for (bad, part) in [
             (options(vec![]), "no disks"),
             (options(vec![disk("a", "/a"), disk("a", "/b")]), "named a"),
             (options(vec![disk("a", "/a"), disk("b", "/a/")]), "path /a/"),
             (no_meta, "no metadata server"),
             (tiny, "4 MiB"),
-            (no_audit, "audits"),
+            (no_pause, "without a pause"),
         ] {
             let error = bad.validate().expect_err(part).to_string();
             assert!(error.contains(part), "{error}");

@@ -9,7 +9,7 @@ use tracing::{info, warn};
 use crate::membership::agent;
 use crate::node::Node;
 use crate::options::{Options, StartError};
-use crate::repair::{audit, work};
+use crate::repair::{reconcile, work};
 use crate::traffic::budget::DiskBudget;
 use crate::traffic::service::ShardService;
 
@@ -53,7 +53,7 @@ impl<E: DaemonEnv> Server<E> {
             env.spawn().spawn("serve", serving),
             env.spawn().spawn("agent", agent::run(node.clone())),
             env.spawn().spawn("work", work::run(node.clone())),
-            env.spawn().spawn("audit", audit::run(node.clone())),
+            env.spawn().spawn("reconcile", reconcile::run(node.clone())),
         ];
         tasks.extend(disks.map(|place| env.spawn().spawn("disk", agent::open_disk(node.clone(), place))));
         Ok(Self { node, address, tasks })

@@ -7,7 +7,7 @@ use env::{Disks, Kvs, StorageErrorKind};
 use os::disk::{EngineChoice, OsDisk, OsDisks};
 use os::kv::{OsKv, OsKvs};
 use proto::{ClusterId, DiskUuid, ExtentId, GroupId, ShardName, SlotIndex, StripeIndex, Timestamp};
-use store::superblock::{self, Found, Superblock};
+use store::superblock::{self, DiskState, Superblock};
 use store::{INDEX_TABLES, ShardStore};
 use tokio::task::JoinHandle;
 
@@ -57,8 +57,8 @@ impl LogDisk {
         std::fs::create_dir_all(dir.join("disk")).map_err(|error| error.to_string())?;
         let disk = self.disk(dir).await?;
         let superblock = match superblock::inspect(&disk, CLUSTER).await.map_err(|error| error.to_string())? {
-            Found::Ours(superblock) => superblock,
-            Found::Fresh => {
+            DiskState::Ours(superblock) => superblock,
+            DiskState::Fresh => {
                 let (uuid, created, segment_bytes) = (DiskUuid(2), Timestamp::ZERO, self.segment_bytes);
                 let superblock = Superblock { cluster: CLUSTER, uuid, created, salt: 3, segment_bytes };
                 superblock::format(&disk, &superblock).await.map_err(|error| error.to_string())?;

@@ -9,7 +9,7 @@ use env::{
 };
 use futures_util::FutureExt;
 use proto::ShardName;
-use store::survey::{self, SurveyError};
+use store::offline::{self, OfflineError};
 
 /// Length of a record's header, which precedes the shard. See docs/internals/formats.md.
 pub const HEADER_BYTES: u64 = 4096;
@@ -83,14 +83,14 @@ pub fn all(dir: &Path) -> Vec<Shard> {
 
 fn collect(dir: &Path, node: &str, found: &mut Vec<Shard>) {
     if dir.join("superblock").exists() {
-        // Reading these files never waits. If a disk changes during the survey, the survey is repeated.
-        let looked = || survey::survey(Looking(dir.to_owned())).now_or_never().expect("files never wait");
-        let survey = match looked().or_else(|_| looked()) {
-            Ok(survey) => survey,
-            Err(SurveyError::NoDisk) => return,
+        // Reading these files never waits. If a disk changes while it is read, it is read again.
+        let looked = || offline::inventory(Looking(dir.to_owned())).now_or_never().expect("files never wait");
+        let inventory = match looked().or_else(|_| looked()) {
+            Ok(inventory) => inventory,
+            Err(OfflineError::NoDisk) => return,
             Err(error) => panic!("{}: {error}", dir.display()),
         };
-        found.extend(survey.shards.into_iter().map(|shard| Shard {
+        found.extend(inventory.shards.into_iter().map(|shard| Shard {
             node: node.to_owned(),
             path: dir.join(shard.place.file.as_str()),
             offset: shard.place.offset,

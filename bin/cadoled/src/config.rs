@@ -212,7 +212,7 @@ mod defaults {
         expiry_every_ms: u64 = millis(meta::Options::new(MetaId(1), "").expiry_every);
         snapshot_every_entries: u64 = RaftTimings::default().snapshot_every_entries;
         log_entries_kept: u64 = RaftTimings::default().entries_kept;
-        audit_period_s: u64 = node().audit_period.as_secs();
+        audit_period_s: u64 = node().scrub_period.as_secs();
         parity_period_s: u64 = node().parity_period.as_secs();
         scrub_bytes_per_s: u64 = node().scrub_bytes_per_s;
         orphan_period_s: u64 = node().orphan_period.as_secs();
@@ -427,7 +427,7 @@ impl Node {
             self.disks.iter().map(disk).collect(),
         );
         options.advertise.clone_from(&self.advertise);
-        options.audit_period = Duration::from_secs(self.audit_period_s);
+        options.scrub_period = Duration::from_secs(self.audit_period_s);
         options.parity_period = match self.parity_period_s {
             0 => Duration::MAX,
             seconds => Duration::from_secs(seconds),

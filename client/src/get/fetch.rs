@@ -52,8 +52,8 @@ impl<E: Env> Fetch<E> {
         let deadline = clock.now().after(self.timeout);
         let group = &self.extent.group;
         let slots = SlotMask::first(group.slots()).iter();
-        let standings: Vec<PlaceQuality> = slots.map(|slot| self.leadership(slot)).collect();
-        let mut read = StripeRead::new(&group.codec, &self.part, &standings);
+        let qualities: Vec<PlaceQuality> = slots.map(|slot| self.quality(slot)).collect();
+        let mut read = StripeRead::new(&group.codec, &self.part, &qualities);
         let mut reasons = Vec::new();
         let (mut is_stale, mut passing) = (false, SlotMask::EMPTY);
         let mut calls = FuturesUnordered::new();
@@ -145,7 +145,7 @@ impl<E: Env> Fetch<E> {
             first_block: blocks.first,
             blocks: blocks.end - blocks.first,
             digest: false,
-            grant: extent.grant.clone(),
+            grant: extent.token.clone(),
         };
         let left = deadline.since(self.session.env.clock().now());
         if left.as_millis() == 0 {
@@ -157,7 +157,7 @@ impl<E: Env> Fetch<E> {
         check(&head, payload, blocks, self.part.shard_bytes, self.tag).map_err(CallError::Failed)
     }
 
-    fn leadership(&self, slot: SlotIndex) -> PlaceQuality {
+    fn quality(&self, slot: SlotIndex) -> PlaceQuality {
         let place = self.extent.group.place(slot);
         if self.extent.missing.contains(slot) {
             PlaceQuality::Missing

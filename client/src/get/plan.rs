@@ -32,7 +32,7 @@ pub(crate) struct Plan {
 #[derive(Debug)]
 pub(crate) struct PlannedExtent {
     pub(crate) id: ExtentId,
-    pub(crate) grant: Bytes,
+    pub(crate) token: Bytes,
     pub(crate) group: Arc<Group>,
     pub(crate) missing: SlotMask,
     /// Offset of the extent in the object.
@@ -69,9 +69,9 @@ impl Plan {
         let groups: BTreeMap<GroupId, Arc<Group>> = groups.collect::<Result<_, InvalidInput>>()?;
         let mut start = reply.extents_from;
         let mut extents = Vec::with_capacity(reply.extents.len());
-        let mut grants = reply.grants.into_iter();
+        let mut tokens = reply.grants.into_iter();
         for extent in reply.extents {
-            let extent = PlannedExtent::parse(extent, grants.next().unwrap_or_default(), &groups, start)?;
+            let extent = PlannedExtent::parse(extent, tokens.next().unwrap_or_default(), &groups, start)?;
             start = start.saturating_add(extent.layout.extent_bytes());
             extents.push(Arc::new(extent));
         }
@@ -132,7 +132,7 @@ impl Plan {
 impl PlannedExtent {
     fn parse(
         wire: wire::Extent,
-        grant: Bytes,
+        token: Bytes,
         groups: &BTreeMap<GroupId, Arc<Group>>,
         start: u64,
     ) -> Result<Self, InvalidInput> {
@@ -141,7 +141,7 @@ impl PlannedExtent {
             .get(&id)
             .ok_or_else(|| InvalidInput::new(format!("group {id} of an extent is not given")))?;
         Ok(Self {
-            grant,
+            token,
             id: ExtentId::from_wire(&wire.id)?,
             missing: SlotMask::from_wire(wire.missing, group.slots())?,
             layout: group.geometry().extent(wire.length)?,

@@ -1,4 +1,4 @@
-//! The hints about their object that the shards of an extent carry.
+//! The back-references to their object that the shards of an extent carry. Their wire type is [`ObjectHint`].
 
 use bytes::Bytes;
 use codec::{Geometry, StripeDigests};
@@ -21,16 +21,16 @@ pub(super) struct ObjectFacts<'a> {
     pub(super) encryption: &'a Bytes,
 }
 
-/// The hints of one extent. Apart from the digests, all stripes have equal hints, except for the last stripe of
-/// the object. So the hint is encoded only once.
+/// The back-references of one extent. Apart from the digests, all stripes have equal back-references, except for the last stripe of
+/// the object. So the back-reference is encoded only once.
 #[derive(Debug)]
-pub(super) struct Hints {
+pub(super) struct BackReferences {
     hint: ObjectHint,
     encoded: Bytes,
 }
 
-impl Hints {
-    /// Creates the hints of an extent that begins `before` bytes into the object. The put has begun `begun`
+impl BackReferences {
+    /// Creates the back-references of an extent that begins `before` bytes into the object. The put has begun `begun`
     /// extents before this one.
     pub(super) fn new(facts: ObjectFacts<'_>, put: ExtentId, begun: u32, before: u64) -> Self {
         let ObjectFacts { tenant, bucket, key, geometry, object_bytes, part, encryption } = facts;
@@ -53,7 +53,7 @@ impl Hints {
         Self { encoded: hint.encode(), hint }
     }
 
-    /// Returns the hint for the shards of a stripe that has `stripe_bytes` bytes of the object. `shards` has
+    /// Returns the back-reference for the shards of a stripe that has `stripe_bytes` bytes of the object. `shards` has
     /// the correct digests of these shards.
     pub(super) fn of_stripe(&mut self, stripe_bytes: usize, shards: &StripeDigests) -> Bytes {
         let stripe_bytes = narrow(stripe_bytes);
@@ -76,7 +76,7 @@ mod tests {
 
     use super::*;
 
-    /// The hint of every stripe has the correct digests of its shards. The hint of the short last stripe says
+    /// The back-reference of every stripe has the correct digests of its shards. The back-reference of the short last stripe says
     /// where the object ends.
     #[test]
     fn stripes_have_hints() {
@@ -92,14 +92,14 @@ mod tests {
             part: None,
             encryption: &Bytes::from_static(b"key"),
         };
-        let mut hints = Hints::new(facts, ExtentId(9), 1, 262_144);
+        let mut back_references = BackReferences::new(facts, ExtentId(9), 1, 262_144);
         let digests = [1, 2].map(|byte| {
             let stripe = Bytes::from(vec![byte; 262_144]);
             StripeDigests::of(&Codec::new(geometry), &stripe).unwrap()
         });
-        let said = hints.of_stripe(262_144, &digests[0]);
+        let said = back_references.of_stripe(262_144, &digests[0]);
         assert_eq!(proto::hint::digests(&said), digests[0].as_slice());
-        let short = hints.of_stripe(75_712, &digests[1]);
+        let short = back_references.of_stripe(75_712, &digests[1]);
         assert_eq!(proto::hint::digests(&short), digests[1].as_slice());
         let (full, short) = (ObjectHint::decode(said).unwrap(), ObjectHint::decode(short).unwrap());
         assert_eq!((full.stripe_bytes, full.extent, full.extent_offset), (262_144, 1, 262_144));

@@ -14,8 +14,8 @@ use proto::{
     Epoch, ErrorCode, ExtentId, Failure, GroupId, ShardName, SlotIndex, StripeIndex, TenantTag, wire,
 };
 
+use super::back_references::BackReferences;
 use super::choice::Choice;
-use super::hint::Hints;
 use super::progress::Progress;
 use super::shard::{ShardDone, ShardWrite, Unsent};
 use crate::error::{PutError, Reasons};
@@ -71,7 +71,7 @@ pub(super) enum End {
 pub(super) struct ExtentWriter<'a, E: Env> {
     session: &'a Session<E>,
     tag: TenantTag,
-    grant: Bytes,
+    token: Bytes,
     id: ExtentId,
     /// The group's epoch at the start. The record of the extent has this epoch.
     epoch: Epoch,
@@ -79,7 +79,7 @@ pub(super) struct ExtentWriter<'a, E: Env> {
     group: Group,
     limits: Limits,
     progress: Progress,
-    hints: Hints,
+    back_references: BackReferences,
     /// The bytes of the stripes that `progress` has in its window.
     window: VecDeque<Bytes>,
     length: u64,
@@ -98,23 +98,23 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
     pub(super) fn new(
         session: &'a Session<E>,
         tag: TenantTag,
-        grant: Bytes,
+        token: Bytes,
         id: ExtentId,
         choice: Choice,
-        hints: Hints,
+        back_references: BackReferences,
         limits: Limits,
     ) -> Self {
         let Choice { group, missing } = choice;
         Self {
             session,
             tag,
-            grant,
+            token,
             id,
             epoch: group.epoch,
             limits,
             progress: Progress::new(group.geometry().shards_needed(), group.slots(), missing),
             group,
-            hints,
+            back_references,
             window: VecDeque::with_capacity(WINDOW_STRIPES),
             length: 0,
             refreshes: 0,
@@ -192,7 +192,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
         let (digests, encoded, mut checksums) = encoded.map_err(|error| {
             PutError::Invalid(proto::InvalidInput::new(format!("a stripe cannot be encoded: {error}")))
         })?;
-        let hint = self.hints.of_stripe(bytes.len(), &digests);
+        let hint = self.back_references.of_stripe(bytes.len(), &digests);
         self.window.push_back(bytes);
         let (stripe, slots) = self.progress.begin();
         let mut shards = encoded.into_shards();
@@ -209,7 +209,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
         let place = self.group.place(slot);
         let name = ShardName { group: self.group.id, extent: self.id, stripe, slot };
         let call = wire::WriteShard {
-            grant: self.grant.clone(),
+            grant: self.token.clone(),
             shard: Some(name.into()),
             disk: place.disk.0,
             epoch: self.group.epoch.0,

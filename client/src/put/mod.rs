@@ -6,9 +6,9 @@
 //! another group. One commit at the end makes the whole object visible. The commit names the slots that miss
 //! shards, including the slots that moved during the put.
 
+mod back_references;
 mod choice;
 mod extent;
-mod hint;
 mod progress;
 mod shard;
 
@@ -29,15 +29,15 @@ use proto::{
 };
 
 use crate::error::{Error, PutError, SourceError};
-use crate::grants::Grant;
 use crate::group::Group;
+use crate::leases::WriteLease;
 use crate::object::Receipt;
 use crate::options::PutOptions;
 use crate::session::Session;
 use crate::source::{Feed, Idle, Source};
+use back_references::{BackReferences, ObjectFacts};
 use choice::{BadPlaces, choose};
 use extent::{End, ExtentWriter, Limits, Written, slots_missing};
-use hint::{Hints, ObjectFacts};
 
 /// Number of consecutive extents without any written stripe, before the put fails.
 const FAILED_EXTENTS_MAX: u32 = 6;
@@ -68,7 +68,7 @@ pub(crate) struct Put<'a, E: Env> {
     idle: Idle,
 }
 
-/// The size of an object, as far as it is known when a grant is requested.
+/// The size of an object, as far as it is known when a lease is requested.
 #[derive(Clone, Copy)]
 enum Size {
     Known(u64),
@@ -85,7 +85,7 @@ struct Body {
     size: u64,
     crc32c: u32,
     facts: Option<wire::S3Facts>,
-    /// The bytes of an object that was written under a kept grant, which may be out of date.
+    /// The bytes of an object that was written under a kept lease, which may be out of date.
     again: Option<VecDeque<Bytes>>,
 }
 
@@ -123,18 +123,18 @@ impl<'a, E: Env> Put<'a, E> {
         self.commit(body).await
     }
 
-    /// Writes all bytes of the source. A short object may use a kept grant if `may_reuse` is set.
+    /// Writes all bytes of the source. A short object may use a kept lease if `may_reuse` is set.
     async fn store<S: Source>(&self, source: S, may_reuse: bool) -> Result<Body, PutError> {
         let mut feed = Feed::new(source, self.idle.clone());
         let mut early = None;
         if let Some(bytes) = self.options.size_hint.filter(|bytes| *bytes > INLINE_BYTES_MAX as u64) {
             let mut first_bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
             if first_bytes > SHORT_BYTES_MAX {
-                // The grant is requested before the source is read, so that the sender of a large object learns at
+                // The lease is requested before the source is read, so that the sender of a large object learns at
                 // once that there is no place for it.
-                let grant = self.open(Size::Known(bytes), &[]).await?;
-                first_bytes = first_bytes.min(grant.stripe_bytes_max());
-                early = Some(grant);
+                let lease = self.open(Size::Known(bytes), &[]).await?;
+                first_bytes = first_bytes.min(lease.stripe_bytes_max());
+                early = Some(lease);
             }
             feed.begin_with(first_bytes);
         }
@@ -147,16 +147,16 @@ impl<'a, E: Env> Put<'a, E> {
         let is_short = early.is_none() && self.moving(feed.ends_within(SHORT_BYTES_MAX)).await?;
         let now = self.session.env.clock().now();
         let kept = if is_short && may_reuse {
-            self.session.grants().reuse(self.tenant, self.bucket, now)
+            self.session.leases().reuse(self.tenant, self.bucket, now)
         } else {
             None
         };
         let again = kept.is_some().then(|| feed.held());
-        let (grant, is_small) = self.first_grant(&mut feed, early.or(kept)).await?;
+        let (lease, is_small) = self.first_lease(&mut feed, early.or(kept)).await?;
         if is_short && again.is_none() {
-            self.session.grants().keep(self.tenant, self.bucket, &grant, now);
+            self.session.leases().keep(self.tenant, self.bucket, &lease, now);
         }
-        let geometry = grant.offered(is_small).first().ok_or_else(no_group)?.geometry();
+        let geometry = lease.offered(is_small).first().ok_or_else(no_group)?.geometry();
         // A small object has been read to its end.
         let object_bytes = if is_small { Some(feed.totals().0) } else { self.options.size_hint };
         let Self { tenant, bucket, key, part, ref encryption, .. } = *self;
@@ -169,46 +169,46 @@ impl<'a, E: Env> Put<'a, E> {
                 Some((stripe, feed))
             });
             let stripes = pin!(stripes.fuse());
-            self.write(grant, is_small, facts, stripes, &mut body).await?;
+            self.write(lease, is_small, facts, stripes, &mut body).await?;
         }
         (body.size, body.crc32c) = feed.totals();
         Ok(body)
     }
 
-    /// Returns a grant that has groups for the actual size of the source, and whether the object is small. The
-    /// grant is requested again when the size hint was wrong, or when only objects of the other kind had a
+    /// Returns a lease that has groups for the actual size of the source, and whether the object is small. The
+    /// lease is requested again when the size hint was wrong, or when only objects of the other kind had a
     /// place.
-    async fn first_grant<S: Source>(
+    async fn first_lease<S: Source>(
         &self,
         feed: &mut Feed<S>,
-        early: Option<Grant>,
-    ) -> Result<(Grant, bool), PutError> {
-        let grant = match early {
-            Some(grant) => grant,
+        early: Option<WriteLease>,
+    ) -> Result<(WriteLease, bool), PutError> {
+        let lease = match early {
+            Some(lease) => lease,
             None => self.open(Size::AtLeast(feed.totals().0), &[]).await?,
         };
-        let is_small = self.is_small(feed, &grant).await?;
-        if !grant.offered(is_small).is_empty() {
-            return Ok((grant, is_small));
+        let is_small = self.is_small(feed, &lease).await?;
+        if !lease.offered(is_small).is_empty() {
+            return Ok((lease, is_small));
         }
-        let is_longer = !grant.small_groups.is_empty();
+        let is_longer = !lease.small_groups.is_empty();
         let size =
-            if is_longer { Size::Known(grant.size_of_kind(false)) } else { Size::AtLeast(feed.totals().0) };
-        let grant = self.open(size, &[]).await?;
-        let is_small = self.is_small(feed, &grant).await?;
-        Ok((grant, is_small))
+            if is_longer { Size::Known(lease.size_of_kind(false)) } else { Size::AtLeast(feed.totals().0) };
+        let lease = self.open(size, &[]).await?;
+        let is_small = self.is_small(feed, &lease).await?;
+        Ok((lease, is_small))
     }
 
     /// Returns true if the object belongs in the groups for small objects.
-    async fn is_small<S: Source>(&self, feed: &mut Feed<S>, grant: &Grant) -> Result<bool, PutError> {
-        let has_small = grant.small_bytes_max > 0 && !grant.small_groups.is_empty();
-        Ok(has_small && self.moving(feed.ends_within(grant.small_bytes_max)).await?)
+    async fn is_small<S: Source>(&self, feed: &mut Feed<S>, lease: &WriteLease) -> Result<bool, PutError> {
+        let has_small = lease.small_bytes_max > 0 && !lease.small_groups.is_empty();
+        Ok(has_small && self.moving(feed.ends_within(lease.small_bytes_max)).await?)
     }
 
     /// Writes all stripes, extent after extent.
     async fn write<S>(
         &self,
-        mut grant: Grant,
+        mut lease: WriteLease,
         is_small: bool,
         facts: ObjectFacts<'_>,
         mut stripes: S,
@@ -217,7 +217,7 @@ impl<'a, E: Env> Put<'a, E> {
     where
         S: Stream<Item = Result<Bytes, PutError>> + FusedStream + Unpin + Send,
     {
-        let size_hint = grant.size_of_kind(is_small);
+        let size_hint = lease.size_of_kind(is_small);
         let mut begun = 0;
         let mut put_id = None;
         let mut backlog = VecDeque::new();
@@ -225,7 +225,7 @@ impl<'a, E: Env> Put<'a, E> {
         let clock = self.session.env.clock();
         let (mut fruitless, mut awaits_node_until) = (0, None);
         loop {
-            let offered = if is_small { grant.small_groups } else { grant.groups };
+            let offered = if is_small { lease.small_groups } else { lease.groups };
             let alike = offered.into_iter().filter(|group| group.geometry() == facts.geometry).collect();
             let may_restart = fruitless < RESTARTS_MAX;
             let bad_places = if may_restart { BadPlaces::LeaveOut } else { BadPlaces::Try };
@@ -233,12 +233,20 @@ impl<'a, E: Env> Put<'a, E> {
                 .ok_or_else(no_group)?;
             let limits =
                 Limits { idle: self.idle.clone(), timeout: self.session.options.shard_timeout, may_restart };
-            let id = self.session.extent_id(grant.granted);
+            let id = self.session.extent_id(lease.granted);
             let before = body.extents.iter().map(|extent| extent.length).sum();
-            let hints = Hints::new(facts, *put_id.get_or_insert(id), begun, before);
+            let back_references = BackReferences::new(facts, *put_id.get_or_insert(id), begun, before);
             begun += 1;
             let tag = TenantTag::of(self.tenant);
-            let writer = ExtentWriter::new(self.session, tag, grant.proof.clone(), id, choice, hints, limits);
+            let writer = ExtentWriter::new(
+                self.session,
+                tag,
+                lease.token.clone(),
+                id,
+                choice,
+                back_references,
+                limits,
+            );
             let Written { extent, below_policy, end } = writer.run(&mut stripes, &mut backlog).await?;
             (fruitless, awaits_node_until) =
                 if extent.is_some() { (0, None) } else { (fruitless + 1, awaits_node_until) };
@@ -260,7 +268,7 @@ impl<'a, E: Env> Put<'a, E> {
                 }
                 End::Broken { group, reasons, .. } => {
                     tracing::debug!(%group, %reasons, "put goes on in another group");
-                    self.session.grants().forget(self.tenant, self.bucket);
+                    self.session.leases().forget(self.tenant, self.bucket);
                     if avoid.len() < AVOID_MAX {
                         avoid.push(group);
                     }
@@ -269,7 +277,7 @@ impl<'a, E: Env> Put<'a, E> {
                     }
                 }
             }
-            grant = self.open(Size::Known(size_hint), &avoid).await?;
+            lease = self.open(Size::Known(size_hint), &avoid).await?;
         }
     }
 
@@ -293,8 +301,8 @@ impl<'a, E: Env> Put<'a, E> {
         Ok(self.moving(next).await?.map(Some))
     }
 
-    /// Requests a grant for an object. Groups and disks that failed are avoided, unless no group would be left.
-    async fn open(&self, size: Size, avoid: &[GroupId]) -> Result<Grant, PutError> {
+    /// Requests a lease for an object. Groups and disks that failed are avoided, unless no group would be left.
+    async fn open(&self, size: Size, avoid: &[GroupId]) -> Result<WriteLease, PutError> {
         let (Size::Known(bytes_hint) | Size::AtLeast(bytes_hint)) = size;
         let call = wire::OpenPut {
             tenant: self.tenant.to_string(),
@@ -317,9 +325,9 @@ impl<'a, E: Env> Put<'a, E> {
         let parse = |placements: Vec<wire::Placement>| {
             placements.into_iter().map(Group::parse).collect::<Result<Vec<_>, InvalidInput>>()
         };
-        Ok(Grant {
+        Ok(WriteLease {
             granted: Timestamp::from_millis(reply.granted_ms),
-            proof: reply.grant,
+            token: reply.grant,
             small_bytes_max: reply.small_bytes_max as usize,
             small_groups: parse(reply.small_groups)?,
             groups: parse(reply.groups)?,
@@ -337,11 +345,11 @@ impl<'a, E: Env> Put<'a, E> {
                     self.mark_moved(&mut body.extents, &failure).await?;
                 }
                 Err(error) => {
-                    self.session.grants().forget(self.tenant, self.bucket);
+                    self.session.leases().forget(self.tenant, self.bucket);
                     let Some(source) = body.again.take().filter(|_| is_invalid(&error)) else {
                         return Err(commit_error(error));
                     };
-                    // The bucket may have been created anew, with another profile, since its grant was kept.
+                    // The bucket may have been created anew, with another profile, since its lease was kept.
                     body = Body { facts: body.facts, ..self.store(source, false).await? };
                     command_id = self.session.command_id();
                 }

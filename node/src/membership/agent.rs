@@ -51,7 +51,7 @@ pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
     join4(stay_registered(&node), follow_map(&node), follow_level(&node), keep_watch(&node)).await;
 }
 
-/// Reports calls to the audit, and follows the voters, so that the node knows them before the first drop.
+/// Reports calls to the audit log, and follows the voters, so that the node knows them before the first drop.
 async fn keep_watch<E: DaemonEnv>(node: &Node<E>) {
     let (membership, clock) = (&node.membership, node.env.clock());
     let mut voters_due = clock.now();

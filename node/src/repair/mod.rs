@@ -1,17 +1,17 @@
 //! Repair: reconstructs lost shards, copies slots that move, and finds shards that are missing or should not be on a disk.
 //!
-//! [`work`] asks the metadata service for work and does it with [`slot`] and [`rebuild`]. [`board`] decides which work comes
-//! first. [`audit`] compares disks with the committed extents. [`damage`] keeps lost shards until [`report`] has reported them.
+//! [`work`] asks the metadata service for work and does it with [`slot`] and [`rebuild`]. [`scheduler`] decides which work comes
+//! first. [`reconcile`] compares disks with the committed extents. [`damage`] keeps lost shards until [`report`] has reported them.
 //! [`quarantine`] keeps the shards whose repair fails again and again. [`resume`] keeps the progress of rebuilds that broke off.
 //! [`vacate`] drops the shards of slots that have moved away.
 
-pub(crate) mod audit;
-pub(crate) mod board;
 pub(crate) mod damage;
 pub(crate) mod quarantine;
 pub(crate) mod rebuild;
+pub(crate) mod reconcile;
 pub(crate) mod report;
 pub(crate) mod resume;
+pub(crate) mod scheduler;
 pub(crate) mod slot;
 mod vacate;
 pub(crate) mod work;

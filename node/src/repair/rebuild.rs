@@ -286,7 +286,7 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
             match self.decode(donors)? {
                 Decoded::Right(made) => {
                     wrong.iter().for_each(|slot| {
-                        self.node.scrub.doubts.push(ShardName { slot, ..name }, self.node.options.queue_max)
+                        self.node.scrub.suspects.push(ShardName { slot, ..name }, self.node.options.queue_max)
                     });
                     return Ok(made);
                 }

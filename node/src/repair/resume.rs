@@ -6,7 +6,7 @@ use std::sync::MutexGuard;
 use env::Lock;
 use proto::ExtentId;
 
-use crate::repair::board::Job;
+use crate::repair::scheduler::Job;
 
 /// Largest number of failed extents of one slot that are remembered. With more, the attempt breaks off.
 const LEFT_MAX: usize = 4096;

@@ -1,4 +1,4 @@
-//! The board decides which of the offered work to do now.
+//! The scheduler decides which of the offered work to do now.
 //!
 //! - Each kind of work has its own bound, and no job runs twice at once. Each disk may have a few jobs beyond the bound of the
 //!   node, so a node with many disks keeps all of them busy.
@@ -143,7 +143,7 @@ fn parse_made(
 
 /// The jobs that are under way, and those that wait after a failure.
 #[derive(Debug, Default)]
-pub(crate) struct Board {
+pub(crate) struct RepairScheduler {
     active: BTreeMap<Job, Kind>,
     /// The jobs that have failed, each with the code of its last failure.
     retries: BTreeMap<Job, (Retry, ErrorCode)>,
@@ -153,7 +153,7 @@ pub(crate) struct Board {
     held_back: BTreeSet<Job>,
 }
 
-impl Board {
+impl RepairScheduler {
     /// The repairs that wait after a failure. Offers of them would only take the place of others.
     pub(crate) fn waiting(&mut self, now: Monotonic) -> Vec<wire::WaitingWork> {
         let waits = |(job, (retry, _)): (&Job, &(Retry, ErrorCode))| retry.waits(now).then_some(*job);
@@ -260,20 +260,20 @@ mod tests {
     /// Nothing runs twice at once, and one kind of work does not take the room of another.
     #[test]
     fn work_is_bounded_by_kind() {
-        let mut board = Board::default();
+        let mut scheduler = RepairScheduler::default();
         let now = Monotonic::default();
         let offers: Vec<Offer> = (0..2 * FILLS_MAX as u128).map(fill).chain([rebuild()]).collect();
-        let chosen = board.choose(offers.clone(), now);
+        let chosen = scheduler.choose(offers.clone(), now);
         assert_eq!(chosen.len(), FILLS_MAX + 1);
-        assert!(board.choose(offers.clone(), now).is_empty());
-        board.done(&chosen[0].job, None, now);
-        assert_eq!(board.choose(offers[1..].to_vec(), now), [fill(FILLS_MAX as u128)]);
+        assert!(scheduler.choose(offers.clone(), now).is_empty());
+        scheduler.done(&chosen[0].job, None, now);
+        assert_eq!(scheduler.choose(offers[1..].to_vec(), now), [fill(FILLS_MAX as u128)]);
     }
 
     /// Lost slots are reconstructed while any number of slots move. A move whose old disk fails makes room for other moves.
     #[test]
     fn moves_do_not_hold_up_repair() {
-        let (mut board, now) = (Board::default(), Monotonic::default());
+        let (mut scheduler, now) = (RepairScheduler::default(), Monotonic::default());
         let rebuild = |group: u32, source: u32| {
             let mut wire = wire::Placement { group, ..placement(1) };
             wire.places[0].state = wire::SlotState::Rebuilding.into();
@@ -282,43 +282,44 @@ mod tests {
             parse(wire::TakeWorkReply { rebuilds: vec![rebuild], ..Default::default() }).remove(0)
         };
         let moves: Vec<Offer> = (1..=40).map(|group| rebuild(group, 99)).collect();
-        assert_eq!(board.choose(moves.clone(), now).len(), COPIES_MAX);
+        assert_eq!(scheduler.choose(moves.clone(), now).len(), COPIES_MAX);
         let lost: Vec<Offer> = (101..=140).map(|group| rebuild(group, 0)).collect();
         let offers = || moves.iter().chain(&lost).cloned().collect::<Vec<Offer>>();
-        let chosen = board.choose(offers(), now);
+        let chosen = scheduler.choose(offers(), now);
         assert_eq!(chosen, lost[..REBUILDS_MAX + URGENT_MAX]);
         let mut offers = offers();
         offers[0] = rebuild(1, 0);
-        board.choose(offers.clone(), now);
-        assert_eq!(board.choose(offers, now), [], "one more began");
-        assert!(board.active.contains_key(&moves[COPIES_MAX].job));
+        scheduler.choose(offers.clone(), now);
+        assert_eq!(scheduler.choose(offers, now), [], "one more began");
+        assert!(scheduler.active.contains_key(&moves[COPIES_MAX].job));
     }
 
     /// The work with the least tolerance goes first, then the work that waits longest. Work without any tolerance finds
     /// room when other work finds none, up to a bound.
     #[test]
     fn the_last_margin_overtakes() {
-        let (mut board, at) = (Board::default(), |seconds| Monotonic::new(Duration::from_secs(seconds)));
+        let (mut scheduler, at) =
+            (RepairScheduler::default(), |seconds| Monotonic::new(Duration::from_secs(seconds)));
         let with = |extent, spare| Offer { spare, ..fill(extent) };
-        board.choose(Vec::new(), at(0));
+        scheduler.choose(Vec::new(), at(0));
         // This work is offered from time 1 on, while there is no room.
         let others: Vec<Offer> = (100..100 + FILLS_MAX as u128).map(fill).collect();
         let mut offers = others.clone();
         offers.push(with(9, 2));
-        assert_eq!(board.choose(offers.clone(), at(1)), others);
+        assert_eq!(scheduler.choose(offers.clone(), at(1)), others);
         offers.extend([with(1, 2), with(2, 1), with(3, 0)]);
-        assert_eq!(board.choose(offers.clone(), at(2)), [with(3, 0)]);
+        assert_eq!(scheduler.choose(offers.clone(), at(2)), [with(3, 0)]);
         for (done, next) in [(&others[0], with(2, 1)), (&others[1], with(9, 2)), (&others[2], with(1, 2))] {
             offers.retain(|offer| offer != done);
-            board.done(&done.job, None, at(3));
+            scheduler.done(&done.job, None, at(3));
             // The urgent job has taken no room from the others, only its own.
-            board.done(&with(3, 0).job, None, at(3));
+            scheduler.done(&with(3, 0).job, None, at(3));
             offers.retain(|offer| offer.spare > 0);
-            assert_eq!(board.choose(offers.clone(), at(3)), [next]);
+            assert_eq!(scheduler.choose(offers.clone(), at(3)), [next]);
         }
         let urgent: Vec<Offer> = (200..220).map(|extent| with(extent, 0)).collect();
         offers.extend(urgent.clone());
-        assert_eq!(board.choose(offers, at(4)), urgent[..URGENT_MAX]);
+        assert_eq!(scheduler.choose(offers, at(4)), urgent[..URGENT_MAX]);
     }
 
     const FAILED: Option<ErrorCode> = Some(ErrorCode::Unavailable);
@@ -327,52 +328,52 @@ mod tests {
     /// for another reason, or is no longer offered.
     #[test]
     fn lack_of_room_is_known() {
-        let (mut board, job, now) = (Board::default(), fill(1).job, Monotonic::default());
+        let (mut scheduler, job, now) = (RepairScheduler::default(), fill(1).job, Monotonic::default());
         let full = Some(ErrorCode::DiskFull);
         let place = BTreeSet::from([(DiskId(1), GroupId(1))]);
         for failures in 1..=5 {
-            assert_eq!(board.without_room().is_empty(), failures <= 3);
-            board.done(&job, full, now);
+            assert_eq!(scheduler.without_room().is_empty(), failures <= 3);
+            scheduler.done(&job, full, now);
         }
-        assert_eq!(board.without_room(), place);
-        board.done(&job, FAILED, now);
-        assert!(board.without_room().is_empty());
-        board.done(&job, full, now);
-        assert_eq!(board.without_room(), place);
-        board.choose(vec![fill(2)], now);
-        assert!(board.without_room().is_empty());
+        assert_eq!(scheduler.without_room(), place);
+        scheduler.done(&job, FAILED, now);
+        assert!(scheduler.without_room().is_empty());
+        scheduler.done(&job, full, now);
+        assert_eq!(scheduler.without_room(), place);
+        scheduler.choose(vec![fill(2)], now);
+        assert!(scheduler.without_room().is_empty());
         for failures in 1..=3 {
-            assert_eq!(board.done(&job, full, now), failures);
+            assert_eq!(scheduler.done(&job, full, now), failures);
         }
-        board.done(&job, None, now);
-        assert!(board.without_room().is_empty());
+        scheduler.done(&job, None, now);
+        assert!(scheduler.without_room().is_empty());
     }
 
     /// A job that fails waits longer each time, the others go on, and a success resets the back-off.
     #[test]
     fn failures_wait() {
-        let mut board = Board::default();
+        let mut scheduler = RepairScheduler::default();
         let at = |seconds| Monotonic::new(Duration::from_secs(seconds));
         let job = fill(1).job;
-        assert_eq!(board.choose(vec![fill(1)], at(0)), [fill(1)]);
-        assert_eq!(board.done(&job, FAILED, at(0)), 1);
-        assert_eq!(board.choose(vec![fill(1), fill(2)], at(0)), [fill(2)]);
-        assert_eq!(board.choose(vec![fill(1)], at(1)), [fill(1)]);
-        assert_eq!(board.done(&job, FAILED, at(1)), 2);
-        assert!(board.choose(vec![fill(1)], at(2)).is_empty());
-        assert_eq!(board.choose(vec![fill(1)], at(3)), [fill(1)]);
-        board.done(&job, None, at(3));
-        assert_eq!(board.choose(vec![fill(1)], at(3)), [fill(1)]);
+        assert_eq!(scheduler.choose(vec![fill(1)], at(0)), [fill(1)]);
+        assert_eq!(scheduler.done(&job, FAILED, at(0)), 1);
+        assert_eq!(scheduler.choose(vec![fill(1), fill(2)], at(0)), [fill(2)]);
+        assert_eq!(scheduler.choose(vec![fill(1)], at(1)), [fill(1)]);
+        assert_eq!(scheduler.done(&job, FAILED, at(1)), 2);
+        assert!(scheduler.choose(vec![fill(1)], at(2)).is_empty());
+        assert_eq!(scheduler.choose(vec![fill(1)], at(3)), [fill(1)]);
+        scheduler.done(&job, None, at(3));
+        assert_eq!(scheduler.choose(vec![fill(1)], at(3)), [fill(1)]);
         // A job that is held back meanwhile is kept.
-        board.done(&job, FAILED, at(3));
+        scheduler.done(&job, FAILED, at(3));
         let held_back = wire::WaitingWork { disk: 1, group: 1, extent: ExtentId(1).to_wire() };
-        assert_eq!(board.waiting(at(3)), [held_back]);
-        assert!(board.choose(vec![fill(3)], at(3)) == [fill(3)] && board.waiting(at(4)).is_empty());
-        assert_eq!(board.choose(vec![fill(1)], at(4)), [fill(1)]);
+        assert_eq!(scheduler.waiting(at(3)), [held_back]);
+        assert!(scheduler.choose(vec![fill(3)], at(3)) == [fill(3)] && scheduler.waiting(at(4)).is_empty());
+        assert_eq!(scheduler.choose(vec![fill(1)], at(4)), [fill(1)]);
         // A job that is no longer offered is forgotten.
-        board.done(&job, FAILED, at(3));
-        board.choose(Vec::new(), at(3));
-        assert!(board.retries.is_empty() && board.active.contains_key(&fill(2).job));
+        scheduler.done(&job, FAILED, at(3));
+        scheduler.choose(Vec::new(), at(3));
+        assert!(scheduler.retries.is_empty() && scheduler.active.contains_key(&fill(2).job));
     }
 
     /// Valid work is parsed with the disk that it is for. Work that is not valid is left out, and the rest remains.

@@ -21,9 +21,9 @@ use crate::membership::Membership;
 use crate::membership::map::Placement;
 use crate::membership::quorum::{Confirmed, unconfirmed};
 use crate::node::Node;
-use crate::repair::board::{self, Board, Job, Offer};
 use crate::repair::rebuild::{ExtentToRepair, ShardRepairer};
 use crate::repair::resume::Progress;
+use crate::repair::scheduler::{self, Job, Offer, RepairScheduler};
 use crate::repair::slot::SlotRebuild;
 use crate::repair::vacate::LeftSlot;
 
@@ -52,7 +52,7 @@ enum Done {
 
 /// Works until dropped.
 pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
-    let mut board = Board::default();
+    let mut scheduler = RepairScheduler::default();
     let mut running = Outcomes::new();
     let mut ended = Vec::new();
     let mut due = true;
@@ -62,20 +62,20 @@ pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
     loop {
         if due {
             due = false;
-            let waiting = board.waiting(node.env.clock().now());
+            let waiting = scheduler.waiting(node.env.clock().now());
             match while_working(&mut running, &mut ended, take(&node, waiting)).await {
                 Ok(offers) => {
                     // More work may follow this page.
                     due = !offers.is_empty();
-                    let chosen = board.choose(offers, node.env.clock().now());
+                    let chosen = scheduler.choose(offers, node.env.clock().now());
                     begin(&node, chosen, &mut running);
-                    node.repair.resume.retain(|job| board.knows(job) || is_open(&node.membership, job));
-                    node.repair.quarantine.retain(|disk, shard| board.makes(disk, shard));
+                    node.repair.resume.retain(|job| scheduler.knows(job) || is_open(&node.membership, job));
+                    node.repair.quarantine.retain(|disk, shard| scheduler.makes(disk, shard));
                 }
                 Err(error) => debug!(%error, "no work taken"),
             }
         }
-        node.repair.set_without_room(board.without_room());
+        node.repair.set_without_room(scheduler.without_room());
         if ended.is_empty() {
             let ask_again = back_off.pause(requests);
             tokio::select! {
@@ -93,7 +93,7 @@ pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
         if !ended.is_empty() {
             requests = 0;
         }
-        let report = settle(&node, &mut board, std::mem::take(&mut ended));
+        let report = settle(&node, &mut scheduler, std::mem::take(&mut ended));
         if let Some(report) = report {
             let sent = while_working(&mut running, &mut ended, node.membership.ask(report)).await;
             if let Err(error) = sent {
@@ -144,15 +144,19 @@ fn is_open<E: DaemonEnv>(membership: &Membership<E>, job: &Job) -> bool {
 async fn take<E: DaemonEnv>(node: &Node<E>, waiting: Vec<wire::WaitingWork>) -> Result<Vec<Offer>, Failure> {
     let limit = node.options.page_length(u32::try_from(WORK_PAGE_MAX).unwrap_or(u32::MAX));
     let request = wire::TakeWork { node: node.options.id.0, limit, waiting };
-    Ok(board::parse(node.membership.ask(request).await?))
+    Ok(scheduler::parse(node.membership.ask(request).await?))
 }
 
-/// Takes ended jobs off the board. Returns the report of their results, if there is anything to report.
-fn settle<E: DaemonEnv>(node: &Node<E>, board: &mut Board, ended: Ended) -> Option<wire::ReportWork> {
+/// Takes ended jobs out of the scheduler. Returns the report of their results, if there is anything to report.
+fn settle<E: DaemonEnv>(
+    node: &Node<E>,
+    scheduler: &mut RepairScheduler,
+    ended: Ended,
+) -> Option<wire::ReportWork> {
     let mut report = wire::ReportWork { node: node.options.id.0, ..Default::default() };
     let now = node.env.clock().now();
     for (job, result) in ended {
-        let failures = board.done(&job, result.as_ref().err().map(|error| error.code), now);
+        let failures = scheduler.done(&job, result.as_ref().err().map(|error| error.code), now);
         match result {
             Ok(done) => add_to_report(&mut report, &job, &done),
             Err(error) if failures == FAILURES_TO_WARN => warn!(?job, %error, "work keeps failing"),

@@ -29,11 +29,11 @@ use store::StoreError;
 /// How long a peer may take for a digest. The peer's other reads go first.
 const DIGEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a peer may take to compare a stripe itself.
-const DOUBT_TIMEOUT: Duration = Duration::from_secs(90);
+const SUSPECT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The result for a stripe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum StripeVerdict {
     /// The shards match, or those that did not were dropped.
     Settled,
     /// The shards contradict one another, and cannot be corrected.
@@ -42,7 +42,7 @@ pub(super) enum Found {
 
 /// The result for a stripe, and its cost.
 pub(super) struct StripeResult {
-    pub(super) found: Found,
+    pub(super) verdict: StripeVerdict,
     /// Shards that were read for it.
     pub(super) shards: u64,
 }
@@ -85,23 +85,23 @@ pub(super) async fn look<E: DaemonEnv>(
 ) -> Result<StripeResult, Failure> {
     let Compared { agreement, read: shards, own } = compare(node, placement, disk, name, shard_bytes).await?;
     let wrong = match agreement {
-        Agreement::Whole => return Ok(StripeResult { found: Found::Settled, shards }),
-        Agreement::None => return Ok(StripeResult { found: Found::Contradiction, shards }),
+        Agreement::Whole => return Ok(StripeResult { verdict: StripeVerdict::Settled, shards }),
+        Agreement::None => return Ok(StripeResult { verdict: StripeVerdict::Contradiction, shards }),
         Agreement::Unknown => {
             let text = format!("stripe of shard {name}: too few shards can be read to compare them");
             return Err(Failure::new(ErrorCode::Unavailable, text));
         }
         Agreement::AllBut(wrong) => wrong,
     };
-    let mut found = Found::Settled;
+    let mut verdict = StripeVerdict::Settled;
     for slot in wrong.iter() {
         if slot == name.slot {
             drop_wrong_shard(node, disk, name, own).await?;
         } else if !tell(node, placement, ShardName { slot, ..name }).await? {
-            found = Found::Contradiction;
+            verdict = StripeVerdict::Contradiction;
         }
     }
-    Ok(StripeResult { found, shards })
+    Ok(StripeResult { verdict, shards })
 }
 
 /// Compares a stripe. When the disk's own shard was dropped meanwhile, there is nothing to compare.
@@ -190,8 +190,8 @@ pub(super) async fn tell<E: DaemonEnv>(
     let at = at.ok_or_else(|| Failure::new(ErrorCode::Internal, "a slot that the group does not have"))?;
     debug!(shard = %name, disk = %at.disk, "is not what it should be");
     let target = Target { address: at.address.clone(), expect: Expect::Exactly(Identity::Node(at.node)) };
-    let doubt = wire::DoubtShard { shard: Some(name.into()), disk: at.disk.0 };
-    let reply = node.membership.leader.caller().ask(&target, doubt, DOUBT_TIMEOUT).await;
+    let request = wire::DoubtShard { shard: Some(name.into()), disk: at.disk.0 };
+    let reply = node.membership.leader.caller().ask(&target, request, SUSPECT_TIMEOUT).await;
     Ok(reply.map_err(to_failure)?.given_up)
 }
 
@@ -202,7 +202,7 @@ pub(super) async fn tell<E: DaemonEnv>(
 ///
 /// When the shard does not belong to this node, when too few others can be read to compare them, or when the metadata
 /// service does not answer.
-pub(crate) async fn doubt<E: DaemonEnv>(
+pub(crate) async fn check_suspect<E: DaemonEnv>(
     node: Arc<Node<E>>,
     disk: DiskId,
     name: ShardName,
@@ -212,8 +212,8 @@ pub(crate) async fn doubt<E: DaemonEnv>(
     let (Some(placement), Some(store)) = (placement, store) else {
         return Err(Failure::new(ErrorCode::NotMine, format!("shard {name} has no place on disk {disk}")));
     };
-    let Some(about) = store.about(name, Priority::Scrub).await? else { return Ok(true) };
-    let compared = compare(&node, &placement, disk, name, about.stat.shard_bytes as usize).await?;
+    let Some(header) = store.header(name, Priority::Scrub).await? else { return Ok(true) };
+    let compared = compare(&node, &placement, disk, name, header.stat.shard_bytes as usize).await?;
     let is_wrong = matches!(compared.agreement, Agreement::AllBut(wrong) if wrong.contains(name.slot));
     if is_wrong {
         drop_wrong_shard(&node, disk, name, compared.own).await?;

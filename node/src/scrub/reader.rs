@@ -8,13 +8,13 @@ use tokio::sync::Mutex;
 use tracing::{debug, warn};
 
 use super::memory::Level;
-use super::parity::{self, Found};
+use super::parity::{self, StripeVerdict};
 use super::period_of;
 use super::schedule::{Urgency, even_bytes_per_s, interval};
 use crate::disks::StoreOf;
 use crate::node::Node;
-use crate::repair::audit::Pass;
 use crate::repair::damage::{Loss, too_many_lost};
+use crate::repair::reconcile::Pass;
 use store::{Presence, StoreError};
 
 /// The size and time of the last read. The next read waits as long as these bytes take at the present rate.
@@ -192,7 +192,7 @@ impl<E: DaemonEnv> Reader<'_, E> {
             return Err(Failure::new(ErrorCode::NotMine, "the group has moved away"));
         };
         let looked = parity::look(self.node, &placement, self.disk, name, shard_bytes).await?;
-        if looked.found == Found::Contradiction {
+        if looked.verdict == StripeVerdict::Contradiction {
             warn!(disk = %self.disk, shard = %name, "the shards of a stripe contradict one another, and cannot be made right");
             cursor.contradictions = cursor.contradictions.saturating_add(1);
             cursor.contradiction.get_or_insert(name.into());

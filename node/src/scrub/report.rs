@@ -77,7 +77,7 @@ pub(crate) fn complete<E: DaemonEnv>(node: &Node<E>, report: &mut wire::DiskRepo
     let parity = known(&compared, Level::Parity);
     report.verified_since_ms = shards.since.as_millis();
     report.groups_unverified = shards.unread;
-    report.audit_period_s = node.options.audit_period.as_secs();
+    report.audit_period_s = node.options.scrub_period.as_secs();
     let mut scrub = wire::ScrubReport {
         task: order.map_or(0, |order| order.task),
         groups_total: shards.groups,

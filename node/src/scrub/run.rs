@@ -35,7 +35,7 @@ pub(crate) async fn run<E: DaemonEnv>(node: &Arc<Node<E>>, turn: &Mutex<()>) {
     let loops = places.flat_map(|place| {
         Level::ALL.map(|level| node.disks.hold(place, move || look_after(node, turn, place, level)))
     });
-    join3(join_all(loops), settle_doubts(node), remember_again(node)).await;
+    join3(join_all(loops), check_suspects(node), remember_again(node)).await;
 }
 
 /// Opens the store again when it has failed and there is room.
@@ -51,9 +51,9 @@ async fn remember_again<E: DaemonEnv>(node: &Node<E>) {
 }
 
 /// Tells the nodes of shards that a repair found to be wrong.
-async fn settle_doubts<E: DaemonEnv>(node: &Node<E>) {
+async fn check_suspects<E: DaemonEnv>(node: &Node<E>) {
     loop {
-        let shard = node.scrub.doubts.next().await;
+        let shard = node.scrub.suspects.next().await;
         let Some(placement) = node.membership.placement(shard.group) else { continue };
         if let Err(error) = parity::tell(node, &placement, shard).await {
             debug!(%shard, %error, "a wrong shard is left to the next comparison");
@@ -65,7 +65,7 @@ async fn settle_doubts<E: DaemonEnv>(node: &Node<E>) {
 pub(crate) async fn remember<E: DaemonEnv>(node: &Node<E>) {
     let mut failures = 0;
     loop {
-        let worth = node.options.audit_period.max(node.options.parity_period).saturating_mul(PERIODS_WORTH);
+        let worth = node.options.scrub_period.max(node.options.parity_period).saturating_mul(PERIODS_WORTH);
         let opened = node.env.kvs().open(STORE, TABLES).await;
         let taken = opened
             .and_then(|store| node.scrub.memory.open(store, node.membership.leader.cluster_now(), worth));

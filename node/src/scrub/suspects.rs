@@ -6,14 +6,14 @@ use env::Lock;
 use proto::ShardName;
 use tokio::sync::Notify;
 
-/// A bounded set of doubted shards.
+/// A bounded set of suspect shards.
 #[derive(Debug, Default)]
-pub(crate) struct Doubts {
+pub(crate) struct SuspectShards {
     waiting: Lock<BTreeSet<ShardName>>,
     more: Notify,
 }
 
-impl Doubts {
+impl SuspectShards {
     /// Remembers a shard, if fewer than `waiting_max` wait. The next comparison finds the others.
     pub(crate) fn push(&self, shard: ShardName, waiting_max: usize) {
         let mut waiting = self.waiting.lock();

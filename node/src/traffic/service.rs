@@ -54,7 +54,7 @@ impl<E: DaemonEnv> Handler<E> for ShardService<E> {
             Call::ListShards(call) => self.list(call, &incoming.peer).await,
             Call::WitnessDisks(_) => self.witness().await,
             Call::NodeInfo(_) => Ok(self.info().await),
-            Call::DoubtShard(call) => self.doubt(call).await,
+            Call::DoubtShard(call) => self.check_suspect(call).await,
             _ => Err(Failure::new(ErrorCode::InvalidRequest, "this is a storage node")),
         }
     }
@@ -163,10 +163,10 @@ impl<E: DaemonEnv> ShardService<E> {
         Ok(Answer { payload: vec![spent.attach(read.bytes)], ..Answer::new(Reply::ReadShard(reply)) })
     }
 
-    async fn doubt(&self, call: wire::DoubtShard) -> Result<Answer, Failure> {
+    async fn check_suspect(&self, call: wire::DoubtShard) -> Result<Answer, Failure> {
         let (name, disk) = (shard_name(call.shard)?, DiskId(call.disk));
         let given_up =
-            self.0.finish("doubt-shard", scrub::parity::doubt(self.0.clone(), disk, name)).await??;
+            self.0.finish("doubt-shard", scrub::parity::check_suspect(self.0.clone(), disk, name)).await??;
         Ok(Answer::new(Reply::DoubtShard(wire::DoubtShardReply { given_up })))
     }
 

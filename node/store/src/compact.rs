@@ -50,7 +50,7 @@ const FORGET_BATCH: usize = 1024;
 
 /// The records that one step found in the segment.
 #[derive(Default)]
-struct Found {
+struct StepRecords {
     shards: Vec<RecordBody>,
     deletions: Vec<Tombstone>,
     bytes: u64,
@@ -59,7 +59,7 @@ struct Found {
     is_end: bool,
 }
 
-impl Found {
+impl StepRecords {
     /// Adds tombstones that are still needed. The tombstones of many records are combined into one record, so that a
     /// segment full of them shrinks.
     fn keep(&mut self, needed: Vec<Tombstone>) {
@@ -92,7 +92,7 @@ impl<D: Disk, K: Kv> Writer<D, K> {
         if self.is_stalled || self.inner.failure.get().is_some() {
             return false;
         }
-        let wanted = (self.inner.room().segments_max() / FREE_SHARE).max(FREE_MIN);
+        let wanted = (self.inner.free_space().segments_max() / FREE_SHARE).max(FREE_MIN);
         self.victim.is_some() || (self.free_segments() < wanted && self.candidate().is_some())
     }
 
@@ -101,7 +101,7 @@ impl<D: Disk, K: Kv> Writer<D, K> {
         let mut left = bytes.max(STEP_BYTES);
         while left > 0 && self.is_compaction_due() {
             if let Err(error) = self.step(Priority::Repair).await {
-                debug!(disk = %self.inner.realm.disk, %error, "compaction waits for the next request");
+                debug!(disk = %self.inner.identity.disk, %error, "compaction waits for the next request");
                 self.is_stalled = true;
             }
             left = left.saturating_sub(STEP_BYTES);
@@ -186,7 +186,7 @@ impl<D: Disk, K: Kv> Writer<D, K> {
         let stays = |id: &SegmentId| rows.get(id).is_some_and(|row| row.live_bytes > usable / 2);
         let ends = self.sealed.iter().filter(|(id, _)| stays(id));
         let wasted = ends.map(|(_, written_bytes)| usable.saturating_sub(*written_bytes)).sum();
-        self.inner.room().set_wasted(wasted);
+        self.inner.free_space().set_wasted(wasted);
     }
 
     /// The priority of a step that was requested with priority `asked`. While requests wait for the writer, they wait
@@ -207,12 +207,12 @@ impl<D: Disk, K: Kv> Writer<D, K> {
         };
         // If this step fails, the segment is begun anew. Shards that were already copied do not live there any more.
         victim.scan.set_priority(self.urgency(priority));
-        let mut found = self.inner.look(&mut victim).await?;
-        let (lost, is_end) = (std::mem::take(&mut found.lost), found.is_end);
+        let mut records = self.inner.look(&mut victim).await?;
+        let (lost, is_end) = (std::mem::take(&mut records.lost), records.is_end);
         let priority = self.urgency(priority);
         let mut answers = Vec::new();
         let mut appends = VecDeque::new();
-        for what in found.into_copies() {
+        for what in records.into_copies() {
             let (reply, answer) = oneshot::channel();
             answers.push(answer);
             appends.push_back(Append { what, priority, replies: vec![Reply::new(reply, None)] });
@@ -239,14 +239,15 @@ impl<D: Disk, K: Kv> Writer<D, K> {
 impl<D: Disk, K: Kv> Inner<D, K> {
     async fn victim(&self, segment: SegmentId, incarnation: u64) -> Result<Victim<D::File>, StoreError> {
         let file = self.file(segment).await.map_err(|error| StoreError::failed(&error))?;
-        let scan = Scan::new(file, self.realm, (segment, incarnation), self.segment_bytes, Priority::Repair);
+        let scan =
+            Scan::new(file, self.identity, (segment, incarnation), self.segment_bytes, Priority::Repair);
         Ok(Victim { segment, incarnation, scan, offset: PAGE })
     }
 
     /// Finds the next records that have to be copied.
-    async fn look(&self, victim: &mut Victim<D::File>) -> Result<Found, StoreError> {
-        let mut found = Found::default();
-        while found.bytes < STEP_BYTES {
+    async fn look(&self, victim: &mut Victim<D::File>) -> Result<StepRecords, StoreError> {
+        let mut records = StepRecords::default();
+        while records.bytes < STEP_BYTES {
             let record = match victim.scan.record_at(victim.offset).await? {
                 PageContent::Record(record) => record,
                 PageContent::Newer(problem) => return Err(newer(victim.segment, &problem)),
@@ -255,19 +256,19 @@ impl<D: Disk, K: Kv> Inner<D, K> {
                     match next {
                         Some(record) => record,
                         None => {
-                            found.is_end = true;
-                            return Ok(found);
+                            records.is_end = true;
+                            return Ok(records);
                         }
                     }
                 }
             };
             victim.offset = record.end();
-            found.bytes = found.bytes.saturating_add(PAGE);
+            records.bytes = records.bytes.saturating_add(PAGE);
             match &record.body {
                 Body::Shard(_) | Body::Pack(_) => {
                     let shards: Vec<_> = Location::all_in(&record).collect();
                     for shard in shards {
-                        self.look_at_shard(victim, &record, shard, &mut found).await?;
+                        self.look_at_shard(victim, &record, shard, &mut records).await?;
                     }
                 }
                 Body::Tombstones { count, payload_crc } => {
@@ -275,15 +276,15 @@ impl<D: Disk, K: Kv> Inner<D, K> {
                     let dead = dead.unwrap_or_default().into_iter();
                     let needed: Vec<Tombstone> =
                         dead.filter(|dead| self.is_needed(dead, victim.segment)).collect();
-                    found.keep(needed);
+                    records.keep(needed);
                 }
                 Body::Seal { .. } => {
-                    found.is_end = true;
-                    return Ok(found);
+                    records.is_end = true;
+                    return Ok(records);
                 }
             }
         }
-        Ok(found)
+        Ok(records)
     }
 
     async fn look_at_shard(
@@ -291,7 +292,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
         victim: &Victim<D::File>,
         record: &Record,
         (meta, at): (&ShardMeta, Location),
-        found: &mut Found,
+        records: &mut StepRecords,
     ) -> Result<(), StoreError> {
         let place = |at: Location| (at.segment, at.offset, at.sequence);
         if self.locate(meta.name)?.map(place) != Some(place(at)) {
@@ -302,19 +303,19 @@ impl<D: Disk, K: Kv> Inner<D, K> {
         let buf = victim.scan.shard(record, &at).await?;
         let is_readable = buf.is_some();
         if !buf.as_ref().is_some_and(|buf| is_whole(buf, PAGE_BYTES, meta)) {
-            let (disk, segment, offset) = (self.realm.disk, victim.segment, at.offset);
+            let (disk, segment, offset) = (self.identity.disk, victim.segment, at.offset);
             warn!(%disk, shard = %meta.name, %segment, offset, is_readable, "a shard that is to be copied is damaged");
             self.note_damaged([meta.name]);
         }
         // The undamaged blocks of the shard are still served: its checksums tell them from the damaged ones.
         let Some(buf) = buf else {
-            found.lost.push(meta.name);
+            records.lost.push(meta.name);
             return Ok(());
         };
         let mut meta = meta.clone();
         meta.from = Some((victim.segment, victim.incarnation));
-        found.bytes = found.bytes.saturating_add(buf.capacity() as u64);
-        found.shards.push(RecordBody::Shard(Box::new(meta), buf));
+        records.bytes = records.bytes.saturating_add(buf.capacity() as u64);
+        records.shards.push(RecordBody::Shard(Box::new(meta), buf));
         Ok(())
     }
 
@@ -340,7 +341,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
             if lost.is_empty() {
                 break;
             }
-            warn!(disk = %self.realm.disk, %segment, shards = lost.len(), "damaged shards are not copied");
+            warn!(disk = %self.identity.disk, %segment, shards = lost.len(), "damaged shards are not copied");
             self.note_damaged(lost.iter().copied());
             self.forget(lost)?;
         }
@@ -349,12 +350,12 @@ impl<D: Disk, K: Kv> Inner<D, K> {
             let file = self.file(segment).await.map_err(|error| StoreError::failed(&error))?;
             // The segment may have been freed before a crash that left the index without this information.
             let on_disk =
-                read_header(&file, &self.realm, segment).await?.map_or(0, |header| header.incarnation);
+                read_header(&file, &self.identity, segment).await?.map_or(0, |header| header.incarnation);
             let next = incarnation.max(on_disk).saturating_add(1);
             let durable_to = self.durable_to.load(Ordering::Acquire);
             let header =
                 SegmentHeader { segment, incarnation: next, segment_bytes: self.segment_bytes, durable_to };
-            let written = write_header(&self.realm, &file, &header).await;
+            let written = write_header(&self.identity, &file, &header).await;
             written.map_err(|error| self.fail(&error)).map(|()| next)
         };
         let next = freed.await?;
@@ -364,7 +365,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
         // The index must know of the free segment before the log uses it. If the seal that names the segment is
         // damaged, replay looks for the next records in free segments.
         self.index.flush().await.map_err(|error| self.index_failed(&error))?;
-        debug!(disk = %self.realm.disk, %segment, "segment freed");
+        debug!(disk = %self.identity.disk, %segment, "segment freed");
         Ok(())
     }
 }

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use env::{StorageError, StorageErrorKind};
 use proto::wire::DiskTrouble;
 
-/// The kind of trouble that an error of a disk means for the operator.
+/// The cause that is reported to the operator for an error of a disk.
 pub fn of_disk(error: &StorageError) -> DiskTrouble {
     match (error.kind(), error.system()) {
         (StorageErrorKind::Locked, _) => DiskTrouble::InUse,
@@ -19,7 +19,7 @@ pub fn of_disk(error: &StorageError) -> DiskTrouble {
     }
 }
 
-/// The kind of trouble that an error of the index's key-value store means for the operator.
+/// The cause that is reported to the operator for an error of the index's key-value store.
 pub fn of_index(error: &StorageError) -> DiskTrouble {
     match error.kind() {
         StorageErrorKind::Locked => DiskTrouble::InUse,

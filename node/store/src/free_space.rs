@@ -1,4 +1,4 @@
-//! How much may be written: the free room of the disk, and the bytes that wait for it.
+//! How much may be written: the free space of the disk, and the bytes that wait for it.
 
 use std::sync::Arc;
 
@@ -14,9 +14,9 @@ pub(super) const SPARE: u64 = 3;
 /// The most bytes that wait for the disk. A single write may be larger.
 const QUEUED_BYTES_MAX: u64 = 256 << 20;
 
-/// The room of one disk.
+/// The free space of one disk.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct FreeSpace {
     limit_bytes: Option<u64>,
     segment_bytes: u64,
     /// The capacity of the whole disk.
@@ -33,10 +33,10 @@ pub(super) struct Room {
     full_at_bytes: Option<u64>,
 }
 
-impl Room {
+impl FreeSpace {
     /// `space` is what the disk reported while it had `segments` segments.
     pub(super) fn new(limit_bytes: Option<u64>, space: Space, segment_bytes: u64, segments: usize) -> Self {
-        let mut room = Self {
+        let mut free_space = Self {
             limit_bytes,
             segment_bytes,
             disk_bytes: 0,
@@ -46,8 +46,8 @@ impl Room {
             refused_bytes: 0,
             full_at_bytes: None,
         };
-        room.set_space(space, segments);
-        room
+        free_space.set_space(space, segments);
+        free_space
     }
 
     /// Updates the free space, which other files on the file system may change, too.
@@ -113,7 +113,7 @@ impl Room {
 
 /// Room that is reserved for a write until the write has ended.
 pub(super) struct Reserved {
-    room: Arc<Lock<Room>>,
+    free_space: Arc<Lock<FreeSpace>>,
     bytes: u64,
 }
 
@@ -123,26 +123,26 @@ pub(super) struct Reserved {
 ///
 /// `Busy`, `Full`.
 pub(super) fn reserve(
-    shared: &Arc<Lock<Room>>,
+    shared: &Arc<Lock<FreeSpace>>,
     used_bytes: u64,
     bytes: u64,
     priority: Priority,
 ) -> Result<Reserved, StoreError> {
-    let mut room = shared.lock();
-    if room.reserved_bytes > 0 && room.reserved_bytes.saturating_add(bytes) > QUEUED_BYTES_MAX {
+    let mut free_space = shared.lock();
+    if free_space.reserved_bytes > 0 && free_space.reserved_bytes.saturating_add(bytes) > QUEUED_BYTES_MAX {
         return Err(StoreError::busy());
     }
-    if !room.fits(used_bytes, bytes, priority) {
-        room.refused_bytes = bytes;
+    if !free_space.fits(used_bytes, bytes, priority) {
+        free_space.refused_bytes = bytes;
         return Err(StoreError::Full { used_bytes });
     }
-    room.reserved_bytes = room.reserved_bytes.saturating_add(bytes);
-    Ok(Reserved { room: shared.clone(), bytes })
+    free_space.reserved_bytes = free_space.reserved_bytes.saturating_add(bytes);
+    Ok(Reserved { free_space: shared.clone(), bytes })
 }
 
 impl Drop for Reserved {
     fn drop(&mut self) {
-        let mut room = self.room.lock();
-        room.reserved_bytes = room.reserved_bytes.saturating_sub(self.bytes);
+        let mut free_space = self.free_space.lock();
+        free_space.reserved_bytes = free_space.reserved_bytes.saturating_sub(self.bytes);
     }
 }

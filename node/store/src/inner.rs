@@ -10,13 +10,13 @@ use tokio::sync::Notify;
 use tracing::error;
 
 use crate::error::StoreError;
+use crate::fault_cause;
 use crate::files::Files;
+use crate::free_space::{self, FreeSpace, Reserved};
 use crate::index::{Index, IndexProblem};
 use crate::keyed::{KeyGuard, KeyedLocks};
-use crate::record::{PAGE_BYTES, Realm, SegmentId, segment_file};
-use crate::room::{self, Reserved, Room};
+use crate::record::{DiskIdentity, PAGE_BYTES, SegmentId, segment_file};
 use crate::superblock::Superblock;
-use crate::trouble;
 
 /// The most damaged shards that are remembered until `ShardStore::take_damaged` returns them.
 const DAMAGED_MAX: usize = 4096;
@@ -27,7 +27,7 @@ pub(crate) type Names = Arc<Vec<KeyGuard<ShardName>>>;
 /// Locks and room that a change holds until it is durable or has failed, even when its caller no longer waits.
 pub(crate) struct Claim {
     pub(crate) _names: Names,
-    pub(crate) _room: Option<Reserved>,
+    pub(crate) _reserved: Option<Reserved>,
 }
 
 /// Why the disk takes no more writes, as long as this store is open.
@@ -39,14 +39,14 @@ pub(crate) struct WriteFailure {
 pub(crate) struct Inner<D: Disk, K: Kv> {
     pub(crate) disk: D,
     pub(crate) superblock: Superblock,
-    pub(crate) realm: Realm,
+    pub(crate) identity: DiskIdentity,
     pub(crate) segment_bytes: u64,
     pub(crate) index: Index<K>,
     pub(crate) files: Files<D::File>,
     pub(crate) names: KeyedLocks<ShardName>,
     /// Held while a segment is created.
     pub(crate) making: tokio::sync::Mutex<()>,
-    pub(crate) room: Arc<Lock<Room>>,
+    pub(crate) free_space: Arc<Lock<FreeSpace>>,
     /// Damaged shards that compaction found, until `ShardStore::take_damaged` returns them.
     pub(crate) damaged: Lock<Vec<ShardName>>,
     pub(crate) failure: OnceLock<WriteFailure>,
@@ -64,8 +64,8 @@ pub(crate) struct Inner<D: Disk, K: Kv> {
 }
 
 impl<D: Disk, K: Kv> Inner<D, K> {
-    pub(crate) fn room(&self) -> MutexGuard<'_, Room> {
-        self.room.lock()
+    pub(crate) fn free_space(&self) -> MutexGuard<'_, FreeSpace> {
+        self.free_space.lock()
     }
 
     pub(crate) fn damaged(&self) -> MutexGuard<'_, Vec<ShardName>> {
@@ -108,7 +108,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
 
     /// Stops all writes to the disk. Only the first cause is kept.
     pub(crate) fn fail_for(&self, trouble: DiskTrouble, cause: String) -> StoreError {
-        error!(disk = %self.realm.disk, error = %cause, "disk failed: it takes no more writes");
+        error!(disk = %self.identity.disk, error = %cause, "disk failed: it takes no more writes");
         StoreError::Failed(self.failure.get_or_init(|| WriteFailure { cause, trouble }).cause.clone())
     }
 
@@ -124,7 +124,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
 
     /// Stops all writes to the disk, whatever kind of error it was, because it is unknown what the disk has written.
     pub(crate) fn fail_in_doubt(&self, error: &StorageError) -> StoreError {
-        let trouble = match trouble::of_disk(error) {
+        let trouble = match fault_cause::of_disk(error) {
             known @ (DiskTrouble::ReadOnly | DiskTrouble::Refused) => known,
             _ => DiskTrouble::Broken,
         };
@@ -151,6 +151,6 @@ impl<D: Disk, K: Kv> Inner<D, K> {
 
     /// Reserves room for a record.
     pub(crate) fn reserve(&self, bytes: u64, priority: Priority) -> Result<Reserved, StoreError> {
-        room::reserve(&self.room, self.index.used_bytes(), bytes, priority)
+        free_space::reserve(&self.free_space, self.index.used_bytes(), bytes, priority)
     }
 }

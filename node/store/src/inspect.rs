@@ -10,9 +10,9 @@ use env::{Disk, Kv, Priority, StorageErrorKind};
 
 use super::compact::tombstones;
 use super::index::{Position, SegmentState};
+use super::offline::OfflineReader;
 use super::record::{Body, PAGE_BYTES, Record, SegmentId};
 use super::scan::{PageContent, Scan, read_header};
-use super::survey::Evidence;
 use crate::StoreError;
 use crate::shard::RecordPlace;
 
@@ -39,7 +39,7 @@ struct Walk {
     found: Vec<LogDamage>,
 }
 
-impl<D: Disk, K: Kv> Evidence<D, K> {
+impl<D: Disk, K: Kv> OfflineReader<D, K> {
     /// Segments that are part of the log.
     pub fn segments(&self) -> usize {
         self.inner.index.segments().values().filter(|row| row.state != SegmentState::Free).count()
@@ -72,7 +72,7 @@ impl<D: Disk, K: Kv> Evidence<D, K> {
     }
 
     async fn walk(&self, walk: &mut Walk) -> Result<(), StoreError> {
-        let (realm, segment_bytes) = (self.inner.realm, self.inner.segment_bytes);
+        let (identity, segment_bytes) = (self.inner.identity, self.inner.segment_bytes);
         let file = match self.inner.file(walk.segment).await {
             Ok(file) => file,
             // The first segment of a log without records is created only when a store opens the disk for writing.
@@ -82,11 +82,11 @@ impl<D: Disk, K: Kv> Evidence<D, K> {
                 return Ok(());
             }
         };
-        if let Err(problem) = read_header(&file, &realm, walk.segment).await? {
+        if let Err(problem) = read_header(&file, &identity, walk.segment).await? {
             walk.damaged(0, PAGE, format!("the segment's header: {problem}"));
         }
         let at = (walk.segment, walk.incarnation);
-        let mut scan = Scan::new(file.clone(), realm, at, segment_bytes, Priority::Scrub);
+        let mut scan = Scan::new(file.clone(), identity, at, segment_bytes, Priority::Scrub);
         let (mut offset, mut last) = (PAGE, None);
         let end = walk.end.unwrap_or(segment_bytes);
         while offset < end {
@@ -163,7 +163,7 @@ mod tests {
     use crate::record::segment_file;
     use crate::superblock::{self, Superblock};
     use crate::testing::block_on;
-    use crate::{INDEX_TABLES, NewShard, ShardStore, survey};
+    use crate::{INDEX_TABLES, NewShard, ShardStore, offline};
 
     fn name(stripe: u32) -> ShardName {
         let (group, extent) = (GroupId(1), ExtentId(7));
@@ -198,27 +198,27 @@ mod tests {
     fn each_damaged_page_is_found() {
         block_on(async {
             let disk = disk().await;
-            let evidence = survey::open(disk.clone()).await.unwrap();
-            assert_eq!(evidence.log_damage(|| ()).await.unwrap(), []);
-            assert!(evidence.segments() > 3);
+            let reader = offline::open(disk.clone()).await.unwrap();
+            assert_eq!(reader.log_damage(|| ()).await.unwrap(), []);
+            assert!(reader.segments() > 3);
             let mut places = BTreeSet::new();
             for stripe in 0..20 {
-                let place = evidence.place(name(stripe)).unwrap().unwrap();
+                let place = reader.place(name(stripe)).unwrap().unwrap();
                 places.insert((place.file.to_string(), place.offset, Some(stripe)));
                 places.insert((place.file.to_string(), 0, None));
             }
             for (file, offset, stripe) in places {
                 let at = usize::try_from(offset).unwrap() + 30;
                 disk.flip(&file, at);
-                let evidence = survey::open(disk.clone()).await.unwrap();
-                let found = evidence.log_damage(|| ()).await.unwrap();
+                let reader = offline::open(disk.clone()).await.unwrap();
+                let found = reader.log_damage(|| ()).await.unwrap();
                 let [damage] = &found[..] else { panic!("{file} {offset}: {found:?}") };
                 assert_eq!((damage.place.file.as_str(), damage.place.offset), (file.as_str(), offset));
                 let expected = if offset == 0 { PAGE } else { 3 * PAGE };
                 assert_eq!((damage.place.bytes, damage.is_torn_end), (expected, false), "{file} {offset}");
                 for other in 0..20 {
-                    let about = evidence.about(name(other), Priority::Client).await.unwrap();
-                    let hint = about.map(|about| about.hint);
+                    let header = reader.header(name(other), Priority::Client).await.unwrap();
+                    let hint = header.map(|header| header.hint);
                     let whole = (Some(other) != stripe).then(|| bytes::Bytes::from(other.to_string()));
                     assert_eq!(hint, whole, "{file} {offset}: {other}");
                 }
@@ -247,13 +247,13 @@ mod tests {
                 drop(store);
             };
             futures_util::future::join(writer, work).await;
-            let whole = survey::open(disk.clone()).await.unwrap();
+            let whole = offline::open(disk.clone()).await.unwrap();
             let mut places = [30, 31].map(|stripe| whole.place(name(stripe)).unwrap().unwrap());
             places.sort_by_key(|place| place.offset);
             let [first, last] = places;
             disk.flip(first.file.as_str(), usize::try_from(first.offset).unwrap() + 30);
-            let evidence = survey::open(disk).await.unwrap();
-            let found = evidence.log_damage(|| ()).await.unwrap();
+            let reader = offline::open(disk).await.unwrap();
+            let found = reader.log_damage(|| ()).await.unwrap();
             let [torn] = &found[..] else { panic!("{found:?}") };
             assert_eq!(
                 (&torn.place, torn.is_torn_end),
@@ -269,13 +269,13 @@ mod tests {
     fn a_torn_end_differs_from_damage() {
         block_on(async {
             let disk = disk().await;
-            let whole = survey::open(disk.clone()).await.unwrap();
+            let whole = offline::open(disk.clone()).await.unwrap();
             let end = whole.inner.index.position().unwrap();
             // The payload of the last record, which holds a tombstone.
             let page = end.end - PAGE;
             disk.flip(&segment_file(end.segment).to_string(), usize::try_from(page).unwrap() + 30);
-            let evidence = survey::open(disk).await.unwrap();
-            let found = evidence.log_damage(|| ()).await.unwrap();
+            let reader = offline::open(disk).await.unwrap();
+            let found = reader.log_damage(|| ()).await.unwrap();
             let [torn] = &found[..] else { panic!("{found:?}") };
             let place = RecordPlace::new(end.segment, end.end - 2 * PAGE, 2 * PAGE);
             assert_eq!((&torn.place, torn.is_torn_end), (&place, true), "{torn:?}");

@@ -29,7 +29,9 @@
 mod block;
 mod compact;
 mod error;
+pub mod fault_cause;
 mod files;
+mod free_space;
 #[cfg(any(fuzzing, test))]
 pub mod fuzzing;
 mod index;
@@ -39,6 +41,7 @@ mod keyed;
 mod mark;
 #[cfg(test)]
 mod model;
+pub mod offline;
 mod parts;
 mod problem;
 mod read;
@@ -46,7 +49,6 @@ mod rebuild;
 mod record;
 mod recover;
 mod replay;
-mod room;
 mod scan;
 mod seen;
 mod segment;
@@ -54,14 +56,12 @@ mod segment_id;
 mod shard;
 mod shards;
 pub mod superblock;
-pub mod survey;
 #[cfg(any(fuzzing, test))]
 #[allow(clippy::panic, reason = "a panic is how a test fails")]
 mod testing;
 #[cfg(test)]
 mod tests;
 mod tombstone;
-pub mod trouble;
 mod writer;
 
 pub use block::BlockProblem;
@@ -72,7 +72,7 @@ pub use keyed::{KeyGuard, KeyedLocks};
 pub use mark::open_index;
 pub use record::{HINT_BYTES_MAX, PAGE_BYTES as HEADER_BYTES};
 pub use shard::{
-    CheckedShard, Code, Held, NewShard, Presence, Removed, ShardAbout, ShardPage, ShardRead, ShardStat,
+    CheckedShard, Code, Held, NewShard, Presence, Removed, ShardHeader, ShardPage, ShardRead, ShardStat,
     StoreReport,
 };
 pub use shards::ShardStore;

@@ -29,11 +29,11 @@ pub struct Unchanged<T>(T);
 pub struct UnchangedFile<F>(Option<F>);
 
 /// The read-only store of a disk.
-pub type Evidence<D, K = MemoryKv> = ShardStore<Unchanged<D>, K>;
+pub type OfflineReader<D, K = MemoryKv> = ShardStore<Unchanged<D>, K>;
 
 /// Why a disk cannot be examined.
 #[derive(Debug, thiserror::Error)]
-pub enum SurveyError {
+pub enum OfflineError {
     /// The directory is not a disk of a cluster.
     #[error("no superblock and no header of a segment is whole: is this the directory of a disk?")]
     NoDisk,
@@ -47,18 +47,18 @@ pub enum SurveyError {
 
 /// The content of a disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Survey {
+pub struct Inventory {
     /// The identity of the disk.
     pub superblock: Superblock,
     /// Every shard whose record can be found, in the order of names.
-    pub shards: Vec<Surveyed>,
+    pub shards: Vec<InventoryEntry>,
     /// Number of damaged places in the log that have cost a record, or may have.
     pub damaged_records: u64,
 }
 
 /// One shard of a disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Surveyed {
+pub struct InventoryEntry {
     /// The name of the shard.
     pub name: ShardName,
     /// The epoch of the group when the shard was written.
@@ -75,8 +75,8 @@ pub struct Surveyed {
 ///
 /// # Errors
 ///
-/// See [`SurveyError`].
-pub async fn open<D: Disk>(disk: D) -> Result<Evidence<D>, SurveyError> {
+/// See [`OfflineError`].
+pub async fn open<D: Disk>(disk: D) -> Result<OfflineReader<D>, OfflineError> {
     open_with(disk, MemoryKv::new(TABLES)).await
 }
 
@@ -84,9 +84,9 @@ pub async fn open<D: Disk>(disk: D) -> Result<Evidence<D>, SurveyError> {
 ///
 /// # Errors
 ///
-/// See [`SurveyError`].
-pub async fn open_with<D: Disk, K: Kv>(disk: D, index: K) -> Result<Evidence<D, K>, SurveyError> {
-    let superblock = superblock::peek(&disk).await?.ok_or(SurveyError::NoDisk)?;
+/// See [`OfflineError`].
+pub async fn open_with<D: Disk, K: Kv>(disk: D, index: K) -> Result<OfflineReader<D, K>, OfflineError> {
+    let superblock = superblock::peek(&disk).await?.ok_or(OfflineError::NoDisk)?;
     let (store, _) = ShardStore::open(Unchanged(disk), index, superblock, None).await?;
     Ok(store)
 }
@@ -97,9 +97,9 @@ pub async fn open_with<D: Disk, K: Kv>(disk: D, index: K) -> Result<Evidence<D, 
 ///
 /// # Errors
 ///
-/// See [`SurveyError`].
-pub async fn survey<D: Disk>(disk: D) -> Result<Survey, SurveyError> {
-    open(disk).await?.survey().await
+/// See [`OfflineError`].
+pub async fn inventory<D: Disk>(disk: D) -> Result<Inventory, OfflineError> {
+    open(disk).await?.inventory().await
 }
 
 /// The shards of an extent and their places, according to an index that another process may have open.
@@ -140,7 +140,7 @@ pub fn known_to<K: KvRead>(index: &K) -> Result<Option<(FileName, u64)>, StoreEr
     Ok(position.filter(|at| at.sequence > 0).map(|at| (segment_file(at.segment), at.end)))
 }
 
-impl<D: Disk, K: Kv> Evidence<D, K> {
+impl<D: Disk, K: Kv> OfflineReader<D, K> {
     /// Lists all shards whose places are known, without reading them.
     ///
     /// # Errors
@@ -171,15 +171,15 @@ impl<D: Disk, K: Kv> Evidence<D, K> {
     /// # Errors
     ///
     /// As [`ShardStore::list`] and [`ShardStore::check`].
-    pub async fn survey(&self) -> Result<Survey, SurveyError> {
+    pub async fn inventory(&self) -> Result<Inventory, OfflineError> {
         let damaged_records = self.report().await.damaged_blocks;
         let mut shards = Vec::new();
         for (stat, place) in self.listed().await? {
             let whole = matches!(self.check(stat.name, Priority::Scrub).await?, Presence::Whole(_));
             let ShardStat { name, epoch, shard_bytes } = stat;
-            shards.push(Surveyed { name, epoch, shard_bytes, whole, place });
+            shards.push(InventoryEntry { name, epoch, shard_bytes, whole, place });
         }
-        Ok(Survey { superblock: *self.superblock(), shards, damaged_records })
+        Ok(Inventory { superblock: *self.superblock(), shards, damaged_records })
     }
 }
 

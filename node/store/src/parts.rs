@@ -6,7 +6,7 @@ use env::{Disk, Kv};
 
 use crate::error::StoreError;
 use crate::index::{Index, IndexProblem};
-use crate::record::{Realm, SegmentId};
+use crate::record::{DiskIdentity, SegmentId};
 
 /// Why an index cannot be brought up to date.
 pub(super) enum RecoveryError {
@@ -44,7 +44,7 @@ impl From<RecoveryError> for StoreError {
 /// The parts of a log.
 pub(super) struct LogParts<'a, D: Disk, K: Kv> {
     pub(super) disk: &'a D,
-    pub(super) realm: Realm,
+    pub(super) identity: DiskIdentity,
     pub(super) segment_bytes: u64,
     pub(super) index: Index<K>,
     /// The segments whose files exist.

@@ -102,7 +102,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
             let now = self.locate(name)?.ok_or(StoreError::NoSuchShard(name))?;
             if now == at {
                 self.damaged_blocks.fetch_add(count, Ordering::Relaxed);
-                let (disk, segment, offset) = (self.realm.disk, at.segment, at.offset);
+                let (disk, segment, offset) = (self.identity.disk, at.segment, at.offset);
                 warn!(%disk, shard = %name, %segment, offset, problem, "damaged shard");
                 return Err(StoreError::Damaged { name, problem });
             }
@@ -128,7 +128,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
     fn mark_unresponsive(&self, problem: String) -> StoreError {
         let mut silence = self.silence.lock();
         if silence.is_none() {
-            warn!(disk = %self.realm.disk, problem, "no data can be read from the disk");
+            warn!(disk = %self.identity.disk, problem, "no data can be read from the disk");
         }
         *silence = Some(problem.clone());
         StoreError::Failed(problem)
@@ -145,7 +145,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
         if !self.gives_anything(Priority::Client).await {
             return Some(problem);
         }
-        info!(disk = %self.realm.disk, "the disk can be read again");
+        info!(disk = %self.identity.disk, "the disk can be read again");
         *self.silence.lock() = None;
         None
     }
@@ -208,7 +208,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
         place: &PageAddress,
         page: &[u8],
     ) -> Result<ShardMeta, ReadFailure> {
-        let record = Record::decode(&self.realm, place, page)
+        let record = Record::decode(&self.identity, place, page)
             .map_err(|problem| ReadFailure::Damaged(1, format!("its record: {problem}")))?;
         let place = |at: &Location| (at.sequence, at.bytes, at.shard());
         let found =

@@ -80,7 +80,7 @@ pub(super) async fn rebuild<D: Disk, K: Kv>(parts: &LogParts<'_, D, K>) -> Resul
             changes.set_segment(*segment, incarnation, SegmentState::InLog);
             parts.apply(changes)?;
             let at = (*segment, incarnation);
-            let mut scan = Scan::new(file, parts.realm, at, parts.segment_bytes, Priority::Repair);
+            let mut scan = Scan::new(file, parts.identity, at, parts.segment_bytes, Priority::Repair);
             if let Some(first) = scan.first().await? {
                 in_order.insert((first.sequence, *segment), at);
             } else {
@@ -102,7 +102,7 @@ impl<D: Disk, K: Kv> Rebuild<'_, '_, D, K> {
     /// The incarnation of a segment; none when the segment has no header and no record.
     async fn incarnation(&mut self, file: &D::File, segment: SegmentId) -> Result<Option<u64>, StoreError> {
         let parts = self.parts;
-        let problem = match read_header(file, &parts.realm, segment).await? {
+        let problem = match read_header(file, &parts.identity, segment).await? {
             Ok(header) => {
                 self.durable_to = self.durable_to.max(header.durable_to);
                 self.newest = self.newest.max(header.durable_to);
@@ -117,7 +117,7 @@ impl<D: Disk, K: Kv> Rebuild<'_, '_, D, K> {
         };
         // Any record names its incarnation. The last incarnation counts.
         let mut scan =
-            Scan::new(file.clone(), parts.realm, (segment, 0), parts.segment_bytes, Priority::Repair);
+            Scan::new(file.clone(), parts.identity, (segment, 0), parts.segment_bytes, Priority::Repair);
         let mut found = 0;
         let mut offset = PAGE;
         while offset < parts.segment_bytes {
@@ -132,7 +132,7 @@ impl<D: Disk, K: Kv> Rebuild<'_, '_, D, K> {
             return Ok(None);
         }
         self.damaged_records += 1;
-        warn!(disk = %parts.realm.disk, %segment, %problem, "damaged segment header, written again");
+        warn!(disk = %parts.identity.disk, %segment, %problem, "damaged segment header, written again");
         let written = parts.write_header(file, segment, found, 0).await;
         written.map_err(|error| StoreError::failed(&error))?;
         Ok(Some(found))
@@ -140,7 +140,7 @@ impl<D: Disk, K: Kv> Rebuild<'_, '_, D, K> {
 
     async fn segment(&mut self, file: &D::File, at: (SegmentId, u64)) -> Result<(), StoreError> {
         let parts = self.parts;
-        let mut scan = Scan::new(file.clone(), parts.realm, at, parts.segment_bytes, Priority::Repair);
+        let mut scan = Scan::new(file.clone(), parts.identity, at, parts.segment_bytes, Priority::Repair);
         let (mut end, mut last) = (PAGE, None);
         loop {
             let record = match scan.record_at(end).await? {
@@ -184,7 +184,7 @@ impl<D: Disk, K: Kv> Rebuild<'_, '_, D, K> {
         for (record, file) in records {
             if self.after_gaps.remove(&record.sequence) {
                 self.damaged_records += 1;
-                let (disk, place) = (self.parts.realm.disk, record.place);
+                let (disk, place) = (self.parts.identity.disk, record.place);
                 warn!(%disk, %place, sequence = record.sequence, "damaged log: records before this one are missing");
             }
             match &record.body {
@@ -203,8 +203,8 @@ impl<D: Disk, K: Kv> Rebuild<'_, '_, D, K> {
                 }
                 Body::Tombstones { count, payload_crc } => {
                     let at = (record.place.segment, record.place.incarnation);
-                    let (realm, bytes) = (self.parts.realm, self.parts.segment_bytes);
-                    let scan = Scan::new(file.clone(), realm, at, bytes, Priority::Repair);
+                    let (identity, bytes) = (self.parts.identity, self.parts.segment_bytes);
+                    let scan = Scan::new(file.clone(), identity, at, bytes, Priority::Repair);
                     match tombstones(&scan, &record, *count, *payload_crc).await? {
                         Some(dead) => self.apply_tombstones(dead, &mut changes, &mut before)?,
                         None => self.damaged_records += 1,
@@ -290,7 +290,7 @@ impl<D: Disk, K: Kv> Rebuild<'_, '_, D, K> {
             // A missing predecessor that was durable is no torn write: it is damaged, or its segment was freed since.
             let follows = record.previous == last || record.previous <= self.durable_to;
             if !follows || !write_again(self.parts, &record, &file).await? {
-                let (disk, place, count) = (self.parts.realm.disk, record.place, self.waiting.len() + 1);
+                let (disk, place, count) = (self.parts.identity.disk, record.place, self.waiting.len() + 1);
                 info!(%disk, %place, sequence, count, "torn records at the end of the log are left out");
                 let rest = std::mem::take(&mut self.waiting).into_values();
                 for (record, file) in std::iter::once((record, file)).chain(rest) {

@@ -8,8 +8,8 @@ use tracing::{info, warn};
 use super::index::{Changes, Index, IndexProblem, Position, SegmentRow, SegmentState};
 use super::parts::{LogParts, RecoveryError, index_failed};
 use super::record::{
-    PAGE_BYTES, Realm, Record, RecordProblem, SEQUENCE_MAX, SegmentHeader, SegmentId, parse_segment_file,
-    segment_file,
+    DiskIdentity, PAGE_BYTES, Record, RecordProblem, SEQUENCE_MAX, SegmentHeader, SegmentId,
+    parse_segment_file, segment_file,
 };
 use super::scan::{Scan, read_header};
 use super::writer::{Tail, write_header};
@@ -29,23 +29,23 @@ const FORGET_BATCH: usize = 1024;
 pub(super) async fn recover<D: Disk, K: Kv>(
     disk: &D,
     kv: K,
-    realm: Realm,
+    identity: DiskIdentity,
     segment_bytes: u64,
 ) -> Result<(Index<K>, Tail), StoreError> {
     let names = disk.list().await.map_err(|error| StoreError::failed(&error))?;
     // A process that died may have created segments whose names are not flushed.
     disk.flush_names().await.map_err(|error| StoreError::failed(&error))?;
     let there: BTreeSet<SegmentId> = names.iter().filter_map(parse_segment_file).collect();
-    let (index, position) = match Index::load(kv.clone(), &realm, segment_bytes) {
+    let (index, position) = match Index::load(kv.clone(), &identity, segment_bytes) {
         Ok(loaded) => (loaded.index, loaded.position),
         Err(problem @ IndexProblem::Storage(_)) => return Err(index_failed(&problem)),
         Err(problem) => {
-            warn!(disk = %realm.disk, %problem, "the index is made anew");
-            let index = Index::create(kv, &realm, segment_bytes).map_err(|error| index_failed(&error))?;
+            warn!(disk = %identity.disk, %problem, "the index is made anew");
+            let index = Index::create(kv, &identity, segment_bytes).map_err(|error| index_failed(&error))?;
             (index, None)
         }
     };
-    let mut parts = LogParts { disk, realm, segment_bytes, index, there };
+    let mut parts = LogParts { disk, identity, segment_bytes, index, there };
     let resumed = match position {
         Some(position) => parts.resume(position).await,
         None => Ok(None),
@@ -54,7 +54,7 @@ pub(super) async fn recover<D: Disk, K: Kv>(
         Ok(Some(tail)) => tail,
         Ok(None) => parts.renew().await?,
         Err(RecoveryError::Unfit(problem)) => {
-            warn!(disk = %realm.disk, %problem, "the index is made anew");
+            warn!(disk = %identity.disk, %problem, "the index is made anew");
             parts.renew().await?
         }
         Err(RecoveryError::Store(error)) => return Err(error),
@@ -82,7 +82,7 @@ impl<D: Disk, K: Kv> LogParts<'_, D, K> {
     /// Rebuilds the index from nothing but the segments.
     async fn renew(&mut self) -> Result<Tail, StoreError> {
         if !self.there.is_empty() {
-            info!(disk = %self.realm.disk, segments = self.there.len(), "the index is rebuilt from the segments");
+            info!(disk = %self.identity.disk, segments = self.there.len(), "the index is rebuilt from the segments");
         }
         self.index.wipe().map_err(|error| index_failed(&error))?;
         let mut tail = match rebuild::rebuild(self).await? {
@@ -115,7 +115,7 @@ impl<D: Disk, K: Kv> LogParts<'_, D, K> {
         durable_to: u64,
     ) -> Result<(), StorageError> {
         let header = SegmentHeader { segment, incarnation, segment_bytes: self.segment_bytes, durable_to };
-        write_header(&self.realm, file, &header).await
+        write_header(&self.identity, file, &header).await
     }
 
     pub(super) fn apply(&self, changes: Changes) -> Result<(), RecoveryError> {
@@ -164,7 +164,7 @@ impl<D: Disk, K: Kv> LogParts<'_, D, K> {
         };
         for (segment, row) in rows.iter().filter(|(segment, row)| is_left(segment, row)) {
             if let Some(file) = self.open_if_there(*segment).await?
-                && let Ok(header) = read_header(&file, &self.realm, *segment).await?
+                && let Ok(header) = read_header(&file, &self.identity, *segment).await?
                 && header.incarnation > row.incarnation
             {
                 self.free(*segment, &file, header.incarnation, tail.last).await?;
@@ -173,7 +173,7 @@ impl<D: Disk, K: Kv> LogParts<'_, D, K> {
         for segment in rows.keys().filter(|segment| !self.there.contains(segment)) {
             let lost = self.forget(*segment)?;
             tail.damaged_records = tail.damaged_records.saturating_add(lost);
-            warn!(disk = %self.realm.disk, %segment, shards = lost, "a segment is gone, with what was in it");
+            warn!(disk = %self.identity.disk, %segment, shards = lost, "a segment is gone, with what was in it");
             if *segment == tail.segment {
                 self.make_again(tail).await?;
                 continue;
@@ -208,7 +208,7 @@ impl<D: Disk, K: Kv> LogParts<'_, D, K> {
         let names = self.disk.list().await?;
         let mut aside = (0_u32..).filter_map(|number| format!("foreign-{number}-{segment}").parse().ok());
         let Some(name) = aside.find(|name| !names.contains(name)) else { return Ok(()) };
-        warn!(disk = %self.realm.disk, %segment, %problem, %name, "a file that is no segment of this disk is put aside");
+        warn!(disk = %self.identity.disk, %segment, %problem, %name, "a file that is no segment of this disk is put aside");
         self.disk.rename(&segment_file(segment), &name).await?;
         self.disk.flush_names().await
     }
@@ -217,10 +217,11 @@ impl<D: Disk, K: Kv> LogParts<'_, D, K> {
     async fn adopt(&self, segment: SegmentId, last: u64) -> Result<(), RecoveryError> {
         let file = self.open(segment).await.map_err(|error| StoreError::failed(&error))?;
         let is_empty = is_empty(&file).await?;
-        let problem = match read_header(&file, &self.realm, segment).await? {
+        let problem = match read_header(&file, &self.identity, segment).await? {
             Ok(header) => {
                 let at = (segment, header.incarnation);
-                let mut scan = Scan::new(file.clone(), self.realm, at, self.segment_bytes, Priority::Client);
+                let mut scan =
+                    Scan::new(file.clone(), self.identity, at, self.segment_bytes, Priority::Client);
                 let counts = |record: &Record| record.sequence <= last;
                 if !is_empty && scan.find(PAGE, u64::MAX, counts).await?.is_some() {
                     return Err(RecoveryError::Unfit(format!(

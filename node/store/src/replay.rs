@@ -68,13 +68,13 @@ pub(super) async fn replay<D: Disk, K: Kv>(
     let mut at = Some((position.segment, position.incarnation, position.end));
     while let Some((segment, incarnation, end)) = at {
         let Some(file) = parts.open_if_there(segment).await? else { return Ok(None) };
-        match read_header(&file, &parts.realm, segment).await? {
+        match read_header(&file, &parts.identity, segment).await? {
             Ok(header) if header.incarnation != incarnation => return Ok(None),
             Ok(_) => {}
             // The file may belong to another disk: a rebuild checks its records.
             Err(RecordProblem::Foreign(_)) => return Ok(None),
             Err(problem) => {
-                warn!(disk = %parts.realm.disk, %segment, %problem, "damaged segment header, written again");
+                warn!(disk = %parts.identity.disk, %segment, %problem, "damaged segment header, written again");
                 replay.damaged_records += 1;
                 let written = parts.write_header(&file, segment, incarnation, 0).await;
                 written.map_err(|error| StoreError::failed(&error))?;
@@ -97,7 +97,7 @@ impl<D: Disk, K: Kv> Replay<'_, '_, D, K> {
         let parts = self.parts;
         let mut scan = Scan::new(
             file.clone(),
-            parts.realm,
+            parts.identity,
             (segment, incarnation),
             parts.segment_bytes,
             Priority::Client,
@@ -151,9 +151,9 @@ impl<D: Disk, K: Kv> Replay<'_, '_, D, K> {
         let unknown = || parts.there.iter().find(|id| !rows.contains_key(id) && !read.contains(id));
         let Some(segment) = free.map(|(id, _)| id).or_else(unknown).copied() else { return Ok(None) };
         let Some(file) = parts.open_if_there(segment).await? else { return Ok(None) };
-        let Ok(header) = read_header(&file, &parts.realm, segment).await? else { return Ok(None) };
+        let Ok(header) = read_header(&file, &parts.identity, segment).await? else { return Ok(None) };
         let at = (segment, header.incarnation);
-        let mut scan = Scan::new(file, parts.realm, at, parts.segment_bytes, Priority::Client);
+        let mut scan = Scan::new(file, parts.identity, at, parts.segment_bytes, Priority::Client);
         let goes_on = |there| matches!(there, PageContent::Record(record) if record.sequence > self.last);
         Ok(goes_on(scan.record_at(PAGE).await?).then_some((segment, header.incarnation, PAGE)))
     }
@@ -174,7 +174,7 @@ impl<D: Disk, K: Kv> Replay<'_, '_, D, K> {
 
     fn damaged(&mut self, record: &Record, problem: &str) {
         self.damaged_records += 1;
-        let (disk, place, sequence) = (self.parts.realm.disk, record.place, record.sequence);
+        let (disk, place, sequence) = (self.parts.identity.disk, record.place, record.sequence);
         warn!(%disk, %place, sequence, problem, "damaged log");
     }
 
@@ -200,7 +200,7 @@ impl<D: Disk, K: Kv> Replay<'_, '_, D, K> {
             }
             Body::Tombstones { count, payload_crc } => {
                 let parts = self.parts;
-                let scan = Scan::new(file.clone(), parts.realm, at, parts.segment_bytes, Priority::Client);
+                let scan = Scan::new(file.clone(), parts.identity, at, parts.segment_bytes, Priority::Client);
                 match tombstones(&scan, &record, *count, *payload_crc).await? {
                     Some(dead) => {
                         self.apply()?;
@@ -248,7 +248,7 @@ impl<D: Disk, K: Kv> Replay<'_, '_, D, K> {
             // rebuild found.
             let follows = record.previous == last || record.previous <= self.durable_to;
             if !follows || !write_again(self.parts, &record, &file).await? {
-                let (disk, place, cut) = (self.parts.realm.disk, record.place, self.waiting.len() + 1);
+                let (disk, place, cut) = (self.parts.identity.disk, record.place, self.waiting.len() + 1);
                 info!(%disk, %place, sequence, cut, "torn records at the end of the log are left out");
                 let rest = std::mem::take(&mut self.waiting).into_values();
                 for (record, file) in std::iter::once((record, file)).chain(rest) {
@@ -303,7 +303,7 @@ pub(super) async fn write_again<D: Disk, K: Kv>(
     file: &D::File,
 ) -> Result<bool, StoreError> {
     let at = (record.place.segment, record.place.incarnation);
-    let scan = Scan::new(file.clone(), parts.realm, at, parts.segment_bytes, Priority::Client);
+    let scan = Scan::new(file.clone(), parts.identity, at, parts.segment_bytes, Priority::Client);
     let Some(buf) = scan.whole(record).await? else { return Ok(false) };
     let is_whole = match &record.body {
         Body::Shard(_) | Body::Pack(_) => {
@@ -330,7 +330,7 @@ pub(super) async fn newest_within<D: Disk, K: Kv>(
     file: &D::File,
 ) -> Result<u64, StoreError> {
     let at = (torn.place.segment, torn.place.incarnation);
-    let mut scan = Scan::new(file.clone(), parts.realm, at, parts.segment_bytes, Priority::Client);
+    let mut scan = Scan::new(file.clone(), parts.identity, at, parts.segment_bytes, Priority::Client);
     let mut newest = 0;
     let look = |record: &Record| {
         newest = newest.max(record.sequence);

@@ -9,7 +9,7 @@ use std::task::Poll;
 use env::{AlignedBuf, DiskFile, Lock, Priority, Read, StorageError, StorageErrorKind};
 
 use super::index::Location;
-use super::record::{PAGE_BYTES, PageAddress, Realm, Record, RecordProblem, SegmentHeader, SegmentId};
+use super::record::{DiskIdentity, PAGE_BYTES, PageAddress, Record, RecordProblem, SegmentHeader, SegmentId};
 use crate::StoreError;
 
 const PAGE: u64 = PAGE_BYTES as u64;
@@ -27,7 +27,7 @@ const PROBES: u64 = 8;
 /// A scan of one segment, in one incarnation.
 pub(super) struct Scan<F> {
     file: F,
-    realm: Realm,
+    identity: DiskIdentity,
     segment: SegmentId,
     incarnation: u64,
     segment_bytes: u64,
@@ -61,14 +61,24 @@ pub(super) enum PageContent {
 impl<F: DiskFile> Scan<F> {
     pub(super) fn new(
         file: F,
-        realm: Realm,
+        identity: DiskIdentity,
         (segment, incarnation): (SegmentId, u64),
         segment_bytes: u64,
         priority: Priority,
     ) -> Self {
         let chunk_bytes = CHUNK_BYTES;
         let ahead = Lock::new(VecDeque::new());
-        Self { file, realm, segment, incarnation, segment_bytes, priority, chunk: None, chunk_bytes, ahead }
+        Self {
+            file,
+            identity,
+            segment,
+            incarnation,
+            segment_bytes,
+            priority,
+            chunk: None,
+            chunk_bytes,
+            ahead,
+        }
     }
 
     /// Sets the priority of all later reads.
@@ -86,9 +96,9 @@ impl<F: DiskFile> Scan<F> {
             return Ok(PageContent::Nothing);
         }
         let place = PageAddress { segment: self.segment, incarnation: self.incarnation, offset };
-        let realm = self.realm;
+        let identity = self.identity;
         let Ok(page) = self.page(offset).await? else { return Ok(PageContent::Nothing) };
-        Ok(match Record::decode(&realm, &place, page) {
+        Ok(match Record::decode(&identity, &place, page) {
             Ok(record) if record.end() > self.segment_bytes => PageContent::Nothing,
             Ok(record) => {
                 self.chunk_bytes = if record.bytes() > LARGE_BYTES { PAGE } else { CHUNK_BYTES };
@@ -109,9 +119,9 @@ impl<F: DiskFile> Scan<F> {
         place: &PageAddress,
     ) -> Result<Result<Record, RecordProblem>, StoreError> {
         self.chunk_bytes = CHUNK_BYTES;
-        let realm = self.realm;
+        let identity = self.identity;
         let page = self.page(place.offset).await?;
-        Ok(Record::decode(&realm, place, page.unwrap_or_default()))
+        Ok(Record::decode(&identity, place, page.unwrap_or_default()))
     }
 
     /// The first record from `from` up to `to` for which `wanted` returns true.
@@ -325,11 +335,11 @@ async fn read_once<F: DiskFile>(
 /// `Busy`; `Failed`, also for a header of a later version. Any other problem of the header is part of the result.
 pub(super) async fn read_header<F: DiskFile>(
     file: &F,
-    realm: &Realm,
+    identity: &DiskIdentity,
     segment: SegmentId,
 ) -> Result<Result<SegmentHeader, RecordProblem>, StoreError> {
     let page = read_surely(file, 0, PAGE_BYTES, Priority::Client).await?;
-    let header = SegmentHeader::decode(realm, page.as_ref().map_or(&[], AlignedBuf::as_slice));
+    let header = SegmentHeader::decode(identity, page.as_ref().map_or(&[], AlignedBuf::as_slice));
     match header.and_then(|header| header.is_of(segment).map(|()| header)) {
         Err(problem) if problem.is_newer() => Err(newer(segment, &problem.to_string())),
         header => Ok(header),

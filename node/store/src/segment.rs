@@ -41,7 +41,7 @@ pub(crate) const SEQUENCE_MAX: u64 = 1 << 63;
 
 /// The identity of a disk, which all pages of its log carry.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Realm {
+pub(crate) struct DiskIdentity {
     /// The cluster of the disk.
     pub(crate) cluster: ClusterId,
     /// The disk.
@@ -50,14 +50,14 @@ pub(crate) struct Realm {
     pub(crate) salt: u64,
 }
 
-impl Realm {
+impl DiskIdentity {
     pub(super) fn write(&self, block: &mut BlockWriter<'_>) {
         block.bytes(&self.cluster.to_bytes());
         block.bytes(&self.disk.to_bytes());
         block.u64(self.salt);
     }
 
-    /// Compares the realm with the one that a page carries.
+    /// Compares the disk identity with the one that a page carries.
     pub(super) fn check(&self, block: &mut BlockReader<'_>) -> Result<(), Foreign> {
         let (cluster, disk) = (ClusterId(block.u128()), DiskUuid(block.u128()));
         let salt = block.u64();
@@ -69,10 +69,10 @@ impl Realm {
 }
 
 /// The debug text leaves out the salt, which must not appear in log messages.
-impl fmt::Debug for Realm {
+impl fmt::Debug for DiskIdentity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { cluster, disk, .. } = self;
-        f.debug_struct("Realm").field("cluster", cluster).field("disk", disk).finish_non_exhaustive()
+        f.debug_struct("DiskIdentity").field("cluster", cluster).field("disk", disk).finish_non_exhaustive()
     }
 }
 
@@ -125,12 +125,12 @@ pub(crate) struct SegmentHeader {
 
 impl SegmentHeader {
     /// The bytes of the header on the disk.
-    pub(crate) fn encode(&self, realm: &Realm) -> AlignedBuf {
+    pub(crate) fn encode(&self, identity: &DiskIdentity) -> AlignedBuf {
         let checked = self.check();
         assert!(checked.is_ok(), "header of {}: {checked:?}", self.segment);
         let mut buf = AlignedBuf::zeroed(PAGE_BYTES);
         let mut block = BlockWriter::new(buf.as_mut_slice(), MAGIC, VERSION);
-        realm.write(&mut block);
+        identity.write(&mut block);
         block.u32(self.segment.0);
         block.u32(0);
         block.u64(self.incarnation);
@@ -145,10 +145,10 @@ impl SegmentHeader {
     ///
     /// # Errors
     ///
-    /// When the bytes are not a whole header, belong to another realm, or have an impossible value.
-    pub(crate) fn decode(realm: &Realm, bytes: &[u8]) -> Result<Self, RecordProblem> {
+    /// When the bytes are not a whole header, belong to another disk identity, or have an impossible value.
+    pub(crate) fn decode(identity: &DiskIdentity, bytes: &[u8]) -> Result<Self, RecordProblem> {
         let mut block = BlockReader::new(bytes, MAGIC, VERSION)?;
-        realm.check(&mut block)?;
+        identity.check(&mut block)?;
         let segment = SegmentId(block.u32());
         let _zeros = block.u32();
         let (incarnation, segment_bytes, durable_to) = (block.u64(), block.u64(), block.u64());
@@ -165,13 +165,13 @@ impl SegmentHeader {
         Err(Foreign::Segment { found: self.segment, expected }.into())
     }
 
-    /// The realm in the header of a segment, whichever disk it names, and the length of the segments there. These
+    /// The disk identity in the header of a segment, whichever disk it names, and the length of the segments there. These
     /// identify a disk whose superblocks are lost.
-    pub(crate) fn realm_of(bytes: &[u8]) -> Option<(Realm, u64)> {
+    pub(crate) fn identity_of(bytes: &[u8]) -> Option<(DiskIdentity, u64)> {
         let mut block = BlockReader::new(bytes, MAGIC, VERSION).ok()?;
         let (cluster, disk) = (ClusterId(block.u128()), DiskUuid(block.u128()));
-        let realm = Realm { cluster, disk, salt: block.u64() };
-        Some((realm, Self::decode(&realm, bytes).ok()?.segment_bytes))
+        let identity = DiskIdentity { cluster, disk, salt: block.u64() };
+        Some((identity, Self::decode(&identity, bytes).ok()?.segment_bytes))
     }
 
     fn check(&self) -> Result<(), RecordProblem> {
@@ -189,7 +189,8 @@ mod tests {
     use super::*;
     use crate::block::{BlockProblem, FIELDS_AT};
 
-    const REALM: Realm = Realm { cluster: ClusterId(1), disk: DiskUuid(2), salt: 0x1122_3344_5566_7788 };
+    const IDENTITY: DiskIdentity =
+        DiskIdentity { cluster: ClusterId(1), disk: DiskUuid(2), salt: 0x1122_3344_5566_7788 };
 
     fn header() -> SegmentHeader {
         SegmentHeader {
@@ -205,7 +206,7 @@ mod tests {
     /// Neither the bytes on the disk nor the file's name ever change.
     #[test]
     fn golden_bytes() {
-        let bytes = header().encode(&REALM);
+        let bytes = header().encode(&IDENTITY);
         let mut expected = Vec::new();
         expected.extend_from_slice(b"CADOLEsg\x01\0\0\0");
         expected.extend_from_slice(&GOLDEN_CRC.to_le_bytes());
@@ -217,32 +218,32 @@ mod tests {
         expected.extend_from_slice(&[6, 5, 0, 0, 0, 0, 0, 0]);
         expected.resize(PAGE_BYTES, 0);
         assert!(bytes.as_slice() == expected, "{:02x?}", &bytes.as_slice()[..80]);
-        assert_eq!(SegmentHeader::decode(&REALM, &expected), Ok(header()));
+        assert_eq!(SegmentHeader::decode(&IDENTITY, &expected), Ok(header()));
         assert_eq!(segment_file(SegmentId(0x2a)).as_str(), "seg-0000002a");
     }
 
     /// A header of another disk, or of this disk before it was formatted, is distinguished from damage.
     #[test]
-    fn other_realms_are_foreign() {
-        let bytes = header().encode(&REALM);
-        let decode = |realm: Realm| SegmentHeader::decode(&realm, bytes.as_slice());
+    fn other_identities_are_foreign() {
+        let bytes = header().encode(&IDENTITY);
+        let decode = |identity: DiskIdentity| SegmentHeader::decode(&identity, bytes.as_slice());
         let disk = Foreign::Disk { cluster: ClusterId(1), disk: DiskUuid(2) };
-        assert_eq!(decode(Realm { cluster: ClusterId(9), ..REALM }), Err(disk.clone().into()));
-        assert_eq!(decode(Realm { disk: DiskUuid(9), ..REALM }), Err(disk.into()));
-        assert_eq!(decode(Realm { salt: 9, ..REALM }), Err(Foreign::Salt.into()));
+        assert_eq!(decode(DiskIdentity { cluster: ClusterId(9), ..IDENTITY }), Err(disk.clone().into()));
+        assert_eq!(decode(DiskIdentity { disk: DiskUuid(9), ..IDENTITY }), Err(disk.into()));
+        assert_eq!(decode(DiskIdentity { salt: 9, ..IDENTITY }), Err(Foreign::Salt.into()));
     }
 
     /// Whole headers with impossible fields, and headers of a newer version, are refused with the matching error.
     #[test]
     fn impossible_headers_are_refused() {
         let refused = |at: usize, bytes: &[u8]| {
-            let mut page = header().encode(&REALM).as_slice().to_vec();
+            let mut page = header().encode(&IDENTITY).as_slice().to_vec();
             page[at..at + bytes.len()].copy_from_slice(bytes);
             let fields = page[FIELDS_AT..].to_vec();
             let mut block = BlockWriter::new(&mut page, MAGIC, VERSION);
             block.bytes(&fields);
             block.seal();
-            SegmentHeader::decode(&REALM, &page)
+            SegmentHeader::decode(&IDENTITY, &page)
         };
         let field = |field, found| Err(RecordProblem::Field { field, found });
         assert_eq!(refused(64, &[0; 8]), field("incarnation", 0));
@@ -251,13 +252,13 @@ mod tests {
         let mut newer = vec![0; PAGE_BYTES];
         BlockWriter::new(&mut newer, MAGIC, 2).seal();
         let problem = BlockProblem::NewerVersion { found: 2, known: 1 };
-        assert_eq!(SegmentHeader::decode(&REALM, &newer), Err(problem.into()));
+        assert_eq!(SegmentHeader::decode(&IDENTITY, &newer), Err(problem.into()));
     }
 
-    /// The debug text of a realm does not contain the salt.
+    /// The debug text of a disk identity does not contain the salt.
     #[test]
     fn the_salt_is_not_shown() {
-        let text = format!("{REALM:?}");
+        let text = format!("{IDENTITY:?}");
         assert!(!text.contains("1234605616436508552") && !text.contains("salt"), "{text}");
     }
 
@@ -274,12 +275,12 @@ mod tests {
             ) {
                 let segment = SegmentId(segment);
                 let header = SegmentHeader { segment, incarnation, segment_bytes: pages * PAGE, durable_to: pages };
-                let mut buf = header.encode(&REALM);
-                prop_assert_eq!(SegmentHeader::decode(&REALM, buf.as_slice()), Ok(header));
+                let mut buf = header.encode(&IDENTITY);
+                prop_assert_eq!(SegmentHeader::decode(&IDENTITY, buf.as_slice()), Ok(header));
                 buf.as_mut_slice()[at] ^= 1_u8 << bit;
-                let found = SegmentHeader::decode(&REALM, buf.as_slice());
+                let found = SegmentHeader::decode(&IDENTITY, buf.as_slice());
                 prop_assert!(matches!(found, Err(RecordProblem::Block(_))), "{:?}", found);
-                prop_assert!(SegmentHeader::decode(&REALM, &garbage).is_err());
+                prop_assert!(SegmentHeader::decode(&IDENTITY, &garbage).is_err());
             }
     }
 }

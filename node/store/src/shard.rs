@@ -203,20 +203,20 @@ pub struct ShardRead {
     pub shard_bytes: u32,
     /// The tenant that may read the shard.
     pub tenant_tag: TenantTag,
-    /// The hint of the shard's writer.
+    /// The back-reference to its object that the shard's writer gave.
     pub hint: Bytes,
 }
 
 /// The fields of a shard's record, without its blocks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShardAbout {
+pub struct ShardHeader {
     /// The shard, its length and epoch.
     pub stat: ShardStat,
     /// The tenant that may read the shard.
     pub tenant_tag: TenantTag,
     /// The code of its stripe.
     pub code: Code,
-    /// The hint of the shard's writer.
+    /// The back-reference to its object that the shard's writer gave.
     pub hint: Bytes,
 }
 

@@ -12,13 +12,13 @@ use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::error::{Durable, StoreError};
 use crate::files::Files;
+use crate::free_space::FreeSpace;
 use crate::index::{Index, IndexProblem};
 use crate::inner::{Claim, Inner, Names};
 use crate::keyed::KeyedLocks;
 use crate::record::{self, ShardMeta, Tombstone};
-use crate::room::Room;
 use crate::shard::{
-    CheckedShard, Code, Held, Presence, RecordPlace, Removed, ShardAbout, ShardPage, ShardRead, ShardStat,
+    CheckedShard, Code, Held, Presence, RecordPlace, Removed, ShardHeader, ShardPage, ShardRead, ShardStat,
     StoreReport,
 };
 use crate::superblock::{self, Superblock, SuperblockError};
@@ -68,24 +68,24 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
         superblock: Superblock,
         limit_bytes: Option<u64>,
     ) -> Result<(Self, impl Future<Output = ()> + Send + 'static), StoreError> {
-        let (realm, segment_bytes) = (superblock.realm(), superblock.segment_bytes);
-        let recovered = recover::recover(&disk, kv, realm, segment_bytes).await;
+        let (identity, segment_bytes) = (superblock.identity(), superblock.segment_bytes);
+        let recovered = recover::recover(&disk, kv, identity, segment_bytes).await;
         if matches!(recovered, Err(StoreError::IndexDamaged(_))) {
             mark::leave(&disk).await;
         }
         let (index, tail) = recovered?;
         let space = disk.space().await.map_err(|error| StoreError::failed(&error))?;
-        let room = Room::new(limit_bytes, space, segment_bytes, index.segments().len());
+        let free_space = FreeSpace::new(limit_bytes, space, segment_bytes, index.segments().len());
         let inner = Arc::new(Inner {
             disk,
             superblock,
-            realm,
+            identity,
             segment_bytes,
             index,
             files: Files::new(),
             names: KeyedLocks::default(),
             making: tokio::sync::Mutex::new(()),
-            room: Arc::new(Lock::new(room)),
+            free_space: Arc::new(Lock::new(free_space)),
             damaged: Lock::default(),
             failure: OnceLock::new(),
             index_damaged: Notify::new(),
@@ -150,7 +150,7 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
                 return Ok(Durable::proven(stat));
             }
         }
-        let room = inner.reserve(record_bytes, priority)?;
+        let reserved = inner.reserve(record_bytes, priority)?;
         if is_known {
             self.delete_held(vec![name], &names).await?;
         }
@@ -166,9 +166,9 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
             hint: parts.hint,
             block_crcs: parts.block_crcs,
         };
-        let claim = Claim { _names: names, _room: Some(room) };
+        let claim = Claim { _names: names, _reserved: Some(reserved) };
         let written = self.append(RecordBody::Shard(Box::new(meta), parts.buf), priority, claim).await;
-        inner.room().learn(record_bytes, &written);
+        inner.free_space().learn(record_bytes, &written);
         written.map(|()| Durable::proven(stat))
     }
 
@@ -199,9 +199,13 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
     /// # Errors
     ///
     /// `Busy`, `Failed`.
-    pub async fn about(&self, name: ShardName, priority: Priority) -> Result<Option<ShardAbout>, StoreError> {
+    pub async fn header(
+        &self,
+        name: ShardName,
+        priority: Priority,
+    ) -> Result<Option<ShardHeader>, StoreError> {
         let meta = self.inner.meta_if_there(name, priority).await?;
-        Ok(meta.map(|ShardMeta { shard_bytes, epoch, tenant_tag, profile, matrix, hint, .. }| ShardAbout {
+        Ok(meta.map(|ShardMeta { shard_bytes, epoch, tenant_tag, profile, matrix, hint, .. }| ShardHeader {
             stat: ShardStat { name, shard_bytes, epoch },
             tenant_tag,
             code: Code { profile, matrix },
@@ -339,7 +343,7 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
         // A disk that does not report its free room cannot be written to either: it is reported before a write fails.
         let silent = match inner.disk.space().await {
             Ok(space) => {
-                inner.room().set_space(space, inner.index.segments().len());
+                inner.free_space().set_space(space, inner.index.segments().len());
                 inner.silence().await
             }
             Err(error) => (error.kind() != StorageErrorKind::Busy).then(|| error.to_string()),
@@ -368,16 +372,16 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
             (None, None) => (None, DiskTrouble::Unspecified),
         };
         let used_bytes = inner.index.used_bytes();
-        let room = inner.room();
+        let free_space = inner.free_space();
         StoreReport {
-            capacity_bytes: room.capacity_bytes(),
+            capacity_bytes: free_space.capacity_bytes(),
             used_bytes,
             shards: inner.index.shards(),
             failure,
             trouble,
             engine: inner.disk.engine(),
             damaged_blocks: inner.damaged_blocks.load(Ordering::Relaxed),
-            full: room.is_full(used_bytes),
+            full: free_space.is_full(used_bytes),
         }
     }
 
@@ -469,7 +473,7 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
             tombstones.push(Tombstone { name, segment: at.segment, incarnation, sequence: 0 });
         }
         if !tombstones.is_empty() {
-            let claim = Claim { _names: names.clone(), _room: None };
+            let claim = Claim { _names: names.clone(), _reserved: None };
             self.append(RecordBody::Tombstones(tombstones), Priority::Client, claim).await?;
         }
         Ok(removed)

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use proto::ShardName;
-use store::survey::RecordPlace;
+use store::offline::RecordPlace;
 
 use crate::world::cluster::{Cluster, NodeHost};
 use crate::world::oracle::{self, Disks, Surveyed};

@@ -18,7 +18,7 @@ use proto::wire::response::Result as Reply;
 use proto::wire::{TaskKind, TaskState};
 use proto::{CommandId, DiskId, DiskUuid, ShardName, wire};
 use simhost::{SimEnv, Stream};
-use store::survey::RecordPlace;
+use store::offline::RecordPlace;
 
 use super::convergence::whole_again;
 use super::tasks::ended;

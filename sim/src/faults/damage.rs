@@ -7,8 +7,8 @@ use proto::{DiskUuid, ShardName};
 use simhost::DiskDevice;
 use simhost::disk::Damage;
 use store::HEADER_BYTES;
+use store::offline::RecordPlace;
 use store::superblock::Superblock;
-use store::survey::RecordPlace;
 
 use crate::faults::budget::View;
 use crate::faults::fault::{Fault, Outcome};

@@ -316,7 +316,7 @@ impl Cluster {
             budget.0 = tunables.scale.map_or(tunables.bytes_in_flight, |scale| budget.0 / scale);
         }
         options.scrub_bytes_per_s /= tunables.scale.unwrap_or(1);
-        options.audit_period = tunables.audit_period;
+        options.scrub_period = tunables.audit_period;
         options.parity_period = tunables.parity_period;
         options.orphan_period = tunables.orphan_period;
         // Runs begin at midnight, and clocks leap by more than an hour after the storm.

@@ -17,7 +17,7 @@ use proto::prost::Message;
 use proto::{DiskId, DiskUuid, ExtentId, GroupId, NodeId, ShardName, SlotIndex, StripeIndex, wire};
 use simhost::kv::ForensicKv;
 use store::LogDamage;
-use store::survey::{RecordPlace, Survey, open, open_with};
+use store::offline::{Inventory, RecordPlace, open, open_with};
 
 use crate::world::cluster::{Cluster, MetaHost, NodeHost, index_of};
 use crate::world::logs::quietly;
@@ -176,7 +176,7 @@ pub struct Surveyed {
     /// The places of the shards' records.
     pub places: BTreeMap<ShardName, RecordPlace>,
     /// The complete survey.
-    pub survey: Survey,
+    pub survey: Inventory,
 }
 
 /// Reads all present disks without changing them, and without virtual time.
@@ -200,8 +200,8 @@ fn look_at(node: &NodeHost, path: &str) -> Option<(DiskUuid, Surveyed)> {
     let index = node.process.host().kvs().forensic(&index_of(path));
     let survey = quietly(async {
         match index {
-            Some(index) => open_with(device.forensic(), index.scratch()).await.ok()?.survey().await.ok(),
-            None => open(device.forensic()).await.ok()?.survey().await.ok(),
+            Some(index) => open_with(device.forensic(), index.scratch()).await.ok()?.inventory().await.ok(),
+            None => open(device.forensic()).await.ok()?.inventory().await.ok(),
         }
     });
     let survey = survey??;

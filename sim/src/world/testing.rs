@@ -7,7 +7,7 @@ use proto::{
 use simhost::Host;
 use simhost::disk::SimDisk;
 use simhost::kv::SimKv;
-use store::superblock::{self, Found, Superblock};
+use store::superblock::{self, DiskState, Superblock};
 use store::{CheckedShard, INDEX_TABLES, NewShard, ShardStore};
 
 use crate::world::cluster::index_of;
@@ -36,8 +36,8 @@ pub(crate) async fn store(host: &Host) -> Store {
     let env = host.boot();
     let disk = env.disks().open(PATH).await.unwrap();
     let superblock = match superblock::inspect(&disk, CLUSTER).await.unwrap() {
-        Found::Ours(superblock) => superblock,
-        Found::Fresh => {
+        DiskState::Ours(superblock) => superblock,
+        DiskState::Fresh => {
             let (uuid, created) = (DiskUuid(8), Timestamp::ZERO);
             let fresh = Superblock { cluster: CLUSTER, uuid, created, salt: 9, segment_bytes: 256 << 10 };
             superblock::format(&disk, &fresh).await.unwrap();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::{DiskUuid, ShardName};
 use simhost::HostId;
-use store::survey::RecordPlace;
+use store::offline::RecordPlace;
 
 /// The damage that faults have done to disks at rest.
 #[derive(Default)]

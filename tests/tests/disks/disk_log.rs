@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use env::{Disk, Priority};
 use os::disk::EngineChoice;
 use proto::{Epoch, TenantTag};
-use store::{NewShard, Presence, survey};
+use store::{NewShard, Presence, offline};
 use tests::log_disk::{LogDisk, name};
 
 /// Environment variable with the child's disk directory and its first shard number.
@@ -148,14 +148,14 @@ async fn check(dir: &Path, known: &BTreeMap<u64, Known>) {
     // Reads the log without its index.
     let disk = DISK.disk(dir).await.expect("nobody has it any more");
     assert!(disk.space().await.is_ok());
-    let evidence = survey::open(disk).await.expect("a log");
+    let reader = offline::open(disk).await.expect("a log");
     for (number, known) in known {
-        let there = evidence.check(name(*number), Priority::Scrub).await.expect("readable");
+        let there = reader.check(name(*number), Priority::Scrub).await.expect("readable");
         match known {
             Known::Put => assert!(matches!(there, Presence::Whole(_)), "shard {number}: {there:?}"),
             Known::Deleted => assert_eq!(there, Presence::Absent, "shard {number}"),
             Known::Leaving => {}
         }
     }
-    assert_eq!(evidence.used_bytes(), used, "the index and the log agree to the byte");
+    assert_eq!(reader.used_bytes(), used, "the index and the log agree to the byte");
 }

@@ -11,7 +11,7 @@ use env::{Disk, Disks, Kv, Priority};
 use os::disk::{EngineChoice, OsDisks};
 use prerequisites::Prerequisite;
 use proto::{Epoch, TenantTag};
-use store::{NewShard, ShardStore, StoreError, survey};
+use store::{NewShard, ShardStore, StoreError, offline};
 use tests::Random;
 use tests::block::{
     Change, Cut, Cutter, Event, FileSystem, Image, Mounted, Promises, Recorder, Trace, Version, content,
@@ -185,25 +185,25 @@ impl Look<'_> {
 
     /// Checks the log alone, read-only and without an index. Its end may be torn, unless data was written since the
     /// cut.
-    async fn survey(
+    async fn inventory(
         &mut self,
         disk: &LogDisk,
         dir: &Path,
         may_be_torn: bool,
     ) -> Result<(BTreeMap<u64, Version>, u64), String> {
-        let evidence = survey::open(disk.disk(dir).await?).await.map_err(|error| error.to_string())?;
-        let there = self.compare(&evidence).await;
-        let damage = evidence.log_damage(|| ()).await.map_err(|error| error.to_string())?;
+        let reader = offline::open(disk.disk(dir).await?).await.map_err(|error| error.to_string())?;
+        let there = self.compare(&reader).await;
+        let damage = reader.log_damage(|| ()).await.map_err(|error| error.to_string())?;
         for damage in damage.into_iter().filter(|damage| !(damage.is_torn_end && may_be_torn)) {
             self.findings.push(Finding::Damaged(format!("the log is damaged: {damage:?}")));
         }
-        Ok((there, evidence.used_bytes()))
+        Ok((there, reader.used_bytes()))
     }
 
     /// Opens the disk like a node, continues to write, and checks the log again.
     async fn open(&mut self, disk: &LogDisk, dir: &Path) -> Result<(), String> {
         if dir.join("disk/superblock").exists() {
-            self.survey(disk, dir, true).await?;
+            self.inventory(disk, dir, true).await?;
         }
         let (store, writer) = disk.open(dir).await?;
         let there = self.compare(&store).await;
@@ -211,7 +211,7 @@ impl Look<'_> {
         let used_bytes = store.used_bytes();
         drop(store);
         writer.await.map_err(|error| error.to_string())?;
-        let (in_log, in_log_bytes) = self.survey(disk, dir, false).await?;
+        let (in_log, in_log_bytes) = self.inventory(disk, dir, false).await?;
         if (&there, used_bytes) != (&in_log, in_log_bytes) {
             let told = format!("index and log disagree: {used_bytes} and {in_log_bytes} bytes");
             self.findings.push(Finding::Damaged(told));

@@ -9,7 +9,7 @@ use os::disk::{OsDisk, OsDisks};
 use proto::GroupId;
 use serde_json::{Value, json};
 use store::ShardStat;
-use store::survey::{self, Evidence};
+use store::offline::{self, OfflineReader};
 
 use crate::output::note;
 use crate::progress::spinner;
@@ -21,7 +21,7 @@ const PAGE_SHARDS: usize = 1024;
 pub(super) struct OfflineDisk {
     pub(super) path: PathBuf,
     pub(super) disk: OsDisk,
-    pub(super) store: Evidence<OsDisk>,
+    pub(super) store: OfflineReader<OsDisk>,
 }
 
 /// A directory that cannot be used as a disk.
@@ -70,7 +70,7 @@ pub(super) async fn open(path: &Path) -> Result<OfflineDisk, String> {
         }
         Err(error) => return Err(error.to_string()),
     };
-    let store = survey::open(disk.clone()).await.map_err(|error| error.to_string())?;
+    let store = offline::open(disk.clone()).await.map_err(|error| error.to_string())?;
     Ok(OfflineDisk { path: path.to_owned(), disk, store })
 }
 

@@ -10,8 +10,8 @@ use crate::map::ClusterMap;
 
 /// One disk.
 #[derive(Clone, Debug)]
-pub(super) struct Seat {
-    pub(super) disk: DiskId,
+pub(super) struct PlanDisk {
+    pub(super) id: DiskId,
     /// Numbers of the node, the rack and the site. They are not ids.
     pub(super) node: usize,
     pub(super) rack: usize,
@@ -25,16 +25,16 @@ pub(super) struct Seat {
 
 /// All disks, sorted by id.
 #[derive(Debug)]
-pub(super) struct Seats {
-    seats: Vec<Seat>,
+pub(super) struct DiskTable {
+    disks: Vec<PlanDisk>,
     nodes: usize,
     loads: Vec<u64>,
 }
 
 /// A disk with its present load.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct End<'a> {
-    pub(super) seat: &'a Seat,
+pub(super) struct DiskLoad<'a> {
+    pub(super) disk: &'a PlanDisk,
     pub(super) load: u64,
 }
 
@@ -43,7 +43,7 @@ fn numbered<K: Ord>(seen: &mut BTreeMap<K, usize>, key: K) -> usize {
     *seen.entry(key).or_insert(next)
 }
 
-impl Seats {
+impl DiskTable {
     /// All disks of the map, with loads of 0.
     pub(super) fn new(map: &ClusterMap, barred: &BTreeSet<DiskId>) -> Self {
         let (mut racks, mut sites) = (BTreeMap::<(&Label, &Label), usize>::new(), BTreeMap::new());
@@ -52,19 +52,19 @@ impl Seats {
             (node.id, (at, rack, numbered(&mut sites, &node.site)))
         });
         let places: BTreeMap<_, _> = places.collect();
-        let seats = map.disks().values().filter_map(|disk| {
+        let disks = map.disks().values().filter_map(|disk| {
             let (node, rack, site) = *places.get(&disk.node)?;
             let usable = map.is_usable(disk);
             let takes = usable && !barred.contains(&disk.id);
-            Some(Seat { disk: disk.id, node, rack, site, capacity: disk.capacity_bytes, usable, takes })
+            Some(PlanDisk { id: disk.id, node, rack, site, capacity: disk.capacity_bytes, usable, takes })
         });
-        let seats: Vec<Seat> = seats.collect();
-        Self { loads: vec![0; seats.len()], seats, nodes: places.len() }
+        let disks: Vec<PlanDisk> = disks.collect();
+        Self { loads: vec![0; disks.len()], disks, nodes: places.len() }
     }
 
     /// Replaces the load of each disk.
-    pub(super) fn set_loads(&mut self, of: impl Fn(&Seat) -> u64) {
-        self.loads = self.seats.iter().map(of).collect();
+    pub(super) fn set_loads(&mut self, of: impl Fn(&PlanDisk) -> u64) {
+        self.loads = self.disks.iter().map(of).collect();
     }
 
     /// Multiplies the load of each disk by `by`.
@@ -89,57 +89,57 @@ impl Seats {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.seats.len()
+        self.disks.len()
     }
 
-    pub(super) fn get(&self, at: usize) -> Option<&Seat> {
-        self.seats.get(at)
+    pub(super) fn get(&self, at: usize) -> Option<&PlanDisk> {
+        self.disks.get(at)
     }
 
     /// The number of a disk. Ids are given out one after another, so the first guess is mostly right.
-    pub(super) fn find(&self, disk: DiskId) -> Option<usize> {
-        let first = self.seats.first()?.disk.0;
-        let guess = usize::try_from(disk.0.checked_sub(first)?).ok()?;
-        if self.seats.get(guess).is_some_and(|seat| seat.disk == disk) {
+    pub(super) fn find(&self, id: DiskId) -> Option<usize> {
+        let first = self.disks.first()?.id.0;
+        let guess = usize::try_from(id.0.checked_sub(first)?).ok()?;
+        if self.disks.get(guess).is_some_and(|disk| disk.id == id) {
             return Some(guess);
         }
-        self.seats.binary_search_by_key(&disk, |seat| seat.disk).ok()
+        self.disks.binary_search_by_key(&id, |disk| disk.id).ok()
     }
 
-    pub(super) fn end(&self, at: usize) -> Option<End<'_>> {
-        self.seats.get(at).zip(self.loads.get(at)).map(|(seat, load)| End { seat, load: *load })
+    pub(super) fn load_of(&self, at: usize) -> Option<DiskLoad<'_>> {
+        self.disks.get(at).zip(self.loads.get(at)).map(|(disk, load)| DiskLoad { disk, load: *load })
     }
 
     /// The usable disks, with their numbers.
-    pub(super) fn usable(&self) -> impl Iterator<Item = (usize, End<'_>)> {
-        let ends = self.seats.iter().zip(&self.loads).map(|(seat, load)| End { seat, load: *load });
-        ends.enumerate().filter(|(_, end)| end.seat.usable)
+    pub(super) fn usable(&self) -> impl Iterator<Item = (usize, DiskLoad<'_>)> {
+        let loads = self.disks.iter().zip(&self.loads).map(|(disk, load)| DiskLoad { disk, load: *load });
+        loads.enumerate().filter(|(_, loaded)| loaded.disk.usable)
     }
 
     /// The load of all usable disks, divided by their capacity.
     pub(super) fn mean(&self) -> Fill {
-        let sum = |of: fn(End<'_>) -> u64| self.usable().map(|(_, end)| u128::from(of(end))).sum();
-        Fill::of(sum(|end| end.load), sum(|end| end.seat.capacity))
+        let sum = |of: fn(DiskLoad<'_>) -> u64| self.usable().map(|(_, loaded)| u128::from(of(loaded))).sum();
+        Fill::of(sum(|loaded| loaded.load), sum(|loaded| loaded.disk.capacity))
     }
 }
 
-impl End<'_> {
+impl DiskLoad<'_> {
     pub(super) fn fill(&self) -> Fill {
-        self.seat.fill(self.load)
+        self.disk.fill(self.load)
     }
 
     /// The part of the load above the level.
     pub(super) fn above(&self, level: Fill) -> u64 {
-        self.load.saturating_sub(level.load(self.seat.capacity))
+        self.load.saturating_sub(level.load(self.disk.capacity))
     }
 
     /// The load that is missing up to the level.
     pub(super) fn below(&self, level: Fill) -> u64 {
-        level.load(self.seat.capacity).saturating_sub(self.load)
+        level.load(self.disk.capacity).saturating_sub(self.load)
     }
 }
 
-impl Seat {
+impl PlanDisk {
     pub(super) fn fill(&self, load: u64) -> Fill {
         Fill::of(load.into(), self.capacity.into())
     }

@@ -15,7 +15,7 @@
 
 use crate::fill::Fill;
 
-use super::seats::Seats;
+use super::disks::DiskTable;
 
 /// The two levels and the mean; see the module.
 #[derive(Clone, Copy, Debug)]
@@ -27,12 +27,12 @@ pub(super) struct Levels {
 
 impl Levels {
     /// `None` when every disk that can give or take is within `slack` of the mean, or no disk can give or take.
-    pub(super) fn find(seats: &Seats, slack: Fill) -> Option<Self> {
-        let mean = seats.mean();
+    pub(super) fn find(disks: &DiskTable, slack: Fill) -> Option<Self> {
+        let mean = disks.mean();
         // The bytes above a level, and the bytes that are missing below it on disks that take slots.
-        let above = |level| seats.usable().map(|(_, end)| u128::from(end.above(level))).sum::<u128>();
-        let takers = || seats.usable().filter(|(_, end)| end.seat.takes);
-        let below = |level| takers().map(|(_, end)| u128::from(end.below(level))).sum::<u128>();
+        let above = |level| disks.usable().map(|(_, loaded)| u128::from(loaded.above(level))).sum::<u128>();
+        let targets = || disks.usable().filter(|(_, loaded)| loaded.disk.takes);
+        let below = |level| targets().map(|(_, loaded)| u128::from(loaded.below(level))).sum::<u128>();
 
         let asked = above(mean.plus(slack)).max(below(mean.minus(slack)));
         let goes = asked.min(above(mean)).min(below(mean));

@@ -12,12 +12,12 @@
 //! There are no floats and no randomness except hashes of ids, so the same map gives the same moves. The planner reads each slot
 //! once, and the slots of disks that give once more. It keeps a few numbers for each disk and for each group that moves.
 
+mod disks;
 mod levels;
 mod mover;
 mod offer;
 mod rule;
-mod seats;
-mod takers;
+mod targets;
 
 use std::collections::BTreeSet;
 use std::fmt;

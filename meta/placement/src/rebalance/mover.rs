@@ -11,11 +11,11 @@ use crate::hash::{Purpose, hash, rank};
 use crate::moves::Move;
 use crate::topology::Health;
 
+use super::disks::{DiskLoad, DiskTable};
 use super::levels::Levels;
 use super::offer::{Offer, Sweep, Unmoved};
 use super::rule::{Rule, Spread};
-use super::seats::{End, Seats};
-use super::takers::Takers;
+use super::targets::Targets;
 use super::{MoveLimits, PlannedMove, Rebalance};
 
 /// Most passes over all disks. A further pass is made only while slots move.
@@ -33,10 +33,10 @@ enum Measure {
     Slots(ProfileId, u64),
 }
 
-/// A group that moved: the seats of its slots, and the slots that moved.
+/// A group that moved: the numbers of the disks of its slots, and the slots that moved.
 #[derive(Clone, Debug)]
 struct Moved {
-    seats: Vec<usize>,
+    slot_disks: Vec<usize>,
     slots: u32,
 }
 
@@ -58,7 +58,7 @@ impl Load {
 pub(super) struct Mover<'a> {
     ask: &'a Rebalance<'a>,
     room: Option<MoveLimits<'a>>,
-    seats: Seats,
+    disks: DiskTable,
     measure: Measure,
     /// For each disk, the slots that are leaving it and the slots that are arriving.
     under_way: Vec<(Load, Load)>,
@@ -74,13 +74,13 @@ pub(super) struct Mover<'a> {
 impl<'a> Mover<'a> {
     /// Reads each slot of the map once.
     pub(super) fn new(ask: &'a Rebalance<'a>, room: Option<MoveLimits<'a>>) -> Self {
-        let seats = Seats::new(ask.map, ask.barred);
+        let disks = DiskTable::new(ask.map, ask.barred);
         let mut mover = Self {
             ask,
             room,
             measure: Measure::Bytes,
-            under_way: vec![(Load::default(), Load::default()); seats.len()],
-            seats,
+            under_way: vec![(Load::default(), Load::default()); disks.len()],
+            disks,
             moving: 0,
             empty: BTreeMap::new(),
             moved: BTreeMap::new(),
@@ -99,10 +99,10 @@ impl<'a> Mover<'a> {
             *self.empty.entry(group.profile).or_default() += 1;
         }
         for slot in &group.slots {
-            let Some(at) = self.seats.find(slot.disk) else { continue };
-            self.seats.add(at, bytes);
+            let Some(at) = self.disks.find(slot.disk) else { continue };
+            self.disks.add(at, bytes);
             if let Some(from) = slot.source() {
-                let from = self.seats.find(from);
+                let from = self.disks.find(from);
                 self.moving += 1;
                 self.note_under_way(from, at, bytes);
             }
@@ -120,14 +120,14 @@ impl<'a> Mover<'a> {
 
     /// The present distribution of the bytes. Valid only while bytes are the measure.
     pub(super) fn imbalance(&self) -> Imbalance {
-        let fills = self.seats.usable().map(|(_, end)| (end.seat.disk, end.fill()));
-        imbalance(fills, self.seats.mean(), self.ask.goal.fill())
+        let fills = self.disks.usable().map(|(_, loaded)| (loaded.disk.id, loaded.fill()));
+        imbalance(fills, self.disks.mean(), self.ask.goal.fill())
     }
 
     /// The disk farthest beyond the goal.
     pub(super) fn worst(&self) -> Option<DiskId> {
-        let (mean, points) = (self.seats.mean(), self.ask.goal.fill());
-        let fills = self.seats.usable().map(|(_, end)| (end.fill(), end.seat.disk));
+        let (mean, points) = (self.disks.mean(), self.ask.goal.fill());
+        let fills = self.disks.usable().map(|(_, loaded)| (loaded.fill(), loaded.disk.id));
         let beyond = fills.filter(|(fill, _)| fill.is_beyond(mean, points));
         let distance = |fill: Fill| fill.minus(mean).max(mean.minus(fill));
         beyond.max_by_key(|(fill, disk)| (distance(*fill), Reverse(*disk))).map(|(_, disk)| disk)
@@ -135,14 +135,14 @@ impl<'a> Mover<'a> {
 
     /// Whether the disk is usable, but barred from taking slots.
     pub(super) fn is_barred(&self, disk: DiskId) -> bool {
-        let seat = self.seats.find(disk).and_then(|at| self.seats.get(at));
-        seat.is_some_and(|seat| seat.usable && !seat.takes)
+        let disk = self.disks.find(disk).and_then(|at| self.disks.get(at));
+        disk.is_some_and(|disk| disk.usable && !disk.takes)
     }
 
     /// Rebalances the bytes.
     pub(super) fn balance_bytes(&mut self) {
         for _ in 0..ROUNDS_MAX {
-            if self.gentle(self.ask.goal.slack(self.seats.mean())) > 0 {
+            if self.gentle(self.ask.goal.slack(self.disks.mean())) > 0 {
                 continue;
             }
             // Copies that are under way may make the firm rule unnecessary.
@@ -160,7 +160,7 @@ impl<'a> Mover<'a> {
         for profile in profiles {
             self.measure_slots(profile);
             for _ in 0..ROUNDS_MAX {
-                if self.gentle(self.seats.mean().divided(GRAIN)) == 0 {
+                if self.gentle(self.disks.mean().divided(GRAIN)) == 0 {
                     break;
                 }
             }
@@ -170,29 +170,29 @@ impl<'a> Mover<'a> {
     /// Changes the measure to slots of the profile. Their weight is chosen so that the mean fill is one half.
     fn measure_slots(&mut self, profile: ProfileId) {
         let map = self.ask.map;
-        self.seats.set_loads(|seat| map.profile_slots_on(profile, seat.disk));
+        self.disks.set_loads(|disk| map.profile_slots_on(profile, disk.id));
         for PlannedMove { group, step, .. } in &self.moves {
             if map.groups().get(group).is_some_and(|group| group.profile == profile) {
-                self.seats.find(step.from).into_iter().for_each(|at| self.seats.take(at, 1));
-                self.seats.find(step.to).into_iter().for_each(|at| self.seats.add(at, 1));
+                self.disks.find(step.from).into_iter().for_each(|at| self.disks.take(at, 1));
+                self.disks.find(step.to).into_iter().for_each(|at| self.disks.add(at, 1));
             }
         }
         let (mut slots, mut capacity) = (0u128, 0u128);
-        for (_, end) in self.seats.usable() {
-            slots += u128::from(end.load);
-            capacity += u128::from(end.seat.capacity);
+        for (_, loaded) in self.disks.usable() {
+            slots += u128::from(loaded.load);
+            capacity += u128::from(loaded.disk.capacity);
         }
         let weight = u64::try_from(capacity / 2 / slots.max(1)).unwrap_or(u64::MAX).max(1);
-        self.seats.scale_loads(weight);
+        self.disks.scale_loads(weight);
         self.measure = Measure::Slots(profile, weight);
     }
 
     /// Makes as few moves as possible to bring all disks within `slack`. Returns the number of moves.
     fn gentle(&mut self, slack: Fill) -> usize {
         let before = self.moves.len();
-        let few = self.seats.nodes() <= FEW_NODES;
+        let few = self.disks.nodes() <= FEW_NODES;
         for spread in [Some(Spread::Better).filter(|_| few), Some(Spread::NoWorse)].into_iter().flatten() {
-            let Some(levels) = Levels::find(&self.seats, slack) else { break };
+            let Some(levels) = Levels::find(&self.disks, slack) else { break };
             self.sweep(Rule::Gentle(levels), spread);
         }
         self.moves.len() - before
@@ -200,8 +200,8 @@ impl<'a> Mover<'a> {
 
     /// Makes any move that helps disks beyond the goal. Returns the number of moves.
     fn firm(&mut self) -> usize {
-        let (before, mean, points) = (self.moves.len(), self.seats.mean(), self.ask.goal.fill());
-        let fills = || self.seats.usable().map(|(_, end)| (end.seat.takes, end.fill()));
+        let (before, mean, points) = (self.moves.len(), self.disks.mean(), self.ask.goal.fill());
+        let fills = || self.disks.usable().map(|(_, loaded)| (loaded.disk.takes, loaded.fill()));
         let lowest = fills().filter(|(takes, _)| *takes).map(|(_, fill)| fill).min().unwrap_or(Fill::MAX);
         if fills().any(|(takes, fill)| fill > mean.plus(points) || (takes && fill.plus(points) < mean)) {
             self.unmoved = Unmoved::default();
@@ -211,16 +211,16 @@ impl<'a> Mover<'a> {
     }
 
     fn sweep(&mut self, rule: Rule, spread: Spread) {
-        let mut sweep = Sweep { rule, spread, takers: Takers::new(&self.seats) };
-        let all = 0..self.seats.len();
+        let mut sweep = Sweep { rule, spread, targets: Targets::new(&self.disks) };
+        let all = 0..self.disks.len();
         all.for_each(|at| self.file(&mut sweep, at));
-        let giving = self.seats.usable().filter(|(_, end)| rule.gives(end.fill()));
+        let giving = self.disks.usable().filter(|(_, loaded)| rule.gives(loaded.fill()));
         let lot = |disk: DiskId| hash(Purpose::Rebalance, u64::from(disk.0), 0);
         let mut giving: Vec<_> =
-            giving.map(|(at, end)| (Reverse(end.fill()), lot(end.seat.disk), at)).collect();
+            giving.map(|(at, loaded)| (Reverse(loaded.fill()), lot(loaded.disk.id), at)).collect();
         giving.sort_unstable();
         for (_, _, from) in giving {
-            if sweep.takers.lowest().is_none() || self.is_used_up() {
+            if sweep.targets.lowest().is_none() || self.is_used_up() {
                 return;
             }
             self.relieve(&mut sweep, from);
@@ -230,19 +230,19 @@ impl<'a> Mover<'a> {
     /// Moves slots off one disk. The slots are chosen by hash, so that together they have an average number of bytes. Then the
     /// number of slots becomes even with the bytes.
     fn relieve(&mut self, sweep: &mut Sweep, from: usize) {
-        let Some(End { seat, load }) = self.seats.end(from) else { return };
-        let disk = seat.disk;
+        let Some(DiskLoad { disk: source, load }) = self.disks.load_of(from) else { return };
+        let disk = source.id;
         let mut groups: Vec<&Group> = self.ask.map.groups_on(disk).collect();
         groups.sort_by_cached_key(|group| (rank(Purpose::Rebalance, group.id, disk.0), group.id));
         let slots = u64::try_from(groups.len()).unwrap_or(u64::MAX);
         let least = (load / slots.saturating_mul(GRAIN).max(1)).max(1);
         for group in groups {
-            let fill = self.seats.end(from).map(|end| end.fill());
+            let fill = self.disks.load_of(from).map(|loaded| loaded.fill());
             if !fill.is_some_and(|fill| sweep.rule.gives(fill)) || self.is_full_up(from) {
                 return;
             }
             let Some(offer) = self.offer(sweep, group, from, least) else { continue };
-            match offer.taker(&self.seats, sweep) {
+            match offer.target(&self.disks, sweep) {
                 Ok(to) => self.make(sweep, offer, to),
                 Err(unmoved) if fill > Some(sweep.rule.mean()) => {
                     self.unmoved.by_policy += unmoved.by_policy;
@@ -261,23 +261,23 @@ impl<'a> Mover<'a> {
             Measure::Slots(profile, weight) if group.profile == profile && bytes == 0 => weight,
             Measure::Slots(..) => return None,
         };
-        if load < least || !sweep.rule.lets_go(self.seats.end(from)?, load) {
+        if load < least || !sweep.rule.lets_go(self.disks.load_of(from)?, load) {
             return None;
         }
         let profile = self.ask.map.profiles().get(&group.profile)?;
         let moved = self.moved.get(&group.id);
-        let seats: Option<Vec<usize>> = match moved {
-            Some(moved) => Some(moved.seats.clone()),
-            None => group.slots.iter().map(|slot| self.seats.find(slot.disk)).collect(),
+        let slot_disks: Option<Vec<usize>> = match moved {
+            Some(moved) => Some(moved.slot_disks.clone()),
+            None => group.slots.iter().map(|slot| self.disks.find(slot.disk)).collect(),
         };
-        let seats = seats?;
-        let (slot, _) = slot_indices().zip(&seats).find(|(_, at)| **at == from)?;
+        let slot_disks = slot_disks?;
+        let (slot, _) = slot_indices().zip(&slot_disks).find(|(_, at)| **at == from)?;
         let stays = moved.is_some_and(|moved| moved.slots & slot_bit(slot) != 0)
             || !group.slot(slot).is_ok_and(|slot| slot.state == SlotState::Whole);
         if stays || !self.may_begin(group) {
             return None;
         }
-        Some(Offer { group, profile, seats, slot, from, load })
+        Some(Offer { group, profile, slot_disks, slot, from, load })
     }
 
     /// Whether a move of the group may begin. In a plan, it always may. Otherwise the group must have no slot that is under way
@@ -290,19 +290,19 @@ impl<'a> Mover<'a> {
     }
 
     fn make(&mut self, sweep: &mut Sweep, offer: Offer<'_>, to: usize) {
-        let Offer { group, mut seats, slot, from, load, .. } = offer;
-        let ids = |at: usize| self.seats.get(at).map(|seat| seat.disk);
+        let Offer { group, mut slot_disks, slot, from, load, .. } = offer;
+        let ids = |at: usize| self.disks.get(at).map(|disk| disk.id);
         let (Some(from_id), Some(to_id)) = (ids(from), ids(to)) else { return };
         let step = Move { slot, from: from_id, to: to_id };
         let bytes = (self.ask.bytes)(group.id);
         self.moves.push(PlannedMove { group: group.id, step, bytes });
-        if let Some(seat) = seats.get_mut(usize::from(slot.0)) {
-            *seat = to;
+        if let Some(disk) = slot_disks.get_mut(usize::from(slot.0)) {
+            *disk = to;
         }
         let slots = self.moved.get(&group.id).map_or(0, |moved| moved.slots) | slot_bit(slot);
-        self.moved.insert(group.id, Moved { seats, slots });
-        self.seats.take(from, load);
-        self.seats.add(to, load);
+        self.moved.insert(group.id, Moved { slot_disks, slots });
+        self.disks.take(from, load);
+        self.disks.add(to, load);
         self.note_under_way(Some(from), to, bytes);
         self.file(sweep, from);
         self.file(sweep, to);
@@ -310,10 +310,10 @@ impl<'a> Mover<'a> {
 
     /// Updates whether a disk still takes slots.
     fn file(&self, sweep: &mut Sweep, at: usize) {
-        let Some(end) = self.seats.end(at) else { return };
-        let fill = end.fill();
-        let takes = end.seat.takes && sweep.rule.takes(fill) && !self.is_full_up(at);
-        sweep.takers.set(&self.seats, at, takes.then_some(fill));
+        let Some(loaded) = self.disks.load_of(at) else { return };
+        let fill = loaded.fill();
+        let takes = loaded.disk.takes && sweep.rule.takes(fill) && !self.is_full_up(at);
+        sweep.targets.set(&self.disks, at, takes.then_some(fill));
     }
 
     /// Whether no further slot may leave the disk or arrive at it now.

@@ -5,8 +5,8 @@
 
 use crate::fill::Fill;
 
+use super::disks::DiskLoad;
 use super::levels::Levels;
-use super::seats::End;
 
 /// A rule for moves; see the module.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +49,7 @@ impl Rule {
     }
 
     /// Whether a slot with this load may leave this disk.
-    pub(super) fn lets_go(&self, from: End<'_>, load: u64) -> bool {
+    pub(super) fn lets_go(&self, from: DiskLoad<'_>, load: u64) -> bool {
         match *self {
             Self::Gentle(levels) => {
                 load <= from.above(levels.mean).min(from.above(levels.give).saturating_mul(2))
@@ -59,7 +59,7 @@ impl Rule {
     }
 
     /// Whether it is worth moving a slot with this load from one disk to the other.
-    pub(super) fn fits(&self, from: End<'_>, to: End<'_>, load: u64) -> bool {
+    pub(super) fn fits(&self, from: DiskLoad<'_>, to: DiskLoad<'_>, load: u64) -> bool {
         match *self {
             Self::Gentle(levels) => {
                 load <= to.below(levels.mean).min(to.below(levels.take).saturating_mul(2))
@@ -69,7 +69,7 @@ impl Rule {
                 let is_asked = high > mean.plus(points) || low.plus(points) < mean;
                 // The sum of squares falls as long as `change` is below twice the gap. A move must bring at least a quarter of
                 // the possible gain.
-                let change = from.seat.fill(load).plus(to.seat.fill(load));
+                let change = from.disk.fill(load).plus(to.disk.fill(load));
                 is_asked && high > low && change.is_within(3, 2, high.minus(low))
             }
         }

@@ -7,14 +7,14 @@ use crate::fill::Fill;
 use crate::hash::{Purpose, hash};
 use crate::usage::count;
 
-use super::seats::Seats;
+use super::disks::DiskTable;
 
 /// Fill, hash and number: the order in which disks are tried. Nodes are ordered by their emptiest disk.
 type Turn = (Fill, u64, usize);
 
 /// The disks that take slots; see the module.
 #[derive(Debug)]
-pub(super) struct Takers {
+pub(super) struct Targets {
     nodes: BTreeSet<Turn>,
     disks: Vec<BTreeSet<Turn>>,
     /// For each disk in the set, its place in the order.
@@ -24,27 +24,27 @@ pub(super) struct Takers {
     sites: BTreeMap<usize, u32>,
 }
 
-impl Takers {
+impl Targets {
     /// The empty set.
-    pub(super) fn new(seats: &Seats) -> Self {
+    pub(super) fn new(disks: &DiskTable) -> Self {
         Self {
             nodes: BTreeSet::new(),
-            disks: vec![BTreeSet::new(); seats.nodes()],
-            turns: vec![None; seats.len()],
+            disks: vec![BTreeSet::new(); disks.nodes()],
+            turns: vec![None; disks.len()],
             racks: BTreeMap::new(),
             sites: BTreeMap::new(),
         }
     }
 
     /// Moves a disk to its place for this fill. `None` removes it from the set.
-    pub(super) fn set(&mut self, seats: &Seats, at: usize, fill: Option<Fill>) {
-        let Some(seat) = seats.get(at) else { return };
-        let after = fill.map(|fill| (fill, hash(Purpose::Rebalance, u64::from(seat.disk.0), 0), at));
+    pub(super) fn set(&mut self, disks: &DiskTable, at: usize, fill: Option<Fill>) {
+        let Some(disk) = disks.get(at) else { return };
+        let after = fill.map(|fill| (fill, hash(Purpose::Rebalance, u64::from(disk.id.0), 0), at));
         let Some(before) = self.turns.get_mut(at).map(|turn| std::mem::replace(turn, after)) else { return };
-        self.set_turn(seat.node, before, after);
+        self.set_turn(disk.node, before, after);
         if before.is_some() != after.is_some() {
-            count(&mut self.racks, seat.rack, after.is_some());
-            count(&mut self.sites, seat.site, after.is_some());
+            count(&mut self.racks, disk.rack, after.is_some());
+            count(&mut self.sites, disk.site, after.is_some());
         }
     }
 

@@ -1,10 +1,10 @@
-//! The audit: compares the shards on each disk with the extents that the metadata service has committed.
+//! Reconciliation compares the shards on each disk with the extents that the metadata service has committed.
 //!
 //! A group is compared page by page, in the order of extents, which is the order of their age. Two tasks do this:
 //!
 //! - The *search for orphans* runs each [`orphan_period`](crate::Options::orphan_period). It compares the index in
 //!   memory with the committed extents, and drops orphaned shards. In each group it begins with the
-//!   extents whose grants were not over the last time, also after a restart. Only the first search after a start asks
+//!   extents whose write leases had not expired the last time, also after a restart. Only the first search after a start asks
 //!   about groups without shards of that age. So the cost depends on the shards written since, and an idle disk costs
 //!   nothing. A disk whose index was rebuilt, or whose log is damaged, is searched from the beginning.
 //! - The [`scrub`](crate::scrub) compares all extents, which also finds absent shards, and reads the shards that are there.
@@ -57,7 +57,7 @@ const POSITIONS_WITHIN: Duration = Duration::from_secs(10);
 /// Attempts at a page before its group is left out.
 const ATTEMPTS_MAX: u32 = 6;
 
-/// Audits all disks until dropped.
+/// Reconciles all disks until dropped.
 pub(crate) async fn run<E: DaemonEnv>(node: Arc<Node<E>>) {
     let turn = Mutex::new(());
     let (known, turn) = (&*node, &turn);
@@ -128,7 +128,7 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
         let groups = match self.groups() {
             Ok(groups) => groups,
             Err(error) => {
-                warn!(disk = %self.disk, %error, "disk cannot be audited");
+                warn!(disk = %self.disk, %error, "disk cannot be reconciled");
                 return false;
             }
         };
@@ -150,7 +150,7 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
                     );
                 }
                 Err(error) => {
-                    debug!(disk = %self.disk, %group, %error, "group not audited");
+                    debug!(disk = %self.disk, %group, %error, "group not reconciled");
                     left_out += 1;
                     // A group that the metadata service does not know can never be judged, and must not hold up the others.
                     complete &= error.code == ErrorCode::InvalidRequest;
@@ -159,7 +159,7 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
         }
         self.tell_removed();
         if left_out > 0 {
-            warn!(disk = %self.disk, groups = left_out, "groups could not be audited, they come with the next pass");
+            warn!(disk = %self.disk, groups = left_out, "groups could not be reconciled, they come with the next pass");
         }
         complete
     }

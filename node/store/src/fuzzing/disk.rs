@@ -1,6 +1,6 @@
 //! Tests whole disks: a disk of format version 1 and its index, with changed bytes, pages, files and rows.
 //!
-//! The disk is surveyed, opened with its index and without, written to, and opened again. A writer that knows the
+//! The disk is read offline, opened with its index and without, written to, and opened again. A writer that knows the
 //! salt of a disk can write records of any name and sequence. So little can be asserted about the existing shards,
 //! except that each has the length that it claims. But everything that is acknowledged on such a disk is there
 //! afterwards.
@@ -17,7 +17,7 @@ use super::{Input, PAYLOAD_CRC_AT, RECORD, SEGMENT, SUPERBLOCK, array, crc, seal
 use crate::record::{PAGE_BYTES, SegmentId, segment_file, tombstones_bytes};
 use crate::superblock::{self, Superblock};
 use crate::testing::block_on;
-use crate::{INDEX_TABLES, NewShard, ShardStore, StoreError, survey};
+use crate::{INDEX_TABLES, NewShard, ShardStore, StoreError, offline};
 
 const DISK: &str = include_str!("../../tests/fixtures/v1/disk.txt");
 const INDEX: &str = include_str!("../../tests/fixtures/v1/index.txt");
@@ -59,7 +59,7 @@ pub fn disk(bytes: &[u8]) {
     }
     let disk = image.disk();
     let Some(superblock) = block_on(superblock::peek(&disk)).ok().flatten() else {
-        let _ = block_on(survey::survey(disk));
+        let _ = block_on(offline::inventory(disk));
         return;
     };
     let _ = block_on(superblock::inspect(&disk.copy(), superblock.cluster));
@@ -76,12 +76,12 @@ pub fn disk(bytes: &[u8]) {
     }
 }
 
-/// A survey changes nothing, and finds every shard within its file.
+/// An offline reader changes nothing, and finds every shard within its file.
 fn look(disk: &SimDisk, image: &Image) {
     let found = block_on(async {
-        let evidence = survey::open(disk.clone()).await.ok()?;
-        let _ = evidence.log_damage(|| {}).await;
-        evidence.survey().await.ok()
+        let reader = offline::open(disk.clone()).await.ok()?;
+        let _ = reader.log_damage(|| {}).await;
+        reader.inventory().await.ok()
     });
     let is_same = |(name, content): (&FileName, &Vec<u8>)| disk.content(name.as_str()) == *content;
     assert!(disk.names().len() == image.files.len() && image.files.iter().all(is_same), "it was changed");

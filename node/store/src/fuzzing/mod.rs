@@ -16,7 +16,7 @@ use proto::limits::{BLOCK_BYTES, HINT_BYTES_MAX, SHARD_BYTES_MAX, SLOTS_MAX};
 use proto::{ClusterId, DiskUuid};
 
 use super::record::{
-    Body, PAGE_BYTES, PageAddress, Realm, Record, SegmentHeader, SegmentId, TOMBSTONES_MAX,
+    Body, DiskIdentity, PAGE_BYTES, PageAddress, Record, SegmentHeader, SegmentId, TOMBSTONES_MAX,
     decode_tombstones, encode_tombstones, tombstones_bytes,
 };
 use crate::block::{BLOCK_HEADER_BYTES, BlockReader, BlockWriter, FIELDS_AT};
@@ -60,50 +60,50 @@ pub fn superblock(bytes: &[u8]) {
 /// The header of a segment, of any disk.
 pub fn segment_header(bytes: &[u8]) {
     for block in blocks(bytes, SEGMENT) {
-        let other = Realm { cluster: ClusterId(1), disk: DiskUuid(2), salt: 3 };
+        let other = DiskIdentity { cluster: ClusterId(1), disk: DiskUuid(2), salt: 3 };
         let of_other = SegmentHeader::decode(&other, &block);
-        let Some((realm, segment_bytes)) = SegmentHeader::realm_of(&block) else {
+        let Some((identity, segment_bytes)) = SegmentHeader::identity_of(&block) else {
             assert!(of_other.is_err(), "{of_other:?}");
             continue;
         };
-        assert!(of_other.is_err() || realm == other, "{of_other:?} of {realm:?}");
-        let found = SegmentHeader::decode(&realm, &block);
-        let Ok(header) = found else { unreachable!("{found:?} of {realm:?}") };
+        assert!(of_other.is_err() || identity == other, "{of_other:?} of {identity:?}");
+        let found = SegmentHeader::decode(&identity, &block);
+        let Ok(header) = found else { unreachable!("{found:?} of {identity:?}") };
         assert!(header.incarnation > 0 && header.segment_bytes == segment_bytes, "{header:?}");
         assert!(segment_bytes >= 8192 && segment_bytes.is_multiple_of(4096), "{header:?}");
-        assert_same(&block, header.encode(&realm).as_slice(), &[(16, 60), (64, 88)]);
+        assert_same(&block, header.encode(&identity).as_slice(), &[(16, 60), (64, 88)]);
     }
 }
 
 /// The page of a record, which is read at the place that it names, and at others.
 pub fn record(bytes: &[u8]) {
     for page in blocks(bytes, RECORD) {
-        let Some((realm, place)) = claimed(&page) else {
-            let realm = Realm { cluster: ClusterId(1), disk: DiskUuid(2), salt: 3 };
+        let Some((identity, place)) = claimed(&page) else {
+            let identity = DiskIdentity { cluster: ClusterId(1), disk: DiskUuid(2), salt: 3 };
             let place = PageAddress { segment: SegmentId(0), incarnation: 1, offset: 4096 };
-            assert!(Record::decode(&realm, &place, &page).is_err());
+            assert!(Record::decode(&identity, &place, &page).is_err());
             continue;
         };
         let elsewhere = [
-            (Realm { salt: !realm.salt, ..realm }, place),
-            (Realm { disk: DiskUuid(!realm.disk.0), ..realm }, place),
-            (realm, PageAddress { segment: SegmentId(!place.segment.0), ..place }),
-            (realm, PageAddress { offset: place.offset ^ 4096, ..place }),
-            (realm, PageAddress { incarnation: !place.incarnation, ..place }),
+            (DiskIdentity { salt: !identity.salt, ..identity }, place),
+            (DiskIdentity { disk: DiskUuid(!identity.disk.0), ..identity }, place),
+            (identity, PageAddress { segment: SegmentId(!place.segment.0), ..place }),
+            (identity, PageAddress { offset: place.offset ^ 4096, ..place }),
+            (identity, PageAddress { incarnation: !place.incarnation, ..place }),
         ];
-        for (realm, place) in elsewhere {
-            assert!(Record::decode(&realm, &place, &page).is_err(), "a record of another place: {place}");
+        for (identity, place) in elsewhere {
+            assert!(Record::decode(&identity, &place, &page).is_err(), "a record of another place: {place}");
         }
-        let Ok(found) = Record::decode(&realm, &place, &page) else { continue };
+        let Ok(found) = Record::decode(&identity, &place, &page) else { continue };
         assert!(found.place == place && found.previous < found.sequence, "{found:?}");
         assert!(found.payload_bytes() <= SHARD_BYTES_MAX as u64, "{found:?}");
         // Encoding keeps the bytes behind the entries of a pack.
         let mut again = vec![if matches!(found.body, Body::Pack(_)) { 0 } else { 0xff }; PAGE_BYTES];
-        found.encode(&realm, &mut again);
+        found.encode(&identity, &mut again);
         let mut fields = vec![(16, 104)];
         fields.extend(fields_of(&found.body));
         assert_same(&page, &again, &fields);
-        assert_eq!(Record::decode(&realm, &place, &again), Ok(found));
+        assert_eq!(Record::decode(&identity, &place, &again), Ok(found));
     }
 }
 
@@ -189,12 +189,12 @@ fn seal(page: &mut [u8], magic: [u8; 8]) {
 }
 
 /// The place that a page names, if the page is the whole page of a record.
-fn claimed(page: &[u8]) -> Option<(Realm, PageAddress)> {
+fn claimed(page: &[u8]) -> Option<(DiskIdentity, PageAddress)> {
     let mut block = BlockReader::new(page, RECORD, crate::record::pack::VERSION).ok()?;
     let (cluster, disk) = (ClusterId(block.u128()), DiskUuid(block.u128()));
-    let realm = Realm { cluster, disk, salt: block.u64() };
+    let identity = DiskIdentity { cluster, disk, salt: block.u64() };
     let (segment, _kind) = (SegmentId(block.u32()), block.u32());
-    Some((realm, PageAddress { segment, incarnation: block.u64(), offset: block.u64() }))
+    Some((identity, PageAddress { segment, incarnation: block.u64(), offset: block.u64() }))
 }
 
 /// The bytes of a page that belong to fields of the body.

@@ -10,9 +10,10 @@ use super::rows::{
 };
 use super::{Changes, Index, Loaded, TABLES};
 use crate::fuzzing::Input;
-use crate::record::{Realm, SegmentId};
+use crate::record::{DiskIdentity, SegmentId};
 
-const REALM: Realm = Realm { cluster: ClusterId(0x0102), disk: DiskUuid(0xabcd), salt: 0x5a17 };
+const IDENTITY: DiskIdentity =
+    DiskIdentity { cluster: ClusterId(0x0102), disk: DiskUuid(0xabcd), salt: 0x5a17 };
 const SEGMENT_BYTES: u64 = 1 << 20;
 /// Lengths of segments with which rows are read. The last one is for readers that do not know the length.
 const SIZES: [u64; 6] = [4 * 4096, 64 << 10, 1 << 20, 4 << 30, u32::MAX as u64 * 4096, u64::MAX];
@@ -51,8 +52,8 @@ pub fn index_rows(bytes: &[u8]) {
     if let Ok(found) = parse_segment_key(row) {
         assert_eq!(segment_key(found), row, "{found}");
     }
-    if check_disk(row, &REALM, size).is_ok() {
-        assert_eq!(encode_disk(&REALM, size), row);
+    if check_disk(row, &IDENTITY, size).is_ok() {
+        assert_eq!(encode_disk(&IDENTITY, size), row);
     }
     if check_format(row).is_ok() {
         assert_eq!(row, [1, 0, 0, 0]);
@@ -96,10 +97,10 @@ pub fn index(bytes: &[u8]) {
     if kv.write(batch).is_err() {
         return;
     }
-    let Ok(Loaded { index, .. }) = Index::load(kv.clone(), &REALM, SEGMENT_BYTES) else { return };
+    let Ok(Loaded { index, .. }) = Index::load(kv.clone(), &IDENTITY, SEGMENT_BYTES) else { return };
     look(&index);
     let segments = index.segments();
-    let Ok(loaded) = Index::load(kv, &REALM, SEGMENT_BYTES) else {
+    let Ok(loaded) = Index::load(kv, &IDENTITY, SEGMENT_BYTES) else {
         unreachable!("what was taken is refused after changes: {segments:?}");
     };
     let sums = |index: &Index<MemoryKv>| (index.segments(), index.used_bytes(), index.shards());
@@ -136,7 +137,7 @@ fn look(index: &Index<MemoryKv>) {
 /// The rows of an index of one shard, in segment 0 at sequence 1.
 fn stored() -> Option<MemoryKv> {
     let kv = MemoryKv::new(TABLES);
-    let index = Index::create(kv.clone(), &REALM, SEGMENT_BYTES).ok()?;
+    let index = Index::create(kv.clone(), &IDENTITY, SEGMENT_BYTES).ok()?;
     let (segment, incarnation) = (SegmentId(0), 1);
     let location = Location {
         in_pack: None,

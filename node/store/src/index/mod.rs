@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 use env::{Batch, KeyRange, Kv, Lock, Table};
 use proto::ShardName;
 
-use super::record::{Realm, SegmentId};
+use super::record::{DiskIdentity, SegmentId};
 use memory::{Memory, Step};
 use rows::{DISK_KEY, FORMAT_KEY, LOG, POSITION_KEY, SEGMENTS, SHARDS};
 
@@ -42,7 +42,7 @@ pub const TABLES: &[Table] = &[SHARDS, SEGMENTS, LOG];
 /// The index of one disk.
 pub(crate) struct Index<K> {
     kv: K,
-    realm: Realm,
+    identity: DiskIdentity,
     segment_bytes: u64,
     /// Held during each change, so that the rows on which the change is based still hold when it is written.
     turn: Lock<()>,
@@ -65,13 +65,17 @@ impl<K: Kv> Index<K> {
     ///
     /// When the index belongs to another disk, or has rows that no writer writes. Then [`Index::create`] has to make
     /// a new one.
-    pub(crate) fn load(kv: K, realm: &Realm, segment_bytes: u64) -> Result<Loaded<K>, IndexProblem> {
+    pub(crate) fn load(
+        kv: K,
+        identity: &DiskIdentity,
+        segment_bytes: u64,
+    ) -> Result<Loaded<K>, IndexProblem> {
         rows::check_segment_bytes(segment_bytes)?;
-        let Some(position) = stored_position(&kv, realm, segment_bytes)? else {
-            return Ok(Loaded { index: Self::create(kv, realm, segment_bytes)?, position: None });
+        let Some(position) = stored_position(&kv, identity, segment_bytes)? else {
+            return Ok(Loaded { index: Self::create(kv, identity, segment_bytes)?, position: None });
         };
         let memory = Memory::load(&kv, position, segment_bytes)?;
-        let index = Self::new(kv, realm, segment_bytes, memory);
+        let index = Self::new(kv, identity, segment_bytes, memory);
         Ok(Loaded { index, position: Some(position) })
     }
 
@@ -80,16 +84,16 @@ impl<K: Kv> Index<K> {
     /// # Errors
     ///
     /// When the store fails, or no segment can have this size.
-    pub(crate) fn create(kv: K, realm: &Realm, segment_bytes: u64) -> Result<Self, IndexProblem> {
+    pub(crate) fn create(kv: K, identity: &DiskIdentity, segment_bytes: u64) -> Result<Self, IndexProblem> {
         rows::check_segment_bytes(segment_bytes)?;
-        let index = Self::new(kv, realm, segment_bytes, Memory::default());
+        let index = Self::new(kv, identity, segment_bytes, Memory::default());
         index.wipe()?;
         Ok(index)
     }
 
-    fn new(kv: K, realm: &Realm, segment_bytes: u64, memory: Memory) -> Self {
+    fn new(kv: K, identity: &DiskIdentity, segment_bytes: u64, memory: Memory) -> Self {
         let (turn, memory) = (Lock::new(()), Lock::new(memory));
-        Self { kv, realm: *realm, segment_bytes, turn, memory }
+        Self { kv, identity: *identity, segment_bytes, turn, memory }
     }
 
     /// Removes everything except the format and the identity of the disk.
@@ -102,7 +106,7 @@ impl<K: Kv> Index<K> {
         let mut batch = Batch::new();
         TABLES.iter().for_each(|table| batch.delete_range(table, KeyRange::all()));
         batch.put(LOG, FORMAT_KEY, rows::FORMAT.to_le_bytes().to_vec());
-        batch.put(LOG, DISK_KEY, rows::encode_disk(&self.realm, self.segment_bytes));
+        batch.put(LOG, DISK_KEY, rows::encode_disk(&self.identity, self.segment_bytes));
         self.kv.write(batch)?;
         *self.memory.lock() = Memory::default();
         Ok(())
@@ -229,7 +233,7 @@ impl<K: Kv> Index<K> {
 /// The position in a store of this disk; none in a store that is new, or whose rebuild did not complete.
 fn stored_position<K: Kv>(
     kv: &K,
-    realm: &Realm,
+    identity: &DiskIdentity,
     segment_bytes: u64,
 ) -> Result<Option<Position>, IndexProblem> {
     let disk = kv.get(LOG, DISK_KEY)?;
@@ -240,7 +244,7 @@ fn stored_position<K: Kv>(
         None => return Err(IndexProblem::Missing { row: "format" }),
     }
     let disk = disk.ok_or(IndexProblem::Missing { row: "disk" })?;
-    rows::check_disk(&disk, realm, segment_bytes)?;
+    rows::check_disk(&disk, identity, segment_bytes)?;
     position.map(|value| Position::decode(&value)).transpose()
 }
 

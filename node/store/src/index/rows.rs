@@ -37,7 +37,7 @@ use proto::{ClusterId, DiskUuid, Epoch, ExtentId, GroupId, ShardName, SlotIndex,
 
 use super::problem::IndexProblem;
 use crate::record::pack::{self, InPack};
-use crate::record::{PAGE_BYTES, Realm, Record, SEQUENCE_MAX, SegmentId, ShardMeta};
+use crate::record::{DiskIdentity, PAGE_BYTES, Record, SEQUENCE_MAX, SegmentId, ShardMeta};
 
 pub(super) const SHARDS: Table = "shards";
 pub(super) const SEGMENTS: Table = "segments";
@@ -357,24 +357,28 @@ pub(super) fn parse_segment_key(key: &[u8]) -> Result<SegmentId, IndexProblem> {
 }
 
 /// The row that names the disk of the index.
-pub(super) fn encode_disk(realm: &Realm, segment_bytes: u64) -> Vec<u8> {
+pub(super) fn encode_disk(identity: &DiskIdentity, segment_bytes: u64) -> Vec<u8> {
     let mut value = Vec::with_capacity(48);
-    value.extend_from_slice(&realm.cluster.to_bytes());
-    value.extend_from_slice(&realm.disk.to_bytes());
-    value.extend_from_slice(&realm.salt.to_le_bytes());
+    value.extend_from_slice(&identity.cluster.to_bytes());
+    value.extend_from_slice(&identity.disk.to_bytes());
+    value.extend_from_slice(&identity.salt.to_le_bytes());
     value.extend_from_slice(&segment_bytes.to_le_bytes());
     value
 }
 
 /// Checks that the row names this disk. The salt is compared, and never disclosed.
-pub(super) fn check_disk(value: &[u8], realm: &Realm, segment_bytes: u64) -> Result<(), IndexProblem> {
+pub(super) fn check_disk(
+    value: &[u8],
+    identity: &DiskIdentity,
+    segment_bytes: u64,
+) -> Result<(), IndexProblem> {
     let mut fields = Fields::new(LOG, value);
     let cluster = ClusterId(u128::from_be_bytes(fields.array()?));
     let disk = DiskUuid(u128::from_be_bytes(fields.array()?));
     let (salt, found_bytes) = (fields.u64()?, fields.u64()?);
     fields.end()?;
-    let found = Realm { cluster, disk, salt };
-    if (found, found_bytes) == (*realm, segment_bytes) {
+    let found = DiskIdentity { cluster, disk, salt };
+    if (found, found_bytes) == (*identity, segment_bytes) {
         Ok(())
     } else {
         Err(IndexProblem::Foreign { cluster, disk, segment_bytes: found_bytes })

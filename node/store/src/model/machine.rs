@@ -85,7 +85,7 @@ impl Machine {
         host.insert_disk(PATH, SEGMENTS * SEGMENT_BYTES);
         Self {
             host,
-            plant: Plant::new(bug, SUPERBLOCK.realm()),
+            plant: Plant::new(bug, SUPERBLOCK.identity()),
             env: None,
             running: None,
             snapshots: VecDeque::new(),

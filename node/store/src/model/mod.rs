@@ -10,11 +10,11 @@
 
 mod acts;
 mod crowd;
-mod found;
 mod history;
 mod machine;
 mod plants;
 mod reference;
+mod regressions;
 mod universe;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

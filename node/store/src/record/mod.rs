@@ -47,11 +47,11 @@
 //! kind 4, a pack of small shards: pack.rs
 //! ```
 //!
-//! The page's checksum covers the place of the page: realm, segment, incarnation and offset. So neither a misdirected
+//! The page's checksum covers the place of the page: disk identity, segment, incarnation and offset. So neither a misdirected
 //! write nor a record of an earlier incarnation is taken for a record. The next fields place the record in the log.
 //! The body comes last, and all its fields of fixed length come before the hint.
 //!
-//! Every later version has the realm in the same place, because the realm is compared before the version is believed.
+//! Every later version has the disk identity in the same place, because the disk identity is compared before the version is believed.
 //!
 //! Both encoding and decoding check every rule of the fields. Readers of the log check whether a record fits its
 //! segment and the record before it. Readers of shards check the payload.
@@ -65,7 +65,8 @@ use proto::{Epoch, ExtentId, GroupId, ProfileId, ShardName, StripeIndex, TenantT
 pub(crate) use super::problem::{Foreign, RecordProblem};
 pub use super::segment::PAGE_BYTES;
 pub(crate) use super::segment::{
-    PageAddress, Realm, SEQUENCE_MAX, SegmentHeader, SegmentId, VERSION, parse_segment_file, segment_file,
+    DiskIdentity, PageAddress, SEQUENCE_MAX, SegmentHeader, SegmentId, VERSION, parse_segment_file,
+    segment_file,
 };
 pub(crate) use super::tombstone::{
     TOMBSTONES_MAX, Tombstone, decode_tombstones, encode_tombstones, tombstones_bytes,
@@ -158,7 +159,7 @@ pub(crate) struct ShardMeta {
 impl Record {
     /// Writes the record's page into the first [`PAGE_BYTES`] bytes of `page`. The shards of a pack must be in their
     /// places, because they begin in the page.
-    pub(crate) fn encode(&self, realm: &Realm, page: &mut [u8]) {
+    pub(crate) fn encode(&self, identity: &DiskIdentity, page: &mut [u8]) {
         let checked = self.check();
         assert!(checked.is_ok(), "record {} at {}: {checked:?}", self.sequence, self.place);
         let mut block = match &self.body {
@@ -167,7 +168,7 @@ impl Record {
             }
             _ => BlockWriter::new(page, MAGIC, VERSION),
         };
-        realm.write(&mut block);
+        identity.write(&mut block);
         block.u32(self.place.segment.0);
         block.u32(self.body.kind());
         block.u64(self.place.incarnation);
@@ -183,12 +184,16 @@ impl Record {
     ///
     /// # Errors
     ///
-    /// When the page is not a whole record, belongs to another realm or place, or has an impossible value.
-    pub(crate) fn decode(realm: &Realm, expected: &PageAddress, page: &[u8]) -> Result<Self, RecordProblem> {
+    /// When the page is not a whole record, belongs to another disk identity or place, or has an impossible value.
+    pub(crate) fn decode(
+        identity: &DiskIdentity,
+        expected: &PageAddress,
+        page: &[u8],
+    ) -> Result<Self, RecordProblem> {
         let mut block = BlockReader::of_any_version(page, MAGIC)?;
         // The place is checked before the version, so that neither bytes of a shard nor a record of an earlier
         // incarnation is taken for a record of a later version.
-        realm.check(&mut block)?;
+        identity.check(&mut block)?;
         let (segment, kind) = (SegmentId(block.u32()), block.u32());
         let (incarnation, offset) = (block.u64(), block.u64());
         let place = PageAddress { segment, incarnation, offset };

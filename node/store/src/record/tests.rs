@@ -6,7 +6,8 @@ use proto::{ClusterId, DiskUuid, SlotIndex};
 use super::*;
 use crate::block::{BlockProblem, FIELDS_AT};
 
-const REALM: Realm = Realm { cluster: ClusterId(1), disk: DiskUuid(2), salt: 0x1122_3344_5566_7788 };
+const IDENTITY: DiskIdentity =
+    DiskIdentity { cluster: ClusterId(1), disk: DiskUuid(2), salt: 0x1122_3344_5566_7788 };
 const PLACE: PageAddress = PageAddress { segment: SegmentId(0x2a), incarnation: 3, offset: 8192 };
 
 fn record(body: Body) -> Record {
@@ -48,12 +49,12 @@ fn seal() -> Record {
 
 fn encode(record: &Record) -> Vec<u8> {
     let mut page = vec![0xff; PAGE_BYTES];
-    record.encode(&REALM, &mut page);
+    record.encode(&IDENTITY, &mut page);
     page
 }
 
 fn decode(page: &[u8]) -> Result<Record, RecordProblem> {
-    Record::decode(&REALM, &PLACE, page)
+    Record::decode(&IDENTITY, &PLACE, page)
 }
 
 /// The page with `bytes` at `at`, and a valid checksum.
@@ -147,10 +148,10 @@ fn every_flipped_bit_is_found() {
 }
 
 /// A page of an unknown version, of which only the place is known.
-fn of_version(version: u32, realm: &Realm) -> Vec<u8> {
+fn of_version(version: u32, identity: &DiskIdentity) -> Vec<u8> {
     let mut page = vec![0; PAGE_BYTES];
     let mut block = BlockWriter::new(&mut page, MAGIC, version);
-    realm.write(&mut block);
+    identity.write(&mut block);
     block.u32(PLACE.segment.0);
     block.u32(9);
     block.u64(PLACE.incarnation);
@@ -164,7 +165,7 @@ fn of_version(version: u32, realm: &Realm) -> Vec<u8> {
 #[test]
 fn later_versions_need_the_salt() {
     for version in [0, 2, u32::MAX] {
-        let page = of_version(version, &Realm { salt: 5, ..REALM });
+        let page = of_version(version, &DiskIdentity { salt: 5, ..IDENTITY });
         assert_eq!(decode(&page), Err(RecordProblem::Foreign(Foreign::Salt)), "version {version}");
     }
 }
@@ -178,13 +179,13 @@ fn what_is_no_record() {
     assert_eq!(decode(&page[..4095]), block(BlockProblem::Length { found: 4095 }));
     let header =
         SegmentHeader { segment: PLACE.segment, incarnation: 3, segment_bytes: 1 << 18, durable_to: 0 };
-    let header = header.encode(&REALM);
+    let header = header.encode(&IDENTITY);
     assert_eq!(decode(header.as_slice()), block(BlockProblem::Magic { found: *b"CADOLEsg" }));
-    let newer = of_version(2, &REALM);
+    let newer = of_version(2, &IDENTITY);
     assert_eq!(decode(&newer), block(BlockProblem::NewerVersion { found: 2, known: 1 }));
     assert!(decode(&newer).is_err_and(|problem| problem.is_newer()));
     assert!(decode(&[0; PAGE_BYTES]).is_err_and(|problem| !problem.is_newer()));
-    assert_eq!(decode(&of_version(0, &REALM)), block(BlockProblem::Field { field: "version", found: 0 }));
+    assert_eq!(decode(&of_version(0, &IDENTITY)), block(BlockProblem::Field { field: "version", found: 0 }));
 }
 
 /// A record is valid only at the place where it was written. Elsewhere the error names the difference, in the order
@@ -192,19 +193,19 @@ fn what_is_no_record() {
 #[test]
 fn elsewhere_it_is_foreign() {
     let page = encode(&tombstones());
-    let foreign = |realm: Realm, place: PageAddress, expected: Foreign| {
-        assert_eq!(Record::decode(&realm, &place, &page), Err(RecordProblem::Foreign(expected)));
+    let foreign = |identity: DiskIdentity, place: PageAddress, expected: Foreign| {
+        assert_eq!(Record::decode(&identity, &place, &page), Err(RecordProblem::Foreign(expected)));
     };
     let disk = Foreign::Disk { cluster: ClusterId(1), disk: DiskUuid(2) };
-    foreign(Realm { cluster: ClusterId(5), ..REALM }, PLACE, disk.clone());
-    foreign(Realm { disk: DiskUuid(5), salt: 5, ..REALM }, PLACE, disk);
+    foreign(DiskIdentity { cluster: ClusterId(5), ..IDENTITY }, PLACE, disk.clone());
+    foreign(DiskIdentity { disk: DiskUuid(5), salt: 5, ..IDENTITY }, PLACE, disk);
     let elsewhere = PageAddress { segment: SegmentId(5), incarnation: 5, offset: 4096 };
-    foreign(Realm { salt: 5, ..REALM }, elsewhere, Foreign::Salt);
-    foreign(REALM, elsewhere, Foreign::Segment { found: PLACE.segment, expected: SegmentId(5) });
+    foreign(DiskIdentity { salt: 5, ..IDENTITY }, elsewhere, Foreign::Salt);
+    foreign(IDENTITY, elsewhere, Foreign::Segment { found: PLACE.segment, expected: SegmentId(5) });
     let elsewhere = PageAddress { segment: PLACE.segment, ..elsewhere };
-    foreign(REALM, elsewhere, Foreign::Offset { found: 8192, expected: 4096 });
+    foreign(IDENTITY, elsewhere, Foreign::Offset { found: 8192, expected: 4096 });
     let later = PageAddress { incarnation: 5, ..PLACE };
-    foreign(REALM, later, Foreign::Incarnation { found: 3, expected: 5 });
+    foreign(IDENTITY, later, Foreign::Incarnation { found: 3, expected: 5 });
 }
 
 /// A whole record in its place that breaks a rule of its fields is refused, and the error names the field.
@@ -248,7 +249,7 @@ fn no_incarnation_is_no_source() {
 fn the_header_is_no_place_for_a_record() {
     for offset in [0, 8193] {
         let page = patched(encode(&seal()), 72, &u64::to_le_bytes(offset));
-        let found = Record::decode(&REALM, &PageAddress { offset, ..PLACE }, &page);
+        let found = Record::decode(&IDENTITY, &PageAddress { offset, ..PLACE }, &page);
         assert_eq!(found, Err(RecordProblem::Field { field: "offset", found: offset }));
     }
 }
@@ -337,21 +338,21 @@ proptest! {
         salt: u64,
         other: u64,
     ) {
-        let realm = Realm { cluster: ClusterId(cluster), disk: DiskUuid(disk), salt };
+        let identity = DiskIdentity { cluster: ClusterId(cluster), disk: DiskUuid(disk), salt };
         let mut page = vec![0xff; PAGE_BYTES];
-        record.encode(&realm, &mut page);
+        record.encode(&identity, &mut page);
         let place = record.place;
-        prop_assert_eq!(Record::decode(&realm, &place, &page), Ok(record));
+        prop_assert_eq!(Record::decode(&identity, &place, &page), Ok(record));
         let elsewhere = [
-            (Realm { cluster: ClusterId(!cluster), ..realm }, place),
-            (Realm { disk: DiskUuid(!disk), ..realm }, place),
-            (Realm { salt: !salt, ..realm }, place),
-            (realm, PageAddress { segment: SegmentId(!place.segment.0), ..place }),
-            (realm, PageAddress { offset: place.offset ^ (other | 1), ..place }),
-            (realm, PageAddress { incarnation: place.incarnation ^ (other | 1), ..place }),
+            (DiskIdentity { cluster: ClusterId(!cluster), ..identity }, place),
+            (DiskIdentity { disk: DiskUuid(!disk), ..identity }, place),
+            (DiskIdentity { salt: !salt, ..identity }, place),
+            (identity, PageAddress { segment: SegmentId(!place.segment.0), ..place }),
+            (identity, PageAddress { offset: place.offset ^ (other | 1), ..place }),
+            (identity, PageAddress { incarnation: place.incarnation ^ (other | 1), ..place }),
         ];
-        for (realm, place) in elsewhere {
-            let found = Record::decode(&realm, &place, &page);
+        for (identity, place) in elsewhere {
+            let found = Record::decode(&identity, &place, &page);
             prop_assert!(matches!(found, Err(RecordProblem::Foreign(_))), "at {}: {:?}", place, found);
         }
     }
@@ -365,9 +366,9 @@ proptest! {
     ) {
         let mut page = encode(&record);
         page[at] ^= 1_u8 << bit;
-        let found = Record::decode(&REALM, &record.place, &page);
+        let found = Record::decode(&IDENTITY, &record.place, &page);
         prop_assert!(matches!(found, Err(RecordProblem::Block(_))), "{:?}", found);
-        prop_assert!(Record::decode(&REALM, &record.place, &garbage).is_err());
+        prop_assert!(Record::decode(&IDENTITY, &record.place, &garbage).is_err());
     }
 
     /// Random fields with a valid checksum are refused or keep every rule: a record that can be read can be written.
@@ -378,9 +379,9 @@ proptest! {
         bytes in prop::collection::vec(prop_oneof![Just(0), Just(0xff), any::<u8>()], 1..=16),
     ) {
         let page = patched(encode(&record), at, &bytes);
-        if let Ok(found) = Record::decode(&REALM, &record.place, &page) {
+        if let Ok(found) = Record::decode(&IDENTITY, &record.place, &page) {
             let again = encode(&found);
-            prop_assert_eq!(Record::decode(&REALM, &record.place, &again), Ok(found));
+            prop_assert_eq!(Record::decode(&IDENTITY, &record.place, &again), Ok(found));
         }
     }
 }

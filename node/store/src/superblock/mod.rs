@@ -26,7 +26,7 @@ use proto::{ClusterId, DiskUuid, InvalidInput, Level, Timestamp};
 use tracing::warn;
 
 use crate::block::{BLOCK_HEADER_BYTES, BlockProblem, BlockReader, BlockWriter};
-use crate::record::{Realm, SegmentHeader, parse_segment_file};
+use crate::record::{DiskIdentity, SegmentHeader, parse_segment_file};
 
 /// The newest format version that this software reads.
 pub const VERSION: u32 = version_at(Level::NEWEST);
@@ -93,8 +93,8 @@ impl fmt::Debug for Superblock {
 
 impl Superblock {
     /// The identity that all pages of the disk's log carry.
-    pub(crate) fn realm(&self) -> Realm {
-        Realm { cluster: self.cluster, disk: self.uuid, salt: self.salt }
+    pub(crate) fn identity(&self) -> DiskIdentity {
+        DiskIdentity { cluster: self.cluster, disk: self.uuid, salt: self.salt }
     }
 
     /// The bytes of the superblock on a fresh disk.
@@ -144,7 +144,7 @@ fn is_segment_size(bytes: u64) -> bool {
 
 /// The state of a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum DiskState {
     /// The directory is empty, and may be formatted.
     Fresh,
     /// The directory is a disk of this cluster.
@@ -276,19 +276,19 @@ fn describe(side: &Side) -> String {
 /// # Errors
 ///
 /// See [`SuperblockError`].
-pub async fn inspect<D: Disk>(disk: &D, expected: ClusterId) -> Result<Found, SuperblockError> {
+pub async fn inspect<D: Disk>(disk: &D, expected: ClusterId) -> Result<DiskState, SuperblockError> {
     let names = disk.list().await?;
     let ours = [PRIMARY, COPY, TEMPORARY];
     let other_file = names.iter().find(|name| !ours.contains(&name.as_str()));
     let primary = read(disk, PRIMARY).await?;
     let copy = read(disk, COPY).await?;
     match judge(&primary, &copy, other_file, expected)? {
-        Verdict::Fresh => Ok(Found::Fresh),
-        Verdict::Ours(superblock) => Ok(Found::Ours(superblock)),
+        Verdict::Fresh => Ok(DiskState::Fresh),
+        Verdict::Ours(superblock) => Ok(DiskState::Ours(superblock)),
         Verdict::Heal(superblock, file) => {
             warn!(disk = %superblock.uuid, file, "superblock healed from its other copy");
             write(disk, file, &superblock).await?;
-            Ok(Found::Ours(superblock))
+            Ok(DiskState::Ours(superblock))
         }
     }
 }
@@ -312,9 +312,9 @@ pub(crate) async fn peek<D: Disk>(disk: &D) -> Result<Option<Superblock>, Superb
 async fn from_segments<D: Disk>(disk: &D) -> Result<Option<Superblock>, SuperblockError> {
     for name in disk.list().await?.iter().filter(|name| parse_segment_file(name).is_some()) {
         let page = first_block(&disk.open(name).await?).await;
-        let realm = page.and_then(|page| SegmentHeader::realm_of(page.as_slice()));
-        if let Some((realm, segment_bytes)) = realm.filter(|(_, bytes)| is_segment_size(*bytes)) {
-            let Realm { cluster, disk: uuid, salt } = realm;
+        let identity = page.and_then(|page| SegmentHeader::identity_of(page.as_slice()));
+        if let Some((identity, segment_bytes)) = identity.filter(|(_, bytes)| is_segment_size(*bytes)) {
+            let DiskIdentity { cluster, disk: uuid, salt } = identity;
             return Ok(Some(Superblock { cluster, uuid, created: Timestamp::ZERO, salt, segment_bytes }));
         }
     }

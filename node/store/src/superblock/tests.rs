@@ -121,7 +121,7 @@ fn versions_rise_with_the_level() {
         assert_eq!(versions().await, (Some(2), Some(2)));
         write_as(&disk, PRIMARY, &superblock(), 3).await.unwrap();
         disk.crash();
-        assert_eq!(inspect(&disk, CLUSTER).await.unwrap(), Found::Ours(superblock()));
+        assert_eq!(inspect(&disk, CLUSTER).await.unwrap(), DiskState::Ours(superblock()));
         disk.device().fail("disk.flush");
         raise(&disk, &superblock(), Level::PACKS).await.expect_err("nothing was written");
         disk.device().heal();
@@ -134,7 +134,7 @@ fn versions_rise_with_the_level() {
             disk.crash();
             assert_eq!(versions().await, (Some(version), Some(version)));
             assert!(is_raised(&disk, level).await, "level {level}");
-            assert_eq!(inspect(&disk, CLUSTER).await.unwrap(), Found::Ours(superblock()));
+            assert_eq!(inspect(&disk, CLUSTER).await.unwrap(), DiskState::Ours(superblock()));
         }
     });
 }
@@ -144,12 +144,12 @@ fn versions_rise_with_the_level() {
 fn formats_and_heals() {
     block_on(async {
         let disk = SimDisk::scratch(1 << 20);
-        assert_eq!(inspect(&disk, CLUSTER).await.unwrap(), Found::Fresh);
+        assert_eq!(inspect(&disk, CLUSTER).await.unwrap(), DiskState::Fresh);
         format(&disk, &superblock()).await.unwrap();
         disk.crash();
         for name in [PRIMARY, COPY] {
             disk.flip(name, 40);
-            assert_eq!(inspect(&disk, CLUSTER).await.unwrap(), Found::Ours(superblock()));
+            assert_eq!(inspect(&disk, CLUSTER).await.unwrap(), DiskState::Ours(superblock()));
             disk.crash();
             assert_eq!(read(&disk, name).await.unwrap(), Side::Whole(superblock()));
         }

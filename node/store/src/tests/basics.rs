@@ -67,7 +67,7 @@ fn records_name_the_code() {
         let before = place(&store, numbered(1));
         store.delete(numbered(2)).await.unwrap();
         for _ in 0..2 {
-            assert_eq!(store.about(numbered(1), Priority::Client).await.unwrap().unwrap().code, code);
+            assert_eq!(store.header(numbered(1), Priority::Client).await.unwrap().unwrap().code, code);
             store.compact().await.unwrap();
         }
         assert_ne!(place(&store, numbered(1)), before);

@@ -11,9 +11,9 @@ use std::fmt::Write;
 use std::path::Path;
 
 use super::*;
+use crate::offline::inventory;
 use crate::record::{Body, PageAddress, Record, SegmentHeader};
-use crate::superblock::{self, Found};
-use crate::survey::survey;
+use crate::superblock::{self, DiskState};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures");
 /// The superblock with the smallest segments that are possible.
@@ -151,14 +151,14 @@ fn version_1() -> (SimDisk, ScratchKv, ScratchKv) {
 /// Also counts the segments that were used again.
 fn census(disk: &SimDisk) -> [usize; 5] {
     let mut counts = [0; 5];
-    let realm = SUPERBLOCK_V1.realm();
+    let identity = SUPERBLOCK_V1.identity();
     for file in disk.names().iter().filter(|name| name.starts_with("seg-")) {
         let segment = disk.content(file);
-        let header = SegmentHeader::decode(&realm, &segment[..HEADER_BYTES]).unwrap();
+        let header = SegmentHeader::decode(&identity, &segment[..HEADER_BYTES]).unwrap();
         let SegmentHeader { segment: id, incarnation, .. } = header;
         let records = segment.chunks(HEADER_BYTES).enumerate().filter_map(|(page, bytes)| {
             let place = PageAddress { segment: id, incarnation, offset: (page * HEADER_BYTES) as u64 };
-            Record::decode(&realm, &place, bytes).ok()
+            Record::decode(&identity, &place, bytes).ok()
         });
         let mut is_used_again = false;
         for record in records {
@@ -201,20 +201,20 @@ fn fixture(name: &str) -> String {
 }
 
 /// A disk of format version 1 opens with its index, with an older index, and without one. Its content is the same to
-/// the byte. The disk can be written to, and surveyed.
+/// the byte. The disk can be written to, and read offline.
 #[test]
 fn version_1_opens() {
     let disk = disk_of_text(&fixture("disk.txt"));
     let found = block_on(superblock::inspect(&disk, SUPERBLOCK_V1.cluster)).unwrap();
-    assert_eq!(found, Found::Ours(SUPERBLOCK_V1));
-    let surveyed = block_on(survey(disk.copy())).unwrap();
+    assert_eq!(found, DiskState::Ours(SUPERBLOCK_V1));
+    let listed = block_on(inventory(disk.copy())).unwrap();
     let census = census(&disk);
     assert!(census.iter().all(|count| *count > 0), "{census:?}");
     let shards: Vec<(ShardName, usize)> =
-        surveyed.shards.iter().map(|shard| (shard.name, shard.shard_bytes as usize)).collect();
+        listed.shards.iter().map(|shard| (shard.name, shard.shard_bytes as usize)).collect();
     assert_eq!(shards, SHARDS.map(|(number, length)| (numbered(number), length)));
-    assert!(surveyed.shards.iter().all(|shard| shard.whole && shard.epoch == EPOCH));
-    assert_eq!((surveyed.superblock, surveyed.damaged_records), (SUPERBLOCK_V1, 0));
+    assert!(listed.shards.iter().all(|shard| shard.whole && shard.epoch == EPOCH));
+    assert_eq!((listed.superblock, listed.damaged_records), (SUPERBLOCK_V1, 0));
     let indexes = [index_of_text(&fixture("index.txt")), index_of_text(&fixture("index-old.txt")), kv()];
     for index in indexes {
         let disk = disk.copy();

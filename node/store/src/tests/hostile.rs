@@ -8,9 +8,9 @@ use proptest::sample::Index as At;
 
 use super::*;
 use crate::block::{BLOCK_HEADER_BYTES, BlockWriter, FIELDS_AT};
+use crate::offline::inventory;
 use crate::record::{Body, PAGE_BYTES, PageAddress, Record, SegmentHeader, decode_tombstones};
 use crate::superblock;
-use crate::survey::survey;
 
 const MAGICS: [&[u8; 8]; 3] = [b"CADOLEsb", b"CADOLEsg", b"CADOLErc"];
 
@@ -165,20 +165,20 @@ proptest! {
         changes in prop::collection::vec(change(), 0..4),
         which: At,
     ) {
-        let realm = SUPERBLOCK.realm();
+        let identity = SUPERBLOCK.identity();
         let content = MODEL.disk.content("seg-00000000");
         let mut page = content[which.index(30) * PAGE_BYTES..][..PAGE_BYTES].to_vec();
         changes.iter().for_each(|change| change.apply(&mut page));
         let pages = [bytes.clone(), page].into_iter().chain(MAGICS.map(|magic| sealed(*magic, &bytes)));
         for page in pages {
             let _ = Superblock::decode(&page);
-            let _ = SegmentHeader::realm_of(&page);
-            if let Ok(header) = SegmentHeader::decode(&realm, &page) {
+            let _ = SegmentHeader::identity_of(&page);
+            if let Ok(header) = SegmentHeader::decode(&identity, &page) {
                 prop_assert!(header.incarnation > 0 && header.segment_bytes >= 8192);
             }
             for offset in [4096, 8192] {
                 let place = PageAddress { segment: SegmentId(0), incarnation: 1, offset };
-                let Ok(record) = Record::decode(&realm, &place, &page) else { continue };
+                let Ok(record) = Record::decode(&identity, &place, &page) else { continue };
                 prop_assert!(record.payload_bytes() <= proto::limits::SHARD_BYTES_MAX as u64);
                 prop_assert!(record.place == place && record.previous < record.sequence);
                 if let Body::Tombstones { count, payload_crc } = record.body {
@@ -221,12 +221,12 @@ proptest! {
         }
     }
 
-    /// A survey of such a disk changes nothing on it, and reports no damaged shard as whole.
+    /// An offline reader of such a disk changes nothing on it, and reports no damaged shard as whole.
     #[test]
-    fn changed_disks_are_surveyed(changes in prop::collection::vec((any::<At>(), change()), 1..6)) {
+    fn changed_disks_are_read_offline(changes in prop::collection::vec((any::<At>(), change()), 1..6)) {
         let disk = changed(&changes);
         let before: Vec<_> = disk.names().into_iter().map(|name| (disk.content(&name), name)).collect();
-        let found = block_on(survey(disk.clone()));
+        let found = block_on(inventory(disk.clone()));
         let after: Vec<_> = disk.names().into_iter().map(|name| (disk.content(&name), name)).collect();
         prop_assert!(before == after, "the disk was changed");
         let Ok(found) = found else { return Ok(()) };

@@ -6,13 +6,13 @@ mod batches;
 mod damage;
 mod failures;
 mod fixtures;
+mod free_space;
 mod hostile;
 mod index;
 mod logs;
+mod offline;
 mod packs;
-mod room;
 mod strangers;
-mod survey;
 
 use std::future::Future;
 

@@ -1,9 +1,9 @@
-//! Surveys of a disk that no node serves.
+//! Offline reading of a disk that no node serves.
 
 use super::*;
-use crate::record::{Realm, SegmentHeader};
+use crate::offline::{self, Inventory, OfflineError, inventory};
+use crate::record::{DiskIdentity, SegmentHeader};
 use crate::superblock;
-use crate::survey::{self, Survey, SurveyError, survey};
 
 const FILE: &str = "seg-00000000";
 const RECORD_BYTES: usize = 2 * HEADER_BYTES;
@@ -27,17 +27,17 @@ fn at(number: usize) -> usize {
     HEADER_BYTES + number * RECORD_BYTES
 }
 
-/// Surveys the disk, and asserts that nothing on it has changed.
-fn look(disk: &SimDisk) -> Result<Survey, SurveyError> {
+/// Reads the disk offline, and asserts that nothing on it has changed.
+fn look(disk: &SimDisk) -> Result<Inventory, OfflineError> {
     let image = || -> Vec<_> { disk.names().into_iter().map(|name| (disk.content(&name), name)).collect() };
     let before = image();
-    let found = block_on(survey(disk.clone()));
+    let found = block_on(inventory(disk.clone()));
     assert!(image() == before, "the disk was changed");
     found
 }
 
-fn verdicts(survey: &Survey) -> Vec<(u128, bool)> {
-    survey.shards.iter().map(|shard| (shard.name.extent.0, shard.whole)).collect()
+fn verdicts(inventory: &Inventory) -> Vec<(u128, bool)> {
+    inventory.shards.iter().map(|shard| (shard.name.extent.0, shard.whole)).collect()
 }
 
 /// All shards are listed in order, each with its fields and its place.
@@ -62,7 +62,7 @@ fn an_empty_disk_is_listed() {
     let disk = disk_with(0);
     let found = look(&disk).unwrap();
     assert_eq!((found.superblock, verdicts(&found), found.damaged_records), (SUPERBLOCK, vec![], 0));
-    let damage = async { survey::open(disk.clone()).await.unwrap().log_damage(|| ()).await.unwrap() };
+    let damage = async { offline::open(disk.clone()).await.unwrap().log_damage(|| ()).await.unwrap() };
     assert_eq!(block_on(damage), []);
 }
 
@@ -111,11 +111,11 @@ fn superblocks_and_headers_tell_the_disk() {
     }
     let disk = disk_with(2);
     disk.names().iter().for_each(|name| disk.flip(name, 40));
-    assert!(matches!(look(&disk), Err(SurveyError::NoDisk)));
+    assert!(matches!(look(&disk), Err(OfflineError::NoDisk)));
     let disk = disk_with(2);
     let other = Superblock { uuid: DiskUuid(9), ..SUPERBLOCK };
     disk.plant("superblock.copy", other.encode().as_slice());
-    assert!(matches!(look(&disk), Err(SurveyError::NoDisk)));
+    assert!(matches!(look(&disk), Err(OfflineError::NoDisk)));
 }
 
 /// Under the superblock of another disk, no record counts as a shard.
@@ -136,9 +136,9 @@ fn impossible_headers_tell_no_disk() {
     let disk = disk();
     let header =
         SegmentHeader { segment: SegmentId(0), incarnation: 1, segment_bytes: 1 << 40, durable_to: 0 };
-    let realm = Realm { cluster: ClusterId(1), disk: DiskUuid(2), salt: 3 };
-    disk.plant(FILE, header.encode(&realm).as_slice());
-    assert!(matches!(look(&disk), Err(SurveyError::NoDisk)));
+    let identity = DiskIdentity { cluster: ClusterId(1), disk: DiskUuid(2), salt: 3 };
+    disk.plant(FILE, header.encode(&identity).as_slice());
+    assert!(matches!(look(&disk), Err(OfflineError::NoDisk)));
 }
 
 /// A disk that cannot be read is refused.
@@ -146,9 +146,9 @@ fn impossible_headers_tell_no_disk() {
 fn an_unreadable_disk_is_no_disk() {
     let disk = disk_with(2);
     disk.device().fail("disk.read");
-    assert!(matches!(look(&disk), Err(SurveyError::NoDisk)));
+    assert!(matches!(look(&disk), Err(OfflineError::NoDisk)));
     let empty = SimDisk::scratch(1 << 20);
-    assert!(matches!(look(&empty), Err(SurveyError::NoDisk)));
+    assert!(matches!(look(&empty), Err(OfflineError::NoDisk)));
 }
 
 /// After compaction, deletions and a second put, each shard is found once.

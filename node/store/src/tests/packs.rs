@@ -79,7 +79,7 @@ fn a_disk_fills_up_with_lone_shards() {
             count += 1;
         }
         let stored = u64::from(count) * BYTES as u64;
-        assert!(3 * stored > 2 * (16 - crate::room::SPARE) * SEGMENT_BYTES, "{count} shards");
+        assert!(3 * stored > 2 * (16 - crate::free_space::SPARE) * SEGMENT_BYTES, "{count} shards");
         assert!(4 * bytes_on_disk(&store, 0..count) < 5 * stored);
         let mut compactions = 0;
         while store.compact().await.unwrap() {

@@ -3,7 +3,7 @@
 use super::logs::heard;
 use super::*;
 use crate::block::{BlockWriter, FIELDS_AT};
-use crate::record::{Realm, SegmentHeader};
+use crate::record::{DiskIdentity, SegmentHeader};
 
 fn filled(superblock: Superblock) -> (SimDisk, ScratchKv) {
     let (disk, kv) = (disk(), kv());
@@ -124,7 +124,7 @@ fn later_records_behind_damage_are_refused() {
 fn shards_that_look_like_later_records_are_nothing() {
     let mut page = vec![0; HEADER_BYTES];
     let mut block = BlockWriter::new(&mut page, *b"CADOLErc", 2);
-    Realm { salt: !SUPERBLOCK.salt, ..SUPERBLOCK.realm() }.write(&mut block);
+    DiskIdentity { salt: !SUPERBLOCK.salt, ..SUPERBLOCK.identity() }.write(&mut block);
     block.seal();
     let (disk, index) = (disk(), kv());
     with(&disk, &index, async |store| {
@@ -151,7 +151,7 @@ fn half_made_segments_are_removed() {
     let bytes = usize::try_from(SEGMENT_BYTES).unwrap();
     let header =
         SegmentHeader { segment: SegmentId(5), incarnation: 1, segment_bytes: SEGMENT_BYTES, durable_to: 1 };
-    let mut torn = header.encode(&SUPERBLOCK.realm()).as_slice()[..512].to_vec();
+    let mut torn = header.encode(&SUPERBLOCK.identity()).as_slice()[..512].to_vec();
     torn[40] ^= 1;
     torn.resize(bytes, 0);
     for half in [vec![0; bytes], Vec::new(), torn] {

@@ -18,12 +18,12 @@ use futures_util::stream::FuturesOrdered;
 use tokio::sync::{mpsc, oneshot};
 use tracing::warn;
 
+use super::free_space::SPARE;
 use super::index::{Changes, Location, Position, SegmentRow, SegmentState};
 use super::record::{
-    Body, PAGE_BYTES, PageAddress, Realm, Record, SegmentHeader, SegmentId, ShardMeta, Tombstone,
+    Body, DiskIdentity, PAGE_BYTES, PageAddress, Record, SegmentHeader, SegmentId, ShardMeta, Tombstone,
     encode_tombstones, segment_file, tombstones_bytes,
 };
-use super::room::SPARE;
 use super::scan::{Scan, read_header};
 use crate::StoreError;
 use crate::inner::{Claim, Inner};
@@ -467,7 +467,7 @@ impl<D: Disk, K: Kv> Writer<D, K> {
             body: Body::Seal { next, next_incarnation },
         };
         let mut buf = AlignedBuf::zeroed(PAGE_BYTES);
-        record.encode(&self.inner.realm, buf.as_mut_slice());
+        record.encode(&self.inner.identity, buf.as_mut_slice());
         (tail.last, tail.next) = (tail.next, tail.next + 1);
         (tail.segment, tail.incarnation, tail.end) = (next, next_incarnation, PAGE);
         let (reply, answer) = oneshot::channel();
@@ -489,7 +489,7 @@ impl<D: Disk, K: Kv> Writer<D, K> {
     pub(super) fn free_segments(&self) -> u64 {
         let rows = self.inner.index.segments();
         let free = free_rows(&rows, self.tail.segment).count() as u64;
-        free + self.inner.room().segments_max().saturating_sub(rows.len() as u64)
+        free + self.inner.free_space().segments_max().saturating_sub(rows.len() as u64)
     }
 
     /// A free segment, and its incarnation. Segments are created until `spare` others are free.
@@ -509,16 +509,16 @@ impl<D: Disk, K: Kv> Writer<D, K> {
     async fn trusted(&mut self, segment: SegmentId, known: u64) -> Result<u64, StoreError> {
         let inner = &*self.inner;
         let file = inner.file(segment).await.map_err(|error| inner.fail(&error))?;
-        let found = match read_header(&file, &inner.realm, segment).await? {
+        let found = match read_header(&file, &inner.identity, segment).await? {
             Ok(header) if header.incarnation == known => return Ok(known),
             Ok(header) => header.incarnation,
             Err(_) => 0,
         };
-        let (disk, incarnation) = (inner.realm.disk, known.max(found).saturating_add(1));
+        let (disk, incarnation) = (inner.identity.disk, known.max(found).saturating_add(1));
         warn!(%disk, %segment, known, found, incarnation, "a free segment is not as the index has it");
         let (segment_bytes, durable_to) = (inner.segment_bytes, inner.durable_to.load(Ordering::Acquire));
         let header = SegmentHeader { segment, incarnation, segment_bytes, durable_to };
-        write_header(&inner.realm, &file, &header).await.map_err(|error| inner.fail(&error))?;
+        write_header(&inner.identity, &file, &header).await.map_err(|error| inner.fail(&error))?;
         Ok(incarnation)
     }
 }
@@ -534,7 +534,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
             }
             self.make_segment(&rows).await.inspect_err(|error| {
                 if error.kind() == StorageErrorKind::Full {
-                    self.room().set_no_more(rows.len());
+                    self.free_space().set_no_more(rows.len());
                 }
             })?;
         }
@@ -552,7 +552,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
         };
         let (segment_bytes, durable_to) = (self.segment_bytes, self.durable_to.load(Ordering::Acquire));
         let header = SegmentHeader { segment: id, incarnation: 1, segment_bytes, durable_to };
-        write_header(&self.realm, &file, &header).await?;
+        write_header(&self.identity, &file, &header).await?;
         self.disk.flush_names().await?;
         let mut changes = Changes::new();
         changes.set_segment(id, 1, SegmentState::Free);
@@ -576,7 +576,7 @@ async fn make_ahead<D: Disk, K: Kv>(inner: Arc<Inner<D, K>>, mut begun: mpsc::Re
     while let Some(tail) = begun.recv().await {
         let rows = inner.index.segments();
         let free = free_rows(&rows, tail).count() as u64;
-        let more = inner.room().segments_max().saturating_sub(rows.len() as u64);
+        let more = inner.free_space().segments_max().saturating_sub(rows.len() as u64);
         if let Err(error) = inner.make_free(tail, SPARE.min(free + more)).await {
             // The writer tries again when it needs a segment.
             inner.fail(&error);
@@ -586,11 +586,11 @@ async fn make_ahead<D: Disk, K: Kv>(inner: Arc<Inner<D, K>>, mut begun: mpsc::Re
 
 /// Writes a segment's header, which is durable when this returns.
 pub(super) async fn write_header<F: DiskFile>(
-    realm: &Realm,
+    identity: &DiskIdentity,
     file: &F,
     header: &SegmentHeader,
 ) -> Result<(), StorageError> {
-    file.write(vec![Write { offset: 0, buf: header.encode(realm) }], Priority::Client).await?;
+    file.write(vec![Write { offset: 0, buf: header.encode(identity) }], Priority::Client).await?;
     file.flush().await
 }
 
@@ -664,7 +664,7 @@ fn lay_out<D: Disk, K: Kv>(
         }
     };
     let record = Record { place, sequence, previous: tail.last, durable_to, body };
-    record.encode(&inner.realm, buf.as_mut_slice());
+    record.encode(&inner.identity, buf.as_mut_slice());
     (tail.last, tail.next) = (sequence, sequence + 1);
     tail.end += buf.capacity() as u64;
     (buf, tombstones.map_or_else(|| Effect::Shards(Box::new(record)), Effect::Tombstones))

@@ -15,8 +15,8 @@ use simhost::disk::{Damage, DiskDevice};
 use simhost::kv::ScratchKv;
 use simhost::{Host, Stream};
 use store::LogDamage;
+use store::offline::{Inventory, OfflineError, inventory, open, open_with};
 use store::superblock;
-use store::survey::{Survey, SurveyError, open, open_with, survey};
 
 use crate::world::cluster::{Cluster, index_of};
 use crate::world::logs::quietly;
@@ -54,7 +54,7 @@ pub(super) fn check(cluster: &Cluster, disks: &Disks, turn: usize) {
             let index = index.scratch();
             garble(&index, &draws);
             strike(&copy, disk, &draws);
-            survey_of(quietly(async { open_with(copy.forensic(), index).await?.survey().await })).map(drop)
+            survey_of(quietly(async { open_with(copy.forensic(), index).await?.inventory().await })).map(drop)
         }),
         1 => forge(&copy, disk, &draws).and_then(|()| {
             examine(&copy, host.kvs().durable(&index_of(&disk.path)).map(|index| index.scratch()))
@@ -81,7 +81,7 @@ fn device(cluster: &Cluster, disk: &Surveyed) -> Option<(Host, DiskDevice)> {
 
 /// The shards that were found, or `None` if the disk could not be opened. An error if opening took too long or gave no
 /// reason for its failure.
-fn survey_of(survey: Option<Result<Survey, SurveyError>>) -> Result<Option<Survey>, String> {
+fn survey_of(survey: Option<Result<Inventory, OfflineError>>) -> Result<Option<Inventory>, String> {
     match survey {
         None => Err("opening it does not end".to_owned()),
         Some(Err(error)) if error.to_string().is_empty() => {
@@ -93,11 +93,11 @@ fn survey_of(survey: Option<Result<Survey, SurveyError>>) -> Result<Option<Surve
 
 /// Damages the log, and opens the disk without an index. At most the shards in the damaged places are lost.
 fn lose(copy: &DiskDevice, disk: &Surveyed, draws: &Stream) -> Result<bool, String> {
-    let before = survey_of(quietly(survey(copy.forensic())))?;
+    let before = survey_of(quietly(inventory(copy.forensic())))?;
     let struck = strike(copy, disk, draws);
-    let after = survey_of(quietly(survey(copy.forensic())))?;
+    let after = survey_of(quietly(inventory(copy.forensic())))?;
     let (Some(before), Some(after)) = (before, after) else { return Ok(false) };
-    let whole = |survey: &Survey| -> BTreeSet<ShardName> {
+    let whole = |survey: &Inventory| -> BTreeSet<ShardName> {
         survey.shards.iter().filter(|shard| shard.whole).map(|shard| shard.name).collect()
     };
     let is_hit = |name: &ShardName| {
@@ -147,7 +147,7 @@ fn forge(copy: &DiskDevice, disk: &Surveyed, draws: &Stream) -> Result<(), Strin
     {
         return Err("nothing says why it is no disk of this cluster".to_owned());
     }
-    survey_of(quietly(survey(copy.forensic())))?;
+    survey_of(quietly(inventory(copy.forensic())))?;
     log_damage(copy).map(drop)
 }
 

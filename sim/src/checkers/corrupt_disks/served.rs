@@ -12,8 +12,8 @@ use proto::{Epoch, ExtentId, Identity, Level, NodeId, ShardName};
 use simhost::disk::SimDisk;
 use simhost::kv::{ScratchKv, SimKv};
 use simhost::{Death, Host, SimEnv, Stream};
+use store::offline::open;
 use store::superblock::Superblock;
-use store::survey::open;
 use store::{INDEX_TABLES, NewShard, ShardRead, ShardStore, StoreError, open_index};
 
 use super::{NAME, garble, strike};

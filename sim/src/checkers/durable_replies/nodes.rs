@@ -10,7 +10,7 @@ use proto::{ExtentId, GroupId, ShardName, wire};
 use simhost::disk::ForensicDisk;
 use simhost::{DiskDevice, Host};
 use store::StoreError;
-use store::survey::{Evidence, RecordPlace, known_to, open, open_with, places, shards_in};
+use store::offline::{OfflineReader, RecordPlace, known_to, open, open_with, places, shards_in};
 
 use super::Rule;
 use crate::world::cluster::index_of;
@@ -189,7 +189,7 @@ fn after_power_loss(
 }
 
 fn listed<K: Kv>(
-    evidence: &Evidence<ForensicDisk, K>,
+    evidence: &OfflineReader<ForensicDisk, K>,
     wanted: &dyn Fn(&ShardName) -> bool,
 ) -> Option<Vec<ShardName>> {
     let listed = quietly(evidence.listed())?.ok()?;

@@ -48,7 +48,7 @@ use meta::state::db::tables;
 use placement::{Profile, Slot, SlotState};
 use proto::{DiskId, DiskUuid, ExtentId, GroupId, MetaId, NodeId, ShardName, SlotIndex, StripeIndex};
 use simhost::DiskDevice;
-use store::survey::RecordPlace;
+use store::offline::RecordPlace;
 
 use super::topology;
 use crate::world::cluster::{Cluster, NodeHost};

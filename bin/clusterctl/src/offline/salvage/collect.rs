@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use proto::hint::without_digests;
 use proto::{ExtentId, GroupId, ObjectHint, SlotIndex, StripeIndex, TenantTag};
-use store::{ShardAbout, ShardStat};
+use store::{ShardHeader, ShardStat};
 
 use crate::offline::PRIORITY;
 use crate::offline::disks::{OfflineDisk, Unusable};
@@ -57,11 +57,11 @@ pub(super) async fn collect(disks: &[OfflineDisk]) -> (Inventory, Vec<Unusable>)
         let done = disk
             .for_each_page(None, async |page: Vec<ShardStat>| {
                 let mut reads = stream::iter(page)
-                    .map(async |stat| disk.store.about(stat.name, PRIORITY).await)
+                    .map(async |stat| disk.store.header(stat.name, PRIORITY).await)
                     .buffered(IN_FLIGHT);
-                while let Some(about) = reads.next().await {
-                    match about? {
-                        Some(about) => found.add(number, &about),
+                while let Some(header) = reads.next().await {
+                    match header? {
+                        Some(header) => found.add(number, &header),
                         None => found.unreadable += 1,
                     }
                     bar.inc(1);
@@ -82,10 +82,10 @@ pub(super) async fn collect(disks: &[OfflineDisk]) -> (Inventory, Vec<Unusable>)
 
 impl Inventory {
     /// A shard is on that disk.
-    pub(super) fn add(&mut self, disk: usize, about: &ShardAbout) {
-        let (name, tag) = (about.stat.name, about.tenant_tag);
-        let hint = (!about.hint.is_empty()).then(|| self.number(tag, &about.hint));
-        let shard = Shard { slot: name.slot, disk, shard_bytes: about.stat.shard_bytes, hint };
+    pub(super) fn add(&mut self, disk: usize, header: &ShardHeader) {
+        let (name, tag) = (header.stat.name, header.tenant_tag);
+        let hint = (!header.hint.is_empty()).then(|| self.number(tag, &header.hint));
+        let shard = Shard { slot: name.slot, disk, shard_bytes: header.stat.shard_bytes, hint };
         let stripe = StripeName { group: name.group, extent: name.extent, stripe: name.stripe, tag };
         self.stripes.entry(stripe).or_default().push(shard);
     }

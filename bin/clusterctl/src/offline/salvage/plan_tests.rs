@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use proto::hint::MATRIX;
 use proto::{CommandId, Epoch, GroupId, ProfileId, ShardName, StripeIndex, TenantTag, Timestamp};
-use store::{Code, ShardAbout, ShardStat};
+use store::{Code, ShardHeader, ShardStat};
 
 use super::*;
 
@@ -30,7 +30,7 @@ fn hint(key: &str, put: u64) -> ObjectHint {
     }
 }
 
-fn about(hint: &ObjectHint, stripe: u32, slot: u8) -> ShardAbout {
+fn header(hint: &ObjectHint, stripe: u32, slot: u8) -> ShardHeader {
     let geometry = Geometry::new(hint.k, hint.m, hint.shard_bytes).unwrap();
     let shard_bytes = u32::try_from(geometry.shard_bytes_for(hint.stripe_bytes as usize)).unwrap();
     let extent = ExtentId(hint.put.0 + u128::from(hint.extent));
@@ -38,12 +38,12 @@ fn about(hint: &ObjectHint, stripe: u32, slot: u8) -> ShardAbout {
     let tenant_tag = TenantTag::of(&hint.tenant);
     let stat = ShardStat { name, shard_bytes, epoch: Epoch(1) };
     let code = Code { profile: ProfileId(1), matrix: hint.matrix };
-    ShardAbout { stat, tenant_tag, code, hint: hint.encode() }
+    ShardHeader { stat, tenant_tag, code, hint: hint.encode() }
 }
 
 /// Adds a stripe of which these slots were found. Slot i is on disk i.
 fn stripe(found: &mut Inventory, hint: &ObjectHint, stripe: u32, slots: &[u8]) {
-    slots.iter().for_each(|slot| found.add(usize::from(*slot), &about(hint, stripe, *slot)));
+    slots.iter().for_each(|slot| found.add(usize::from(*slot), &header(hint, stripe, *slot)));
 }
 
 /// A last stripe of 100 bytes.
@@ -75,7 +75,7 @@ fn any_k_shards_are_enough() {
 fn what_is_missing_is_named() {
     let (mut found, hint) = (Inventory::default(), hint("a", 1));
     stripe(&mut found, &hint, 0, &[0, 1, 2]);
-    found.add(9, &about(&hint, 0, 2));
+    found.add(9, &header(&hint, 0, 2));
     stripe(&mut found, &short(&hint), 3, &[0, 1, 2, 3]);
     let plan = planned(&found);
     let object = &plan.objects[0];
@@ -177,15 +177,15 @@ fn uploads_are_put_together() {
 fn hostile_hints_are_refused() {
     let mut found = Inventory::default();
     let foreign = TenantTag::of(&"beaune".parse().unwrap());
-    let odd = |hint: &ObjectHint, encoded: Bytes| ShardAbout { hint: encoded, ..about(hint, 0, 0) };
+    let odd = |hint: &ObjectHint, encoded: Bytes| ShardHeader { hint: encoded, ..header(hint, 0, 0) };
     let good = short(&hint("a", 1));
     stripe(&mut found, &good, 0, &[0, 1, 2, 3]);
     for slot in 0..4 {
-        found.add(0, &ShardAbout { tenant_tag: foreign, ..about(&good, 0, slot) });
+        found.add(0, &ShardHeader { tenant_tag: foreign, ..header(&good, 0, slot) });
     }
     found.add(0, &odd(&hint("b", 2), Bytes::from("rubbish")));
-    found.add(0, &about(&ObjectHint { matrix: 99, ..hint("c", 3) }, 0, 0));
-    found.add(0, &about(&hint("d", 4), u32::MAX, 0));
+    found.add(0, &header(&ObjectHint { matrix: 99, ..hint("c", 3) }, 0, 0));
+    found.add(0, &header(&hint("d", 4), u32::MAX, 0));
     found.add(0, &odd(&hint("e", 5), Bytes::new()));
     let plan = planned(&found);
     assert_eq!(plan.objects.len(), 1);
@@ -197,15 +197,15 @@ fn hostile_hints_are_refused() {
 #[test]
 fn shards_without_a_hint_go_with_the_others() {
     let good = short(&hint("a", 1));
-    let silent = ShardAbout { hint: Bytes::new(), ..about(&good, 0, 3) };
-    let whole = |extra: &[ShardAbout]| {
+    let silent = ShardHeader { hint: Bytes::new(), ..header(&good, 0, 3) };
+    let whole = |extra: &[ShardHeader]| {
         let mut found = Inventory::default();
         stripe(&mut found, &good, 0, &[0, 1, 2]);
-        extra.iter().for_each(|about| found.add(7, about));
+        extra.iter().for_each(|header| found.add(7, header));
         planned(&found).objects.iter().any(|object| !object.versions.is_empty())
     };
     assert!(!whole(&[]) && whole(std::slice::from_ref(&silent)));
-    let other = ShardAbout { hint: short(&hint("z", 1)).encode(), ..about(&good, 0, 4) };
+    let other = ShardHeader { hint: short(&hint("z", 1)).encode(), ..header(&good, 0, 4) };
     assert!(!whole(&[silent.clone(), other]));
     let mut long = silent.clone();
     long.stat.shard_bytes += 64;

@@ -22,14 +22,14 @@ fn stored() -> (ScratchKv, ShardName) {
 fn foreign_indexes_are_refused() {
     let (kv, _) = stored();
     let others = [
-        (Realm { cluster: ClusterId(1), ..REALM }, SEGMENT_BYTES),
-        (Realm { disk: DiskUuid(1), ..REALM }, SEGMENT_BYTES),
-        (Realm { salt: 1, ..REALM }, SEGMENT_BYTES),
-        (REALM, 2 * SEGMENT_BYTES),
+        (DiskIdentity { cluster: ClusterId(1), ..IDENTITY }, SEGMENT_BYTES),
+        (DiskIdentity { disk: DiskUuid(1), ..IDENTITY }, SEGMENT_BYTES),
+        (DiskIdentity { salt: 1, ..IDENTITY }, SEGMENT_BYTES),
+        (IDENTITY, 2 * SEGMENT_BYTES),
     ];
-    for (realm, segment_bytes) in others {
-        let refused = Index::load(kv.clone(), &realm, segment_bytes);
-        let expected = (REALM.cluster, REALM.disk, SEGMENT_BYTES);
+    for (identity, segment_bytes) in others {
+        let refused = Index::load(kv.clone(), &identity, segment_bytes);
+        let expected = (IDENTITY.cluster, IDENTITY.disk, SEGMENT_BYTES);
         assert!(matches!(
             refused,
             Err(IndexProblem::Foreign { cluster, disk, segment_bytes })
@@ -48,9 +48,9 @@ fn foreign_indexes_are_refused() {
 fn sizes_of_segments_are_checked() {
     let (kv, _) = stored();
     for segment_bytes in [0, 4096, (1 << 20) + 1, 1 << 44, u64::MAX, u64::MAX - 4095] {
-        let refused = refusal(Index::create(kv.clone(), &REALM, segment_bytes));
+        let refused = refusal(Index::create(kv.clone(), &IDENTITY, segment_bytes));
         assert_eq!(refused, Some(format!("log: segment_bytes is {segment_bytes}")));
-        assert!(Index::load(kv.clone(), &REALM, segment_bytes).is_err());
+        assert!(Index::load(kv.clone(), &IDENTITY, segment_bytes).is_err());
     }
     assert_eq!(load(&kv).unwrap().index.shards(), 1);
 }

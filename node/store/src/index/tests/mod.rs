@@ -12,7 +12,7 @@ use super::SegmentState::{Free, InLog, Leaving};
 use super::*;
 use crate::Held;
 
-const REALM: Realm = Realm {
+const IDENTITY: DiskIdentity = DiskIdentity {
     cluster: ClusterId(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10),
     disk: DiskUuid(0xabcd),
     salt: 0x1122_3344_5566_7788,
@@ -51,7 +51,7 @@ fn row(incarnation: u64, state: SegmentState, live_bytes: u64, live_shards: u64)
 }
 
 fn load(kv: &ScratchKv) -> Result<Loaded<ScratchKv>, IndexProblem> {
-    Index::load(kv.clone(), &REALM, SEGMENT_BYTES)
+    Index::load(kv.clone(), &IDENTITY, SEGMENT_BYTES)
 }
 
 fn changes(change: impl FnOnce(&mut Changes)) -> Changes {
@@ -357,7 +357,7 @@ fn ranges_are_kept() {
 #[test]
 fn reads_are_paged() {
     let kv = ScratchKv::new(TABLES);
-    let index = Index::create(kv.clone(), &REALM, 32 << 20).unwrap();
+    let index = Index::create(kv.clone(), &IDENTITY, 32 << 20).unwrap();
     let put = changes(|c| {
         (0..1500).for_each(|segment| c.set_segment(SegmentId(segment), 1, InLog));
         for place in 0..2500_u32 {
@@ -381,7 +381,7 @@ fn reads_are_paged() {
     assert_eq!((stripes, more), (vec![1100, 1100], true));
     assert_eq!(kv.take_scans()[SHARDS], 1024);
 
-    let again = Index::load(kv.clone(), &REALM, 32 << 20).unwrap().index;
+    let again = Index::load(kv.clone(), &IDENTITY, 32 << 20).unwrap().index;
     assert_eq!(kv.take_scans(), BTreeMap::from([(SEGMENTS, 1024)]));
     assert_eq!((again.segments(), again.shards()), (index.segments(), 2501));
 }

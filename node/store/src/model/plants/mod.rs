@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use simhost::lock;
 
-use super::super::record::{Realm, SegmentId};
+use super::super::record::{DiskIdentity, SegmentId};
 
 pub(super) use disk::PlantedDisk;
 pub(super) use kv::PlantedKv;
@@ -101,7 +101,7 @@ impl Bug {
 #[derive(Clone)]
 pub(super) struct Plant {
     bug: Option<Bug>,
-    realm: Realm,
+    identity: DiskIdentity,
     memory: Arc<Mutex<Memory>>,
 }
 
@@ -133,8 +133,8 @@ enum Wrote {
 }
 
 impl Plant {
-    pub(super) fn new(bug: Option<Bug>, realm: Realm) -> Self {
-        Self { bug, realm, memory: Arc::default() }
+    pub(super) fn new(bug: Option<Bug>, identity: DiskIdentity) -> Self {
+        Self { bug, identity, memory: Arc::default() }
     }
 
     /// A process begins.

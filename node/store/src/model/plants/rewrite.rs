@@ -36,7 +36,7 @@ impl Plant {
         }
         let record = self.decode(segment, write.offset, write.buf.as_slice());
         let rewritten = self.record(record, &mut write)?;
-        rewritten.encode(&self.realm, write.buf.as_mut_slice());
+        rewritten.encode(&self.identity, write.buf.as_mut_slice());
         Some(write)
     }
 
@@ -44,7 +44,7 @@ impl Plant {
     pub(super) fn sort(&self, segment: SegmentId, batch: &[Write]) -> Option<Wrote> {
         let last = batch.last()?;
         if last.offset == 0 {
-            let header = SegmentHeader::decode(&self.realm, last.buf.as_slice()).unwrap();
+            let header = SegmentHeader::decode(&self.identity, last.buf.as_slice()).unwrap();
             let is_freed = header.incarnation > 1;
             return Some(if is_freed { Wrote::FreedHeader } else { Wrote::Header });
         }
@@ -58,18 +58,18 @@ impl Plant {
     fn decode(&self, segment: SegmentId, offset: u64, bytes: &[u8]) -> Record {
         let page = &bytes[..PAGE_BYTES];
         let incarnation = u64::from_le_bytes(page[64..72].try_into().unwrap());
-        Record::decode(&self.realm, &PageAddress { segment, incarnation, offset }, page).unwrap()
+        Record::decode(&self.identity, &PageAddress { segment, incarnation, offset }, page).unwrap()
     }
 
     fn rewrite_header(&self, write: &mut Write) {
-        let mut header = SegmentHeader::decode(&self.realm, write.buf.as_slice()).unwrap();
+        let mut header = SegmentHeader::decode(&self.identity, write.buf.as_slice()).unwrap();
         match self.bug {
             Some(Bug::IncarnationKept) if header.incarnation > 1 => header.incarnation -= 1,
             Some(Bug::DurableUnknown) => header.durable_to = 0,
             Some(Bug::SequencesReused) => header.durable_to = self.reused(header.durable_to),
             _ => return,
         }
-        write.buf = header.encode(&self.realm);
+        write.buf = header.encode(&self.identity);
     }
 
     fn record(&self, mut record: Record, write: &mut Write) -> Option<Record> {

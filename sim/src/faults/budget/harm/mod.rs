@@ -12,7 +12,7 @@ use simhost::disk::{Damage, ForensicDisk};
 use simhost::kv::ScratchKv;
 use simhost::{DiskDevice, Host};
 use store::Presence;
-use store::survey::{Evidence, RecordPlace, open, open_with};
+use store::offline::{OfflineReader, RecordPlace, open, open_with};
 
 use super::View;
 use crate::world::cluster::{Cluster, index_of};
@@ -142,7 +142,7 @@ fn extent(damage: &Damage) -> (u64, u64) {
 
 /// The shards that remain intact: those that are found and were not hit, and those that can still be read.
 async fn still_whole<K: Kv>(
-    evidence: &Evidence<ForensicDisk, K>,
+    evidence: &OfflineReader<ForensicDisk, K>,
     whole: &RecordPlaces,
     file: &FileName,
     damage: &Damage,
