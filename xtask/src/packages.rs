@@ -106,6 +106,22 @@ fn install(needs: &[Need]) -> anyhow::Result<()> {
     as_root("apt-get update").and_then(|()| as_root(&install)).context(by_hand)
 }
 
+/// Installs the missing packages of the tests that run only as root. Other users need none of them.
+///
+/// # Errors
+///
+/// As [`ensure`].
+pub(crate) fn ensure_for_root() -> anyhow::Result<()> {
+    install(&[Need {
+        what: "mkfs.ext4 and mkfs.xfs, for the tests of power cuts",
+        present: || {
+            let exists = |program| Path::new("/sbin").join(program).exists();
+            !geteuid().is_root() || (exists("mkfs.ext4") && exists("mkfs.xfs"))
+        },
+        packages: &["e2fsprogs", "xfsprogs"],
+    }])
+}
+
 /// Runs a line of words as root, with sudo if that needs no password.
 ///
 /// # Errors

@@ -1,4 +1,5 @@
 //! Checks licences, sources and known vulnerabilities of the dependencies: `cargo deny` with the rules of `deny.toml`.
+//! `cargo machete` finds the dependencies that no source file uses.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -7,21 +8,25 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use prerequisites::Prerequisite;
+use serde::Deserialize;
 
 use crate::{run, tools};
 
 /// The newest version of `cargo deny` that supports the workspace's oldest compiler.
-const VERSION: &str = "0.20.2";
+const DENY_VERSION: &str = "0.20.2";
+/// Later versions of `cargo machete` need a newer compiler.
+const MACHETE_VERSION: &str = "0.9.2";
 
 /// Checks all dependencies, and returns a line for each check that was skipped.
 ///
 /// # Errors
 ///
-/// When a dependency breaks a rule, or `cargo deny` is missing and cannot be installed.
+/// When a dependency breaks a rule, or a tool is missing and cannot be installed.
 pub(super) fn check() -> anyhow::Result<Vec<String>> {
     check_features()?;
     check_gateway()?;
-    let program = tools::of_cargo("cargo-deny", VERSION)?;
+    check_unused()?;
+    let program = tools::of_cargo("cargo-deny", DENY_VERSION)?;
     deny(&program, &["--locked", "check", "bans", "licenses", "sources"])?;
     let databases = cargo_home().map(|home| home.join("advisory-dbs"));
     if databases.is_some_and(|dir| fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some())) {
@@ -60,6 +65,25 @@ fn check_gateway() -> anyhow::Result<()> {
         "the gateway depends on {found:?}: `cargo tree --package cadole-gateway --invert NAME` shows why"
     );
     Ok(())
+}
+
+/// Each member of the workspace uses all its dependencies.
+fn check_unused() -> anyhow::Result<()> {
+    #[derive(Deserialize)]
+    struct Workspace {
+        packages: Vec<Package>,
+    }
+    #[derive(Deserialize)]
+    struct Package {
+        manifest_path: PathBuf,
+    }
+    let metadata = run::output(run::cargo_command().args(["metadata", "--no-deps", "--format-version=1"]))?;
+    let workspace: Workspace = serde_json::from_str(&metadata)?;
+    let mut machete = Command::new(tools::of_cargo("cargo-machete", MACHETE_VERSION)?);
+    eprintln!("+ cargo machete --with-metadata");
+    // Without cargo's metadata, it would not check the dependencies of tests.
+    machete.arg("--with-metadata").args(workspace.packages.iter().map(|package| &package.manifest_path));
+    run::check(&mut machete)
 }
 
 fn deny(program: &Path, arguments: &[&str]) -> anyhow::Result<()> {

@@ -27,6 +27,7 @@ const STARTED: [&str; 4] = ["cadoled", "clusterctl", "cadole-s3", "cadole-sim"];
 /// The error of the failed step.
 pub(crate) fn run() -> anyhow::Result<ExitCode> {
     packages::ensure()?;
+    packages::ensure_for_root()?;
     let mut times = Times::default();
     times.step("format", || run::cargo(&["fmt", "--all", "--check"], &[]))?;
     let mut skipped = times.step("dependencies", dependencies::check)?;
@@ -85,6 +86,7 @@ pub(crate) struct Nightly {
 /// The error of the failed step.
 pub(crate) fn nightly(arguments: &Nightly) -> anyhow::Result<ExitCode> {
     packages::ensure()?;
+    packages::ensure_for_root()?;
     packages::ensure_nightly()?;
     let bin = run::build(run::Profile::Dev, &STARTED)?;
     services::build(&bin)?;
