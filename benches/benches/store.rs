@@ -371,7 +371,7 @@ fn records(c: &mut Criterion) {
         let about = async |log: &Log<_, _>| {
             for number in 0..IN_MEMORY {
                 black_box(
-                    log.store.about(name(number), Priority::Client).await.expect("read").expect("there"),
+                    log.store.header(name(number), Priority::Client).await.expect("read").expect("there"),
                 );
             }
         };

@@ -13,7 +13,6 @@ use super::*;
 use crate::state::Pending;
 use crate::state::db::tables as t;
 use crate::state::db::tx::decode;
-use crate::state::testing::TestKv;
 use crate::state::tests::Cluster;
 
 /// A cluster with the object `k` of one extent. All rows are written.
