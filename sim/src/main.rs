@@ -38,6 +38,8 @@ enum Command {
     /// Prints the plan of a seed without running it.
     Plan(Run),
     /// Measures the speed of a cluster under load, without faults.
+    ///
+    /// Goal: 100 virtual seconds for each second of CPU time, at the default load.
     Speed {
         /// The seed.
         #[arg(long, default_value_t = 1)]

@@ -43,14 +43,22 @@ pub(crate) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Put and get objects of 4 KiB, 64 KiB and 4 MiB, many at a time, beside Ceph and fio: rates, CPU seconds, memory.
+    ///
+    /// Goals, as multiples of Ceph's rate for puts and gets: 20 and 12 at 4 KiB, 8 and 5 at 64 KiB, and 2.5 and 2 at 4 MiB with
+    /// half its CPU time. Large puts and gets reach 0.47 and 0.85 of fio. The daemons use a quarter of Ceph's memory, and an idle
+    /// one at most 30 MiB.
     Cluster(Load),
     /// Count the system calls, wake-ups and allocations of one put and one get. Needs perf and root.
     Costs,
     /// Compare TCP and QUIC between two network namespaces, with packets of 1500 and 9000 bytes. Needs root.
     Network(Load),
     /// Put and get objects through the S3 gateway over HTTPS, beside Ceph's gateway. Needs curl and openssl.
+    ///
+    /// Goal: twice the rate of Ceph's gateway.
     S3,
     /// Kill the storage nodes of a rack under load, and measure the longest operations.
+    ///
+    /// Goal: no operation fails, or stalls for more than 500 ms.
     Rack,
     /// Put and get one large object on a development cluster: MB/s, CPU seconds, client memory.
     Object {
@@ -59,12 +67,22 @@ enum Command {
         mebibytes: u64,
     },
     /// Compare the erasure code and checksums with other libraries, on one core: a table of GB/s and ratios.
+    ///
+    /// Goal: 1.2 times the speed of the fastest other library.
     Codec(codec::Arguments),
     /// Remove a node of a development cluster permanently, and measure the time until full redundancy, and the costs.
+    ///
+    /// Goals: 143 MB/s for objects of 4 MiB and 23 MB/s for 64 KiB, and at most 1.05 bytes written for each lost byte.
     Heal(heal::Arguments),
     /// Add a node to a development cluster, and measure how much slower clients become while the disks are rebalanced.
+    ///
+    /// Goals: clients keep 0.6 of their rate, and no operation fails. At most 1.1 times the new node's share moves, and the disks
+    /// end within 3 percentage points of each other.
     Rebalance(rebalance::Arguments),
     /// Measure a metadata server with 1e6, 1e7 or 1e8 objects: start, commits, lookups, catch-up, replies, connections.
+    ///
+    /// Goals with 1e8 objects: a start within 10 s, 2000 commits/s, lookups with a p99 of 5 ms beside them, no pause of commits
+    /// over 100 ms, and the deletion of 1e7 objects within an hour.
     #[command(disable_help_flag = true)]
     Meta {
         /// The options that `cargo xtask bench meta --help` lists.
