@@ -76,8 +76,9 @@ pub(crate) enum Profile {
     Release,
 }
 
-/// Generic code is compiled in the crate that uses it, so these two decide the speed of a metadata server and of its bench.
-const OPTIMIZED: [&str; 6] = [
+/// Generic code is compiled in the crate that uses it, so these three decide the speed of a metadata server and of its bench.
+const OPTIMIZED: [&str; 7] = [
+    "--config=profile.dev.package.cadole-meta.opt-level=2",
     "--config=profile.dev.package.cadole-cadoled.opt-level=2",
     "--config=profile.dev.package.cadole-cadoled.debug=false",
     "--config=profile.dev.package.cadole-cadoled.codegen-units=8",

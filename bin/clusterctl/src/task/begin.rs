@@ -397,7 +397,7 @@ mod tests {
             ..Default::default()
         };
         let expected = "moves     1 slot, 1 MiB\nfullest   disk 2, 87.1 % after the task\n\
-                        takes     as options as the disks need: there is no rate limit\nmissing   rack r3 is needed";
+                        takes     as long as the disks need: there is no rate limit\nmissing   rack r3 is needed";
         assert_eq!(plan_text(TaskKind::DrainNode, &plan), expected);
         assert_eq!(plan_text(TaskKind::Rebalance, &wire::TaskPlan::default()), "nothing to move");
     }
