@@ -42,8 +42,12 @@ struct Copies {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    packages::ensure()?;
-    let bin = run::build(run::Profile::Dev, &run::CLUSTER)?;
+    println!(
+        "The demo builds Cadole, starts a cluster on this machine, stores files in it, kills a rack, and reads the files \
+         back."
+    );
+    packages::ensure_compilers()?;
+    let bin = run::build(run::Profile::Dev, &["cadoled", "clusterctl"])?;
     let dir = std::path::absolute(".cadole/demo")?;
     tree::clear(&dir)?;
     let (first, second) = stage(arguments, &dir)?;

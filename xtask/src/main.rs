@@ -9,7 +9,6 @@ mod cluster;
 mod cpu;
 mod deb;
 mod demo;
-mod messages;
 mod mutants;
 mod packages;
 mod rocksdb;
@@ -37,7 +36,7 @@ enum Command {
     Demo(demo::Arguments),
     /// Run a development cluster in the foreground until Ctrl-C.
     Dev,
-    /// Build the daemon and the operators' tool.
+    /// Build the daemon, the operators' tool and the S3 gateway.
     Build {
         /// Compile the programs as operators install them. They are faster, but building takes much longer.
         #[arg(long)]
@@ -81,7 +80,9 @@ fn main() -> ExitCode {
         Command::Nightly(arguments) => test::nightly(&arguments),
         Command::Sim(arguments) => sim::run(&arguments),
         Command::Mutants(arguments) => mutants::run(&arguments),
-        Command::Messages => messages::write().map(|()| ExitCode::SUCCESS),
+        Command::Messages => {
+            run::cargo(&["run", "--package", "cadole-messages"], &[]).map(|()| ExitCode::SUCCESS)
+        }
         Command::Bench(arguments) => bench::run(&arguments).map(|()| ExitCode::SUCCESS),
         Command::S3Tests(arguments) => s3_tests::run(&arguments),
         Command::Packages => packages::ensure().map(|()| ExitCode::SUCCESS),
@@ -96,14 +97,14 @@ fn main() -> ExitCode {
 }
 
 fn build(release: bool) -> anyhow::Result<()> {
-    packages::ensure()?;
+    packages::ensure_compilers()?;
     let profile = if release { run::Profile::Release } else { run::Profile::Dev };
     println!("{}", run::build(profile, &run::CLUSTER)?.display());
     Ok(())
 }
 
 fn dev() -> anyhow::Result<()> {
-    packages::ensure()?;
+    packages::ensure_compilers()?;
     let bin = run::build(run::Profile::Dev, &run::CLUSTER)?;
     // The terminal sends Ctrl-C to the supervisor, which stops the daemons and exits.
     run::check(std::process::Command::new(bin.join("cadoled")).arg("dev"))

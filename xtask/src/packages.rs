@@ -16,7 +16,8 @@ struct Need {
     packages: &'static [&'static str],
 }
 
-const NEEDS: [Need; 9] = [
+/// What the programs need to compile.
+const COMPILERS: [Need; 3] = [
     Need { what: "a C compiler", present: || runs("cc"), packages: &["gcc", "libc6-dev"] },
     Need { what: "a C++ compiler", present: || runs("g++"), packages: &["g++"] },
     Need {
@@ -24,6 +25,10 @@ const NEEDS: [Need; 9] = [
         present: has_libclang,
         packages: &["libclang1-14", "libclang-common-14-dev"],
     },
+];
+
+/// The further requirements of the tests.
+const TEST_NEEDS: [Need; 6] = [
     Need {
         what: "zstd, which unpacks the released versions that CADOLE_RELEASED names",
         present: || std::env::var_os("CADOLE_RELEASED").is_none() || runs("zstd"),
@@ -71,26 +76,35 @@ const NIGHTLY_NEEDS: [Need; 3] = [
     },
 ];
 
-/// Installs missing packages, as root or with sudo.
+/// Installs the missing packages that compiling needs, as root or with sudo.
 ///
 /// # Errors
 ///
 /// When a package is missing and cannot be installed. The error contains the command to type.
+pub(crate) fn ensure_compilers() -> anyhow::Result<()> {
+    install(&COMPILERS)
+}
+
+/// Installs the missing packages that compiling and the tests need.
+///
+/// # Errors
+///
+/// As [`ensure_compilers`].
 pub(crate) fn ensure() -> anyhow::Result<()> {
-    install(&NEEDS)
+    install(COMPILERS.iter().chain(&TEST_NEEDS))
 }
 
 /// Installs the missing packages that only the nightly tests need.
 ///
 /// # Errors
 ///
-/// As [`ensure`].
+/// As [`ensure_compilers`].
 pub(crate) fn ensure_nightly() -> anyhow::Result<()> {
     install(&NIGHTLY_NEEDS)
 }
 
-fn install(needs: &[Need]) -> anyhow::Result<()> {
-    let missing: Vec<&Need> = needs.iter().filter(|need| !(need.present)()).collect();
+fn install<'a>(needs: impl IntoIterator<Item = &'a Need>) -> anyhow::Result<()> {
+    let missing: Vec<&Need> = needs.into_iter().filter(|need| !(need.present)()).collect();
     if missing.is_empty() {
         return Ok(());
     }

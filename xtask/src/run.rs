@@ -10,7 +10,7 @@ use anyhow::{Context, bail};
 use crate::{cpu, rocksdb};
 
 /// The duration of the first build, for messages.
-const FIRST_BUILD: &str = "about 25 minutes of processor time";
+const FIRST_BUILD: &str = "half an hour of processor time or more";
 
 /// The command with the words of this line: a program and its arguments. No shell is involved.
 pub(crate) fn words(line: &str) -> Command {

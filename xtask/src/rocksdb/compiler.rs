@@ -43,15 +43,16 @@ fn compile(arguments: &[OsString]) -> anyhow::Result<()> {
     let compiler = compiler()?;
     if let Some(request) = Request::parse(arguments)
         && let Some(sources) = sources()
-        && let Some((part, all)) = part_of(&request, &sources)
     {
-        if part.sources[0] == request.source {
+        if let Some((part, all)) = part_of(&request, &sources)
+            && part.sources[0] == request.source
+        {
             return join(&compiler, &request, &part, all, &sources);
         }
-        // The source was compiled together with the first one of its part. The build script still expects an object
-        // file.
-        let empty = ["-x", "c++", "-c", "/dev/null", "-o"];
-        return run::check(Command::new(compiler).args(request.flags).args(empty).arg(request.object));
+        // The source is unused, or is compiled together with the first one of its part. The build script still expects an
+        // object file.
+        let empty = ["-x", "assembler", "-Wa,--noexecstack", "-c", "/dev/null", "-o"];
+        return run::check(Command::new(compiler).args(empty).arg(request.object));
     }
     Err(Command::new(&compiler).args(arguments).exec())
         .with_context(|| format!("cannot start {}", compiler.display()))
@@ -66,11 +67,12 @@ fn compiler() -> anyhow::Result<PathBuf> {
     programs.into_iter().find(other).context("there is no C++ compiler: type `cargo xtask packages`")
 }
 
-/// RocksDB's source files with their lengths. `None` if the list is not in the working directory.
+/// RocksDB's source files that are used, with their lengths. `None` if the list is not in the working directory.
 fn sources() -> Option<Vec<(String, u64)>> {
     let list = fs::read_to_string(LIST).ok()?;
     let names = list.lines().map(str::trim).filter(|name| !name.is_empty() && *name != REPLACED);
     names
+        .filter(|name| parts::is_used(name))
         .map(|name| Some((name.to_owned(), fs::metadata(Path::new("rocksdb").join(name)).ok()?.len())))
         .collect()
 }
@@ -95,7 +97,7 @@ fn join(
     let number = part.number;
     let object = Parts::open(&key(compiler, request, sources)?, out)?.object(&format!("part-{number}"), |object| {
         store::tell(&format!(
-            "compiling RocksDB, part {number} of {all}: about a minute of processor time, and kept for later builds"
+            "compiling RocksDB, part {number} of {all}: a few minutes of processor time, and kept for later builds"
         ));
         let began = Instant::now();
         let joined = object.with_extension("cc");
@@ -123,6 +125,7 @@ fn key(compiler: &Path, request: &Request<'_>, sources: &[(String, u64)]) -> any
     run::output(Command::new(compiler).arg("--version"))?.hash(&mut hasher);
     request.flags.hash(&mut hasher);
     sources.hash(&mut hasher);
+    parts::PARTS.hash(&mut hasher);
     let crate_dir = env::current_dir()?;
     let version = crate_dir.file_name().unwrap_or_default().to_string_lossy();
     Ok(format!("{version}-{:016x}", hasher.finish()))

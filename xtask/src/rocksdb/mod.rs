@@ -1,9 +1,9 @@
-//! Compiles RocksDB in a fifth of the usual time.
+//! Compiles RocksDB in a fraction of the usual time.
 //!
 //! RocksDB has about 340 source files, and each of them includes the same headers. RocksDB's own Makefile can join the
 //! sources into one file (`unity.cc`), but the build script of the crate `librocksdb-sys` compiles them one by one. So
 //! xtask puts a copy of itself on cargo's `PATH`, under the name of the C++ compiler, and acts as the [`compiler`]. It
-//! compiles RocksDB's sources in [`parts`], with the flags of the build script, and stores the results outside the
+//! compiles the sources that Cadole uses in [`parts`], with the flags of the build script, and stores the results outside the
 //! checkout. It passes all other commands to the C++ compiler unchanged.
 //!
 //! Cargo ignores `PATH` when it decides what to compile again. So `cargo build` without xtask can use the results of

@@ -3,9 +3,46 @@
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 
-/// Number of files into which the sources are joined. Each one must parse the headers again, but a single one would use
-/// only one processor.
-const PARTS: u64 = 12;
+/// Number of files into which the sources are joined. Each one parses the headers and compiles their templates again, but
+/// a single one would use only one processor, and too much memory.
+pub(super) const PARTS: u64 = 4;
+
+/// Sources that Cadole's programs do not reach, by the start of their paths. They are not compiled. The linker would discard
+/// their code, and it reports an undefined symbol if a program begins to need one of them.
+const UNUSED: [&str; 27] = [
+    "db/db_impl/db_impl_follower",
+    "db/experimental",
+    "db/repair",
+    "env/fs_on_demand",
+    "table/adaptive/",
+    "table/external_table",
+    "table/sst_file_dumper",
+    "table/sst_file_reader",
+    "test_util/transaction_test_util",
+    "tools/",
+    "util/auto_tune_compressor",
+    "util/simple_mixed_compressor",
+    "utilities/agg_merge/",
+    "utilities/backup/",
+    "utilities/blob_db/",
+    "utilities/cache_dump_load",
+    "utilities/cassandra/",
+    "utilities/fault_injection_",
+    "utilities/persistent_cache/",
+    "utilities/secondary_index/",
+    "utilities/simulator_cache/",
+    "utilities/sorted_run_builder/",
+    "utilities/transactions/lock/",
+    "utilities/transactions/optimistic_",
+    "utilities/transactions/pessimistic_",
+    "utilities/transactions/transaction_",
+    "utilities/transactions/write_",
+];
+
+/// Returns true if the programs need this source.
+pub(super) fn is_used(source: &str) -> bool {
+    !UNUSED.iter().any(|start| source.starts_with(start))
+}
 
 /// A command of the build script: compile one source of RocksDB.
 #[derive(Debug, PartialEq, Eq)]

@@ -1,5 +1,9 @@
 //! `cargo xtask messages` generates the Rust code of the messages in `proto/schema`. The code is checked in, so that
-//! users of `cadole` need no code generator.
+//! users of `cadole` need no code generator. The generator is a program of its own, so that the other commands of xtask
+//! do not wait for its libraries to compile.
+
+// A command-line tool: it reads and writes files.
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,12 +13,7 @@ use anyhow::Context;
 /// The path of the generated code.
 const KEPT: &str = "proto/src/generated.rs";
 
-/// Generates the code again after a change of the schema.
-///
-/// # Errors
-///
-/// When the schema is invalid.
-pub(crate) fn write() -> anyhow::Result<()> {
+fn main() -> anyhow::Result<()> {
     fs::write(root()?.join(KEPT), generate()?)?;
     eprintln!("wrote {KEPT}");
     Ok(())
@@ -34,7 +33,7 @@ fn generate() -> anyhow::Result<String> {
 }
 
 fn root() -> anyhow::Result<&'static Path> {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask has no workspace")
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).context("the generator is in no workspace")
 }
 
 #[cfg(test)]
