@@ -42,7 +42,7 @@ enum Command {
         #[arg(long)]
         release: bool,
     },
-    /// Build the Debian packages `cadole` and `cadole-client`.
+    /// Build the Debian packages `cadole`, `cadole-client` and `cadole-dbg`.
     Deb {
         /// Package the programs as the tests compile them. They are slower, but building takes much less time.
         #[arg(long)]
@@ -75,7 +75,7 @@ fn main() -> ExitCode {
         Command::Dev => dev().map(|()| ExitCode::SUCCESS),
         Command::Build { release } => build(release).map(|()| ExitCode::SUCCESS),
         Command::Deb { quick } => deb::build(if quick { run::Profile::Dev } else { run::Profile::Release })
-            .map(|()| ExitCode::SUCCESS),
+            .map(|_| ExitCode::SUCCESS),
         Command::Test => test::run(),
         Command::Nightly(arguments) => test::nightly(&arguments),
         Command::Sim(arguments) => sim::run(&arguments),

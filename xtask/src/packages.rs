@@ -28,7 +28,7 @@ const COMPILERS: [Need; 3] = [
 ];
 
 /// The further requirements of the tests.
-const TEST_NEEDS: [Need; 6] = [
+const TEST_NEEDS: [Need; 5] = [
     Need {
         what: "zstd, which unpacks the released versions that CADOLE_RELEASED names",
         present: || std::env::var_os("CADOLE_RELEASED").is_none() || runs("zstd"),
@@ -54,15 +54,22 @@ const TEST_NEEDS: [Need; 6] = [
         present: || runs("systemd-analyze"),
         packages: &["systemd"],
     },
-    Need {
-        what: "dpkg-shlibdeps, which finds the dependencies of a package",
-        present: || runs("dpkg-shlibdeps"),
-        packages: &["dpkg-dev"],
-    },
 ];
 
+/// The further requirement of `cargo xtask deb`.
+const PACKAGING: Need = Need {
+    what: "Debian's tools that build packages",
+    present: || runs("dpkg-shlibdeps"),
+    packages: &["dpkg-dev"],
+};
+
 /// The further requirements of `cargo xtask nightly`.
-const NIGHTLY_NEEDS: [Need; 3] = [
+const NIGHTLY_NEEDS: [Need; 4] = [
+    Need {
+        what: "lintian, which checks the packages",
+        present: || is_packaged("lintian"),
+        packages: &["lintian"],
+    },
     Need { what: "HAProxy", present: || Path::new("/usr/sbin/haproxy").exists(), packages: &["haproxy"] },
     Need {
         what: "pgBackRest and PostgreSQL",
@@ -92,6 +99,15 @@ pub(crate) fn ensure_compilers() -> anyhow::Result<()> {
 /// As [`ensure_compilers`].
 pub(crate) fn ensure() -> anyhow::Result<()> {
     install(COMPILERS.iter().chain(&TEST_NEEDS))
+}
+
+/// Installs the missing packages that compiling and packaging need.
+///
+/// # Errors
+///
+/// As [`ensure_compilers`].
+pub(crate) fn ensure_packaging() -> anyhow::Result<()> {
+    install(COMPILERS.iter().chain([&PACKAGING]))
 }
 
 /// Installs the missing packages that only the nightly tests need.

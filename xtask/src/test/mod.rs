@@ -92,7 +92,7 @@ pub(crate) fn nightly(arguments: &Nightly) -> anyhow::Result<ExitCode> {
     services::build(&bin)?;
     tools::link_servers(&bin)?;
     tools::link_s3_clients(&bin)?;
-    deb::build(run::Profile::Dev)?;
+    deb::lint(&deb::build(run::Profile::Dev)?)?;
     let programs = programs::build()?;
     // Each night uses another seed, which repeats the run.
     let seed = sim::fresh_seed()?.to_string();
