@@ -89,6 +89,9 @@ const OPTIMIZED: [&str; 7] = [
 
 /// The programs of a cluster: the daemon, the operators' tool and the S3 gateway.
 pub(crate) const CLUSTER: [&str; 3] = ["cadoled", "clusterctl", "cadole-s3"];
+/// Selects the packages of these programs.
+const CLUSTER_PACKAGES: [&str; 3] =
+    ["--package=cadole-cadoled", "--package=cadole-clusterctl", "--package=cadole-gateway"];
 
 /// The library of the S3 gateway declares a newer compiler than it needs.
 pub(crate) const ANY_COMPILER: &str = "--ignore-rust-version";
@@ -112,10 +115,13 @@ pub(crate) fn build(profile: Profile, programs: &[&str]) -> anyhow::Result<PathB
         eprintln!("building {names}: the first time with all libraries, {FIRST_BUILD}");
     }
     let (began, cpu_before) = (Instant::now(), cpu::seconds_of_children());
-    // This always selects the whole workspace. For another selection, cargo may choose other features for RocksDB's
-    // dependencies, and compile RocksDB again.
+    // Cargo compiles each library with the features that any selected package wants. With the whole workspace, programs
+    // and tests share all libraries. Programs that operators install must not get the features of the tests.
+    let is_installed =
+        profile == Profile::Release && programs.iter().all(|program| CLUSTER.contains(program));
+    let selection = if is_installed { &CLUSTER_PACKAGES[..] } else { &["--workspace"] };
     let programs: Vec<&str> = programs.iter().flat_map(|program| ["--bin", program]).collect();
-    cargo(&[&["build", "--workspace", ANY_COMPILER], options, &programs].concat(), &[])?;
+    cargo(&[&["build", ANY_COMPILER], selection, options, &programs].concat(), &[])?;
     let cpu = cpu::seconds_of_children() - cpu_before;
     eprintln!("built {names} in {:.0} s, {cpu:.0} s of processor time", began.elapsed().as_secs_f64());
     Ok(dir)
