@@ -42,7 +42,9 @@ fn check_features() -> anyhow::Result<()> {
     let libraries = |edges: &str| -> anyhow::Result<BTreeSet<String>> {
         let tree = ["tree", "--workspace", "--prefix=none", "--format={p} {f}", "--edges", edges];
         let lines = run::output(run::cargo_command().args(tree))?;
-        Ok(lines.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
+        // The crate `cadole` is compiled twice on purpose (see tests/Cargo.toml). No other library depends on it.
+        let lines = lines.lines().filter(|line| !line.starts_with("cadole "));
+        Ok(lines.map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
     };
     let twice = &libraries("normal,build")? - &libraries("normal,build,dev")?;
     anyhow::ensure!(
