@@ -357,7 +357,7 @@ impl Liveness {
         self.out_disks.clone()
     }
 
-    /// The last result of [`out_disks`](Self::outs).
+    /// The last result of [`out_disks`](Self::out_disks).
     pub fn last_out_disks(&self) -> &OutDisks {
         &self.out_disks
     }

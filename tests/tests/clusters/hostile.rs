@@ -468,7 +468,7 @@ async fn wrong_configurations_are_named() {
         ("node-1", "metas = [", "metas = [] # [", &["metas"]),
         ("node-1", "node-1.crt", "node-2.crt", &["node-2", "key"]),
         ("node-1", "node-1.key", "node-9.key", &["node-9.key", "cannot read"]),
-        ("node-1", "id = 1", "id = 2", &["certificate is of node/1"]),
+        ("node-1", "id = 1", "id = 2", &["certificate belongs to node/1"]),
         ("node-1", "path = \"disk-0\"", "path = \"disk-7\"", &["disk-7", "not a directory"]),
         ("node-1", "only_mounted = false", "only_mounted = true", &["disk-0", "is not a mount point"]),
         ("node-1", "127.0.0.1:", "0.0.0.0:", &["node.advertise"]),

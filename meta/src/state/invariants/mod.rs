@@ -7,7 +7,7 @@
 //! the error is the same as for a damaged store. The server stops and writes nothing of the command. The message has the number
 //! of the invariant and the values. `docs/invariants.md` explains each number.
 //!
-//! [`verify`](crate::state::invariants::verify) checks the same invariants from all rows, for tests and the simulator.
+//! [`verify`] checks the same invariants from all rows, for tests and the simulator.
 
 mod books;
 mod rows;
