@@ -37,6 +37,7 @@ const _: () = assert!(SEND_BYTES_MAX * 2 <= proto::limits::HEADER_BYTES_MAX);
 
 /// The log. Clones are the same log.
 #[derive(Clone, Debug)]
+#[cfg_attr(not(any(test, feature = "testing")), allow(unreachable_pub, reason = "only `testing` exports it"))]
 pub struct LogStore<K> {
     kv: Handle<K>,
     root: RaftStore<K>,
