@@ -4,7 +4,9 @@
 //! module reads all of them, so that no other code has to handle the differences.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use proto::InvalidInput;
 
 const UTF_8_MARK: &[u8] = &[0xef, 0xbb, 0xbf];
 const UTF_16_LE_MARK: &[u8] = &[0xff, 0xfe];
@@ -31,6 +33,56 @@ pub fn read_pem(path: &Path) -> io::Result<String> {
         if text.contains("-----BEGIN ") { Ok(text.into_owned()) } else { Err(error) }
     });
     Ok(with_newlines(text?))
+}
+
+/// Makes the paths of a configuration file start at `base`. Each path comes with its key.
+///
+/// # Errors
+///
+/// When a path is empty. It would name the directory of the file.
+pub fn resolve<'a>(
+    base: &Path,
+    paths: impl IntoIterator<Item = (&'a str, &'a mut PathBuf)>,
+) -> Result<(), InvalidInput> {
+    for (key, path) in paths {
+        if path.as_os_str().is_empty() {
+            return Err(InvalidInput::new(format!("{key} is empty: set it to a path")));
+        }
+        *path = base.join(&*path);
+    }
+    Ok(())
+}
+
+/// Explains why a TOML text does not parse, if a keyboard or a word processor has put a look-alike of a space or of a quotation
+/// mark outside its strings and comments.
+pub fn typographic_mistake(toml: &str) -> Option<String> {
+    toml.lines().zip(1..).find_map(|(line, number)| {
+        let characters: Vec<char> = line.chars().collect();
+        let mut at = 0;
+        let (what, remedy) = loop {
+            let (character, rest) = characters.get(at..)?.split_first()?;
+            match character {
+                '#' => return None,
+                '"' | '\'' => {
+                    at += rest.iter().position(|other| other == character).map_or(0, |length| length + 1)
+                }
+                '«' | '»' | '‹' | '›' | '\u{2018}'..='\u{201f}' => {
+                    break ("a typographic quotation mark", "replace it by \"");
+                }
+                '\u{a0}' | '\u{202f}' => break ("a no-break space", "replace it by an ordinary space"),
+                '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' => {
+                    break ("an invisible character", "remove it");
+                }
+                other if other.is_whitespace() && !other.is_ascii() => {
+                    break ("a typographic space", "replace it by an ordinary space");
+                }
+                _ => {}
+            }
+            at += 1;
+        };
+        let code = u32::from(*characters.get(at)?);
+        Some(format!("line {number}, column {} has {what} (U+{code:04X}): {remedy}", at + 1))
+    })
 }
 
 fn with_newlines(text: String) -> String {
@@ -113,5 +165,23 @@ mod tests {
             let error = decode(bytes).unwrap_err().to_string();
             assert!(error.contains(part) && error.contains("save it as UTF-8"), "{error}");
         }
+    }
+
+    /// Look-alikes are named with their place, but not those in strings and comments, where TOML allows them.
+    #[test]
+    fn typographic_mistakes_are_named() {
+        for (toml, part) in [
+            ("a = 1\né =\u{a0}\"x\"", "line 2, column 4 has a no-break space (U+00A0)"),
+            ("a = [\"#\",\u{2009}'y']", "column 10 has a typographic space"),
+            ("a = «\u{202f}x\u{202f}»", "column 5 has a typographic quotation mark"),
+            ("a = \"x\u{201d}", "column 7 has a typographic quotation mark"),
+            ("\u{200b}[tls]", "column 1 has an invisible character"),
+        ] {
+            assert!(typographic_mistake(toml).expect(toml).contains(part), "{toml}");
+        }
+        assert_eq!(
+            typographic_mistake("a = \"2\u{a0}To\" # «\u{a0}l\u{2019}été\u{a0}»\nb = '\u{201c}'\n\nc ="),
+            None
+        );
     }
 }

@@ -48,7 +48,7 @@ pub use serial::Serial;
 pub use statement::Statement;
 pub use text::printable;
 pub use time::Timestamp;
-pub use units::ByteSize;
+pub use units::{ByteSize, TypedSize};
 
 /// The messages of `schema/*.proto`, generated.
 #[allow(missing_docs, clippy::all, clippy::pedantic)]

@@ -102,9 +102,11 @@ pub struct Meta {
     pub out_after_ms: u64,
     #[serde(default = "defaults::out_share_max_percent")]
     pub out_share_max_percent: u8,
-    #[serde(default = "defaults::repair_bytes_per_s")]
+    #[serde(default = "defaults::repair_bytes_per_s", deserialize_with = "ByteSize::deserialize_rate")]
     pub repair_bytes_per_s: u64,
+    #[serde(default, deserialize_with = "ByteSize::deserialize_rate")]
     pub move_bytes_per_s: Option<u64>,
+    #[serde(default, deserialize_with = "ByteSize::deserialize_rate")]
     pub move_bytes_per_s_per_disk: Option<u64>,
     #[serde(default = "defaults::delete_objects_per_s")]
     pub delete_objects_per_s: u64,
@@ -140,7 +142,7 @@ pub struct Node {
     pub audit_period_s: u64,
     #[serde(default = "defaults::parity_period_s")]
     pub parity_period_s: u64,
-    #[serde(default = "defaults::scrub_bytes_per_s")]
+    #[serde(default = "defaults::scrub_bytes_per_s", deserialize_with = "ByteSize::deserialize_rate")]
     pub scrub_bytes_per_s: u64,
     pub scrub_hours: Option<String>,
     #[serde(default = "defaults::orphan_period_s")]
@@ -258,27 +260,25 @@ impl Config {
         let fail = |text: String| ConfigError { file: file.to_owned(), text };
         let text = os::text::read(file).map_err(|error| fail(format!("cannot be read: {error}")))?;
         let mut config: Self = parse(&text).map_err(fail)?;
-        config.resolve(file.parent().unwrap_or(Path::new(".")));
-        config.check().map_err(|error| fail(error.to_string()))?;
+        let resolved = config.resolve(file.parent().unwrap_or(Path::new(".")));
+        resolved.and_then(|()| config.check()).map_err(|error| fail(error.to_string()))?;
         Ok(config)
     }
 
-    fn resolve(&mut self, base: &Path) {
-        for path in [&mut self.tls.ca, &mut self.tls.certificate, &mut self.tls.key] {
-            *path = base.join(&*path);
-        }
-        self.monitor.resolve(base);
-        self.power.sysfs = base.join(&self.power.sysfs);
+    fn resolve(&mut self, base: &Path) -> Result<(), InvalidInput> {
+        let CredentialPaths { ca, certificate, key } = &mut self.tls;
+        let mut paths = vec![("tls.ca", ca), ("tls.certificate", certificate), ("tls.key", key)];
+        paths.extend(self.monitor.paths());
+        paths.push(("power.sysfs", &mut self.power.sysfs));
         if let Some(meta) = &mut self.meta {
-            meta.data = base.join(&meta.data);
-            meta.syslog = meta.syslog.take().map(|socket| base.join(socket));
+            paths.push(("meta.data", &mut meta.data));
+            paths.extend(meta.syslog.as_mut().map(|socket| ("meta.syslog", socket)));
         }
         if let Some(node) = &mut self.node {
-            node.data = base.join(&node.data);
-            for disk in &mut node.disks {
-                disk.path = base.join(&disk.path);
-            }
+            paths.push(("node.data", &mut node.data));
+            paths.extend(node.disks.iter_mut().map(|disk| ("node.disk.path", &mut disk.path)));
         }
+        os::text::resolve(base, paths)
     }
 
     fn check(&self) -> Result<(), InvalidInput> {
@@ -467,8 +467,12 @@ mod tests {
     "#;
 
     fn check(text: &str) -> Result<Config, String> {
-        let config: Config = parse(text)?;
-        config.check().map(|()| config).map_err(|error| error.to_string())
+        let mut config: Config = parse(text)?;
+        config
+            .resolve(Path::new(""))
+            .and_then(|()| config.check())
+            .map(|()| config)
+            .map_err(|error| error.to_string())
     }
 
     /// A complete file parses, and missing keys get their defaults.
@@ -477,6 +481,8 @@ mod tests {
         let node = check(NODE).expect("valid").node.expect("a node");
         assert_eq!(node.site.as_str(), "site-1");
         assert_eq!(node.disks[0].capacity, Some(ByteSize(10_000_000_000)));
+        let french = NODE.replace("id = 1", "id = 1\nscrub_bytes_per_s = '1,5\u{a0}Mo/s'");
+        assert_eq!(check(&french).expect("valid").node.expect("a node").scrub_bytes_per_s, 1_500_000);
     }
 
     /// The times until a node is suspect, down and out must increase, and the share must be valid.
@@ -526,6 +532,9 @@ mod tests {
             ("rack = \"r1\"", "rack = \"r1\"\norphan_period_s = 0", "node.orphan_period_s is 0"),
             ("rack = \"r1\"", "rack = \"r1\"\ncache = \"1MB\"", "node.cache is 976"),
             ("rack = \"r1\"", "rack = \"r1\"\ndisk_engine = \"sync\"", "expected `best` or `threads`"),
+            ("\"node-1.key\"", "\"\"", "tls.key is empty"),
+            ("\"disk-0\"", "\"\"", "node.disk.path is empty"),
+            ("rack = ", "rack =\u{a0}", "line 8, column 15 has a no-break space"),
             ("[node]", "[meta]", "unknown field"),
         ] {
             let error = check(&NODE.replace(right, wrong)).expect_err(wrong);

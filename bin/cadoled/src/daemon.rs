@@ -1,12 +1,12 @@
 //! Runs one daemon from its configuration until it stops.
 
-use std::io;
-use std::net::{ToSocketAddrs, UdpSocket};
-use std::path::Path;
+use std::os::unix::fs::FileTypeExt;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
-use daemon::logging::{filter, init_log};
+use anyhow::{Context, bail, ensure};
+use daemon::config::machine::{check_authority, check_directory, check_log, check_peer, check_sockets};
+use daemon::logging::init_log;
 use daemon::monitoring::Monitoring;
 use daemon::renewals::Renewals;
 use daemon::runtime;
@@ -14,10 +14,9 @@ use daemon::signals::Signals;
 use env::Env;
 use os::{Host, HostOptions};
 use proto::Identity;
-use rustix::fs::{Access, access};
 use tracing::{error, info, warn};
 
-use crate::config::Config;
+use crate::config::{Config, Meta, Node};
 use crate::monitoring::{ObservedMeta, ObservedNode};
 use crate::power;
 
@@ -162,74 +161,100 @@ pub fn check(file: &Path) -> anyhow::Result<String> {
             credentials.identity()
         );
     }
-    filter(&config.log)?;
-    let places = config.meta.iter().map(|meta| (&meta.listen, &meta.data));
-    for (listen, data) in places.chain(config.node.iter().map(|node| (&node.listen, &node.data))) {
-        check_listen(listen)?;
-        check_data(data)?;
+    check_on_machine(&config).with_context(|| file.display().to_string())?;
+    Ok(format!("{}: good for {what}, {expected}", file.display()))
+}
+
+fn check_on_machine(config: &Config) -> anyhow::Result<()> {
+    check_log(&config.log)?;
+    check_authority("network.authority", config.network.authority.as_deref(), &config.tls)?;
+    if let Some(meta) = &config.meta {
+        check_sockets(("meta.listen", &meta.listen), &config.monitor)?;
+        check_meta(meta)?;
     }
-    [&config.monitor.metrics, &config.monitor.page]
-        .into_iter()
-        .flatten()
-        .try_for_each(|listen| check_listen(listen))?;
-    for (node, disk) in config.node.iter().flat_map(|node| node.disks.iter().map(move |disk| (node, disk))) {
+    if let Some(node) = &config.node {
+        check_sockets(("node.listen", &node.listen), &config.monitor)?;
+        let sysfs = &config.power.sysfs;
+        ensure!(
+            sysfs == Path::new("/sys") || sysfs.is_dir(),
+            "power.sysfs is {}, which is not a directory",
+            sysfs.display()
+        );
+        check_node(node)?;
+    }
+    Ok(())
+}
+
+fn check_meta(meta: &Meta) -> anyhow::Result<()> {
+    meta.advertise.iter().try_for_each(|address| check_peer("meta.advertise", address))?;
+    for (_, address) in meta.options()?.members {
+        check_peer("meta.members", &address)?;
+    }
+    if let Some(socket) = &meta.syslog {
+        let is_socket = socket.metadata().is_ok_and(|file| file.file_type().is_socket());
+        ensure!(is_socket, "meta.syslog is {}, which is not a socket", socket.display());
+    }
+    check_directory("meta.data", &meta.data)
+}
+
+fn check_node(node: &Node) -> anyhow::Result<()> {
+    node.advertise.iter().try_for_each(|address| check_peer("node.advertise", address))?;
+    node.metas.iter().try_for_each(|address| check_peer("node.metas", address))?;
+    check_directory("node.data", &node.data)?;
+    let real = |path: &Path| {
+        path.ancestors()
+            .find_map(|there| Some(there.canonicalize().ok()?.join(path.strip_prefix(there).ok()?)))
+    };
+    let disks: Vec<Option<PathBuf>> = node.disks.iter().map(|disk| real(&disk.path)).collect();
+    for (disk, path) in node.disks.iter().zip(&disks) {
+        let contains = |other: &Option<PathBuf>| {
+            path.as_ref().zip(other.as_ref()).is_some_and(|(path, other)| other.starts_with(path))
+        };
         let problem = if !disk.path.is_dir() {
             "is not a directory: mount the disk, or correct its path"
         } else if node.only_mounted && !os::disk::is_mount_point(&disk.path)? {
             "is not a mount point: mount the disk, or set node.only_mounted = false for a trial"
+        } else if disks.iter().filter(|other| contains(other)).count() > 1 {
+            "is or contains the path of another disk: each disk needs a directory without other files"
+        } else if contains(&real(&node.data)) {
+            "contains node.data: each disk needs a directory without other files"
         } else {
+            check_directory(&format!("the path of disk {}", disk.name), &disk.path)?;
             continue;
         };
         bail!("disk {}: {} {problem}", disk.name, disk.path.display());
     }
-    Ok(format!("{}: good for {what}, {expected}", file.display()))
-}
-
-/// Checks that a daemon on this machine can listen on the address. A port in use is accepted, because the daemon may be
-/// running.
-pub(crate) fn check_listen(listen: &str) -> anyhow::Result<()> {
-    let addresses = listen.to_socket_addrs().with_context(|| format!("cannot listen on {listen}"))?;
-    let mut outcome = Err(io::Error::other("the name has no address"));
-    for mut address in addresses {
-        address.set_port(0);
-        outcome = outcome.or_else(|_| UdpSocket::bind(address).map(drop));
-    }
-    outcome.with_context(|| format!("cannot listen on {listen}: use an address of this machine"))
-}
-
-/// Checks that the directory can be created or written to.
-fn check_data(data: &Path) -> anyhow::Result<()> {
-    let there = data.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
-    if !there.is_dir() {
-        bail!("data is {}, and {} is not a directory", data.display(), there.display());
-    }
-    access(there, Access::WRITE_OK | Access::EXEC_OK)
-        .with_context(|| format!("data is {}, and {} cannot be written to", data.display(), there.display()))
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
 
-    /// A daemon can listen only on an address of this machine, and can keep its data only in a directory. The directory
-    /// may not exist yet, and the check does not create it.
+    /// A node refuses a disk with other files, so the check refuses a second disk and the indexes on a disk. It creates nothing.
     #[test]
-    fn places_are_checked() {
-        check_listen("127.0.0.1:1").expect("loopback");
-        // An address reserved for documentation by RFC 5737.
-        let error = check_listen("192.0.2.7:7201").expect_err("another machine's address");
-        assert!(format!("{error:#}").contains("use an address of this machine"), "{error:#}");
-
+    fn disks_are_apart() {
         let directory = tempfile::tempdir().expect("a directory");
-        let (file, data) = (directory.path().join("file"), directory.path().join("a/b"));
-        fs::write(&file, "").expect("written");
-        check_data(&data).expect("it can be made");
-        assert!(!data.exists());
-        for impossible in [&file, &file.join("data")] {
-            let error = check_data(impossible).expect_err("below a file");
-            assert!(error.to_string().contains("is not a directory"), "{error}");
+        let root = directory.path().display();
+        for disk in ["a/inner", "ab"] {
+            std::fs::create_dir_all(directory.path().join(disk)).expect("made");
+        }
+        std::os::unix::fs::symlink("a", directory.path().join("link")).expect("linked");
+        let check = |data: &str, second: &str| {
+            let text = format!(
+                "id = 1\nrack = 'r'\nlisten = 'a:1'\nmetas = ['a:2']\nonly_mounted = false\ndata = '{root}/{data}'\n\
+                 disk = [{{ name = 'a', path = '{root}/a' }}, {{ name = 'b', path = '{root}/{second}' }}]"
+            );
+            check_node(&toml::from_str(&text).expect("a node")).map_err(|error| error.to_string())
+        };
+        assert_eq!(check("data", "ab"), Ok(()));
+        assert!(!directory.path().join("data").exists());
+        for (data, second, part) in [
+            ("data", "link", "another disk"),
+            ("data", "a/inner", "another disk"),
+            ("link/data", "ab", "node.data"),
+        ] {
+            assert!(check(data, second).expect_err(second).contains(part), "{data}, {second}");
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Tenants, buckets, profiles and metadata servers.
 
+use anyhow::Context;
 use proto::wire::change_request::Change;
 use proto::{BucketName, ByteSize, ErrorCode, ProfileName, TenantName, check_address, wire};
 use serde_json::{Value, json};
@@ -156,7 +157,8 @@ pub(crate) async fn create_profile(session: &Session, new: &NewProfile) -> anyho
         k: new.k,
         m: new.m,
         local_groups: new.local_groups,
-        shard_bytes: u32::try_from(new.shard.0)?,
+        shard_bytes: u32::try_from(new.shard.0)
+            .with_context(|| format!("--shard {} is too large: the default is 1MiB", new.shard))?,
         failure_domain: wire::Domain::from(new.failure_domain).into(),
         refuse_below_policy: new.refuse_below_policy,
         ..Default::default()

@@ -3,9 +3,10 @@
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use anyhow::bail;
+use proto::time::Period;
 
 use crate::Session;
-use crate::output::Format;
+use crate::output::{Format, note};
 
 /// Asks the operator for confirmation. Without a terminal, the error contains `otherwise`, which names the command to run
 /// instead.
@@ -26,6 +27,56 @@ pub(crate) fn ask(session: &Session, yes: bool, question: &str, otherwise: &str)
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
     if matches!(answer.trim(), "y" | "Y" | "yes") { Ok(()) } else { bail!("nothing was changed") }
+}
+
+/// Like [`ask`], but a script gets only the warning, and continues. Released commands worked in scripts without `--yes`.
+///
+/// # Errors
+///
+/// When the operator does not confirm.
+pub(crate) fn warn(session: &Session, yes: bool, warning: &str) -> anyhow::Result<()> {
+    note(warning);
+    ask(
+        session,
+        yes || session.format == Format::Json || !io::stdin().is_terminal(),
+        "continue?",
+        "add --yes",
+    )
+}
+
+/// Spells out a period that protects data, and [warns](warn) if it is shorter than `before` or than a day. Returns the period.
+///
+/// # Errors
+///
+/// When the operator does not confirm.
+pub(crate) fn confirm_period(
+    session: &Session,
+    yes: bool,
+    what: &str,
+    before: Option<Period>,
+    period: Period,
+) -> anyhow::Result<Period> {
+    period_warning(what, before, period)
+        .map_or(Ok(()), |warning| warn(session, yes, &warning))
+        .map(|()| period)
+}
+
+fn period_warning(what: &str, before: Option<Period>, period: Period) -> Option<String> {
+    const MINUTE_MS: u64 = 60_000;
+    // `120m` may be meant as ten years.
+    let is_short = period.0 < 24 * 60 * MINUTE_MS;
+    let change = match before.filter(|before| before.0 > period.0) {
+        Some(before) => format!("falls from {} to", before.in_words()),
+        None if is_short => "will be only".to_owned(),
+        None => return None,
+    };
+    let hint = match period.0 / MINUTE_MS {
+        minutes @ 1.. if is_short && period.0.is_multiple_of(MINUTE_MS) => {
+            format!(" (the unit m means minutes; for months, write {minutes}months)")
+        }
+        _ => String::new(),
+    };
+    Some(format!("{what} {change} {}{hint}", period.in_words()))
 }
 
 /// Quotes an argument for a shell.
@@ -53,5 +104,19 @@ mod tests {
             assert_eq!(echoed.expect("a shell").stdout, text.as_bytes(), "{text:?}");
         }
         assert_eq!(shell_word("files/a-1"), "files/a-1");
+    }
+
+    /// A period that is short or shortened is spelled out. A longer one needs no confirmation.
+    #[test]
+    fn short_periods_are_spelled_out() {
+        let warning = |before: &str, period: &str| {
+            period_warning("it", before.parse().ok(), period.parse().expect(period))
+        };
+        let hint = "(the unit m means minutes; for months, write";
+        assert_eq!(warning("3d", "1m"), Some(format!("it falls from 3 days to 1 minute {hint} 1months)")));
+        assert_eq!(warning("", "120m"), Some(format!("it will be only 2 hours {hint} 120months)")));
+        assert_eq!(warning("7d", "3j").as_deref(), Some("it falls from 7 days to 3 days"));
+        assert_eq!(warning("", "0s").as_deref(), Some("it will be only 0 seconds"));
+        assert_eq!([warning("3d", "1 mois"), warning("3d", "3d"), warning("", "1d")], [None, None, None]);
     }
 }

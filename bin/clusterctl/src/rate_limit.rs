@@ -3,11 +3,10 @@
 use std::num::NonZeroU64;
 
 use proto::limits::NO_QUOTA;
-use proto::{ErrorCode, Failure, TenantName, wire};
+use proto::{ErrorCode, Failure, TenantName, TypedSize, wire};
 use serde_json::json;
 
 use crate::Session;
-use crate::output::size;
 use crate::task::Rate;
 use crate::usage::Limit;
 
@@ -54,9 +53,9 @@ pub(crate) async fn run(session: &Session, name: &TenantName, limits: RateLimits
     Ok(())
 }
 
-/// For example `500 requests/s, 47.7 MiB/s`.
+/// For example `500 requests/s, 50 MB/s (47.7 MiB/s)`.
 pub(crate) fn text(limit: wire::RateLimit) -> String {
     let requests = limit.requests_per_s.map(|count| format!("{count} requests/s"));
-    let bytes = limit.bytes_per_s.map(|bytes| format!("{}/s", size(bytes)));
+    let bytes = limit.bytes_per_s.map(|bytes| TypedSize::of_limit(bytes).per_second());
     requests.into_iter().chain(bytes).collect::<Vec<_>>().join(", ")
 }

@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use anyhow::bail;
 use proto::limits::NO_QUOTA;
-use proto::{BucketName, ByteSize, TenantName, wire};
+use proto::{BucketName, TenantName, TypedSize, wire};
 use serde_json::{Value, json};
 
 use crate::Session;
@@ -30,9 +30,9 @@ pub(crate) struct Arguments {
 #[derive(Clone, Copy, Debug, clap::Args)]
 #[group(required = true, multiple = true)]
 pub(crate) struct Limits {
-    /// The maximum size of objects, older versions and parts of uploads together: 9TB, or none.
+    /// The maximum size of objects, older versions and parts of uploads together: 9TB, 1.5TiB, 2To, or none.
     #[arg(long, value_name = "SIZE")]
-    bytes: Option<Limit<ByteSize>>,
+    bytes: Option<Limit<TypedSize>>,
     /// The maximum number of objects, older versions and delete markers together: 1000000, or none.
     #[arg(long, value_name = "COUNT")]
     objects: Option<Limit<u64>>,
@@ -53,7 +53,7 @@ impl<T: FromStr> FromStr for Limit<T> {
 impl From<Limits> for wire::Quota {
     fn from(limits: Limits) -> Self {
         Self {
-            bytes: limits.bytes.map(|Limit(bytes)| bytes.map_or(NO_QUOTA, |ByteSize(bytes)| bytes)),
+            bytes: limits.bytes.map(|Limit(bytes)| bytes.map_or(NO_QUOTA, |typed| typed.size().0)),
             objects: limits.objects.map(|Limit(objects)| objects.unwrap_or(NO_QUOTA)),
         }
     }
@@ -68,7 +68,7 @@ pub(crate) async fn limit_tenant(session: &Session, name: &TenantName, limits: L
     let admin = session.admin().await?;
     admin.set_tenant_quota(name, limits.into()).await?;
     let tenant = admin.tenants().await?.into_iter().find(|tenant| tenant.name == name.as_str());
-    tell_quota(session, &format!("tenant {name}"), tenant.and_then(|tenant| tenant.quota));
+    tell_quota(session, &format!("tenant {name}"), tenant.and_then(|tenant| tenant.quota), limits);
     Ok(())
 }
 
@@ -80,14 +80,16 @@ pub(crate) async fn limit_tenant(session: &Session, name: &TenantName, limits: L
 pub(crate) async fn limit_bucket(session: &Session, name: &BucketName, limits: Limits) -> anyhow::Result<()> {
     let bucket = session.tenant().await?.bucket(name.clone());
     bucket.set(wire::SetBucket { quota: Some(limits.into()), ..Default::default() }).await?;
-    tell_quota(session, &format!("bucket {name}"), bucket.settings().await?.quota);
+    tell_quota(session, &format!("bucket {name}"), bucket.settings().await?.quota, limits);
     Ok(())
 }
 
-fn tell_quota(session: &Session, of: &str, quota: Option<wire::Quota>) {
+fn tell_quota(session: &Session, of: &str, quota: Option<wire::Quota>, typed: Limits) {
     let quota = quota.unwrap_or_default();
     session.format.print(&json!({ "quota_bytes": quota.bytes, "quota_objects": quota.objects }), || {
-        let bytes = quota.bytes.map(|bytes| format!("{} at most", size(bytes)));
+        let typed =
+            typed.bytes.and_then(|Limit(typed)| typed).filter(|typed| Some(typed.size().0) == quota.bytes);
+        let bytes = typed.or(quota.bytes.map(TypedSize::of_limit)).map(|size| format!("{size} at most"));
         let objects = quota.objects.map(|objects| format!("{objects} objects at most"));
         let limits: Vec<String> = bytes.into_iter().chain(objects).collect();
         if limits.is_empty() { format!("{of} has no quota") } else { format!("{of}: {}", limits.join(", ")) }
@@ -196,7 +198,7 @@ impl Usage {
             size(self.older_bytes),
             size(self.upload_bytes),
             size(bytes),
-            self.quota.bytes.map(size).unwrap_or_default(),
+            self.quota.bytes.map(|bytes| TypedSize::of_limit(bytes).to_string()).unwrap_or_default(),
             self.percent().map(|percent| format!("{percent} %")).unwrap_or_default(),
         ]);
         row
@@ -308,7 +310,9 @@ mod tests {
     #[test]
     fn limits_parse() {
         assert!(matches!("none".parse::<Limit<u64>>(), Ok(Limit(None))));
-        assert!(matches!("9TB".parse::<Limit<ByteSize>>(), Ok(Limit(Some(ByteSize(9_000_000_000_000))))));
+        assert!(
+            matches!("9TB".parse::<Limit<TypedSize>>(), Ok(Limit(Some(typed))) if typed.size().0 == 9_000_000_000_000)
+        );
         assert!("x".parse::<Limit<u64>>().is_err());
     }
 }

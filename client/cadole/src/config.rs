@@ -118,9 +118,9 @@ impl Config {
     fn of(variables: &Variables, file: Option<&Path>) -> Result<Self, ConfigError> {
         let named = file.or(variables.config.as_deref());
         let mut config = match (named, variables.whole()) {
-            (Some(file), _) => Self::read(file)?,
+            (Some(file), _) => Self::read(file, variables)?,
             (None, Some(config)) => config,
-            (None, None) => Self::read(&usual_place(variables.home.as_deref())?)?,
+            (None, None) => Self::read(&usual_place(variables.home.as_deref())?, variables)?,
         };
         variables.replace(&mut config)?;
         check_metas(&config.metas)
@@ -128,21 +128,28 @@ impl Config {
         Ok(config)
     }
 
-    fn read(file: &Path) -> Result<Self, ConfigError> {
+    fn read(file: &Path, variables: &Variables) -> Result<Self, ConfigError> {
         let text =
             os::text::read(file).map_err(|error| ConfigError::Unreadable { path: file.to_owned(), error })?;
+        let invalid = |problem| ConfigError::Invalid { place: file.display().to_string(), problem };
         let mut config: Self = toml::from_str(&text).map_err(|error| {
             let line = error.span().map(|span| 1 + text[..span.start].matches('\n').count());
             let line = line.map(|line| format!("line {line}: ")).unwrap_or_default();
             let problem = format!("{line}{}", error.message().replace('\n', ", "));
-            ConfigError::Invalid { place: file.display().to_string(), problem }
+            invalid(os::text::typographic_mistake(&text).unwrap_or(problem))
         })?;
-        let base = file.parent().unwrap_or(Path::new("."));
         let Tls { ca, certificate, key } = &mut config.tls;
-        let sealing_key = config.s3.as_mut().map(|s3| &mut s3.sealing_key);
-        for path in [ca, certificate, key].into_iter().chain(sealing_key) {
-            *path = base.join(&*path);
-        }
+        let paths = [
+            ("tls.ca", ca, &variables.ca),
+            ("tls.certificate", certificate, &variables.certificate),
+            ("tls.key", key, &variables.key),
+        ];
+        // A path that a variable replaces may be empty.
+        let paths =
+            paths.into_iter().filter(|(.., variable)| variable.is_none()).map(|(key, path, _)| (key, path));
+        let sealing_key = config.s3.as_mut().map(|s3| ("s3.sealing_key", &mut s3.sealing_key));
+        os::text::resolve(file.parent().unwrap_or(Path::new(".")), paths.chain(sealing_key))
+            .map_err(|error| invalid(error.to_string()))?;
         Ok(config)
     }
 }
@@ -258,6 +265,8 @@ mod tests {
             ("[\"h:1\"]", "[]", "metas is empty"),
             ("h:1", "10.0.0.1", "clusterctl.toml: metas: \"10.0.0.1\" has no port"),
             ("key = \"k\"", "kee = 1", "line 6: unknown field `kee`"),
+            ("key = \"k\"", "key = \"\"", "clusterctl.toml: tls.key is empty"),
+            ("key = ", "key =\u{a0}", "line 6, column 6 has a no-break space"),
             ("demo", "DEMO", "allowed are"),
         ] {
             let error = read(&GOOD.replace(right, wrong)).expect_err(wrong).to_string();

@@ -14,10 +14,11 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 use clap::Args;
+use daemon::config::machine::check_listen;
 use os::CredentialPaths;
 use proto::{Label, OperatorName};
 
-use crate::daemon::{check, check_listen};
+use crate::daemon::check;
 use files::{Disk, Files};
 use invitation::{HostName, Invitation, Machine};
 

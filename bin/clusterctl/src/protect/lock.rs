@@ -12,7 +12,7 @@ use super::{parse_period, parse_time};
 use crate::Session;
 use crate::object::Path;
 use crate::output::{size, table};
-use crate::question::ask;
+use crate::question::{ask, confirm_period, warn};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -105,6 +105,9 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
         Command::Show { path } if path.key.is_empty() => show_bucket(session, &path.bucket).await,
         Command::Show { path } => show_object(session, &path).await,
         Command::Retain { target, mode, until, period, bypass } => {
+            if let Some(period) = period {
+                confirm_period(session, target.yes, "the retention", None, period)?;
+            }
             let now_ms = session.connect().await?.now().as_millis();
             let until_ms =
                 until.map(Timestamp::as_millis).or(period.map(|period| now_ms.saturating_add(period.0)));
@@ -132,6 +135,13 @@ async fn set(
     // A request names its version, since another one may be the latest by the time of the approval.
     let (found, _) = bucket.describe(&key, ::s3::versions::parse(target.version_id.as_deref())?).await?;
     let version = if found.is_named { found.info.version.0 } else { proto::limits::NULL_VERSION };
+    if let (Some(before), Some(new)) = (found.facts.lock.and_then(|lock| lock.retention), retention)
+        && bypass
+        && (1..before.until_ms).contains(&new.until_ms)
+    {
+        let sooner = Period(before.until_ms - new.until_ms).in_words();
+        warn(session, target.yes, &format!("the retention will end {sooner} sooner"))?;
+    }
     let change = wire::SetLock {
         tenant: bucket.tenant().to_string(),
         bucket: bucket.name().to_string(),
@@ -162,6 +172,16 @@ async fn set_bucket(session: &Session, settings: &BucketSettings) -> anyhow::Res
         ..Default::default()
     };
     let before = bucket.settings().await?;
+    let default_ms = before.lock.and_then(|lock| lock.default_retention).map(|default| default.period_ms);
+    let longest_ms = before.lock.map(|lock| lock.longest_retention_ms);
+    for (what, before_ms, period) in [
+        ("the default retention", default_ms, settings.period),
+        ("the longest retention", longest_ms, settings.longest.filter(|longest| longest.0 > 0)),
+    ] {
+        if let Some(period) = period {
+            confirm_period(session, settings.yes, what, before_ms.map(Period), period)?;
+        }
+    }
     if before.lock.is_none() || settings.mode == Some(Mode::Compliance) {
         let question = format!(
             "object lock cannot be switched off, and nobody can end a retention in COMPLIANCE mode; lock {set}?"

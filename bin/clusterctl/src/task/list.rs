@@ -8,7 +8,7 @@ use wire::{TaskKind, TaskState};
 use super::progress::progress;
 use super::{Rate, kind_name, pace, to_json, what};
 use crate::Session;
-use crate::output::{size, table};
+use crate::output::table;
 use crate::status::time;
 
 /// Prints the running tasks, and the tasks that ended lately.
@@ -111,7 +111,7 @@ fn print(session: &Session, task: &wire::Task, pace: Option<&wire::TaskPace>) {
 fn show_text(task: &wire::Task, pace: Option<&wire::TaskPace>) -> String {
     let limit = match task.limit_bytes_per_s {
         0 => "the cluster's default".to_owned(),
-        limit => format!("{}/s", size(limit)),
+        limit => proto::TypedSize::of_limit(limit).per_second(),
     };
     let disks: Vec<String> = task.disks.iter().map(u32::to_string).collect();
     let rows = [

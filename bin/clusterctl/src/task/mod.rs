@@ -62,10 +62,7 @@ impl std::str::FromStr for Rate {
     type Err = InvalidInput;
 
     fn from_str(text: &str) -> Result<Self, InvalidInput> {
-        let size: Result<ByteSize, _> = text.strip_suffix("/s").unwrap_or(text).trim_end().parse();
-        let wrong =
-            |_| InvalidInput::new(format!("{text:?} is not a rate: write for example 200MB/s or 64MiB/s"));
-        size.map(|size| Self(size.0)).map_err(wrong)
+        ByteSize::parse_rate(text).map(|rate| Self(rate.0))
     }
 }
 

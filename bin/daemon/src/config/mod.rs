@@ -1,5 +1,6 @@
 //! The parser of configuration files, and the sections that all daemons have.
 
+pub mod machine;
 mod monitor;
 pub mod page;
 
@@ -55,7 +56,7 @@ pub fn parse<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, String> {
     toml::from_str(text).map_err(|error| {
         let hint =
             suggestion(error.message()).map(|key| format!("did you mean `{key}`?")).unwrap_or_default();
-        format!("{error}{hint}")
+        os::text::typographic_mistake(text).unwrap_or_else(|| format!("{error}{hint}"))
     })
 }
 

@@ -1,6 +1,6 @@
 //! The section `[monitor]`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use proto::InvalidInput;
 use serde::{Deserialize, Serialize};
@@ -19,11 +19,13 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    /// Resolves relative paths against `base`.
-    pub fn resolve(&mut self, base: &Path) {
-        for path in [&mut self.page_certificate, &mut self.page_key].into_iter().flatten() {
-            *path = base.join(&*path);
-        }
+    /// The paths of the section, each with its key.
+    pub fn paths(&mut self) -> impl Iterator<Item = (&str, &mut PathBuf)> {
+        let paths = [
+            ("monitor.page_certificate", &mut self.page_certificate),
+            ("monitor.page_key", &mut self.page_key),
+        ];
+        paths.into_iter().filter_map(|(key, path)| Some((key, path.as_mut()?)))
     }
 
     /// Checks the section of a daemon. Only a metadata server `has_page`.
