@@ -21,10 +21,12 @@ const SYMBOLS: &str = "cadole-dbg";
 const PROGRAMS: [(&str, &str); 3] = [("cadoled", SERVERS), ("cadole-s3", SERVERS), ("clusterctl", CLIENT)];
 
 /// Files and folders of the repository, with their places in the package of the servers.
-const FILES: [(&str, &str); 8] = [
+const FILES: [(&str, &str); 10] = [
+    ("deploy/debian/preinst", "DEBIAN/preinst"),
     ("deploy/debian/postinst", "DEBIAN/postinst"),
     ("deploy/debian/prerm", "DEBIAN/prerm"),
-    ("deploy/systemd/sysctl.conf", "usr/lib/sysctl.d/50-cadole.conf"),
+    ("deploy/systemd/prepare-drill", "usr/libexec/cadole/prepare-drill"),
+    ("deploy/systemd/raise-socket-buffers", "usr/libexec/cadole/raise-socket-buffers"),
     ("deploy/systemd/sysusers.conf", "usr/lib/sysusers.d/cadole.conf"),
     ("deploy/systemd/tmpfiles.conf", "usr/lib/tmpfiles.d/cadole.conf"),
     ("deploy/prometheus", "usr/share/cadole/prometheus"),

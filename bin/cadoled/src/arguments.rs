@@ -70,4 +70,12 @@ pub enum ConfigCommand {
         /// The configuration file.
         file: PathBuf,
     },
+    /// Give the keys, data and disks of a daemon to its own user, and check the configuration as that user.
+    Chown {
+        /// The configuration file of a metadata server, a storage node or an S3 gateway.
+        file: PathBuf,
+        /// The directory below which the package is installed.
+        #[arg(long, value_name = "DIR", default_value = "/")]
+        root: PathBuf,
+    },
 }

@@ -214,6 +214,8 @@ fn check_node(node: &Node) -> anyhow::Result<()> {
             "is not a directory: mount the disk, or correct its path"
         } else if node.only_mounted && !os::disk::is_mount_point(&disk.path)? {
             "is not a mount point: mount the disk, or set node.only_mounted = false for a trial"
+        } else if disk.capacity.is_some_and(|capacity| capacity.0 < 1 << 20) {
+            "has a capacity below 1 MiB: write node.disk.capacity with a unit, such as \"8TB\""
         } else if disks.iter().filter(|other| contains(other)).count() > 1 {
             "is or contains the path of another disk: each disk needs a directory without other files"
         } else if contains(&real(&node.data)) {

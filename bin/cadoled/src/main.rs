@@ -41,6 +41,7 @@ fn run(command: Command) -> anyhow::Result<End> {
         Command::Dev(arguments) => dev::run(&arguments)?,
         Command::Ca(command) => ca::run(&command)?,
         Command::Config(ConfigCommand::Check { file }) => check(&file)?,
+        Command::Config(ConfigCommand::Chown { file, root }) => init::users::run(&file, &root)?,
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Arguments::command(), "cadoled", &mut script);

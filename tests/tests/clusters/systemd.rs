@@ -7,6 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use cadoled::dev::Shape;
+use prerequisites::Prerequisite;
 use rustix::process::Signal;
 use tests::program::{self, Running};
 use tests::{TestCluster, eventually, shape};
@@ -19,17 +20,28 @@ fn the_units_are_valid() {
         tempfile::tempdir().expect("a directory"),
     );
     let bin = format!("={}", program::path("cadoled").with_file_name("").display());
-    let services =
-        ["cadole-backup.service", "cadole-meta.service", "cadole-node.service", "cadole-s3.service"];
+    let scripts = format!("{}/", source.display());
+    let services = [
+        "cadole-backup.service",
+        "cadole-drill.service",
+        "cadole-meta.service",
+        "cadole-node.service",
+        "cadole-s3.service",
+    ];
+    let timers = ["cadole-backup.timer", "cadole-drill.timer"];
     fs::create_dir(copy.path().join("cadole-.service.d")).expect("made");
-    for name in services.iter().chain(&["cadole-backup.timer", "cadole-.service.d/hardening.conf"]) {
+    for name in services.iter().chain(&timers).chain(&["cadole-.service.d/hardening.conf"]) {
         let text = fs::read_to_string(source.join(name)).expect("a unit");
-        fs::write(copy.path().join(name), text.replace("=/usr/bin/", &bin)).expect("written");
+        fs::write(
+            copy.path().join(name),
+            text.replace("=/usr/bin/", &bin).replace("/usr/libexec/cadole/", &scripts),
+        )
+        .expect("written");
     }
     let analyze = |options: &[&str], unit| {
         program::run(Command::new("systemd-analyze").args(options).arg(copy.path().join(unit))).ok()
     };
-    for unit in services.iter().chain(&["cadole-backup.timer"]) {
+    for unit in services.iter().chain(&timers) {
         // An unknown key is only a warning.
         let said = analyze(&["verify", "--man=no"], unit);
         assert!(!said.err.contains("cadole"), "{}", said.err);
@@ -37,6 +49,50 @@ fn the_units_are_valid() {
     for unit in &services {
         analyze(&["security", "--offline=true", "--threshold=20"], unit);
     }
+}
+
+/// The scripts of the units raise a limit but lower none, and keep a drill off the file system of the metadata.
+#[test]
+fn the_scripts_of_the_units_work() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let script =
+        |name: &str| Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/systemd").join(name));
+    let limits = ["rmem_max", "wmem_max"].map(|name| directory.path().join(name));
+    fs::write(&limits[0], "16777216\n").expect("written");
+    fs::write(&limits[1], "212992\n").expect("written");
+    program::run(script("raise-socket-buffers").arg(directory.path())).ok();
+    assert_eq!(limits.map(|limit| fs::read_to_string(limit).expect("a limit")), ["16777216\n", "4194304\n"]);
+
+    let left = directory.path().join("cadole-drill-killed");
+    fs::create_dir(&left).expect("made");
+    program::run(script("prepare-drill").arg(directory.path()).arg("/proc")).ok();
+    assert!(!left.exists());
+    program::run(script("prepare-drill").args([directory.path(); 2]))
+        .failed_with(&["mount another file system"]);
+}
+
+/// A machine of 0.2.0 keeps its shared user through the upgrade. After the steps of the manual, no daemon reaches the files of
+/// another one. The script runs below a directory of its own, and starts no daemon.
+#[test]
+fn users_are_separated() {
+    if !rustix::process::geteuid().is_root() {
+        return Prerequisite::Root.skip("only root may act as other users");
+    }
+    let (root, tests) = (tempfile::tempdir().expect("a directory"), Path::new(env!("CARGO_MANIFEST_DIR")));
+    // The daemons' users may have no access to the target directory.
+    for name in ["cadoled", "cadole-s3"] {
+        let (from, to) = (program::path(name), root.path().join(name));
+        fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop)).expect("copied");
+    }
+    let mut script = Command::new("sh");
+    program::run(
+        script
+            .arg("-x")
+            .arg(tests.join("tests/clusters/users.sh"))
+            .arg(tests.join("../deploy"))
+            .current_dir(root.path()),
+    )
+    .ok();
 }
 
 /// Each daemon reports its start, a reload and its end, also when it starts again after a crash. Its log has priorities.

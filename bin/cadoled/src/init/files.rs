@@ -3,7 +3,7 @@
 //! ```text
 //! /etc/cadole/meta.toml  node.toml    the daemons
 //!             backup.toml             clusterctl as the metadata server, for the timer of backups
-//!             certs/                  the daemons' certificates; their user may renew them
+//!             meta/  node/            the certificate and the key of each daemon, which its user may renew
 //! and on the first machine, for root alone:
 //!             ca/                     the authority
 //!             clusterctl.toml  operator/
@@ -11,8 +11,7 @@
 //! ```
 
 use std::fs::{self, DirBuilder};
-use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
@@ -21,28 +20,48 @@ use proto::{Identity, Label};
 use toml::{Table, toml};
 
 use super::invitation::{HostName, Machine};
-use super::{Storage, ports};
+use super::{Storage, ports, users};
 
 /// The directories of a machine.
 pub(super) struct Files {
     pub(super) root: PathBuf,
     pub(super) etc: PathBuf,
-    state: PathBuf,
+    pub(super) state: PathBuf,
 }
 
 impl Files {
-    pub(super) fn below(root: &Path) -> anyhow::Result<Self> {
+    pub(super) fn at(root: &Path) -> anyhow::Result<Self> {
         let root = std::path::absolute(root)?;
-        let files = Self { etc: root.join("etc/cadole"), state: root.join("var/lib/cadole"), root };
-        fs::create_dir_all(&files.etc)
-            .with_context(|| format!("cannot create {}: are you root?", files.etc.display()))?;
-        private_directory(&files.state)?;
-        private_directory(&files.certs())?;
+        Ok(Self { etc: root.join("etc/cadole"), state: root.join("var/lib/cadole"), root })
+    }
+
+    /// Creates the directories that all daemons share.
+    pub(super) fn below(root: &Path) -> anyhow::Result<Self> {
+        let files = Self::at(root)?;
+        for directory in [&files.etc, &files.state] {
+            fs::create_dir_all(directory)
+                .with_context(|| format!("cannot create {}: are you root?", directory.display()))?;
+        }
         Ok(files)
     }
 
-    pub(super) fn certs(&self) -> PathBuf {
-        self.etc.join("certs")
+    pub(super) fn has_systemd(&self) -> bool {
+        self.root == Path::new("/") && sd_notify::booted().unwrap_or(false)
+    }
+
+    /// The name of the directory with a daemon's certificate. Up to 0.2.0, all daemons had their certificates in `certs`.
+    fn certs_name(&self, daemon: &Identity) -> &'static str {
+        let is_shared = CredentialPaths::of(&self.etc.join("certs"), daemon).certificate.exists();
+        if is_shared { "certs" } else { self.config(daemon).1 }
+    }
+
+    pub(super) fn certs(&self, daemon: &Identity) -> PathBuf {
+        self.etc.join(self.certs_name(daemon))
+    }
+
+    /// Whether a daemon of this machine has joined a cluster.
+    pub(super) fn has_joined(&self) -> bool {
+        ["meta", "node", "certs"].iter().any(|name| self.etc.join(name).join("ca.crt").exists())
     }
 
     /// The configuration file of a daemon, and its role.
@@ -51,8 +70,7 @@ impl Files {
         (self.etc.join(role).with_extension("toml"), role)
     }
 
-    /// Writes the configurations of the daemons, unless they exist. Gives the certificates and the disks to the daemons' user,
-    /// who is the owner of their state.
+    /// Writes the configurations of the daemons, unless they exist. Gives each daemon's files and disks to its user.
     pub(super) fn configure(&self, machine: &Machine, storage: &Storage) -> anyhow::Result<()> {
         let (host, metas) = (&machine.host, ports::metas(&machine.metas));
         for daemon in &machine.daemons {
@@ -71,7 +89,7 @@ impl Files {
                         format!("127.0.0.1:{}", ports::PAGE)
                     };
                     monitor.insert("page".into(), page.into());
-                    self.write_client("backup.toml", &machine.metas, "certs", daemon)?;
+                    self.write_client("backup.toml", &machine.metas, self.certs_name(daemon), daemon)?;
                 }
                 Identity::Node(id) => {
                     let (id, metas) = (id.0, metas.clone());
@@ -79,23 +97,13 @@ impl Files {
                 }
                 other => bail!("{other} is not a daemon"),
             }
-            let sections = [("tls", tls("certs", daemon)?), ("monitor", monitor), (role, own)];
+            let sections =
+                [("tls", tls(self.certs_name(daemon), daemon)?), ("monitor", monitor), (role, own)];
             write_new(
                 &file,
                 &Table::from_iter(sections.map(|(name, keys)| (name.to_owned(), keys.into()))).to_string(),
             )?;
-        }
-        let owner = fs::metadata(&self.state)?;
-        let certificates =
-            fs::read_dir(self.certs())?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
-        for path in
-            certificates.iter().chain([&self.certs()]).chain(storage.disks.iter().map(|disk| &disk.path))
-        {
-            if fs::metadata(path)?.uid() != owner.uid() {
-                chown(path, Some(owner.uid()), Some(owner.gid())).with_context(|| {
-                    format!("cannot change the owner of {} to the daemons' user", path.display())
-                })?;
-            }
+            users::hand_over_new(self, &file)?;
         }
         Ok(())
     }

@@ -43,7 +43,7 @@ pub(super) async fn run(arguments: &Arguments, files: &Files) -> anyhow::Result<
             issue_into(&authority, holder, CERTIFICATE_DAYS, directory)
         }
     };
-    own.daemons.iter().try_for_each(|daemon| issue(daemon, &files.certs()).map(drop))?;
+    own.daemons.iter().try_for_each(|daemon| issue(daemon, &files.certs(daemon)).map(drop))?;
     let (operator, viewer) =
         (Identity::Operator(arguments.operator.clone()), Identity::Viewer("prometheus".parse()?));
     let credentials = issue(&operator, &files.etc.join("operator"))?.credentials()?;
@@ -109,9 +109,8 @@ fn authority(files: &Files, own: &Machine, nodes: &[HostName]) -> anyhow::Result
         );
         Authority::open(&directory)?
     } else {
-        let belongs = files.certs().join("ca.crt").exists();
         ensure!(
-            !belongs,
+            !files.has_joined(),
             "this machine belongs to a cluster already: to add nodes, restore its certificate authority to {}",
             directory.display()
         );

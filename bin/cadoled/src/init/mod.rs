@@ -7,9 +7,10 @@
 mod files;
 mod first;
 mod invitation;
+pub mod users;
 
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, ensure};
@@ -19,7 +20,7 @@ use os::CredentialPaths;
 use proto::{Label, OperatorName};
 
 use crate::daemon::check;
-use files::{Disk, Files};
+use files::{Disk, Files, private_directory};
 use invitation::{HostName, Invitation, Machine};
 
 /// The arguments of `cadoled init`.
@@ -94,7 +95,9 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<String> {
     arguments.storage.check(machine, &files)?;
     check_listen(&machine.host.listen(0)).with_context(|| format!("this token is for {}", machine.host))?;
     for token in tokens {
-        let paths = CredentialPaths::of(&files.certs(), &token.identity);
+        let directory = files.certs(&token.identity);
+        private_directory(&directory)?;
+        let paths = CredentialPaths::of(&directory, &token.identity);
         if !paths.certificate.exists() {
             let file = files.config(&token.identity).0;
             ensure!(
@@ -114,12 +117,11 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<String> {
 
 /// Checks the configurations of a machine, and has systemd start its daemons. Without systemd, returns their commands.
 fn start(files: &Files, machine: &Machine) -> anyhow::Result<String> {
-    let has_systemd = files.root == Path::new("/") && sd_notify::booted().unwrap_or(false);
     let mut lines = Vec::new();
     for daemon in &machine.daemons {
         let (file, role) = files.config(daemon);
         check(&file)?;
-        if has_systemd {
+        if files.has_systemd() {
             let unit = format!("cadole-{role}.service");
             let status = Command::new("systemctl")
                 .args(["--quiet", "enable", "--now", &unit])
