@@ -7,8 +7,8 @@ use bytes::Bytes;
 use env::rpc::Target;
 use env::{Env, Expect};
 use proto::{
-    ClusterId, DiskId, ExtentId, GroupId, Identity, InvalidInput, Level, MetaId, NodeId, Request, Role,
-    ShardName, TenantName, wire,
+    ClusterId, DiskId, ErrorCode, ExtentId, Failure, GroupId, Identity, InvalidInput, Level, MetaId, NodeId,
+    Request, Role, ShardName, TenantName, wire,
 };
 
 use crate::error::Error;
@@ -374,6 +374,43 @@ impl<E: Env> Admin<E> {
         let after = after.map(wire::ShardName::from);
         let list = wire::ListShards { disk: disk.0, group: group.0, after, limit };
         self.ask_at(node(address, id), list).await
+    }
+
+    /// Returns a page of the shards on a disk that the metadata lacks, with their hints.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`].
+    pub async fn list_orphans(
+        &self,
+        address: &str,
+        id: NodeId,
+        list: wire::ListOrphans,
+    ) -> Result<wire::ListOrphansReply, Error> {
+        self.ask_at(node(address, id), list).await
+    }
+
+    /// Reads a whole shard from a disk, and verifies its checksums.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`].
+    pub async fn read_shard(
+        &self,
+        address: &str,
+        id: NodeId,
+        disk: DiskId,
+        shard: ShardName,
+    ) -> Result<Bytes, Error> {
+        let read = wire::ReadShard { shard: Some(shard.into()), disk: disk.0, ..Default::default() };
+        let (caller, target) = (self.session.leader.caller(), node(address, id));
+        let reply = caller.call(&target, read.into_call(), Vec::new(), self.session.limit(None)).await?;
+        let (head, bytes) = reply.of::<wire::ReadShard>()?;
+        if bytes.len() != head.shard_bytes as usize || codec::block_checksums(&bytes) != head.block_crc32c {
+            let text = format!("shard {shard} does not match its checksums");
+            return Err(Error::Refused(Failure::new(ErrorCode::ChecksumMismatch, text)));
+        }
+        Ok(bytes)
     }
 
     /// Sends a request to one server, whether it is the leader or not.

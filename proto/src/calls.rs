@@ -149,14 +149,16 @@ macro_rules! calls {
 // answers, the field with the tenant or node in whose name the call is made, and the roles that may send the call.
 with_commands!({
     WriteShard -> WriteShardReply, "write-shard", Shard, nobody, [Writer, Tenant, Gateway, Operator];
-    ReadShard -> ReadShardReply, "read-shard", Shard, nobody, [Writer, Tenant, Gateway, Operator, Node];
+    // The timer of drills reads objects with the certificate of a metadata server.
+    ReadShard -> ReadShardReply, "read-shard", Shard, nobody, [Writer, Tenant, Gateway, Operator, Node, Meta];
+    ListOrphans -> ListOrphansReply, "list-orphans", Shard, nobody, [Operator];
     ListShards -> ListShardsReply, "list-shards", Shard, nobody, [Meta, Node, Operator];
     NodeInfo -> NodeInfoReply, "node-info", Shard, nobody, [Viewer, Meta, Node, Operator];
     DoubtShard -> DoubtShardReply, "doubt-shard", Shard, nobody, [Node];
 
     ClusterInfo -> ClusterInfoReply, "cluster-info", Meta, nobody, [Viewer, Writer, Tenant, Gateway, Operator, Node, Meta];
     OpenPut -> OpenPutReply, "open-put", Meta, tenant, [Writer, Tenant, Gateway, Operator];
-    GetObject -> GetObjectReply, "get-object", Meta, tenant, [Writer, Tenant, Gateway, Operator];
+    GetObject -> GetObjectReply, "get-object", Meta, tenant, [Writer, Tenant, Gateway, Operator, Meta];
     ListObjects -> ListObjectsReply, "list-objects", Meta, tenant, [Writer, Tenant, Gateway, Operator];
     ListBuckets -> ListBucketsReply, "list-buckets", Meta, tenant, [Writer, Tenant, Gateway, Operator];
     GetPlacement -> GetPlacementReply, "get-placement", Meta, nobody, [Writer, Tenant, Gateway, Operator, Node];

@@ -686,6 +686,43 @@ pub struct ShardStat {
     #[prost(uint64, tag = "3")]
     pub epoch: u64,
 }
+/// Lists the shards on one disk whose extents the metadata lacks, in the order of their names.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListOrphans {
+    #[prost(uint32, tag = "1")]
+    pub disk: u32,
+    /// Only extents whose write leases began in this period of cluster time, both ends included.
+    #[prost(uint64, tag = "2")]
+    pub since_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub until_ms: u64,
+    /// `next` of the previous page; absent for the first page.
+    #[prost(message, optional, tag = "4")]
+    pub after: ::core::option::Option<ShardName>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListOrphansReply {
+    #[prost(message, repeated, tag = "1")]
+    pub shards: ::prost::alloc::vec::Vec<Orphan>,
+    /// Absent on the last page. Other pages may have no shards.
+    #[prost(message, optional, tag = "2")]
+    pub next: ::core::option::Option<ShardName>,
+    /// The number of further shards of this page whose records are damaged.
+    #[prost(uint32, tag = "3")]
+    pub unreadable: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Orphan {
+    #[prost(message, optional, tag = "1")]
+    pub shard: ::core::option::Option<ShardName>,
+    #[prost(uint32, tag = "2")]
+    pub shard_bytes: u32,
+    #[prost(fixed64, tag = "3")]
+    pub tenant_tag: u64,
+    /// The back-reference, as in `WriteShard`.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub hint: ::prost::bytes::Bytes,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeInfo {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4667,7 +4704,7 @@ pub struct Request {
     pub payload_bytes: u64,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 160, 161, 162, 163"
+        tags = "20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 160, 161, 162, 163"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -4686,6 +4723,8 @@ pub mod request {
         NodeInfo(super::NodeInfo),
         #[prost(message, tag = "25")]
         DoubtShard(super::DoubtShard),
+        #[prost(message, tag = "180")]
+        ListOrphans(super::ListOrphans),
         /// Metadata service, for tenants and S3 gateways.
         #[prost(message, tag = "40")]
         ClusterInfo(super::ClusterInfo),
@@ -4857,7 +4896,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 160, 161, 162, 163"
+        tags = "10, 20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 160, 161, 162, 163"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -4877,6 +4916,8 @@ pub mod response {
         NodeInfo(super::NodeInfoReply),
         #[prost(message, tag = "25")]
         DoubtShard(super::DoubtShardReply),
+        #[prost(message, tag = "180")]
+        ListOrphans(super::ListOrphansReply),
         #[prost(message, tag = "40")]
         ClusterInfo(super::ClusterInfoReply),
         #[prost(message, tag = "41")]

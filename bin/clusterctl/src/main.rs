@@ -122,6 +122,8 @@ enum Command {
     /// Metadata servers, and backups of the metadata.
     #[command(subcommand)]
     Meta(MetaCommand),
+    /// After a restore of the metadata, take back the objects that were put since the backup. Shows the plan, and asks.
+    Salvage(backup::salvage::Arguments),
     /// Show the versions of the daemons, and finalize an upgrade.
     #[command(subcommand)]
     Upgrade(upgrade::Command),
@@ -590,6 +592,7 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         },
         Command::Group(GroupCommand::Ls { problems }) => topology::groups(session, problems).await?,
         Command::Meta(command) => return meta(session, command).await,
+        Command::Salvage(arguments) => return backup::salvage::run(session, arguments).await,
         Command::Whatif(arguments) => whatif::run(session, &arguments).await?,
         Command::Energy => energy::run(session).await?,
         Command::Upgrade(command) => upgrade::run(session, command).await?,

@@ -10,6 +10,7 @@
 //! | [`Name`] | names the files, and finds chains among them |
 //! | [`losses`] | asks the nodes what a restored state lacks |
 //! | [`drill`] | checks a restored state, and reads objects with it |
+//! | [`salvage`] | takes back the objects that a restored state lacks |
 //!
 //! The caller reads and writes the files, so all of this runs in the simulator.
 
@@ -18,6 +19,7 @@ mod format;
 pub mod losses;
 mod name;
 mod reader;
+pub mod salvage;
 mod writer;
 
 pub use format::BackupKey;

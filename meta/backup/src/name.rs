@@ -2,21 +2,34 @@
 
 use std::fmt;
 
+use chrono::NaiveDate;
 use proto::text::hex;
+use proto::time::Period;
 use proto::{Timestamp, wire};
 
-/// `cadole-81c204e5-20261225T181000Z-1234.full`, or `.incremental`. The names of one cluster are ordered by their age.
+/// The time between two backups counts for at most this fraction of the period for which backups are kept.
+const STEPS_KEPT_MIN: u64 = 4;
+
+/// `cadole-81c204e5-20261225T181000Z-1234.full`, or `.incremental`.
+///
+/// The names of one cluster are ordered by their position in the log, since a clock may have been wrong. A restore continues at
+/// a position beyond all lost ones, so the order also holds across restores.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Name {
     /// The first digits of the cluster's id.
     pub cluster: String,
-    time: String,
-    index: u64,
+    /// The last entry of the log that the backup covers.
+    pub index: u64,
+    time: Timestamp,
     is_incremental: bool,
 }
 
-fn compact(time: Timestamp) -> String {
-    time.to_string().replace(['-', ':'], "")
+/// Parses `20261225T181000Z`.
+fn parse_time(text: &str) -> Option<Timestamp> {
+    let number = |from: usize, to: usize| text.get(from..to)?.parse::<u32>().ok();
+    let day = NaiveDate::from_ymd_opt(number(0, 4)?.try_into().ok()?, number(4, 6)?, number(6, 8)?)?;
+    let time = day.and_hms_opt(number(9, 11)?, number(11, 13)?, number(13, 15)?)?;
+    Some(Timestamp::from_millis(time.and_utc().timestamp_millis().try_into().ok()?))
 }
 
 impl Name {
@@ -24,7 +37,7 @@ impl Name {
     pub fn of(head: &wire::BackupHead) -> Self {
         Self {
             cluster: Self::digits(head.totals.as_ref().map_or(&[], |totals| &totals.cluster_id)),
-            time: compact(Timestamp::from_millis(head.time_ms)),
+            time: Timestamp::from_millis(head.time_ms / 1000 * 1000),
             index: head.index,
             is_incremental: head.after_index > 0,
         }
@@ -39,14 +52,14 @@ impl Name {
     pub fn parse(text: &str) -> Option<Self> {
         let (stem, kind) = text.strip_prefix("cadole-")?.split_once('.')?;
         let [cluster, time, index] = stem.split('-').collect::<Vec<_>>()[..] else { return None };
-        let (cluster, time, is_incremental) = (cluster.to_owned(), time.to_owned(), kind == "incremental");
+        let (cluster, time, is_incremental) = (cluster.to_owned(), parse_time(time)?, kind == "incremental");
         let name = Self { cluster, time, index: index.parse().ok()?, is_incremental };
-        (name.time.len() == compact(Timestamp::ZERO).len() && name.to_string() == text).then_some(name)
+        (name.to_string() == text).then_some(name)
     }
 
-    /// Whether the backup began at this time or before.
-    pub fn is_from_before(&self, time: Timestamp) -> bool {
-        self.time <= compact(time)
+    /// Whether the backup is dated less than `period` before or after `now`.
+    pub fn is_within(&self, Period(period_ms): Period, now: Timestamp) -> bool {
+        self.time.as_millis().abs_diff(now.as_millis()) < period_ms
     }
 
     /// The chain that ends with the last of these ordered names. `None` without a full backup.
@@ -54,17 +67,27 @@ impl Name {
         names.get(names.iter().rposition(|name| !name.is_incremental)?..)
     }
 
-    /// Those of the ordered names that no state from `time` on needs.
-    pub fn unneeded(names: &[Self], time: Timestamp) -> &[Self] {
-        &names
-            [..names.iter().rposition(|name| !name.is_incremental && name.is_from_before(time)).unwrap_or(0)]
+    /// Those of the ordered names that no state within `keep` before the last backup needs.
+    ///
+    /// The age of a backup is the sum of the steps from each later backup to the next. A step back in time counts as nothing, and
+    /// a long step as a quarter of `keep`. So a clock that jumps makes no recent backup old, and no backup stays young for ever.
+    pub fn unneeded(names: &[Self], Period(keep_ms): Period) -> &[Self] {
+        let (mut age_ms, mut later_ms) = (0_u64, 0_u64);
+        let oldest_needed = names.iter().rposition(|name| {
+            let step_ms =
+                later_ms.saturating_sub(name.time.as_millis()).min(keep_ms.div_ceil(STEPS_KEPT_MIN));
+            (age_ms, later_ms) = (age_ms.saturating_add(step_ms), name.time.as_millis());
+            !name.is_incremental && age_ms >= keep_ms
+        });
+        &names[..oldest_needed.unwrap_or(0)]
     }
 }
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = if self.is_incremental { "incremental" } else { "full" };
-        write!(f, "cadole-{}-{}-{}.{kind}", self.cluster, self.time, self.index)
+        let time = self.time.to_string().replace(['-', ':'], "");
+        write!(f, "cadole-{}-{time}-{}.{kind}", self.cluster, self.index)
     }
 }
 
@@ -100,7 +123,34 @@ mod tests {
             (Name::chain(&names), Name::chain(&names[..3]), Name::chain(&names[..1])),
             (Some(&names[3..]), Some(&names[1..3]), None)
         );
-        let unneeded = |second: u64| Name::unneeded(&names, Timestamp::from_millis(second * 1000)).len();
-        assert_eq!([1, 2, 3, 4, 99].map(unneeded), [0, 1, 1, 3, 3]);
+        let unneeded = |keep_s: u64| Name::unneeded(&names, Period(keep_s * 1000)).len();
+        assert_eq!([0, 4, 5].map(unneeded), [3, 1, 0]);
+    }
+
+    /// Full backups in the order of the log, which are dated on these days.
+    fn dated(days: impl IntoIterator<Item = u64>) -> Vec<Name> {
+        let on = |(index, day)| Name { index, ..name(day * 86_400, 0) };
+        (1..).zip(days).map(on).collect()
+    }
+
+    /// A clock that is ahead, or was ahead or behind, removes no recent backup. Wrongly dated backups are removed in their turn.
+    #[test]
+    fn wrong_clocks_remove_nothing_recent() {
+        let unneeded = |days: &[u64]| Name::unneeded(&dated(days.to_vec()), Period(7 * 86_400_000)).len();
+        assert_eq!(unneeded(&Vec::from_iter(500..510)), 2);
+        for days in [&[500, 900][..], &[500, 900, 500], &[500, 100, 500], &[497, 498, 499, 500, 900, 500]] {
+            assert_eq!(unneeded(days), 0, "{days:?}");
+        }
+        assert_eq!(unneeded(&Vec::from_iter([900].into_iter().chain(500..508))), 1);
+    }
+
+    /// A backup that is dated in the future is not the newest, and its chain is not extended.
+    #[test]
+    fn the_log_orders_backups() {
+        let names = dated([900, 500]);
+        assert!(names.is_sorted());
+        let is_recent =
+            |name: &Name| name.is_within(Period(86_400_000), Timestamp::from_millis(500 * 86_400_000));
+        assert_eq!([&names[0], &names[1]].map(is_recent), [false, true]);
     }
 }

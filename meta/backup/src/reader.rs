@@ -37,6 +37,26 @@ impl<S: Source> Reader<S> {
         &self.head
     }
 
+    /// Reads the whole file, and checks that it continues a chain that reaches up to the entry `covered`. Returns the entry up to
+    /// which the chain reaches with it.
+    ///
+    /// # Errors
+    ///
+    /// When the file is damaged, or an earlier one is missing.
+    pub async fn check(mut self, covered: u64) -> Result<u64, Error> {
+        self.check_follows(covered)?;
+        while self.next_page().await?.is_some() {}
+        Ok(covered.max(self.head.index))
+    }
+
+    fn check_follows(&self, covered: u64) -> Result<(), Error> {
+        let after = self.head.after_index;
+        if after > covered {
+            return Err(invalid(format!("the backup before it, up to entry {after}, is missing")));
+        }
+        Ok(())
+    }
+
     /// Adds the backup to a restore that has the earlier backups of its chain. Then checks that the counters of the state are
     /// those that the cluster had.
     ///
@@ -44,11 +64,8 @@ impl<S: Source> Reader<S> {
     ///
     /// When the file is damaged, or does not follow the earlier ones. Then the restore must not be finished.
     pub async fn restore_into<K: Kvs>(mut self, restore: &mut Restore<K>) -> Result<(), Error> {
-        if self.head.after_index > 0 && self.head.after_index >= restore.next_index()? {
-            return Err(invalid(format!(
-                "the backup before it, up to entry {}, is missing",
-                self.head.after_index
-            )));
+        if self.head.after_index > 0 {
+            self.check_follows(restore.next_index()?.saturating_sub(1))?;
         }
         while let Some(page) = self.next_page().await? {
             restore.add(page)?;
@@ -166,6 +183,23 @@ mod tests {
             );
         }
         assert!(read(file, &key("2")).unwrap_err().contains("another key"));
+    }
+
+    /// The check of a chain notices a missing file before this one, and a missing end.
+    #[test]
+    fn broken_chains_are_noticed() {
+        let mut frames = Frames::new(&key("1"), &preamble([2; 32])).unwrap();
+        let head = wire::BackupHead { after_index: 5, index: 9, ..Default::default() };
+        let contents = [Content::Head(head), Content::Page(page()), Content::End(Bytes::new())];
+        let sealed = contents.map(|content| frames.seal(content).unwrap()).concat();
+        let file = Bytes::from([&preamble([2; 32])[..], &sealed].concat());
+        let check = |file: Bytes, covered| {
+            let checking = async { Reader::open(file, &key("1")).await?.check(covered).await };
+            checking.now_or_never().unwrap().map_err(|error| error.to_string())
+        };
+        assert_eq!([5, 7, 12].map(|covered| check(file.clone(), covered)), [Ok(9), Ok(9), Ok(12)]);
+        assert_eq!(check(file.clone(), 4).unwrap_err(), "the backup before it, up to entry 5, is missing");
+        assert_eq!(check(file.slice(..file.len() - 1), 5).unwrap_err(), "its end is missing");
     }
 
     proptest! {

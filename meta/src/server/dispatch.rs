@@ -118,6 +118,7 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::WriteShard(_)
             | Call::ReadShard(_)
             | Call::ListShards(_)
+            | Call::ListOrphans(_)
             | Call::NodeInfo(_)
             | Call::DoubtShard(_)
             | Call::WitnessDisks(_) => {

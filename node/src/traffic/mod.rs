@@ -1,6 +1,7 @@
 //! The requests of peers: [`service`] answers them, and [`budget`] bounds the memory that they take.
 
 pub(crate) mod budget;
+mod orphans;
 pub(crate) mod service;
 
 use crate::options::Options;

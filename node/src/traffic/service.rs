@@ -17,6 +17,7 @@ use proto::{
     TenantTag, wire,
 };
 
+use super::orphans;
 use crate::disks::StoreOf;
 use crate::membership::map::WriteVerdict;
 use crate::node::Node;
@@ -52,6 +53,10 @@ impl<E: DaemonEnv> Handler<E> for ShardService<E> {
             Call::WriteShard(call) => self.write(call, incoming).await,
             Call::ReadShard(call) => self.read(call, &incoming.peer).await,
             Call::ListShards(call) => self.list(call, &incoming.peer).await,
+            Call::ListOrphans(call) => {
+                let page = orphans::list(&self.0, &self.store(DiskId(call.disk))?, call).await?;
+                Ok(Answer::new(Reply::ListOrphans(page)))
+            }
             Call::WitnessDisks(_) => self.witness().await,
             Call::NodeInfo(_) => Ok(self.info().await),
             Call::DoubtShard(call) => self.check_suspect(call).await,
@@ -267,7 +272,7 @@ fn check_tenant(peer: &Identity, tag: TenantTag) -> Result<(), Failure> {
     }
 }
 
-/// The hint names a tenant's object, so only nodes get it, which reconstruct shards.
+/// The hint names a tenant's object, so of all readers only nodes get it, which reconstruct shards.
 fn hint_for(peer: &Identity, hint: Bytes) -> Bytes {
     if matches!(peer, Identity::Node(_)) { hint } else { Bytes::new() }
 }

@@ -1,10 +1,15 @@
 //! Backups of the metadata, drills, and the way back after the loss of metadata servers.
 
 use std::fs;
+use std::future::ready;
+use std::process::Command;
 
+use bytes::Bytes;
 use cadoled::dev::Shape;
-use proto::wire;
-use tests::{Content, TestCluster, eventually, get, put, shape};
+use client::{Bucket, Precondition};
+use os::Host;
+use proto::{CommandId, wire};
+use tests::{Content, TestCluster, eventually, get, key, program, put, shape};
 
 /// Sizes of objects that lie in the metadata, in copies, and in shards.
 const SIZES: [u64; 3] = [100, 10_000, 1_000_000];
@@ -26,6 +31,70 @@ async fn check(cluster: &TestCluster, rounds: &[u64]) {
     }
     assert_eq!(operator.admin().status().await.expect("a status").objects, 3 * rounds.len() as u64);
     cluster.run("audit verify").ok();
+}
+
+/// Puts parts of an upload. Its object is `Content::new(7, size)`, in parts of 100,000 bytes.
+async fn put_parts(bucket: &Bucket<Host>, name: &str, upload: CommandId, size: u64, numbers: &[u32]) {
+    for number in numbers {
+        let end = u64::from(*number) * 100_000;
+        let bytes = Content::new(7, size).slice(end - 100_000..end.min(size));
+        let (key, length) = (key(name), Some(bytes.len() as u64));
+        let put = bucket.put_part(&key, (upload, *number), bytes, length, Bytes::new(), ready(Ok(None)));
+        put.await.expect("a part");
+    }
+}
+
+/// Changes that a restore loses. The upload `begun` has its first part in the backup.
+async fn change_after_backup(cluster: &TestCluster, begun: CommandId) {
+    let bucket = cluster.bucket().await;
+    put_parts(&bucket, "begun", begun, 150_000, &[2]).await;
+    let named = [1, 2].map(|number| wire::NamedPart { number, md5: Bytes::new() }).to_vec();
+    bucket
+        .complete_upload(&key("begun"), begun, named, Default::default(), Precondition::None)
+        .await
+        .expect("completed");
+    for (name, size) in [("parts", 150_000), ("open", 200_000)] {
+        let upload = bucket.create_upload(&key(name), Default::default()).await.expect("an upload");
+        put_parts(&bucket, name, upload, size, &[1, 2]).await;
+    }
+    for name in ["1/10000", "rewritten", "deleted"] {
+        put(&bucket, name, Content::new(7, 20_000)).await.expect("a receipt");
+    }
+    cluster.run("bucket create new --profile rs-4-2").ok();
+    let new = cluster.operator().await.tenant(bucket.tenant().clone()).bucket("new".parse().expect("a name"));
+    put(&new, "a", Content::new(7, 20_000)).await.expect("a receipt");
+}
+
+/// The running cluster takes back what two restores have lost, and leaves later changes alone.
+async fn salvage(cluster: &TestCluster) {
+    let bucket = cluster.bucket().await;
+    for name in ["rewritten", "deleted"] {
+        put(&bucket, name, Content::new(8, 100)).await.expect("a receipt");
+    }
+    bucket.delete(&key("deleted"), Precondition::None).await.expect("deleted");
+    cluster.run("salvage").failed_with(&["can take back 7 versions", "--open-ends", "demo/new", "--yes"]);
+    assert!(get(&bucket, "parts").await.is_err(), "a plan changes nothing");
+    let counts = &cluster.run("--json salvage --yes").json()["counts"];
+    assert_eq!([&counts["taken_back"], &counts["open_end"], &counts["no_bucket"]], [7, 1, 1], "{counts}");
+    cluster.run("bucket create new --profile rs-4-2").ok();
+    assert_eq!(cluster.run("--json salvage --yes --open-ends").ok().json()["counts"]["taken_back"], 2);
+    for (name, seed, size) in [
+        ("3/10000", 3, 10_000),
+        ("3/1000000", 3, 1_000_000),
+        ("5/1000000", 5, 1_000_000),
+        ("1/10000", 7, 20_000),
+        ("begun", 7, 150_000),
+        ("parts", 7, 150_000),
+        ("open", 7, 200_000),
+        ("rewritten", 8, 100),
+    ] {
+        assert_eq!(
+            Content::new(seed, size).difference(&get(&bucket, name).await.expect(name)),
+            None,
+            "{name}"
+        );
+    }
+    assert!(get(&bucket, "deleted").await.is_err());
 }
 
 fn lose_disks(cluster: &TestCluster, names: &[&str]) {
@@ -58,6 +127,10 @@ async fn the_metadata_outlive_their_servers() {
     cluster.run("meta backup-key key").failed_with(&["not overwritten"]);
     run("meta backup backups").failed_with(&["create it, or mount"]);
     fs::create_dir(cluster.path().join("backups")).expect("made");
+    cluster.run("salvage").failed_with(&["never restored"]);
+    let bucket = cluster.bucket().await;
+    let begun = bucket.create_upload(&key("begun"), Default::default()).await.expect("an upload");
+    put_parts(&bucket, "begun", begun, 150_000, &[1]).await;
     let mut names = Vec::new();
     for round in [1, 2] {
         put_round(&cluster, round).await;
@@ -66,24 +139,39 @@ async fn the_metadata_outlive_their_servers() {
         names.push(cluster.path().join("backups").join(made["name"].as_str().expect("a name")));
         assert_eq!(made["bytes"], fs::metadata(&names[names.len() - 1]).expect("a file").len());
     }
-    let evidence = run("--json meta drill backups --scratch .").ok().json();
+    // The timer has the certificate of a metadata server.
+    let os::CredentialPaths { ca, certificate, key: private } = tests::peer::issue(&cluster.ca(), "meta/1");
+    let metas = Vec::from_iter(cluster.names("metas").iter().map(|name| cluster.address(name)));
+    let timer =
+        format!("metas = {metas:?}\n[tls]\nca = {ca:?}\ncertificate = {certificate:?}\nkey = {private:?}\n");
+    fs::write(cluster.path().join("timer.toml"), timer).expect("written");
+    let mut drill = Command::new(program::path("clusterctl"));
+    drill.args("--json --config timer.toml meta drill backups --scratch . --key-file key".split(' '));
+    let evidence = program::run(drill.current_dir(cluster.path())).ok().json();
+    let upkeep = cluster.operator().await.admin().status().await.expect("a status").upkeep;
+    assert!(upkeep.is_some_and(|upkeep| upkeep.drill_ms > 0), "the drill is recorded");
     assert_eq!([&evidence["objects"], &evidence["inline_objects"], &evidence["objects_read"]], [6, 2, 6]);
 
     let whole = fs::read(&names[1]).expect("a file");
     assert!(!whole.windows(7).any(|bytes| bytes == b"2/10000"), "names are encrypted");
     fs::write(&names[1], &whole[..whole.len() - 1]).expect("written");
     run("meta drill backups --scratch .").failed_with(&["its end is missing", "earlier file"]);
+    let made = run("--json meta backup backups").ok().json();
+    assert!(made["full"] == true && made["broken_chain"].is_string(), "{made}");
+    fs::remove_file(cluster.path().join("backups").join(made["name"].as_str().expect("a name")))
+        .expect("removed");
     fs::write(&names[1], whole).expect("written");
     cluster.run("meta backup-key other").ok();
     cluster.run("meta drill backups --scratch . --key-file other").failed_with(&["another key"]);
 
     put_round(&cluster, 3).await;
+    change_after_backup(&cluster, begun).await;
     let restore = "meta restore backups --server meta-2/meta.toml";
     run(restore).failed_with(&["stop this metadata server"]);
     lose_disks(&cluster, &["meta-1", "meta-2", "meta-3"]);
     run(&format!("{restore} --yes")).failed_with(&["meta-1", "does not answer"]);
     start_empty(&cluster, ["meta-1", "meta-3"]).await;
-    run(restore).failed_with(&["6 objects", "2 extents", "--yes"]);
+    run(restore).failed_with(&["6 objects", "11 extents", "--yes"]);
     run(&format!("{restore} --yes")).ok();
     go_on(&cluster);
     put_round(&cluster, 4).await;
@@ -117,6 +205,7 @@ async fn the_metadata_outlive_their_servers() {
     go_on(&cluster);
     put_round(&cluster, 6).await;
     check(&cluster, &[1, 2, 4, 6]).await;
+    salvage(&cluster).await;
 }
 
 /// Backups in a bucket come back from the disks alone.
@@ -128,6 +217,13 @@ async fn backups_in_the_cluster_are_salvaged() {
         put_round(&cluster, round).await;
         cluster.run("meta backup files/backups --in-cluster --key-file key").ok();
     }
+    let made = cluster.run("--json meta backup files/backups --in-cluster --key-file key").ok().json();
+    let (stem, _) = made["name"].as_str().and_then(|name| name.rsplit_once('-')).expect("a name");
+    // A backup of a discarded history is beyond the log, and must not hide newer backups.
+    let (bucket, later) = (cluster.bucket().await, format!("backups/{stem}-99999999.full"));
+    put(&bucket, &later, Content::new(1, 100)).await.expect("a receipt");
+    cluster.run("meta backup files/backups --in-cluster --key-file key").ok();
+    assert_eq!(get(&bucket, &format!("{later}.abandoned")).await.expect("renamed").len(), 100);
     cluster.run("meta drill files/backups --in-cluster --scratch . --key-file key").ok();
     lose_disks(&cluster, &["meta-1"]);
     cluster.stop("nodes");

@@ -1,22 +1,24 @@
-//! `clusterctl meta backup`, `restore`, `recover` and `drill`.
+//! `clusterctl meta backup`, `restore`, `recover` and `drill`, and `clusterctl salvage`.
 
 mod drill;
 mod place;
 mod restore;
+pub(crate) mod salvage;
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow};
 use backup::{BackupKey, Name, Writer};
 use os::rng::OsRng;
 use proto::time::Period;
-use proto::{ErrorCode, Timestamp, wire};
+use proto::{ErrorCode, wire};
 use serde_json::json;
 
 use crate::Session;
 use crate::output::{count, note, size};
 use crate::protect::parse_period;
+use crate::question::confirm_period;
 use crate::status::time;
 use place::Place;
 
@@ -29,7 +31,7 @@ pub(crate) enum Command {
         #[arg(default_value = KEY_FILE)]
         file: PathBuf,
     },
-    /// Back up the metadata while the cluster runs. The backup is incremental where possible.
+    /// Back up the metadata while the cluster runs. The backup is incremental if the earlier ones are whole.
     Backup(Backup),
     /// Restore a backup into a scratch directory, check it, and read objects with it. The cluster is not changed.
     Drill(drill::Arguments),
@@ -63,6 +65,9 @@ pub(crate) struct Backup {
     /// Keep the backups that are needed to restore any state within this period, and remove the others.
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = parse_period)]
     keep: Period,
+    /// Do not ask.
+    #[arg(long, short)]
+    yes: bool,
 }
 
 /// Carries out the command.
@@ -105,39 +110,45 @@ fn make_key(session: &Session, file: &Path) -> anyhow::Result<()> {
 }
 
 async fn back_up(session: &Session, arguments: &Backup) -> anyhow::Result<()> {
+    confirm_period(session, arguments.yes, "the period for which backups are kept", None, arguments.keep)?;
     let (began, key, cluster) = (Instant::now(), arguments.key.read()?, session.connect().await?);
     let digits =
         Name::digits(&cluster.id().ok_or_else(|| anyhow!("the cluster is not bootstrapped yet"))?.to_wire());
     let place = Place::open(session, &arguments.to, arguments.in_cluster).await?;
     let mut names = place.names().await?;
     names.retain(|name| name.cluster == digits);
-    let ago = |Period(period_ms)| Timestamp::from_millis(cluster.now().as_millis().saturating_sub(period_ms));
-    let mut previous = None;
-    if let Some(chain @ [.., last]) = Name::chain(&names)
-        && !chain[0].is_from_before(ago(arguments.full_every))
+    let (mut previous, mut broken) = (None, None);
+    if let Some(chain @ [full, ..]) = Name::chain(&names)
+        && full.is_within(arguments.full_every, cluster.now())
     {
-        match place.reader(last, &key).await {
-            Ok(reader) => previous = Some(reader.head().index),
+        match place.check(chain, &key, 0).await {
+            Ok(covered) => previous = Some(covered),
             Err(error) => {
-                note(&format!("making a full backup, since the last one cannot be continued: {error:#}"))
+                note(&format!("making a full backup, since the last chain of backups is broken: {error:#}"));
+                broken = Some(format!("{error:#}"));
             }
         }
     }
     let mut writer = Writer::begin(cluster.admin(), &OsRng::new(), &key, previous).await?;
     let (head, name) = (writer.head().clone(), Name::of(writer.head()));
-    if names.last().is_some_and(|last| *last > name) {
-        bail!(
-            "{} has a backup that is dated after the cluster's current time: move that backup elsewhere",
-            arguments.to.display()
-        );
-    }
     let bytes = place.write(&name, &mut writer).await?;
+    place.check(std::slice::from_ref(&name), &key, previous.unwrap_or(0)).await.with_context(|| {
+        format!("the new backup cannot be read back: check the storage of {}", arguments.to.display())
+    })?;
+    // The log never gets shorter, unless a restore discards a history that was itself restored under a clock in the future.
+    for later in names.split_off(names.partition_point(|old| old.index <= name.index)) {
+        let new = place.rename_abandoned(&later).await.with_context(|| {
+            format!("the backup is stored, but a restore would prefer {later}: move that file elsewhere")
+        })?;
+        note(&format!("{later} belongs to a history that a restore has discarded, and is now {new}"));
+    }
     note_backup(&cluster.admin(), false).await?;
+    // The chain of the new backup was checked, and it comes last, so it is never among the unneeded ones.
+    names.retain(|old| *old != name);
     names.push(name.clone());
-    names.dedup();
     let mut removed = 0;
     // The newest go first, so that an interrupted removal leaves whole chains.
-    for old in Name::unneeded(&names, ago(arguments.keep)).iter().rev() {
+    for old in Name::unneeded(&names, arguments.keep).iter().rev() {
         place
             .remove(old)
             .await
@@ -147,7 +158,7 @@ async fn back_up(session: &Session, arguments: &Backup) -> anyhow::Result<()> {
     let (objects, is_full) = (head.totals.unwrap_or_default().objects, head.after_index == 0);
     let json = json!({
         "name": name.to_string(), "full": is_full, "index": head.index, "time_ms": head.time_ms, "objects": objects,
-        "bytes": bytes, "removed": removed,
+        "bytes": bytes, "removed": removed, "broken_chain": broken,
     });
     session.format.print(&json, || {
         format!(

@@ -93,6 +93,43 @@ impl Place {
         opening.await.with_context(|| name.to_string())
     }
 
+    /// Reads all bytes of these backups, which continue a chain that reaches up to the entry `covered`. Returns the entry up to which
+    /// the chain reaches with them.
+    pub(super) async fn check(
+        &self,
+        names: &[Name],
+        key: &BackupKey,
+        mut covered: u64,
+    ) -> anyhow::Result<u64> {
+        let bar = progress::counter("checking backups", names.len() as u64);
+        for name in names {
+            let reader = self.reader(name, key).await?;
+            let own = Name::of(reader.head());
+            if own != *name {
+                bail!("{name}: it has the content of {own}");
+            }
+            covered = reader.check(covered).await.with_context(|| name.to_string())?;
+            bar.inc(1);
+        }
+        bar.finish_and_clear();
+        Ok(covered)
+    }
+
+    /// Gives a backup a name under which it belongs to no chain, and is never removed. Returns that name.
+    pub(super) async fn rename_abandoned(&self, name: &Name) -> anyhow::Result<String> {
+        let new = format!("{name}.abandoned");
+        match self {
+            Self::Directory(directory) => fs::rename(directory.join(name.to_string()), directory.join(&new))?,
+            Self::Bucket(bucket, prefix) => {
+                let stored =
+                    Stored::Object(bucket.get(&object_key(prefix, name)?, Default::default()).await?.into());
+                bucket.put(&format!("{prefix}{new}").parse()?, stored, PutOptions::default()).await?;
+                self.remove(name).await?;
+            }
+        }
+        Ok(new)
+    }
+
     /// Stores a backup durably, as a whole or not at all. Returns its size.
     pub(super) async fn write(&self, name: &Name, writer: &mut Writer<Host>) -> anyhow::Result<u64> {
         let mut source = Counted(writer, progress::transfer("backing up"));

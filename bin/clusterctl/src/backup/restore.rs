@@ -123,7 +123,8 @@ impl Server {
             format!("cannot read {file}: specify the server's configuration with --server")
         })?;
         let mut config: Config = toml::from_str(&text).map_err(|error| {
-            anyhow!("{file} is not the configuration of a metadata server: {}", error.message())
+            let problem = os::text::typographic_mistake(&text).unwrap_or_else(|| error.message().to_owned());
+            anyhow!("{file} is not the configuration of a metadata server: {problem}")
         })?;
         for path in
             [&mut config.tls.ca, &mut config.tls.certificate, &mut config.tls.key, &mut config.meta.data]
@@ -169,7 +170,7 @@ impl Server {
             true => "nothing was changed".to_owned(),
             false => format!(
                 "meta-{id} has this state now. Next:\n  systemctl start cadole-meta\n  systemctl restart cadole-node    # on each storage \
-                 node\n  clusterctl scrub start"
+                 node\n  clusterctl scrub start\n  clusterctl salvage               # takes back the objects that were put since"
             ),
         });
         Ok(())
@@ -185,7 +186,7 @@ fn plan(totals: &wire::Totals, time_ms: u64, members: &[String], losses: &Losses
         match losses.extents {
             0 => "         the disks have no extent that this state lacks; objects of up to 4 KiB leave no trace there".to_owned(),
             extents => format!(
-                "         the disks have {} with about {} that this state lacks; for 7 days, `clusterctl offline salvage` can save them",
+                "         the disks have {} with about {} that this state lacks; for 7 days, `clusterctl salvage` can take them back",
                 count(extents, "extent"),
                 size(losses.bytes)
             ),

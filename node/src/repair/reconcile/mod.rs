@@ -140,7 +140,10 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
             if self.node.repair.vacating.unfinished.lock().remove(&(self.disk, group)) {
                 memory.set_searched(uuid, group, Timestamp::ZERO);
             }
-            match self.group(group, memory.searched(uuid, group), is_first).await {
+            // A position in the future is from before operators set cluster time back.
+            let floor = Some(memory.searched(uuid, group))
+                .filter(|floor| *floor <= self.node.membership.leader.cluster_now());
+            match self.group(group, floor.unwrap_or(Timestamp::ZERO), is_first).await {
                 Ok(None) => {}
                 Ok(Some(as_of)) => {
                     memory.set_searched(
@@ -192,7 +195,7 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
         let mut as_of = None;
         while asks && as_of.is_none() || !self.store.held(group, after, LAST, 1)?.0.is_empty() {
             let page = self.page(group, after).await?;
-            // Replicated time never falls, so the first answer is the earliest.
+            // The time of the answers falls only on the word of operators, so the first answer is the earliest.
             as_of = as_of.or(Some(page.as_of));
             if page.next_after.is_none() {
                 break;

@@ -1,13 +1,12 @@
 //! Bytes that an S3 gateway encrypted.
 
 use anyhow::{Context, bail};
+use backup::salvage::plan::Part;
 use bytes::Bytes;
 use proto::prost::Message;
 use proto::wire::Encryption;
 use s3::SealingKey;
 use s3::cipher::Cipher;
-
-use super::plan::Part;
 
 /// Decrypts the bytes of a part, if they are encrypted.
 ///

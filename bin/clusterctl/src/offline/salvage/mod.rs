@@ -1,8 +1,8 @@
 //! `clusterctl offline salvage`: saves objects from disks, without any metadata.
 //!
 //! Every shard has a hint that names its object ([`proto::hint`]). First, all shards of all disks are listed
-//! ([`mod@collect`]). Then [`mod@plan`], which does no I/O, finds the versions of each object, and what is missing of them.
-//! Then the versions are read one after the other, decoded if necessary, and written ([`mod@read`], [`mod@write`]). Memory
+//! ([`mod@collect`]). Then [`plan`], which does no I/O, finds the versions of each object, and what is missing of them.
+//! Then the versions are read one after the other, decoded if necessary, and written ([`mod@write`]). Memory
 //! holds the names and hints of all shards, and the bytes of two stripes.
 //!
 //! Information that only the metadata had is lost: whether a version was committed or deleted, content types, user metadata,
@@ -11,8 +11,6 @@
 mod collect;
 mod decrypt;
 mod paths;
-mod plan;
-mod read;
 mod report;
 mod write;
 
@@ -20,6 +18,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use anyhow::bail;
+use backup::salvage::plan::{Filter, plan};
 use proto::BucketName;
 
 use super::disks::{OfflineDisk, complain, open_all};
@@ -27,7 +26,6 @@ use crate::Session;
 use crate::output::Format;
 use crate::s3::sealing_key;
 use collect::collect;
-use plan::{Filter, plan};
 use report::Report;
 use write::Writer;
 

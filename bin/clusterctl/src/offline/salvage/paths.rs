@@ -6,9 +6,8 @@
 
 use std::path::{Path, PathBuf};
 
+use backup::salvage::plan::Object;
 use proto::ExtentId;
-
-use super::plan::Object;
 
 /// The longest part of a path. With `~` and an id, it still fits into the 255 bytes that file systems accept.
 const PART_BYTES_MAX: usize = 200;
@@ -34,7 +33,8 @@ fn is_path(key: &str) -> bool {
 mod tests {
     use std::path::Component;
 
-    use super::super::plan::ObjectName;
+    use backup::salvage::plan::ObjectName;
+
     use super::*;
 
     fn object(key: &str, is_directory: bool) -> Object {

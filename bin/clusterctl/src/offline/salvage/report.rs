@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use backup::salvage::inventory::Inventory;
+use backup::salvage::plan::{End, Filter, Missing, Object, Plan, Version};
 use proto::limits::INLINE_BYTES_MAX;
 use proto::{ByteSize, ClusterId, ExtentId, printable};
 use serde_json::{Value, json};
 
-use super::collect::Inventory;
-use super::plan::{End, Filter, Missing, Object, Plan, Version};
 use super::write::Fate;
 use crate::offline::disks::{OfflineDisk, Unusable};
 use crate::output::{Format, count, size, table};
@@ -140,7 +140,7 @@ impl Report {
             (Some(to), false) => format!("saved {total}, from {disks}, into {}", to.display()),
             _ => format!("could save {total}, from {disks}, if their bytes are not damaged"),
         }];
-        lines.extend(self.filter.to_text());
+        lines.extend(filter_text(&self.filter));
         if !self.saved.is_empty() {
             let rows = self.saved.iter().map(|saved| saved.row(self.to.as_deref())).collect();
             lines.push(table(&["object", "put begun", "bytes", "end", "file"], &[2], rows));
@@ -207,16 +207,14 @@ impl Report {
     }
 }
 
-impl Filter {
-    fn to_text(&self) -> Option<String> {
-        let parts = [
-            self.tenant.as_ref().map(|tenant| format!("tenant {tenant}")),
-            self.bucket.as_ref().map(|bucket| format!("bucket {bucket}")),
-            (!self.prefix.is_empty()).then(|| format!("keys that begin with {:?}", self.prefix)),
-        ];
-        let parts: Vec<String> = parts.into_iter().flatten().collect();
-        (!parts.is_empty()).then(|| format!("only {}", parts.join(", ")))
-    }
+fn filter_text(filter: &Filter) -> Option<String> {
+    let parts = [
+        filter.tenant.as_ref().map(|tenant| format!("tenant {tenant}")),
+        filter.bucket.as_ref().map(|bucket| format!("bucket {bucket}")),
+        (!filter.prefix.is_empty()).then(|| format!("keys that begin with {:?}", filter.prefix)),
+    ];
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    (!parts.is_empty()).then(|| format!("only {}", parts.join(", ")))
 }
 
 impl Saved {
@@ -228,14 +226,14 @@ impl Saved {
         let file = self.file.as_ref().map(below).unwrap_or_default();
         let file = if self.is_same { format!("{file} (existed)") } else { file };
         let put = self.put.granted().to_string();
-        vec![self.object.join("/"), put, self.bytes.to_string(), self.end.name().to_owned(), file]
+        vec![self.object.join("/"), put, self.bytes.to_string(), end_name(self.end).to_owned(), file]
     }
 
     fn to_json(&self) -> Value {
         let [tenant, bucket, key] = &self.object;
         json!({
             "tenant": tenant, "bucket": bucket, "key": key, "put": self.put,
-            "begun_ms": self.put.granted().as_millis(), "bytes": self.bytes, "end": self.end.name(),
+            "begun_ms": self.put.granted().as_millis(), "bytes": self.bytes, "end": end_name(self.end),
             "best": self.is_best, "file": self.file.as_ref().map(|file| file.display().to_string()), "was_there": self.is_same,
         })
     }
@@ -247,7 +245,7 @@ impl Lost {
             Why::Other(problem) => problem.clone(),
             Why::Missing(missing) => {
                 let mut parts: Vec<String> =
-                    missing.iter().take(MISSING_SHOWN).map(Missing::to_text).collect();
+                    missing.iter().take(MISSING_SHOWN).map(ToString::to_string).collect();
                 if missing.len() > MISSING_SHOWN {
                     parts.push(format!("and {} more, see --json", missing.len() - MISSING_SHOWN));
                 }
@@ -260,7 +258,7 @@ impl Lost {
     fn to_json(&self) -> Value {
         let [tenant, bucket, key] = &self.object;
         let (missing, problem): (Vec<_>, _) = match &self.why {
-            Why::Missing(missing) => (missing.iter().map(Missing::to_json).collect(), None),
+            Why::Missing(missing) => (missing.iter().map(missing_json).collect(), None),
             Why::Other(problem) => (Vec::new(), Some(problem)),
         };
         json!({
@@ -271,34 +269,20 @@ impl Lost {
     }
 }
 
-impl End {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Certain => "certain",
-            Self::Announced => "as told",
-            Self::Open => "open",
-        }
+fn end_name(end: End) -> &'static str {
+    match end {
+        End::Certain => "certain",
+        End::Announced => "as told",
+        End::Open => "open",
     }
 }
 
-impl Missing {
-    fn to_text(&self) -> String {
-        match self {
-            Self::Shards { offset, stripe, found, needed, .. } => format!(
-                "stripe {}/{}/{} at byte {offset} has {found} of {needed} shards",
-                stripe.group, stripe.extent, stripe.stripe
-            ),
-            Self::Bytes { from, to } => format!("bytes {from} to {to} were not found"),
-        }
-    }
-
-    fn to_json(&self) -> Value {
-        match self {
-            Self::Shards { offset, bytes, stripe, found, needed } => json!({
-                "from": offset, "to": offset + u64::from(*bytes), "group": stripe.group, "extent": stripe.extent,
-                "stripe": stripe.stripe, "shards": found, "needed": needed,
-            }),
-            Self::Bytes { from, to } => json!({ "from": from, "to": to, "shards": 0 }),
-        }
+fn missing_json(missing: &Missing) -> Value {
+    match missing {
+        Missing::Shards { offset, bytes, stripe, found, needed } => json!({
+            "from": offset, "to": offset + u64::from(*bytes), "group": stripe.group, "extent": stripe.extent,
+            "stripe": stripe.stripe, "shards": found, "needed": needed,
+        }),
+        Missing::Bytes { from, to } => json!({ "from": from, "to": to, "shards": 0 }),
     }
 }

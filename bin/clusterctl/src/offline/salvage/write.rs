@@ -6,15 +6,18 @@ use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use backup::salvage::plan::{Object, Version};
+use backup::salvage::read;
+use bytes::Bytes;
 use codec::Codec;
 use futures_util::{StreamExt, stream};
 use indicatif::ProgressBar;
+use proto::ShardName;
 use s3::SealingKey;
 
 use super::decrypt::decrypted;
 use super::paths::place;
-use super::plan::{Object, Version};
-use super::read;
+use crate::offline::PRIORITY;
 use crate::offline::disks::OfflineDisk;
 use crate::offline::new_file::{Finished, NewFile};
 use crate::progress::bar;
@@ -35,6 +38,16 @@ pub(super) enum Fate {
     Exists(PathBuf),
     /// A part of the version cannot be read, or the file cannot be written.
     Failed(String),
+}
+
+struct LocalDisks<'a>(&'a [OfflineDisk]);
+
+impl read::Disks for LocalDisks<'_> {
+    async fn read(&self, disk: usize, shard: ShardName) -> Result<Bytes, String> {
+        let disk = self.0.get(disk).ok_or("no such disk")?;
+        let read = disk.store.read(shard, 0, 0, PRIORITY).await;
+        read.map(|read| read.bytes).map_err(|error| format!("{}: {error}", disk.path.display()))
+    }
 }
 
 /// Writes objects below a directory.
@@ -150,7 +163,8 @@ impl<'a> Writer<'a> {
                     (geometry.k(), geometry.m(), geometry.local_groups().count(), geometry.shard_bytes());
                 let codec = codecs.entry(numbers).or_insert_with(|| Codec::new(geometry)).clone();
                 async move {
-                    let pieces = read::part(disks, &codec, part).await.map_err(anyhow::Error::msg)?;
+                    let pieces =
+                        read::part(&LocalDisks(disks), &codec, part).await.map_err(anyhow::Error::msg)?;
                     decrypted(sealing, part, pieces)
                 }
             })

@@ -7,6 +7,7 @@
 //! announced. Otherwise the end is unknown.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,60 +15,85 @@ use codec::{Geometry, SlotMask};
 use proto::limits::OBJECT_BYTES_MAX;
 use proto::{BucketName, CommandId, ExtentId, ObjectHint, ObjectKey, SlotIndex, TenantName};
 
-use super::collect::{Inventory, Shard, StripeName};
+use super::inventory::{Inventory, Shard, StripeName};
 
 /// Selects objects.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Filter {
-    pub(super) tenant: Option<TenantName>,
-    pub(super) bucket: Option<BucketName>,
-    pub(super) prefix: String,
+pub struct Filter {
+    /// Only objects of this tenant.
+    pub tenant: Option<TenantName>,
+    /// Only objects in buckets of this name.
+    pub bucket: Option<BucketName>,
+    /// Only keys that begin with this text.
+    pub prefix: String,
 }
 
 /// The objects that can be saved, and those that cannot.
 #[derive(Debug, Default)]
-pub(super) struct Plan {
+pub struct Plan {
     /// Objects in the order of their names.
-    pub(super) objects: Vec<Object>,
+    pub objects: Vec<Object>,
     /// Stripes of which no shard carries a hint.
-    pub(super) nameless: u64,
+    pub nameless: u64,
     /// Number of stripes with an invalid hint, by error.
-    pub(super) refused: BTreeMap<String, u64>,
+    pub refused: BTreeMap<String, u64>,
 }
 
 /// The full name of an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ObjectName {
-    pub(super) tenant: TenantName,
-    pub(super) bucket: BucketName,
-    pub(super) key: ObjectKey,
+pub struct ObjectName {
+    /// The tenant that owns the object.
+    pub tenant: TenantName,
+    /// The bucket of the object.
+    pub bucket: BucketName,
+    /// The key of the object.
+    pub key: ObjectKey,
 }
 
 /// All versions of an object.
 #[derive(Debug)]
-pub(super) struct Object {
-    pub(super) name: ObjectName,
+pub struct Object {
+    /// The name of the object.
+    pub name: ObjectName,
     /// The key of another object begins with this key and a slash, so both cannot be files.
-    pub(super) is_directory: bool,
+    pub is_directory: bool,
     /// Versions that can be saved, the best first: versions with a known end, then the others; each time the newest first.
-    pub(super) versions: Vec<Version>,
+    pub versions: Vec<Version>,
     /// Versions that cannot be saved; the newest first.
-    pub(super) lost: Vec<Version>,
+    pub lost: Vec<Version>,
 }
 
 /// One put, or an upload in parts.
 #[derive(Debug)]
-pub(super) struct Version {
+pub struct Version {
+    /// The id of the put; for an upload, that of its newest part.
+    pub put: ExtentId,
+    /// The stripes, in order.
+    pub parts: Vec<Part>,
+    /// The length up to the end of the last stripe.
+    pub bytes: u64,
+    /// Whether the object ends there.
+    pub end: End,
+    /// The reasons why the version cannot be saved.
+    pub missing: Vec<Missing>,
+    /// The id of the upload, and the puts of its parts by their numbers.
+    pub(super) upload: Option<(CommandId, BTreeMap<u32, PartPut>)>,
+}
+
+/// The put of one part of an upload.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PartPut {
     pub(super) put: ExtentId,
-    pub(super) parts: Vec<Part>,
     pub(super) bytes: u64,
     pub(super) end: End,
-    pub(super) missing: Vec<Missing>,
+    /// See [`ObjectHint::object_bytes`].
+    pub(super) announced: Option<u64>,
+    pub(super) is_whole: bool,
 }
 
 /// How certain the end of a version is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
+pub enum End {
     /// Certain: the last stripe is not full.
     Certain,
     /// Likely: the version is as long as the client announced.
@@ -78,17 +104,19 @@ pub(super) enum End {
 
 /// One stripe of a version.
 #[derive(Debug)]
-pub(super) struct Part {
+pub struct Part {
     /// Offset in the object.
-    pub(super) offset: u64,
+    pub offset: u64,
+    /// The number of the upload's part that has the stripe; 0 without an upload.
+    pub(super) number: u32,
     /// Offset in the put.
-    pub(super) in_put: u64,
+    pub in_put: u64,
     /// See [`ObjectHint::encryption`].
-    pub(super) encryption: Bytes,
+    pub encryption: Bytes,
     /// Number of bytes of the object in the stripe.
-    pub(super) bytes: u32,
+    pub bytes: u32,
     /// The code of the stripe.
-    pub(super) geometry: Geometry,
+    pub geometry: Geometry,
     /// Stripes with these bytes. Each has at least `k` shards; the best comes first.
     pub(super) copies: Vec<Copy>,
 }
@@ -106,11 +134,27 @@ pub(super) struct Copy {
 
 /// A part that is missing, so that the version cannot be saved.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Missing {
+pub enum Missing {
     /// A stripe has too few shards.
-    Shards { offset: u64, bytes: u32, stripe: StripeName, found: usize, needed: usize },
-    /// No stripe was found for these bytes. Without `to`, the end is unknown.
-    Bytes { from: u64, to: u64 },
+    Shards {
+        /// Offset of the stripe in the object.
+        offset: u64,
+        /// Number of bytes of the object in the stripe.
+        bytes: u32,
+        /// The stripe.
+        stripe: StripeName,
+        /// Number of slots with a shard.
+        found: usize,
+        /// Number of data shards of the code.
+        needed: usize,
+    },
+    /// No stripe was found for these bytes.
+    Bytes {
+        /// Offset of the first missing byte.
+        from: u64,
+        /// Offset behind the last missing byte.
+        to: u64,
+    },
 }
 
 /// A version while its stripes are collected.
@@ -121,7 +165,7 @@ struct Building {
 }
 
 impl Filter {
-    fn takes(&self, hint: &ObjectHint) -> bool {
+    pub(super) fn takes(&self, hint: &ObjectHint) -> bool {
         self.tenant.as_ref().is_none_or(|tenant| *tenant == hint.tenant)
             && self.bucket.as_ref().is_none_or(|bucket| *bucket == hint.bucket)
             && hint.key.as_str().starts_with(&self.prefix)
@@ -130,13 +174,13 @@ impl Filter {
 
 impl Plan {
     /// Total size of all versions that can be saved.
-    pub(super) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         self.objects.iter().flat_map(|object| &object.versions).map(|version| version.bytes).sum()
     }
 }
 
 /// Builds the plan from the shards that were found.
-pub(super) fn plan(found: &Inventory, filter: &Filter) -> Plan {
+pub fn plan(found: &Inventory, filter: &Filter) -> Plan {
     let mut plan = Plan::default();
     let mut objects: BTreeMap<ObjectName, BTreeMap<ExtentId, Building>> = BTreeMap::new();
     for (stripe, shards) in &found.stripes {
@@ -177,13 +221,11 @@ fn add<'a>(
     if offset > OBJECT_BYTES_MAX {
         return Err("its offset is beyond the size of the largest possible object".to_owned());
     }
-    let ObjectHint { tenant, bucket, key, .. } = &**hint;
-    let name = ObjectName { tenant: tenant.clone(), bucket: bucket.clone(), key: key.clone() };
-    let building = objects.entry(name).or_default().entry(hint.put).or_insert_with(|| Building {
-        hint: hint.clone(),
-        geometry,
-        stripes: BTreeMap::new(),
-    });
+    let building = objects
+        .entry(ObjectName::of(hint))
+        .or_default()
+        .entry(hint.put)
+        .or_insert_with(|| Building { hint: hint.clone(), geometry, stripes: BTreeMap::new() });
     if building.geometry != geometry {
         return Err("it contradicts other stripes of the same put".to_owned());
     }
@@ -234,7 +276,23 @@ impl Version {
         self.missing.extend(next.missing.into_iter().map(|missing| missing.behind(start)));
         self.bytes += next.bytes;
         self.end = End::Open;
+        if let (Some((_, puts)), Some((_, more))) = (&mut self.upload, next.upload) {
+            puts.extend(more);
+        }
         self
+    }
+}
+
+impl fmt::Display for Missing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Shards {
+                offset, stripe: StripeName { group, extent, stripe, .. }, found, needed, ..
+            } => {
+                write!(f, "stripe {group}/{extent}/{stripe} at byte {offset} has {found} of {needed} shards")
+            }
+            Self::Bytes { from, to } => write!(f, "bytes {from} to {to} were not found"),
+        }
     }
 }
 
@@ -272,7 +330,8 @@ impl Building {
             bytes = offset + u64::from(length);
             end = if u64::from(length) < full { End::Certain } else { End::Open };
             let encryption = self.hint.encryption.clone();
-            parts.push(Part { offset, in_put: offset, encryption, bytes: length, geometry, copies });
+            let number = self.hint.part.map_or(0, |(_, number)| number);
+            parts.push(Part { offset, number, in_put: offset, encryption, bytes: length, geometry, copies });
         }
         if let (End::Open, Some(announced)) = (end, self.hint.object_bytes) {
             match announced.cmp(&bytes) {
@@ -282,7 +341,10 @@ impl Building {
                 std::cmp::Ordering::Less => {}
             }
         }
-        Version { put, parts, bytes, end, missing }
+        let of_part =
+            PartPut { put, bytes, end, announced: self.hint.object_bytes, is_whole: missing.is_empty() };
+        let upload = self.hint.part.map(|(upload, number)| (upload, [(number, of_part)].into()));
+        Version { put, parts, bytes, end, missing, upload }
     }
 }
 
@@ -303,12 +365,16 @@ fn mark_directories(objects: &mut [Object]) {
 }
 
 impl ObjectName {
+    pub(super) fn of(hint: &ObjectHint) -> Self {
+        Self { tenant: hint.tenant.clone(), bucket: hint.bucket.clone(), key: hint.key.clone() }
+    }
+
     /// `TENANT/BUCKET/KEY`.
-    pub(super) fn path(&self) -> String {
+    pub fn path(&self) -> String {
         format!("{}/{}/{}", self.tenant, self.bucket, self.key)
     }
 }
 
 #[cfg(test)]
 #[path = "plan_tests.rs"]
-mod tests;
+pub(super) mod tests;

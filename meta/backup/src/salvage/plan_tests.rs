@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 use proto::hint::MATRIX;
-use proto::{CommandId, Epoch, GroupId, ProfileId, ShardName, StripeIndex, TenantTag, Timestamp};
-use store::{Code, ShardHeader, ShardStat};
+use proto::{CommandId, GroupId, ShardName, StripeIndex, TenantTag, Timestamp};
 
 use super::*;
+use crate::salvage::inventory::FoundShard;
 
 /// Bytes of a full stripe.
-const FULL: u64 = 4 * 65_536;
+pub(crate) const FULL: u64 = 4 * 65_536;
 
 /// The hint of an object that is coded as `4 + 2`.
-fn hint(key: &str, put: u64) -> ObjectHint {
+pub(crate) fn hint(key: &str, put: u64) -> ObjectHint {
     ObjectHint {
         tenant: "dijon".parse().unwrap(),
         bucket: "files".parse().unwrap(),
@@ -30,28 +30,26 @@ fn hint(key: &str, put: u64) -> ObjectHint {
     }
 }
 
-fn header(hint: &ObjectHint, stripe: u32, slot: u8) -> ShardHeader {
+pub(crate) fn header(hint: &ObjectHint, stripe: u32, slot: u8) -> FoundShard {
     let geometry = Geometry::new(hint.k, hint.m, hint.shard_bytes).unwrap();
     let shard_bytes = u32::try_from(geometry.shard_bytes_for(hint.stripe_bytes as usize)).unwrap();
     let extent = ExtentId(hint.put.0 + u128::from(hint.extent));
     let name = ShardName { group: GroupId(1), extent, stripe: StripeIndex(stripe), slot: SlotIndex(slot) };
     let tenant_tag = TenantTag::of(&hint.tenant);
-    let stat = ShardStat { name, shard_bytes, epoch: Epoch(1) };
-    let code = Code { profile: ProfileId(1), matrix: hint.matrix };
-    ShardHeader { stat, tenant_tag, code, hint: hint.encode() }
+    FoundShard { name, shard_bytes, tenant_tag, hint: hint.encode() }
 }
 
 /// Adds a stripe of which these slots were found. Slot i is on disk i.
-fn stripe(found: &mut Inventory, hint: &ObjectHint, stripe: u32, slots: &[u8]) {
+pub(crate) fn stripe(found: &mut Inventory, hint: &ObjectHint, stripe: u32, slots: &[u8]) {
     slots.iter().for_each(|slot| found.add(usize::from(*slot), &header(hint, stripe, *slot)));
 }
 
 /// A last stripe of 100 bytes.
-fn short(hint: &ObjectHint) -> ObjectHint {
+pub(crate) fn short(hint: &ObjectHint) -> ObjectHint {
     ObjectHint { stripe_bytes: 100, ..hint.clone() }
 }
 
-fn planned(found: &Inventory) -> Plan {
+pub(crate) fn planned(found: &Inventory) -> Plan {
     plan(found, &Filter::default())
 }
 
@@ -177,11 +175,11 @@ fn uploads_are_put_together() {
 fn hostile_hints_are_refused() {
     let mut found = Inventory::default();
     let foreign = TenantTag::of(&"beaune".parse().unwrap());
-    let odd = |hint: &ObjectHint, encoded: Bytes| ShardHeader { hint: encoded, ..header(hint, 0, 0) };
+    let odd = |hint: &ObjectHint, encoded: Bytes| FoundShard { hint: encoded, ..header(hint, 0, 0) };
     let good = short(&hint("a", 1));
     stripe(&mut found, &good, 0, &[0, 1, 2, 3]);
     for slot in 0..4 {
-        found.add(0, &ShardHeader { tenant_tag: foreign, ..header(&good, 0, slot) });
+        found.add(0, &FoundShard { tenant_tag: foreign, ..header(&good, 0, slot) });
     }
     found.add(0, &odd(&hint("b", 2), Bytes::from("rubbish")));
     found.add(0, &header(&ObjectHint { matrix: 99, ..hint("c", 3) }, 0, 0));
@@ -197,20 +195,20 @@ fn hostile_hints_are_refused() {
 #[test]
 fn shards_without_a_hint_go_with_the_others() {
     let good = short(&hint("a", 1));
-    let silent = ShardHeader { hint: Bytes::new(), ..header(&good, 0, 3) };
-    let whole = |extra: &[ShardHeader]| {
+    let silent = FoundShard { hint: Bytes::new(), ..header(&good, 0, 3) };
+    let whole = |extra: &[FoundShard]| {
         let mut found = Inventory::default();
         stripe(&mut found, &good, 0, &[0, 1, 2]);
         extra.iter().for_each(|header| found.add(7, header));
         planned(&found).objects.iter().any(|object| !object.versions.is_empty())
     };
     assert!(!whole(&[]) && whole(std::slice::from_ref(&silent)));
-    let other = ShardHeader { hint: short(&hint("z", 1)).encode(), ..header(&good, 0, 4) };
+    let other = FoundShard { hint: short(&hint("z", 1)).encode(), ..header(&good, 0, 4) };
     assert!(!whole(&[silent.clone(), other]));
     let mut long = silent.clone();
-    long.stat.shard_bytes += 64;
+    long.shard_bytes += 64;
     let mut beyond = silent;
-    beyond.stat.name.slot = SlotIndex(6);
+    beyond.name.slot = SlotIndex(6);
     assert!(!whole(&[long]) && !whole(&[beyond]));
 }
 

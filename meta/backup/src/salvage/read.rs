@@ -6,15 +6,19 @@ use futures_util::future::join_all;
 use proto::{ShardName, SlotIndex};
 
 use super::plan::{Copy, Part};
-use crate::offline::PRIORITY;
-use crate::offline::disks::OfflineDisk;
+
+/// The disks on which shards were found.
+pub trait Disks: Sync {
+    /// Reads and verifies a whole shard of the disk with this index. The error names the disk.
+    fn read(&self, disk: usize, shard: ShardName) -> impl Future<Output = Result<Bytes, String>> + Send;
+}
 
 /// Reads a part of an object. Unreadable data shards are reconstructed. The pieces are in order.
 ///
 /// # Errors
 ///
 /// The errors of the shards, if too few of them can be read.
-pub(super) async fn part(disks: &[OfflineDisk], codec: &Codec, part: &Part) -> Result<Vec<Bytes>, String> {
+pub async fn part(disks: &impl Disks, codec: &Codec, part: &Part) -> Result<Vec<Bytes>, String> {
     let mut problem = "no shard was found".to_owned();
     for copy in &part.copies {
         match stripe(disks, codec, copy).await {
@@ -26,7 +30,7 @@ pub(super) async fn part(disks: &[OfflineDisk], codec: &Codec, part: &Part) -> R
 }
 
 /// The data shards of a stripe.
-async fn stripe(disks: &[OfflineDisk], codec: &Codec, copy: &Copy) -> Result<Vec<Bytes>, String> {
+async fn stripe(disks: &impl Disks, codec: &Codec, copy: &Copy) -> Result<Vec<Bytes>, String> {
     let k = codec.geometry().k();
     let wanted = SlotMask::first(k);
     let mut shards: Vec<Option<Bytes>> = vec![None; codec.geometry().slots()];
@@ -58,7 +62,8 @@ async fn stripe(disks: &[OfflineDisk], codec: &Codec, copy: &Copy) -> Result<Vec
             break;
         }
         let round = waiting.extract_if(.., |(slot, _)| next.remove(*slot));
-        for (slot, read) in join_all(round.map(|(slot, disk)| read(disks, copy, slot, disk))).await {
+        let round: Vec<_> = round.map(|(slot, disk)| read(disks, copy, slot, disk)).collect();
+        for (slot, read) in join_all(round).await {
             match (read, shards.get_mut(usize::from(slot.0))) {
                 (Ok(bytes), Some(place)) => *place = Some(bytes),
                 (Ok(_), None) => {}
@@ -71,17 +76,14 @@ async fn stripe(disks: &[OfflineDisk], codec: &Codec, copy: &Copy) -> Result<Vec
 }
 
 async fn read(
-    disks: &[OfflineDisk],
+    disks: &impl Disks,
     copy: &Copy,
     slot: SlotIndex,
     disk: usize,
 ) -> (SlotIndex, Result<Bytes, String>) {
     let stripe = copy.stripe;
     let name = ShardName { group: stripe.group, extent: stripe.extent, stripe: stripe.stripe, slot };
-    let Some(disk) = disks.get(disk) else { return (slot, Err("no such disk".to_owned())) };
-    let read = disk.store.read(name, 0, 0, PRIORITY).await;
-    let bytes = read.map(|read| read.bytes).map_err(|error| format!("{}: {error}", disk.path.display()));
-    (slot, bytes)
+    (slot, disks.read(disk, name).await)
 }
 
 /// The first `bytes` bytes of the data shards.

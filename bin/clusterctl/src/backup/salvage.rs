@@ -1,0 +1,253 @@
+//! `clusterctl salvage`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::process::ExitCode;
+
+use backup::salvage::plan::Filter;
+use backup::salvage::{Event, Fate, Found, Options, Salvage, Summary};
+use client::Cluster;
+use os::Host;
+use proto::limits::INLINE_BYTES_MAX;
+use proto::{BucketName, ByteSize, TenantName, Timestamp, printable, wire};
+use serde_json::{Value, json};
+
+use crate::output::{Format, PagedTable, count, line, size};
+use crate::question::ask;
+use crate::status::time;
+use crate::{Session, progress};
+
+/// Versions that the JSON document lists. The text lists all.
+const JSON_VERSIONS_MAX: usize = 100_000;
+/// Rows of the table that are printed together.
+const PAGE_ROWS: usize = 100;
+/// Missing buckets that are named.
+const BUCKETS_MAX: usize = 100;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// Only objects of this bucket. --tenant selects a tenant.
+    #[arg(long)]
+    bucket: Option<BucketName>,
+    /// Only objects whose keys begin with this prefix.
+    #[arg(long, default_value = "")]
+    prefix: String,
+    /// Only puts that began before this time, such as the start of an attack.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    before: Option<Timestamp>,
+    /// Also take back objects whose end is unknown. They may be cut short.
+    #[arg(long)]
+    open_ends: bool,
+    /// Take back only objects whose keys have no object now.
+    #[arg(long)]
+    keep_existing: bool,
+    /// List the objects, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+fn parse_time(text: &str) -> Result<Timestamp, &'static str> {
+    let time = chrono::DateTime::parse_from_rfc3339(text.trim()).ok();
+    let ms = time.and_then(|time| u64::try_from(time.timestamp_millis()).ok());
+    ms.map(Timestamp::from_millis).ok_or("write a time with its zone, for example 2026-12-24T18:00:00+01:00")
+}
+
+pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Result<ExitCode> {
+    let Arguments { bucket, prefix, before, open_ends, keep_existing, dry_run, yes } = arguments;
+    let (cluster, filter) =
+        (session.connect().await?, Filter { tenant: session.tenant.clone(), bucket, prefix });
+    let options = Options {
+        filter,
+        before,
+        takes_open_ends: open_ends,
+        keeps_existing: keep_existing,
+        ..Options::default()
+    };
+    if dry_run || !yes {
+        let plan = pass(session.format, &cluster, Options { is_dry: true, ..options.clone() }).await?;
+        if dry_run || !plan.counts.contains_key(TAKEN_BACK) {
+            return Ok(plan.print(session.format));
+        }
+        if session.format == Format::Text {
+            plan.print(session.format);
+        }
+        ask(session, false, "take them back?", "add --yes")?;
+    }
+    Ok(pass(session.format, &cluster, options).await?.print(session.format))
+}
+
+/// Runs a salvage, and prints its table as it grows.
+async fn pass(format: Format, cluster: &Cluster<Host>, options: Options) -> anyhow::Result<Report> {
+    let (is_dry, tenant) = (options.is_dry, options.filter.tenant.clone());
+    let salvage = Salvage::new(cluster.clone(), options).await?;
+    let mut report = Report { is_dry, tenant, restoration: salvage.restoration(), ..Report::default() };
+    let mut table = PagedTable::new(&["object", "put begun", "bytes", "result"], &[2], &[40, 20, 12, 0]);
+    let (spinner, mut rows) = (progress::spinner("listing the disks"), Vec::new());
+    let mut print = |rows: &mut Vec<Vec<String>>| {
+        if format == Format::Text && !rows.is_empty() {
+            spinner.suspend(|| line(table.page(rows).trim_end()));
+        }
+        rows.clear();
+    };
+    let done = salvage.run(|event| match event {
+        Event::Listed { done, disks } => spinner.set_message(format!("listing the disks: {done} of {disks}")),
+        Event::Version(found) => {
+            let begun = found.put.granted().to_string();
+            rows.push(vec![
+                found.name.path(),
+                begun,
+                found.bytes.to_string(),
+                describe(&found.fate, is_dry).1,
+            ]);
+            report.add(&found, format);
+            spinner.set_message(report.headline());
+            if rows.len() >= PAGE_ROWS {
+                print(&mut rows);
+            }
+        }
+    });
+    let done = done.await;
+    print(&mut rows);
+    spinner.finish_and_clear();
+    Ok(Report {
+        summary: done?,
+        has_ended: cluster.now().as_millis() >= report.restoration.orphans_kept_until_ms,
+        ..report
+    })
+}
+
+const TAKEN_BACK: &str = "taken_back";
+const OPEN_END: &str = "open_end";
+const INCOMPLETE: &str = "incomplete";
+const NO_BUCKET: &str = "no_bucket";
+const FAILED: &str = "failed";
+
+/// The name of a fate in JSON, and its text.
+fn describe(fate: &Fate, is_dry: bool) -> (&'static str, String) {
+    let (name, text) = match fate {
+        Fate::TakenBack { replaces: false } if is_dry => (TAKEN_BACK, "can be taken back"),
+        Fate::TakenBack { replaces: true } if is_dry => {
+            (TAKEN_BACK, "can be taken back, and replaces an older object")
+        }
+        Fate::TakenBack { replaces: false } => (TAKEN_BACK, "taken back"),
+        Fate::TakenBack { replaces: true } => (TAKEN_BACK, "taken back, and has replaced an older object"),
+        Fate::AlreadyBack => ("already_back", "already back"),
+        Fate::Superseded => ("superseded", "not needed: the key was written or deleted later"),
+        Fate::Exists => ("exists", "left out: the key has an object"),
+        Fate::OpenEnd => (OPEN_END, "left out: its end is unknown"),
+        Fate::NoBucket => (NO_BUCKET, "left out: there is no such bucket"),
+        Fate::Incomplete(problem) => return (INCOMPLETE, format!("incomplete: {problem}")),
+        Fate::Failed(problem) => return (FAILED, format!("failed: {problem}")),
+    };
+    (name, text.to_owned())
+}
+
+#[derive(Default)]
+struct Report {
+    is_dry: bool,
+    tenant: Option<TenantName>,
+    restoration: wire::Restoration,
+    /// The nodes no longer keep the shards.
+    has_ended: bool,
+    /// The number of versions, by the name of their fate.
+    counts: BTreeMap<&'static str, u64>,
+    bytes: u64,
+    missing_buckets: BTreeSet<String>,
+    versions: Vec<Value>,
+    summary: Summary,
+}
+
+impl Report {
+    fn add(&mut self, Found { name, put, bytes, fate }: &Found, format: Format) {
+        let (result, text) = describe(fate, self.is_dry);
+        *self.counts.entry(result).or_default() += 1;
+        if result == TAKEN_BACK {
+            self.bytes = self.bytes.saturating_add(*bytes);
+        }
+        if result == NO_BUCKET && self.missing_buckets.len() < BUCKETS_MAX {
+            self.missing_buckets.insert(format!("{}/{}", name.tenant, name.bucket));
+        }
+        if format == Format::Json && self.versions.len() < JSON_VERSIONS_MAX {
+            self.versions.push(json!({
+                "tenant": name.tenant.as_str(), "bucket": name.bucket.as_str(), "key": name.key.as_str(), "put": put,
+                "begun_ms": put.granted().as_millis(), "bytes": bytes, "result": result, "text": text,
+                "replaces": *fate == Fate::TakenBack { replaces: true },
+            }));
+        }
+    }
+
+    fn headline(&self) -> String {
+        format!(
+            "{} {}, {}, of {} found since the state of {}{}",
+            if self.is_dry { "can take back" } else { "took back" },
+            count(self.counts.get(TAKEN_BACK).copied().unwrap_or(0), "version"),
+            size(self.bytes),
+            self.counts.values().sum::<u64>(),
+            time(self.restoration.state_ms),
+            self.tenant.as_ref().map(|tenant| format!(", only of tenant {tenant}")).unwrap_or_default(),
+        )
+    }
+
+    /// The reasons why objects may still be missing, each with its remedy.
+    fn problems(&self) -> Vec<String> {
+        let buckets = Vec::from_iter(self.missing_buckets.iter().map(String::as_str)).join(", ");
+        let create = format!(
+            "no bucket: create {buckets} and its tenant again, with their settings, and repeat this command"
+        );
+        let of_versions = [
+            (OPEN_END, "an unknown end: add --open-ends, and have the owners check these objects"),
+            (
+                INCOMPLETE,
+                "missing bytes: if all disks were listed, the put was probably interrupted and never acknowledged",
+            ),
+            (NO_BUCKET, create.as_str()),
+            (FAILED, "an error: remove its cause, and repeat this command"),
+        ];
+        let of_versions = of_versions.into_iter().filter_map(|(fate, text)| {
+            Some(format!("{} with {text}", count(*self.counts.get(fate)?, "version")))
+        });
+        let of_disks = self.summary.silent_disks.iter().map(|(disk, problem)| {
+            format!("disk {disk} was not listed ({}): repeat this command when it is up", printable(problem))
+        });
+        let nameless = Some(self.summary.nameless_shards).filter(|shards| *shards > 0);
+        let nameless = nameless
+            .map(|shards| format!("{} without a valid hint could not be used", count(shards, "shard")));
+        let until = time(self.restoration.orphans_kept_until_ms);
+        let ended = self.has_ended.then(|| {
+            format!("the nodes kept the shards only until {until}: objects may be missing from this list")
+        });
+        of_versions.chain(of_disks).chain(nameless).chain(ended).collect()
+    }
+
+    /// Prints the result. The exit status is 0 if nothing that may still be on the disks is left out.
+    fn print(&self, format: Format) -> ExitCode {
+        let (problems, until_ms) = (self.problems(), self.restoration.orphans_kept_until_ms);
+        let silent = self
+            .summary
+            .silent_disks
+            .iter()
+            .map(|(disk, problem)| json!({ "disk": disk, "problem": problem }));
+        let json = json!({
+            "dry_run": self.is_dry, "whole": problems.is_empty(), "state_ms": self.restoration.state_ms, "kept_until_ms": until_ms,
+            "counts": self.counts, "bytes": self.bytes, "versions": self.versions,
+            "versions_unlisted": self.counts.values().sum::<u64>() - self.versions.len() as u64,
+            "missing_buckets": self.missing_buckets, "silent_disks": Vec::from_iter(silent),
+            "shards_without_hint": self.summary.nameless_shards, "problems": problems,
+        });
+        format.print(&json, || {
+            let limits = [
+                format!(
+                    "lost for good: objects of up to {}, copies, deletions, content types, user metadata, tags and locks",
+                    ByteSize(INLINE_BYTES_MAX as u64)
+                ),
+                "the shards do not say whether a put was refused, or its object deleted since: such objects come back, too".to_owned(),
+            ];
+            let kept = (!self.has_ended).then(|| format!("the nodes keep the shards until {}", time(until_ms)));
+            let lines = [self.headline()].into_iter().chain(problems.clone()).chain(limits).chain(kept);
+            Vec::from_iter(lines).join("\n")
+        });
+        if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    }
+}

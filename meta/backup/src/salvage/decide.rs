@@ -1,0 +1,259 @@
+//! Chooses the versions of one key that are taken back. This module does no I/O.
+//!
+//! The shards do not say whether their put was committed, or how many parts their upload had. A version that may be cut short is
+//! therefore taken back only on request, and no version replaces an object that was written after its put began.
+
+use std::collections::BTreeMap;
+
+use proto::wire;
+
+use super::plan::{End, PartPut, Version};
+use super::{Fate, Options};
+
+/// A client uses a write lease for a second, so a put may begin this long after the time in its id.
+const LEASE_MS: u64 = 2000;
+/// In S3, only the last part of an upload may be shorter.
+const PART_BYTES_MIN: u64 = 5 << 20;
+
+/// The parts that the metadata has of an open upload, by number.
+pub(super) type StoredParts = BTreeMap<u32, wire::Part>;
+
+/// The last change of a key, as the metadata has it now.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Latest {
+    /// The version of its object, if it has one.
+    pub(super) version: Option<proto::Version>,
+    /// The time of the change; 0 for a key that never had an object.
+    pub(super) changed_ms: u64,
+    /// The size of its object.
+    pub(super) bytes: u64,
+    /// The value of [`MARK`](super::MARK) in the user metadata of its object.
+    pub(super) mark: Option<String>,
+    pub(super) keeps_versions: bool,
+}
+
+/// A version on the disks, together with the parts that its upload had before the backup.
+pub(super) struct Candidate<'a> {
+    pub(super) version: &'a Version,
+    /// `Some` if the upload is open in the metadata. It has only the parts that need not be put again.
+    pub(super) stored: Option<StoredParts>,
+    pub(super) bytes: u64,
+    /// Whether the end is known, or the reason why the version is incomplete.
+    has_end: Result<bool, String>,
+}
+
+impl<'a> Candidate<'a> {
+    pub(super) fn new(version: &'a Version, mut stored: Option<StoredParts>) -> Self {
+        let Some((_, puts)) = &version.upload else {
+            let has_end =
+                version.missing.first().map_or(Ok(version.end != End::Open), |gap| Err(gap.to_string()));
+            return Self { version, stored, bytes: version.bytes, has_end };
+        };
+        let mut parts = puts.clone();
+        if let Some(stored) = &mut stored {
+            let is_sent_again = |part: &wire::Part| {
+                puts.get(&part.number).is_some_and(|put| put.is_whole && !is_older(put.put, part.modified_ms))
+            };
+            stored.retain(|_, part| !is_sent_again(part));
+            for part in stored.values() {
+                let (put, bytes) = (version.put, part.size);
+                parts.insert(
+                    part.number,
+                    PartPut { put, bytes, end: End::Certain, announced: None, is_whole: true },
+                );
+            }
+        }
+        let bytes = parts.values().fold(0, |sum: u64, part| sum.saturating_add(part.bytes));
+        Self { version, stored, bytes, has_end: upload_has_end(&parts, bytes) }
+    }
+}
+
+/// Whether the put began before a change at this time.
+fn is_older(put: proto::ExtentId, changed_ms: u64) -> bool {
+    put.granted().as_millis() + LEASE_MS < changed_ms
+}
+
+/// Clients number their parts from 1, and cut them at one round size. So an upload very likely ends with a part of another size.
+fn upload_has_end(parts: &BTreeMap<u32, PartPut>, bytes: u64) -> Result<bool, String> {
+    if let Some((number, _)) =
+        (1..).zip(parts).find(|(next, (number, part))| next != *number || !part.is_whole)
+    {
+        return Err(format!("part {number} of its upload is missing or incomplete"));
+    }
+    let parts: Vec<&PartPut> = parts.values().collect();
+    let (Some(first), Some((last, others))) = (parts.first(), parts.split_last()) else { return Ok(false) };
+    // A gateway stores a long put as an upload, whose first part announces the size of the whole object.
+    match first.announced.filter(|announced| *announced > first.bytes) {
+        Some(announced) if announced > bytes => {
+            return Err(format!("bytes {bytes} to {announced} were not found"));
+        }
+        Some(announced) => return Ok(announced == bytes),
+        None => {}
+    }
+    let is_last = if others.is_empty() {
+        let is_round = bytes.is_multiple_of(1000) || bytes.is_multiple_of(1024);
+        bytes < PART_BYTES_MIN || last.announced == Some(bytes) && !is_round
+    } else {
+        last.bytes < first.bytes && others.iter().all(|part| part.bytes == first.bytes)
+    };
+    Ok(is_last && last.end != End::Open)
+}
+
+/// The fate of each candidate, if all puts succeed. The candidates are ordered, the oldest first.
+pub(super) fn decide(
+    candidates: &[Candidate<'_>],
+    latest: &Latest,
+    restored_ms: u64,
+    options: &Options,
+) -> Vec<Fate> {
+    // A mark that a client has copied from another key names none of these puts.
+    let mut puts = candidates.iter().map(|candidate| candidate.version.put);
+    let salvaged = puts.find(|put| latest.mark == Some(put.to_string()));
+    let replaces = latest.version.is_some();
+    let fate = |candidate: &Candidate<'_>| {
+        let put = candidate.version.put;
+        let is_superseded = match salvaged {
+            Some(salvaged) => put < salvaged,
+            None if latest.changed_ms >= restored_ms || is_older(put, latest.changed_ms) => true,
+            // The object's own put may have abandoned this extent, and continued in another group.
+            None => {
+                put.granted().as_millis() <= latest.changed_ms
+                    && (candidate.has_end != Ok(true) || candidate.bytes == latest.bytes)
+            }
+        };
+        match &candidate.has_end {
+            _ if salvaged == Some(put) => Fate::AlreadyBack,
+            _ if is_superseded => Fate::Superseded,
+            Err(problem) => Fate::Incomplete(problem.clone()),
+            Ok(_) if options.keeps_existing && replaces && salvaged.is_none() => Fate::Exists,
+            Ok(false) if !options.takes_open_ends => Fate::OpenEnd,
+            Ok(_) => Fate::TakenBack { replaces },
+        }
+    };
+    let mut fates: Vec<Fate> = candidates.iter().map(fate).collect();
+    let newest = fates.iter().rposition(|fate| matches!(fate, Fate::TakenBack { .. }));
+    if let Some(newest) = newest.filter(|_| !latest.keeps_versions) {
+        fates[..newest].fill(Fate::Superseded);
+    }
+    fates
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::{CommandId, ObjectHint};
+
+    use super::Fate::{AlreadyBack, Exists, Incomplete, OpenEnd, Superseded, TakenBack};
+    use super::*;
+    use crate::salvage::inventory::Inventory;
+    use crate::salvage::plan::tests::{FULL, hint, planned, short, stripe};
+
+    const RESTORED_MS: u64 = 100_000;
+    const NEW: Fate = TakenBack { replaces: false };
+    const OVER: Fate = TakenBack { replaces: true };
+
+    /// The versions that these stripes form, the oldest first.
+    fn versions(hints: &[ObjectHint]) -> Vec<Version> {
+        let mut found = Inventory::default();
+        hints.iter().for_each(|hint| stripe(&mut found, hint, 0, &[0, 1, 2, 3]));
+        let object = planned(&found).objects.remove(0);
+        let mut versions = Vec::from_iter(object.versions.into_iter().chain(object.lost));
+        versions.sort_by_key(|version| version.put);
+        versions
+    }
+
+    fn fates(hints: &[ObjectHint], latest: &Latest, options: &Options) -> Vec<Fate> {
+        let versions = versions(hints);
+        let candidates = Vec::from_iter(versions.iter().map(|version| Candidate::new(version, None)));
+        decide(&candidates, latest, RESTORED_MS, options)
+    }
+
+    fn written(changed_ms: u64) -> Latest {
+        Latest { version: Some(proto::Version(1)), changed_ms, ..Latest::default() }
+    }
+
+    /// The newest put wins, unless the key was changed after it began, or after the restore. A versioned bucket gets all puts.
+    #[test]
+    fn newer_changes_stay() {
+        let puts = [short(&hint("a", 10_000)), short(&hint("a", 99_000))];
+        let (usual, keeping) = (Options::default(), Options { keeps_existing: true, ..Options::default() });
+        for (latest, options, expected) in [
+            (Latest::default(), &usual, [Superseded, NEW]),
+            (Latest::default(), &keeping, [Superseded, NEW]),
+            (written(5000), &usual, [Superseded, OVER]),
+            (written(5000), &keeping, [Exists, Exists]),
+            (Latest { keeps_versions: true, ..written(11_000) }, &usual, [OVER, OVER]),
+            (Latest { keeps_versions: true, bytes: 100, ..written(11_000) }, &usual, [Superseded, OVER]),
+            (Latest { keeps_versions: true, ..written(50_000) }, &usual, [Superseded, OVER]),
+            (written(RESTORED_MS), &usual, [Superseded, Superseded]),
+            (Latest { version: None, ..written(u64::MAX) }, &usual, [Superseded, Superseded]),
+        ] {
+            assert_eq!(fates(&puts, &latest, options), expected, "{latest:?}");
+        }
+    }
+
+    /// A repeat puts nothing twice, and continues behind the version that is back. A copied mark protects the object like any other.
+    #[test]
+    fn repeats_continue() {
+        let puts = [short(&hint("a", 10_000)), short(&hint("a", 20_000))];
+        let after = |put: &ObjectHint| {
+            let latest = Latest { mark: Some(put.put.to_string()), keeps_versions: true, ..written(200_000) };
+            fates(&puts, &latest, &Options::default())
+        };
+        assert_eq!(after(&puts[0]), [AlreadyBack, OVER]);
+        assert_eq!(after(&puts[1]), [Superseded, AlreadyBack]);
+        assert_eq!(after(&hint("b", 5000)), [Superseded, Superseded]);
+    }
+
+    /// An interrupted put never comes back, and one that may have been interrupted only on request. Neither hides an older put.
+    #[test]
+    fn unknown_ends_need_consent() {
+        let cut = ObjectHint { object_bytes: Some(FULL + 1), ..hint("a", 30_000) };
+        let puts = [short(&hint("a", 10_000)), hint("a", 20_000), cut];
+        let gap = Incomplete(format!("bytes {FULL} to {} were not found", FULL + 1));
+        assert_eq!(fates(&puts, &Latest::default(), &Options::default()), [NEW, OpenEnd, gap.clone()]);
+        let consent = Options { takes_open_ends: true, ..Options::default() };
+        assert_eq!(fates(&puts, &Latest::default(), &consent), [Superseded, NEW, gap]);
+    }
+
+    /// The sizes of its parts tell whether an upload is complete.
+    #[test]
+    fn uploads_end_with_a_short_part() {
+        const PART: u64 = 8 << 20;
+        let has_end = |sizes: &[(u32, u64)], announced: u64| {
+            let put = proto::ExtentId(1);
+            let part = |bytes| PartPut {
+                put,
+                bytes,
+                end: End::Announced,
+                announced: Some(announced),
+                is_whole: true,
+            };
+            let parts = sizes.iter().map(|(number, bytes)| (*number, part(*bytes))).collect();
+            upload_has_end(&parts, sizes.iter().map(|(_, bytes)| bytes).sum()).ok()
+        };
+        assert_eq!(has_end(&[(1, PART), (2, PART), (3, 7)], PART), Some(true));
+        assert_eq!(has_end(&[(1, PART), (2, PART)], PART), Some(false));
+        assert_eq!(has_end(&[(1, PART), (3, 7)], PART), None);
+        assert_eq!(has_end(&[(2, PART), (3, 7)], PART), None);
+        assert_eq!(has_end(&[(1, PART)], PART), Some(false));
+        assert_eq!(has_end(&[(1, PART + 1)], PART + 1), Some(true));
+        assert_eq!(has_end(&[(1, 7), (2, PART)], PART + 7), Some(true));
+        assert_eq!(has_end(&[(1, PART), (2, 7)], 2 * PART), None);
+    }
+
+    /// The parts from before the backup complete an upload. A part that was sent again since replaces the stored one.
+    #[test]
+    fn stored_parts_fill_gaps() {
+        let part = |number| ObjectHint {
+            part: Some((CommandId(7), number)),
+            ..hint("a", 10_000 * u64::from(number))
+        };
+        let versions = versions(&[part(2), short(&part(3))]);
+        assert!(Candidate::new(&versions[0], None).has_end.is_err());
+        let stored =
+            [1, 2].map(|number| (number, wire::Part { number, size: FULL, modified_ms: 5000, s3: None }));
+        let candidate = Candidate::new(&versions[0], Some(stored.into()));
+        assert_eq!((candidate.has_end, candidate.bytes), (Ok(true), 2 * FULL + 100));
+        assert_eq!(Vec::from_iter(candidate.stored.unwrap().into_keys()), [1]);
+    }
+}

@@ -1,0 +1,92 @@
+//! The shards that were found on disks, and their hints.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use proto::hint::without_digests;
+use proto::{ExtentId, GroupId, ObjectHint, ShardName, SlotIndex, StripeIndex, TenantTag};
+
+/// A shard as its record describes it.
+#[derive(Clone, Debug)]
+pub struct FoundShard {
+    /// The name of the shard.
+    pub name: ShardName,
+    /// Its length.
+    pub shard_bytes: u32,
+    /// The tenant that wrote it.
+    pub tenant_tag: TenantTag,
+    /// Its hint, which may be empty.
+    pub hint: Bytes,
+}
+
+/// A stripe of a tenant. The tenant's tag is part of the name, so that the shards of two tenants are never mixed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct StripeName {
+    /// The placement group of the extent.
+    pub group: GroupId,
+    /// The extent.
+    pub extent: ExtentId,
+    /// The stripe within the extent.
+    pub stripe: StripeIndex,
+    /// The tenant that wrote the shards.
+    pub tag: TenantTag,
+}
+
+/// One shard on one disk.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Shard {
+    pub(super) slot: SlotIndex,
+    /// Index of the disk.
+    pub(super) disk: usize,
+    pub(super) shard_bytes: u32,
+    /// Index of the hint; `None` for a shard without a hint.
+    pub(super) hint: Option<usize>,
+}
+
+/// All shards and hints that were found, without the bytes of the shards.
+#[derive(Debug, Default)]
+pub struct Inventory {
+    /// Each distinct hint, or the error in it.
+    pub(super) hints: Vec<Result<Arc<ObjectHint>, String>>,
+    numbers: BTreeMap<(TenantTag, Bytes), usize>,
+    pub(super) stripes: BTreeMap<StripeName, Vec<Shard>>,
+    /// Shards in the log whose record cannot be read.
+    pub unreadable: u64,
+}
+
+impl Inventory {
+    /// Adds a shard of the disk with this index.
+    pub fn add(&mut self, disk: usize, found: &FoundShard) {
+        let (name, tag) = (found.name, found.tenant_tag);
+        let hint = (!found.hint.is_empty()).then(|| self.number(tag, &found.hint));
+        let shard = Shard { slot: name.slot, disk, shard_bytes: found.shard_bytes, hint };
+        let stripe = StripeName { group: name.group, extent: name.extent, stripe: name.stripe, tag };
+        self.stripes.entry(stripe).or_default().push(shard);
+    }
+
+    fn number(&mut self, tag: TenantTag, hint: &Bytes) -> usize {
+        // The fields about single stripes are not needed. With them, memory would hold one hint for each stripe.
+        let key = (tag, without_digests(hint));
+        if let Some(number) = self.numbers.get(&key) {
+            return *number;
+        }
+        // The parsed hint shares the memory of its input, so it is made from the copy.
+        self.hints.push(parse(tag, &key.1));
+        let number = self.hints.len() - 1;
+        self.numbers.insert(key, number);
+        number
+    }
+}
+
+/// Hints are not trustworthy, since clients write them. A hint may only name the tenant that wrote the shard.
+pub(super) fn parse(tag: TenantTag, hint: &Bytes) -> Result<Arc<ObjectHint>, String> {
+    let hint = ObjectHint::decode(hint.clone()).map_err(|error| error.to_string())?;
+    if TenantTag::of(&hint.tenant) != tag {
+        return Err(format!("it names tenant {}, but another tenant wrote it", hint.tenant));
+    }
+    if hint.local_groups().is_none() {
+        return Err(format!("it uses code matrix {}, which this version does not support", hint.matrix));
+    }
+    Ok(Arc::new(hint))
+}

@@ -1,0 +1,298 @@
+//! Finds objects by the hints of their shards, and takes them back into a cluster whose metadata was restored.
+//!
+//! [`inventory`], [`plan`] and [`read`] assemble versions from shards. They also serve disks that no daemon has open.
+//!
+//! A [`Salvage`] works on the running cluster. The nodes list the shards that were written between the restored state and the
+//! restore, and that the metadata lacks (`search`). For each key, `decide` chooses the versions to take back. Their shards are read
+//! from whichever disks have them, and the bytes are put again like those of any object (`put_back`). So the cluster map of the
+//! lost puts does not matter, and the old shards remain orphans.
+//!
+//! A salvage keeps no state. Each object that it puts has the id of the lost put in its user metadata, and is put on the condition
+//! that its key has not changed. So a salvage can be interrupted, repeated, and run while clients work.
+
+mod decide;
+pub mod inventory;
+pub mod plan;
+mod put_back;
+pub mod read;
+mod search;
+
+use client::{Bucket, Cluster, Precondition};
+use env::Env;
+use futures_util::{StreamExt, stream};
+use proto::limits::ORPHANS_KEPT_MS;
+use proto::{CommandId, DiskId, ErrorCode, ExtentId, ObjectKey, Timestamp, wire};
+
+use crate::{Error, invalid};
+use decide::{Candidate, Latest, StoredParts, decide};
+use inventory::Inventory;
+use plan::{Filter, ObjectName};
+use search::{Batch, NodeDisks};
+
+/// The user metadata of an object that was taken back has the id of the lost put under this name.
+pub const MARK: &str = "cadole-salvaged";
+/// Keys that are taken back at the same time.
+const KEYS_AT_ONCE: usize = 8;
+
+/// Selects the objects of a salvage.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// Selects objects by their names.
+    pub filter: Filter,
+    /// Only shards whose write leases began before this time are used.
+    pub before: Option<Timestamp>,
+    /// Nothing is read or put.
+    pub is_dry: bool,
+    /// Versions whose end is unknown are taken back, too.
+    pub takes_open_ends: bool,
+    /// No object is replaced, except one that a salvage has put.
+    pub keeps_existing: bool,
+    /// The shards that are held in memory, at about 100 bytes each. If there are more, the disks are listed several times.
+    pub memory_shards_max: usize,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            filter: Filter::default(),
+            before: None,
+            is_dry: false,
+            takes_open_ends: false,
+            keeps_existing: false,
+            memory_shards_max: 4_000_000,
+        }
+    }
+}
+
+/// The result for one version.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// The version was taken back, or would be in a dry run.
+    TakenBack {
+        /// The key had an object.
+        replaces: bool,
+    },
+    /// An earlier salvage has taken the version back.
+    AlreadyBack,
+    /// The key has a newer object, or was deleted later.
+    Superseded,
+    /// The key has an older object, and [`Options::keeps_existing`] is set.
+    Exists,
+    /// The version may have been longer, and [`Options::takes_open_ends`] is not set.
+    OpenEnd,
+    /// Bytes of the version are missing, for this reason. Usually its put was interrupted.
+    Incomplete(String),
+    /// The cluster has no such tenant or bucket.
+    NoBucket,
+    /// The version could not be read or put, for this reason.
+    Failed(String),
+}
+
+/// A version that was found.
+#[derive(Clone, Debug)]
+pub struct Found {
+    /// The object.
+    pub name: ObjectName,
+    /// The id of the lost put, which has the time at which it began.
+    pub put: ExtentId,
+    /// The size, as far as it is known.
+    pub bytes: u64,
+    /// The result.
+    pub fate: Fate,
+}
+
+/// The progress of a salvage.
+#[derive(Clone, Debug)]
+pub enum Event {
+    /// A pass over the disks has advanced.
+    Listed {
+        /// The disks that are done.
+        done: usize,
+        /// All disks.
+        disks: usize,
+    },
+    /// A version is done. Versions come in the order of their names, the oldest of a key first.
+    Version(Found),
+}
+
+/// The shards that a salvage could not use.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Summary {
+    /// The disks that could not be listed to their end, with the reasons.
+    pub silent_disks: std::collections::BTreeMap<DiskId, String>,
+    /// Shards whose record is damaged, or whose hint is absent or invalid.
+    pub nameless_shards: u64,
+}
+
+/// The salvage of a running cluster.
+pub struct Salvage<E: Env> {
+    cluster: Cluster<E>,
+    disks: NodeDisks<E>,
+    restoration: wire::Restoration,
+    options: Options,
+}
+
+impl<E: Env> Salvage<E> {
+    /// Asks the cluster for its last restore and its disks. The certificate must be an operator's.
+    ///
+    /// # Errors
+    ///
+    /// When the metadata was never restored, or the cluster does not answer.
+    pub async fn new(cluster: Cluster<E>, options: Options) -> Result<Self, Error> {
+        let restoration = cluster.admin().status().await?.upkeep.and_then(|upkeep| upkeep.restoration);
+        let restoration = restoration.ok_or_else(|| {
+            invalid("the metadata of this cluster was never restored, so it lacks no object; for deleted objects use `clusterctl undelete`")
+        })?;
+        Ok(Self { disks: NodeDisks::new(cluster.admin()).await?, cluster, restoration, options })
+    }
+
+    /// The time of the restored state, and the time until which the nodes keep the shards.
+    pub fn restoration(&self) -> wire::Restoration {
+        self.restoration
+    }
+
+    fn restored_ms(&self) -> u64 {
+        self.restoration.orphans_kept_until_ms.saturating_sub(ORPHANS_KEPT_MS)
+    }
+
+    /// Takes the objects back. If the future is dropped, some are back, and the others are unchanged.
+    ///
+    /// # Errors
+    ///
+    /// When the metadata service stops answering. The failure of a single object is its [`Fate`].
+    pub async fn run(&self, mut tell: impl FnMut(Event)) -> Result<Summary, Error> {
+        let since_ms = self.restoration.state_ms.saturating_sub(proto::limits::GRANT_MS);
+        let before_ms = self.options.before.map_or(u64::MAX, |before| before.as_millis().saturating_sub(1));
+        let period = (since_ms, self.restored_ms().min(before_ms));
+        let (mut summary, mut from) = (Summary::default(), None);
+        loop {
+            let mut batch = Batch::new(&self.options, from);
+            self.disks.list(period, &mut batch, &mut summary.silent_disks, &mut tell).await;
+            summary.nameless_shards = summary.nameless_shards.max(batch.nameless_shards);
+            let mut keys = stream::iter(batch.objects)
+                .map(|(name, (inventory, _))| self.take_key(name, inventory))
+                .buffered(KEYS_AT_ONCE);
+            while let Some(versions) = keys.next().await {
+                versions?.into_iter().for_each(|found| tell(Event::Version(found)));
+            }
+            from = batch.end;
+            if from.is_none() {
+                return Ok(summary);
+            }
+        }
+    }
+
+    async fn take_key(&self, name: ObjectName, inventory: Inventory) -> Result<Vec<Found>, Error> {
+        let objects = plan::plan(&inventory, &Filter::default()).objects;
+        let mut versions: Vec<_> =
+            objects.into_iter().flat_map(|object| object.versions.into_iter().chain(object.lost)).collect();
+        versions.sort_by_key(|version| version.put);
+        let bucket = self.cluster.tenant(name.tenant.clone()).bucket(name.bucket.clone());
+        let found = |put, bytes, fate| Found { name: name.clone(), put, bytes, fate };
+        let (candidates, latest) = match self.look_up(&bucket, &name.key, &versions).await {
+            Ok(state) => state,
+            Err(error @ client::Error::Unavailable(_)) => return Err(error.into()),
+            Err(error) => {
+                let fate = match error.code() {
+                    Some(ErrorCode::NoSuchTenant | ErrorCode::NoSuchBucket) => Fate::NoBucket,
+                    _ => Fate::Failed(error.to_string()),
+                };
+                return Ok(versions
+                    .iter()
+                    .map(|version| found(version.put, version.bytes, fate.clone()))
+                    .collect());
+            }
+        };
+        let fates = decide(&candidates, &latest, self.restored_ms(), &self.options);
+        let (mut expected, mut all) = (latest.version, Vec::new());
+        for (candidate, mut fate) in candidates.iter().zip(fates) {
+            if matches!(fate, Fate::TakenBack { .. }) && !self.options.is_dry {
+                let precondition = expected.map_or(Precondition::IfAbsent, Precondition::IfVersion);
+                match put_back::put_back(&self.disks, &bucket, &name.key, candidate, precondition).await {
+                    Ok(version) => expected = Some(version),
+                    Err(failed) => fate = failed,
+                }
+            }
+            all.push(found(candidate.version.put, candidate.bytes, fate));
+        }
+        Ok(all)
+    }
+
+    /// Asks the metadata for the open uploads of the versions, and for the last change of their key.
+    async fn look_up<'a>(
+        &self,
+        bucket: &Bucket<E>,
+        key: &ObjectKey,
+        versions: &'a [plan::Version],
+    ) -> Result<(Vec<Candidate<'a>>, Latest), client::Error> {
+        let mut candidates = Vec::new();
+        for version in versions {
+            let stored = match &version.upload {
+                Some((upload, _)) => stored_parts(bucket, key, *upload).await?,
+                None => None,
+            };
+            candidates.push(Candidate::new(version, stored));
+        }
+        Ok((candidates, self.latest(bucket, key).await?))
+    }
+
+    async fn latest(&self, bucket: &Bucket<E>, key: &ObjectKey) -> Result<Latest, client::Error> {
+        let error = match bucket.describe(key, 0).await {
+            Ok((object, versioning)) => {
+                return Ok(Latest {
+                    version: Some(object.info.version).filter(|_| !object.is_marker),
+                    changed_ms: object.info.modified.as_millis(),
+                    bytes: object.info.size,
+                    mark: object.info.user_metadata.get(MARK).cloned(),
+                    keeps_versions: versioning == wire::Versioning::Enabled,
+                });
+            }
+            Err(error) => error,
+        };
+        match error {
+            client::GetError::NoSuchObject(_) => {}
+            client::GetError::Service(error) => return Err(error),
+            other => {
+                let code = other.code().unwrap_or(ErrorCode::Internal);
+                return Err(client::Error::Refused(proto::Failure::new(code, other.to_string())));
+            }
+        }
+        let deleted = async |as_of_ms| {
+            let find = wire::FindDeleted {
+                prefix: key.as_bytes().clone(),
+                is_key: true,
+                as_of_ms,
+                ..Default::default()
+            };
+            Ok::<_, client::Error>(bucket.find_deleted(find).await?.versions.pop())
+        };
+        let changed_ms = match deleted(0).await? {
+            None => 0,
+            // The key had an object in the restored state, so it was deleted after the restore.
+            Some(_) if deleted(self.restoration.state_ms).await?.is_some() => u64::MAX,
+            Some(last) => last.modified_ms,
+        };
+        let keeps_versions = bucket.settings().await?.versioning() == wire::Versioning::Enabled;
+        Ok(Latest { changed_ms, keeps_versions, ..Latest::default() })
+    }
+}
+
+/// The parts that the metadata has of an upload. `None` unless the upload is open.
+async fn stored_parts<E: Env>(
+    bucket: &Bucket<E>,
+    key: &ObjectKey,
+    upload: CommandId,
+) -> Result<Option<StoredParts>, client::Error> {
+    let mut parts = StoredParts::new();
+    loop {
+        let after = parts.last_key_value().map_or(0, |(number, _)| *number);
+        let page = match bucket.parts(key, upload, after, 0).await {
+            Err(error) if error.code() == Some(ErrorCode::NoSuchUpload) => return Ok(None),
+            page => page?,
+        };
+        parts.extend(page.parts.into_iter().map(|part| (part.number, part)));
+        if !page.more {
+            return Ok(Some(parts));
+        }
+    }
+}
