@@ -1,0 +1,117 @@
+//! The room for each tenant's deleted versions, in a cluster that refuses writes instead of purging early.
+//!
+//! A tenant may have deleted versions until the disks are [`PURGE_PERCENT`] full. Beyond that, it may have as many bytes as are
+//! still free. So the tenant that fills the disks is stopped first, and leaves as much space to the others as it holds. A tenant
+//! with few deleted versions is refused only when the disks are nearly full anyway. This is the dynamic threshold of
+//! shared-memory switches (Choudhury and Hahne, 1998). The same rule applies to the volumes of the metadata servers.
+
+use std::collections::BTreeMap;
+
+use placement::AdminState;
+use proto::limits::PURGE_PERCENT;
+use proto::{DiskId, wire};
+
+use crate::state::MetaState;
+
+/// Storage that deleted versions share with all other data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Space {
+    /// The bytes of objects that fit until space is short. Negative if it is short already.
+    until_short: i128,
+    /// The bytes of objects that fit until nothing can be written.
+    until_full: i128,
+}
+
+impl Space {
+    fn new(used: u128, capacity: u128, full_percent: u8) -> Self {
+        let until = |percent: u8| (capacity * u128::from(percent) / 100).cast_signed() - used.cast_signed();
+        Self { until_short: until(PURGE_PERCENT.min(full_percent)), until_full: until(full_percent).max(0) }
+    }
+
+    /// The most that a tenant may hold. It stays the same while the tenant overwrites objects, so it holds until the next look.
+    fn allowance(self, held: u64) -> u64 {
+        let held = i128::from(held);
+        u64::try_from((held + self.until_short).max((held + self.until_full) / 2)).unwrap_or(u64::MAX)
+    }
+}
+
+/// The leader's latest look at the free space. The default limits nothing.
+#[derive(Clone, Debug, Default)]
+pub struct Room {
+    disks: Option<Space>,
+    volumes: Option<Space>,
+    /// The deleted bytes and the bytes of rows that each tenant had at that look.
+    held: BTreeMap<String, (u64, u64)>,
+}
+
+impl Room {
+    /// Looks at the reported bytes of the disks, and at the data volume of each metadata server.
+    pub fn new(state: &MetaState, used: &BTreeMap<DiskId, u64>, volumes: &[wire::Volume], full_percent: u8) -> Self {
+        if state.safeguards().on_full_disks() != wire::OnFullDisks::RefuseWrites {
+            return Self::default();
+        }
+        let mut volumes: Vec<Space> = volumes
+            .iter()
+            .filter(|volume| volume.capacity_bytes > 0)
+            .map(|it| Space::new(it.capacity_bytes.saturating_sub(it.available_bytes).into(), it.capacity_bytes.into(), 100))
+            .collect();
+        volumes.sort_by_key(|space| space.until_full);
+        Self {
+            disks: disk_space(state, used, full_percent),
+            // One server with a full volume stops no tenant.
+            volumes: volumes.get(1).or(volumes.first()).copied(),
+            held: state.ledgers().map(|it| (it.tenant.clone(), (it.deleted_bytes, it.row_bytes))).collect(),
+        }
+    }
+
+    /// Adds the limits to the status of a ledger.
+    pub fn limit(&self, status: &mut wire::LedgerStatus) {
+        (status.deleted_bytes_max, status.row_bytes_max) = self.allowances(status.ledger.as_ref().map_or("", |it| &it.tenant));
+    }
+
+    /// Whether the tenant has more deleted versions than it may.
+    pub fn is_exceeded(&self, ledger: &wire::Ledger) -> bool {
+        let (bytes, rows) = self.allowances(&ledger.tenant);
+        bytes.is_some_and(|max| ledger.deleted_bytes > max) || rows.is_some_and(|max| ledger.row_bytes > max)
+    }
+
+    fn allowances(&self, tenant: &str) -> (Option<u64>, Option<u64>) {
+        let (bytes, rows) = self.held.get(tenant).copied().unwrap_or_default();
+        (self.disks.map(|space| space.allowance(bytes)), self.volumes.map(|space| space.allowance(rows)))
+    }
+}
+
+/// The space of the disks in service, without parity. Reports lag behind, so the committed bytes count if they are more.
+fn disk_space(state: &MetaState, used: &BTreeMap<DiskId, u64>, full_percent: u8) -> Option<Space> {
+    let (mut capacity, mut reported) = (0, 0);
+    for disk in state.map().disks().values().filter(|disk| disk.duty == AdminState::InService) {
+        capacity += u128::from(disk.capacity_bytes);
+        reported += u128::from(used.get(&disk.id).copied().unwrap_or_default());
+    }
+    let (mut objects, mut committed) = (0, 0);
+    for group in state.map().groups().values() {
+        objects += u128::from(state.group_bytes(group.id));
+        committed += u128::from(state.slot_bytes(group.id)) * group.slots.len() as u128;
+    }
+    // The share of the stored bytes that is not parity, in 1024ths.
+    let share = (objects * 1024).checked_div(committed).unwrap_or(1024);
+    (capacity > 0).then(|| Space::new(reported.max(committed) * share / 1024, capacity * share / 1024, full_percent))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A tenant that overwrites for ever is stopped at the same point, however often the leader looks, and leaves room.
+    #[test]
+    fn the_tenant_that_fills_the_disks_is_stopped() {
+        for (live, stop) in [(350, 450), (700, 125), (900, 25)] {
+            for held in 0..=stop {
+                assert_eq!(Space::new((live + held).into(), 1000, 95).allowance(held), stop, "{live} + {held}");
+            }
+            let other = Space::new((live + stop).into(), 1000, 95).allowance(0);
+            assert!(other >= 12, "another tenant may delete {other} of 1000");
+        }
+        assert_eq!(Space::new(990, 1000, 95).allowance(0), 0);
+    }
+}

@@ -1,0 +1,162 @@
+//! The versions that a tenant has lost in the present hour and the 23 before, and the alarm and the limits on them.
+
+use proto::limits::{ALARM_BYTES_MIN, ALARM_PERCENT, ALARM_VERSIONS_MIN, HOUR_MS};
+use proto::text::quoted;
+use proto::{TenantId, Timestamp, wire};
+use wire::outcome::Outcome;
+
+use crate::state::error::{Result, invalid};
+use crate::state::protect::audit::Act;
+use crate::state::{MetaState, Tx};
+
+/// The hours whose losses count.
+const HOURS: u64 = 24;
+
+/// The first hour that counts at `now`.
+pub(super) fn first_hour(now: Timestamp) -> u64 {
+    (now.as_millis() / HOUR_MS + 1).saturating_sub(HOURS)
+}
+
+fn counts(hour: &wire::LossHour, now: Timestamp) -> bool {
+    (first_hour(now)..first_hour(now) + HOURS).contains(&hour.hour)
+}
+
+/// The losses that count at `now`.
+pub(super) fn sum(hours: &[wire::LossHour], now: Timestamp) -> wire::Quantity {
+    let mut sum = wire::Quantity::default();
+    for hour in hours.iter().filter(|hour| counts(hour, now)) {
+        sum.add(wire::Quantity { versions: hour.versions, bytes: hour.bytes });
+    }
+    sum
+}
+
+fn add(hours: &mut Vec<wire::LossHour>, now: Timestamp, lost: wire::Quantity, stored: wire::Quantity) {
+    let hour = now.as_millis() / HOUR_MS;
+    hours.retain(|hour| counts(hour, now));
+    if hours.last().is_none_or(|last| last.hour != hour) {
+        hours.push(wire::LossHour { hour, ..Default::default() });
+    }
+    if let Some(last) = hours.last_mut() {
+        last.versions = last.versions.saturating_add(lost.versions);
+        last.bytes = last.bytes.saturating_add(lost.bytes);
+        last.stored_versions = last.stored_versions.max(stored.versions);
+        last.stored_bytes = last.stored_bytes.max(stored.bytes);
+    }
+}
+
+/// Whether the losses are a large share of the tenant's largest usage in these hours.
+fn is_mass_deletion(ledger: &wire::Ledger, lost: wire::Quantity) -> bool {
+    let percent = u128::from(ledger.alarm_percent.unwrap_or(ALARM_PERCENT));
+    let is_large = |lost: u64, min: u64, stored: fn(&wire::LossHour) -> u64| {
+        let stored = ledger.losses.iter().map(stored).max().unwrap_or_default();
+        percent > 0 && lost >= min && u128::from(lost) * 100 >= u128::from(stored) * percent
+    };
+    is_large(lost.versions, ALARM_VERSIONS_MIN, |hour| hour.stored_versions)
+        || is_large(lost.bytes, ALARM_BYTES_MIN, |hour| hour.stored_bytes)
+}
+
+/// A limit without values is no limit.
+fn limit_of(limit: wire::LossLimit) -> Option<wire::LossLimit> {
+    limit.versions.or(limit.bytes).map(|_| limit)
+}
+
+impl MetaState {
+    /// Counts the losses of a command that was carried out. They may raise the alarm, freeze the tenant, or suspend a key.
+    pub(super) fn count_losses(
+        &mut self,
+        tx: &mut Tx<'_>,
+        tenant: &str,
+        actor: &wire::Actor,
+        lost: wire::Quantity,
+    ) -> Result<()> {
+        let usage = self.tenants.get(tenant).and_then(|row| self.usage.get(&TenantId(row.id)));
+        let mut stored = lost;
+        stored.add(usage.map_or_else(Default::default, |usage| wire::Quantity { versions: usage.objects, bytes: usage.bytes }));
+        let now = tx.now;
+        let (mut total, mut is_massive, mut limit) = (lost, false, None);
+        self.change_ledger(tx, tenant, |ledger| {
+            add(&mut ledger.losses, now, lost, stored);
+            total = sum(&ledger.losses, now);
+            (is_massive, limit) = (is_mass_deletion(ledger, total), ledger.limit);
+            if let Some(alarm) = &mut ledger.alarm {
+                alarm.versions = alarm.versions.saturating_add(lost.versions);
+                alarm.bytes = alarm.bytes.saturating_add(lost.bytes);
+            }
+        });
+        let of_tenant = limit.filter(|limit| limit.is_exceeded_by(total));
+        let of_key = self.count_losses_of_key(tx, &actor.access_key, lost);
+        if is_massive || of_tenant.or(of_key).is_some() {
+            self.raise_alarm(tx, tenant, total)?;
+        }
+        if let Some(limit) = of_key.filter(|limit| limit.suspends) {
+            self.change_access_key(tx, &actor.access_key, |key| key.suspended_ms = now.as_millis());
+            let detail = format!("{}, at its limit of {limit}", quoted(&actor.access_key));
+            self.record(tx, None, Act::new("suspend-access-key", detail))?;
+        }
+        let of_key = of_key.filter(|limit| !limit.suspends).map(|_| format!("the limit on the deletions of {actor}"));
+        let reason = of_tenant.map(|_| "its limit on deletions".to_owned()).or(of_key);
+        if let Some(reason) = reason.filter(|_| !self.is_frozen(tenant)) {
+            self.record(tx, None, Act::new("freeze", format!("{}, by {reason}", quoted(tenant))))?;
+            self.freeze_tenant(tx, tenant, actor.clone(), reason)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the key's limit if the losses exceed it.
+    fn count_losses_of_key(&mut self, tx: &mut Tx<'_>, id: &str, lost: wire::Quantity) -> Option<wire::LossLimit> {
+        let (limit, now) = (self.access_keys.get(id)?.limit?, tx.now);
+        self.change_access_key(tx, id, |key| add(&mut key.losses, now, lost, wire::Quantity::default()));
+        limit.is_exceeded_by(sum(&self.access_keys.get(id)?.losses, now)).then_some(limit)
+    }
+
+    fn raise_alarm(&mut self, tx: &mut Tx<'_>, tenant: &str, lost: wire::Quantity) -> Result<()> {
+        if self.ledger(tenant).is_some_and(|ledger| ledger.alarm.is_some()) {
+            return Ok(());
+        }
+        let (actor, began_ms) = super::activity::main_cause(tx, tenant)?;
+        let wire::Quantity { versions, bytes } = lost;
+        let began = Timestamp::from_millis(began_ms);
+        let detail = format!("{}, {versions} versions, {bytes} bytes, by {actor} since {began}", quoted(tenant));
+        let alarm = wire::MassDeletion { began_ms, actor: Some(actor), versions, bytes };
+        self.change_ledger(tx, tenant, |ledger| ledger.alarm = Some(alarm));
+        Ok(self.record(tx, None, Act::new("mass-deletion", detail))?)
+    }
+
+    pub(crate) fn set_loss_rules(&mut self, tx: &mut Tx<'_>, set: wire::SetLossRules) -> Result<Outcome> {
+        self.check_known(&set.tenant)?;
+        if set.limit.is_some_and(|limit| limit.suspends) {
+            return Err(invalid("the limit of a tenant freezes it; only the limit of an access key can suspend"));
+        }
+        self.change_ledger(tx, &set.tenant, |ledger| {
+            ledger.limit = set.limit.map_or(ledger.limit, limit_of);
+            ledger.alarm_percent = set.alarm_percent.or(ledger.alarm_percent);
+            if set.closes_alarm {
+                ledger.alarm = None;
+                ledger.losses.clear();
+            }
+        });
+        Ok(Outcome::Done(true))
+    }
+
+    pub(crate) fn set_access_key(&mut self, tx: &mut Tx<'_>, set: wire::SetAccessKey) -> Result<Outcome> {
+        self.access_key(&set.id)?;
+        let now_ms = tx.now.as_millis();
+        self.change_access_key(tx, &set.id, |key| {
+            key.limit = set.limit.map_or(key.limit, limit_of);
+            match (set.is_suspended, key.suspended_ms) {
+                (Some(true), 0) => key.suspended_ms = now_ms,
+                (Some(false), 1..) => (key.suspended_ms, key.losses) = (0, Vec::new()),
+                _ => {}
+            }
+        });
+        Ok(Outcome::Done(true))
+    }
+
+    /// Without this, a key whose limit has frozen the tenant would freeze it again with its next deletion.
+    pub(super) fn forget_losses_of_keys(&mut self, tx: &mut Tx<'_>, tenant: &str) {
+        let keys = self.access_keys.values().filter(|key| key.tenant == tenant && !key.losses.is_empty());
+        for id in keys.map(|key| key.id.clone()).collect::<Vec<_>>() {
+            self.change_access_key(tx, &id, |key| key.losses.clear());
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! Restores a bucket itself: its existence and its settings.
+//!
+//! Versioning and object lock cannot be switched off while the bucket has versions that depend on them. So they are switched off
+//! last, and only if the tenant was frozen all the time, since a client could otherwise have added such a version.
+
+use proto::{BucketId, wire};
+use wire::Versioning;
+
+use super::{Step, raise};
+use crate::state::db::tables as t;
+use crate::state::error::{Result, invalid};
+use crate::state::incident::history::{self, BucketState};
+use crate::state::protect::lock::is_weaker_default;
+use crate::state::{MetaState, Tx};
+
+/// Open uploads that one step reads, and that it aborts. Each may have thousands of parts.
+const UPLOADS_READ: usize = 1_024;
+const UPLOADS_ABORTED: usize = 16;
+
+impl MetaState {
+    /// The bucket at the time of the restore.
+    pub(super) fn bucket_then(&self, tx: &Tx<'_>, step: &Step<'_>) -> Result<BucketState> {
+        let (tenant, name) = (&step.restore.tenant, &step.progress.bucket);
+        match history::first_after(tx, &t::bucket_history(tenant, name), step.restore.as_of_ms)? {
+            Some(row) => Ok(BucketState { row: row.bucket, settings: row.settings }),
+            None => self.bucket_state(tx, tenant, name),
+        }
+    }
+
+    /// Gives the bucket its earlier settings. Each step does so, in case a client has changed them again.
+    pub(super) fn open_bucket(&mut self, tx: &mut Tx<'_>, step: &mut Step<'_>, then: &BucketState, is_first: bool) -> Result<()> {
+        let (restore, target) = (step.restore, step.target().to_owned());
+        let now = self.bucket_state(tx, &restore.tenant, &target)?;
+        let (wanted, is_unlocking) = if restore.into.is_empty() {
+            restored(then, &now, restore.unlocks)
+        } else if now.row.is_none() {
+            (for_copies(then, &target), false)
+        } else {
+            return Ok(());
+        };
+        if is_first && *then != now && restore.into.is_empty() {
+            raise(&mut step.counts.buckets, true);
+            raise(&mut step.counts.unlocked, is_unlocking);
+            let describe = |state: &BucketState| {
+                Some(self.describe_settings(state.row.as_ref()?, state.settings.clone().unwrap_or_default()))
+            };
+            step.changes.push(wire::BucketChange { then: describe(then), now: describe(&now) });
+        }
+        self.put_bucket_state(tx, step, now, wanted)
+    }
+
+    /// Returns false if the bucket needs another step.
+    pub(super) fn close_bucket(&mut self, tx: &mut Tx<'_>, step: &mut Step<'_>, then: &BucketState) -> Result<bool> {
+        let (restore, name) = (step.restore, step.progress.bucket.clone());
+        let Some(row) = self.bucket(&restore.tenant, &name).ok().filter(|_| restore.into.is_empty()).cloned() else {
+            return Ok(true);
+        };
+        if restore.removes_newer && self.abort_newer_uploads(tx, row.id, restore.as_of_ms)? {
+            return Ok(false);
+        }
+        let now = self.bucket_state(tx, &restore.tenant, &name)?;
+        let Some((earlier, mut wanted)) = then.row.as_ref().zip(now.row.clone()) else {
+            if restore.removes_newer && row.objects == 0 && row.older_versions == 0 && !Self::has_uploads(tx, row.id)? {
+                self.put_bucket_state(tx, step, now, BucketState::default())?;
+            }
+            return Ok(true);
+        };
+        let frozen = self.ledger(&restore.tenant).and_then(|ledger| ledger.frozen.as_ref());
+        let was_frozen = frozen.is_some_and(|frozen| frozen.since_ms <= step.began_ms);
+        if was_frozen && restore.unlocks && earlier.lock.is_none() && !step.progress.has_lock {
+            wanted.lock = None;
+        }
+        let is_plain = was_frozen && row.older_versions == 0 && !step.progress.has_named;
+        if wanted.lock.is_none() && earlier.versioning() != Versioning::Enabled {
+            wanted.versioning = if is_plain { earlier.versioning } else { closest(earlier, &wanted).into() };
+        }
+        let lock = |row: &wire::BucketRow| row.lock.map(|lock| lock.default_retention);
+        raise(&mut step.counts.buckets_differing, (wanted.versioning, lock(&wanted)) != (earlier.versioning, lock(earlier)));
+        let wanted = BucketState { row: Some(wanted), settings: now.settings.clone() };
+        self.put_bucket_state(tx, step, now, wanted).map(|()| true)
+    }
+
+    /// Returns whether there was such an upload.
+    fn abort_newer_uploads(&mut self, tx: &mut Tx<'_>, bucket: u32, as_of_ms: u64) -> Result<bool> {
+        let rows = tx.scan(t::OPEN_UPLOADS, &t::rows_of(bucket), UPLOADS_READ)?;
+        let mut ids = rows.iter().map(|(key, _)| Ok(t::open_upload_of(key)?.1)).collect::<Result<Vec<_>>>()?;
+        ids.retain(|id| id.made().as_millis() > as_of_ms);
+        for id in ids.iter().take(UPLOADS_ABORTED) {
+            let row = tx.row(t::UPLOADS, &t::command_key(*id))?.unwrap_or_default();
+            self.drop_upload(tx, *id, &row)?;
+        }
+        Ok(ids.len() > UPLOADS_ABORTED)
+    }
+
+    /// The bucket that gets a restored version. If the version is older than the history of its bucket, the bucket may be
+    /// missing, or lack the versioning that the version needs.
+    pub(super) fn bucket_for(&mut self, tx: &mut Tx<'_>, step: &Step<'_>, needs_versions: bool) -> Result<BucketId> {
+        let (tenant, name) = (&step.restore.tenant, step.target());
+        let row = self.bucket(tenant, name).map_err(|_| {
+            invalid(format!(
+                "bucket {name} was deleted before the cluster kept the settings of buckets: create it with `clusterctl \
+                 --tenant {tenant} bucket create {name}`, and restore again"
+            ))
+        })?;
+        let id = BucketId(row.id);
+        if needs_versions && row.versioning() == Versioning::Never {
+            self.count(tx, id, |row| row.set_versioning(Versioning::Enabled))?;
+        }
+        Ok(id)
+    }
+
+    /// Creates, changes or deletes the target of the step. A bucket that is deleted must be empty.
+    fn put_bucket_state(&mut self, tx: &mut Tx<'_>, step: &Step<'_>, now: BucketState, wanted: BucketState) -> Result<()> {
+        let (tenant, name) = (&step.restore.tenant, step.target());
+        if now == wanted {
+            return Ok(());
+        }
+        if let Some(wanted_row) = wanted.row {
+            if now.row.is_none() {
+                self.add_bucket(tx, tenant, wire::BucketRow { name: name.to_owned(), profile: wanted_row.profile, ..Default::default() })?;
+            }
+            let id = self.bucket(tenant, name)?.id;
+            self.count(tx, BucketId(id), |row| {
+                let wire::BucketLock { retained_until_ms, holds, .. } = row.lock.unwrap_or_default();
+                row.lock = wanted_row.lock.map(|lock| wire::BucketLock { retained_until_ms, holds, ..lock });
+                (row.versioning, row.quota) = (wanted_row.versioning, wanted_row.quota);
+                row.is_quota_of_tenant = wanted_row.is_quota_of_tenant;
+            })?;
+            Self::put_settings(tx, id, &wanted.settings.unwrap_or_default());
+        } else {
+            self.delete_bucket(tx, wire::DeleteBucket { tenant: tenant.clone(), bucket: name.to_owned(), ..Default::default() })?;
+        }
+        let actor = wire::Actor { identity: "a restore".to_owned(), ..Default::default() };
+        let detail = wire::Restore { bucket: step.progress.bucket.clone(), ..step.restore.clone() }.to_string();
+        let event = history::event(tx, actor, "restore", &detail);
+        self.remember_bucket_state(tx, tenant, name, now, &event).map(drop)
+    }
+}
+
+/// The earlier state of a bucket, as far as it can be put back before the versions are. Also returns whether object lock has
+/// become stronger since.
+fn restored(then: &BucketState, now: &BucketState, unlocks: bool) -> (BucketState, bool) {
+    let (earlier, present) = match (&then.row, &now.row) {
+        (Some(earlier), Some(present)) => (earlier, present),
+        (Some(_), None) => return (then.clone(), false),
+        (None, _) => return (now.clone(), false),
+    };
+    let default = |row: &wire::BucketRow| row.lock.and_then(|lock| lock.default_retention);
+    let is_weaker = default(present).is_some_and(|old| is_weaker_default(default(earlier).unwrap_or_default(), old));
+    let default_retention = if is_weaker && !unlocks { default(present) } else { default(earlier) };
+    // Only operators set the longest retention, and their quotas stay, too.
+    let lock = present.lock.or(earlier.lock).map(|lock| wire::BucketLock { default_retention, ..lock });
+    let limited = if present.quota.is_some() && !present.is_quota_of_tenant { present } else { earlier };
+    let row = wire::BucketRow {
+        versioning: if lock.is_some() { Versioning::Enabled } else { closest(earlier, present) }.into(),
+        quota: limited.quota,
+        is_quota_of_tenant: limited.is_quota_of_tenant,
+        lock,
+        ..present.clone()
+    };
+    let is_unlocking = is_weaker || earlier.lock.is_none() && present.lock.is_some();
+    (BucketState { row: Some(row), settings: then.settings.clone() }, is_unlocking && unlocks)
+}
+
+/// The earlier versioning, but a bucket that may have versions can only be suspended.
+fn closest(earlier: &wire::BucketRow, present: &wire::BucketRow) -> Versioning {
+    match (earlier.versioning(), present.versioning()) {
+        (Versioning::Never, Versioning::Enabled | Versioning::Suspended) => Versioning::Suspended,
+        (versioning, _) => versioning,
+    }
+}
+
+/// A new bucket for copies of another one. Nothing expires in it, and nothing is locked.
+fn for_copies(then: &BucketState, name: &str) -> BucketState {
+    let row = then.row.as_ref().map(|row| wire::BucketRow { name: name.to_owned(), profile: row.profile, ..Default::default() });
+    let encrypts = then.settings.as_ref().is_some_and(|settings| settings.encrypts);
+    BucketState { row, settings: encrypts.then(|| wire::BucketSettings { encrypts, ..Default::default() }) }
+}

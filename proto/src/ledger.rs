@@ -1,0 +1,100 @@
+//! Actors, losses and restores, and their text forms. The audit log contains these texts, so they change only with a new level.
+
+use std::fmt;
+
+use crate::change::path;
+use crate::text::quoted;
+use crate::wire::{Actor, LedgerStatus, LossLimit, OnFullDisks, Quantity, Restore};
+use crate::{Serial, Timestamp};
+
+impl Quantity {
+    /// One version of this size.
+    pub fn version(bytes: u64) -> Self {
+        Self { versions: 1, bytes }
+    }
+
+    /// Adds `other`, saturating.
+    pub fn add(&mut self, other: Self) {
+        self.versions = self.versions.saturating_add(other.versions);
+        self.bytes = self.bytes.saturating_add(other.bytes);
+    }
+}
+
+impl LossLimit {
+    /// Whether these losses are above the limit.
+    pub fn is_exceeded_by(&self, lost: Quantity) -> bool {
+        self.versions.is_some_and(|max| lost.versions > max) || self.bytes.is_some_and(|max| lost.bytes > max)
+    }
+}
+
+impl LedgerStatus {
+    /// Whether the tenant's writes are refused, because its deleted versions take too much space.
+    pub fn is_refused(&self) -> bool {
+        self.uses_more_than(1)
+    }
+
+    /// Whether the tenant's deleted versions take more than half of the space that they may.
+    pub fn is_half_used(&self) -> bool {
+        self.uses_more_than(2)
+    }
+
+    fn uses_more_than(&self, divisor: u64) -> bool {
+        let is_above = |used: u64, max: Option<u64>| max.is_some_and(|max| used > max / divisor);
+        self.ledger.as_ref().is_some_and(|ledger| {
+            is_above(ledger.deleted_bytes, self.deleted_bytes_max) || is_above(ledger.row_bytes, self.row_bytes_max)
+        })
+    }
+}
+
+impl OnFullDisks {
+    /// The name in commands and in JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Undecided => "undecided",
+            Self::RefuseWrites => "refuse-writes",
+            Self::PurgeEarly => "purge-early",
+        }
+    }
+}
+
+/// `access key AKIA1`, `certificate 01ab of tenant/dijon`, or `expiry rules`.
+impl fmt::Display for Actor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { identity, serial, access_key } = self;
+        if !access_key.is_empty() {
+            write!(f, "access key {access_key}")
+        } else if !serial.is_empty() {
+            write!(f, "certificate {} of {identity}", Serial::new(serial))
+        } else {
+            f.write_str(if identity.is_empty() { "an unknown caller" } else { identity })
+        }
+    }
+}
+
+impl fmt::Display for LossLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let parts = [self.versions.map(|n| format!("{n} versions")), self.bytes.map(|n| format!("{n} bytes"))];
+        let parts: Vec<String> = parts.into_iter().flatten().collect();
+        if parts.is_empty() {
+            return f.write_str("none");
+        }
+        write!(f, "{} in 24 hours, then {}", parts.join(" or "), if self.suspends { "suspend" } else { "freeze" })
+    }
+}
+
+impl fmt::Display for Restore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { tenant, bucket, as_of_ms, removes_newer, into, unlocks } = self;
+        if bucket.is_empty() {
+            write!(f, "tenant {}", quoted(tenant))?;
+        } else {
+            write!(f, "bucket {}", path(tenant, bucket))?;
+        }
+        write!(f, " as of {}", Timestamp::from_millis(*as_of_ms))?;
+        if !into.is_empty() {
+            write!(f, ", into the new bucket {}", quoted(into))?;
+        }
+        f.write_str(if *removes_newer { ", deleting newer keys and versions" } else { "" })?;
+        f.write_str(if *unlocks { ", undoing later locks" } else { "" })
+    }
+}
