@@ -86,6 +86,11 @@ pub trait Connection: Clone + Send + Sync + 'static {
     /// The serial number of the peer's certificate.
     fn peer_serial(&self) -> &Serial;
 
+    /// The time until which the peer's certificate is valid. None where certificates have no end.
+    fn peer_certificate_end(&self) -> Option<Timestamp> {
+        None
+    }
+
     /// The address of the peer, for logs.
     fn peer_address(&self) -> String;
 

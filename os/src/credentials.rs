@@ -99,7 +99,7 @@ pub enum CredentialsError {
     },
     /// The certificate was issued by another authority.
     #[error(
-        "certificate {path} was not issued by the authority in {ca} ({reason}); take both files from the same cluster"
+        "certificate {path} was not issued by the authority in {ca} ({reason}); take both files from the same cluster, and check tls.ca and tls.certificate"
     )]
     WrongAuthority {
         /// The file of the certificate.
@@ -111,7 +111,7 @@ pub enum CredentialsError {
     },
     /// The key belongs to another certificate.
     #[error(
-        "key {key} does not belong to certificate {certificate}; issue both anew with `{}`",
+        "key {key} does not belong to certificate {certificate}; check tls.key and tls.certificate, or issue both anew with `{}`",
         .identity.issue_command()
     )]
     KeyMismatch {
@@ -185,10 +185,12 @@ impl Credentials {
     }
 
     fn load_at(paths: &CredentialPaths, now: Timestamp) -> Result<Self, CredentialsError> {
-        let chain = read_certificates(&paths.certificate)?;
-        let roots = read_roots(&paths.ca)?;
-        let key = PrivateKeyDer::from_pem_slice(read(&paths.key)?.as_bytes())
-            .map_err(|error| invalid(&paths.key, format!("it holds no private key ({error})")))?;
+        let chain = read_certificates(&paths.certificate).map_err(of_key("tls.certificate"))?;
+        let roots = read_roots(&paths.ca).map_err(of_key("tls.ca"))?;
+        let key = PrivateKeyDer::from_pem_slice(read(&paths.key).map_err(of_key("tls.key"))?.as_bytes())
+            .map_err(|error| {
+                invalid(&paths.key, format!("it holds no private key ({error}); check tls.key"))
+            })?;
         let own = chain.first().ok_or_else(|| invalid(&paths.certificate, "it holds no certificate"))?;
         let facts = certificate::read(own).map_err(|error| invalid(&paths.certificate, error.to_string()))?;
         check_validity(&facts, now, &paths.certificate)?;
@@ -389,6 +391,18 @@ fn check_key(
             })
         }
         Err(error) => Err(invalid(&paths.key, error.to_string())),
+    }
+}
+
+/// Adds the configuration key that names the file to an error.
+fn of_key(key: &str) -> impl Fn(CredentialsError) -> CredentialsError {
+    move |error| match error {
+        CredentialsError::Read { path, error } => CredentialsError::Read {
+            path,
+            error: io::Error::new(error.kind(), format!("{error}; check {key}")),
+        },
+        CredentialsError::Invalid { path, reason } => invalid(&path, format!("{reason}; check {key}")),
+        other => other,
     }
 }
 

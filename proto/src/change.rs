@@ -17,7 +17,7 @@ use crate::wire::command::Action;
 use crate::wire::{
     self, AccessKey, BeginTask, ChangeRequest, SetBucketLock, SetLock, SignedChange, TaskKind,
 };
-use crate::{CommandId, InvalidInput, Serial, Timestamp};
+use crate::{CommandId, Identity, InvalidInput, Level, Serial, Timestamp};
 
 impl ChangeRequest {
     /// Reads the bytes that are signed.
@@ -74,13 +74,29 @@ impl Change {
             | Self::GraceMs(_)
             | Self::LongestRetentionMs(_)
             | Self::ReleaseTimeMs(_)
+            | Self::RevokeHolder(_)
+            | Self::SetTimeBackMs(_)
             | Self::Revoke(_) => return None,
         })
     }
 
+    /// The level from which all servers know the change.
+    pub fn level(&self) -> Level {
+        match self {
+            Self::RevokeHolder(_) | Self::SetTimeBackMs(_) => Level::RECHECKS,
+            _ => Level::PROTECTION,
+        }
+    }
+
     /// A rate limit belongs to a tenant. It is no part of a new access key, and servers of level 2 refuse it there.
     fn is_shown(&self) -> bool {
-        !matches!(self, Self::AddAccessKey(AccessKey { rate_limit: Some(_), .. }))
+        match self {
+            Self::AddAccessKey(key) => key.rate_limit.is_none(),
+            Self::RevokeHolder(revoke) => {
+                revoke.identity.parse().is_ok_and(|holder: Identity| holder.to_string() == revoke.identity)
+            }
+            _ => true,
+        }
     }
 }
 
@@ -118,6 +134,16 @@ impl fmt::Display for Change {
                 Period(*ms)
             ),
             Self::Revoke(serial) => write!(f, "revoke certificate {} and its renewals", Serial::new(serial)),
+            Self::RevokeHolder(wire::RevokeHolder { identity, until_ms }) => write!(
+                f,
+                "revoke all certificates of {identity} that were issued until {}, and their renewals",
+                Timestamp::from_millis(*until_ms)
+            ),
+            Self::SetTimeBackMs(ms) => write!(
+                f,
+                "set cluster time back to the clocks of the metadata servers, at most to {}",
+                Timestamp::from_millis(*ms)
+            ),
             Self::AddMember(add) => write!(f, "add metadata server {} at {}", add.id, quoted(&add.address)),
             Self::RemoveMember(remove) => write!(f, "remove metadata server {}", remove.id),
             Self::DeleteTenant(delete) => {

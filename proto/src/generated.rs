@@ -684,6 +684,21 @@ pub struct ProtectionStatus {
     pub keys: ::prost::alloc::vec::Vec<KeyNotice>,
     #[prost(uint32, tag = "11")]
     pub keys_total: u32,
+    /// The median clock of the metadata servers. Cluster time stands still while it is ahead of this clock.
+    #[prost(uint64, tag = "20")]
+    pub clock_ms: u64,
+    /// The certificates of clients that end soon or have ended lately, as far as the leader has seen them; the earliest first.
+    #[prost(message, repeated, tag = "21")]
+    pub certificates: ::prost::alloc::vec::Vec<CertificateEnd>,
+}
+/// The end of the longest-lived certificate that a client has shown.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CertificateEnd {
+    /// Such as `tenant/dijon`.
+    #[prost(string, tag = "1")]
+    pub identity: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub end_ms: u64,
 }
 /// The key and the policy with which a node checks the capability tokens of clients.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1336,6 +1351,12 @@ pub struct ClusterInfoReply {
     /// Clients should spread lookups and listings over all voters.
     #[prost(bool, tag = "6")]
     pub follower_reads: bool,
+    /// For each identity, the time until which the certificates that were issued to it are revoked.
+    #[prost(btree_map = "string, uint64", tag = "7")]
+    pub revoked_holders: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Member {
@@ -3821,7 +3842,7 @@ pub struct ChangeRequest {
     /// Command ids within the change are empty.
     #[prost(
         oneof = "change_request::Change",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31"
     )]
     pub change: ::core::option::Option<change_request::Change>,
 }
@@ -3868,7 +3889,20 @@ pub mod change_request {
         PurgeDeleted(super::PurgeDeleted),
         #[prost(message, tag = "25")]
         Restore(super::Restore),
+        #[prost(message, tag = "30")]
+        RevokeHolder(super::RevokeHolder),
+        /// Lets cluster time go back to the clocks of the metadata servers, but not further than this time.
+        #[prost(uint64, tag = "31")]
+        SetTimeBackMs(u64),
     }
+}
+/// Revokes all certificates that were issued to an identity until a time, and their renewals.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeHolder {
+    #[prost(string, tag = "1")]
+    pub identity: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
 }
 /// Requests or approves a change, which is carried out once it has enough signatures. Idempotent.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5081,6 +5115,27 @@ pub struct ProtectionRow {
     /// The lower bound that keeps retention time from going backwards when time is held back.
     #[prost(uint64, tag = "13")]
     pub retention_ms_min: u64,
+    /// The following fields exist from level 3 on.
+    /// The part of `held_back_ms` that is undone if the clocks return to a time before `jumped_to_ms`.
+    #[prost(uint64, tag = "20")]
+    pub undoable_ms: u64,
+    #[prost(uint64, tag = "21")]
+    pub jumped_to_ms: u64,
+    /// The time to which cluster time last went back.
+    #[prost(message, optional, tag = "22")]
+    pub returned: ::core::option::Option<Witnessed>,
+    /// Operators have allowed cluster time to go back as far as this time; 0 otherwise.
+    #[prost(uint64, tag = "23")]
+    pub set_back_to_ms: u64,
+    /// Commands with older ids are refused, since their outcomes may have been dropped before cluster time was set back.
+    #[prost(uint64, tag = "24")]
+    pub command_ms_min: u64,
+    /// For each identity, the time until which the certificates that were issued to it are revoked.
+    #[prost(btree_map = "string, uint64", tag = "25")]
+    pub revoked_holders: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
 }
 /// A time, and the signed timestamps that attest it.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -1,5 +1,6 @@
 //! `cadoled ca`: the cluster's own certificates.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -10,8 +11,9 @@ use daemon::logging::init_log;
 use daemon::renewals::Renewals;
 use daemon::runtime;
 use daemon::signals::Signals;
+use env::Clock;
 use os::ca::{Authority, Token};
-use proto::{Identity, InvalidInput, NodeId, check_address};
+use proto::{Identity, InvalidInput, NodeId, Timestamp, check_address};
 
 use crate::config::Config;
 
@@ -136,10 +138,37 @@ pub fn run(command: &Command) -> anyhow::Result<String> {
         Command::Serve { dir, listen } => serve(Authority::open(dir)?, listen).map(|()| String::new()),
         Command::Issue(issue) => {
             let identity = issue.identity()?;
-            let paths = issue_into(&Authority::open(&issue.dir)?, &identity, issue.days, &issue.out)?;
-            Ok(format!("created {} and {}", paths.certificate.display(), paths.key.display()))
+            let authority = Authority::open(&issue.dir)?;
+            // The file that is replaced counts too, since an authority may have kept no copy of it.
+            let replaced = os::Certificate::open(&os::CredentialPaths::of(&issue.out, &identity).certificate);
+            let earlier = authority.issued().unwrap_or_default().into_iter().chain(replaced);
+            let paths = issue_into(&authority, &identity, issue.days, &issue.out)?;
+            let warning =
+                still_valid(earlier, &identity, &paths.certificate, os::clock::OsClock::new().wall());
+            Ok(format!("created {} and {}{warning}", paths.certificate.display(), paths.key.display()))
         }
     }
+}
+
+/// The lines about the earlier certificates of a holder that have not expired; empty if there are none.
+fn still_valid(
+    earlier: impl Iterator<Item = os::Certificate>,
+    holder: &Identity,
+    new: &Path,
+    now: Timestamp,
+) -> String {
+    let valid = earlier.filter(|known| known.identity == *holder && known.not_after >= now);
+    let ends: BTreeMap<_, _> = valid.map(|known| (known.serial, known.not_after)).collect();
+    if ends.is_empty() {
+        return String::new();
+    }
+    let lines: Vec<_> = ends.iter().map(|(serial, end)| format!("  {serial}  until {end}")).collect();
+    format!(
+        "\nthese earlier certificates of {holder} stay valid, unless they were revoked:\n{}\n\
+         to revoke them, once the new one is in use: clusterctl cert revoke-all {holder} --keep {}",
+        lines.join("\n"),
+        new.display()
+    )
 }
 
 fn serve(authority: Authority, listen: &str) -> anyhow::Result<()> {
@@ -193,4 +222,29 @@ pub fn issue_into(
     out: &Path,
 ) -> anyhow::Result<os::CredentialPaths> {
     Ok(authority.issue(identity, DAY * days, &[])?.write(out)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Only the certificates of the same holder that have not expired are named.
+    #[test]
+    fn earlier_certificates_are_named() {
+        let at = Timestamp::from_millis;
+        let known = |holder: &str, serial, end_ms| os::Certificate {
+            identity: holder.parse().unwrap(),
+            serial: proto::Serial::new(&[serial; 4]),
+            not_before: at(0),
+            not_after: at(end_ms),
+        };
+        let all = [known("tenant/a", 0x41, 9), known("tenant/a", 0x42, 10), known("writer/a", 0x43, 10)];
+        let text = |ms| still_valid(all.iter().cloned(), &all[0].identity, Path::new("new.crt"), at(ms));
+        assert_eq!(
+            ["41414141", "42424242", "43434343"].map(|serial| text(10).contains(serial)),
+            [false, true, false]
+        );
+        assert!(text(10).ends_with("clusterctl cert revoke-all tenant/a --keep new.crt"));
+        assert_eq!(text(11), "");
+    }
 }

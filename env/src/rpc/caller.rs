@@ -350,7 +350,7 @@ impl<E: Env> Caller<E> {
     async fn trusted_connection(&self, target: &Target) -> Result<Connected<E>, CallError> {
         let connected = self.connection(target).await?;
         let serial = connected.connection.peer_serial();
-        if !self.local.trust().is_revoked(serial) {
+        if !self.local.trust().refuses(&connected.connection) {
             return Ok(connected);
         }
         let (address, reason) = (target.address.clone(), format!("certificate {serial} is revoked"));

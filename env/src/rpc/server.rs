@@ -95,8 +95,9 @@ pub async fn serve<E: Env, H: Handler<E>>(
     // `_serving` is dropped with this future. Each connection waits for that.
     let (_serving, ended) = watch::channel(());
     while let Some(connection) = listener.accept().await {
+        local.trust().note_certificate(&connection);
         let serving = Serving {
-            was_revoked: local.trust().is_revoked(connection.peer_serial()),
+            was_revoked: local.trust().refuses(&connection),
             counted: Lock::default(),
             env: env.clone(),
             local: local.clone(),
@@ -164,7 +165,7 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
         // `_connected` is dropped with this future. Each request waits for that.
         let (_connected, gone) = watch::channel(());
         while let Ok((send, recv)) = self.connection.accept().await {
-            if !self.was_revoked && self.local.trust().is_revoked(self.connection.peer_serial()) {
+            if !self.was_revoked && self.local.trust().refuses(&self.connection) {
                 // The peer connects again. Then it shows a new certificate, or learns why it is refused.
                 return self.connection.close("the certificate is revoked");
             }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use env::rpc::Tally;
 use env::{Clock, DaemonEnv};
 use proto::grant::{GrantKey, Scope};
+use proto::limits::{CERTIFICATE_WARNING_MS, DAY_MS};
 use proto::wire::change_request::Change;
 use proto::wire::command::Action;
 use proto::wire::request::Call;
@@ -18,6 +19,10 @@ use crate::state::MetaState;
 
 /// Time for the leader to record a report of calls.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Most certificates of clients in the status.
+const CERTIFICATES_MAX: usize = 100;
+/// An expired certificate stays this long in the status. Its holder may have left for good.
+const EXPIRED_SHOWN_MS: u64 = 7 * DAY_MS;
 
 /// Reports the calls that this server has counted, until the service stops. The leader calls itself, so that the report has
 /// its certificate.
@@ -36,8 +41,28 @@ pub(super) async fn report_calls<E: DaemonEnv>(service: Service<E>) {
 impl<E: DaemonEnv> ServerState<E> {
     /// A number that changes with the answer to `ClusterInfo`.
     pub(super) fn info_version(&self) -> u64 {
-        let count = |state: &MetaState| state.revoked().len() + state.protection().former_members.len();
-        self.raft.members_version().wrapping_add(count(self.raft.replica().live().state()) as u64)
+        let sum = |state: &MetaState| {
+            let count = state.revoked().len() + state.protection().former_members.len();
+            state.protection().revoked_holders.values().fold(count as u64, |sum, ms| sum.wrapping_add(*ms))
+        };
+        self.raft.members_version().wrapping_add(sum(self.raft.replica().live().state()))
+    }
+
+    /// Adds the facts that are not in the state: the clocks, and the certificates that clients have shown.
+    pub(super) fn add_observations(&self, status: wire::ProtectionStatus) -> wire::ProtectionStatus {
+        let clock_ms = self.raft.median_wall().as_millis();
+        let soon = clock_ms.saturating_sub(EXPIRED_SHOWN_MS)..clock_ms.saturating_add(CERTIFICATE_WARNING_MS);
+        let ends = self.local.trust().certificate_ends().into_iter();
+        let mut certificates: Vec<_> = ends
+            .filter(|(_, end)| soon.contains(&end.as_millis()))
+            .map(|(holder, end)| wire::CertificateEnd {
+                identity: holder.to_string(),
+                end_ms: end.as_millis(),
+            })
+            .collect();
+        certificates.sort_by_key(|certificate| certificate.end_ms);
+        certificates.truncate(CERTIFICATES_MAX);
+        wire::ProtectionStatus { clock_ms, certificates, ..status }
     }
 
     /// Takes over the revocations and removed members of this server's state.
@@ -72,6 +97,10 @@ impl<E: DaemonEnv> ServerState<E> {
         sender: &Sender,
     ) -> Result<Reply, Failure> {
         let (_, change) = wire::ChangeRequest::parse(&sign.request)?;
+        if self.read_local(MetaState::level) < change.level() {
+            // Older servers cannot read the change, so it must not get into the log.
+            self.read_linearized(|state| Ok(state.check_level_of(&change)?)).await?;
+        }
         // Followers would refuse the rest of a change of voters that began without approval.
         let busy = |_| {
             Failure::new(

@@ -49,16 +49,21 @@ impl<E: DaemonEnv> ServerState<E> {
     }
 
     /// The time since this server first saw the signed time of its state. Followers call this, too, since they may lead later.
+    ///
+    /// The time does not count while the clocks are behind. Locks that are set meanwhile have too early a date, so the return
+    /// of the clocks has to count as a jump.
     pub(super) fn since_attested(&self) -> Duration {
         let Some(signed_ms) = self.raft.replica().live().state().witnessed_ms() else {
             return Duration::ZERO;
         };
+        let is_behind = self.raft.median_wall().as_millis().saturating_add(UNWITNESSED_MS_MAX) < signed_ms;
         let (now, mut seen) = (self.env.clock().now(), self.timekeeping.seen.lock());
-        seen.take_if(|(known_ms, _)| *known_ms != signed_ms);
+        seen.take_if(|(known_ms, _)| is_behind || *known_ms != signed_ms);
         now.since(seen.get_or_insert((signed_ms, now)).1)
     }
 
-    /// On the leader: begins protection, and has time signed if the last signatures are older than `age_ms`.
+    /// On the leader: begins protection, and has time signed if the last signatures are older than `age_ms`, or the
+    /// clocks have returned from the future.
     pub(super) async fn keep_time(&self, age_ms: u64) -> Result<(), Failure> {
         if !self.is_time_due(age_ms) {
             return Ok(());
@@ -77,7 +82,10 @@ impl<E: DaemonEnv> ServerState<E> {
         } else if self.is_time_due(age_ms) {
             let clocks =
                 self.genuine(self.ask_voters().await.into_iter().map(|reply| reply.clock), Statement::Clock);
-            if self.read_local(|state| state.majority_time(&clocks) > state.witnessed_ms()) {
+            let moves = |state: &MetaState| {
+                state.majority_time(&clocks) > state.witnessed_ms() || state.returned_time(&clocks).is_some()
+            };
+            if self.read_local(moves) {
                 let elapsed_ms = millis(self.since_attested());
                 self.propose(Action::WitnessTime(wire::WitnessTime { clocks, elapsed_ms })).await?;
             }
@@ -92,7 +100,8 @@ impl<E: DaemonEnv> ServerState<E> {
         let now_ms = self.raft.median_wall().as_millis();
         let is_due = |state: &MetaState| {
             state.level() >= Level::PROTECTION
-                && state.witnessed_ms().is_none_or(|signed_ms| now_ms > signed_ms.saturating_add(age_ms))
+                && (state.witnessed_ms().is_none_or(|signed_ms| now_ms > signed_ms.saturating_add(age_ms))
+                    || state.may_go_back_to(now_ms))
         };
         self.raft.leadership().leads && is_due(self.raft.replica().live().state())
     }

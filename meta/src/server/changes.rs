@@ -105,7 +105,9 @@ impl<E: DaemonEnv> ServerState<E> {
         } else {
             (needed.number(), SOFTWARE.to_owned())
         };
-        let proposed_ms = self.raft.wall().as_millis();
+        // Signed clocks bring their own time, which may be earlier than cluster time.
+        let is_time = matches!(action, Action::WitnessTime(_));
+        let proposed_ms = if is_time { 0 } else { self.raft.wall().as_millis() };
         let command = wire::Command { proposed_ms, level, software, caller, action: Some(action) };
         match self.propose_in_turn(command).await?.outcome {
             Some(Outcome::Failure(failure)) => Err(refused(failure)),

@@ -37,6 +37,7 @@ impl<E: DaemonEnv> ServerState<E> {
         });
         wire::ClusterInfoReply {
             revoked,
+            revoked_holders: self.read_local(|state| state.protection().revoked_holders.clone()),
             former_members,
             cluster_id: self.local.cluster().map(ClusterId::to_wire).unwrap_or_default(),
             leader_id: self.raft.leadership().leader.map_or(0, |leader| leader.0),

@@ -36,7 +36,7 @@ impl<E: DaemonEnv> ServerState<E> {
     /// The status without the disks.
     fn summary(&self, state: &MetaState, kv: &impl KvRead, term: u64) -> Result<wire::GetStatusReply, Error> {
         let mut reply = wire::GetStatusReply {
-            protection: state.protection_status(),
+            protection: state.protection_status().map(|status| self.add_observations(status)),
             cluster_time_ms: self.cluster_time_ms(),
             fullness: Some(self.options.fullness.into()),
             out_share_max_percent: self.options.detection.out_share_max_percent.into(),

@@ -10,7 +10,7 @@ use wire::outcome::Outcome;
 use crate::state::db::tables as t;
 use crate::state::db::tx::row;
 use crate::state::error::{Error, Result, invalid};
-use crate::state::parse::{TIME_MS_MAX, check_age, command_id, is_over};
+use crate::state::parse::{TIME_MS_MAX, command_id, is_over};
 use crate::state::protect::audit::Act;
 use crate::state::{MetaState, Pending, Tx, invariants};
 
@@ -76,7 +76,7 @@ impl MetaState {
         if let Some(stored) = tx.row::<wire::CommandRow>(t::COMMANDS, &t::command_key(id))? {
             return repeated(&action, stored);
         }
-        check_age(id, tx.now)?;
+        self.check_command_age(id)?;
         let result = self.audited(tx, action);
         let outcome = match &result {
             Ok(result) => wire::Outcome { outcome: Some(result.clone()) },
@@ -146,7 +146,8 @@ impl MetaState {
 
     /// Drops outcomes of commands that are no longer accepted, the oldest first.
     fn drop_expired(&mut self, tx: &mut Tx<'_>, limit: usize) -> Result<(), StorageError> {
-        let Some(oldest) = self.oldest_command.filter(|oldest| is_over(oldest.made(), tx.now)) else {
+        let settled = self.settled_time();
+        let Some(oldest) = self.oldest_command.filter(|oldest| is_over(oldest.made(), settled)) else {
             return Ok(());
         };
         // The scan begins at the oldest row, not at the table's start, where removed rows may still slow it down.
@@ -155,7 +156,7 @@ impl MetaState {
         self.oldest_command = None;
         for (place, (key, _)) in rows.into_iter().enumerate() {
             let id = t::command_of(&key)?;
-            if place >= limit || !is_over(id.made(), tx.now) {
+            if place >= limit || !is_over(id.made(), settled) {
                 self.oldest_command = Some(id);
                 break;
             }

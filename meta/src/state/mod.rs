@@ -193,7 +193,8 @@ impl MetaState {
         &self.totals
     }
 
-    /// Cluster time: the latest time that a leader has claimed, within the limit of [`protect::time`]. It never falls.
+    /// Cluster time: the latest time that a leader has claimed, within the limit of [`protect::time`]. It falls only when
+    /// wrong clocks are undone.
     pub fn cluster_time(&self) -> Timestamp {
         Timestamp::from_millis(self.totals.cluster_time_ms)
     }
@@ -205,7 +206,7 @@ impl MetaState {
 
     /// Whether expired outcomes wait to be dropped. An outcome expires when no command with its id is accepted after `now`.
     pub fn has_expired_commands(&self, now: Timestamp) -> bool {
-        self.oldest_command.is_some_and(|id| parse::is_over(id.made(), now.max(self.cluster_time())))
+        self.oldest_command.is_some_and(|id| parse::is_over(id.made(), self.settled_time_at(now)))
     }
 
     /// The number of slots that are being rebuilt.

@@ -19,7 +19,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use env::Rng;
+use env::{Clock, Rng};
 use proto::{Identity, Serial};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
@@ -32,6 +32,7 @@ use x509_cert::Certificate;
 use x509_cert::der::Decode;
 
 use crate::certificate::{URI_SCHEME, server_name};
+use crate::clock::OsClock;
 use crate::credentials::CredentialPaths;
 use crate::rng::OsRng;
 use crate::text;
@@ -206,7 +207,8 @@ impl Authority {
         extra_names: &[String],
     ) -> Result<Issued, AuthorityError> {
         let key = new_key(identity)?;
-        let certificate_pem = self.certify(identity, &key, random_serial(), start, validity, extra_names)?;
+        let serial = SerialNumber::from_slice(&new_serial(identity).to_wire());
+        let certificate_pem = self.certify(identity, &key, serial, start, validity, extra_names)?;
         Ok(Issued {
             identity: identity.clone(),
             ca_pem: self.certificate_pem.clone(),
@@ -345,6 +347,10 @@ fn common_name(name: String) -> DistinguishedName {
     let mut distinguished = DistinguishedName::new();
     distinguished.push(DnType::CommonName, name);
     distinguished
+}
+
+fn new_serial(identity: &Identity) -> Serial {
+    Serial::issue(identity, OsClock::new().wall(), OsRng::new().u64())
 }
 
 fn random_serial() -> SerialNumber {

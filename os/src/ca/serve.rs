@@ -27,7 +27,7 @@ use tokio::sync::Semaphore;
 use tracing::{debug, info, warn};
 
 use super::enrol::{SECRET_BYTES, TIMEOUT, Token, fingerprint, receive, send};
-use super::{Authority, AuthorityError, CLOCK_SKEW, KEY_MODE, io_error, random_serial, replace, write_new};
+use super::{Authority, AuthorityError, CLOCK_SKEW, KEY_MODE, io_error, new_serial, replace, write_new};
 use crate::clock::OsClock;
 use crate::rng::OsRng;
 use crate::signature;
@@ -135,7 +135,7 @@ impl Authority {
         let key = SubjectPublicKeyInfo::from_der(&join.public_key)?;
         // Of two requests at once, only one creates the file. A repeated request gets a renewal of the first certificate.
         let used = self.directory.join(TOKENS).join(format!("used-{:x}", fingerprint(&stored)));
-        match write_new(&used, &[random_serial().as_ref(), &join.public_key].concat(), KEY_MODE) {
+        match write_new(&used, &[&new_serial(&identity).to_wire()[..], &join.public_key].concat(), KEY_MODE) {
             Err(AuthorityError::Exists { .. }) => {}
             written => written?,
         }

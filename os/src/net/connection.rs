@@ -58,6 +58,10 @@ impl Connection for OsConnection {
         &self.peer.serial
     }
 
+    fn peer_certificate_end(&self) -> Option<proto::Timestamp> {
+        Some(self.peer.not_after)
+    }
+
     fn peer_address(&self) -> String {
         canonical(self.address).to_string()
     }

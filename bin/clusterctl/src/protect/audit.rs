@@ -13,19 +13,29 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::Session;
-use crate::output::{line, table};
+use crate::output::{Format, line, note, table};
 use crate::progress::spinner;
 
 /// No line of an export is longer.
 const LINE_BYTES_MAX: u64 = 64 * 1024;
+/// Most records that `ls` shows.
+const LISTED_MAX: u64 = 100_000;
+/// Records that `ls` reads at once, on its way from the newest to older ones.
+const BLOCK: u64 = 256;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// Show the newest records.
     Ls {
-        /// How many.
-        #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u64).range(1..=100_000))]
-        last: u64,
+        /// How many. Default: 50, or 100000 with --since.
+        #[arg(long, value_parser = clap::value_parser!(u64).range(1..=LISTED_MAX))]
+        last: Option<u64>,
+        /// Only the records from this time on.
+        #[arg(long, value_name = "TIME", value_parser = super::parse_time)]
+        since: Option<Timestamp>,
+        /// Also show the counts of successful calls. JSON always has them.
+        #[arg(long)]
+        calls: bool,
     },
     /// Print the records as JSON lines.
     Export {
@@ -160,7 +170,15 @@ impl Chain {
 
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<()> {
     match command {
-        Command::Ls { last } => list(session, last).await,
+        Command::Ls { last, since, calls } => {
+            let selection = Selection {
+                room: last.unwrap_or(if since.is_some() { LISTED_MAX } else { 50 }),
+                since_ms: since.map_or(0, Timestamp::as_millis),
+                with_calls: calls || session.format == Format::Json,
+                ..Selection::default()
+            };
+            list(session, selection).await
+        }
         Command::Export { after } => {
             read(session, |_| after, |record| Ok(line(&serde_json::to_string(&Line::of(record))?)))
                 .await
@@ -193,13 +211,55 @@ async fn read(
     Ok((newest, newest_hash))
 }
 
-async fn list(session: &Session, last: u64) -> anyhow::Result<()> {
-    let mut lines = Vec::new();
-    let keep = |record| {
-        lines.push(Line::of(record));
-        Ok(true)
-    };
-    read(session, |newest| newest.saturating_sub(last), keep).await?;
+/// Chooses the records that `ls` shows, from the newest to the oldest.
+#[derive(Default)]
+struct Selection {
+    room: u64,
+    since_ms: u64,
+    with_calls: bool,
+    lines: Vec<Line>,
+    has_hidden: bool,
+}
+
+impl Selection {
+    /// Returns whether older records are wanted.
+    fn offer(&mut self, record: wire::AuditRecord) -> bool {
+        if record.time_ms < self.since_ms {
+            return false;
+        }
+        if record.act == "calls" && record.refusal.is_empty() && !self.with_calls {
+            self.has_hidden = true;
+        } else {
+            self.lines.push(Line::of(record));
+        }
+        (self.lines.len() as u64) < self.room
+    }
+}
+
+async fn list(session: &Session, mut selection: Selection) -> anyhow::Result<()> {
+    let admin = session.admin().await?;
+    let mut end = admin.audit(u64::MAX).await?.newest;
+    while end > 0 {
+        let (start, mut block) = (end.saturating_sub(BLOCK), Vec::new());
+        let mut after = start;
+        while after < end {
+            let records = admin.audit(after).await?.records;
+            after = records.last().map(|record| record.number).filter(|last| *last > after).unwrap_or(end);
+            block.extend(records.into_iter().filter(|record| record.number <= end));
+        }
+        if block.is_empty() || !block.into_iter().rev().all(|record| selection.offer(record)) {
+            break;
+        }
+        end = start;
+    }
+    if selection.has_hidden {
+        note("counts of successful calls are left out: add --calls to see them");
+    }
+    let mut lines = selection.lines;
+    lines.reverse();
+    if lines.len() as u64 == LISTED_MAX {
+        note("older records are left out: `clusterctl audit export` prints all");
+    }
     let row = |line: Line| {
         vec![line.number.to_string(), line.time, line.actor, line.act, line.refusal, line.detail]
     };
@@ -275,6 +335,35 @@ mod tests {
             .add_export(bytes.as_ref())
             .and_then(|()| chain.finish())
             .map_or_else(|error| format!("{error:#}"), |_| "whole".into())
+    }
+
+    /// Counts of successful calls take no room in a listing, and the listing ends at the first record that is too old.
+    #[test]
+    fn a_listing_shows_actions() {
+        let shown = |mut selection: Selection| {
+            let records = [
+                (5, "calls", ""),
+                (4, "calls", "forbidden"),
+                (3, "calls", ""),
+                (2, "freeze", ""),
+                (1, "thaw", ""),
+            ];
+            let is_wanted = records.into_iter().all(|(time_ms, act, refusal)| {
+                selection.offer(wire::AuditRecord {
+                    time_ms,
+                    act: act.into(),
+                    refusal: refusal.into(),
+                    ..Default::default()
+                })
+            });
+            assert!(!is_wanted);
+            selection.lines.iter().map(|line| line.time_ms).collect::<Vec<_>>()
+        };
+        assert_eq!(shown(Selection { room: 2, ..Selection::default() }), [4, 2]);
+        assert_eq!(
+            shown(Selection { room: 9, since_ms: 3, with_calls: true, ..Selection::default() }),
+            [5, 4, 3]
+        );
     }
 
     /// An export verifies however it was saved. Every changed byte, gap, cut and rewritten chain is found.

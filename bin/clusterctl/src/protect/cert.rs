@@ -1,14 +1,16 @@
 //! `clusterctl cert`: revocation of certificates.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use proto::Serial;
+use anyhow::ensure;
+use env::Clock;
 use proto::wire::change_request::Change;
+use proto::{Identity, Serial, Timestamp, wire};
 use serde_json::json;
 
-use super::approval;
+use super::{approval, parse_time};
 use crate::Session;
-use crate::output::note;
+use crate::output::{count, note};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -20,20 +22,42 @@ pub(crate) enum Command {
         #[arg(long, short)]
         yes: bool,
     },
+    /// Revoke all certificates that were issued to a holder so far, and their renewals. Later ones are valid.
+    RevokeAll {
+        /// For example tenant/dijon, writer/dijon, gateway/s3-1 or operator/alice.
+        holder: Identity,
+        /// Only the certificates that were issued until this time.
+        #[arg(long, value_name = "TIME", value_parser = parse_time)]
+        until: Option<Timestamp>,
+        /// Only the certificates that were issued before this one.
+        #[arg(long, value_name = "FILE", conflicts_with = "until")]
+        keep: Option<PathBuf>,
+        /// Do not ask.
+        #[arg(long, short)]
+        yes: bool,
+    },
     /// List the serial numbers of revoked certificates.
-    Revoked,
+    Revoked {
+        /// List the holders whose certificates are revoked up to a time instead.
+        #[arg(long)]
+        holders: bool,
+    },
 }
 
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<()> {
     match command {
         Command::Revoke { certificate, yes } => {
             let serial = if certificate.contains(['.', '/']) {
-                let found = os::Certificate::open(Path::new(&certificate))?;
-                note(&format!("this is a certificate of {}", found.identity));
-                found.serial
+                let os::Certificate { identity, serial, .. } =
+                    os::Certificate::open(Path::new(&certificate))?;
+                note(&format!(
+                    "this is a certificate of {identity}. Any other one stays valid, also an earlier one that this file \
+                     has replaced; to revoke them all: clusterctl cert revoke-all {identity}"
+                ));
+                serial
             } else {
                 let serial: Serial = certificate.parse()?;
-                anyhow::ensure!(
+                ensure!(
                     serial.to_wire().len() == Serial::BYTES,
                     "a serial number has 32 digits: copy all of them, or name the file of the certificate"
                 );
@@ -41,21 +65,64 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
             };
             approval::request(session, Change::Revoke(serial.to_wire()), yes).await.map(drop)
         }
-        Command::Revoked => {
-            let admin = session.admin().await?;
-            // Only the leader answers this, and then the next question, too.
-            admin.tasks().await?;
-            let serials: Vec<_> = admin
-                .cluster_info()
-                .await?
-                .revoked
-                .iter()
-                .map(|serial| Serial::new(serial).to_string())
-                .collect();
-            session.format.print(&json!(serials), || {
-                if serials.is_empty() { "no certificate is revoked".to_owned() } else { serials.join("\n") }
-            });
-            Ok(())
+        Command::RevokeAll { holder, until, keep, yes } => {
+            let until_ms = match (until, keep) {
+                (Some(until), _) => until.as_millis(),
+                (None, Some(file)) => before(&os::Certificate::open(&file)?, &holder)?,
+                // A revocation is permanent, so one clock that is ahead must not date it.
+                (None, None) => {
+                    let cluster_time_ms = session.admin().await?.status().await?.cluster_time_ms;
+                    cluster_time_ms.min(os::clock::OsClock::new().wall().as_millis())
+                }
+            };
+            let revoke = wire::RevokeHolder { identity: holder.to_string(), until_ms };
+            approval::request(session, Change::RevokeHolder(revoke), yes).await.map(drop)
         }
+        Command::Revoked { holders } => list(session, holders).await,
     }
+}
+
+/// The last millisecond before a certificate of this holder was issued.
+fn before(kept: &os::Certificate, holder: &Identity) -> anyhow::Result<u64> {
+    ensure!(kept.identity == *holder, "--keep names a certificate of {}, not of {holder}", kept.identity);
+    let issued_ms = kept.serial.issued().as_millis();
+    ensure!(
+        issued_ms > 0,
+        "--keep needs a certificate from cadoled 0.3.0 or later: issue one with `{}`",
+        holder.issue_command()
+    );
+    Ok(issued_ms - 1)
+}
+
+async fn list(session: &Session, holders: bool) -> anyhow::Result<()> {
+    let admin = session.admin().await?;
+    // Only the leader answers this, and then the next question, too.
+    admin.tasks().await?;
+    let wire::ClusterInfoReply { revoked, revoked_holders, .. } = admin.cluster_info().await?;
+    let (value, lines, none): (serde_json::Value, Vec<_>, _) = if holders {
+        let value = |(holder, ms): (&String, &u64)| json!({ "holder": holder, "until_ms": ms });
+        let line =
+            |(holder, ms): (&String, &u64)| format!("{holder}  issued until {}", Timestamp::from_millis(*ms));
+        (
+            revoked_holders.iter().map(value).collect(),
+            revoked_holders.iter().map(line).collect(),
+            "no holder is revoked",
+        )
+    } else {
+        if !revoked_holders.is_empty() {
+            let holders = count(revoked_holders.len() as u64, "holder");
+            note(&format!(
+                "the certificates of {holders} are revoked up to a time: clusterctl cert revoked --holders"
+            ));
+        }
+        let serials: Vec<_> = revoked.iter().map(|serial| Serial::new(serial).to_string()).collect();
+        let none = if revoked_holders.is_empty() {
+            "no certificate is revoked"
+        } else {
+            "no serial number is revoked"
+        };
+        (json!(serials), serials, none)
+    };
+    session.format.print(&value, || if lines.is_empty() { none.to_owned() } else { lines.join("\n") });
+    Ok(())
 }

@@ -6,7 +6,8 @@ pub(crate) mod cert;
 pub(crate) mod lock;
 pub(crate) mod undelete;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
+use proto::limits::UNWITNESSED_MS_MAX;
 use proto::time::Period;
 use proto::wire::change_request::Change;
 use proto::{Timestamp, wire};
@@ -14,6 +15,7 @@ use serde_json::json;
 
 use crate::Session;
 use crate::output::{count, note, size};
+use crate::question::confirm_period;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -40,7 +42,7 @@ enum Command {
     },
     /// Set how long deleted objects can be restored. It applies to objects that are deleted already, too.
     Grace {
-        /// For example 7d. With 0s, deletions are final.
+        /// For example 7d or 1month; m means minutes. With 0s, deletions are final.
         #[arg(value_parser = parse_period)]
         period: Period,
     },
@@ -52,6 +54,8 @@ enum Command {
     },
     /// Let the time that was held back count for retentions. Compare the clocks with an independent source first.
     ReleaseTime,
+    /// Set cluster time back to the clocks of the metadata servers, after they were ahead. Correct the clocks first.
+    SetTimeBack,
 }
 
 /// Shows the settings, or signs a change of them.
@@ -62,15 +66,35 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         show(session, &protection);
         return Ok(());
     };
+    let wire::Safeguards { grace_ms, longest_retention_ms, .. } = protection.safeguards.unwrap_or_default();
+    let confirm = |what, before_ms, period| {
+        confirm_period(session, arguments.yes, what, Some(Period(before_ms)), period)
+    };
     let change = match command {
         Command::TwoPersons { off } => Change::NeedsTwoPersons(!off),
         Command::Grants { off } => Change::NeedsGrants(!off),
-        Command::Grace { period } => Change::GraceMs(period.0),
-        Command::LongestRetention { period } => Change::LongestRetentionMs(period.0),
+        Command::Grace { period } => Change::GraceMs(confirm("the grace period", grace_ms, period)?.0),
+        Command::LongestRetention { period } => {
+            Change::LongestRetentionMs(confirm("the longest retention", longest_retention_ms, period)?.0)
+        }
         Command::ReleaseTime if protection.held_back_ms == 0 => bail!("no time is held back"),
         Command::ReleaseTime => {
             note(&format!("cluster time is {}", Timestamp::from_millis(status.cluster_time_ms)));
             Change::ReleaseTimeMs(protection.held_back_ms)
+        }
+        Command::SetTimeBack => {
+            let [time, clock] = [status.cluster_time_ms, protection.clock_ms].map(Timestamp::from_millis);
+            ensure!(
+                protection.clock_ms > 0,
+                "the leader cannot set time back: upgrade the cluster to 0.3.0 or later"
+            );
+            note(&format!("cluster time is {time}, and the clocks of the metadata servers say {clock}"));
+            ensure!(
+                protection.clock_ms.saturating_add(UNWITNESSED_MS_MAX) < status.cluster_time_ms,
+                "cluster time is not ahead of these clocks: if they are wrong, correct them first"
+            );
+            // The clocks may differ a little from their median.
+            Change::SetTimeBackMs(protection.clock_ms.saturating_sub(UNWITNESSED_MS_MAX))
         }
     };
     approval::request(session, change, arguments.yes).await.map(drop)
@@ -111,9 +135,7 @@ fn show(session: &Session, protection: &wire::ProtectionStatus) {
 }
 
 pub(crate) fn parse_period(text: &str) -> Result<Period, String> {
-    let period =
-        humantime::parse_duration(text).ok().and_then(|period| u64::try_from(period.as_millis()).ok());
-    period.map(Period).ok_or_else(|| "write a number and a unit, for example 12h, 30d or 10y".to_owned())
+    text.parse().map_err(|error: proto::InvalidInput| error.to_string())
 }
 
 /// A time needs its zone: an hour's error would restore the wrong objects.

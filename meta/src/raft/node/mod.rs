@@ -152,7 +152,7 @@ impl<E: DaemonEnv> RaftNode<E> {
         let backups =
             Arc::new(Backups::new(env.kvs().clone(), user.clone(), root.clone(), machine.replica().clone()));
         let guard = Arc::new(Guard::new(env.clone(), id, root, machine.replica().clone()));
-        let steady = SteadyClock::start(env.clock());
+        let steady = SteadyClock::start(env.clock(), machine.replica().live().state().cluster_time());
         let append_timeout = timings.election_min.max(Duration::from_secs(1));
         let network = Network::new(id, env.clone(), caller, peers.clone(), append_timeout);
         let core = Core::start(env.clone(), id.0, config, network, log.clone(), machine.clone()).await?;

@@ -1,6 +1,6 @@
 //! The median clock of the members.
 //!
-//! Cluster time never falls. If a wrong clock put a time in the future into it, cluster time would stand still until then, and
+//! Cluster time does not follow a clock backwards. If a wrong clock put a time in the future into it, cluster time would stand still until then, and
 //! delay everything that waits for it. So a leader asks for the members' clocks with each append, and follows the median clock.
 
 use std::collections::BTreeMap;
@@ -21,8 +21,9 @@ impl SteadyClock {
     /// The most that the wall clock may gain on the monotonic clock, besides a thousandth for drift.
     const LEAD_MAX: Duration = Duration::from_hours(24);
 
-    pub(crate) fn start(clock: &impl Clock) -> Self {
-        Self { wall: clock.wall(), at: clock.now() }
+    /// A clock that is behind `cluster_time` at the start can be corrected later.
+    pub(crate) fn start(clock: &impl Clock, cluster_time: Timestamp) -> Self {
+        Self { wall: clock.wall().max(cluster_time), at: clock.now() }
     }
 
     /// The wall clock, as far as the time since the start makes it credible.

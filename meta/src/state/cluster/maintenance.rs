@@ -16,12 +16,12 @@ impl MetaState {
         &self.upkeep
     }
 
-    /// The time by which grants are judged when nodes search for orphans. This is cluster time, but for some days after a
+    /// The time by which grants are judged when nodes search for orphans. This is settled time, but for some days after a
     /// restore it stays at the time of the restored state. So the shards of the objects that were lost can still be salvaged.
     pub fn orphan_time(&self) -> Timestamp {
-        let restoration = self.upkeep.restoration;
-        let keeping = restoration.filter(|last| self.totals.cluster_time_ms < last.orphans_kept_until_ms);
-        keeping.map_or(self.cluster_time(), |last| Timestamp::from_millis(last.state_ms))
+        let (restoration, settled) = (self.upkeep.restoration, self.settled_time());
+        let keeping = restoration.filter(|last| settled.as_millis() < last.orphans_kept_until_ms);
+        keeping.map_or(settled, |last| settled.min(Timestamp::from_millis(last.state_ms)))
     }
 
     pub(crate) fn record_backup(&mut self, tx: &mut Tx<'_>, note: wire::NoteBackup) -> Result<Outcome> {

@@ -99,7 +99,12 @@ impl fmt::Display for Invariant {
 ///
 /// The first invariant that does not hold; those of the store.
 pub(super) fn check(state: &MetaState, before: &wire::Totals, tx: &Tx<'_>) -> Result<(), StorageError> {
-    check_progress(before, &state.totals)?;
+    let cluster_time_ms = state.totals.cluster_time_ms;
+    if state.protection().returned.as_ref().is_some_and(|returned| returned.time_ms == cluster_time_ms) {
+        check_progress(&wire::Totals { cluster_time_ms, ..before.clone() }, &state.totals)?;
+    } else {
+        check_progress(before, &state.totals)?;
+    }
     if tx.has_changes() { books::check(state, before, tx) } else { Ok(()) }
 }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use proto::commands::Approval;
-use proto::limits::REVOKED_MAX;
 use proto::time::Period;
 use proto::{CommandId, ErrorCode, Failure, Identity, InvalidInput, Serial, Timestamp, wire};
 use wire::ChangeRequest;
@@ -15,7 +14,6 @@ use wire::outcome::Outcome;
 use super::audit::Act;
 use crate::state::db::tables as t;
 use crate::state::error::{Result, invalid, refuse};
-use crate::state::parse::check_age;
 use crate::state::tenants::next_id;
 use crate::state::{MetaState, Tx};
 
@@ -45,10 +43,12 @@ impl Request {
                 | Change::NeedsGrants(_)
                 | Change::GraceMs(_)
                 | Change::ReleaseTimeMs(_)
+                | Change::SetTimeBackMs(_)
                 | Change::AddMember(_)
                 | Change::RemoveMember(_) => true,
                 Change::LongestRetentionMs(_)
                 | Change::Revoke(_)
+                | Change::RevokeHolder(_)
                 | Change::DeleteTenant(_)
                 | Change::DeleteBucket(_)
                 | Change::SetBucketLock(_)
@@ -61,7 +61,7 @@ impl Request {
 /// The number of operators who have to sign a change.
 pub(super) fn signatures_needed(change: &Change, now: wire::Safeguards) -> usize {
     let needs_two = match change {
-        Change::NeedsTwoPersons(true) | Change::NeedsGrants(true) | Change::Revoke(_) => false,
+        Change::NeedsTwoPersons(true) | Change::NeedsGrants(true) => false,
         Change::NeedsGrants(false) => now.needs_grants,
         Change::GraceMs(ms) if *ms >= now.grace_ms => false,
         _ => now.needs_two_persons,
@@ -145,7 +145,9 @@ impl MetaState {
             | Change::GraceMs(_)
             | Change::LongestRetentionMs(_)
             | Change::ReleaseTimeMs(_)
-            | Change::Revoke(_) => (self.operators_needed(change) > 1, "this setting"),
+            | Change::SetTimeBackMs(_)
+            | Change::RevokeHolder(_)
+            | Change::Revoke(_) => (self.operators_needed(change, None) > 1, "this setting"),
         };
         if weakens_protection && self.safeguards().needs_two_persons {
             Err(approval_needed(act))
@@ -171,20 +173,27 @@ impl MetaState {
     pub(crate) fn sign_change(&mut self, tx: &mut Tx<'_>, sign: wire::SignChange) -> Result<Outcome> {
         self.protected()?;
         let signature = sign.signature.unwrap_or_default();
-        let signer = self.operators([&signature], tx.now).pop_first();
+        // Certificates may have expired by the very time that the change corrects.
+        let now = match ChangeRequest::parse(&sign.request) {
+            Ok((_, change @ Change::SetTimeBackMs(ms))) if self.level() >= change.level() => {
+                tx.now.min(Timestamp::from_millis(ms))
+            }
+            _ => tx.now,
+        };
+        let signer = self.operators([&signature], now).pop_first();
         let signer = signer.ok_or_else(|| {
             refuse(ErrorCode::Forbidden, "only operators with a valid certificate sign changes")
         })?;
         let (id, mut request) = self.find_request(sign.request, &signer)?;
         let answer =
             |request: Request| Outcome::SignChange(wire::SignChangeReply { change: Some(request.signed) });
-        let earlier = self.operators(&request.signed.signatures, tx.now);
+        let earlier = self.operators(&request.signed.signatures, now);
         if request.signed.is_done() || earlier.contains(&signer) {
             return Ok(answer(request));
         }
         tx.caller.clone_from(&signature.holder);
         request.signed.signatures.push(signature);
-        if earlier.len() + 1 >= self.operators_needed(&request.change) {
+        if earlier.len() + 1 >= self.operators_needed(&request.change, Some(&signer)) {
             self.carry_out(tx, &request.change)?;
             request.signed.done_index = tx.version.0;
         }
@@ -200,13 +209,26 @@ impl MetaState {
         Ok(answer(request))
     }
 
-    /// The second half of the list of revocations takes two operators. Otherwise a stolen certificate could fill the list, and
-    /// could then not be revoked itself.
-    fn operators_needed(&self, change: &Change) -> usize {
+    /// The number of operators who have to sign a change, if `signer` is one of them.
+    fn operators_needed(&self, change: &Change, signer: Option<&Identity>) -> usize {
         match change {
-            Change::Revoke(_) if self.revoked.len() >= REVOKED_MAX / 2 => 2,
+            Change::Revoke(_) | Change::RevokeHolder(_) => {
+                1 + usize::from(!self.may_revoke_alone(change, signer))
+            }
             _ => signatures_needed(change, self.safeguards()),
         }
+    }
+
+    /// Refuses a change that some servers may not know yet.
+    pub(crate) fn check_level_of(&self, change: &Change) -> Result<(), Failure> {
+        if self.level() >= change.level() {
+            return Ok(());
+        }
+        let sentence = format!(
+            "this change needs level {}: upgrade all daemons, then run `clusterctl upgrade finalize`",
+            change.level()
+        );
+        Err(Failure::new(ErrorCode::UpgradeNeeded, sentence))
     }
 
     /// The known request with these bytes, or a new one.
@@ -216,6 +238,7 @@ impl MetaState {
         }
         let (number, _) = next_id(self.protection.next_change, "requests")?;
         let (id, new) = Request::parse(wire::SignedChange { number, request, ..Default::default() })?;
+        self.check_level_of(&new.change)?;
         if ChangeRequest::lapses(id) < self.cluster_time() {
             return Err(refuse(
                 ErrorCode::CommandExpired,
@@ -229,11 +252,11 @@ impl MetaState {
             }
             Some(known) => Ok((id, known.clone())),
             None => {
-                check_age(id, self.cluster_time())?;
+                self.check_command_age(id)?;
                 let name = signer.to_string();
                 let waiting =
                     self.waiting_changes().filter(|signed| signed.signers().contains(&name.as_str()));
-                if waiting.count() >= WAITING_MAX && self.operators_needed(&new.change) > 1 {
+                if waiting.count() >= WAITING_MAX && self.operators_needed(&new.change, Some(signer)) > 1 {
                     return Err(invalid(format!(
                         "{WAITING_MAX} requests of {signer} wait already: have some approved, or reject them"
                     )));
@@ -254,16 +277,27 @@ impl MetaState {
             .find(|(_, request)| request.signed.number == number && !request.signed.is_done());
         let found = found.map(|(id, request)| (*id, request.clone()));
         let (id, mut request) = found.ok_or_else(|| invalid(format!("request {number} is not pending")))?;
+        self.check_rejection(&request.change, tx.caller.as_ref())?;
         request.signed.is_rejected = true;
         self.put_request(tx, id, request);
         Ok(Outcome::Done(true))
+    }
+
+    /// Rejects the pending requests that were made after the present cluster time. They would not lapse.
+    pub(super) fn reject_future_requests(&mut self, tx: &mut Tx<'_>) {
+        for (id, request) in self.requests.iter_mut() {
+            if id.made() > tx.now && !request.signed.is_done() {
+                request.signed.is_rejected = true;
+                tx.put(t::CHANGES, t::command_key(*id), &request.signed);
+            }
+        }
     }
 
     /// Stores a request, and drops those that have lapsed.
     fn put_request(&mut self, tx: &mut Tx<'_>, id: CommandId, request: Request) {
         tx.put(t::CHANGES, t::command_key(id), &request.signed);
         self.requests.insert(id, request);
-        let now = tx.now;
+        let now = self.settled_time();
         for (id, _) in self
             .requests
             .extract_if(.., |id, request| ChangeRequest::lapses(*id) < now && !request.is_proof())
@@ -281,7 +315,9 @@ impl MetaState {
             Change::GraceMs(ms) => safeguards.grace_ms = *ms,
             Change::LongestRetentionMs(ms) => safeguards.longest_retention_ms = *ms,
             Change::ReleaseTimeMs(ms) => self.release_time(tx, *ms)?,
+            Change::SetTimeBackMs(ms) => self.allow_set_back(tx, *ms)?,
             Change::Revoke(serial) => self.revoke(tx, Serial::new(serial))?,
+            Change::RevokeHolder(revoke) => self.revoke_holder(tx, revoke)?,
             // The signed request has the id, and is applied only once.
             change => {
                 let command =
@@ -299,24 +335,9 @@ impl MetaState {
             .checked_sub(ms)
             .ok_or_else(|| invalid(format!("only {} are held back", Period(held_ms))))?;
         self.change_protection(tx, |row| {
-            (row.held_back_ms, row.has_several_witnesses) = (left_ms, row.voters.len() > 1)
+            (row.held_back_ms, row.has_several_witnesses) = (left_ms, row.voters.len() > 1);
+            row.undoable_ms = row.undoable_ms.min(left_ms);
         });
-        Ok(())
-    }
-
-    fn revoke(&mut self, tx: &mut Tx<'_>, serial: Serial) -> Result<()> {
-        if tx.caller.as_ref().is_some_and(|caller| Serial::new(&caller.serial) == serial) {
-            return Err(invalid(
-                "this is your own certificate: issue a new one, and revoke the old one with it",
-            ));
-        }
-        if self.revoked.len() >= REVOKED_MAX {
-            return Err(invalid(format!(
-                "{REVOKED_MAX} certificates are revoked already: the cluster needs a new authority"
-            )));
-        }
-        tx.put_bytes(t::REVOKED, t::revoked_key(&serial), serial.to_wire());
-        self.revoked.insert(serial);
         Ok(())
     }
 }

@@ -6,6 +6,7 @@
 //! | [`lock`] | a locked version is not deleted |
 //! | [`deleted`], [`undelete`] | a deleted version can be restored during its grace |
 //! | [`changes`] | operators sign the changes that weaken protection |
+//! | [`revocations`] | one operator can stop a client, but no server, node or other operator |
 //! | [`audit`] | administrative acts leave a chain of records |
 //! | [`allowance`] | a tenant adds a limited number of bytes to the audit on one day |
 //! | [`drops`] | a node learns from each server which shards are still needed |
@@ -19,6 +20,7 @@ pub mod changes;
 pub mod deleted;
 pub mod drops;
 pub(super) mod lock;
+pub(super) mod revocations;
 pub mod successor;
 pub mod time;
 pub mod undelete;
@@ -87,6 +89,7 @@ impl MetaState {
             full_ms: self.full_ms(),
             changes_waiting: u32::try_from(self.waiting_changes().count()).unwrap_or(u32::MAX),
             alarm: self.protection.alarm.clone(),
+            ..Default::default()
         })
     }
 
@@ -151,6 +154,6 @@ impl MetaState {
     /// The signer, unless its certificate is revoked.
     fn signer(&self, signature: &wire::Signature) -> Option<Identity> {
         let holder = signature.holder.as_ref()?;
-        holder.identity.parse().ok().filter(|_| !self.revoked.contains(&Serial::new(&holder.serial)))
+        holder.identity.parse().ok().filter(|_| !self.is_revoked(holder))
     }
 }

@@ -15,8 +15,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, Table};
 use proto::commands::{Signed, attested};
+use proto::limits::UNWITNESSED_MS_MAX;
 use proto::text::quoted;
-use proto::{BucketId, ErrorCode, GroupId, Statement, wire};
+use proto::{BucketId, ErrorCode, GroupId, Statement, Timestamp, wire};
 use wire::change_request::Change;
 use wire::{ChangeRequest, LockMode, ObjectRow};
 
@@ -54,11 +55,55 @@ pub struct Comparison<'a> {
     new: &'a MetaState,
     /// The shortest grace between the two states.
     grace_ms: u64,
+    /// The earliest cluster time between the two states.
+    earliest_ms: u64,
+    /// The snapshot's state, with the latest retention time between the two states.
+    at_latest: MetaState,
     passes: &'static [(Side, Table)],
     range: KeyRange,
     /// The sum of the hashes of all references, less those of the rows that they refer to.
     balance: u64,
     secret: u128,
+}
+
+/// How far cluster time may have gone back between the two states.
+struct Return {
+    /// The earliest cluster time.
+    earliest: Timestamp,
+    /// The latest cluster time from which operators have set it back; 0 if they have not.
+    latest_ms: u64,
+    /// The held-back time that may have been undone.
+    undone_ms: u64,
+    /// The times to which operators have allowed it to go back. [`signed_changes`] checks their signatures.
+    allowed_ms: Vec<u64>,
+}
+
+impl Return {
+    fn between(own: &MetaState, new: &MetaState) -> Self {
+        let (before, after, own_ms) = (own.protection(), new.protection(), own.totals.cluster_time_ms);
+        let signed = changed_requests(own, new).filter_map(|(id, request)| match request.change {
+            Change::SetTimeBackMs(ms) if request.is_proof() => {
+                Some((ms, ChangeRequest::lapses(*id).as_millis()))
+            }
+            _ => None,
+        });
+        let pending = (before.set_back_to_ms > 0)
+            .then(|| (before.set_back_to_ms, own_ms.saturating_add(UNWITNESSED_MS_MAX)));
+        let (allowed_ms, latest_ms): (Vec<_>, Vec<_>) = signed.chain(pending).unzip();
+        let latest_ms = latest_ms.into_iter().max().unwrap_or(0);
+        let mut earliest_ms = allowed_ms.iter().copied().fold(own_ms, u64::min);
+        let mut undone_ms = latest_ms.saturating_sub(earliest_ms);
+        let returned = after.returned.as_ref().filter(|_| after.returned != before.returned);
+        if returned.is_some_and(|time| own.undoes_jump(time.time_ms) && is_signed(own, time)) {
+            earliest_ms = earliest_ms.min(own.settled_time().as_millis());
+            undone_ms = undone_ms.max(before.undoable_ms);
+        }
+        Self { earliest: Timestamp::from_millis(earliest_ms), latest_ms, undone_ms, allowed_ms }
+    }
+}
+
+fn is_signed(own: &MetaState, time: &wire::Witnessed) -> bool {
+    own.seconded_time(&time.testimonies) >= Some(time.time_ms)
 }
 
 fn require(holds: bool, problem: impl Into<String>) -> Result<()> {
@@ -76,7 +121,8 @@ impl<'a> Comparison<'a> {
             new.cluster_id() == own.cluster_id() && new.level() >= own.level() && new.is_protected(),
             "it has no protection",
         )?;
-        let (weakest, released_ms) = signed_changes(own, new)?;
+        let back = Return::between(own, new);
+        let (weakest, released_ms) = signed_changes(own, new, back.earliest)?;
         let found = new.safeguards();
         let is_kept = found.needs_two_persons >= weakest.needs_two_persons
             && found.needs_grants >= weakest.needs_grants
@@ -88,11 +134,19 @@ impl<'a> Comparison<'a> {
             "it changes the voters without approval",
         )?;
         let is_known = |id: &u64| after.contains(id) || new.protection.former_members.contains(id);
+        let stays_revoked =
+            |(holder, until_ms)| new.protection.revoked_holders.get::<String>(holder) >= Some(until_ms);
         require(
-            own.revoked.is_subset(&new.revoked) && own.protection.former_members.iter().all(is_known),
+            own.revoked.is_subset(&new.revoked)
+                && own.protection.revoked_holders.iter().all(stays_revoked)
+                && own.protection.former_members.iter().all(is_known),
             "it forgets a revocation",
         )?;
-        check_time(own, new, released_ms)?;
+        check_time(own, new, released_ms, &back)?;
+        let held_ms = own.protection.held_back_ms.saturating_sub(released_ms.unwrap_or(0));
+        let mut at_latest = new.clone();
+        at_latest.protection.retention_ms_min =
+            new.protection.retention_ms_min.max(back.latest_ms.saturating_sub(held_ms));
         let code =
             |state: &'a MetaState, group| state.map.profiles().get(&state.map.groups().get(group)?.profile);
         require(
@@ -106,6 +160,8 @@ impl<'a> Comparison<'a> {
             own,
             new,
             grace_ms: weakest.grace_ms,
+            earliest_ms: back.earliest.as_millis(),
+            at_latest,
             passes: PASSES,
             range: t::whole_table(),
             balance: 0,
@@ -117,9 +173,11 @@ impl<'a> Comparison<'a> {
     pub fn signed(&self) -> Vec<Signed<'a>> {
         let (own, new) = (self.own.protection(), self.new.protection());
         let mut signed = Vec::new();
-        for (known, found, statement) in
-            [(&own.time, &new.time, Statement::Clock as fn(_) -> _), (&own.full, &new.full, Statement::Full)]
-        {
+        for (known, found, statement) in [
+            (&own.time, &new.time, Statement::Clock as fn(_) -> _),
+            (&own.returned, &new.returned, Statement::Clock),
+            (&own.full, &new.full, Statement::Full),
+        ] {
             signed.extend(
                 found
                     .iter()
@@ -165,7 +223,7 @@ impl<'a> Comparison<'a> {
     fn check_record(&self, new: &dyn KvRead, key: &[u8], value: Bytes) -> Result<()> {
         let record: wire::AuditRecord = decode(t::AUDIT, value.clone())?;
         let is_kept = record.number > self.new.totals.audit_dropped && new.get(t::AUDIT, key)? == Some(value);
-        require(is_kept || self.new.may_drop_record(&record), "it changes the audit")
+        require(is_kept || self.at_latest.may_drop_record(&record), "it changes the audit")
     }
 
     fn check_version(
@@ -176,7 +234,7 @@ impl<'a> Comparison<'a> {
         key: &Bytes,
         old: &ObjectRow,
     ) -> Result<()> {
-        let now = self.new.retention_time();
+        let now = self.at_latest.retention_time();
         let strict = old
             .lock()
             .retention
@@ -184,8 +242,7 @@ impl<'a> Comparison<'a> {
         let until_ms = strict.map_or(0, |retention| retention.until_ms);
         let is_free = until_ms <= now.as_millis();
         // The version cannot have been deleted earlier.
-        let earliest_ms =
-            if table == t::DELETED { old.deleted_ms } else { until_ms.max(self.own.totals.cluster_time_ms) };
+        let earliest_ms = if table == t::DELETED { old.deleted_ms } else { until_ms.max(self.earliest_ms) };
         let is_possible = match self.find(new, table, key, old.version)? {
             None => {
                 is_free
@@ -302,12 +359,16 @@ fn changed_requests<'a>(
 }
 
 /// The weakest settings that signed changes allow between the two states, and the time that they release, if any does.
-fn signed_changes(own: &MetaState, new: &MetaState) -> Result<(wire::Safeguards, Option<u64>)> {
+fn signed_changes(
+    own: &MetaState,
+    new: &MetaState,
+    then: Timestamp,
+) -> Result<(wire::Safeguards, Option<u64>)> {
     let is_kept = |(id, request): (_, &Request)| !request.is_proof() || new.requests.get(id) == Some(request);
     require(own.requests.iter().all(is_kept), "it forgets a signed change")?;
     let mut done: Vec<_> = changed_requests(own, new).filter(|(_, request)| request.is_proof()).collect();
     done.sort_by_key(|(_, request)| request.signed.done_index);
-    let (mut weakest, mut released_ms, then) = (own.safeguards(), None::<u64>, own.cluster_time());
+    let (mut weakest, mut released_ms) = (own.safeguards(), None::<u64>);
     for (id, Request { change, signed }) in done {
         let is_signed = own.operators(&signed.signatures, then).len() >= signatures_needed(change, weakest);
         require(is_signed && then <= ChangeRequest::lapses(*id), format!("it lacks signatures to {change}"))?;
@@ -322,19 +383,26 @@ fn signed_changes(own: &MetaState, new: &MetaState) -> Result<(wire::Safeguards,
     Ok((weakest, released_ms))
 }
 
-fn check_time(own: &MetaState, new: &MetaState, released_ms: Option<u64>) -> Result<()> {
+fn check_time(own: &MetaState, new: &MetaState, released_ms: Option<u64>, back: &Return) -> Result<()> {
     let (before, after) = (own.protection(), new.protection());
-    let is_signed = |time: &wire::Witnessed| own.seconded_time(&time.testimonies) >= Some(time.time_ms);
-    let is_witnessed = after.time == before.time || after.time.as_ref().is_some_and(is_signed);
+    let is_witnessed =
+        after.time == before.time || after.time.as_ref().is_some_and(|time| is_signed(own, time));
     let now = new.cluster_time();
     require(
-        is_witnessed && new.limit_time(now) == now && own.cluster_time() <= now,
+        is_witnessed && new.limit_time(now) == now && back.earliest <= now,
         format!("no second server has signed its time, {now}"),
     )?;
-    let is_held = after.held_back_ms.saturating_add(released_ms.unwrap_or(0)) >= before.held_back_ms
+    let is_old_jump = after.undoable_ms <= before.undoable_ms && after.jumped_to_ms <= before.jumped_to_ms;
+    require(
+        after.undoable_ms <= after.held_back_ms
+            && (is_old_jump || new.settled_time() >= back.earliest)
+            && (after.set_back_to_ms == 0 || back.allowed_ms.contains(&after.set_back_to_ms)),
+        "it lets time go back without signatures",
+    )?;
+    let held_ms = before.held_back_ms.saturating_sub(released_ms.unwrap_or(0)).saturating_sub(back.undone_ms);
+    let is_held = after.held_back_ms >= held_ms
         && (released_ms.is_some() || after.has_several_witnesses >= before.has_several_witnesses);
-    let latest_ms =
-        now.as_millis().saturating_sub(before.held_back_ms.saturating_sub(released_ms.unwrap_or(0)));
+    let latest_ms = now.as_millis().saturating_sub(held_ms);
     require(
         is_held && after.retention_ms_min <= latest_ms.max(before.retention_ms_min),
         "it releases time without signatures",

@@ -177,6 +177,7 @@ impl MetaState {
     pub(super) fn forget_tenant(&mut self, tx: &mut Tx<'_>, name: &str) -> Result<()> {
         let id = self.tenant(name)?.id;
         self.forget_access_keys(tx, name);
+        self.revoke_tenant(tx, name);
         tx.delete(t::TENANTS, t::number_key(id));
         self.tenants.remove(name);
         Ok(())

@@ -2,6 +2,7 @@
 
 mod allowances;
 mod can_stop;
+mod clocks;
 mod commands;
 mod edges;
 mod garbage;
@@ -14,6 +15,7 @@ mod protection;
 mod queries;
 mod rechecks;
 mod repair;
+mod revocations;
 mod tasks;
 mod uploads;
 mod versions;
