@@ -79,14 +79,30 @@ impl<E: Env> Cluster<E> {
         Tenant::new(self.session.clone(), name)
     }
 
+    /// A handle for a gateway that serves a request signed with this access key. Each call to the metadata service through the
+    /// handle names the key. The service refuses such calls from any other holder than a gateway. This method sends no request.
+    #[must_use]
+    pub fn acting_for(&self, access_key: &str) -> Self {
+        Self { session: Arc::new(self.session.acting_for(access_key)) }
+    }
+
     /// Returns an access key with its sealed secret, for gateways.
     ///
     /// # Errors
     ///
-    /// `NoSuchAccessKey`, or when no server answers.
+    /// `NoSuchAccessKey`; `Locked` for a suspended key; or when no server answers.
     pub async fn access_key(&self, id: &str) -> Result<wire::AccessKey, Error> {
         let reply = self.session.ask(wire::GetAccessKey { id: id.to_owned() }).await?;
         reply.key.ok_or_else(|| Error::odd_reply("get-access-key"))
+    }
+
+    /// Reports the last use of at most `KEY_USES_MAX` access keys, for gateways. A report may be repeated.
+    ///
+    /// # Errors
+    ///
+    /// `UpgradeNeeded` below level 3, or when no server answers.
+    pub async fn note_key_use(&self, uses: Vec<wire::KeyUse>) -> Result<(), Error> {
+        self.session.ask(wire::NoteKeyUse { uses }).await.map(drop)
     }
 
     /// Returns the CORS rules of all buckets with this name, for gateways.

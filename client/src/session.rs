@@ -1,7 +1,7 @@
 //! The state that all operations on a cluster share.
 
-use std::sync::MutexGuard;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use env::rpc::{CallError, Caller, Leader, Local};
@@ -20,21 +20,38 @@ pub(crate) struct Session<E: Env> {
     pub(crate) env: E,
     pub(crate) local: Local,
     pub(crate) leader: Leader<E>,
-    pub(crate) options: Options,
+    pub(crate) options: Arc<Options>,
     /// Maximum number of stripes of an extent, if that is less than the format allows.
-    pub(crate) extent_stripes_max: AtomicU64,
-    suspects: Lock<Suspects>,
-    latencies: Lock<Latencies>,
-    leases: Lock<WriteLeases>,
+    pub(crate) extent_stripes_max: Arc<AtomicU64>,
+    /// Counts the extents, so that the ids under one lease are in the order of their puts. A salvage relies on that.
+    extents_begun: Arc<AtomicU64>,
+    suspects: Arc<Lock<Suspects>>,
+    latencies: Arc<Lock<Latencies>>,
+    leases: Arc<Lock<WriteLeases>>,
 }
 
 impl<E: Env> Session<E> {
     pub(crate) fn new(env: E, options: Options) -> Self {
         let local = Local::new();
         let leader = Leader::new(Caller::new(env.clone(), local.clone()), options.metas.clone());
-        let extent_stripes_max = AtomicU64::new(u64::MAX);
-        let (suspects, latencies, leases) = (Lock::default(), Lock::default(), Lock::default());
-        Self { env, local, leader, options, extent_stripes_max, suspects, latencies, leases }
+        let (options, extent_stripes_max) = (Arc::new(options), Arc::new(AtomicU64::new(u64::MAX)));
+        let (extents_begun, suspects, latencies, leases) = Default::default();
+        Self { env, local, leader, options, extent_stripes_max, extents_begun, suspects, latencies, leases }
+    }
+
+    /// A session that shares all state with this one, and whose calls name this access key.
+    pub(crate) fn acting_for(&self, access_key: &str) -> Self {
+        Self {
+            env: self.env.clone(),
+            local: self.local.clone(),
+            leader: self.leader.acting_for(access_key),
+            options: self.options.clone(),
+            extent_stripes_max: self.extent_stripes_max.clone(),
+            extents_begun: self.extents_begun.clone(),
+            suspects: self.suspects.clone(),
+            latencies: self.latencies.clone(),
+            leases: self.leases.clone(),
+        }
     }
 
     /// Asks the metadata service, within `Options::timeout`.
@@ -79,7 +96,9 @@ impl<E: Env> Session<E> {
     }
 
     pub(crate) fn extent_id(&self, granted: Timestamp) -> ExtentId {
-        ExtentId::new(granted, self.env.rng().u128())
+        // Of the 80 bits behind the time, 24 count and 56 are random.
+        let count = self.extents_begun.fetch_add(1, Ordering::Relaxed);
+        ExtentId::new(granted, (u128::from(count) << 56) | (self.env.rng().u128() >> 72))
     }
 
     pub(crate) fn is_suspect(&self, place: &SlotPlace) -> bool {

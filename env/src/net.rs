@@ -114,6 +114,12 @@ pub trait Connection: Clone + Send + Sync + 'static {
 
     /// True when the connection is known to be lost or closed.
     fn is_closed(&self) -> bool;
+
+    /// True when this host has made the connection with a certificate that it has replaced since. The connection still works,
+    /// but the peer may have revoked that certificate, so further requests belong on a new connection.
+    fn is_outdated(&self) -> bool {
+        false
+    }
 }
 
 /// The half of a stream that this side writes. Dropping it before [`finish`](SendStream::finish) resets the

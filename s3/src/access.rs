@@ -15,6 +15,7 @@ use tokio::sync::Semaphore;
 use crate::buckets::BucketCache;
 use crate::error::{Code, Error};
 use crate::health::Health;
+use crate::key_use::KeyUses;
 use crate::limits::{Limits, RateOwner, Resources};
 use crate::seal::SealingKey;
 use crate::semaphore::Party;
@@ -38,6 +39,7 @@ struct GatewayState<E: Env> {
     sealing: SealingKey,
     settings: Settings,
     keys: Lock<BTreeMap<String, CachedKey>>,
+    key_uses: Lock<KeyUses>,
     lookups: Semaphore,
     buckets: Lock<BucketCache>,
     resources: Resources,
@@ -87,13 +89,14 @@ impl<E: Env> Gateway<E> {
     /// A gateway to a cluster. `sealing` opens the secrets of access keys.
     pub fn new(env: E, cluster: Cluster<E>, sealing: SealingKey, settings: Settings) -> Self {
         let (resources, lookups) = (Resources::new(&settings.limits), Semaphore::new(LOOKUPS_MAX));
-        let (keys, buckets, health) = Default::default();
+        let (keys, key_uses, buckets, health) = Default::default();
         Self(Arc::new(GatewayState {
             env,
             cluster,
             sealing,
             settings,
             keys,
+            key_uses,
             lookups,
             buckets,
             resources,
@@ -114,6 +117,10 @@ impl<E: Env> Gateway<E> {
         &self.0.resources
     }
 
+    pub(crate) fn key_uses(&self) -> &Lock<KeyUses> {
+        &self.0.key_uses
+    }
+
     pub(crate) fn health(&self) -> &Health {
         &self.0.health
     }
@@ -122,7 +129,8 @@ impl<E: Env> Gateway<E> {
     ///
     /// # Errors
     ///
-    /// `InvalidAccessKeyId` for an unknown or expired key; `SlowDown` when the cluster does not answer.
+    /// `InvalidAccessKeyId` for an unknown or expired key; `AccessDenied` for a suspended key; `SlowDown` when the cluster does not
+    /// answer; `ServiceUnavailable` when it refuses the gateway.
     pub async fn signer(&self, id: &str) -> Result<Arc<Signer>, Error> {
         if id.len() > ACCESS_KEY_BYTES_MAX {
             let text = format!("the access key ID is longer than {ACCESS_KEY_BYTES_MAX} characters");
@@ -195,7 +203,8 @@ impl<E: Env> Gateway<E> {
             Err(error) => Err(error.into()),
         };
         // An unavailable cluster is not cached.
-        if signer.as_ref().err().is_none_or(|error| error.code == Code::InvalidAccessKeyId) {
+        let is_refusal = |error: &Error| matches!(error.code, Code::InvalidAccessKeyId | Code::AccessDenied);
+        if signer.as_ref().err().is_none_or(is_refusal) {
             let mut keys = self.0.keys.lock();
             if keys.len() >= KEYS_MAX {
                 // A flood of unknown ids must not push out the real keys.
@@ -221,7 +230,9 @@ impl<E: Env> Gateway<E> {
 
     /// Operations on behalf of a client.
     pub fn context(&self, caller: Caller) -> RequestContext<E> {
-        RequestContext { gateway: self.clone(), caller, requests_bypass: false }
+        let cluster = self.cluster();
+        let cluster = caller.key.as_ref().map_or_else(|| cluster.clone(), |key| cluster.acting_for(key));
+        RequestContext { gateway: self.clone(), cluster, caller, requests_bypass: false }
     }
 }
 
@@ -299,6 +310,8 @@ fn is_of(grant: &Grant, bucket: &BucketName) -> bool {
 #[derive(Clone)]
 pub struct RequestContext<E: Env> {
     gateway: Gateway<E>,
+    /// Its calls name the client's access key.
+    cluster: Cluster<E>,
     /// The client.
     pub caller: Caller,
     /// Whether the request asks to override retentions in GOVERNANCE mode.
@@ -353,7 +366,7 @@ impl<E: Env> RequestContext<E> {
     }
 
     pub(crate) fn tenant(&self) -> Tenant<E> {
-        self.gateway.0.cluster.tenant(self.caller.tenant.clone())
+        self.cluster.tenant(self.caller.tenant.clone())
     }
 
     /// The bucket, if the client has this right on keys with the prefix `prefix`.

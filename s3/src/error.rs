@@ -3,7 +3,8 @@
 use std::error::Error as _;
 use std::fmt;
 
-use client::{DeleteError, GetError, PutError};
+use client::{CallError, DeleteError, GetError, PutError};
+use env::NetError;
 use proto::{ErrorCode, InvalidInput, Remedy};
 
 macro_rules! codes {
@@ -131,6 +132,8 @@ codes! {
     RequestTimeout = 400;
     /// The bucket does not encrypt its objects.
     ServerSideEncryptionConfigurationNotFoundError = 400;
+    /// The cluster refuses the gateway's certificate; another gateway may serve the request.
+    ServiceUnavailable = 503;
     /// The signature does not match the request and the secret.
     SignatureDoesNotMatch = 403;
     /// The cluster cannot serve the request now; the client should retry.
@@ -176,6 +179,17 @@ impl From<InvalidInput> for Error {
 
 impl From<client::Error> for Error {
     fn from(error: client::Error) -> Self {
+        // A gateway makes only calls that its role allows, so these errors are about its certificate, and not about the request.
+        if error.code() == Some(ErrorCode::Forbidden)
+            || matches!(
+                error,
+                client::Error::Unavailable(CallError::Net { error: NetError::Untrusted { .. }, .. })
+            )
+        {
+            let text =
+                format!("the cluster refuses this gateway, so try another one or tell an operator: {error}");
+            return Self::new(Code::ServiceUnavailable, text);
+        }
         let code = match (error.code(), error.remedy()) {
             (Some(ErrorCode::NoSuchBucket | ErrorCode::NoSuchTenant), _) => Code::NoSuchBucket,
             (Some(ErrorCode::NoSuchObject), _) => Code::NoSuchKey,
@@ -259,6 +273,33 @@ mod tests {
         assert_eq!(refused(ErrorCode::UpgradeNeeded), Code::InternalError);
         assert_eq!(refused(ErrorCode::ClusterFull), Code::SlowDown);
         assert_eq!((Code::SlowDown.name(), Code::SlowDown.status()), ("SlowDown", 503));
+    }
+
+    /// A freeze, a suspension or a full quota ends a request for good, with the cluster's sentence. A refused gateway is not the
+    /// client's mistake.
+    #[test]
+    fn refusals_keep_their_sentence() {
+        for (code, name, status) in [
+            (ErrorCode::Locked, "AccessDenied", 403),
+            (ErrorCode::QuotaExceeded, "QuotaExceeded", 403),
+            (ErrorCode::Forbidden, "ServiceUnavailable", 503),
+        ] {
+            let refusal = || client::Error::from(CallError::Failed(Failure::new(code, "the reason")));
+            let errors: [Error; 4] = [
+                refusal().into(),
+                PutError::Service(refusal()).into(),
+                GetError::Service(refusal()).into(),
+                DeleteError::Service(refusal()).into(),
+            ];
+            for error in errors {
+                assert_eq!((error.code.name(), error.code.status()), (name, status));
+                assert!(error.message.contains("the reason"), "{error}");
+            }
+        }
+        let error =
+            NetError::Untrusted { address: "a:1".into(), reason: "the certificate has expired".into() };
+        let error = client::Error::Unavailable(CallError::Net { address: "a:1".into(), error });
+        assert_eq!(Error::from(error).code, Code::ServiceUnavailable);
     }
 
     /// A checksum mismatch reaches the client with its own code, not as a generic failure of the source.

@@ -7,7 +7,7 @@
 //! HTTP and XML belong to the program `bin/cadole-s3`, so all of this crate runs in the simulator.
 //!
 //! * [`access`]: authentication and grants. [`keys`]: new access keys. [`seal`]: secrets that metadata servers cannot read.
-//!   [`cipher`]: encryption of objects.
+//!   [`cipher`]: encryption of objects. `key_use`: reports of the last use of access keys.
 //! * [`digest`]: MD5 and the other checksums, computed beside the put, and compared before anything becomes visible.
 //! * `limits`, `semaphore`, `rate`: how tenants share a gateway. `health`: whether it can serve.
 //! * [`put`], [`get`], [`copy`], [`delete`], [`uploads`], [`complete`], [`list`], [`versions`], [`buckets`], `locks`: the operations.
@@ -28,6 +28,7 @@ pub mod etag;
 pub mod expiry;
 pub mod get;
 mod health;
+mod key_use;
 pub mod keys;
 mod limits;
 pub mod list;

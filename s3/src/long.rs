@@ -115,7 +115,9 @@ impl<E: Env> RequestContext<E> {
         let encryption = data_key.as_ref().map(|data_key| data_key.encryption.clone());
         let facts = S3Facts { encryption, ..sums.await.map_err(PutError::Source)? };
         if parts.len() > 1 {
-            info!(parts = parts.len(), "a slow put was stored in several parts");
+            let (tenant, access_key) = (self.caller.tenant.as_str(), self.caller.key.as_deref());
+            let (bucket, key, parts) = (bucket.name().as_str(), key.as_str(), parts.len());
+            info!(tenant, access_key, bucket, key, parts, "a slow put was stored in several parts");
         }
         let made = bucket.complete_upload(key, id, parts, facts, *precondition).await?;
         open.id = None;

@@ -15,7 +15,7 @@ class Proxy:
     def setUp(self):
         super().setUp()
         self.home, self.port = directory(self), free_port()
-        self.gateways = [Gateway(self, https=True) for _ in range(2)]
+        self.gateways = [Gateway(self, 'trusted_proxies = ["127.0.0.1"]', https=True) for _ in range(2)]
         public, key = (file.read_text() for file in certificate())
         for name, text in {"proxy.crt": public, "proxy.key": key, "proxy.pem": public + key, "gateways-ca.crt": public}.items():
             (self.home / name).write_text(text)
@@ -52,6 +52,13 @@ class Proxy:
         self.put()
         for size in [4 * MIB, 4 * MIB, 16 * MIB, 64 * MIB]:
             self.assertEqual(self.send("PUT", self.path, {"If-None-Match": "*"}, bytes(size)).outcome, (412, "PreconditionFailed"))
+
+    def test_clients_cannot_choose_their_address(self):
+        self.assert_status(self.send("PUT", self.path, body=b"bytes"), 200)
+        url = presign("GET", self.path, endpoint=self.endpoint)
+        curl = ["curl", "--silent", "--noproxy", "*", "--cacert", certificate()[0], "--interface", "127.0.0.7"]
+        self.assertEqual(run(*curl, "--header", "X-Forwarded-For: 192.0.2.66", self.endpoint + url), "bytes")
+        self.assertIn("client=127.0.0.7 proxy=127.0.0.1", "".join(gateway.log.read_text() for gateway in self.gateways))
 
     def test_one_gateway_may_end(self):
         self.gateways[0].process.kill()

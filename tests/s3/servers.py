@@ -83,7 +83,8 @@ class Gateway:
             text = f'domain = "{DOMAIN}"\n{text}\n' + '[https]\ncertificate = "%s"\nkey = "%s"\n' % certificate()
         config = model.with_name(f"{self.port}.toml")
         config.write_text(text)
-        with config.with_suffix(".log").open("w") as log:
+        self.log = config.with_suffix(".log")
+        with self.log.open("w") as log:
             self.process = start(test, "cadole-s3", "--config", config, stdout=log, stderr=log)
         wait_until_healthy(self.process, self.endpoint)
 

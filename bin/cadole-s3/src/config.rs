@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail};
-use daemon::config::{DEFAULT_LOG, Log, Monitor, parse};
+use daemon::config::{Log, Monitor, parse};
 use os::CredentialPaths;
 use proto::{BucketName, ByteSize, ProfileName, check_address};
 use s3::{Limits, Settings};
 use s3s::host::SingleDomain;
 use serde::Deserialize;
+
+use crate::front::{Network, ProxyHeader};
 
 /// The format is TOML. An unknown key is an error. `docs/configuration.md` explains each key; a test compares the page with the code.
 #[derive(Clone, Debug, Deserialize)]
@@ -24,6 +26,10 @@ pub(crate) struct Config {
     pub(crate) public: Vec<String>,
     #[serde(default = "signature_v2")]
     pub(crate) signature_v2: bool,
+    #[serde(default)]
+    pub(crate) trusted_proxies: Vec<Network>,
+    #[serde(default)]
+    pub(crate) proxy_header: ProxyHeader,
     #[serde(default = "memory")]
     pub(crate) memory: ByteSize,
     #[serde(default = "day_ms")]
@@ -68,9 +74,9 @@ impl Config {
         let mut config: Self =
             parse(&text).map_err(|error| anyhow!("{}: {}", file.display(), error.trim_end()))?;
         config.check().with_context(|| file.display().to_string())?;
-        if config.log.level == DEFAULT_LOG {
-            // `s3s` logs each refused request as an error, and the gateway logs every request anyway.
-            config.log.level = "info,s3s=off".to_owned();
+        if !config.log.level.contains("s3s") {
+            // `s3s` logs each refused request as an error, and at lower levels whole requests with their signatures.
+            config.log.level += ",s3s=off";
         }
         let base = file.parent().unwrap_or(Path::new("."));
         let https = config.https.iter_mut().flat_map(|https| [&mut https.certificate, &mut https.key]);
@@ -113,6 +119,11 @@ impl Config {
             bail!("day_ms must not be 0: remove the key to use the default");
         }
         self.settings()?;
+        if self.trusted_proxies.is_empty() && self.proxy_header != ProxyHeader::default() {
+            bail!(
+                "proxy_header has no effect without trusted_proxies: list the addresses of the proxies there"
+            );
+        }
         if let Some(domain) = &self.domain {
             SingleDomain::new(domain).with_context(|| format!("domain {domain:?}"))?;
         }
@@ -151,7 +162,11 @@ mod tests {
         assert_eq!(read(&https).expect("good").https.expect("there").certificate, Path::new("/a/b"));
         let json = read(&format!("{GOOD}[log]\nformat = \"json\"\n")).expect("good");
         assert_eq!(json.log.level, "info,s3s=off", "the format does not change the default of the level");
+        let debug = read(&format!("{GOOD}[log]\nlevel = \"debug\"\n")).expect("good");
+        assert_eq!(debug.log.level, "debug,s3s=off", "the library would log signatures");
         for (right, wrong, part) in [
+            ("[tls]", "trusted_proxies = [\"proxy.example.org\"]\n[tls]", "such as 192.0.2.0/28"),
+            ("[tls]", "proxy_header = \"forwarded\"\n[tls]", "without trusted_proxies"),
             ("metas", "meta", "did you mean `metas`?"),
             ("[\"h:1\"]", "[]", "metas is empty"),
             ("127.0.0.1:9000", "9000", "listen"),

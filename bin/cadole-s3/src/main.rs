@@ -106,7 +106,8 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
         monitoring.serve(&host, &local, ());
         let settings = config.settings()?;
         let server = server.with_limits(connection_limits(&settings.limits, local.clone()));
-        let service = Front::new(Gateway::new(host.clone(), cluster, sealing, settings), &config, local);
+        let gateway = Gateway::new(host.clone(), cluster, sealing, settings);
+        let service = Front::new(gateway.clone(), &config, local);
         info!(%name, address = %server.address(), https = config.https.is_some(), "S3 gateway started");
         let mut signals = Signals::ready()?;
         let stop = async {
@@ -116,7 +117,12 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
                 never = renewals.run(&host, config.authority.as_deref(), || {}) => match never {},
             }
         };
-        server.serve(service, stop, GRACE).await;
+        tokio::select! {
+            biased;
+            () = server.serve(service, stop, GRACE) => {}
+            never = gateway.report_key_uses() => match never {},
+        }
+        gateway.report_last_key_uses().await;
         host.stop().await;
         Ok(())
     })

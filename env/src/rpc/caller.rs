@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use proto::calls::Service;
 use proto::limits::PAYLOAD_BYTES_MAX;
 use proto::wire::request::Call;
 use proto::wire::response;
@@ -136,6 +137,8 @@ pub struct Caller<E: Env> {
     env: E,
     local: Local,
     connections: Arc<Lock<BTreeMap<Target, Slot<E>>>>,
+    /// The access key for which a gateway makes these calls.
+    access_key: Option<Arc<str>>,
 }
 
 /// One peer. The lock is held while a connection is established, so that there is only one attempt at a time.
@@ -169,7 +172,12 @@ impl<E: Env> Default for Peer<E> {
 impl<E: Env> Caller<E> {
     /// Creates a caller without connections.
     pub fn new(env: E, local: Local) -> Self {
-        Self { env, local, connections: Arc::default() }
+        Self { env, local, connections: Arc::default(), access_key: None }
+    }
+
+    /// A caller with the same connections, whose requests to the metadata service name this access key.
+    pub(super) fn acting_for(&self, access_key: &str) -> Self {
+        Self { access_key: Some(access_key.into()), ..self.clone() }
     }
 
     /// The host that sends the requests.
@@ -304,8 +312,9 @@ impl<E: Env> Caller<E> {
     fn header(&self, call: Call, payload_bytes: u64, timeout: Duration) -> Result<Bytes, Failure> {
         let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
         let timeout_ms = timeout_ms.clamp(1, calls::timeout_ms_max(&call));
-        let request =
-            wire::Request { timeout_ms, trace_id: self.env.rng().u64(), payload_bytes, call: Some(call) };
+        let access_key = self.access_key.as_deref().filter(|_| calls::rule(&call).service == Service::Meta);
+        let (access_key, trace_id) = (access_key.unwrap_or_default().to_owned(), self.env.rng().u64());
+        let request = wire::Request { timeout_ms, trace_id, payload_bytes, access_key, call: Some(call) };
         Ok(frame::encode(&request)?)
     }
 
@@ -362,7 +371,10 @@ impl<E: Env> Caller<E> {
         let since = self.env.clock().now();
         let slot = self.slot(target);
         let mut peer = slot.lock().await;
-        if let Some(known) = peer.connection.as_ref().filter(|known| !known.connection.is_closed()) {
+        // An outdated connection is not closed here. It ends with the last request that uses it.
+        let is_usable =
+            |known: &&Connected<E>| !known.connection.is_closed() && !known.connection.is_outdated();
+        if let Some(known) = peer.connection.as_ref().filter(is_usable) {
             // The cluster may have reached another level since the greeting.
             self.local.accept(&known.software, target.expect.role())?;
             return Ok(known.clone());

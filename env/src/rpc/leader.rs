@@ -64,6 +64,13 @@ impl<E: Env> Leader<E> {
         Self { caller, known: Arc::new(Lock::new(ServiceView::new(metas))), searching: Arc::default() }
     }
 
+    /// A handle with the same connections and knowledge, whose calls name the access key for which a gateway makes them.
+    #[must_use]
+    pub fn acting_for(&self, access_key: &str) -> Self {
+        let caller = self.caller.acting_for(access_key);
+        Self { caller, known: self.known.clone(), searching: self.searching.clone() }
+    }
+
     /// Sends `call` to the leader and waits for its reply, at most for `timeout`.
     ///
     /// If the future is dropped, the call may or may not have been carried out.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proto::calls::{self, Service};
-use proto::limits::PAYLOAD_BYTES_MAX;
+use proto::limits::{ACCESS_KEY_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use proto::wire::request::Call;
 use proto::wire::response;
 use proto::{ClusterId, ErrorCode, Failure, Identity, Serial, frame, wire};
@@ -42,6 +42,8 @@ pub struct Incoming<E: Env> {
     pub peer_cluster: Option<ClusterId>,
     /// The peer's software, as its greeting says.
     pub peer_software: Arc<Software>,
+    /// The access key for which a gateway makes the call, or nothing. Only gateways can name one.
+    pub access_key: String,
     /// The requested call.
     pub call: Call,
     /// How long the peer waits for an answer, from the arrival of the header.
@@ -272,9 +274,17 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
                 "this call belongs to another service: check the address",
             );
         }
+        let access_key = request.access_key;
+        if !access_key.is_empty() && !matches!(peer, Identity::Gateway(_)) {
+            return refuse(ErrorCode::Forbidden, "only a gateway may act for an access key");
+        }
+        if access_key.len() > ACCESS_KEY_BYTES_MAX || !access_key.bytes().all(|byte| byte.is_ascii_graphic())
+        {
+            return refuse(ErrorCode::InvalidRequest, "the id of the request's access key is not valid");
+        }
         let timeout = Duration::from_millis(request.timeout_ms);
         let payload = Payload::new(recv, request.payload_bytes);
-        Ok(Incoming { peer, peer_serial, peer_cluster, peer_software, call, timeout, payload })
+        Ok(Incoming { peer, peer_serial, peer_cluster, peer_software, access_key, call, timeout, payload })
     }
 
     /// Counts for the audit all forbidden calls and all calls of operators. Metadata servers call all the time, so only their

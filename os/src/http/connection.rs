@@ -1,6 +1,7 @@
 //! One connection, with its limits and deadlines.
 
 use std::future::Future;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +44,7 @@ type Failed = Box<dyn std::error::Error + Send + Sync>;
 /// A connection that has its place in the server.
 pub(super) struct Connection {
     place: Arc<Place>,
+    peer: SocketAddr,
     limits: Limits,
     stopping: watch::Receiver<()>,
     exchanges: Exchanges,
@@ -53,8 +55,8 @@ pub(super) struct Connection {
 struct Exchanges(Arc<Lock<Vec<WeakExchange>>>);
 
 impl Connection {
-    pub(super) fn new(place: Place, limits: Limits, stopping: watch::Receiver<()>) -> Self {
-        Self { place: Arc::new(place), limits, stopping, exchanges: Exchanges::default() }
+    pub(super) fn new(place: Place, peer: SocketAddr, limits: Limits, stopping: watch::Receiver<()>) -> Self {
+        Self { place: Arc::new(place), peer, limits, stopping, exchanges: Exchanges::default() }
     }
 
     /// Answers requests until the client, a limit or the server ends the connection.
@@ -113,11 +115,12 @@ impl Connection {
         B::Data: Send,
         B::Error: Into<Failed>,
     {
-        let Self { place, limits, mut stopping, exchanges } = self;
+        let Self { place, peer, limits, mut stopping, exchanges } = self;
         let (own_place, own_exchanges) = (place.clone(), exchanges.clone());
         let service = service_fn(move |mut request: Request<Incoming>| {
             let exchange = own_exchanges.begin(own_place.clone());
             request.extensions_mut().insert(exchange.clone());
+            request.extensions_mut().insert(peer);
             if let Some(shown) = &shown {
                 request.extensions_mut().insert(shown.clone());
             }

@@ -117,8 +117,8 @@ impl Server {
         Self { limits, ..self }
     }
 
-    /// Answers requests until `stop` ends. Requests in progress then have `grace` to finish. Each request has its [`Exchange`] as
-    /// an extension.
+    /// Answers requests until `stop` ends. Requests in progress then have `grace` to finish. Each request has its [`Exchange`] and
+    /// the [`SocketAddr`] of its peer as extensions.
     pub async fn serve<S, B>(self, service: S, stop: impl Future<Output = ()>, grace: Duration)
     where
         S: Service<Request<Incoming>, Response = Response<B>> + Clone + Send + 'static,
@@ -135,15 +135,15 @@ impl Server {
         let mut stop = std::pin::pin!(stop);
         loop {
             let accepted = async {
-                let (stream, _) = self.listener.accept().await?;
-                io::Result::Ok((stream, table.enter().await))
+                let (stream, peer) = self.listener.accept().await?;
+                io::Result::Ok((stream, peer, table.enter().await))
             };
             let accepted = tokio::select! {
                 biased;
                 () = &mut stop => break,
                 accepted = accepted => accepted,
             };
-            let (stream, place) = match accepted {
+            let (stream, peer, place) = match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     warn!(%error, "a connection was refused by the system");
@@ -152,7 +152,7 @@ impl Server {
                     continue;
                 }
             };
-            let connection = Connection::new(place, self.limits.clone(), stopping.subscribe());
+            let connection = Connection::new(place, peer, self.limits.clone(), stopping.subscribe());
             let served = connection.serve(stream, self.certificate.clone(), service.clone());
             tokio::spawn(async move {
                 if let Err(error) = served.await {

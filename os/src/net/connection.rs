@@ -7,8 +7,10 @@ use bytes::Bytes;
 use env::{Connection, NetError, RecvStream, SendStream};
 use futures_util::FutureExt;
 use proto::{Identity, Serial};
+use tokio::sync::watch;
 
 use super::error::{self, CODE_CLOSED, CODE_GIVEN_UP};
+use super::security::Security;
 use super::tcp;
 use crate::certificate::Certificate;
 
@@ -25,6 +27,8 @@ pub struct OsConnection {
     connection: Over<quinn::Connection, tcp::Connection>,
     peer: Arc<Certificate>,
     address: SocketAddr,
+    /// Changes when this host replaces the certificate with which it has connected. `None` for an accepted connection.
+    security: Option<watch::Receiver<Security>>,
 }
 
 impl OsConnection {
@@ -33,11 +37,17 @@ impl OsConnection {
             address: connection.remote_address(),
             connection: Over::Quic(connection),
             peer: Arc::new(peer),
+            security: None,
         }
     }
 
     pub(super) fn over_tcp(connection: tcp::Connection, peer: Certificate, address: SocketAddr) -> Self {
-        Self { connection: Over::Tcp(connection), peer: Arc::new(peer), address }
+        Self { connection: Over::Tcp(connection), peer: Arc::new(peer), address, security: None }
+    }
+
+    /// Makes the connection outdated as soon as `security` changes.
+    pub(super) fn until_changed(self, security: watch::Receiver<Security>) -> Self {
+        Self { security: Some(security), ..self }
     }
 
     /// True for TLS over TCP, and false for QUIC.
@@ -96,6 +106,10 @@ impl Connection for OsConnection {
             Over::Quic(connection) => connection.close_reason().is_some(),
             Over::Tcp(connection) => connection.is_closed(),
         }
+    }
+
+    fn is_outdated(&self) -> bool {
+        self.security.as_ref().is_some_and(|security| security.has_changed().unwrap_or(false))
     }
 }
 

@@ -5,7 +5,8 @@
 //! - A listener offers both transports on the same port number. The side that connects prefers TCP (`dial`).
 //! - QUIC has one socket for all outgoing connections, and one for each address listened on.
 //! - A connection uses about one core at most. A caller that needs more makes several connections.
-//! - A renewed certificate is used for new connections. Existing connections go on.
+//! - A renewed certificate is used for new connections. Existing connections go on, and those that this host has made
+//!   say that they are outdated, so that callers replace them.
 //! - A stream that is dropped unfinished is reset, even where quinn would finish it.
 
 mod closed_ports;
@@ -146,11 +147,13 @@ impl OsNet {
         resolved: SocketAddr,
         expect: &Expect,
     ) -> Result<OsConnection, NetError> {
-        let (security, stopping) = (self.0.security.borrow().clone(), self.0.stopping.subscribe());
+        let renewals = self.0.security.subscribe();
+        let (security, stopping) = (renewals.borrow().clone(), self.0.stopping.subscribe());
         let uses_tcp = self.0.uses_tcp.load(Ordering::Relaxed) && !*stopping.borrow();
         let Inner { client: endpoint, closed_ports, .. } = &*self.0;
         let dial = Dial { address, resolved, expect, security, endpoint, closed_ports, stopping };
-        if uses_tcp { dial.best().await } else { dial.over_quic().await }
+        let connection = if uses_tcp { dial.best().await } else { dial.over_quic().await }?;
+        Ok(connection.until_changed(renewals))
     }
 
     /// Listens for TCP beside QUIC. Another program may have the TCP port, which is no reason not to start.

@@ -105,7 +105,14 @@ fn write(disk: u32) -> Call {
 }
 
 fn request(call: Option<Call>, payload_bytes: u64) -> Bytes {
-    frame::encode(&wire::Request { timeout_ms: 20_000, trace_id: 1, payload_bytes, call }).unwrap()
+    frame::encode(&wire::Request {
+        timeout_ms: 20_000,
+        trace_id: 1,
+        payload_bytes,
+        call,
+        ..Default::default()
+    })
+    .unwrap()
 }
 
 /// Sends raw bytes on a stream of their own and reads what comes back.
@@ -335,4 +342,34 @@ async fn wait_until(condition: impl Fn() -> bool) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     panic!("it did not come to pass");
+}
+
+/// A holder whose certificate is revoked is served again as soon as it has loaded a new one.
+#[tokio::test(flavor = "multi_thread")]
+async fn new_certificates_replace_connections() {
+    let rpc = Rpc::start().await;
+    let caller = rpc.caller("tenant/dijon");
+    let revoked = vec![caller.env().net().credentials().certificate().serial.to_wire()];
+    rpc.local.trust().learn(&wire::ClusterInfoReply { revoked, ..Default::default() });
+    let call = || caller.call(&rpc.target, write(1), Vec::new(), SECONDS);
+    assert_eq!(call().await.unwrap_err().code(), Some(ErrorCode::Forbidden));
+    rpc.trust.files("tenant/dijon");
+    assert!(caller.env().renew_certificate().await.unwrap());
+    call().await.unwrap();
+}
+
+/// No other holder than a gateway can put its changes down to an access key.
+#[tokio::test(flavor = "multi_thread")]
+async fn only_gateways_name_access_keys() {
+    let rpc = Rpc::start().await;
+    for (holder, access_key, code) in
+        [("tenant/dijon", "AKIA", ErrorCode::Forbidden), ("gateway/s3", "AK\nIA", ErrorCode::InvalidRequest)]
+    {
+        let (host, access_key) = (rpc.trust.host(holder), access_key.to_owned());
+        let request =
+            wire::Request { timeout_ms: 20_000, access_key, call: Some(write(1)), ..Default::default() };
+        let answer = exchange(&rpc.greeted(&host).await, frame::encode(&request).unwrap()).await.unwrap();
+        let failure = failure(&answer);
+        assert!(failure.code == code && failure.message.contains("access key"), "{holder}: {failure}");
+    }
 }

@@ -153,6 +153,7 @@ async fn broken_streams_are_answered(peer: &Peer, address: &str, write: &wire::W
         trace_id: 1,
         payload_bytes,
         call: Some(Call::WriteShard(write.clone())),
+        ..Default::default()
     };
     let header = frame::encode(&announced(1 << 40)).expect("small");
     let answer = peer.send_raw(address, Role::Node, &header, StreamEnd::Finish).await;

@@ -36,6 +36,8 @@ pub(crate) struct Call {
     /// Operations on behalf of its sender.
     pub(crate) context: RequestContext<Host>,
     pub(crate) exchange: Exchange,
+    /// The facts about the request for the log.
+    pub(crate) record: front::Record,
     /// All headers, with those of the query or the form.
     pub(crate) headers: HeaderMap,
     /// The parameters `response-…`, which replace headers in the response to a read.
@@ -146,17 +148,21 @@ impl Call {
     }
 }
 
-/// Parses `BUCKET/KEY?versionId=ID`, which is encoded like a query: `+` is a space.
-fn parse_source(text: &str) -> Result<(String, GetRequest), Error> {
+/// Splits `BUCKET/KEY?versionId=ID`, which is encoded like a query: `+` is a space.
+pub(crate) fn split_source(text: &str) -> Option<(String, String, Option<&str>)> {
     let (path, version) =
         text.rsplit_once("?versionId=").map_or((text, None), |(path, version)| (path, Some(version)));
     let path = path.replace('+', " ");
-    let path = percent_decode_str(&path).decode_utf8().ok();
-    let split = path.as_deref().and_then(|path| path.strip_prefix('/').unwrap_or(path).split_once('/'));
+    let path = percent_decode_str(&path).decode_utf8().ok()?;
+    let (bucket, key) = path.strip_prefix('/').unwrap_or(&path).split_once('/')?;
+    Some((bucket.to_owned(), key.to_owned(), version))
+}
+
+fn parse_source(text: &str) -> Result<(String, GetRequest), Error> {
     let wrong =
         || Error::new(Code::InvalidArgument, "x-amz-copy-source must be BUCKET/KEY, URL-encoded from UTF-8");
-    let (bucket, key) = split.ok_or_else(wrong)?;
-    Ok((bucket.to_owned(), GetRequest::new(key, version)?))
+    let (bucket, key, version) = split_source(text).ok_or_else(wrong)?;
+    Ok((bucket, GetRequest::new(&key, version)?))
 }
 
 /// The bytes of a request. They end with an error unless they match their checksums.

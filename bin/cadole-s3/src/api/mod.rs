@@ -26,7 +26,7 @@ use s3s::config::{S3Config, StaticConfigProvider};
 use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::validation::NameValidation;
 
-pub(crate) use call::{Call, CheckedBody};
+pub(crate) use call::{Call, CheckedBody, split_source};
 pub(crate) use responses::Document;
 
 /// The result of a call.

@@ -55,7 +55,9 @@ pub(super) async fn delete_objects(
     }
     let deletions: Vec<Deletion> = objects.into_iter().map(deletion).collect::<Result<_, _>>()?;
     let context = call.context.with_bypass(bypass_governance_retention == Some(true));
+    call.record.note_deletions(&deletions);
     let outcomes = context.delete_objects(&bucket, &deletions).await?;
+    call.record.note_refusals(outcomes.iter().map(Result::is_err));
     let (mut deleted, mut errors) = (Vec::new(), Vec::new());
     for (deletion, outcome) in deletions.into_iter().zip(outcomes) {
         match outcome {

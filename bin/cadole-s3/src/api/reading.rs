@@ -12,12 +12,12 @@ use s3::{Code, Error, etag};
 use s3s::S3Response;
 use s3s::dto::{self, StreamingBlob};
 use sync_wrapper::SyncStream;
-use tracing::error;
 
 use super::fields::fields;
 use super::requests::{self, invalid, optional};
 use super::responses::{self, ok, set_checksum, set_encryption, set_part_checksum};
 use super::{ApiResult, Call, locks};
+use crate::front::Record;
 use crate::text;
 
 /// A get or a head.
@@ -94,7 +94,7 @@ pub(super) async fn get_object(call: &Call, input: dto::GetObjectInput) -> ApiRe
     call.exchange.admit(reader.permit());
     let expiration = read.expiration(call, &reader.head).await;
     let mut response = describe!(GetObjectOutput, call, read, reader.head, reader.range, expiration);
-    response.output.body = Some(body(reader));
+    response.output.body = Some(body(reader, call.record.clone()));
     Ok(response)
 }
 
@@ -175,13 +175,13 @@ fn stored_headers(call: &Call, Head { object, .. }: &Head) -> HeaderMap {
 }
 
 /// The bytes of an object. A failed read closes the connection, so no client mistakes a truncated body for the object.
-fn body(reader: ObjectReader<Host>) -> StreamingBlob {
-    let pieces = unfold(Some(reader), |reader| async {
-        let mut reader = reader?;
+fn body(reader: ObjectReader<Host>, record: Record) -> StreamingBlob {
+    let pieces = unfold(Some((reader, record)), |state| async {
+        let (mut reader, record) = state?;
         match reader.next().await {
-            Ok(bytes) => Some((Ok(bytes?), Some(reader))),
+            Ok(bytes) => Some((Ok(bytes?), Some((reader, record)))),
             Err(error) => {
-                error!(%error, "a read failed in the middle of an object; closing the connection so that the client notices");
+                record.log_broken_read(&error);
                 Some((Err(error), None))
             }
         }

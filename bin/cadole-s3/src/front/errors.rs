@@ -7,7 +7,6 @@ use s3s::Body;
 use s3s::service::S3Service;
 use s3s::stream::aws_chunked_stream::AwsChunkedStreamError;
 use s3s::stream::upload_stream::UploadStreamError;
-use tracing::error;
 
 use crate::{text, xml};
 
@@ -16,9 +15,6 @@ pub(super) struct ErrorResponse(pub(super) Box<Response<Body>>);
 
 impl From<Error> for ErrorResponse {
     fn from(Error { code, message, headers }: Error) -> Self {
-        if code == Code::InternalError {
-            error!(message, "a request failed, and a retry may not help: check `clusterctl status`");
-        }
         let mut response = Response::new(Body::empty());
         *response.status_mut() =
             StatusCode::from_u16(code.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
@@ -65,6 +61,13 @@ pub(super) fn add_request_id(response: &mut Response<Body>, id: &str) {
             Body::from([start, format!("<RequestId>{id}</RequestId></Error>").as_bytes()].concat());
         response.headers_mut().remove(CONTENT_LENGTH);
     }
+}
+
+/// The text of an element in the document of an error response, for the log.
+pub(super) fn element(response: &Response<Body>, name: &str) -> Option<String> {
+    let body = response.body().bytes()?;
+    let (_, rest) = str::from_utf8(&body).ok()?.split_once(&format!("<{name}>"))?;
+    Some(quick_xml::escape::unescape(rest.split_once('<')?.0).ok()?.into_owned())
 }
 
 /// The error for a body that could not be read to its end.

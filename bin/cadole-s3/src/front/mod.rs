@@ -4,7 +4,7 @@
 //! 2. [`signature`] or [`form`] authenticates the sender. Until then, the [`body`] is not read, except for the fields of a form.
 //! 3. The request is admitted if its tenant is within its rate and its share.
 //! 4. [`mod@dispatch`] checks a document, and hands the request to [`api`].
-//! 5. The response gets the request's id and its [`cors`] headers, and is logged and counted.
+//! 5. The response gets the request's id and its [`cors`] headers, and is counted. The request is logged with its [`record`].
 
 mod body;
 mod cors;
@@ -13,6 +13,8 @@ mod errors;
 mod form;
 mod head;
 mod policy;
+mod proxies;
+mod record;
 mod routes;
 mod signature;
 
@@ -33,7 +35,6 @@ use os::http::Exchange;
 use s3::{Caller, Code, Error, Gateway};
 use s3s::Body;
 use s3s::service::S3Service;
-use tracing::info;
 
 use crate::api::{self, Call};
 use crate::config::Config;
@@ -45,6 +46,8 @@ use errors::ErrorResponse;
 pub(crate) use errors::of_body;
 use form::Form;
 use head::Head;
+pub(crate) use proxies::{Network, Proxies, ProxyHeader};
+pub(crate) use record::Record;
 use routes::Route;
 use signature::{Verified, Verifier};
 
@@ -63,6 +66,7 @@ struct Service {
     api: S3Service,
     local: Local,
     domain: Option<String>,
+    proxies: Proxies,
     is_https: bool,
     day_ms: u64,
 }
@@ -75,6 +79,7 @@ impl Front {
             api: api::service(),
             local,
             domain: config.domain.clone(),
+            proxies: Proxies { networks: config.trusted_proxies.clone(), header: config.proxy_header },
             is_https: config.https.is_some(),
             day_ms: config.day_ms,
         }))
@@ -110,12 +115,13 @@ impl Service {
         response
     }
 
-    /// Answers a request, and logs and counts it.
+    /// Answers a request, and logs and counts it. If the future is dropped, the request is logged all the same.
     async fn serve(&self, request: Request<Incoming>) -> Response<Body> {
         let (began, id) = (Instant::now(), format!("{:016X}", self.gateway.env().rng().u64()));
         let (mut parts, incoming) = request.into_parts();
-        // A proxy that changes the host makes every signature wrong.
-        let (method, host, path) = (parts.method.clone(), head::host_of(&parts), parts.uri.path().to_owned());
+        let record = Record::begin(&id, &parts, &self.proxies);
+        let _line = record.log_on_drop();
+        let kind = METHODS.into_iter().find(|known| *known == parts.method).unwrap_or("other");
         let expects_continue = parts.version == Version::HTTP_11 && parts.headers.contains_key(EXPECT);
         let is_empty = incoming.is_end_stream();
         let decoded_bytes =
@@ -123,18 +129,16 @@ impl Service {
         let body = RequestBody::new(incoming, self.gateway.clone(), decoded_bytes);
         let mut response = match parts.extensions.remove::<Exchange>() {
             Some(exchange) => {
-                let response = self.respond(parts, Body::http_body(body.clone()), &exchange).await;
+                let response = self.respond(parts, Body::http_body(body.clone()), &exchange, &record).await;
                 body.discard(exchange);
                 response
             }
             None => *ErrorResponse::from(Error::new(Code::InternalError, "the request has no connection")).0,
         };
         let (status, took) = (response.status(), began.elapsed());
-        let kind = METHODS.into_iter().find(|known| *known == method).unwrap_or("other");
         let failure = (status.as_u16() >= 400).then(|| status.canonical_reason().unwrap_or("other"));
         self.local.requests().record(kind, took, failure);
-        let ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-        info!(target: "requests", id, %method, host, path, status = status.as_u16(), ms);
+        record.note_response(&response);
         if failure.is_some() {
             errors::add_request_id(&mut response, &id);
         }
@@ -148,16 +152,28 @@ impl Service {
     }
 
     /// The response to a request, with its CORS headers.
-    async fn respond(&self, parts: Parts, body: Body, exchange: &Exchange) -> Response<Body> {
+    async fn respond(
+        &self,
+        parts: Parts,
+        body: Body,
+        exchange: &Exchange,
+        record: &Record,
+    ) -> Response<Body> {
         let head = match Head::parse(parts, self.domain.as_deref()) {
             Ok(head) => head,
             Err(error) => return *ErrorResponse::from(error).0,
         };
+        record.note_head(&head);
         let (mut page, is_get) = (CrossOrigin::of(&head), head.parts.method == Method::GET);
         let result = match (&mut page, form::boundary_of(&head)) {
-            (Some(page), _) if page.is_preflight => return page.serve_preflight(&self.gateway).await,
-            (page, Some(boundary)) => Box::pin(self.serve_form(head, &boundary, body, exchange, page)).await,
-            (_, None) => Box::pin(self.serve_call(head, body, exchange)).await,
+            (Some(page), _) if page.is_preflight => {
+                record.note_operation("Preflight");
+                return page.serve_preflight(&self.gateway).await;
+            }
+            (page, Some(boundary)) => {
+                Box::pin(self.serve_form(head, &boundary, body, exchange, record, page)).await
+            }
+            (_, None) => Box::pin(self.serve_call(head, body, exchange, record)).await,
         };
         let mut response = result.unwrap_or_else(|failed| *failed.0);
         if let Some(page) = page {
@@ -174,6 +190,7 @@ impl Service {
         mut head: Head,
         mut body: Body,
         exchange: &Exchange,
+        record: &Record,
     ) -> Result<Response<Body>, ErrorResponse> {
         if head.parts.method == Method::OPTIONS {
             let text =
@@ -185,15 +202,23 @@ impl Service {
             body = Body::empty();
         }
         let route = Route::of(&head)?;
+        record.note_route(route, &head);
         let Verified { caller, body, trailers } = self.verifier.verify(&mut head, route, body).await?;
+        if let Some(caller) = &caller {
+            self.note_caller(caller, record);
+        }
         // The query may have added headers.
+        record.note_route(route, &head);
         route.check_headers(&head)?;
         let caller = match caller {
             Some(caller) => caller,
-            None => self.anonymous_caller(&head, route).await?,
+            None => self.anonymous_caller(&head, route).await.inspect(|caller| record.note_caller(caller))?,
         };
-        let call =
-            Call { trailers, length: body.size_hint().exact(), ..self.admit(caller, &head, exchange)? };
+        let call = Call {
+            trailers,
+            length: body.size_hint().exact(),
+            ..self.admit(caller, &head, exchange, record)?
+        };
         dispatch(&self.api, route, head, call, body).await
     }
 
@@ -203,8 +228,10 @@ impl Service {
         boundary: &str,
         body: Body,
         exchange: &Exchange,
+        record: &Record,
         page: &mut Option<CrossOrigin>,
     ) -> Result<Response<Body>, ErrorResponse> {
+        record.note_operation("PostObject");
         if head.bucket.is_empty() || !head.key.is_empty() {
             return Err(Error::new(
                 Code::MethodNotAllowed,
@@ -214,13 +241,15 @@ impl Service {
         }
         let length_max = body.size_hint().exact().unwrap_or(u64::MAX);
         let (form, file) = Form::read(&self.gateway, boundary, body).await?;
+        record.note_form(form.access_key(), form.field("key"));
         if let Some(page) = page {
             page.key = form.access_key().map(ToOwned::to_owned);
         }
         let caller = form.verify(&self.gateway, &self.verifier).await?;
+        self.note_caller(&caller, record);
         let (bucket, location) = (head.bucket.clone(), form.location(&head, self.is_https));
         let body = form.to_put(&self.gateway, &mut head, file)?;
-        let call = Call { length_max: Some(length_max), ..self.admit(caller, &head, exchange)? };
+        let call = Call { length_max: Some(length_max), ..self.admit(caller, &head, exchange, record)? };
         let response = dispatch(&self.api, Route::of(&head)?, head, call, body).await?;
         Ok(form.finish_response(&bucket, location, response)?)
     }
@@ -244,13 +273,26 @@ impl Service {
         Ok(caller)
     }
 
-    fn admit(&self, caller: Caller, head: &Head, exchange: &Exchange) -> Result<Call, Error> {
+    /// Notes a verified signature, for the log and as the last use of its access key.
+    fn note_caller(&self, caller: &Caller, record: &Record) {
+        record.note_caller(caller);
+        self.gateway.note_key_use(caller, record.client());
+    }
+
+    fn admit(
+        &self,
+        caller: Caller,
+        head: &Head,
+        exchange: &Exchange,
+        record: &Record,
+    ) -> Result<Call, Error> {
         let context = self.gateway.context(caller);
         exchange.admit(context.admit()?);
         let overrides = head.query.iter().filter(|(name, _)| Route::overrides_header(name));
         Ok(Call {
             context,
             exchange: exchange.clone(),
+            record: record.clone(),
             headers: head.parts.headers.clone(),
             overrides: overrides.cloned().collect(),
             trailers: None,

@@ -13,6 +13,7 @@ use super::head::{Head, is_header, is_of_signature};
 
 /// A call of S3.
 pub(super) struct Route {
+    name: &'static str,
     method: &'static str,
     scope: Scope,
     /// The parameter that selects the call among those of its method and scope, or nothing.
@@ -40,13 +41,14 @@ pub(super) enum Payload {
 }
 
 const fn route(
+    name: &'static str,
     method: &'static str,
     scope: Scope,
     subresource: &'static str,
     parameters: &'static [&'static str],
     payload: Payload,
 ) -> Route {
-    Route { method, scope, subresource, parameters, payload }
+    Route { name, method, scope, subresource, parameters, payload }
 }
 
 const SETTING: Payload = Payload::Document(Some(Right::Configure));
@@ -67,63 +69,63 @@ static ROUTES: &[Route] = {
     use Payload::{Document, Listing, Streamed};
     use Scope::{Bucket, Object, Service};
     &[
-        route("GET", Service, "", &["bucket-region", "continuation-token", "max-buckets", "prefix"], Listing),
+        route("ListBuckets", "GET", Service, "", &["bucket-region", "continuation-token", "max-buckets", "prefix"], Listing),
 
-        route("GET", Bucket, "", &["continuation-token", "delimiter", "encoding-type", "fetch-owner", "list-type", "marker", "max-keys", "prefix", "start-after"], Listing),
-        route("GET", Bucket, "uploads", &["delimiter", "encoding-type", "key-marker", "max-uploads", "prefix", "upload-id-marker"], Listing),
-        route("GET", Bucket, "versions", &["delimiter", "encoding-type", "key-marker", "max-keys", "prefix", "version-id-marker"], Listing),
-        route("POST", Bucket, "delete", &[], Document(None)),
-        route("HEAD", Bucket, "", &[], Streamed),
-        route("PUT", Bucket, "", &[], Document(None)),
-        route("DELETE", Bucket, "", &[], Streamed),
-        route("GET", Bucket, "acl", &[], Streamed),
-        route("PUT", Bucket, "acl", &[], Document(None)),
-        route("GET", Bucket, "cors", &[], Streamed),
-        route("PUT", Bucket, "cors", &[], SETTING),
-        route("DELETE", Bucket, "cors", &[], Streamed),
-        route("GET", Bucket, "encryption", &[], Streamed),
-        route("PUT", Bucket, "encryption", &[], SETTING),
-        route("DELETE", Bucket, "encryption", &[], Streamed),
-        route("GET", Bucket, "lifecycle", &[], Listing),
-        route("PUT", Bucket, "lifecycle", &[], SETTING),
-        route("DELETE", Bucket, "lifecycle", &[], Streamed),
-        route("GET", Bucket, "location", &[], Streamed),
-        route("GET", Bucket, "object-lock", &[], Streamed),
-        route("PUT", Bucket, "object-lock", &[], SETTING),
-        route("GET", Bucket, "ownershipControls", &[], Streamed),
-        route("PUT", Bucket, "ownershipControls", &[], SETTING),
-        route("DELETE", Bucket, "ownershipControls", &[], Streamed),
-        route("GET", Bucket, "policy", &[], Streamed),
-        route("GET", Bucket, "publicAccessBlock", &[], Streamed),
-        route("PUT", Bucket, "publicAccessBlock", &[], SETTING),
-        route("DELETE", Bucket, "publicAccessBlock", &[], Streamed),
-        route("GET", Bucket, "replication", &[], Streamed),
-        route("GET", Bucket, "tagging", &[], Streamed),
-        route("PUT", Bucket, "tagging", &[], SETTING),
-        route("DELETE", Bucket, "tagging", &[], Streamed),
-        route("GET", Bucket, "versioning", &[], Streamed),
-        route("PUT", Bucket, "versioning", &[], SETTING),
-        route("GET", Bucket, "website", &[], Streamed),
+        route("ListObjects", "GET", Bucket, "", &["continuation-token", "delimiter", "encoding-type", "fetch-owner", "list-type", "marker", "max-keys", "prefix", "start-after"], Listing),
+        route("ListMultipartUploads", "GET", Bucket, "uploads", &["delimiter", "encoding-type", "key-marker", "max-uploads", "prefix", "upload-id-marker"], Listing),
+        route("ListObjectVersions", "GET", Bucket, "versions", &["delimiter", "encoding-type", "key-marker", "max-keys", "prefix", "version-id-marker"], Listing),
+        route("DeleteObjects", "POST", Bucket, "delete", &[], Document(None)),
+        route("HeadBucket", "HEAD", Bucket, "", &[], Streamed),
+        route("CreateBucket", "PUT", Bucket, "", &[], Document(None)),
+        route("DeleteBucket", "DELETE", Bucket, "", &[], Streamed),
+        route("GetBucketAcl", "GET", Bucket, "acl", &[], Streamed),
+        route("PutBucketAcl", "PUT", Bucket, "acl", &[], Document(None)),
+        route("GetBucketCors", "GET", Bucket, "cors", &[], Streamed),
+        route("PutBucketCors", "PUT", Bucket, "cors", &[], SETTING),
+        route("DeleteBucketCors", "DELETE", Bucket, "cors", &[], Streamed),
+        route("GetBucketEncryption", "GET", Bucket, "encryption", &[], Streamed),
+        route("PutBucketEncryption", "PUT", Bucket, "encryption", &[], SETTING),
+        route("DeleteBucketEncryption", "DELETE", Bucket, "encryption", &[], Streamed),
+        route("GetBucketLifecycleConfiguration", "GET", Bucket, "lifecycle", &[], Listing),
+        route("PutBucketLifecycleConfiguration", "PUT", Bucket, "lifecycle", &[], SETTING),
+        route("DeleteBucketLifecycle", "DELETE", Bucket, "lifecycle", &[], Streamed),
+        route("GetBucketLocation", "GET", Bucket, "location", &[], Streamed),
+        route("GetObjectLockConfiguration", "GET", Bucket, "object-lock", &[], Streamed),
+        route("PutObjectLockConfiguration", "PUT", Bucket, "object-lock", &[], SETTING),
+        route("GetBucketOwnershipControls", "GET", Bucket, "ownershipControls", &[], Streamed),
+        route("PutBucketOwnershipControls", "PUT", Bucket, "ownershipControls", &[], SETTING),
+        route("DeleteBucketOwnershipControls", "DELETE", Bucket, "ownershipControls", &[], Streamed),
+        route("GetBucketPolicy", "GET", Bucket, "policy", &[], Streamed),
+        route("GetPublicAccessBlock", "GET", Bucket, "publicAccessBlock", &[], Streamed),
+        route("PutPublicAccessBlock", "PUT", Bucket, "publicAccessBlock", &[], SETTING),
+        route("DeletePublicAccessBlock", "DELETE", Bucket, "publicAccessBlock", &[], Streamed),
+        route("GetBucketReplication", "GET", Bucket, "replication", &[], Streamed),
+        route("GetBucketTagging", "GET", Bucket, "tagging", &[], Streamed),
+        route("PutBucketTagging", "PUT", Bucket, "tagging", &[], SETTING),
+        route("DeleteBucketTagging", "DELETE", Bucket, "tagging", &[], Streamed),
+        route("GetBucketVersioning", "GET", Bucket, "versioning", &[], Streamed),
+        route("PutBucketVersioning", "PUT", Bucket, "versioning", &[], SETTING),
+        route("GetBucketWebsite", "GET", Bucket, "website", &[], Streamed),
 
-        route("GET", Object, "", READING, Streamed),
-        route("HEAD", Object, "", READING, Streamed),
-        route("PUT", Object, "", &[], Streamed),
-        route("DELETE", Object, "", VERSION, Streamed),
-        route("GET", Object, "acl", VERSION, Streamed),
-        route("PUT", Object, "acl", VERSION, Document(None)),
-        route("GET", Object, "attributes", VERSION, Listing),
-        route("GET", Object, "legal-hold", VERSION, Streamed),
-        route("PUT", Object, "legal-hold", VERSION, Document(Some(Right::Lock))),
-        route("GET", Object, "retention", VERSION, Streamed),
-        route("PUT", Object, "retention", VERSION, Document(Some(Right::Lock))),
-        route("GET", Object, "tagging", VERSION, Streamed),
-        route("PUT", Object, "tagging", VERSION, Document(Some(Right::Write))),
-        route("DELETE", Object, "tagging", VERSION, Streamed),
-        route("POST", Object, "uploads", &[], Streamed),
-        route("GET", Object, "uploadId", &["max-parts", "part-number-marker"], Listing),
-        route("PUT", Object, "uploadId", &["partNumber"], Streamed),
-        route("POST", Object, "uploadId", &[], Document(Some(Right::Write))),
-        route("DELETE", Object, "uploadId", &[], Streamed),
+        route("GetObject", "GET", Object, "", READING, Streamed),
+        route("HeadObject", "HEAD", Object, "", READING, Streamed),
+        route("PutObject", "PUT", Object, "", &[], Streamed),
+        route("DeleteObject", "DELETE", Object, "", VERSION, Streamed),
+        route("GetObjectAcl", "GET", Object, "acl", VERSION, Streamed),
+        route("PutObjectAcl", "PUT", Object, "acl", VERSION, Document(None)),
+        route("GetObjectAttributes", "GET", Object, "attributes", VERSION, Listing),
+        route("GetObjectLegalHold", "GET", Object, "legal-hold", VERSION, Streamed),
+        route("PutObjectLegalHold", "PUT", Object, "legal-hold", VERSION, Document(Some(Right::Lock))),
+        route("GetObjectRetention", "GET", Object, "retention", VERSION, Streamed),
+        route("PutObjectRetention", "PUT", Object, "retention", VERSION, Document(Some(Right::Lock))),
+        route("GetObjectTagging", "GET", Object, "tagging", VERSION, Streamed),
+        route("PutObjectTagging", "PUT", Object, "tagging", VERSION, Document(Some(Right::Write))),
+        route("DeleteObjectTagging", "DELETE", Object, "tagging", VERSION, Streamed),
+        route("CreateMultipartUpload", "POST", Object, "uploads", &[], Streamed),
+        route("ListParts", "GET", Object, "uploadId", &["max-parts", "part-number-marker"], Listing),
+        route("UploadPart", "PUT", Object, "uploadId", &["partNumber"], Streamed),
+        route("CompleteMultipartUpload", "POST", Object, "uploadId", &[], Document(Some(Right::Write))),
+        route("AbortMultipartUpload", "DELETE", Object, "uploadId", &[], Streamed),
     ]
 };
 
@@ -181,6 +183,16 @@ impl Route {
         }
         route.check_headers(head)?;
         Ok(route)
+    }
+
+    /// The name that S3 has for the operation of this request.
+    pub(super) fn operation(&self, head: &Head) -> &'static str {
+        match self.name {
+            "PutObject" if head.header("x-amz-copy-source").is_some() => "CopyObject",
+            "UploadPart" if head.header("x-amz-copy-source").is_some() => "UploadPartCopy",
+            "ListObjects" if head.parameter("list-type") == Some("2") => "ListObjectsV2",
+            name => name,
+        }
     }
 
     /// Whether the call reads an object, which is the only call that an anonymous client may make.
@@ -247,6 +259,28 @@ impl Route {
 mod tests {
     use super::super::head::tests::head;
     use super::*;
+
+    /// The log has the names of exactly those operations that the gateway carries out.
+    #[test]
+    fn operations_have_their_names() {
+        let variants = [
+            ("PUT", "/files/k", "CopyObject"),
+            ("PUT", "/files/k?uploadId=1&partNumber=1", "UploadPartCopy"),
+            ("GET", "/files?list-type=2", "ListObjectsV2"),
+        ];
+        for (method, url, name) in variants {
+            let head = head(method, url, &[("x-amz-copy-source", "files/a")]).unwrap();
+            assert_eq!(Route::of(&head).unwrap().operation(&head), name);
+        }
+        let mut named: Vec<_> =
+            ROUTES.iter().map(|route| route.name).chain(variants.map(|case| case.2)).collect();
+        let lines = include_str!("../api/operations.rs").lines();
+        let mut served: Vec<_> =
+            lines.filter_map(|line| Some(line.split_once("Input -> ")?.0.rsplit_once('(')?.1)).collect();
+        named.sort_unstable();
+        served.sort_unstable();
+        assert_eq!(named, served);
+    }
 
     /// No parameter or header can turn a request into another change than the one it asks for.
     #[test]
