@@ -73,14 +73,6 @@ pub fn alerts() -> Vec<Alert> {
             "cadoled ca list",
         ),
         alert(
-            "CadoleNoBackup",
-            Severity::Warning,
-            "1d",
-            "max(cadole_objects) > 0 unless max(cadole_backup_age_seconds)",
-            "The metadata have never been backed up.",
-            "systemctl enable --now cadole-backup.timer",
-        ),
-        alert(
             "CadoleScrubLate",
             Severity::Warning,
             "1h",
@@ -102,13 +94,21 @@ pub fn alerts() -> Vec<Alert> {
 
 fn of_code(code: &Code) -> Alert {
     let word = |word: &str| word[..1].to_owned() + &word[1..].to_lowercase();
+    let (labels, details) = match code.name {
+        "MASS_DELETION" => (
+            ", actor, as_of",
+            " It began after {{ $labels.as_of }}, by {{ $labels.actor }}. \
+             To undo it: clusterctl restore {{ $labels.id }} --as-of {{ $labels.as_of }}",
+        ),
+        _ => ("", ""),
+    };
     Alert {
         name: format!("Cadole{}", code.name.split('_').map(word).collect::<String>()),
         // Without the label of the instance, the alert goes on when another server takes the lead.
-        expression: format!(r#"max by (code, id, place) (cadole_problem{{code="{}"}})"#, code.name),
+        expression: format!(r#"max by (code, id, place{labels}) (cadole_problem{{code="{}"}})"#, code.name),
         after: code.alert_after,
         severity: code.severity,
-        summary: format!("{{{{ $labels.place }}}}: {}", code.plain[0]),
+        summary: format!("{{{{ $labels.place }}}}: {}{details}", code.plain[0]),
         command: code.command.replace("{id}", "{{ $labels.id }}"),
         runbook: format!("health.md#{}", code.name.to_lowercase()),
     }

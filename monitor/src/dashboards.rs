@@ -88,6 +88,11 @@ fn cluster() -> Vec<Panel> {
             &[("topk(10, max by (tenant) (cadole_tenant_bytes))", "{{tenant}}")],
         ),
         graph(
+            "Deleted or replaced in the last 24 hours",
+            "bytes",
+            &[("topk(10, max by (tenant) (cadole_tenant_lost_bytes))", "{{tenant}}")],
+        ),
+        graph(
             "Power",
             "watt",
             &[("max by (node, source) (cadole_node_power_watts)", "node {{node}} ({{source}})")],

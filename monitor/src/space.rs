@@ -119,6 +119,25 @@ pub fn tenant_bytes(tenant: &wire::Tenant) -> u64 {
     tenant.bytes.saturating_add(tenant.older_bytes).saturating_add(tenant.upload_bytes)
 }
 
+/// The used share of a tenant's quota on bytes or on objects, whichever is larger. `None` without a quota.
+pub fn quota_percent(tenant: &wire::Tenant) -> Option<u64> {
+    let quota = tenant.quota?;
+    let versions = tenant.objects.saturating_add(tenant.older_versions);
+    let of_bytes = quota.bytes.map(|max| percent(tenant_bytes(tenant), max));
+    of_bytes.max(quota.objects.map(|max| percent(versions, max)))
+}
+
+/// The share of `part` in `whole`, rounded down. It is 100 if `whole` is 0, because nothing more fits.
+pub fn percent(part: u64, whole: u64) -> u64 {
+    let percent = (u128::from(part) * 100).checked_div(whole.into()).unwrap_or(100);
+    percent.try_into().unwrap_or(u64::MAX)
+}
+
+/// The bytes of a tenant's deleted versions. `None` before level 3.
+pub fn deleted_bytes(tenant: &wire::Tenant) -> Option<u64> {
+    Some(tenant.ledger.as_ref()?.ledger.as_ref().map_or(0, |ledger| ledger.deleted_bytes))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

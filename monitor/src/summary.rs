@@ -1,6 +1,33 @@
-//! Counts of nodes and disks, and the progress of repairs.
+//! Counts of daemons and disks, and the progress of repairs.
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::wire;
+
+/// A metadata server that has not answered for this many milliseconds is unresponsive.
+const ANSWER_MS_MAX: u64 = 5_000;
+/// A gateway that has not called the leader for this many milliseconds is unresponsive.
+const GATEWAY_SILENCE_MS_MAX: u64 = 60_000;
+
+/// Whether a metadata server leads, or answers the leader.
+pub fn is_member_up(member: &wire::MemberStatus) -> bool {
+    member.is_leader || member.answered_ms_ago.is_some_and(|ms| ms <= ANSWER_MS_MAX)
+}
+
+/// The number of metadata servers that are up, and of all metadata servers.
+pub fn members_up(status: &wire::GetStatusReply) -> (usize, usize) {
+    (status.members.iter().filter(|member| is_member_up(member)).count(), status.members.len())
+}
+
+/// Whether a gateway has called the leader lately.
+pub fn is_gateway_up(gateway: &wire::GatewayStatus) -> bool {
+    gateway.heard_ms_ago <= GATEWAY_SILENCE_MS_MAX
+}
+
+/// The number of gateways that are up, and of all gateways that the leader knows.
+pub fn gateways_up(status: &wire::GetStatusReply) -> (usize, usize) {
+    (status.gateways.iter().filter(|gateway| is_gateway_up(gateway)).count(), status.gateways.len())
+}
 
 /// Disks that are not retired, with their status.
 pub fn served_disks(status: &wire::GetStatusReply) -> impl Iterator<Item = (&wire::Disk, &wire::DiskStatus)> {
@@ -15,6 +42,51 @@ pub fn counted_nodes(
     let keeps = |id: u32| served_disks(status).any(|(disk, _)| disk.node == id);
     let nodes = status.nodes.iter().filter_map(|status| Some((status.node.as_ref()?, status)));
     nodes.filter(move |(node, _)| node.health() == wire::Health::Up || keeps(node.id))
+}
+
+/// The nodes that count, by site and rack.
+pub fn racks(status: &wire::GetStatusReply) -> BTreeMap<(&str, &str), Vec<&wire::Node>> {
+    let mut racks: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (node, _) in counted_nodes(status) {
+        racks.entry((node.site.as_str(), node.rack.as_str())).or_default().push(node);
+    }
+    racks
+}
+
+/// Whether all nodes of a rack are down.
+pub fn is_rack_down(nodes: &[&wire::Node]) -> bool {
+    nodes.iter().all(|node| node.health() == wire::Health::Down)
+}
+
+/// The disks that are down, and whose slots the cluster will not rebuild elsewhere because it assumes an outage.
+///
+/// The leader names them only after `out_after_ms`. This function applies the leader's rule at once, so that no repair is
+/// promised in the meantime.
+pub fn awaited_disks(status: &wire::GetStatusReply) -> Vec<&wire::Disk> {
+    let is_down = |disk: &wire::Disk| disk.health() == wire::Health::Down;
+    let missed: Vec<&wire::Disk> = served_disks(status)
+        .filter(|(disk, of)| is_down(disk) && disk.duty() == wire::Duty::Unspecified && of.slots > 0)
+        .map(|(disk, _)| disk)
+        .collect();
+    let answering = Vec::from_iter(served_disks(status).map(|(disk, _)| disk).filter(|disk| !is_down(disk)));
+    let share_max_percent = u64::from(status.out_share_max_percent);
+    if missed.len() as u64 * 100 > (missed.len() + answering.len()) as u64 * share_max_percent {
+        return missed;
+    }
+    let mut dark = BTreeSet::new();
+    for nodes in racks(status).values().filter(|_| share_max_percent < 100) {
+        let having = |disks: &[&wire::Disk]| {
+            nodes.iter().filter(|node| disks.iter().any(|disk| disk.node == node.id)).count()
+        };
+        if having(&answering) == 0 && having(&missed) > 1 {
+            dark.extend(nodes.iter().map(|node| node.id));
+        }
+    }
+    let is_awaited = |disk: &&wire::Disk| {
+        status.disks_held_back.contains(&disk.id)
+            || (dark.contains(&disk.node) && missed.iter().any(|other| other.id == disk.id))
+    };
+    served_disks(status).map(|(disk, _)| disk).filter(is_awaited).collect()
 }
 
 /// The number of nodes that are up, and of all nodes that count.

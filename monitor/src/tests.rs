@@ -16,8 +16,10 @@ use crate::metrics::Metrics;
 use crate::page::{Language, render, render_unknown};
 use crate::{alerts, dashboards};
 
-const TB: u64 = 1_000_000_000_000;
-const MARKUP: &str = "<script>\"x\"\n</script>";
+pub(crate) const TB: u64 = 1_000_000_000_000;
+/// 2026-12-26T02:00:00Z.
+pub(crate) const NOW_MS: u64 = 1_798_250_400_000;
+pub(crate) const MARKUP: &str = "<script>\"x\"\n</script>";
 
 /// Three racks with one node and one disk each. The third disk has failed.
 fn status() -> wire::GetStatusReply {
@@ -79,6 +81,118 @@ fn tenants() -> Vec<wire::Tenant> {
     }]
 }
 
+/// A cluster without problems or notices: five racks, each with two nodes of 29 disks.
+pub(crate) fn healthy() -> wire::GetStatusReply {
+    let health = wire::Health::Up.into();
+    let node = |id: u32| {
+        let (site, rack) = ("dijon".into(), format!("r{}", id.div_ceil(2)));
+        wire::NodeStatus {
+            node: Some(wire::Node { id, site, rack, health, ..Default::default() }),
+            ..Default::default()
+        }
+    };
+    let disk = |id: u32| {
+        let (node, name, capacity_bytes) = (id.div_ceil(29), format!("bay-{}", (id - 1) % 29 + 1), 20 * TB);
+        let report = wire::DiskReport {
+            used_bytes: 8 * TB + u64::from(id * 7 % 11) * TB / 5,
+            capacity_bytes,
+            verified_since_ms: NOW_MS,
+            ..Default::default()
+        };
+        let disk = wire::Disk { id, node, name, capacity_bytes, health, ..Default::default() };
+        wire::DiskStatus { disk: Some(disk), report: Some(report), slots: 40 }
+    };
+    let member = |id| wire::MemberStatus {
+        member: Some(wire::Member { id, ..Default::default() }),
+        answered_ms_ago: Some(100),
+        ..Default::default()
+    };
+    let sample =
+        |days: u64| wire::UsageSample { time_ms: NOW_MS - days * DAY_MS, bytes: (2610 - 9 * days) * TB };
+    let on_full_disks = wire::OnFullDisks::RefuseWrites.into();
+    wire::GetStatusReply {
+        leader_id: 1,
+        members: (1..=3).map(member).collect(),
+        gateways: ["s3-1", "s3-2"]
+            .map(|name| wire::GatewayStatus { name: name.into(), ..Default::default() })
+            .into(),
+        nodes: (1..=10).map(node).collect(),
+        disks: (1..=290).map(disk).collect(),
+        out_share_max_percent: 25,
+        bytes_by_disks_tolerated: vec![0, 0, 1700 * TB],
+        cluster_time_ms: NOW_MS,
+        upkeep: Some(wire::Upkeep {
+            usage: (0..31).rev().map(sample).collect(),
+            backup_ms: NOW_MS - 600_000,
+            drill_ms: NOW_MS - 3 * DAY_MS,
+            ..Default::default()
+        }),
+        protection: Some(wire::ProtectionStatus {
+            safeguards: Some(wire::Safeguards { grace_ms: 7 * DAY_MS, on_full_disks, ..Default::default() }),
+            deleted_bytes: 40 * TB,
+            has_ledgers: true,
+            ..Default::default()
+        }),
+        fullness: status().fullness,
+        ..Default::default()
+    }
+}
+
+fn ledger(tenant: &str, change: impl FnOnce(&mut wire::Ledger)) -> wire::LedgerStatus {
+    let mut ledger = wire::Ledger { tenant: tenant.into(), ..Default::default() };
+    change(&mut ledger);
+    let (deleted_bytes_max, row_bytes_max) = (Some(1 << 40), Some(1 << 30));
+    wire::LedgerStatus { ledger: Some(ledger), deleted_bytes_max, row_bytes_max, ..Default::default() }
+}
+
+/// The healthy cluster, in which a stolen key deletes objects.
+pub(crate) fn attacked() -> wire::GetStatusReply {
+    let actor = Some(wire::Actor { access_key: "CKSTOLEN4QX7M2PLW9AB".into(), ..Default::default() });
+    let alarm = wire::MassDeletion { began_ms: NOW_MS - 8_400_000, actor, versions: 15_000, bytes: 1 << 40 };
+    let mut status = healthy();
+    status.protection.get_or_insert_default().ledgers = vec![ledger("dijon", |row| row.alarm = Some(alarm))];
+    status
+}
+
+/// The attacked cluster, with all other problems of tenants and most notices.
+pub(crate) fn troubled() -> wire::GetStatusReply {
+    let mut status = attacked();
+    let protection = status.protection.get_or_insert_default();
+    protection.ledgers[0].ledger.get_or_insert_default().frozen =
+        Some(wire::Frozen { since_ms: NOW_MS, reason: MARKUP.into() });
+    protection.ledgers.push(ledger("beaune", |row| row.row_bytes = 2 << 30));
+    protection.ledgers.push(ledger("talant", |row| row.deleted_bytes = 700 << 30));
+    let key = |id: &str, suspended_ms, expires_ms| wire::KeyNotice {
+        id: id.into(),
+        tenant: "dijon".into(),
+        description: MARKUP.into(),
+        expires_ms,
+        suspended_ms,
+    };
+    protection.keys = vec![key("CKSTOLEN4QX7M2PLW9AB", NOW_MS, 0), key("CKNIGHTLY", 0, NOW_MS + 12 * DAY_MS)];
+    (protection.keys_total, protection.safeguards) = (5, Some(wire::Safeguards::default()));
+    let upkeep = status.upkeep.get_or_insert_default();
+    upkeep.restoration.get_or_insert_default().orphans_kept_until_ms = NOW_MS + DAY_MS;
+    upkeep.drill_ms = 0;
+    (status.gateways[1].heard_ms_ago, status.disks[289].slots) = (3_600_000, 0);
+    status
+}
+
+/// Three tenants. The last is at 97 % of its quota.
+pub(crate) fn towns() -> Vec<wire::Tenant> {
+    let town = |(name, bytes, quota): (&str, u64, Option<u64>)| wire::Tenant {
+        name: name.into(),
+        objects: bytes * 123_457,
+        bytes: bytes * TB,
+        quota: quota.map(|bytes| wire::Quota { bytes: Some(bytes * TB), objects: None }),
+        ledger: Some(ledger(name, |row| row.deleted_bytes = bytes * TB / 50)),
+        ..Default::default()
+    };
+    [("dijon", 1200, None), ("chevigny-saint-sauveur", 403, Some(800)), ("beaune", 97, Some(100))]
+        .map(town)
+        .into()
+}
+
 fn scrape() -> String {
     let requests = Requests::default();
     requests.record("get-object", Duration::from_millis(3), Some("no-such-object"));
@@ -127,6 +241,23 @@ fn metrics_have_the_values_of_the_status() {
         assert!(text.lines().any(|found| found == line), "{line} is not in\n{text}");
     }
     assert!(!text.contains("\ncadole_drill_age_seconds"), "an unknown value has no sample");
+}
+
+/// The alert of a mass deletion gets the key and the time from its labels. Notices and deleted bytes have samples.
+#[test]
+fn metrics_describe_an_attack() {
+    let mut metrics = Metrics::default();
+    metrics.add_cluster(&troubled(), &towns());
+    let text = metrics.encode().unwrap();
+    for line in [
+        r#"cadole_problem{code="MASS_DELETION",id="dijon",place="tenant dijon",actor="access key CKSTOLEN4QX7M2PLW9AB",as_of="2026-12-25T23:39:59.999Z"} 1.0"#,
+        r#"cadole_problem{code="TENANT_FROZEN",id="dijon",place="tenant dijon"} 1.0"#,
+        r#"cadole_problem{code="QUOTA_NEAR_FULL",id="beaune",place="tenant beaune"} 1.0"#,
+        r#"cadole_tenant_deleted_bytes{tenant="dijon"} 24000000000000.0"#,
+        r#"cadole_gateway_up{gateway="s3-2"} 0.0"#,
+    ] {
+        assert!(text.lines().any(|found| found == line), "{line} is not in\n{text}");
+    }
 }
 
 /// The manual lists exactly the metrics that exist, and alerts and dashboards ask for no others.
@@ -184,7 +315,7 @@ fn the_page_answers() {
                 "if 1 more disk failed",
                 "rack r3, server 3, bay bay-7",
                 "need 3 hours",
-                "47 % full",
+                "30 % full",
                 "about 3 months",
                 "1,234",
                 "10 minutes ago",
@@ -197,7 +328,7 @@ fn the_page_answers() {
                 "de 1 disque de plus",
                 "armoire r3, serveur 3, emplacement bay-7",
                 "demandent 3 heures",
-                "Plein à 47 %",
+                "pleins à 30 %",
                 "dans 3 mois",
                 "2,0 To",
                 "il y a 10 minutes",

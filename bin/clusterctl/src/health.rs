@@ -3,8 +3,8 @@
 //! The command prints *healthy* only if every group was verified within the scrub interval. Otherwise it prints what is
 //! not known.
 
-use monitor::health::{Problem, not_known};
-use proto::wire;
+use monitor::health::{Problem, not_known, notices};
+use proto::{printable, wire};
 use serde_json::{Value, json};
 
 use crate::Session;
@@ -19,20 +19,23 @@ pub(crate) enum Verdict {
     Problems,
 }
 
-/// Prints the problems, and what is not known.
+/// Prints the problems, the notices, and what is not known.
 ///
 /// # Errors
 ///
 /// When no metadata server answers.
 pub(crate) async fn run(session: &Session) -> anyhow::Result<Verdict> {
-    let status = session.admin().await?.status().await?;
+    let admin = session.admin().await?;
+    let status = admin.status().await?;
+    let notices = notices(&status, &admin.tenants().await?);
     let (problems, not_known) = (session.problems(&status)?, not_known(&status));
     let json = json!({
         "view_of": status.leader_id, "term": status.term,
         "healthy": problems.is_empty() && not_known.is_empty(),
         "problems": problems.iter().map(Problem::to_json).collect::<Value>(), "not_known": not_known,
+        "notices": notices.iter().map(Problem::to_json).collect::<Value>(),
     });
-    session.format.print(&json, || text(&status, &problems, &not_known));
+    session.format.print(&json, || text(&status, &problems, &not_known) + &advice(&notices));
     Ok(if problems.is_empty() { Verdict::Good } else { Verdict::Problems })
 }
 
@@ -63,6 +66,14 @@ pub(crate) fn verdict(problems: &[Problem], not_known: &[String]) -> String {
     }
     lines.extend(not_known.iter().map(|what| format!("not known: {what}")));
     lines.join("\n")
+}
+
+/// The lines of the notices, each after a line break.
+pub(crate) fn advice(notices: &[Problem]) -> String {
+    let line = |notice: &Problem| {
+        format!("\nnotice {}: {}; next: {}", notice.code, printable(&notice.text), printable(&notice.next))
+    };
+    notices.iter().map(line).collect()
 }
 
 #[cfg(test)]

@@ -3,22 +3,23 @@
 use std::time::Duration;
 
 use monitor::energy::Energy;
-use monitor::health::{Problem, not_known};
+use monitor::health::{Kind, Problem, not_known, notices};
 use monitor::space::{Space, days_until_full, growth_bytes_per_day};
-use monitor::summary::{disks_up, made_bytes_per_s, nodes_up};
+use monitor::summary::{disks_up, gateways_up, made_bytes_per_s, members_up, nodes_up};
 use proto::text::hex;
 use proto::{Timestamp, wire};
 use serde_json::{Value, json};
 
 use crate::Session;
-use crate::health::{Verdict, verdict};
+use crate::health::{Verdict, advice, verdict};
 use crate::output::{count, duration, size, volumes};
 use crate::task;
 
 /// The interval at which `--wait` checks the cluster.
 const POLL: Duration = Duration::from_millis(500);
 
-/// Prints the state of the cluster. With `wait`, first waits until there is no problem, or the time is over.
+/// Prints the state of the cluster. With `wait`, first waits until the storage is whole, or the time is over.
+/// The verdict is then about the storage alone, so that a problem of one tenant does not stop a rolling restart.
 ///
 /// # Errors
 ///
@@ -29,7 +30,7 @@ pub(crate) async fn run(session: &Session, wait: Option<Duration>) -> anyhow::Re
     let mut left = wait.unwrap_or_default();
     let status = loop {
         let status = admin.status().await?;
-        if left.is_zero() || session.problems(&status)?.is_empty() {
+        if left.is_zero() || is_whole(&session.problems(&status)?) {
             break status;
         }
         tokio::time::sleep(POLL.min(left)).await;
@@ -38,14 +39,24 @@ pub(crate) async fn run(session: &Session, wait: Option<Duration>) -> anyhow::Re
     let mut tasks = admin.tasks().await?;
     tasks.tasks.retain(wire::Task::is_active);
     let problems = session.problems(&status)?;
-    session.format.print(&to_json(&status, &tasks, &problems), || to_text(&status, &tasks, &problems));
-    Ok(if problems.is_empty() { Verdict::Good } else { Verdict::Problems })
+    let notices = notices(&status, &admin.tenants().await?);
+    let mut json = to_json(&status, &tasks, &problems);
+    json["notices"] = notices.iter().map(Problem::to_json).collect();
+    session.format.print(&json, || to_text(&status, &tasks, &problems) + &advice(&notices));
+    let is_good = if wait.is_some() { is_whole(&problems) } else { problems.is_empty() };
+    Ok(if is_good { Verdict::Good } else { Verdict::Problems })
+}
+
+/// Whether the daemons, the disks and the stored shards have no problem.
+fn is_whole(problems: &[Problem]) -> bool {
+    problems.iter().all(|problem| problem.kind() != Kind::Storage)
 }
 
 fn to_text(status: &wire::GetStatusReply, tasks: &wire::ListTasksReply, problems: &[Problem]) -> String {
     let full_percent = status.fullness.unwrap_or_default().full_percent;
     let (nodes_up, nodes) = nodes_up(status);
     let (disks_up, disks) = disks_up(status);
+    let ((members_up, members), (gateways_up, gateways)) = (members_up(status), gateways_up(status));
     let objects = format!(
         "{} in {} of {}, {}",
         status.objects,
@@ -56,6 +67,10 @@ fn to_text(status: &wire::GetStatusReply, tasks: &wire::ListTasksReply, problems
     let mut rows = vec![
         ("cluster", hex(&status.cluster_id)),
         ("view of", format!("metadata server {}, the leader of term {}", status.leader_id, status.term)),
+        (
+            "servers",
+            format!("{members_up} of {members} metadata servers and {gateways_up} of {gateways} gateways up"),
+        ),
         ("nodes", format!("{nodes_up} of {nodes} up")),
         ("disks", format!("{disks_up} of {disks} up")),
         ("space", Space::of(status).text(full_percent)),
@@ -169,11 +184,12 @@ fn to_json(status: &wire::GetStatusReply, tasks: &wire::ListTasksReply, problems
         "view_of": status.leader_id,
         "term": status.term,
         "applied_index": status.applied_index,
-        "whole": problems.is_empty(),
+        "whole": is_whole(problems),
         "healthy": problems.is_empty() && not_known.is_empty(),
         "problems": problems.iter().map(Problem::to_json).collect::<Value>(),
         "not_known": not_known,
         "members": status.members.iter().map(member).collect::<Value>(),
+        "gateways": status.gateways.iter().map(|g| json!({ "name": g.name, "heard_ms_ago": g.heard_ms_ago })).collect::<Value>(),
         "nodes_up": nodes_up,
         "nodes": nodes,
         "disks_up": disks_up,
@@ -266,6 +282,7 @@ mod tests {
         let expected = "\
 cluster  0102
 view of  metadata server 2, the leader of term 3
+servers  0 of 0 metadata servers and 0 of 0 gateways up
 nodes    1 of 1 up
 disks    1 of 1 up
 space    1 GiB used of 10 GiB; 8.5 GiB can still be written, parity included
@@ -283,6 +300,17 @@ healthy";
         let json = to_json(&status(), &tasks, &[]);
         assert_eq!(json["space"]["used_bytes"], 1_u64 << 30);
         assert_eq!((&json["healthy"], &json["tasks"][0]["id"]), (&json!(true), &json!(4)));
+    }
+
+    /// A problem of a tenant makes the cluster unhealthy, but its storage stays whole.
+    #[test]
+    fn tenants_do_not_delay_maintenance() {
+        for (code, is_whole) in [("MASS_DELETION", true), ("KEY_ENDS", true), ("NODE_SILENT", false)] {
+            let subject = monitor::health::Subject::Cluster;
+            let problem = Problem { code, subject, text: String::new(), next: String::new() };
+            let json = to_json(&status(), &wire::ListTasksReply::default(), &[problem]);
+            assert_eq!((&json["whole"], &json["healthy"]), (&json!(is_whole), &json!(false)), "{code}");
+        }
     }
 
     /// Without missing shards there is no line about repair. Without a rate there is no estimate.

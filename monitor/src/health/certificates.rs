@@ -23,21 +23,11 @@ pub(super) fn certificates(status: &wire::GetStatusReply) -> Vec<Problem> {
 
 /// Checks a certificate that is valid until `end_ms`: that of a daemon, or the one that the operator uses.
 pub fn certificate_problem(holder: &Identity, end_ms: u64, now_ms: u64) -> Option<Problem> {
-    let left_ms = end_ms.saturating_sub(now_ms);
-    if left_ms >= CERTIFICATE_WARNING_MS {
-        return None;
-    }
+    let when = expiry(end_ms, now_ms, "peers refuse new connections")?;
     let (subject, who) = match holder {
         Identity::Meta(id) => (Subject::Meta(id.0), format!("metadata server {id}")),
         Identity::Node(id) => (Subject::Node(id.0), format!("node {id}")),
         own => (Subject::Cluster, format!("{}, which you use,", own.to_string().replace('/', " "))),
-    };
-    let end = Timestamp::from_millis(end_ms);
-    let when = match left_ms / DAY_MS {
-        _ if left_ms == 0 => format!("expired at {end}: peers refuse new connections"),
-        0 => format!("expires at {end}, today"),
-        1 => format!("expires at {end}, in 1 day"),
-        days => format!("expires at {end}, in {days} days"),
     };
     let next = match holder {
         Identity::Meta(_) | Identity::Node(_) => {
@@ -53,6 +43,17 @@ pub fn certificate_problem(holder: &Identity, end_ms: u64, now_ms: u64) -> Optio
         subject,
         text: format!("the certificate of {who} {when}"),
         next,
+    })
+}
+
+/// Describes the expiry of a credential, with its `effect` if it is past. `None` if it is 30 days or more away.
+pub(super) fn expiry(end_ms: u64, now_ms: u64, effect: &str) -> Option<String> {
+    let (left_ms, end) = (end_ms.saturating_sub(now_ms), Timestamp::from_millis(end_ms));
+    (left_ms < CERTIFICATE_WARNING_MS).then(|| match left_ms / DAY_MS {
+        _ if left_ms == 0 => format!("expired at {end}: {effect}"),
+        0 => format!("expires at {end}, within a day"),
+        1 => format!("expires at {end}, in 1 day"),
+        days => format!("expires at {end}, in {days} days"),
     })
 }
 

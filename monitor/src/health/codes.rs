@@ -3,7 +3,7 @@
 /// How soon an operator has to act.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// The cluster repairs this by itself.
+    /// No data is at risk, or the cluster repairs this by itself.
     Info,
     /// On the next working day.
     Warning,
@@ -11,11 +11,24 @@ pub enum Severity {
     Critical,
 }
 
+/// The effect of a code on the exit status of `clusterctl`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// A problem of the daemons, the disks or the stored shards. `clusterctl status --wait` waits until it ends.
+    Storage,
+    /// A problem of a tenant or of a client's credentials. It is no reason to delay maintenance.
+    Tenant,
+    /// Advice for a cluster that works. It leaves the exit status 0.
+    Notice,
+}
+
 /// A health code.
 #[derive(Clone, Copy, Debug)]
 pub struct Code {
     /// The code itself.
     pub name: &'static str,
+    /// The effect on the exit status.
+    pub kind: Kind,
     /// How soon an operator has to act.
     pub severity: Severity,
     /// How long the problem must last before its alert fires, as Prometheus writes durations.
@@ -34,10 +47,11 @@ impl Code {
 }
 
 macro_rules! codes {
-    ($($name:ident, $severity:ident, $after:literal, $command:literal, $english:literal, $french:literal;)*) => {
+    ($($name:ident, $kind:ident, $severity:ident, $after:literal, $command:literal, $english:literal, $french:literal;)*) => {
         /// All health codes.
         pub const CODES: &[Code] = &[$(Code {
             name: stringify!($name),
+            kind: Kind::$kind,
             severity: Severity::$severity,
             alert_after: $after,
             command: $command,
@@ -47,85 +61,124 @@ macro_rules! codes {
 }
 
 codes! {
-    UNREADABLE, Critical, "1m", "clusterctl health",
+    UNREADABLE, Storage, Critical, "1m", "clusterctl health",
         "Some files cannot be read, because too many disks do not answer.",
         "Certains fichiers sont illisibles, car trop de disques ne répondent pas.";
-    META_SILENT, Critical, "5m", "clusterctl meta ls",
+    META_SILENT, Storage, Critical, "5m", "clusterctl meta ls",
         "One of the servers that keep the list of files does not answer.",
         "Un des serveurs qui tiennent la liste des fichiers ne répond pas.";
-    META_SLOW, Warning, "15m", "clusterctl meta ls",
+    META_SLOW, Storage, Warning, "15m", "clusterctl meta ls",
         "One of the servers that keep the list of files is slow.",
         "Un des serveurs qui tiennent la liste des fichiers est lent.";
-    NODE_SILENT, Warning, "2m", "clusterctl node ls",
+    NODE_SILENT, Storage, Warning, "2m", "clusterctl node ls",
         "A storage server does not answer.",
         "Un serveur de stockage ne répond pas.";
-    OUTAGE, Critical, "1m", "clusterctl node ls",
+    OUTAGE, Storage, Critical, "1m", "clusterctl node ls",
         "Many disks stopped answering at once. The power or the network may have failed.",
         "De nombreux disques ne répondent plus. Il peut s’agir d’une panne d’électricité ou de réseau.";
-    NODE_TWICE, Warning, "5m", "clusterctl health",
+    NODE_TWICE, Storage, Warning, "5m", "clusterctl health",
         "Two programs claim to be the same storage server.",
         "Deux programmes se présentent comme le même serveur de stockage.";
-    DATA_NEAR_FULL, Critical, "15m", "clusterctl health",
+    DATA_NEAR_FULL, Storage, Critical, "15m", "clusterctl health",
         "The system disk of a server is almost full.",
         "Le disque système d’un serveur est presque plein.";
-    NODE_UNSTEADY, Warning, "5m", "clusterctl node ls",
+    NODE_UNSTEADY, Storage, Warning, "5m", "clusterctl node ls",
         "A storage server stops answering again and again.",
         "Un serveur de stockage cesse de répondre par intermittence.";
-    META_REFUSED, Critical, "0s", "clusterctl audit ls",
+    META_REFUSED, Storage, Critical, "0s", "clusterctl audit ls",
         "A server has sent a forged message. This may be an attack.",
         "Un serveur a envoyé un message falsifié. Il peut s’agir d’une attaque.";
-    TIME_HELD_BACK, Warning, "5m", "clusterctl protect",
+    TIME_HELD_BACK, Storage, Warning, "5m", "clusterctl protect",
         "The clocks have jumped, so deleted files are kept longer than planned.",
         "Les horloges ont fait un bond : les fichiers supprimés sont conservés plus longtemps que prévu.";
-    PURGED_EARLY, Critical, "0s", "clusterctl usage",
+    PURGED_EARLY, Storage, Critical, "0s", "clusterctl usage",
         "Space is short, so deleted files were erased earlier than planned.",
         "Faute de place, des fichiers supprimés ont été effacés plus tôt que prévu.";
-    CERTIFICATE_ENDS, Warning, "1h", "clusterctl health",
+    CERTIFICATE_ENDS, Storage, Warning, "1h", "clusterctl health",
         "The certificate of a server has to be renewed.",
         "Le certificat d’un serveur doit être renouvelé.";
-    BACKUP_OLD, Warning, "5m", "journalctl --unit cadole-backup",
+    BACKUP_OLD, Storage, Warning, "5m", "journalctl --unit cadole-backup",
         "The list of files has not been backed up for more than a day.",
         "La liste des fichiers n’a pas été sauvegardée depuis plus d’un jour.";
-    DISK_SLOW, Warning, "30m", "clusterctl disk ls",
+    DISK_SLOW, Storage, Warning, "30m", "clusterctl disk ls",
         "A disk is slow.",
         "Un disque est lent.";
-    DISK_FAILED, Warning, "5m", "clusterctl disk replace {id} --dry-run",
+    DISK_FAILED, Storage, Warning, "5m", "clusterctl disk replace {id} --dry-run",
         "A disk has failed.",
         "Un disque est en panne.";
-    DISK_NOT_SERVED, Warning, "5m", "clusterctl disk ls",
+    DISK_NOT_SERVED, Storage, Warning, "5m", "clusterctl disk ls",
         "A server cannot use one of its disks.",
         "Un serveur ne peut pas utiliser un de ses disques.";
-    DISK_GIVEN_UP, Warning, "5m", "clusterctl disk replace {id}",
+    DISK_GIVEN_UP, Storage, Warning, "5m", "clusterctl disk replace {id}",
         "A disk has to be replaced.",
         "Un disque doit être remplacé.";
-    DISK_DAMAGING, Critical, "5m", "clusterctl disk replace {id} --dry-run",
+    DISK_DAMAGING, Storage, Critical, "5m", "clusterctl disk replace {id} --dry-run",
         "A disk damages the data on it.",
         "Un disque abîme les données qu’il contient.";
-    SET_ASIDE, Critical, "30m", "clusterctl disk ls --json",
+    SET_ASIDE, Storage, Critical, "30m", "clusterctl disk ls --json",
         "A part of a file could not be repaired.",
         "Une partie d’un fichier n’a pas pu être réparée.";
-    CONTRADICTION, Critical, "5m", "clusterctl scrub status",
+    CONTRADICTION, Storage, Critical, "5m", "clusterctl scrub status",
         "The stored parts of a file contradict one another.",
         "Les parties stockées d’un fichier se contredisent.";
-    DISK_FULL, Critical, "5m", "clusterctl rebalance --dry-run",
+    DISK_FULL, Storage, Critical, "5m", "clusterctl rebalance --dry-run",
         "A disk is full.",
         "Un disque est plein.";
-    DISK_BACKFILL_FULL, Warning, "30m", "clusterctl rebalance --dry-run",
+    DISK_BACKFILL_FULL, Storage, Warning, "30m", "clusterctl rebalance --dry-run",
         "A disk is too full to help with repairs.",
         "Un disque est trop plein pour servir aux réparations.";
-    DISK_NEAR_FULL, Warning, "30m", "clusterctl rebalance --dry-run",
+    DISK_NEAR_FULL, Storage, Warning, "30m", "clusterctl rebalance --dry-run",
         "A disk is almost full.",
         "Un disque est presque plein.";
-    SPACE_SHORT, Warning, "1h", "clusterctl whatif --add node",
+    SPACE_SHORT, Storage, Warning, "1h", "clusterctl whatif --add node",
         "If a whole rack failed, the other disks would have too little room for the repair.",
         "Si une armoire entière tombait en panne, les autres disques manqueraient de place pour la réparation.";
-    SHARDS_MISSING, Info, "1h", "clusterctl status",
-        "Some files have fewer spare parts than planned. They are repaired automatically.",
-        "Certains fichiers sont moins protégés que prévu. Ils sont réparés automatiquement.";
-    REBUILDING, Info, "1d", "clusterctl status",
+    SHARDS_MISSING, Storage, Info, "1h", "clusterctl status",
+        "Some files have fewer spare parts than planned. They are repaired once their disks answer or are replaced.",
+        "Certains fichiers sont moins protégés que prévu. Ils sont réparés dès que leurs disques répondent ou sont remplacés.";
+    REBUILDING, Storage, Info, "1d", "clusterctl status",
         "Data is being copied to other disks.",
         "Des données sont en cours de copie vers d’autres disques.";
-    BELOW_POLICY, Info, "6h", "clusterctl group ls --problems",
-        "Some files are spread over fewer racks than planned. They move automatically.",
-        "Certains fichiers sont répartis sur moins d’armoires que prévu. Ils seront déplacés automatiquement.";
+    BELOW_POLICY, Storage, Info, "6h", "clusterctl group ls --problems",
+        "Some files are spread over fewer racks than planned. They move once enough racks are available.",
+        "Certains fichiers sont répartis sur moins d’armoires que prévu. Ils seront déplacés dès qu’assez d’armoires seront disponibles.";
+    MASS_DELETION, Tenant, Critical, "0s", "clusterctl freeze {id}",
+        "A large part of an organisation’s files was deleted or replaced. This may be an attack.",
+        "Une grande partie des fichiers d’un organisme a été supprimée ou remplacée. Il peut s’agir d’une attaque.";
+    TENANT_FROZEN, Tenant, Warning, "0s", "clusterctl health",
+        "An organisation is frozen: it can read its files, but cannot change or delete them.",
+        "Un organisme est gelé : il peut lire ses fichiers, mais ni les modifier ni les supprimer.";
+    DELETED_OVER_LIMIT, Tenant, Critical, "1m", "clusterctl purge {id} --dry-run",
+        "An organisation cannot store new files, because its deleted files take too much space.",
+        "Un organisme ne peut plus enregistrer de fichiers, car ses fichiers supprimés occupent trop de place.";
+    DELETED_NEAR_LIMIT, Tenant, Warning, "15m", "clusterctl purge {id} --dry-run",
+        "The deleted files of an organisation take more than half of the space that is allowed for them.",
+        "Les fichiers supprimés d’un organisme occupent plus de la moitié de la place qui leur est accordée.";
+    KEY_SUSPENDED, Tenant, Warning, "0s", "clusterctl health",
+        "An access key is suspended, so the program that uses it is refused.",
+        "Une clé d’accès est suspendue : le programme qui l’utilise est refusé.";
+    KEY_ENDS, Tenant, Warning, "1h", "clusterctl health",
+        "An access key has to be replaced.",
+        "Une clé d’accès doit être remplacée.";
+    FULL_DISKS_UNDECIDED, Notice, Warning, "1h", "clusterctl protect full-disks refuse-writes",
+        "When the disks fill up, deleted files are erased early. The operators have to confirm or change this.",
+        "Si les disques se remplissent, les fichiers supprimés sont effacés plus tôt. Les exploitants doivent confirmer ou changer ce réglage.";
+    PURGES_HELD, Notice, Warning, "5m", "clusterctl health",
+        "The list of files was restored from a backup. Newer files can be salvaged for a limited time, during which nothing is erased.",
+        "La liste des fichiers a été restaurée. Les fichiers plus récents sont récupérables pendant un temps limité, durant lequel rien n’est effacé.";
+    NO_BACKUP, Notice, Warning, "1d", "systemctl enable --now cadole-backup.timer",
+        "No backup of the list of files is recorded.",
+        "Aucune sauvegarde de la liste des fichiers n’est enregistrée.";
+    DRILL_OLD, Notice, Warning, "1d", "journalctl --unit cadole-drill",
+        "No recent test shows that the backup can be restored.",
+        "Aucun essai récent ne montre que la sauvegarde peut être restaurée.";
+    QUOTA_NEAR_FULL, Notice, Warning, "30m", "clusterctl usage",
+        "An organisation is near its limit, or has reached it. At the limit, it cannot store new files.",
+        "Un organisme approche de sa limite, ou l’a atteinte. À la limite, il ne peut plus enregistrer de fichiers.";
+    GATEWAY_SILENT, Notice, Warning, "5m", "systemctl status cadole-s3",
+        "A gateway, through which programs reach their files, does not answer.",
+        "Une passerelle, par laquelle les programmes accèdent à leurs fichiers, ne répond pas.";
+    NO_SLOTS, Notice, Info, "1d", "clusterctl rebalance --dry-run",
+        "New disks are not used yet. An operator has to rebalance the data.",
+        "De nouveaux disques ne servent pas encore. Un exploitant doit rééquilibrer les données.";
 }

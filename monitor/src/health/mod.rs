@@ -3,18 +3,22 @@
 mod certificates;
 mod codes;
 mod known;
+mod notices;
 mod problems;
 mod protection;
+mod tenants;
 
 use proto::wire;
 use serde_json::{Value, json};
 
 pub use certificates::certificate_problem;
-pub use codes::{CODES, Code, Severity};
+pub use codes::{CODES, Code, Kind, Severity};
 pub use known::not_known;
+pub use notices::notices;
 pub use problems::problems;
+pub(crate) use tenants::{alarms, before, keys, ledgers, recovery_commands};
 
-/// A problem.
+/// A problem, or a notice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     /// The stable code: one of [`CODES`].
@@ -28,6 +32,16 @@ pub struct Problem {
 }
 
 impl Problem {
+    /// How soon an operator has to act.
+    pub fn severity(&self) -> Severity {
+        Code::named(self.code).map_or(Severity::Warning, |code| code.severity)
+    }
+
+    /// The effect on the exit status.
+    pub fn kind(&self) -> Kind {
+        Code::named(self.code).map_or(Kind::Storage, |code| code.kind)
+    }
+
     /// The problem as JSON.
     pub fn to_json(&self) -> Value {
         json!({ "code": self.code, "what": self.text, "next": self.next })
@@ -35,7 +49,7 @@ impl Problem {
 }
 
 /// The part of a cluster that has a problem.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Subject {
     /// No single part.
     Cluster,
@@ -45,15 +59,31 @@ pub enum Subject {
     Node(u32),
     /// The disk with this id.
     Disk(u32),
+    /// The gateway with this name.
+    Gateway(String),
+    /// The tenant with this name.
+    Tenant(String),
+    /// An access key.
+    Key {
+        /// The name of the key's tenant.
+        tenant: String,
+        /// The id of the key.
+        id: String,
+    },
 }
 
 impl Subject {
     /// The subject's storage node and disk, if it has them.
-    pub fn locate(self, status: &wire::GetStatusReply) -> (Option<&wire::Node>, Option<&wire::Disk>) {
+    pub fn locate<'a>(
+        &self,
+        status: &'a wire::GetStatusReply,
+    ) -> (Option<&'a wire::Node>, Option<&'a wire::Disk>) {
         let node =
             |id| status.nodes.iter().filter_map(|status| status.node.as_ref()).find(|node| node.id == id);
-        match self {
-            Self::Cluster | Self::Meta(_) => (None, None),
+        match *self {
+            Self::Cluster | Self::Meta(_) | Self::Gateway(_) | Self::Tenant(_) | Self::Key { .. } => {
+                (None, None)
+            }
             Self::Node(id) => (node(id), None),
             Self::Disk(id) => {
                 let disk =

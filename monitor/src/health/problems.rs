@@ -9,11 +9,9 @@ use wire::{DiskTrouble, Duty};
 use super::certificates::certificates;
 use super::{Problem, Subject};
 use crate::space::Space;
-use crate::summary::served_disks;
+use crate::summary::{awaited_disks, is_member_up, served_disks};
 use crate::text::{count, health, size};
 
-/// A metadata server that has not answered for this many milliseconds is unresponsive.
-const ANSWER_MS_MAX: u64 = 5_000;
 /// A node whose last heartbeat is at most this many milliseconds old is responsive.
 const HEARD_MS_MAX: u64 = 2_500;
 /// The most nodes that one line names.
@@ -26,6 +24,7 @@ const MAKE_ROOM: &str = "add disks, then clusterctl rebalance; or delete objects
 pub fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {
     let mut list = List(Vec::new());
     redundancy(status, &mut list);
+    list.0.extend(super::tenants::mass_deletions(status));
     list.0.extend(super::protection::protection(status));
     members(status, &mut list);
     nodes(status, &mut list);
@@ -39,6 +38,7 @@ pub fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {
         disk_problems(status, disk, &report, status_of.slots, &mut list);
     }
     room(status, &mut list);
+    list.0.extend(super::tenants::restrictions(status));
     healing(status, &mut list);
     list.0
 }
@@ -65,8 +65,8 @@ fn redundancy(status: &wire::GetStatusReply, list: &mut List) {
 }
 
 fn members(status: &wire::GetStatusReply, list: &mut List) {
-    for member in status.members.iter().filter(|member| !member.is_leader) {
-        if member.answered_ms_ago.is_none_or(|ms| ms > ANSWER_MS_MAX) {
+    for member in &status.members {
+        if !is_member_up(member) {
             let id = member.member.as_ref().map_or(0, |member| member.id);
             let text = format!("metadata server {id} does not answer the leader");
             list.add(
@@ -88,7 +88,7 @@ fn members(status: &wire::GetStatusReply, list: &mut List) {
 }
 
 fn nodes(status: &wire::GetStatusReply, list: &mut List) {
-    let held_back = nodes_held_back(status);
+    let awaited: BTreeSet<u32> = awaited_disks(status).iter().map(|disk| disk.node).collect();
     for (node, heard_ms_ago) in
         status.nodes.iter().filter_map(|status| Some((status.node.as_ref()?, status.heard_ms_ago)))
     {
@@ -108,7 +108,7 @@ fn nodes(status: &wire::GetStatusReply, list: &mut List) {
             );
         } else if keeps && health(node.health) != "up" {
             let text = format!("node {} in rack {} is {}", node.id, node.rack, health(node.health));
-            let empty = if held_back.contains(&node.id) {
+            let empty = if awaited.contains(&node.id) {
                 format!("clusterctl node drain {}", node.id)
             } else {
                 "wait until its slots are on other nodes".to_owned()
@@ -158,7 +158,7 @@ fn volumes(status: &wire::GetStatusReply, list: &mut List) {
                 );
                 list.add(
                     "DATA_NEAR_FULL",
-                    subject,
+                    subject.clone(),
                     text,
                     "delete other files there, or enlarge the file system",
                 );
@@ -610,6 +610,12 @@ mod tests {
             cluster_time_ms: 2 * DAMAGE_MS,
             ..status()
         }));
+        let troubled = crate::tests::troubled();
+        codes.extend(self::codes(&troubled));
+        for status in [troubled, status()] {
+            let notices = crate::health::notices(&status, &crate::tests::towns());
+            codes.extend(notices.iter().map(|notice| notice.code));
+        }
         let page = include_str!("../../../docs/health.md");
         let documented: BTreeSet<&str> = page
             .lines()

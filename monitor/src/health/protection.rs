@@ -44,7 +44,7 @@ pub(super) fn protection(status: &wire::GetStatusReply) -> Vec<Problem> {
     [alarm, held, purged].into_iter().flatten().collect()
 }
 
-/// A cluster that never had a backup has no such problem, so that its exit status stays as scripts expect it.
+/// A cluster that never had a backup has a notice instead, so that its exit status stays as scripts expect it.
 pub(super) fn backup(status: &wire::GetStatusReply) -> Option<Problem> {
     let backup_ms = status.upkeep.as_ref()?.backup_ms;
     let age_ms = status.cluster_time_ms.saturating_sub(backup_ms);

@@ -6,16 +6,19 @@ use proto::wire;
 
 use super::{Labels, Metrics, label, seconds};
 use crate::energy::Energy;
-use crate::health::{CODES, Subject, problems};
-use crate::space::{Space, growth_bytes_per_day, tenant_bytes};
-use crate::summary::{counted_nodes, is_up, made_bytes_per_s, repair_bytes, repair_seconds, served_disks};
+use crate::health::{CODES, Subject, alarms, before, notices, problems};
+use crate::space::{Space, deleted_bytes, growth_bytes_per_day, tenant_bytes};
+use crate::summary::{
+    counted_nodes, is_gateway_up, is_up, made_bytes_per_s, repair_bytes, repair_seconds, served_disks,
+};
 
 impl Metrics {
     /// Adds the metrics of the cluster.
     pub fn add_cluster(&mut self, status: &wire::GetStatusReply, tenants: &[wire::Tenant]) {
-        self.add_problems(status);
+        self.add_problems(status, tenants);
         self.add_redundancy(status);
         self.add_space(status, tenants);
+        self.add_losses(tenants);
         self.add_disks(status);
         self.add_nodes(status);
         let upkeep = status.upkeep.clone().unwrap_or_default();
@@ -31,15 +34,21 @@ impl Metrics {
         );
     }
 
-    fn add_problems(&mut self, status: &wire::GetStatusReply) {
-        let problems = problems(status);
+    fn add_problems(&mut self, status: &wire::GetStatusReply, tenants: &[wire::Tenant]) {
+        let problems = [problems(status), notices(status, tenants)].concat();
         let count = |name| problems.iter().filter(|problem| problem.code == name).count() as f64;
         let counts = CODES.iter().map(|code| (vec![label("code", code.name)], count(code.name)));
         self.gauges("problems", "The number of problems with this health code.", counts);
-        let distinct = BTreeSet::from_iter(problems.iter().map(|problem| (problem.code, problem.subject)));
+        let distinct = BTreeSet::from_iter(problems.iter().map(|problem| (problem.code, &problem.subject)));
         let placed = distinct.into_iter().map(|(code, subject)| {
             let (id, place) = place_of(status, subject);
-            (vec![label("code", code), label("id", id), label("place", place)], 1.0)
+            let alarm = alarms(status).find(|(ledger, _)| code == "MASS_DELETION" && ledger.tenant == id);
+            let mut labels = vec![label("code", code), label("id", id), label("place", place)];
+            if let Some((_, alarm)) = alarm {
+                let actor = alarm.actor.clone().unwrap_or_default();
+                labels.extend([label("actor", actor), label("as_of", before(alarm))]);
+            }
+            (labels, 1.0)
         });
         self.gauges("problem", "1 for each problem, with the id and the place of its subject.", placed);
     }
@@ -124,6 +133,34 @@ impl Metrics {
         );
     }
 
+    fn add_losses(&mut self, tenants: &[wire::Tenant]) {
+        let mut add = |name, help, value: fn(&wire::Tenant) -> Option<u64>| {
+            let sample =
+                |tenant: &wire::Tenant| Some((vec![label("tenant", &tenant.name)], value(tenant)? as f64));
+            self.gauges(name, help, tenants.iter().filter_map(sample));
+        };
+        add(
+            "tenant_deleted_bytes",
+            "Bytes of the tenant's deleted versions that can be restored.",
+            deleted_bytes,
+        );
+        add(
+            "tenant_deleted_limit_bytes",
+            "With more deleted bytes, the tenant's writes are refused.",
+            |tenant| tenant.ledger.as_ref()?.deleted_bytes_max,
+        );
+        add(
+            "tenant_lost_bytes",
+            "Bytes that were deleted, replaced or expired in the last 24 hours.",
+            |tenant| Some(tenant.ledger.as_ref()?.lost.unwrap_or_default().bytes),
+        );
+        add(
+            "tenant_lost_versions",
+            "Versions that were deleted, replaced or expired in the last 24 hours.",
+            |tenant| Some(tenant.ledger.as_ref()?.lost.unwrap_or_default().versions),
+        );
+    }
+
     fn add_disks(&mut self, status: &wire::GetStatusReply) {
         let mut add = |name, help, value: &dyn Fn(&wire::Disk, &wire::DiskStatus) -> Option<f64>| {
             let labels = |disk: &wire::Disk| {
@@ -167,6 +204,10 @@ impl Metrics {
         let up = counted_nodes(status)
             .map(|(node, _)| (labels(node), f64::from(node.health() == wire::Health::Up)));
         self.gauges("node_up", "1 if the node is up.", up);
+        let gateways = status.gateways.iter();
+        let up = gateways
+            .map(|gateway| (vec![label("gateway", &gateway.name)], f64::from(is_gateway_up(gateway))));
+        self.gauges("gateway_up", "1 if the gateway has called the leader lately.", up);
         let of_nodes = |value: fn(&Energy) -> Option<f64>| {
             Energy::of_nodes(status).filter_map(move |(node, energy)| {
                 Some(([labels(node), vec![label("source", energy.source_name())]].concat(), value(&energy)?))
@@ -191,9 +232,12 @@ fn age(status: &wire::GetStatusReply, time_ms: u64) -> Option<f64> {
 }
 
 /// The id of a subject, and the words with which an operator finds it.
-fn place_of(status: &wire::GetStatusReply, subject: Subject) -> (String, String) {
+fn place_of(status: &wire::GetStatusReply, subject: &Subject) -> (String, String) {
     match (subject, subject.locate(status)) {
         (Subject::Meta(id), _) => (id.to_string(), format!("metadata server {id}")),
+        (Subject::Gateway(name), _) => (name.clone(), format!("gateway {name}")),
+        (Subject::Tenant(name), _) => (name.clone(), format!("tenant {name}")),
+        (Subject::Key { tenant, id }, _) => (id.clone(), format!("access key {id} of tenant {tenant}")),
         (_, (Some(node), None)) => (node.id.to_string(), format!("node {} in rack {}", node.id, node.rack)),
         (_, (Some(node), Some(disk))) => (
             disk.id.to_string(),

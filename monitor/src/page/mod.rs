@@ -2,31 +2,39 @@
 //!
 //! `maud` escapes every value, so no name or reason becomes markup.
 
+mod findings;
 mod language;
-
-use std::cmp::Reverse;
+mod racks;
+#[cfg(test)]
+mod tests;
+mod usage;
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use proto::{printable, wire};
 
 pub use language::Language;
 
+use self::findings::Finding;
 use crate::energy::Energy;
-use crate::health::{Code, Problem, Severity, Subject, not_known, problems};
-use crate::space::{Space, days_until_full, growth_bytes_per_day, tenant_bytes};
-use crate::summary::{disks_tolerated, disks_up, nodes_up, repair_bytes, repair_seconds};
+use crate::health::{Problem, Severity, not_known, notices, problems};
+use crate::summary::{
+    awaited_disks, disks_tolerated, disks_up, gateways_up, members_up, nodes_up, repair_bytes, repair_seconds,
+};
 
 /// The `Content-Security-Policy` of the page, which loads and runs nothing.
 pub const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'";
-/// A forecast reaches no further.
-const FORECAST_DAYS_MAX: u64 = 3650;
+/// The codes that mean that some files cannot be read.
+const DAMAGE: &[&str] = &["UNREADABLE", "SET_ASIDE", "CONTRADICTION"];
 
 /// The page of a cluster.
 pub fn render(language: Language, status: &wire::GetStatusReply, tenants: &[wire::Tenant]) -> String {
-    let page = Page { language, status, problems: problems(status) };
+    let page =
+        Page { language, status, tenants, problems: [problems(status), notices(status, tenants)].concat() };
+    let findings = page.findings();
     let (time, leader) = (Language::time(status.cluster_time_ms), status.leader_id);
     let body = html! {
-        (page.verdict()) (page.broken()) (page.repair()) (page.space()) (page.tenants(tenants)) (page.upkeep())
+        (page.verdict(&findings)) (page.broken(&findings)) (page.repair()) (page.racks())
+        (page.space()) (page.history()) (page.tenants()) (page.upkeep())
         footer {
             (language.pick(
                 format!("As metadata server {leader} saw it at {time}. This page changes nothing."),
@@ -80,13 +88,20 @@ fn for_operators(language: Language, details: &Markup) -> Markup {
     html! { details { summary { (language.pick("For operators", "Pour les exploitants (en anglais)")) } div lang="en" { (details) } } }
 }
 
-fn severity(problem: &Problem) -> Severity {
-    Code::named(problem.code).map_or(Severity::Warning, |code| code.severity)
+/// The class of the style sheet for a severity.
+fn class(severity: Severity) -> &'static str {
+    match severity {
+        Severity::Critical => "bad",
+        Severity::Warning => "mind",
+        Severity::Info => "good",
+    }
 }
 
 struct Page<'a> {
     language: Language,
     status: &'a wire::GetStatusReply,
+    tenants: &'a [wire::Tenant],
+    /// The problems and the notices.
     problems: Vec<Problem>,
 }
 
@@ -95,14 +110,18 @@ impl Page<'_> {
         self.problems.iter().any(|problem| codes.contains(&problem.code))
     }
 
-    fn verdict(&self) -> Markup {
-        let (language, tolerated) = (self.language, disks_tolerated(self.status));
-        let is_damaged = self.has(&["UNREADABLE", "SET_ASIDE", "CONTRADICTION"]);
-        let (class, english, french) = match self.problems.iter().map(severity).max() {
-            _ if is_damaged => {
+    /// The class and the text of the banner's title.
+    fn headline(&self, worst: Option<Severity>) -> (&'static str, &'static str) {
+        let (class, english, french) = match worst {
+            _ if self.has(DAMAGE) => {
                 ("bad", "Some data may be unreadable", "Certaines données peuvent être illisibles")
             }
-            _ if tolerated == Some(0) => {
+            _ if self.has(&["MASS_DELETION"]) => (
+                "bad",
+                "Possible attack: an operator has to act now",
+                "Attaque possible\u{a0}: un exploitant doit intervenir sans attendre",
+            ),
+            _ if disks_tolerated(self.status) == Some(0) => {
                 ("bad", "The data is readable, but at risk", "Les données sont lisibles, mais menacées")
             }
             Some(Severity::Critical) => {
@@ -120,7 +139,16 @@ impl Page<'_> {
                 "Les données sont en sécurité, et rien n’est en panne",
             ),
         };
-        let margin = tolerated.filter(|_| !is_damaged).map(|disks| match disks {
+        (class, self.language.pick(english, french))
+    }
+
+    fn verdict(&self, findings: &[Finding<'_>]) -> Markup {
+        let (language, status) = (self.language, self.status);
+        let (class, headline) = self.headline(findings.first().map(|finding| finding.severity));
+        // Spare disks are no comfort when files are damaged or being deleted.
+        let tolerated =
+            disks_tolerated(status).filter(|_| !self.has(DAMAGE) && !self.has(&["MASS_DELETION"]));
+        let margin = tolerated.map(|disks| match disks {
             0 => language
                 .pick(
                     "If one more disk fails, some files cannot be read.",
@@ -135,69 +163,46 @@ impl Page<'_> {
                 )
             }
         });
-        let ((nodes_up, nodes), (disks_up, disks)) = (nodes_up(self.status), disks_up(self.status));
+        let counts = [
+            (language.pick("Storage servers", "Serveurs de stockage"), nodes_up(status)),
+            (language.pick("Disks", "Disques"), disks_up(status)),
+            (language.pick("Metadata servers", "Serveurs de métadonnées"), members_up(status)),
+            (language.pick("Gateways", "Passerelles"), gateways_up(status)),
+        ];
         html! {
             header class=(class) {
-                h1 { (language.pick(english, french)) }
+                h1 { (headline) }
                 @if let Some(margin) = margin { p { (margin) } }
-                p { (language.pick(
-                    format!("Working: {nodes_up} of {nodes} storage servers, {disks_up} of {disks} disks."),
-                    format!("En service : {nodes_up} serveurs de stockage sur {nodes}, {disks_up} disques sur {disks}."),
-                )) }
+                dl { @for (name, (up, all)) in counts { div {
+                    dt { (name) }
+                    dd { @if all == 0 {
+                        (language.pick("none known", "aucune trace"))
+                    } @else {
+                        (language.pick(format!("{up} of {all} up"), format!("{up} sur {all} en service")))
+                    } }
+                } } }
             }
         }
-    }
-
-    fn broken(&self) -> Markup {
-        let (language, mut problems) = (self.language, Vec::from_iter(&self.problems));
-        problems.sort_by_key(|problem| Reverse(severity(problem)));
-        let class = |problem| match severity(problem) {
-            Severity::Critical => "bad",
-            Severity::Warning => "mind",
-            Severity::Info => "good",
-        };
-        html! {
-            @if !problems.is_empty() {
-                h2 { (language.pick("What is broken?", "Qu’est-ce qui ne va pas ?")) }
-                ul { @for problem in problems {
-                    li class=(class(problem)) {
-                        p { (Code::named(problem.code).map_or(problem.code, |code| language.pick(code.plain[0], code.plain[1]))) }
-                        @if let Some(place) = self.place(problem.subject) { p { strong { (place) } } }
-                        (for_operators(language, &html! {
-                            p { code { (problem.code) } ": " (printable(&problem.text)) }
-                            p { "Next: " (printable(&problem.next)) }
-                        }))
-                    }
-                } }
-            }
-        }
-    }
-
-    fn place(&self, subject: Subject) -> Option<String> {
-        let language = self.language;
-        if let Subject::Meta(id) = subject {
-            return Some(format!("{} {id}", language.pick("Metadata server", "Serveur de métadonnées")));
-        }
-        let (Some(wire::Node { id, site, rack, .. }), disk) = subject.locate(self.status) else {
-            return None;
-        };
-        let bay = disk
-            .map(|disk| format!(", {} {}", language.pick("bay", "emplacement"), disk.name))
-            .unwrap_or_default();
-        Some(language.pick(
-            format!("Site {site}, rack {rack}, server {id}{bay}"),
-            format!("Site {site}, armoire {rack}, serveur {id}{bay}"),
-        ))
     }
 
     fn repair(&self) -> Markup {
         let (language, status) = (self.language, self.status);
         let size = language.size(repair_bytes(status));
         let text = match repair_seconds(status) {
-            _ if self.has(&["OUTAGE", "UNREADABLE"]) => language.pick(
-                "The repair waits until the servers are back, or until an operator gives them up.",
-                "La réparation attend le retour des serveurs, ou qu’un exploitant les déclare perdus.",
+            _ if self.has(&["UNREADABLE"]) => language.pick(
+                "Unreadable files cannot be repaired until their disks are back.",
+                "Les fichiers illisibles ne peuvent pas être réparés avant le retour de leurs disques.",
             ).to_owned(),
+            _ if !awaited_disks(status).is_empty() => language.pick(
+                "No repair of the missing disks begins by itself, because this looks like a failure of power or network. \
+                 An operator has to bring the servers back, or give them up.",
+                "La réparation des disques manquants ne commencera pas d’elle-même, car il semble s’agir d’une panne d’électricité \
+                 ou de réseau. Un exploitant doit remettre les serveurs en service, ou les déclarer perdus.",
+            ).to_owned(),
+            None if status.slots_rebuilding == 0 && !status.disks_out.is_empty() => language.pick(
+                format!("The repair of {size} is due, but has not begun. If this lasts, no other disk can take the data, and an operator has to replace or add disks."),
+                format!("La réparation de {size} aurait dû commencer. Si cela dure, aucun autre disque ne peut recevoir les données, et un exploitant doit remplacer ou ajouter des disques."),
+            ),
             Some(0) if status.slots_missing == 0 => return html! {},
             None if status.slots_rebuilding == 0 => language.pick(
                 format!("The disks may come back. If they do not, {size} have to be repaired. The duration appears here once the repair has begun."),
@@ -216,68 +221,6 @@ impl Page<'_> {
             }
         };
         html! { h2 { (language.pick("When is everything repaired?", "Quand tout sera-t-il réparé ?")) } p { (text) } }
-    }
-
-    fn space(&self) -> Markup {
-        let (language, space) = (self.language, Space::of(self.status));
-        let usable = space.without_largest(self.status.fullness.unwrap_or_default().full_percent);
-        let percent = (u128::from(space.used_bytes) * 100).checked_div(usable.into()).unwrap_or(0);
-        let (used, all) = (language.size(space.used_bytes), language.size(usable));
-        let growth = growth_bytes_per_day(self.status);
-        let forecast = match days_until_full(usable.saturating_sub(space.used_bytes), growth) {
-            Some(0) => language
-                .pick("More disks are needed now.", "Il faut ajouter des disques dès maintenant.")
-                .to_owned(),
-            Some(days) if days <= FORECAST_DAYS_MAX => {
-                let time = language.duration(days * 86_400);
-                language.pick(
-                    format!("At the recent growth, it is full in about {time}."),
-                    format!("Au rythme récent, il sera plein dans {time} environ."),
-                )
-            }
-            _ if growth.is_some() => language
-                .pick(
-                    "At the recent growth, it is not full within ten years.",
-                    "Au rythme récent, il ne sera pas plein avant dix ans.",
-                )
-                .to_owned(),
-            _ => language
-                .pick(
-                    "A forecast needs the measurements of two days.",
-                    "Une prévision demande deux jours de mesures.",
-                )
-                .to_owned(),
-        };
-        html! {
-            h2 #space { (language.pick("How full is the storage?", "Le stockage est-il plein ?")) }
-            meter min="0" max="100" low="75" high="90" optimum="0" value=(percent) aria-labelledby="space" {}
-            p { strong { (language.pick(format!("{percent}\u{a0}% full: {used} of {all}."), format!("Plein à {percent}\u{a0}% : {used} sur {all}."))) } " " (forecast) }
-            p { small { (language.pick(
-                "These figures include the spare parts that protect the files, and leave room to repair a whole rack.",
-                "Ces chiffres incluent la redondance qui protège les fichiers, et réservent la place pour réparer une armoire entière.",
-            )) } }
-        }
-    }
-
-    fn tenants(&self, tenants: &[wire::Tenant]) -> Markup {
-        let (language, mut tenants) = (self.language, Vec::from_iter(tenants));
-        tenants.sort_by_key(|tenant| Reverse(tenant_bytes(tenant)));
-        html! {
-            h2 { (language.pick("Who uses what?", "Qui utilise quoi ?")) }
-            @if tenants.is_empty() {
-                p { (language.pick("There is no organisation yet.", "Il n’y a pas encore d’organisme.")) }
-            } @else {
-                table {
-                    thead { tr { @for title in language.pick(["Organisation", "Files", "Size", "Limit"], ["Organisme", "Fichiers", "Taille", "Limite"]) { th { (title) } } } }
-                    tbody { @for tenant in tenants { tr {
-                        td { (tenant.name) }
-                        td { (language.number(tenant.objects)) }
-                        td { (language.size(tenant_bytes(tenant))) }
-                        td { (tenant.quota.and_then(|quota| quota.bytes).map_or("–".to_owned(), |bytes| language.size(bytes))) }
-                    } } }
-                }
-            }
-        }
     }
 
     fn upkeep(&self) -> Markup {

@@ -1,0 +1,219 @@
+//! Problems of single tenants and their access keys.
+
+use proto::{Timestamp, wire};
+
+use super::certificates::expiry;
+use super::{Problem, Subject};
+use crate::text::{count, size};
+
+/// The ledgers of the tenants that have a problem.
+pub(crate) fn ledgers(
+    status: &wire::GetStatusReply,
+) -> impl Iterator<Item = (&wire::Ledger, &wire::LedgerStatus)> {
+    let all = status.protection.iter().flat_map(|protection| &protection.ledgers);
+    all.filter_map(|status| Some((status.ledger.as_ref()?, status)))
+}
+
+/// The open alarms of mass deletion.
+pub(crate) fn alarms(
+    status: &wire::GetStatusReply,
+) -> impl Iterator<Item = (&wire::Ledger, &wire::MassDeletion)> {
+    ledgers(status).filter_map(|(ledger, _)| Some((ledger, ledger.alarm.as_ref()?)))
+}
+
+/// The access keys that are suspended or expire soon.
+pub(crate) fn keys(status: &wire::GetStatusReply) -> impl Iterator<Item = &wire::KeyNotice> {
+    status.protection.iter().flat_map(|protection| &protection.keys)
+}
+
+/// The last millisecond before the first loss, in RFC 3339. A whole second would undo too much or too little.
+pub(crate) fn before(alarm: &wire::MassDeletion) -> String {
+    let time_ms = alarm.began_ms.saturating_sub(1);
+    format!("{}.{:03}Z", Timestamp::from_millis(time_ms).to_string().trim_end_matches('Z'), time_ms % 1000)
+}
+
+/// The commands that stop, examine and undo a mass deletion, in this order.
+pub(crate) fn recovery_commands(ledger: &wire::Ledger, alarm: &wire::MassDeletion) -> Vec<String> {
+    let (tenant, time) = (&ledger.tenant, before(alarm));
+    let freeze = ledger.frozen.is_none().then(|| format!("clusterctl freeze {tenant}"));
+    let examine = format!("clusterctl incident {tenant} --since {time}");
+    freeze.into_iter().chain([examine, format!("clusterctl restore {tenant} --as-of {time}")]).collect()
+}
+
+pub(super) fn mass_deletions(status: &wire::GetStatusReply) -> impl Iterator<Item = Problem> {
+    alarms(status).map(|(ledger, alarm)| Problem {
+        code: "MASS_DELETION",
+        subject: Subject::Tenant(ledger.tenant.clone()),
+        text: format!(
+            "{} of tenant {}, with {}, were deleted or replaced since {}, mostly by {}",
+            count(alarm.versions, "version"),
+            ledger.tenant,
+            size(alarm.bytes),
+            Timestamp::from_millis(alarm.began_ms),
+            alarm.actor.clone().unwrap_or_default()
+        ),
+        next: format!(
+            "{}; to end the alarm: clusterctl incident {} --close",
+            recovery_commands(ledger, alarm).join("; "),
+            ledger.tenant
+        ),
+    })
+}
+
+/// The reasons for which the requests of tenants are refused, or will soon be.
+pub(super) fn restrictions(status: &wire::GetStatusReply) -> Vec<Problem> {
+    let of_tenants = ledgers(status).flat_map(|(ledger, of)| [frozen(ledger), deleted(ledger, of)]);
+    let of_keys = keys(status).flat_map(|key| [suspended(key), ending(key, status.cluster_time_ms)]);
+    of_tenants.chain(of_keys).chain([unlisted_keys(status)]).flatten().collect()
+}
+
+fn frozen(ledger: &wire::Ledger) -> Option<Problem> {
+    let (tenant, frozen) = (&ledger.tenant, ledger.frozen.as_ref()?);
+    let since = Timestamp::from_millis(frozen.since_ms);
+    Some(Problem {
+        code: "TENANT_FROZEN",
+        subject: Subject::Tenant(tenant.clone()),
+        text: format!(
+            "tenant {tenant} has been frozen since {since} ({}): its writes are refused",
+            frozen.reason
+        ),
+        next: format!("when its data and credentials are safe: clusterctl thaw {tenant}"),
+    })
+}
+
+fn deleted(ledger: &wire::Ledger, status: &wire::LedgerStatus) -> Option<Problem> {
+    let (code, effect) = match (status.is_refused(), status.is_half_used()) {
+        (true, _) => ("DELETED_OVER_LIMIT", "its writes are refused"),
+        (false, true) => ("DELETED_NEAR_LIMIT", "at the limit, its writes will be refused"),
+        (false, false) => return None,
+    };
+    let places = [
+        (ledger.deleted_bytes, status.deleted_bytes_max, "of data", "add disks"),
+        (
+            ledger.row_bytes,
+            status.row_bytes_max,
+            "of metadata",
+            "enlarge the file systems of the metadata servers",
+        ),
+    ];
+    let limited =
+        places.into_iter().filter_map(|(used, max, place, remedy)| Some((used, max?, place, remedy)));
+    let (used, max, place, remedy) = limited
+        .max_by_key(|(used, max, ..)| (used > max, u128::from(*used) * 100 / u128::from(*max).max(1)))?;
+    let tenant = &ledger.tenant;
+    Some(Problem {
+        code,
+        subject: Subject::Tenant(tenant.clone()),
+        text: format!(
+            "the deleted versions of tenant {tenant} take {} {place}, and the limit is {}: {effect}",
+            size(used),
+            size(max)
+        ),
+        next: format!("{remedy}; or, if no deleted version has to be restored: clusterctl purge {tenant}"),
+    })
+}
+
+fn subject(key: &wire::KeyNotice) -> Subject {
+    Subject::Key { tenant: key.tenant.clone(), id: key.id.clone() }
+}
+
+fn named(key: &wire::KeyNotice) -> String {
+    let purpose = if key.description.is_empty() { String::new() } else { format!(" ({})", key.description) };
+    format!("access key {}{purpose} of tenant {}", key.id, key.tenant)
+}
+
+fn suspended(key: &wire::KeyNotice) -> Option<Problem> {
+    let id = &key.id;
+    (key.suspended_ms > 0).then(|| Problem {
+        code: "KEY_SUSPENDED",
+        subject: subject(key),
+        text: format!("{} has been suspended since {}", named(key), Timestamp::from_millis(key.suspended_ms)),
+        next: format!(
+            "if it was stolen: clusterctl s3 key rm {id}; otherwise: clusterctl s3 key resume {id}"
+        ),
+    })
+}
+
+fn ending(key: &wire::KeyNotice, now_ms: u64) -> Option<Problem> {
+    let wire::KeyNotice { id, tenant, .. } = key;
+    let when = expiry(key.expires_ms, now_ms, "gateways refuse it").filter(|_| key.expires_ms > 0)?;
+    Some(Problem {
+        code: "KEY_ENDS",
+        subject: subject(key),
+        text: format!("{} {when}", named(key)),
+        next: format!(
+            "give its program a new key from clusterctl --tenant {tenant} s3 key add; then clusterctl s3 key rm {id}"
+        ),
+    })
+}
+
+/// The status names a limited number of keys.
+fn unlisted_keys(status: &wire::GetStatusReply) -> Option<Problem> {
+    let protection = status.protection.as_ref()?;
+    let more = u64::from(protection.keys_total).saturating_sub(protection.keys.len() as u64);
+    (more > 0).then(|| Problem {
+        code: "KEY_ENDS",
+        subject: Subject::Cluster,
+        text: format!("suspended or expiring soon, and not listed here: {}", count(more, "more access key")),
+        next: "clusterctl s3 key ls".to_owned(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::limits::DAY_MS;
+
+    use super::*;
+    use crate::health::{Kind, problems};
+    use crate::tests::{attacked, troubled};
+
+    /// The alarm names the tenant, the key and the time, and restores to the millisecond before the first loss.
+    #[test]
+    fn the_alarm_says_what_to_type() {
+        let found = problems(&attacked());
+        assert_eq!((found.len(), found[0].code), (1, "MASS_DELETION"));
+        assert_eq!(
+            found[0].text,
+            "15000 versions of tenant dijon, with 1 TiB, were deleted or replaced since 2026-12-25T23:40:00Z, \
+             mostly by access key CKSTOLEN4QX7M2PLW9AB"
+        );
+        assert_eq!(
+            found[0].next,
+            "clusterctl freeze dijon; clusterctl incident dijon --since 2026-12-25T23:39:59.999Z; \
+             clusterctl restore dijon --as-of 2026-12-25T23:39:59.999Z; \
+             to end the alarm: clusterctl incident dijon --close"
+        );
+        assert_eq!(
+            before(&wire::MassDeletion { began_ms: 1008, ..Default::default() }),
+            "1970-01-01T00:00:01.007Z"
+        );
+    }
+
+    /// Each restriction is named, and none counts as a problem of the storage.
+    #[test]
+    fn restrictions_are_named() {
+        let found = restrictions(&troubled());
+        let expected = [
+            ("TENANT_FROZEN", "tenant dijon has been frozen"),
+            ("DELETED_OVER_LIMIT", "of metadata, and the limit is 1 GiB: its writes are refused"),
+            ("DELETED_NEAR_LIMIT", "of data, and the limit is 1 TiB"),
+            ("KEY_SUSPENDED", "CKSTOLEN4QX7M2PLW9AB of tenant dijon"),
+            ("KEY_ENDS", ", in 12 days"),
+            ("KEY_ENDS", "3 more access keys"),
+        ];
+        assert_eq!(found.len(), expected.len(), "{found:?}");
+        for (problem, (code, part)) in found.iter().zip(expected) {
+            assert_eq!((problem.code, problem.kind()), (code, Kind::Tenant));
+            assert!(problem.text.contains(part), "{problem:?}");
+        }
+    }
+
+    /// A suspended key is listed whenever it expires, so its expiry is checked again.
+    #[test]
+    fn only_keys_that_end_soon_end() {
+        for (days, ends) in [(0, false), (99, true), (129, true), (130, false)] {
+            let key = wire::KeyNotice { expires_ms: days * DAY_MS, ..Default::default() };
+            assert_eq!(ending(&key, 100 * DAY_MS).is_some(), ends, "{days}");
+        }
+    }
+}
