@@ -3,7 +3,7 @@
 //! The command prints *healthy* only if every group was verified within the scrub interval. Otherwise it prints what is
 //! not known.
 
-use monitor::health::{Problem, not_known, notices};
+use monitor::health::{Problem, Subject, not_known, notices};
 use proto::{printable, wire};
 use serde_json::{Value, json};
 
@@ -28,7 +28,7 @@ pub(crate) async fn run(session: &Session) -> anyhow::Result<Verdict> {
     let admin = session.admin().await?;
     let status = admin.status().await?;
     let notices = notices(&status, &admin.tenants().await?);
-    let (problems, not_known) = (session.problems(&status)?, not_known(&status));
+    let (problems, not_known) = (problems(session, &status)?, not_known(&status));
     let json = json!({
         "view_of": status.leader_id, "term": status.term,
         "healthy": problems.is_empty() && not_known.is_empty(),
@@ -37,6 +37,17 @@ pub(crate) async fn run(session: &Session) -> anyhow::Result<Verdict> {
     });
     session.format.print(&json, || text(&status, &problems, &not_known) + &advice(&notices));
     Ok(if problems.is_empty() { Verdict::Good } else { Verdict::Problems })
+}
+
+/// The problems of the cluster and of the caller's certificate, which is named only once.
+///
+/// # Errors
+///
+/// When the configuration or certificates cannot be used.
+pub(crate) fn problems(session: &Session, status: &wire::GetStatusReply) -> anyhow::Result<Vec<Problem>> {
+    let (mut problems, own) = (session.problems(status)?, Subject::Client(session.identity()?.to_string()));
+    problems.retain(|problem| problem.subject != own);
+    Ok(problems)
 }
 
 fn text(status: &wire::GetStatusReply, problems: &[Problem], not_known: &[String]) -> String {
@@ -83,12 +94,8 @@ mod tests {
     /// The command prints "healthy" only if there is no problem and everything is known.
     #[test]
     fn healthy_is_a_large_word() {
-        let problem = Problem {
-            code: "X",
-            subject: monitor::health::Subject::Cluster,
-            text: "it is".into(),
-            next: "mend it".into(),
-        };
+        let problem =
+            Problem { code: "X", subject: Subject::Cluster, text: "it is".into(), next: "mend it".into() };
         let unknown = ["whether disk 1 is whole".to_owned()];
         assert!(verdict(&[], &[]).starts_with("healthy"));
         for (problems, not_known) in [(vec![problem], &[][..]), (vec![], &unknown)] {

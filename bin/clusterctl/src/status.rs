@@ -11,7 +11,7 @@ use proto::{Timestamp, wire};
 use serde_json::{Value, json};
 
 use crate::Session;
-use crate::health::{Verdict, advice, verdict};
+use crate::health::{Verdict, advice, problems, verdict};
 use crate::output::{count, duration, size, volumes};
 use crate::task;
 
@@ -38,7 +38,7 @@ pub(crate) async fn run(session: &Session, wait: Option<Duration>) -> anyhow::Re
     };
     let mut tasks = admin.tasks().await?;
     tasks.tasks.retain(wire::Task::is_active);
-    let problems = session.problems(&status)?;
+    let problems = problems(session, &status)?;
     let notices = notices(&status, &admin.tenants().await?);
     let mut json = to_json(&status, &tasks, &problems);
     json["notices"] = notices.iter().map(Problem::to_json).collect();

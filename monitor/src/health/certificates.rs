@@ -5,7 +5,10 @@ use proto::{Identity, MetaId, NodeId, Timestamp, wire};
 
 use super::{Problem, Subject};
 
-/// Checks the certificates of the daemons that have reported when their certificate expires.
+const REFUSED: &str = "peers refuse new connections";
+
+/// Checks the certificates of the daemons that have reported when their certificate expires, and those of the clients that the
+/// leader has seen.
 pub(super) fn certificates(status: &wire::GetStatusReply) -> Vec<Problem> {
     let metas = status.members.iter().filter_map(|status| {
         let member = status.member.as_ref()?;
@@ -16,14 +19,24 @@ pub(super) fn certificates(status: &wire::GetStatusReply) -> Vec<Problem> {
         Some((Identity::Node(NodeId(node.id)), status.certificate_end_ms))
     });
     let known = metas.chain(nodes).filter(|(_, end_ms)| *end_ms > 0);
-    known
-        .filter_map(|(holder, end_ms)| certificate_problem(&holder, end_ms, status.cluster_time_ms))
-        .collect()
+    let daemons =
+        known.filter_map(|(holder, end_ms)| certificate_problem(&holder, end_ms, status.cluster_time_ms));
+    let clients = status.protection.iter().flat_map(|protection| &protection.certificates);
+    daemons.chain(clients.filter_map(|end| of_client(end, status.cluster_time_ms))).collect()
+}
+
+fn of_client(end: &wire::CertificateEnd, now_ms: u64) -> Option<Problem> {
+    let when = expiry(end.end_ms, now_ms, REFUSED)?;
+    Some(Problem {
+        subject: Subject::Client(end.identity.clone()),
+        text: format!("the certificate of {} {when}", end.identity.replace('/', " ")),
+        ..certificate_problem(&end.identity.parse().ok()?, end.end_ms, now_ms)?
+    })
 }
 
 /// Checks a certificate that is valid until `end_ms`: that of a daemon, or the one that the operator uses.
 pub fn certificate_problem(holder: &Identity, end_ms: u64, now_ms: u64) -> Option<Problem> {
-    let when = expiry(end_ms, now_ms, "peers refuse new connections")?;
+    let when = expiry(end_ms, now_ms, REFUSED)?;
     let (subject, who) = match holder {
         Identity::Meta(id) => (Subject::Meta(id.0), format!("metadata server {id}")),
         Identity::Node(id) => (Subject::Node(id.0), format!("node {id}")),
@@ -60,6 +73,20 @@ pub(super) fn expiry(end_ms: u64, now_ms: u64, effect: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The certificate of a client is named with its holder, and is no problem of the storage.
+    #[test]
+    fn certificates_of_clients_end() {
+        let end = wire::CertificateEnd { identity: "tenant/dijon".into(), end_ms: 3 * DAY_MS };
+        let protection = Some(wire::ProtectionStatus { certificates: vec![end], ..Default::default() });
+        let found = certificates(&wire::GetStatusReply { protection, ..Default::default() });
+        assert_eq!(
+            found[0].text,
+            "the certificate of tenant dijon expires at 1970-01-04T00:00:00Z, in 3 days"
+        );
+        assert!(found[0].next.starts_with("cadoled ca issue --role tenant --id dijon;"), "{found:?}");
+        assert_eq!(found[0].kind(), crate::health::Kind::Tenant);
+    }
 
     /// Each daemon whose certificate expires within 30 days is named, with the command for a new certificate. Daemons that
     /// have not reported the time are not named.

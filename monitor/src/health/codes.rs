@@ -91,12 +91,15 @@ codes! {
     TIME_HELD_BACK, Storage, Warning, "5m", "clusterctl protect",
         "The clocks have jumped, so deleted files are kept longer than planned.",
         "Les horloges ont fait un bond : les fichiers supprimés sont conservés plus longtemps que prévu.";
+    TIME_AHEAD, Storage, Critical, "5m", "clusterctl health",
+        "The time of the storage is ahead of the clocks of its servers, and stands still.",
+        "L’heure du stockage est en avance sur les horloges de ses serveurs, et n’avance plus.";
     PURGED_EARLY, Storage, Critical, "0s", "clusterctl usage",
         "Space is short, so deleted files were erased earlier than planned.",
         "Faute de place, des fichiers supprimés ont été effacés plus tôt que prévu.";
     CERTIFICATE_ENDS, Storage, Warning, "1h", "clusterctl health",
-        "The certificate of a server has to be renewed.",
-        "Le certificat d’un serveur doit être renouvelé.";
+        "A certificate has to be renewed.",
+        "Un certificat doit être renouvelé.";
     BACKUP_OLD, Storage, Warning, "5m", "journalctl --unit cadole-backup",
         "The list of files has not been backed up for more than a day.",
         "La liste des fichiers n’a pas été sauvegardée depuis plus d’un jour.";

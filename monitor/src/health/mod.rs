@@ -39,7 +39,10 @@ impl Problem {
 
     /// The effect on the exit status.
     pub fn kind(&self) -> Kind {
-        Code::named(self.code).map_or(Kind::Storage, |code| code.kind)
+        match self.subject {
+            Subject::Client(_) => Kind::Tenant,
+            _ => Code::named(self.code).map_or(Kind::Storage, |code| code.kind),
+        }
     }
 
     /// The problem as JSON.
@@ -59,6 +62,8 @@ pub enum Subject {
     Node(u32),
     /// The disk with this id.
     Disk(u32),
+    /// The holder of a client's certificate, such as `tenant/dijon`.
+    Client(String),
     /// The gateway with this name.
     Gateway(String),
     /// The tenant with this name.
@@ -81,9 +86,12 @@ impl Subject {
         let node =
             |id| status.nodes.iter().filter_map(|status| status.node.as_ref()).find(|node| node.id == id);
         match *self {
-            Self::Cluster | Self::Meta(_) | Self::Gateway(_) | Self::Tenant(_) | Self::Key { .. } => {
-                (None, None)
-            }
+            Self::Cluster
+            | Self::Meta(_)
+            | Self::Client(_)
+            | Self::Gateway(_)
+            | Self::Tenant(_)
+            | Self::Key { .. } => (None, None),
             Self::Node(id) => (node(id), None),
             Self::Disk(id) => {
                 let disk =

@@ -568,7 +568,8 @@ mod tests {
         all.members[0].member = Some(wire::Member::default());
         all.nodes[0] = node(1, wire::Health::Down);
         all.disks_held_back = vec![1];
-        let time_ms = all.cluster_time_ms + 1;
+        all.cluster_time_ms = 1;
+        let time_ms = all.cluster_time_ms;
         let alarm = Some(wire::Alarm { time_ms, text: String::new() });
         all.protection =
             Some(wire::ProtectionStatus { alarm, held_back_ms: 1, full_ms: time_ms, ..Default::default() });
@@ -608,6 +609,12 @@ mod tests {
         codes.extend(self::codes(&wire::GetStatusReply {
             upkeep,
             cluster_time_ms: 2 * DAMAGE_MS,
+            ..status()
+        }));
+        let protection = Some(wire::ProtectionStatus { clock_ms: 1, ..Default::default() });
+        codes.extend(self::codes(&wire::GetStatusReply {
+            protection,
+            cluster_time_ms: DAMAGE_MS,
             ..status()
         }));
         let troubled = crate::tests::troubled();

@@ -235,6 +235,7 @@ fn age(status: &wire::GetStatusReply, time_ms: u64) -> Option<f64> {
 fn place_of(status: &wire::GetStatusReply, subject: &Subject) -> (String, String) {
     match (subject, subject.locate(status)) {
         (Subject::Meta(id), _) => (id.to_string(), format!("metadata server {id}")),
+        (Subject::Client(holder), _) => (holder.clone(), holder.replace('/', " ")),
         (Subject::Gateway(name), _) => (name.clone(), format!("gateway {name}")),
         (Subject::Tenant(name), _) => (name.clone(), format!("tenant {name}")),
         (Subject::Key { tenant, id }, _) => (id.clone(), format!("access key {id} of tenant {tenant}")),

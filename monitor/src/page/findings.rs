@@ -122,7 +122,7 @@ impl Page<'_> {
                 format!("{} {id}", language.pick("Metadata server", "Serveur de métadonnées"))
             }
             (Subject::Gateway(name), _) => format!("{} {name}", language.pick("Gateway", "Passerelle")),
-            (Subject::Tenant(name), _) => name.clone(),
+            (Subject::Tenant(name) | Subject::Client(name), _) => name.clone(),
             (Subject::Key { tenant, id }, _) => format!("{tenant}, {} {id}", language.pick("key", "clé")),
             (_, (Some(wire::Node { id, site, rack, .. }), disk)) => {
                 let bay = disk.map(|disk| format!(", {} {}", language.pick("bay", "emplacement"), disk.name));
@@ -155,6 +155,11 @@ impl Page<'_> {
             }
             ("KEY_ENDS", Subject::Key { id, .. }) => {
                 dated("valid until", "valable jusqu’au", keys(status).find(|key| key.id == *id)?.expires_ms)
+            }
+            ("CERTIFICATE_ENDS", Subject::Client(holder)) => {
+                let end =
+                    status.protection.as_ref()?.certificates.iter().find(|end| end.identity == *holder)?;
+                dated("valid until", "valable jusqu’au", end.end_ms)
             }
             ("PURGES_HELD", _) => dated(
                 "Until",
