@@ -92,6 +92,15 @@ groups:
           summary: "{{ $labels.place }}: The clocks have jumped, so deleted files are kept longer than planned."
           command: "clusterctl protect"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#time_held_back"
+      - alert: CadoleTimeAhead
+        expr: "max by (code, id, place) (cadole_problem{code=\"TIME_AHEAD\"})"
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.place }}: The time of the storage is ahead of the clocks of its servers, and stands still."
+          command: "clusterctl health"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#time_ahead"
       - alert: CadolePurgedEarly
         expr: "max by (code, id, place) (cadole_problem{code=\"PURGED_EARLY\"})"
         for: 0s
@@ -107,7 +116,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.place }}: The certificate of a server has to be renewed."
+          summary: "{{ $labels.place }}: A certificate has to be renewed."
           command: "clusterctl health"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#certificate_ends"
       - alert: CadoleBackupOld
@@ -224,7 +233,7 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "{{ $labels.place }}: Some files have fewer spare parts than planned. They are repaired automatically."
+          summary: "{{ $labels.place }}: Some files have fewer spare parts than planned. They are repaired once their disks answer or are replaced."
           command: "clusterctl status"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#shards_missing"
       - alert: CadoleRebuilding
@@ -242,9 +251,126 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "{{ $labels.place }}: Some files are spread over fewer racks than planned. They move automatically."
+          summary: "{{ $labels.place }}: Some files are spread over fewer racks than planned. They move once enough racks are available."
           command: "clusterctl group ls --problems"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#below_policy"
+      - alert: CadoleMassDeletion
+        expr: "max by (code, id, place, actor, as_of) (cadole_problem{code=\"MASS_DELETION\"})"
+        for: 0s
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.place }}: A large part of an organisation’s files was deleted or replaced. This may be an attack. It began after {{ $labels.as_of }}, by {{ $labels.actor }}. To undo it: clusterctl restore {{ $labels.id }} --as-of {{ $labels.as_of }}"
+          command: "clusterctl freeze {{ $labels.id }}"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#mass_deletion"
+      - alert: CadoleTenantFrozen
+        expr: "max by (code, id, place) (cadole_problem{code=\"TENANT_FROZEN\"})"
+        for: 0s
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: An organisation is frozen: it can read its files, but cannot change or delete them."
+          command: "clusterctl health"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#tenant_frozen"
+      - alert: CadoleDeletedOverLimit
+        expr: "max by (code, id, place) (cadole_problem{code=\"DELETED_OVER_LIMIT\"})"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.place }}: An organisation cannot store new files, because its deleted files take too much space."
+          command: "clusterctl purge {{ $labels.id }} --dry-run"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#deleted_over_limit"
+      - alert: CadoleDeletedNearLimit
+        expr: "max by (code, id, place) (cadole_problem{code=\"DELETED_NEAR_LIMIT\"})"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: The deleted files of an organisation take more than half of the space that is allowed for them."
+          command: "clusterctl purge {{ $labels.id }} --dry-run"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#deleted_near_limit"
+      - alert: CadoleKeySuspended
+        expr: "max by (code, id, place) (cadole_problem{code=\"KEY_SUSPENDED\"})"
+        for: 0s
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: An access key is suspended, so the program that uses it is refused."
+          command: "clusterctl health"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#key_suspended"
+      - alert: CadoleKeyEnds
+        expr: "max by (code, id, place) (cadole_problem{code=\"KEY_ENDS\"})"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: An access key has to be replaced."
+          command: "clusterctl health"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#key_ends"
+      - alert: CadoleFullDisksUndecided
+        expr: "max by (code, id, place) (cadole_problem{code=\"FULL_DISKS_UNDECIDED\"})"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: When the disks fill up, deleted files are erased early. The operators have to confirm or change this."
+          command: "clusterctl protect full-disks refuse-writes"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#full_disks_undecided"
+      - alert: CadolePurgesHeld
+        expr: "max by (code, id, place) (cadole_problem{code=\"PURGES_HELD\"})"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: The list of files was restored from a backup. Newer files can be salvaged for a limited time, during which nothing is erased."
+          command: "clusterctl health"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#purges_held"
+      - alert: CadoleNoBackup
+        expr: "max by (code, id, place) (cadole_problem{code=\"NO_BACKUP\"})"
+        for: 1d
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: No backup of the list of files is recorded."
+          command: "systemctl enable --now cadole-backup.timer"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#no_backup"
+      - alert: CadoleDrillOld
+        expr: "max by (code, id, place) (cadole_problem{code=\"DRILL_OLD\"})"
+        for: 1d
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: No recent test shows that the backup can be restored."
+          command: "journalctl --unit cadole-drill"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#drill_old"
+      - alert: CadoleQuotaNearFull
+        expr: "max by (code, id, place) (cadole_problem{code=\"QUOTA_NEAR_FULL\"})"
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: An organisation is near its limit, or has reached it. At the limit, it cannot store new files."
+          command: "clusterctl usage"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#quota_near_full"
+      - alert: CadoleGatewaySilent
+        expr: "max by (code, id, place) (cadole_problem{code=\"GATEWAY_SILENT\"})"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: A gateway, through which programs reach their files, does not answer."
+          command: "systemctl status cadole-s3"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#gateway_silent"
+      - alert: CadoleNoSlots
+        expr: "max by (code, id, place) (cadole_problem{code=\"NO_SLOTS\"})"
+        for: 1d
+        labels:
+          severity: info
+        annotations:
+          summary: "{{ $labels.place }}: New disks are not used yet. An operator has to rebalance the data."
+          command: "clusterctl rebalance --dry-run"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#no_slots"
       - alert: CadoleNoLeader
         expr: "absent(cadole_objects)"
         for: 2m
@@ -281,15 +407,6 @@ groups:
           summary: "The certificate of the daemon at {{ $labels.instance }} ends within a week."
           command: "cadoled ca list"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/monitoring.md#cadolecertificateofdaemon"
-      - alert: CadoleNoBackup
-        expr: "max(cadole_objects) > 0 unless max(cadole_backup_age_seconds)"
-        for: 1d
-        labels:
-          severity: warning
-        annotations:
-          summary: "The metadata have never been backed up."
-          command: "systemctl enable --now cadole-backup.timer"
-          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/monitoring.md#cadolenobackup"
       - alert: CadoleScrubLate
         expr: "max by (disk) (cadole_disk_scrub_age_seconds / cadole_disk_scrub_period_seconds) > 1.25"
         for: 1h

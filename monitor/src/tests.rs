@@ -61,6 +61,7 @@ fn status() -> wire::GetStatusReply {
         bytes_by_disks_tolerated: vec![0, 10 * TB, 50 * TB],
         bytes_rebuilding: 3 * TB,
         slots_rebuilding: 1,
+        out_share_max_percent: 50,
         cluster_time_ms: 100 * DAY_MS,
         upkeep: Some(wire::Upkeep {
             usage: usage.into(),

@@ -197,7 +197,7 @@ mod tests {
             ("TENANT_FROZEN", "tenant dijon has been frozen"),
             ("DELETED_OVER_LIMIT", "of metadata, and the limit is 1 GiB: its writes are refused"),
             ("DELETED_NEAR_LIMIT", "of data, and the limit is 1 TiB"),
-            ("KEY_SUSPENDED", "CKSTOLEN4QX7M2PLW9AB of tenant dijon"),
+            ("KEY_SUSPENDED", "of tenant dijon has been suspended"),
             ("KEY_ENDS", ", in 12 days"),
             ("KEY_ENDS", "3 more access keys"),
         ];

@@ -164,10 +164,10 @@ impl Page<'_> {
             }
         });
         let counts = [
-            (language.pick("Storage servers", "Serveurs de stockage"), nodes_up(status)),
-            (language.pick("Disks", "Disques"), disks_up(status)),
-            (language.pick("Metadata servers", "Serveurs de métadonnées"), members_up(status)),
-            (language.pick("Gateways", "Passerelles"), gateways_up(status)),
+            (language.pick("Storage servers", "Serveurs de stockage actifs"), nodes_up(status)),
+            (language.pick("Disks", "Disques actifs"), disks_up(status)),
+            (language.pick("Metadata servers", "Serveurs de métadonnées actifs"), members_up(status)),
+            (language.pick("Gateways", "Passerelles actives"), gateways_up(status)),
         ];
         html! {
             header class=(class) {
@@ -178,7 +178,7 @@ impl Page<'_> {
                     dd { @if all == 0 {
                         (language.pick("none known", "aucune trace"))
                     } @else {
-                        (language.pick(format!("{up} of {all} up"), format!("{up} sur {all} en service")))
+                        (language.pick(format!("{up} of {all} up"), format!("{up} sur {all}")))
                     } }
                 } } }
             }

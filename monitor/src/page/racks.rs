@@ -107,7 +107,7 @@ impl Page<'_> {
             p {
                 (language.pick("Server ", "Serveur ")) (node.id) " "
                 @match node.health() {
-                    wire::Health::Up => { small aria-hidden="true" { (disks) } }
+                    wire::Health::Up => { small aria-hidden="true" { "(" (disks) ")" } }
                     wire::Health::Suspect => { strong { (language.pick("is unreliable", "est instable")) } }
                     _ => { strong { (language.pick("does not answer", "ne répond pas")) } }
                 }
