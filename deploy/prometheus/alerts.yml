@@ -324,7 +324,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.place }}: The list of files was restored from a backup. Newer files can be salvaged for a limited time, during which nothing is erased."
-          command: "clusterctl health"
+          command: "clusterctl salvage --dry-run"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#purges_held"
       - alert: CadoleNoBackup
         expr: "max by (code, id, place) (cadole_problem{code=\"NO_BACKUP\"})"

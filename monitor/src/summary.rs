@@ -63,7 +63,7 @@ pub fn is_rack_down(nodes: &[&wire::Node]) -> bool {
 /// The leader names them only after `out_after_ms`. This function applies the leader's rule at once, so that no repair is
 /// promised in the meantime.
 pub fn awaited_disks(status: &wire::GetStatusReply) -> Vec<&wire::Disk> {
-    let is_down = |disk: &wire::Disk| disk.health() == wire::Health::Down;
+    let is_down = |disk: &wire::Disk| is_down(status, disk);
     let missed: Vec<&wire::Disk> = served_disks(status)
         .filter(|(disk, of)| is_down(disk) && disk.duty() == wire::Duty::Unspecified && of.slots > 0)
         .map(|(disk, _)| disk)
@@ -100,6 +100,13 @@ pub fn is_up(status: &wire::GetStatusReply, disk: &wire::Disk) -> bool {
     let mut nodes = status.nodes.iter().filter_map(|status| status.node.as_ref());
     disk.health() == wire::Health::Up
         && nodes.any(|node| node.id == disk.node && node.health() == wire::Health::Up)
+}
+
+/// Whether the disk or its node is down. The health of a disk in the status does not follow that of its node.
+pub fn is_down(status: &wire::GetStatusReply, disk: &wire::Disk) -> bool {
+    let mut nodes = status.nodes.iter().filter_map(|status| status.node.as_ref());
+    disk.health() == wire::Health::Down
+        || nodes.any(|node| node.id == disk.node && node.health() == wire::Health::Down)
 }
 
 /// The number of disks that are up, and of all disks that are not retired.

@@ -166,7 +166,7 @@ codes! {
     FULL_DISKS_UNDECIDED, Notice, Warning, "1h", "clusterctl protect full-disks refuse-writes",
         "When the disks fill up, deleted files are erased early. The operators have to confirm or change this.",
         "Si les disques se remplissent, les fichiers supprimés sont effacés plus tôt. Les exploitants doivent confirmer ou changer ce réglage.";
-    PURGES_HELD, Notice, Warning, "5m", "clusterctl health",
+    PURGES_HELD, Notice, Warning, "5m", "clusterctl salvage --dry-run",
         "The list of files was restored from a backup. Newer files can be salvaged for a limited time, during which nothing is erased.",
         "La liste des fichiers a été restaurée. Les fichiers plus récents sont récupérables pendant un temps limité, durant lequel rien n’est effacé.";
     NO_BACKUP, Notice, Warning, "1d", "systemctl enable --now cadole-backup.timer",

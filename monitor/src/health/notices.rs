@@ -5,7 +5,7 @@ use proto::{Timestamp, wire};
 
 use super::{Problem, Subject};
 use crate::space::quota_percent;
-use crate::summary::{counted_nodes, is_gateway_up, served_disks};
+use crate::summary::{counted_nodes, is_gateway_up, is_up, served_disks};
 use crate::text::{count, duration};
 
 /// The timer runs a drill each week.
@@ -34,9 +34,7 @@ fn purges_held(status: &wire::GetStatusReply) -> Option<Problem> {
         Timestamp::from_millis(restoration.state_ms),
         Timestamp::from_millis(restoration.orphans_kept_until_ms)
     );
-    is_held.then(|| {
-        of_cluster("PURGES_HELD", text, "salvage them before that time, as docs/backup.md describes")
-    })
+    is_held.then(|| of_cluster("PURGES_HELD", text, "before that time: clusterctl salvage"))
 }
 
 fn undecided(status: &wire::GetStatusReply) -> Option<Problem> {
@@ -100,8 +98,8 @@ fn without_slots(status: &wire::GetStatusReply) -> impl Iterator<Item = Problem>
     let helps = status.slots_rebuilding == 0 && served_disks(status).any(|(_, of)| of.slots > 1);
     counted_nodes(status).filter(move |_| helps).filter_map(|(node, _)| {
         let unused = served_disks(status).filter(|(disk, of)| {
-            let is_usable = disk.health() == wire::Health::Up && disk.duty() == wire::Duty::Unspecified;
-            disk.node == node.id && is_usable && of.slots == 0
+            let is_usable = || is_up(status, disk) && disk.duty() == wire::Duty::Unspecified;
+            of.slots == 0 && disk.node == node.id && is_usable()
         });
         let disks = unused.count() as u64;
         (disks > 0).then(|| Problem {

@@ -485,7 +485,7 @@ mod tests {
     fn outages_have_a_way_out() {
         let mut status = status();
         (status.nodes[0], status.nodes[1]) = (node(1, wire::Health::Down), node(2, wire::Health::Down));
-        (status.disks_held_back, status.out_share_max_percent) = (vec![1], 25);
+        (status.disks_held_back, status.out_share_max_percent) = (vec![1], 100);
         let problems = problems(&status);
         let found: Vec<_> = problems.iter().map(|problem| (problem.code, problem.next.as_str())).collect();
         let next = "start it again; if it is lost permanently, ";

@@ -11,7 +11,7 @@ use proto::{printable, wire};
 use super::{Language, Page};
 use crate::health::{Severity, Subject};
 use crate::space::percent;
-use crate::summary::{is_rack_down, is_up, racks, served_disks};
+use crate::summary::{is_down, is_rack_down, is_up, racks, served_disks};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum DiskState {
@@ -77,8 +77,8 @@ impl Page<'_> {
         for (disk, of) in served_disks(self.status) {
             let state = match disk.duty() {
                 wire::Duty::Failed => DiskState::Down,
-                _ if disk.health() == wire::Health::Suspect => DiskState::Troubled,
-                _ if !is_up(self.status, disk) => DiskState::Down,
+                _ if is_down(self.status, disk) => DiskState::Down,
+                _ if !is_up(self.status, disk) => DiskState::Troubled,
                 _ if troubled.contains(&Subject::Disk(disk.id)) => DiskState::Troubled,
                 wire::Duty::Draining => DiskState::Draining,
                 _ if of.slots == 0 => DiskState::Unused,

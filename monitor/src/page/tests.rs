@@ -14,8 +14,6 @@ fn without(nodes: &[u32]) -> wire::GetStatusReply {
     let mut status = healthy();
     let all = status.nodes.iter_mut().filter_map(|of| of.node.as_mut());
     all.filter(|node| nodes.contains(&node.id)).for_each(|node| node.set_health(wire::Health::Down));
-    let disks = status.disks.iter_mut().filter_map(|of| of.disk.as_mut());
-    disks.filter(|disk| nodes.contains(&disk.node)).for_each(|disk| disk.set_health(wire::Health::Down));
     (status.bytes_away, status.bytes_by_disks_tolerated) = (500 * TB, vec![0, 1700 * TB]);
     status
 }
