@@ -9,6 +9,7 @@ use crate::output::{count, domain, note, size, table};
 use crate::protect::approval;
 use crate::status::time;
 use crate::task::{self, Deletion};
+use crate::usage::Deleted;
 use crate::{Session, rate_limit};
 
 /// Creates a tenant. An existing tenant is not changed.
@@ -35,30 +36,31 @@ pub(crate) async fn list_tenants(session: &Session) -> anyhow::Result<()> {
     let tenants = session.admin().await?.tenants().await?;
     session.format.print(&tenants.iter().map(tenant_json).collect::<Value>(), || {
         let row = |t: &wire::Tenant| {
-            vec![
+            let cells = vec![
                 t.name.clone(),
                 t.buckets.to_string(),
                 t.objects.to_string(),
                 size(t.bytes),
                 time(t.created_ms),
                 t.rate_limit.map_or_else(|| "none".to_owned(), rate_limit::text),
-            ]
+            ];
+            [cells, Deleted::of(t).cells()].concat()
         };
-        table(
-            &["tenant", "buckets", "objects", "bytes", "created", "rate limit"],
-            &[1, 2, 3],
-            tenants.iter().map(row).collect(),
-        )
+        let mut header = vec!["tenant", "buckets", "objects", "bytes", "created", "rate limit"];
+        if tenants.iter().any(|tenant| tenant.ledger.is_some()) {
+            header.extend(Deleted::HEADER);
+        }
+        table(&header, &[1, 2, 3, 6, 7, 8], tenants.iter().map(row).collect())
     });
     Ok(())
 }
 
 fn tenant_json(t: &wire::Tenant) -> Value {
     let limit = t.rate_limit.unwrap_or_default();
-    json!({
+    Deleted::of(t).add_to(json!({
         "id": t.id, "name": t.name, "buckets": t.buckets, "objects": t.objects, "bytes": t.bytes, "created_ms": t.created_ms,
         "requests_per_s": limit.requests_per_s, "bytes_per_s": limit.bytes_per_s,
-    })
+    }))
 }
 
 /// Makes a bucket; nothing happens when it exists with the same profile.
@@ -181,6 +183,9 @@ pub(crate) async fn remove_tenant(
     name: &TenantName,
     deletion: &Deletion,
 ) -> anyhow::Result<()> {
+    note(&format!(
+        "from level 3 on, the certificates of tenant/{name} and writer/{name} are revoked with the tenant; at level 2, revoke them with `clusterctl cert revoke`"
+    ));
     if deletion.with_objects {
         return task::delete(session, name, None, deletion).await;
     }

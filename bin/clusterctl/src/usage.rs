@@ -96,6 +96,71 @@ fn tell_quota(session: &Session, of: &str, quota: Option<wire::Quota>, typed: Li
     });
 }
 
+/// A tenant's deleted versions, and whether it is frozen. A bucket, and a cluster below level 3, have none of these values.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Deleted {
+    versions: Option<u64>,
+    bytes: Option<u64>,
+    /// Absent, too, if the cluster purges early instead of refusing writes.
+    bytes_max: Option<u64>,
+    is_frozen: Option<bool>,
+    is_refused: Option<bool>,
+}
+
+impl Deleted {
+    /// The titles of the [`cells`](Self::cells).
+    pub(crate) const HEADER: [&str; 4] = ["deleted versions", "deleted bytes", "deleted, max", "writes"];
+    /// The names of the [`values`](Self::values) in JSON and CSV.
+    const FIELDS: [&str; 5] =
+        ["deleted_versions", "deleted_bytes", "deleted_bytes_max", "frozen", "too_much_deleted"];
+
+    pub(crate) fn of(tenant: &wire::Tenant) -> Self {
+        let Some(status) = &tenant.ledger else { return Self::default() };
+        let ledger = status.ledger.clone().unwrap_or_default();
+        Self {
+            versions: Some(ledger.deleted_versions),
+            bytes: Some(ledger.deleted_bytes),
+            bytes_max: status.deleted_bytes_max,
+            is_frozen: Some(ledger.frozen.is_some()),
+            is_refused: Some(status.is_refused()),
+        }
+    }
+
+    fn values(self) -> [Value; 5] {
+        [
+            self.versions.into(),
+            self.bytes.into(),
+            self.bytes_max.into(),
+            self.is_frozen.into(),
+            self.is_refused.into(),
+        ]
+    }
+
+    /// Appends the values to a JSON object.
+    pub(crate) fn add_to(self, mut object: Value) -> Value {
+        for (field, value) in Self::FIELDS.into_iter().zip(self.values()) {
+            object[field] = value;
+        }
+        object
+    }
+
+    /// The last cells of a row; none if the values are absent.
+    pub(crate) fn cells(self) -> Vec<String> {
+        let Some((versions, bytes)) = self.versions.zip(self.bytes) else { return Vec::new() };
+        let writes = match (self.is_frozen, self.is_refused) {
+            (Some(true), _) => "frozen",
+            (_, Some(true)) => "refused",
+            _ => "",
+        };
+        vec![
+            versions.to_string(),
+            size(bytes),
+            self.bytes_max.map(size).unwrap_or_default(),
+            writes.to_owned(),
+        ]
+    }
+}
+
 /// Usage of a tenant or of a bucket.
 struct Usage {
     tenant: String,
@@ -106,11 +171,13 @@ struct Usage {
     older_bytes: u64,
     upload_bytes: u64,
     quota: wire::Quota,
+    deleted: Deleted,
 }
 
 impl Usage {
     fn of_tenant(tenant: wire::Tenant) -> Self {
         Self {
+            deleted: Deleted::of(&tenant),
             tenant: tenant.name,
             bucket: None,
             objects: tenant.objects,
@@ -132,6 +199,7 @@ impl Usage {
             older_bytes: bucket.older_bytes,
             upload_bytes: bucket.upload_bytes,
             quota: bucket.quota.unwrap_or_default(),
+            deleted: Deleted::default(),
         }
     }
 
@@ -161,12 +229,12 @@ impl Usage {
 
     fn json(&self) -> Value {
         let (total_objects, total_bytes) = self.total();
-        json!({
+        self.deleted.add_to(json!({
             "tenant": self.tenant, "bucket": self.bucket, "objects": self.objects, "bytes": self.bytes,
             "older_versions": self.older_versions, "older_bytes": self.older_bytes,
             "upload_bytes": self.upload_bytes, "total_objects": total_objects, "total_bytes": total_bytes,
             "quota_objects": self.quota.objects, "quota_bytes": self.quota.bytes, "percent": self.percent(),
-        })
+        }))
     }
 
     fn csv(&self) -> String {
@@ -184,7 +252,11 @@ impl Usage {
         let names = [text(&self.tenant), text(self.bucket.as_deref().unwrap_or_default())];
         let numbers = numbers.iter().map(u64::to_string);
         let limits = [limit(self.quota.objects), limit(self.quota.bytes)];
-        names.into_iter().chain(numbers).chain(limits).collect::<Vec<_>>().join(",")
+        let deleted = self
+            .deleted
+            .values()
+            .map(|value| if value.is_null() { String::new() } else { value.to_string() });
+        names.into_iter().chain(numbers).chain(limits).chain(deleted).collect::<Vec<_>>().join(",")
     }
 
     fn row(&self, with_bucket: bool) -> Vec<String> {
@@ -201,6 +273,7 @@ impl Usage {
             self.quota.bytes.map(|bytes| TypedSize::of_limit(bytes).to_string()).unwrap_or_default(),
             self.percent().map(|percent| format!("{percent} %")).unwrap_or_default(),
         ]);
+        row.extend(self.deleted.cells());
         row
     }
 }
@@ -241,7 +314,7 @@ pub(crate) async fn show(session: &Session, arguments: &Arguments) -> anyhow::Re
     if arguments.csv {
         let header = "tenant,bucket,objects,bytes,older_versions,older_bytes,upload_bytes,total_objects,total_bytes,\
                       quota_objects,quota_bytes";
-        line(header);
+        line(&format!("{header},{}", Deleted::FIELDS.join(",")));
         all.iter().all(|usage| line(&usage.csv()));
         return Ok(());
     }
@@ -263,6 +336,9 @@ fn to_text(all: &[Usage], with_bucket: bool) -> String {
         "quota",
         "used",
     ]);
+    if all.iter().any(|usage| usage.deleted.versions.is_some()) {
+        header.extend(Deleted::HEADER);
+    }
     let numbers: Vec<usize> = (names..header.len()).collect();
     let mut text = table(&header, &numbers, all.iter().map(|usage| usage.row(with_bucket)).collect());
     for usage in all {
@@ -300,8 +376,9 @@ mod tests {
             older_bytes: 200,
             upload_bytes: 100,
             quota,
+            deleted: Deleted::default(),
         };
-        assert_eq!(usage.csv(), "dijon,'2026-01,2,300,1,200,100,3,600,4,1000");
+        assert_eq!(usage.csv(), "dijon,'2026-01,2,300,1,200,100,3,600,4,1000,,,,,");
         assert_eq!(usage.percent(), Some(75));
         assert_eq!(Usage { quota: wire::Quota::default(), ..usage }.percent(), None);
     }
@@ -314,5 +391,24 @@ mod tests {
             matches!("9TB".parse::<Limit<TypedSize>>(), Ok(Limit(Some(typed))) if typed.size().0 == 9_000_000_000_000)
         );
         assert!("x".parse::<Limit<u64>>().is_err());
+    }
+
+    /// Deleted versions and a freeze come last in each format. A cluster below level 3 shows none.
+    #[test]
+    fn deleted_versions_are_shown() {
+        let ledger = wire::Ledger {
+            deleted_versions: 3,
+            deleted_bytes: 2048,
+            frozen: Some(wire::Frozen::default()),
+            ..Default::default()
+        };
+        let status =
+            wire::LedgerStatus { ledger: Some(ledger), deleted_bytes_max: Some(1024), ..Default::default() };
+        let [new, old] = [Some(status), None]
+            .map(|ledger| Usage::of_tenant(wire::Tenant { ledger, ..Default::default() }));
+        assert!(new.csv().ends_with(",3,2048,1024,true,true"), "{}", new.csv());
+        assert!(new.row(false).ends_with(&["3", "2 KiB", "1 KiB", "frozen"].map(String::from)));
+        assert_eq!([&new.json()["deleted_bytes_max"], &old.json()["frozen"]], [&json!(1024), &Value::Null]);
+        assert!(to_text(&[new], false).contains("deleted") && !to_text(&[old], false).contains("deleted"));
     }
 }
