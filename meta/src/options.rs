@@ -6,7 +6,8 @@ use proto::{InvalidInput, Level, MetaId, wire};
 
 /// The settings of a metadata server.
 ///
-/// An operator sets them in a configuration file, except the times of Raft, `first_grace`, `page_bytes`, `proposals_in_flight_max` and `knows`.
+/// An operator sets them in a configuration file, except the times of Raft, `first_grace`, `restore_step_versions`, `page_bytes`,
+/// `proposals_in_flight_max` and `knows`.
 /// `docs/configuration.md` lists the keys of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
@@ -30,6 +31,8 @@ pub struct Options {
     pub expiry_every: Duration,
     /// How long deleted objects can be restored, until operators sign another time.
     pub first_grace: Duration,
+    /// Makes the steps of a restore shorter than usual, unless it is 0. Faults can then fall between the steps of a small restore.
+    pub restore_step_versions: u32,
     /// Versions that the leader removes in a second from deleted buckets, and as many after their grace; 0 for no limit.
     pub delete_objects_per_s: u64,
     /// Whether followers answer lookups and listings, and clients are told to ask them.
@@ -154,7 +157,8 @@ impl Options {
             throttle: Throttle::default(),
             fullness: Fullness::default(),
             expiry_every: Duration::from_hours(1),
-            first_grace: Duration::from_hours(72),
+            restore_step_versions: 0,
+            first_grace: Duration::from_hours(7 * 24),
             delete_objects_per_s: 5_000,
             follower_reads: false,
             page_bytes: crate::state::cluster::maps::PAGE_BYTES,

@@ -185,6 +185,9 @@ with_commands!({
     ListAccessKeys -> ListAccessKeysReply, "list-access-keys", Meta, nobody, [Operator];
 
     FindDeleted -> FindDeletedReply, "find-deleted", Meta, tenant, [Operator];
+    ListHistory -> ListHistoryReply, "list-history", Meta, tenant, [Operator];
+    PlanPurge -> PlanPurgeReply, "plan-purge", Meta, tenant, [Operator];
+    PlanRestore -> PlanRestoreReply, "plan-restore", Meta, nobody, [Operator];
     ListChanges -> ListChangesReply, "list-changes", Meta, nobody, [Operator];
     CheckChange -> CheckChangeReply, "check-change", Meta, nobody, [Operator];
     ListAudit -> ListAuditReply, "list-audit", Meta, nobody, [Operator];

@@ -15,7 +15,7 @@ use crate::time::Period;
 use crate::wire::change_request::Change;
 use crate::wire::command::Action;
 use crate::wire::{
-    self, AccessKey, BeginTask, ChangeRequest, SetBucketLock, SetLock, SignedChange, TaskKind,
+    self, AccessKey, BeginTask, ChangeRequest, OnFullDisks, SetBucketLock, SetLock, SignedChange, TaskKind,
 };
 use crate::{CommandId, Identity, InvalidInput, Level, Serial, Timestamp};
 
@@ -69,7 +69,14 @@ impl Change {
             Self::AddAccessKey(key) => {
                 Action::AddAccessKey(wire::AddAccessKey { key: Some(key), command_id })
             }
+            Self::Restore(restore) => Action::BeginRestore(wire::BeginRestore {
+                restore: Some(restore),
+                command_id,
+                ..Default::default()
+            }),
             Self::NeedsTwoPersons(_)
+            | Self::OnFullDisks(_)
+            | Self::PurgeDeleted(_)
             | Self::NeedsGrants(_)
             | Self::GraceMs(_)
             | Self::LongestRetentionMs(_)
@@ -83,15 +90,22 @@ impl Change {
     /// The level from which all servers know the change.
     pub fn level(&self) -> Level {
         match self {
-            Self::RevokeHolder(_) | Self::SetTimeBackMs(_) => Level::RECHECKS,
+            Self::RevokeHolder(_)
+            | Self::SetTimeBackMs(_)
+            | Self::OnFullDisks(_)
+            | Self::PurgeDeleted(_)
+            | Self::Restore(_) => Level::RECOVERY,
             _ => Level::PROTECTION,
         }
     }
 
-    /// A rate limit belongs to a tenant. It is no part of a new access key, and servers of level 2 refuse it there.
+    /// Whether the text of the change names all that the change contains.
     fn is_shown(&self) -> bool {
         match self {
-            Self::AddAccessKey(key) => key.rate_limit.is_none(),
+            Self::AddAccessKey(key) => *key == key.clone().into_new(),
+            Self::OnFullDisks(choice) => {
+                OnFullDisks::try_from(*choice).is_ok_and(|it| it != OnFullDisks::Undecided)
+            }
             Self::RevokeHolder(revoke) => {
                 revoke.identity.parse().is_ok_and(|holder: Identity| holder.to_string() == revoke.identity)
             }
@@ -155,6 +169,17 @@ impl fmt::Display for Change {
             Self::SetBucketLock(set) => write!(f, "set the object lock of {set}"),
             Self::SetLock(set) => write!(f, "set the lock of {set}"),
             Self::AddAccessKey(key) => write!(f, "add {key}"),
+            Self::OnFullDisks(choice) if *choice == i32::from(OnFullDisks::RefuseWrites) => {
+                f.write_str("refuse the writes of tenants whose deleted data would fill the disks")
+            }
+            Self::OnFullDisks(_) => f.write_str("purge deleted data early when the disks fill"),
+            Self::PurgeDeleted(wire::PurgeDeleted { tenant, until_ms }) => write!(
+                f,
+                "destroy the versions that tenant {} has deleted until {}",
+                quoted(tenant),
+                Timestamp::from_millis(*until_ms)
+            ),
+            Self::Restore(restore) => write!(f, "restore {restore}"),
         }
     }
 }
@@ -187,6 +212,14 @@ impl fmt::Display for SetLock {
     }
 }
 
+impl AccessKey {
+    /// Removes the fields that are no part of a new key. Servers of level 2 do not know them.
+    #[must_use]
+    pub fn into_new(self) -> Self {
+        Self { rate_limit: None, limit: None, losses: Vec::new(), suspended_ms: 0, last_use: None, ..self }
+    }
+}
+
 /// The text leaves out the secret.
 impl fmt::Display for AccessKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -199,6 +232,10 @@ impl fmt::Display for AccessKey {
             created_ms: _,
             expires_ms,
             rate_limit: _,
+            limit: _,
+            losses: _,
+            suspended_ms: _,
+            last_use: _,
         } = self;
         write!(f, "access key {} ({}) of tenant {}", quoted(id), quoted(description), quoted(tenant))?;
         if *expires_ms != 0 {

@@ -2857,6 +2857,16 @@ pub struct GetStatusReply {
     /// More disks follow.
     #[prost(bool, tag = "34")]
     pub more_disks: bool,
+    /// The gateways that have called this leader within a day.
+    #[prost(message, repeated, tag = "35")]
+    pub gateways: ::prost::alloc::vec::Vec<GatewayStatus>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GatewayStatus {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub heard_ms_ago: u64,
 }
 /// Thresholds, in percent of a disk's capacity.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3675,6 +3685,11 @@ pub struct BeginRestore {
     pub restore: ::core::option::Option<Restore>,
     #[prost(bytes = "bytes", tag = "2")]
     pub command_id: ::prost::bytes::Bytes,
+    /// The versions that the plan has read, and the bytes that it would put back. They only serve to show progress.
+    #[prost(uint64, tag = "3")]
+    pub versions_total: u64,
+    #[prost(uint64, tag = "4")]
+    pub bytes_total: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeginRestoreReply {
@@ -4845,6 +4860,9 @@ pub struct Clear {
 pub struct ContinueRestore {
     #[prost(uint32, tag = "1")]
     pub task: u32,
+    /// Makes the step shorter than usual, unless it is 0.
+    #[prost(uint32, tag = "2")]
+    pub versions_max: u32,
 }
 /// A change of a tenant's settings, with the values that it replaced. It is kept like a deleted version.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4865,6 +4883,9 @@ pub struct HistoryRow {
     >,
     #[prost(message, optional, tag = "5")]
     pub lock: ::core::option::Option<Lock>,
+    /// For a version that a restore has put back: the time at which it was deleted.
+    #[prost(uint64, tag = "6")]
+    pub deleted_ms: u64,
 }
 /// The settings that may be large, and so are kept out of `BucketRow`. A bucket without such settings has no row.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5328,7 +5349,7 @@ pub struct Request {
     /// The number of raw bytes that follow this header.
     #[prost(uint64, tag = "3")]
     pub payload_bytes: u64,
-    /// The access key for which a gateway makes the call. It is ignored for other callers.
+    /// The access key for which a gateway makes the call. Other callers are refused if they name one.
     #[prost(string, tag = "4")]
     pub access_key: ::prost::alloc::string::String,
     #[prost(

@@ -41,7 +41,8 @@ impl LedgerStatus {
     fn uses_more_than(&self, divisor: u64) -> bool {
         let is_above = |used: u64, max: Option<u64>| max.is_some_and(|max| used > max / divisor);
         self.ledger.as_ref().is_some_and(|ledger| {
-            is_above(ledger.deleted_bytes, self.deleted_bytes_max) || is_above(ledger.row_bytes, self.row_bytes_max)
+            is_above(ledger.deleted_bytes, self.deleted_bytes_max)
+                || is_above(ledger.row_bytes, self.row_bytes_max)
         })
     }
 }
@@ -73,12 +74,18 @@ impl fmt::Display for Actor {
 
 impl fmt::Display for LossLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let parts = [self.versions.map(|n| format!("{n} versions")), self.bytes.map(|n| format!("{n} bytes"))];
+        let parts =
+            [self.versions.map(|n| format!("{n} versions")), self.bytes.map(|n| format!("{n} bytes"))];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         if parts.is_empty() {
             return f.write_str("none");
         }
-        write!(f, "{} in 24 hours, then {}", parts.join(" or "), if self.suspends { "suspend" } else { "freeze" })
+        write!(
+            f,
+            "{} in 24 hours, then {}",
+            parts.join(" or "),
+            if self.suspends { "suspend" } else { "freeze" }
+        )
     }
 }
 

@@ -9,7 +9,7 @@
 //! | --- | --- | --- |
 //! | 1 | 0.1.0 | everything before levels existed |
 //! | 2 | 0.2.0 | levels themselves, removal of buckets and tenants, S3 properties, packs of small shards, protection, growth of profiles |
-//! | 3 | 0.3.0 | checks of gateways' decisions in `apply`, rate limits of tenants, bounded audit of tenants' settings |
+//! | 3 | 0.3.0 | checks of gateways' decisions in `apply`, rate limits of tenants, bounded audit of tenants' settings, recovery from attacks and wrong clocks |
 
 use std::fmt;
 
@@ -34,6 +34,8 @@ impl Level {
     pub const RECHECKS: Self = Self(3);
     /// The first level at which tenants have rate limits, and a limit on their records in the audit log.
     pub const TENANT_LIMITS: Self = Self(3);
+    /// The first level with ledgers of deletions, freezes and restores, and at which cluster time can go back.
+    pub const RECOVERY: Self = Self(3);
     /// The newest level that this software knows.
     pub const NEWEST: Self = Self(3);
 

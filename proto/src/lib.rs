@@ -18,6 +18,7 @@ pub mod grant;
 pub mod hint;
 pub mod id;
 pub mod identity;
+mod ledger;
 pub mod level;
 pub mod limits;
 pub mod local;

@@ -108,6 +108,8 @@ pub const CERTIFICATE_WARNING_MS: u64 = 30 * 24 * 60 * 60 * 1000;
 /// Cluster time from a grant to the end of its commits.
 pub const GRANT_MS: u64 = 60 * 60 * 1000;
 
+/// An hour.
+pub const HOUR_MS: u64 = 60 * 60 * 1000;
 /// A day.
 pub const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// How far cluster time may be ahead of the time that a majority of the metadata servers has signed.
@@ -122,6 +124,17 @@ pub const ORPHANS_KEPT_MS: u64 = 7 * DAY_MS;
 pub const REVOKED_MAX: usize = 10_000;
 /// Most counts in one report of calls.
 pub const CALL_COUNTS_MAX: usize = 2_048;
+
+/// A tenant that loses this share of its versions or bytes within 24 hours raises the alarm, unless it has its own threshold.
+pub const ALARM_PERCENT: u32 = 10;
+/// Fewer lost versions raise no alarm by their number.
+pub const ALARM_VERSIONS_MIN: u64 = 100;
+/// Fewer lost bytes raise no alarm by their size.
+pub const ALARM_BYTES_MIN: u64 = 1 << 30;
+/// Most access keys that the status names.
+pub const KEY_NOTICES_MAX: usize = 100;
+/// Most access keys in one report of their last use.
+pub const KEY_USES_MAX: usize = 1_000;
 
 const _: () = assert!(SHARD_BYTES_MAX.is_multiple_of(BLOCK_BYTES));
 const _: () = assert!(BLOCK_BYTES.is_multiple_of(SHARD_ALIGN_BYTES));

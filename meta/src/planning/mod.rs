@@ -2,5 +2,6 @@
 
 pub mod pace;
 pub mod plan;
+pub mod room;
 pub mod scrub;
 pub mod whatif;

@@ -46,14 +46,25 @@ pub struct Room {
 
 impl Room {
     /// Looks at the reported bytes of the disks, and at the data volume of each metadata server.
-    pub fn new(state: &MetaState, used: &BTreeMap<DiskId, u64>, volumes: &[wire::Volume], full_percent: u8) -> Self {
+    pub fn new(
+        state: &MetaState,
+        used: &BTreeMap<DiskId, u64>,
+        volumes: &[wire::Volume],
+        full_percent: u8,
+    ) -> Self {
         if state.safeguards().on_full_disks() != wire::OnFullDisks::RefuseWrites {
             return Self::default();
         }
         let mut volumes: Vec<Space> = volumes
             .iter()
             .filter(|volume| volume.capacity_bytes > 0)
-            .map(|it| Space::new(it.capacity_bytes.saturating_sub(it.available_bytes).into(), it.capacity_bytes.into(), 100))
+            .map(|it| {
+                Space::new(
+                    it.capacity_bytes.saturating_sub(it.available_bytes).into(),
+                    it.capacity_bytes.into(),
+                    100,
+                )
+            })
             .collect();
         volumes.sort_by_key(|space| space.until_full);
         Self {
@@ -66,7 +77,8 @@ impl Room {
 
     /// Adds the limits to the status of a ledger.
     pub fn limit(&self, status: &mut wire::LedgerStatus) {
-        (status.deleted_bytes_max, status.row_bytes_max) = self.allowances(status.ledger.as_ref().map_or("", |it| &it.tenant));
+        (status.deleted_bytes_max, status.row_bytes_max) =
+            self.allowances(status.ledger.as_ref().map_or("", |it| &it.tenant));
     }
 
     /// Whether the tenant has more deleted versions than it may.
@@ -95,7 +107,8 @@ fn disk_space(state: &MetaState, used: &BTreeMap<DiskId, u64>, full_percent: u8)
     }
     // The share of the stored bytes that is not parity, in 1024ths.
     let share = (objects * 1024).checked_div(committed).unwrap_or(1024);
-    (capacity > 0).then(|| Space::new(reported.max(committed) * share / 1024, capacity * share / 1024, full_percent))
+    (capacity > 0)
+        .then(|| Space::new(reported.max(committed) * share / 1024, capacity * share / 1024, full_percent))
 }
 
 #[cfg(test)]
@@ -107,7 +120,11 @@ mod tests {
     fn the_tenant_that_fills_the_disks_is_stopped() {
         for (live, stop) in [(350, 450), (700, 125), (900, 25)] {
             for held in 0..=stop {
-                assert_eq!(Space::new((live + held).into(), 1000, 95).allowance(held), stop, "{live} + {held}");
+                assert_eq!(
+                    Space::new((live + held).into(), 1000, 95).allowance(held),
+                    stop,
+                    "{live} + {held}"
+                );
             }
             let other = Space::new((live + stop).into(), 1000, 95).allowance(0);
             assert!(other >= 12, "another tenant may delete {other} of 1000");

@@ -15,6 +15,7 @@ use tracing::warn;
 
 use super::service::{ServerState, failed};
 use crate::state::MetaState;
+use crate::state::protect::purge::NextPurge;
 
 /// The leader's rounds have time signed when the last signatures are this old, so requests need not wait for that.
 pub(super) const SIGN_AFTER_MS: u64 = UNWITNESSED_MS_MAX - 60_000;
@@ -77,8 +78,12 @@ impl<E: DaemonEnv> ServerState<E> {
             let mut key = vec![0; 32];
             self.env.rng().fill(&mut key);
             let grace_ms = millis(self.options.first_grace);
-            self.propose(Action::BeginProtection(wire::BeginProtection { grant_key: key.into(), grace_ms }))
-                .await?;
+            let mut begin = wire::BeginProtection { grant_key: key.into(), grace_ms, ..Default::default() };
+            // The operators of a cluster that is in use choose for themselves.
+            if self.read_local(|state| state.has_ledgers() && state.totals().next_tenant == 0) {
+                begin.set_on_full_disks(wire::OnFullDisks::RefuseWrites);
+            }
+            self.propose(Action::BeginProtection(begin)).await?;
         } else if self.is_time_due(age_ms) {
             let clocks =
                 self.genuine(self.ask_voters().await.into_iter().map(|reply| reply.clock), Statement::Clock);
@@ -109,12 +114,14 @@ impl<E: DaemonEnv> ServerState<E> {
     /// The command that purges deleted versions, if their grace is over or space is short.
     pub(super) async fn next_purge(&self, term: u64) -> Result<Option<wire::Purge>, Failure> {
         let (replica, wall) = (self.raft.replica(), self.raft.wall());
-        let oldest =
-            replica.read(|state, kv| state.oldest_deletion_ms(kv)).map_err(|error| failed(error.into()))?;
-        let Some(oldest_ms) = oldest else { return Ok(None) };
-        if replica.read_memory(|state| state.is_grace_over(oldest_ms, wall)) {
-            return Ok(Some(wire::Purge::default()));
-        }
+        let oldest = match replica
+            .read(|state, kv| state.next_purge(kv, wall))
+            .map_err(|error| failed(error.into()))?
+        {
+            NextPurge::None => return Ok(None),
+            NextPurge::Due => return Ok(Some(wire::Purge::default())),
+            NextPurge::IfFull(oldest_ms) => Some(oldest_ms),
+        };
         let nodes = replica.read_memory(|state| self.full_nodes(state, term));
         let answers =
             join_all(nodes.iter().map(|node| self.caller.ask(node, wire::WitnessDisks {}, ANSWER_TIMEOUT)))

@@ -11,12 +11,14 @@ use proto::{ErrorCode, Failure, Identity, Level, Serial, wire};
 
 use super::service::{LeaderState, ServerState};
 use crate::state::objects::rechecks;
-use crate::state::{MetaState, refused};
+use crate::state::{MetaState, incident, refused};
 
 /// The certificate with which a request was sent.
 pub(super) struct Sender {
     pub(super) identity: Identity,
     pub(super) serial: Serial,
+    /// The access key for which a gateway has sent the request, or nothing.
+    pub(super) access_key: String,
 }
 
 impl<E: DaemonEnv> ServerState<E> {
@@ -63,16 +65,28 @@ impl<E: DaemonEnv> ServerState<E> {
         }
         let action = self.known_to_all(action).await?;
         let by_operator = matches!(sender.identity, Identity::Operator(_));
-        let is_audited = action.audit(AuditContext { by_operator, level: Level::FIRST }).is_some()
-            && self.read_local(MetaState::is_protected);
-        self.propose_for(action, is_audited.then(|| wire::Holder::new(&sender.identity, &sender.serial)))
-            .await
+        let is_audited = action.audit(AuditContext { by_operator, level: Level::FIRST }).is_some();
+        let command = self.read_local(|state| {
+            let is_watched = state.has_ledgers() && incident::changes_a_tenant(&action);
+            let mut command = wire::Command::default();
+            if is_watched || is_audited && state.is_protected() {
+                command.caller = Some(wire::Holder::new(&sender.identity, &sender.serial));
+                command.level = if is_watched { Level::RECOVERY } else { Level::PROTECTION }.number();
+            }
+            if is_watched {
+                command.access_key.clone_from(&sender.access_key);
+                command.lacks_room =
+                    incident::writing_tenant(&action).is_some_and(|it| self.lacks_room(state, it));
+            }
+            command
+        });
+        self.propose_as(action, command).await
     }
 
     /// Removes the fields that a request may have, but the log must not have at the cluster's level.
     async fn known_to_all(&self, mut action: Action) -> Result<Action, Failure> {
         if let Action::AddAccessKey(wire::AddAccessKey { key: Some(key), .. }) = &mut action {
-            key.rate_limit = None;
+            *key = std::mem::take(key).into_new();
         }
         let is_early = || self.read_local(MetaState::level) < Level::RECHECKS;
         if action.level() >= Level::RECHECKS && is_early() {
@@ -89,16 +103,17 @@ impl<E: DaemonEnv> ServerState<E> {
 
     /// Proposes an action at the present cluster time. An action that is refused when it is applied is an error, too.
     pub(super) async fn propose(&self, action: Action) -> Result<Outcome, Failure> {
-        self.propose_for(action, None).await
+        self.propose_as(action, wire::Command::default()).await
     }
 
-    async fn propose_for(&self, action: Action, caller: Option<wire::Holder>) -> Result<Outcome, Failure> {
+    /// `head` has the fields about the sender, and the level that they need.
+    async fn propose_as(&self, action: Action, head: wire::Command) -> Result<Outcome, Failure> {
         if self.read_local(|state| state.allows(&action)).is_err() {
             // A follower or a new leader may not have applied the end of the upgrade yet.
             self.raft.linearize().await?;
             self.read_local(|state| state.allows(&action))?;
         }
-        let needed = action.level().max(if caller.is_some() { Level::PROTECTION } else { Level::FIRST });
+        let needed = action.level().max(Level::from_wire(head.level));
         let (level, software) = if needed == Level::FIRST {
             // Servers that do not know levels write commands like this.
             (0, String::new())
@@ -108,7 +123,7 @@ impl<E: DaemonEnv> ServerState<E> {
         // Signed clocks bring their own time, which may be earlier than cluster time.
         let is_time = matches!(action, Action::WitnessTime(_));
         let proposed_ms = if is_time { 0 } else { self.raft.wall().as_millis() };
-        let command = wire::Command { proposed_ms, level, software, caller, action: Some(action) };
+        let command = wire::Command { proposed_ms, level, software, action: Some(action), ..head };
         match self.propose_in_turn(command).await?.outcome {
             Some(Outcome::Failure(failure)) => Err(refused(failure)),
             Some(outcome) => Ok(outcome),

@@ -1,4 +1,4 @@
-//! The leader empties deleted buckets, and purges versions after their grace.
+//! The leader empties deleted buckets, continues restores, and purges versions after their grace.
 //!
 //! Each command removes thousands of versions, and clients wait while it is applied. So the commands keep to a rate, and their rows
 //! are read into the cache before.
@@ -40,6 +40,8 @@ async fn turn<E: DaemonEnv>(shared: &ServerState<E>) -> Result<Option<Duration>,
     if !leadership.leads || !shared.raft.is_followed() {
         return Ok(None);
     }
+    shared.measure_room(leadership.term);
+    let restored = restore(shared).await?;
     let deletions = shared.read_local(MetaState::deletions);
     let purge = shared.next_purge(leadership.term).await?;
     // An early purge does not hurry, since disks need time to report the space that it frees.
@@ -59,7 +61,31 @@ async fn turn<E: DaemonEnv>(shared: &ServerState<E>) -> Result<Option<Duration>,
     shared.leader_state(leadership.term).batches_drops = batches_drops;
     let millis = (removed * 1000).checked_div(shared.options.delete_objects_per_s);
     let length = Duration::from_millis(millis.unwrap_or(0));
-    Ok(Some(if hurries { length } else { length.max(round_pause(&shared.options)) }))
+    Ok(Some(if hurries || restored && removed == 0 {
+        length
+    } else {
+        length.max(round_pause(&shared.options))
+    }))
+}
+
+/// Continues the restores for the length of a round. Returns whether there are any.
+///
+/// A restore has no rate limit, since its tenant waits for it. The commands of other tenants are applied between its steps.
+async fn restore<E: DaemonEnv>(shared: &ServerState<E>) -> Result<bool, Failure> {
+    let end = shared.env.clock().now().after(round_pause(&shared.options));
+    loop {
+        let steps = shared.read_local(|state| state.restores(shared.options.restore_step_versions));
+        if steps.is_empty() || shared.env.clock().now() >= end {
+            return Ok(!steps.is_empty());
+        }
+        for step in steps {
+            let action = Action::ContinueRestore(step);
+            shared.try_out(&action);
+            if !propose(shared, action).await? {
+                return Ok(false);
+            }
+        }
+    }
 }
 
 /// Returns about how many versions the action has removed.

@@ -12,7 +12,7 @@ use proto::{ErrorCode, Failure, wire};
 use super::changes::Sender;
 use super::service::{ServerState, failed};
 use crate::state::objects::{get, uploads};
-use crate::state::protect::{audit, drops, undelete};
+use crate::state::protect::{audit, drops, purge, undelete};
 use crate::state::tenants::{self, access_keys};
 
 impl<E: DaemonEnv> ServerState<E> {
@@ -49,7 +49,7 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::GetCorsRules(get) => {
                 self.scan(|state, kv| tenants::get_cors_rules(state, kv, &get)).await.map(Reply::GetCorsRules)
             }
-            Call::ListTenants(_) => self.read_linearized(tenants::list_tenants).await.map(Reply::ListTenants),
+            Call::ListTenants(_) => self.list_tenants().await.map(Reply::ListTenants),
             Call::GetAccessKey(get) => {
                 self.read_linearized(|state| access_keys::get(state, &get)).await.map(Reply::GetAccessKey)
             }
@@ -76,11 +76,15 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::ListAudit(list) => {
                 self.scan(|state, kv| audit::list_audit(state, kv, &list)).await.map(Reply::ListAudit)
             }
-            Call::FindDeleted(find) => {
-                self.raft.linearize().await?;
-                let found = self.read_at_low_priority(|state, kv| undelete::find_deleted(state, kv, &find));
-                found.map(Reply::FindDeleted).map_err(failed)
+            Call::FindDeleted(find) => self
+                .search(|state, kv| undelete::find_deleted(state, kv, &find))
+                .await
+                .map(Reply::FindDeleted),
+            Call::ListHistory(list) => self.list_history(&list).await.map(Reply::ListHistory),
+            Call::PlanPurge(plan) => {
+                self.search(|state, kv| purge::plan_purge(state, kv, &plan)).await.map(Reply::PlanPurge)
             }
+            Call::PlanRestore(plan) => self.plan_restore(plan).await.map(Reply::PlanRestore),
             // Each server answers these two from its own state and clock.
             Call::ConfirmDrops(confirm) => {
                 let confirmed =

@@ -147,7 +147,8 @@ async fn round<E: DaemonEnv>(
     let noted = shared.read_local(|state| scrubs.next(state, &shared.leader_state(term).liveness, now));
     let every = shared.options.expiry_every;
     let expired = shared.read_long(|state, kv| expiry.next(kv, state.retention_time_at(wall), now, every));
-    let expired = expired.map_err(unreadable)?;
+    let expired =
+        expired.map_err(unreadable)?.filter(|expire| shared.read_local(|state| state.may_expire(expire)));
     let (moves, others): (Vec<_>, Vec<_>) = actions
         .into_iter()
         .chain(noted)

@@ -6,7 +6,7 @@
 //! [`attestations`] collects the signatures that time and early purges need, and [`access`] has revocations, capability
 //! tokens and reports of calls. [`backups`] serves backups, and [`observer`] the metrics and the status page. [`status`] joins
 //! the state with the reports of nodes, [`deleting`] empties deleted buckets, and [`follower`] answers reads on followers.
-//! [`completions`] corrects the salts of encrypted uploads below level 3.
+//! [`completions`] corrects the salts of encrypted uploads below level 3, and [`ledgers`] adds the free space to ledgers.
 
 mod access;
 mod attestations;
@@ -17,6 +17,7 @@ mod deleting;
 mod dispatch;
 mod follower;
 mod leading;
+mod ledgers;
 mod moved;
 mod observer;
 mod operations;

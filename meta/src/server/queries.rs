@@ -35,6 +35,15 @@ impl<E: DaemonEnv> ServerState<E> {
         self.read_long(query).map_err(failed)
     }
 
+    /// Like [`scan`](Self::scan), at a low priority, for a query whose caller goes through many pages.
+    pub(super) async fn search<T: Send>(
+        &self,
+        query: impl FnOnce(&MetaState, &Rows<'_, E>) -> Result<T, Error> + Send,
+    ) -> Result<T, Failure> {
+        self.raft.linearize().await?;
+        self.read_at_low_priority(query).map_err(failed)
+    }
+
     /// Answers a read that followers may answer, too.
     pub(super) async fn read_as_leader(&self, query: &Call) -> Result<Reply, Failure> {
         // A follower may have shown entries that this server has not applied yet.
@@ -156,6 +165,9 @@ impl<E: DaemonEnv> ServerState<E> {
 
     pub(super) async fn open_put(&self, request: &wire::OpenPut) -> Result<wire::OpenPutReply, Failure> {
         self.raft.linearize().await?;
+        self.read_local(|state| {
+            state.check_writable(&request.tenant, self.lacks_room(state, &request.tenant))
+        })?;
         if self.read_local(|state| state.is_limited(request)) {
             let checked = self.raft.replica().read(|state, kv| quota::check_open(state, kv, request));
             checked.map_err(failed)?;

@@ -6,7 +6,7 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use env::rpc::{Answer, CallError, Caller, Handler, Incoming, Local, Software, Target};
-use env::{DaemonEnv, Expect, Kvs, Lock, Rng, Snapshots, Spawn};
+use env::{Clock, DaemonEnv, Expect, Kvs, Lock, Monotonic, Rng, Snapshots, Spawn};
 use proto::calls::{Service as ServiceKind, forbid_overwrite};
 use proto::wire::response::Result as Reply;
 use proto::{ClusterId, ErrorCode, Failure, Identity, MetaId, NodeId, Timestamp, wire};
@@ -19,6 +19,7 @@ use crate::health::duplicate_nodes::DuplicateNodes;
 use crate::health::liveness::Liveness;
 use crate::options::Options;
 use crate::planning::pace::Pace;
+use crate::planning::room::Room;
 use crate::raft::RaftNode;
 use crate::raft::root::RaftStore;
 use crate::raft::rounds::Rounds;
@@ -90,6 +91,9 @@ pub(super) struct LeaderState {
     pub(super) certificate_ends: BTreeMap<NodeId, u64>,
     /// The power that the machines of nodes draw.
     pub(super) power: BTreeMap<NodeId, Option<wire::Power>>,
+    /// The time of the last call of each gateway.
+    pub(super) gateways: BTreeMap<Identity, Monotonic>,
+    pub(super) room: Room,
 }
 
 impl<E: DaemonEnv> Service<E> {
@@ -120,7 +124,12 @@ impl<E: DaemonEnv> Handler<E> for Service<E> {
     async fn handle(&self, mut incoming: Incoming<E>) -> Result<Answer, Failure> {
         let stopping = || Failure::new(ErrorCode::Unavailable, "this metadata server is stopping");
         let shared = self.shared().ok_or_else(stopping)?;
-        let sender = Sender { identity: incoming.peer.clone(), serial: incoming.peer_serial.clone() };
+        let access_key = std::mem::take(&mut incoming.access_key);
+        let sender =
+            Sender { identity: incoming.peer.clone(), serial: incoming.peer_serial.clone(), access_key };
+        if matches!(sender.identity, Identity::Gateway(_)) {
+            shared.leader_state.lock().gateways.insert(sender.identity.clone(), shared.env.clock().now());
+        }
         if shared.reads_as_follower(&incoming.call) {
             let (result, cluster_time_ms) = shared.read_as_follower(&incoming.call).await?;
             return Ok(shared.complete(result, &sender, cluster_time_ms));
@@ -298,6 +307,8 @@ impl LeaderState {
             batches_drops: false,
             certificate_ends: BTreeMap::new(),
             power: BTreeMap::new(),
+            gateways: BTreeMap::new(),
+            room: Room::default(),
         }
     }
 }

@@ -5,7 +5,8 @@
 
 use env::{Clock, DaemonEnv, KvRead, Monotonic};
 use placement::ClusterMap;
-use proto::{DiskId, Failure, NodeId, wire};
+use proto::limits::DAY_MS;
+use proto::{DiskId, Failure, Identity, NodeId, wire};
 
 use super::service::{LeaderState, ServerState, failed};
 use crate::state::cluster::maps::fill_page;
@@ -36,7 +37,10 @@ impl<E: DaemonEnv> ServerState<E> {
     /// The status without the disks.
     fn summary(&self, state: &MetaState, kv: &impl KvRead, term: u64) -> Result<wire::GetStatusReply, Error> {
         let mut reply = wire::GetStatusReply {
-            protection: state.protection_status().map(|status| self.add_observations(status)),
+            protection: state.protection_status().map(|status| wire::ProtectionStatus {
+                ledgers: self.notable_ledgers(state),
+                ..self.add_observations(status)
+            }),
             cluster_time_ms: self.cluster_time_ms(),
             fullness: Some(self.options.fullness.into()),
             out_share_max_percent: self.options.detection.out_share_max_percent.into(),
@@ -50,12 +54,23 @@ impl<E: DaemonEnv> ServerState<E> {
             add_heartbeat(&self.leader_state(term), self.env.clock().now(), node);
         }
         let leader_state = self.leader_state(term);
+        reply.gateways = gateways(&leader_state, self.env.clock().now());
         reply.made_bytes_per_s_max = leader_state.pace.made_bytes_per_s_max();
         let out_disks = leader_state.liveness.last_out_disks();
         reply.disks_held_back = out_disks.held_back.iter().map(|disk| disk.0).collect();
         reply.disks_out = out_disks.disks.iter().map(|disk| disk.0).collect();
         Ok(reply)
     }
+}
+
+/// A gateway that has been silent for a day was probably removed.
+fn gateways(leader_state: &LeaderState, now: Monotonic) -> Vec<wire::GatewayStatus> {
+    let status = |(gateway, heard): (&Identity, &Monotonic)| {
+        let heard_ms_ago = u64::try_from(now.since(*heard).as_millis()).ok().filter(|ms| *ms < DAY_MS)?;
+        let Identity::Gateway(name) = gateway else { return None };
+        Some(wire::GatewayStatus { name: name.to_string(), heard_ms_ago })
+    };
+    leader_state.gateways.iter().filter_map(status).collect()
 }
 
 fn add_heartbeat(leader_state: &LeaderState, now: Monotonic, status: &mut wire::NodeStatus) {

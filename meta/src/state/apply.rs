@@ -3,6 +3,7 @@
 
 use env::{KvRead, StorageError};
 use proto::commands::AuditContext;
+use proto::text::quoted;
 use proto::{ErrorCode, Failure, Timestamp, wire};
 use wire::command::Action;
 use wire::outcome::Outcome;
@@ -45,7 +46,7 @@ impl MetaState {
         let proposed = self.limit_time(Timestamp::from_millis(command.proposed_ms));
         self.totals.cluster_time_ms = self.totals.cluster_time_ms.max(proposed.as_millis());
         let mut tx = Tx::new(kv, pending, index, self.cluster_time());
-        tx.caller = command.caller;
+        (tx.caller, tx.access_key, tx.lacks_room) = (command.caller, command.access_key, command.lacks_room);
         self.keep_group_bytes(&mut tx);
         let drops = match &command.action {
             Some(Action::Tick(_)) => DROPPED_PER_TICK,
@@ -111,7 +112,11 @@ impl MetaState {
             return self.handle(tx, action);
         };
         let charge = text.charged_to.and_then(|to| self.allowance(&action, to, caller.as_ref()));
-        let act = Act::new(text.name, text.detail);
+        let mut detail = text.detail;
+        if !tx.access_key.is_empty() {
+            detail = format!("{detail}, with access key {}", quoted(&tx.access_key));
+        }
+        let act = Act::new(text.name, detail);
         let usage = charge.as_ref().map(|charge| self.usage_after(charge, &act));
         let done = usage.transpose().and_then(|usage| {
             self.check_approval(&action, caller.as_ref())?;
@@ -132,7 +137,7 @@ impl MetaState {
     }
 
     pub(super) fn handle(&mut self, tx: &mut Tx<'_>, action: Action) -> Result<Outcome> {
-        proto::call_handler!(self, tx, action)
+        self.watched(tx, action, |state, tx, action| proto::call_handler!(state, tx, action))
     }
 
     fn tick(&mut self, tx: &mut Tx<'_>, _: wire::Tick) -> Result<Outcome> {

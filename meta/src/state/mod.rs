@@ -20,8 +20,8 @@
 //! Queries must see the memory and the store in the same state. So the caller must not let a query run between an `apply` and the
 //! write of its batch.
 //!
-//! Commands and queries are grouped by subject: [`objects`], [`tenants`], [`cluster`], [`work`], [`tasks`] and [`protect`]. [`db`]
-//! has the tables below them.
+//! Commands and queries are grouped by subject: [`objects`], [`tenants`], [`cluster`], [`work`], [`tasks`], [`protect`] and
+//! [`incident`]. [`db`] has the tables below them.
 //!
 //! Left to others: agreeing on the order of commands, waiting, and access rights.
 
@@ -29,6 +29,7 @@ mod apply;
 pub mod cluster;
 pub mod db;
 mod error;
+pub mod incident;
 pub mod invariants;
 mod level;
 pub mod objects;
@@ -90,6 +91,7 @@ pub struct MetaState {
     requests: CopyOnWrite<BTreeMap<CommandId, protect::changes::Request>>,
     revoked: CopyOnWrite<BTreeSet<Serial>>,
     upkeep: CopyOnWrite<wire::Upkeep>,
+    ledgers: CopyOnWrite<BTreeMap<String, CopyOnWrite<wire::Ledger>>>,
     /// For each tenant, the sums over its buckets.
     usage: CopyOnWrite<BTreeMap<TenantId, tenants::quota::Usage>>,
     /// No command older than this has a row.
@@ -156,6 +158,10 @@ impl MetaState {
         })?;
         load_rows::<wire::AccessKey, _>(kv, t::ACCESS_KEYS, |key| {
             self.access_keys.insert(key.id.clone(), key);
+            Ok(())
+        })?;
+        load_rows::<wire::Ledger, _>(kv, t::LEDGERS, |ledger| {
+            self.ledgers.insert(ledger.tenant.clone(), ledger.into());
             Ok(())
         })?;
         load_rows::<wire::BucketRow, _>(kv, t::BUCKETS, |bucket| {

@@ -11,7 +11,10 @@
 //! | `approval` | the consent that the command needs besides the sender's role |
 
 use super::Allowance::{Locks, Settings};
-use super::texts::{bypass, quota, rate_limit, settings, signed_change, span, task, task_change};
+use super::texts::{
+    bypass, key_change, loss_rules, one_or_all, quota, rate_limit, settings, signed_change, span, task,
+    task_change,
+};
 use super::{Approval, AuditContext, AuditText, ToReply, attested, record, s3_level};
 use crate::change::path;
 use crate::text::quoted;
@@ -166,6 +169,36 @@ commands! {
             handler: reject_change -> Done, id: None, level: Level::PROTECTION,
             audit: Some(record("reject-change", format!("request {}", reject.number))), approval: Approval::None,
         }
+        Freeze(freeze) {
+            call: "freeze" -> FreezeReply, nobody, [Operator],
+            handler: freeze -> Done, id: Some(&freeze.command_id), level: Level::RECOVERY,
+            audit: Some(record("freeze", one_or_all(&freeze.tenant))), approval: Approval::None,
+        }
+        Thaw(thaw) {
+            call: "thaw" -> ThawReply, nobody, [Operator],
+            handler: thaw -> Done, id: Some(&thaw.command_id), level: Level::RECOVERY,
+            audit: Some(record("thaw", one_or_all(&thaw.tenant))), approval: Approval::None,
+        }
+        SetLossRules(set) {
+            call: "set-loss-rules" -> SetLossRulesReply, nobody, [Operator],
+            handler: set_loss_rules -> Done, id: Some(&set.command_id), level: Level::RECOVERY,
+            audit: Some(record("set-loss-rules", loss_rules(set))), approval: Approval::None,
+        }
+        SetAccessKey(set) {
+            call: "set-access-key" -> SetAccessKeyReply, nobody, [Operator],
+            handler: set_access_key -> Done, id: Some(&set.command_id), level: Level::RECOVERY,
+            audit: Some(record("set-access-key", key_change(set))), approval: Approval::None,
+        }
+        NoteKeyUse(_) {
+            call: "note-key-use" -> NoteKeyUseReply, nobody, [Gateway],
+            handler: record_key_uses -> Done, id: None, level: Level::RECOVERY, audit: None, approval: Approval::None,
+        }
+        BeginRestore(begin) {
+            call: "begin-restore" -> BeginRestoreReply, nobody, [Operator],
+            handler: begin_restore -> Task, id: Some(&begin.command_id), level: Level::RECOVERY,
+            audit: Some(record("restore", begin.restore.clone().unwrap_or_default())),
+            approval: Approval::TwoOperators(Change::Restore(begin.restore.clone().unwrap_or_default())),
+        }
         NoteCalls(_) {
             call: "note-calls" -> NoteCallsReply, nobody, [Node, Meta],
             handler: record_calls -> Done, id: None, level: Level::PROTECTION,
@@ -237,7 +270,8 @@ commands! {
             audit: Some(record("finalize-upgrade", format!("level {}", raise.level))), approval: Approval::None,
         }
         BeginProtection(begin) {
-            handler: begin_protection -> Done, id: None, level: Level::PROTECTION,
+            handler: begin_protection -> Done, id: None,
+            level: if begin.on_full_disks == 0 { Level::PROTECTION } else { Level::RECOVERY },
             audit: Some(record("begin-protection", format!("grace {}", Period(begin.grace_ms)))), approval: Approval::None,
         }
         WitnessTime(time) {
@@ -262,5 +296,6 @@ commands! {
         EndTask(_) { handler: end_task -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
         Expire(_) { handler: expire -> Done, id: None, level: Level::S3, audit: None, approval: Approval::None, }
         Clear(_) { handler: continue_deletion -> Done, id: None, level: Level::S3, audit: None, approval: Approval::None, }
+        ContinueRestore(_) { handler: continue_restore -> Done, id: None, level: Level::RECOVERY, audit: None, approval: Approval::None, }
     }
 }

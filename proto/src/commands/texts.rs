@@ -128,3 +128,21 @@ pub(super) fn settings(set: &wire::SetBucket, level: Level) -> String {
     ]
     .concat()
 }
+
+pub(super) fn one_or_all(tenant: &str) -> String {
+    if tenant.is_empty() { "all tenants".to_owned() } else { quoted(tenant) }
+}
+
+pub(super) fn loss_rules(set: &wire::SetLossRules) -> String {
+    [
+        quoted(&set.tenant),
+        named("limit", set.limit),
+        named("alarm at", set.alarm_percent.map(|percent| format!("{percent} %"))),
+        named("alarm", set.closes_alarm.then_some("closed")),
+    ]
+    .concat()
+}
+
+pub(super) fn key_change(set: &wire::SetAccessKey) -> String {
+    quoted(&set.id) + &named("limit", set.limit) + &named("suspended", set.is_suspended)
+}

@@ -24,6 +24,13 @@ impl MetaState {
         keeping.map_or(settled, |last| settled.min(Timestamp::from_millis(last.state_ms)))
     }
 
+    /// Whether the metadata was restored lately. The lost changes may have kept versions that this state would purge or expire.
+    pub fn is_salvaging(&self) -> bool {
+        self.upkeep
+            .restoration
+            .is_some_and(|last| self.settled_time().as_millis() < last.orphans_kept_until_ms)
+    }
+
     pub(crate) fn record_backup(&mut self, tx: &mut Tx<'_>, note: wire::NoteBackup) -> Result<Outcome> {
         let now_ms = tx.now.as_millis();
         self.change_maintenance(tx, |row| {

@@ -9,6 +9,12 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::state) struct CopyOnWrite<T>(Arc<T>);
 
+impl<T> From<T> for CopyOnWrite<T> {
+    fn from(value: T) -> Self {
+        Self(Arc::new(value))
+    }
+}
+
 impl<T> Deref for CopyOnWrite<T> {
     type Target = T;
 

@@ -34,6 +34,11 @@
 //! revoked     partition u16 | serial                         serial
 //! audit       partition u16 | number u64                     AuditRecord
 //! upkeep      partition u16                                  Upkeep
+//! ledgers     partition u16 | tenant name | 0                Ledger
+//! purges      partition u16 | tenant name | 0 | time u64 | key in `deleted` or `history`   nothing, or `h` for `history`
+//! history     partition u16 | tenant name | 0 | 1 | bucket name | 0 | time u64 | index u64   HistoryRow of a bucket
+//! history     partition u16 | tenant name | 0 | 2 | bucket name | 0 | key | 0 | not(version) u64 | time u64 | index u64   of a version
+//! activity    partition u16 | tenant name | 0 | hour u64 | actor as text   Activity
 //! ```
 //!
 //! In `garbage`, the extent 0 stands for all shards that a slot has left on a disk from which it moved away. No extent of an
@@ -105,9 +110,17 @@ pub const REVOKED: Table = "revoked";
 pub const AUDIT: Table = "audit";
 /// Backups, growth and the last restore.
 pub const UPKEEP: Table = "upkeep";
+/// The deleted data, the freeze and the alarm of each tenant.
+pub const LEDGERS: Table = "ledgers";
+/// The rows of `deleted` and `history`, by tenant and time. From level 3 on, it replaces `deletions`.
+pub const PURGES: Table = "purges";
+/// The earlier settings of buckets, and the earlier tags and locks of versions.
+pub const HISTORY: Table = "history";
+/// The changes of each actor, by the hour.
+pub const ACTIVITY: Table = "activity";
 
 /// All tables of the state.
-pub const ALL: [Table; 29] = [
+pub const ALL: [Table; 33] = [
     TOTALS,
     NODES,
     DISKS,
@@ -137,6 +150,10 @@ pub const ALL: [Table; 29] = [
     REVOKED,
     AUDIT,
     UPKEEP,
+    LEDGERS,
+    PURGES,
+    HISTORY,
+    ACTIVITY,
 ];
 
 /// The only partition for now.
@@ -237,6 +254,66 @@ pub(crate) fn deletion_of(key: &Bytes) -> Result<(u64, Bytes), StorageError> {
     let parts = key.get(PARTITION_BYTES..).and_then(<[u8]>::split_first_chunk);
     let (time, rest) = parts.ok_or_else(|| corrupt(format!("a key of deletions has {} bytes", key.len())))?;
     Ok((u64::from_be_bytes(*time), key.slice_ref(rest)))
+}
+
+/// The object's key of a key in `deleted` whose bucket ends after `base` bytes.
+pub(crate) fn deleted_object_of(key: &Bytes, base: usize) -> Result<Bytes, StorageError> {
+    let end = key.len().checked_sub(size_of::<u64>() + 1).filter(|end| *end > base);
+    let end = end.ok_or_else(|| corrupt(format!("a key of deleted has {} bytes", key.len())))?;
+    Ok(key.slice(base..end))
+}
+
+/// A key that begins with the name of a tenant. Without further parts, it is the key in `ledgers`.
+pub fn tenant_key(tenant: &str, parts: &[&[u8]]) -> Bytes {
+    key(&[tenant.as_bytes(), &[0], &parts.concat()])
+}
+
+/// The name of a tenant or bucket that begins at this byte of a key.
+pub(crate) fn name_at(key: &[u8], at: usize) -> String {
+    let name = key.get(at..).and_then(|rest| rest.split(|byte| *byte == 0).next());
+    String::from_utf8_lossy(name.unwrap_or_default()).into_owned()
+}
+
+/// The tenant of a key that begins with its name.
+pub(crate) fn tenant_of(key: &[u8]) -> String {
+    name_at(key, PARTITION_BYTES)
+}
+
+/// Key in `purges`, for a row of `deleted` or `history`.
+pub fn purge_key(tenant: &str, time_ms: u64, row_key: &[u8]) -> Bytes {
+    tenant_key(tenant, &[&time_ms.to_be_bytes(), row_key])
+}
+
+/// The time and the row's key of a key in `purges`.
+pub(crate) fn purge_of(key: &Bytes, tenant: &str) -> Result<(u64, Bytes), StorageError> {
+    let parts = key.get(PARTITION_BYTES + tenant.len() + 1..).and_then(<[u8]>::split_first_chunk);
+    let (time, rest) = parts.ok_or_else(|| corrupt(format!("a key of purges has {} bytes", key.len())))?;
+    Ok((u64::from_be_bytes(*time), key.slice_ref(rest)))
+}
+
+/// The beginning of the keys in `history` of all buckets of a tenant.
+pub(crate) fn bucket_histories(tenant: &str) -> Bytes {
+    tenant_key(tenant, &[&[1]])
+}
+
+/// A bucket as a subject in `history`. The empty name stands for the tenant itself.
+pub(crate) fn bucket_history(tenant: &str, bucket: &str) -> Bytes {
+    [&bucket_histories(tenant), bucket.as_bytes(), &[0]].concat().into()
+}
+
+/// A version as a subject in `history`.
+pub(crate) fn version_history(tenant: &str, bucket: &str, object: &[u8], version: u64) -> Bytes {
+    tenant_key(tenant, &[&[2], bucket.as_bytes(), &[0], object, &[0], &(!version).to_be_bytes()])
+}
+
+/// Key in `history`. `index` is the place of the change in the log.
+pub(crate) fn history_key(subject: &[u8], time_ms: u64, index: u64) -> Bytes {
+    [subject, &time_ms.to_be_bytes(), &index.to_be_bytes()].concat().into()
+}
+
+/// Key in `activity`.
+pub(crate) fn activity_key(tenant: &str, hour: u64, actor: &proto::wire::Actor) -> Bytes {
+    tenant_key(tenant, &[&hour.to_be_bytes(), actor.to_string().as_bytes()])
 }
 
 /// Key in `revoked`.
@@ -389,6 +466,24 @@ mod tests {
         assert_eq!(&bytes_value(258)[..], b"\0\0\0\0\0\0\x01\x02");
         assert_eq!(bytes_of(&bytes_value(u64::MAX)).unwrap(), u64::MAX);
         assert!(bytes_of(b"\0\0\0\x05").is_err());
+    }
+
+    /// The same for the keys that begin with the name of a tenant.
+    #[test]
+    fn golden_keys_of_tenants() {
+        let deleted = deleted_key("t", "b", b"k", 258);
+        assert_eq!(&deleted[..], b"\0\0t\0b\0k\0\xff\xff\xff\xff\xff\xff\xfe\xfd");
+        assert_eq!((tenant_of(&deleted), name_at(&deleted, 4)), ("t".to_owned(), "b".to_owned()));
+        assert_eq!(&deleted_object_of(&deleted, 6).unwrap()[..], b"k");
+        let purge = purge_key("t", 7, &deleted);
+        assert_eq!(purge, [&b"\0\0t\0\0\0\0\0\0\0\0\x07"[..], &deleted].concat());
+        assert_eq!(purge_of(&purge, "t").unwrap(), (7, deleted));
+        let of_bucket = history_key(&bucket_history("t", "b"), 7, 9);
+        assert_eq!(&of_bucket[..], b"\0\0t\0\x01b\0\0\0\0\0\0\0\0\x07\0\0\0\0\0\0\0\x09");
+        let of_version = version_history("t", "b", b"k", 258);
+        assert_eq!(&of_version[..], b"\0\0t\0\x02b\0k\0\xff\xff\xff\xff\xff\xff\xfe\xfd");
+        let actor = proto::wire::Actor { access_key: "K".into(), ..Default::default() };
+        assert_eq!(&activity_key("t", 7, &actor)[..], b"\0\0t\0\0\0\0\0\0\0\0\x07access key K");
     }
 
     /// Keys parse back, and a key of another form is an error.

@@ -8,6 +8,7 @@ use proto::{Timestamp, Version, wire};
 use crate::state::db::pending::{Overlay, Pending};
 use crate::state::db::touched_rows::{self, Before, TouchedRows};
 use crate::state::error::corrupt;
+use crate::state::incident::Tally;
 
 /// Rows that one scan reads where a whole range is walked.
 pub(crate) const CHUNK: usize = 1024;
@@ -21,8 +22,13 @@ pub(crate) struct Tx<'a> {
     pub(crate) version: Version,
     /// Cluster time.
     pub(crate) now: Timestamp,
-    /// The sender of the request, if the audit records the action.
+    /// The sender of the request, if the action is recorded in the audit log or changes a tenant.
     pub(crate) caller: Option<wire::Holder>,
+    /// The access key for which a gateway has sent the request, or nothing.
+    pub(crate) access_key: String,
+    /// The leader has found that the command's tenant has too many deleted bytes.
+    pub(crate) lacks_room: bool,
+    pub(crate) tally: Tally,
     /// The number of contents that the command has made.
     pub(crate) contents: u64,
 }
@@ -42,6 +48,9 @@ impl<'a> Tx<'a> {
             version: Version(index),
             now,
             caller: None,
+            access_key: String::new(),
+            lacks_room: false,
+            tally: Tally::default(),
             contents: 0,
         }
     }

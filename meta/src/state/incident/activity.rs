@@ -56,7 +56,9 @@ impl MetaState {
     fn drop_old_activity(&self, tx: &mut Tx<'_>, tenant: &str) -> Result<(), StorageError> {
         let kept_ms = KEPT_MS.max(self.safeguards().grace_ms);
         let kept = rows_from(tenant, self.retention_time().as_millis().saturating_sub(kept_ms) / HOUR_MS);
-        for (key, _) in tx.view().scan(t::ACTIVITY, &rows_from(tenant, 0), Order::Ascending, DROPPED_PER_ROW)? {
+        for (key, _) in
+            tx.view().scan(t::ACTIVITY, &rows_from(tenant, 0), Order::Ascending, DROPPED_PER_ROW)?
+        {
             if !kept.contains(&key) {
                 tx.delete(t::ACTIVITY, key);
             }
@@ -87,7 +89,8 @@ pub(super) fn main_cause(tx: &Tx<'_>, tenant: &str) -> Result<(wire::Actor, u64)
     // The ordinary work of a stolen key is left out: the attack begins with the first hour of large losses, or with the run of
     // changes that leads into that hour.
     let large = total(&rows) / (2 * rows.len().max(1) as u128);
-    let mut earlier = rows.iter().take(rows.iter().position(|row| share(row) >= large).unwrap_or_default() + 1).rev();
+    let mut earlier =
+        rows.iter().take(rows.iter().position(|row| share(row) >= large).unwrap_or_default() + 1).rev();
     let Some(mut first) = earlier.next() else { return Ok((wire::Actor::default(), tx.now.as_millis())) };
     for row in earlier {
         if row.last_ms.saturating_add(PAUSE_MS) < first.first_loss_ms {

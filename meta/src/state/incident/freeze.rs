@@ -9,7 +9,13 @@ use crate::state::tenants::access_keys::check_not_suspended;
 use crate::state::{MetaState, Tx};
 
 impl MetaState {
-    pub(super) fn admit(&self, tx: &Tx<'_>, tenant: &str, effect: Effect<'_>, actor: &wire::Actor) -> Result<(), Failure> {
+    pub(super) fn admit(
+        &self,
+        tx: &Tx<'_>,
+        tenant: &str,
+        effect: Effect<'_>,
+        actor: &wire::Actor,
+    ) -> Result<(), Failure> {
         self.access_keys.get(&actor.access_key).map_or(Ok(()), check_not_suspended)?;
         let by_operator = tx.caller.as_ref().is_some_and(wire::Holder::is_operator);
         match effect {
@@ -17,7 +23,9 @@ impl MetaState {
             // A setting deletes nothing while the tenant is frozen, and operators have to correct the settings of an intruder.
             Effect::Configures(_) if by_operator => Ok(()),
             Effect::Writes | Effect::Configures(_) => self.check_writable(tenant, tx.lacks_room),
-            Effect::Removes | Effect::DeletesBuckets(_) | Effect::AddsKey => self.check_writable(tenant, false),
+            Effect::Removes | Effect::DeletesBuckets(_) | Effect::AddsKey => {
+                self.check_writable(tenant, false)
+            }
         }
     }
 
@@ -64,7 +72,13 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    pub(super) fn freeze_tenant(&mut self, tx: &mut Tx<'_>, tenant: &str, actor: wire::Actor, reason: String) -> Result<()> {
+    pub(super) fn freeze_tenant(
+        &mut self,
+        tx: &mut Tx<'_>,
+        tenant: &str,
+        actor: wire::Actor,
+        reason: String,
+    ) -> Result<()> {
         if self.is_frozen(tenant) {
             return Ok(());
         }

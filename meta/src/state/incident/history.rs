@@ -33,20 +33,47 @@ pub(super) fn event(tx: &Tx<'_>, actor: wire::Actor, act: &str, detail: &str) ->
     wire::Event { time_ms: tx.now.as_millis(), actor: Some(actor), act, detail }
 }
 
-/// The first row of a subject after this time.
-pub(super) fn first_after(tx: &Tx<'_>, subject: &[u8], time_ms: u64) -> Result<Option<wire::HistoryRow>, StorageError> {
-    let range = KeyRange::prefix(subject).after(&t::history_key(subject, time_ms, u64::MAX));
-    tx.scan(t::HISTORY, &range, 1)?.pop().map(|(_, value)| decode(t::HISTORY, value)).transpose()
-}
-
 impl MetaState {
+    /// The first change of a subject after this time.
+    pub(super) fn first_after(
+        &self,
+        tx: &Tx<'_>,
+        subject: &[u8],
+        time_ms: u64,
+    ) -> Result<Option<wire::HistoryRow>, StorageError> {
+        let now_ms = tx.now.as_millis();
+        let first = |time_ms| {
+            let range = KeyRange::prefix(subject).after(&t::history_key(subject, time_ms, u64::MAX));
+            tx.scan(t::HISTORY, &range, 1).map(|mut rows| rows.pop())
+        };
+        let mut found = first(time_ms)?;
+        if self.protection().returned.is_some() {
+            // Changes under clocks that were ahead sort last. The index at the end of a key tells the true order.
+            let (ahead, is_later) = (first(now_ms)?, self.corrected_ms(u64::MAX, tx.now) > time_ms);
+            let rows = found
+                .take_if(|row| Some(&*row) != ahead.as_ref())
+                .into_iter()
+                .chain(ahead.filter(|_| is_later));
+            found = rows.min_by_key(|(key, _)| key.last_chunk::<8>().copied());
+        }
+        found.map(|(_, value)| decode(t::HISTORY, value)).transpose()
+    }
+
     pub(super) fn bucket_state(&self, tx: &Tx<'_>, tenant: &str, bucket: &str) -> Result<BucketState> {
         let Ok(row) = self.bucket(tenant, bucket) else { return Ok(BucketState::default()) };
         let lock = row.lock.map(|lock| wire::BucketLock { retained_until_ms: 0, holds: 0, ..lock });
         let wire::BucketRow { profile, versioning, quota, is_quota_of_tenant, .. } = *row;
         let name = row.name.clone();
         Ok(BucketState {
-            row: Some(wire::BucketRow { name, profile, versioning, quota, is_quota_of_tenant, lock, ..Default::default() }),
+            row: Some(wire::BucketRow {
+                name,
+                profile,
+                versioning,
+                quota,
+                is_quota_of_tenant,
+                lock,
+                ..Default::default()
+            }),
             settings: tx.row(t::BUCKET_SETTINGS, &t::number_key(row.id))?,
         })
     }
@@ -64,17 +91,23 @@ impl MetaState {
             return Ok(false);
         }
         let BucketState { row, settings } = before;
-        let row = wire::HistoryRow { event: Some(event.clone()), bucket: row, settings, ..Default::default() };
+        let row =
+            wire::HistoryRow { event: Some(event.clone()), bucket: row, settings, ..Default::default() };
         self.remember(tx, tenant, &t::bucket_history(tenant, bucket), &row).map(|()| true)
     }
 
     /// Stores a change that concerns no bucket.
     pub(super) fn remember_event(&mut self, tx: &mut Tx<'_>, tenant: &str, event: wire::Event) -> Result<()> {
-        self.remember(tx, tenant, &t::bucket_history(tenant, ""), &wire::HistoryRow { event: Some(event), ..Default::default() })
+        self.remember(
+            tx,
+            tenant,
+            &t::bucket_history(tenant, ""),
+            &wire::HistoryRow { event: Some(event), ..Default::default() },
+        )
     }
 
     /// Stores the tags and the lock of a version, if they differ in its new row.
-    pub(crate) fn remember_version(
+    pub(crate) fn remember_change(
         &mut self,
         tx: &mut Tx<'_>,
         bucket: BucketId,
@@ -88,12 +121,36 @@ impl MetaState {
         }
         tx.tally.tags += u64::from(old.tags != new.tags);
         tx.tally.locks += u64::from(old.lock != new.lock);
-        let (tenant, name) = self.names_of(bucket).ok_or_else(|| corrupt(format!("bucket {bucket} has no tenant")))?;
-        let (subject, tenant) = (t::version_history(tenant, name, key, before.version), tenant.to_owned());
-        self.remember(tx, &tenant, &subject, &wire::HistoryRow { tags: old.tags, lock: old.lock, ..Default::default() })
+        self.remember_version(tx, bucket, key, before)
     }
 
-    fn remember(&mut self, tx: &mut Tx<'_>, tenant: &str, subject: &[u8], row: &wire::HistoryRow) -> Result<()> {
+    /// Stores the tags and the lock of a version, and the time of its deletion if it is deleted.
+    pub(super) fn remember_version(
+        &mut self,
+        tx: &mut Tx<'_>,
+        bucket: BucketId,
+        key: &[u8],
+        before: &wire::ObjectRow,
+    ) -> Result<()> {
+        let wire::S3Facts { tags, lock, .. } = before.s3.clone().unwrap_or_default();
+        let (tenant, name) =
+            self.names_of(bucket).ok_or_else(|| corrupt(format!("bucket {bucket} has no tenant")))?;
+        let (subject, tenant) = (t::version_history(tenant, name, key, before.version), tenant.to_owned());
+        self.remember(
+            tx,
+            &tenant,
+            &subject,
+            &wire::HistoryRow { tags, lock, deleted_ms: before.deleted_ms, ..Default::default() },
+        )
+    }
+
+    fn remember(
+        &mut self,
+        tx: &mut Tx<'_>,
+        tenant: &str,
+        subject: &[u8],
+        row: &wire::HistoryRow,
+    ) -> Result<()> {
         let key = t::history_key(subject, tx.now.as_millis(), tx.version.0);
         // If one command changes a subject twice, only the first value was ever visible.
         if tx.get(t::HISTORY, &key)?.is_none() {
@@ -110,10 +167,16 @@ impl MetaState {
 /// # Errors
 ///
 /// `NoSuchTenant`, `UpgradeNeeded`; those of the store.
-pub fn list_history(state: &MetaState, kv: &dyn KvRead, list: &wire::ListHistory) -> Result<wire::ListHistoryReply> {
+pub fn list_history(
+    state: &MetaState,
+    kv: &dyn KvRead,
+    list: &wire::ListHistory,
+) -> Result<wire::ListHistoryReply> {
     state.check_known(&list.tenant)?;
-    let mut reply = wire::ListHistoryReply { status: state.ledger_status(&list.tenant), ..Default::default() };
-    let behind = |range: KeyRange, after: &[u8]| if range.contains(after) { range.after(after) } else { range };
+    let mut reply =
+        wire::ListHistoryReply { status: state.ledger_status(&list.tenant), ..Default::default() };
+    let behind =
+        |range: KeyRange, after: &[u8]| if range.contains(after) { range.after(after) } else { range };
     let position = |table: u8, key: &[u8]| Bytes::from([&[table], key].concat());
     if let Some(after) = list.after.strip_prefix(b"e") {
         let range = behind(KeyRange::prefix(&t::bucket_histories(&list.tenant)), after);
@@ -126,7 +189,12 @@ pub fn list_history(state: &MetaState, kv: &dyn KvRead, list: &wire::ListHistory
     }
     let range = super::activity::rows_from(&list.tenant, list.since_ms / HOUR_MS);
     reply.next = position(b'e', &[]);
-    for (key, value) in kv.scan(t::ACTIVITY, &behind(range, list.after.get(1..).unwrap_or_default()), Order::Ascending, ACTIVITY_PAGE)? {
+    for (key, value) in kv.scan(
+        t::ACTIVITY,
+        &behind(range, list.after.get(1..).unwrap_or_default()),
+        Order::Ascending,
+        ACTIVITY_PAGE,
+    )? {
         let row: wire::Activity = decode(t::ACTIVITY, value)?;
         reply.activity.extend(Some(row).filter(|row| row.last_ms >= list.since_ms));
         reply.next = position(b'a', &key);

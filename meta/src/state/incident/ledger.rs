@@ -25,7 +25,11 @@ impl MetaState {
     pub fn ledger_status(&self, tenant: &str) -> Option<wire::LedgerStatus> {
         let mut ledger = self.ledger(tenant).cloned().unwrap_or_default();
         let lost = Some(sum(&std::mem::take(&mut ledger.losses), self.cluster_time()));
-        let ledger = wire::Ledger { tenant: tenant.to_owned(), complete_from_ms: self.complete_from_ms(tenant), ..ledger };
+        let ledger = wire::Ledger {
+            tenant: tenant.to_owned(),
+            complete_from_ms: self.complete_from_ms(tenant),
+            ..ledger
+        };
         self.has_ledgers().then(|| wire::LedgerStatus { ledger: Some(ledger), lost, ..Default::default() })
     }
 
@@ -37,15 +41,24 @@ impl MetaState {
     /// Checks that the tenant exists, or has left a ledger.
     pub(crate) fn check_known(&self, tenant: &str) -> Result<(), Failure> {
         if !self.has_ledgers() {
-            let sentence = "this needs level 3: upgrade every daemon, then type `clusterctl upgrade finalize`";
+            let sentence =
+                "this needs level 3: upgrade every daemon, then type `clusterctl upgrade finalize`";
             return Err(Failure::new(ErrorCode::UpgradeNeeded, sentence));
         }
         if self.ledgers.contains_key(tenant) { Ok(()) } else { self.tenant(tenant).map(drop) }
     }
 
-    pub(crate) fn change_ledger(&mut self, tx: &mut Tx<'_>, tenant: &str, change: impl FnOnce(&mut wire::Ledger)) {
+    pub(crate) fn change_ledger(
+        &mut self,
+        tx: &mut Tx<'_>,
+        tenant: &str,
+        change: impl FnOnce(&mut wire::Ledger),
+    ) {
         if !self.ledgers.contains_key(tenant) {
-            self.ledgers.insert(tenant.to_owned(), wire::Ledger { tenant: tenant.to_owned(), ..Default::default() }.into());
+            self.ledgers.insert(
+                tenant.to_owned(),
+                wire::Ledger { tenant: tenant.to_owned(), ..Default::default() }.into(),
+            );
         }
         if let Some(ledger) = self.ledgers.get_mut(tenant) {
             change(ledger);
@@ -58,7 +71,8 @@ impl MetaState {
     pub(crate) fn key_notices(&self, now_ms: u64) -> (Vec<wire::KeyNotice>, u32) {
         let is_near = |time_ms: u64| time_ms != 0 && time_ms.abs_diff(now_ms) < KEY_NOTICE_MS;
         let matters = |key: &&wire::AccessKey| {
-            let is_wanted = now_ms < key.expires_ms || key.last_use.as_ref().is_some_and(|last| is_near(last.time_ms));
+            let is_wanted =
+                now_ms < key.expires_ms || key.last_use.as_ref().is_some_and(|last| is_near(last.time_ms));
             key.suspended_ms != 0 || is_near(key.expires_ms) && is_wanted
         };
         let mut keys: Vec<_> = self.access_keys.values().filter(matters).collect();
@@ -70,6 +84,9 @@ impl MetaState {
             expires_ms: key.expires_ms,
             suspended_ms: key.suspended_ms,
         };
-        (keys.iter().take(KEY_NOTICES_MAX).map(notice).collect(), u32::try_from(keys.len()).unwrap_or(u32::MAX))
+        (
+            keys.iter().take(KEY_NOTICES_MAX).map(notice).collect(),
+            u32::try_from(keys.len()).unwrap_or(u32::MAX),
+        )
     }
 }

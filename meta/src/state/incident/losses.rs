@@ -71,7 +71,10 @@ impl MetaState {
     ) -> Result<()> {
         let usage = self.tenants.get(tenant).and_then(|row| self.usage.get(&TenantId(row.id)));
         let mut stored = lost;
-        stored.add(usage.map_or_else(Default::default, |usage| wire::Quantity { versions: usage.objects, bytes: usage.bytes }));
+        stored.add(usage.map_or_else(Default::default, |usage| wire::Quantity {
+            versions: usage.objects,
+            bytes: usage.bytes,
+        }));
         let now = tx.now;
         let (mut total, mut is_massive, mut limit) = (lost, false, None);
         self.change_ledger(tx, tenant, |ledger| {
@@ -93,7 +96,8 @@ impl MetaState {
             let detail = format!("{}, at its limit of {limit}", quoted(&actor.access_key));
             self.record(tx, None, Act::new("suspend-access-key", detail))?;
         }
-        let of_key = of_key.filter(|limit| !limit.suspends).map(|_| format!("the limit on the deletions of {actor}"));
+        let of_key =
+            of_key.filter(|limit| !limit.suspends).map(|_| format!("the limit on the deletions of {actor}"));
         let reason = of_tenant.map(|_| "its limit on deletions".to_owned()).or(of_key);
         if let Some(reason) = reason.filter(|_| !self.is_frozen(tenant)) {
             self.record(tx, None, Act::new("freeze", format!("{}, by {reason}", quoted(tenant))))?;
@@ -103,7 +107,12 @@ impl MetaState {
     }
 
     /// Returns the key's limit if the losses exceed it.
-    fn count_losses_of_key(&mut self, tx: &mut Tx<'_>, id: &str, lost: wire::Quantity) -> Option<wire::LossLimit> {
+    fn count_losses_of_key(
+        &mut self,
+        tx: &mut Tx<'_>,
+        id: &str,
+        lost: wire::Quantity,
+    ) -> Option<wire::LossLimit> {
         let (limit, now) = (self.access_keys.get(id)?.limit?, tx.now);
         self.change_access_key(tx, id, |key| add(&mut key.losses, now, lost, wire::Quantity::default()));
         limit.is_exceeded_by(sum(&self.access_keys.get(id)?.losses, now)).then_some(limit)
@@ -116,7 +125,8 @@ impl MetaState {
         let (actor, began_ms) = super::activity::main_cause(tx, tenant)?;
         let wire::Quantity { versions, bytes } = lost;
         let began = Timestamp::from_millis(began_ms);
-        let detail = format!("{}, {versions} versions, {bytes} bytes, by {actor} since {began}", quoted(tenant));
+        let detail =
+            format!("{}, {versions} versions, {bytes} bytes, by {actor} since {began}", quoted(tenant));
         let alarm = wire::MassDeletion { began_ms, actor: Some(actor), versions, bytes };
         self.change_ledger(tx, tenant, |ledger| ledger.alarm = Some(alarm));
         Ok(self.record(tx, None, Act::new("mass-deletion", detail))?)
@@ -125,7 +135,9 @@ impl MetaState {
     pub(crate) fn set_loss_rules(&mut self, tx: &mut Tx<'_>, set: wire::SetLossRules) -> Result<Outcome> {
         self.check_known(&set.tenant)?;
         if set.limit.is_some_and(|limit| limit.suspends) {
-            return Err(invalid("the limit of a tenant freezes it; only the limit of an access key can suspend"));
+            return Err(invalid(
+                "the limit of a tenant freezes it; only the limit of an access key can suspend",
+            ));
         }
         self.change_ledger(tx, &set.tenant, |ledger| {
             ledger.limit = set.limit.map_or(ledger.limit, limit_of);

@@ -82,7 +82,9 @@ fn requested_effect(action: &Action) -> Option<(&str, Effect<'_>)> {
         Action::SetLock(set) => (&set.tenant, Effect::Locks),
         Action::CreateBucket(wire::CreateBucket { tenant, bucket, .. })
         | Action::SetBucket(wire::SetBucket { tenant, bucket, .. })
-        | Action::SetBucketLock(wire::SetBucketLock { tenant, bucket, .. }) => (tenant, Effect::Configures(bucket)),
+        | Action::SetBucketLock(wire::SetBucketLock { tenant, bucket, .. }) => {
+            (tenant, Effect::Configures(bucket))
+        }
         Action::DeleteBucket(delete) => (&delete.tenant, Effect::DeletesBuckets(&delete.bucket)),
         Action::DeleteTenant(delete) => (&delete.tenant, Effect::DeletesBuckets("")),
         Action::BeginTask(begin) if begin.kind().is_deletion() => {
@@ -90,9 +92,8 @@ fn requested_effect(action: &Action) -> Option<(&str, Effect<'_>)> {
             (&begin.tenant, Effect::DeletesBuckets(if is_tenant { "" } else { &begin.bucket }))
         }
         Action::AddAccessKey(add) => (&add.key.as_ref()?.tenant, Effect::AddsKey),
-        Action::SetTenant(wire::SetTenant { tenant, .. }) | Action::SetLossRules(wire::SetLossRules { tenant, .. }) => {
-            (tenant, Effect::Administers)
-        }
+        Action::SetTenant(wire::SetTenant { tenant, .. })
+        | Action::SetLossRules(wire::SetLossRules { tenant, .. }) => (tenant, Effect::Administers),
         _ => return None,
     })
 }
@@ -120,7 +121,8 @@ impl MetaState {
             Effect::Configures(bucket) | Effect::DeletesBuckets(bucket) => vec![bucket.to_owned()],
             _ => Vec::new(),
         };
-        let is_of_tenant = matches!(effect, Effect::AddsKey | Effect::Administers | Effect::DeletesBuckets(""));
+        let is_of_tenant =
+            matches!(effect, Effect::AddsKey | Effect::Administers | Effect::DeletesBuckets(""));
         let event = (is_of_tenant || !buckets.is_empty())
             .then(|| action.audit(AuditContext { by_operator: true, level: self.level() }))
             .flatten()
@@ -132,7 +134,8 @@ impl MetaState {
 
         if let Some(event) = event {
             for (bucket, before) in buckets.iter().zip(before) {
-                tx.tally.settings += u64::from(self.remember_bucket_state(tx, &tenant, bucket, before, &event)?);
+                tx.tally.settings +=
+                    u64::from(self.remember_bucket_state(tx, &tenant, bucket, before, &event)?);
             }
             if is_of_tenant {
                 self.remember_event(tx, &tenant, event)?;
@@ -152,7 +155,8 @@ impl MetaState {
         match action {
             Action::Expire(expire) => Some((self.names_of(BucketId(expire.bucket))?.0, Effect::Removes)),
             Action::Clear(clear) => Some((&self.tasks.get(TaskId(clear.task))?.tenant, Effect::Continues)),
-            Action::DeleteAccessKey(wire::DeleteAccessKey { id, .. }) | Action::SetAccessKey(wire::SetAccessKey { id, .. }) => {
+            Action::DeleteAccessKey(wire::DeleteAccessKey { id, .. })
+            | Action::SetAccessKey(wire::SetAccessKey { id, .. }) => {
                 Some((&self.access_keys.get(id)?.tenant, Effect::Administers))
             }
             _ => requested_effect(action),

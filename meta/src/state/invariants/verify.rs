@@ -8,10 +8,11 @@ use placement::{AdminState, check_group};
 use proto::{BucketId, ExtentId, GroupId, TenantId, wire};
 
 use crate::state::db::tables as t;
-use crate::state::db::tx::{decode, for_each_row};
+use crate::state::db::tx::{decode, for_each_row, row};
 use crate::state::error::corrupt;
 use crate::state::objects::contents::bytes_of;
 use crate::state::objects::extent_id;
+use crate::state::protect::deleted::{deleted_row_bytes, row_bytes};
 use crate::state::{Invariant, MetaState};
 
 /// Recomputes every counter, follows every reference both ways, and compares memory with the rows. Each discrepancy is a
@@ -99,6 +100,7 @@ impl Check<'_> {
         self.expect(|| "index of work".into(), &state.work, &loaded.work);
         self.expect(|| "protection".into(), &state.protection, &loaded.protection);
         self.expect(|| "signed changes".into(), &state.requests, &loaded.requests);
+        self.expect(|| "ledgers".into(), &state.ledgers, &loaded.ledgers);
         self.expect(|| "upkeep".into(), &state.upkeep, &loaded.upkeep);
         self.expect(|| "revocations".into(), &state.revoked, &loaded.revoked);
         self.expect(|| "tasks".into(), &state.tasks, &loaded.tasks);
@@ -195,11 +197,13 @@ impl Check<'_> {
     ) -> Result<(), StorageError> {
         let (mut listed, mut found, mut bytes) = (BTreeSet::new(), BTreeSet::new(), 0_u64);
         let totals = self.state.totals();
-        let unpurged = t::whole_table().from(&t::deletion_key(totals.purged_to_ms, &[]));
+        let unpurged =
+            t::whole_table().from(&t::deletion_key(totals.purged_to_ms.max(totals.moved_to_ms), &[]));
         for_each_row(kv, t::DELETIONS, unpurged, |key, _| {
             listed.insert(t::deletion_of(&key)?);
             Ok(())
         })?;
+        listed.extend(self.ledgers(kv)?);
         for_each_row(kv, t::DELETED, t::whole_table(), |key, value| {
             let row: wire::ObjectRow = decode(t::DELETED, value)?;
             found.insert((row.deleted_ms, key.clone()));
@@ -215,6 +219,40 @@ impl Check<'_> {
         );
         self.expect(|| "deletions".into(), listed, found);
         Ok(())
+    }
+
+    /// Each ledger counts the rows in the purge queue of its tenant. Returns the deleted versions in these queues.
+    fn ledgers(&mut self, kv: &dyn KvRead) -> Result<Vec<(u64, Bytes)>, StorageError> {
+        let (mut deleted, mut sums, mut history_rows) =
+            (Vec::new(), BTreeMap::<String, [u64; 3]>::new(), 0_i64);
+        for_each_row(kv, t::PURGES, t::whole_table(), |place, kind| {
+            let tenant = t::tenant_of(&place);
+            let (time_ms, key) = t::purge_of(&place, &tenant)?;
+            let is_reached = self.state.ledger(&tenant).is_some_and(|ledger| ledger.oldest_ms <= time_ms);
+            self.expect(|| format!("the ledger of {tenant} reaches {key:?}"), is_reached, true);
+            let [versions, bytes, rows] = sums.entry(tenant).or_default();
+            if kind.is_empty() {
+                let row: wire::ObjectRow = row(kv, t::DELETED, &key)?.unwrap_or_default();
+                (*versions, *bytes) = (*versions + 1, bytes.saturating_add(row.size));
+                *rows += deleted_row_bytes(&key, &row);
+                deleted.push((time_ms, key));
+            } else {
+                *rows += row_bytes(&key, kv.get(t::HISTORY, &key)?.unwrap_or_default().len());
+                history_rows += 1;
+            }
+            Ok(())
+        })?;
+        for_each_row(kv, t::HISTORY, t::whole_table(), |_, value| {
+            history_rows -= 1;
+            decode::<wire::HistoryRow>(t::HISTORY, value).map(drop)
+        })?;
+        self.expect(|| "rows of history in queues, less all rows of history".into(), history_rows, 0);
+        for ledger in self.state.ledgers() {
+            let counted = [ledger.deleted_versions, ledger.deleted_bytes, ledger.row_bytes];
+            let found = sums.remove(&ledger.tenant).unwrap_or_default();
+            self.expect_held(Invariant::Counters, || format!("ledger of {}", ledger.tenant), counted, found);
+        }
+        Ok(deleted)
     }
 
     /// The records of the audit log form a chain.

@@ -130,10 +130,18 @@ fn rules_of(kv: &dyn KvRead, bucket: BucketId) -> Result<Vec<ExpiryRule>, Storag
 }
 
 impl MetaState {
+    /// Whether expiry is not held for the tenant of the command.
+    pub fn may_expire(&self, expire: &wire::Expire) -> bool {
+        self.names_of(BucketId(expire.bucket)).is_some_and(|(tenant, _)| !self.is_held(tenant))
+    }
+
     /// Deletes those versions and uploads of a leader's command that have expired.
     pub(crate) fn expire(&mut self, tx: &mut Tx<'_>, expire: wire::Expire) -> Result<Outcome> {
         let uploads = expire.uploads.iter().take(UPLOADS_PER_COMMAND).map(|upload| command_id(upload));
         let uploads = uploads.collect::<Result<Vec<_>, _>>()?;
+        if self.has_ledgers() && !self.may_expire(&expire) {
+            return Ok(Outcome::Done(true));
+        }
         let bucket = BucketId(expire.bucket);
         let rules = rules_of(&tx.view(), bucket)?;
         let kept_max = rules.iter().map(|rule| rule.older_kept as usize).max().unwrap_or_default();

@@ -52,7 +52,10 @@ macro_rules! asked {
 impl MetaState {
     /// Whether there are uploads to abort or to forget at `now`.
     pub fn has_expired_uploads(&self, now: Timestamp) -> bool {
-        self.oldest_upload.is_some_and(|oldest| is_old(oldest, now.max(self.cluster_time()), UPLOAD_MS))
+        !self.is_salvaging()
+            && self
+                .oldest_upload
+                .is_some_and(|oldest| is_old(oldest, now.max(self.cluster_time()), UPLOAD_MS))
     }
 
     pub(crate) fn create_upload(&mut self, tx: &mut Tx<'_>, create: wire::CreateUpload) -> Result<Outcome> {
@@ -198,7 +201,9 @@ impl MetaState {
 
     /// Aborts open uploads that are a week old, and removes the rows of completed ones.
     pub(crate) fn expire_uploads(&mut self, tx: &mut Tx<'_>) -> Result<()> {
-        let Some(oldest) = self.oldest_upload.filter(|oldest| is_old(*oldest, tx.now, UPLOAD_MS)) else {
+        let is_held = self.has_ledgers() && self.is_salvaging();
+        let Some(oldest) = self.oldest_upload.filter(|oldest| !is_held && is_old(*oldest, tx.now, UPLOAD_MS))
+        else {
             return Ok(());
         };
         let range = t::whole_table().from(&t::command_key(oldest));

@@ -25,8 +25,21 @@ impl MetaState {
         self.buckets.get(&bucket).map_or(Versioning::Never, wire::BucketRow::versioning)
     }
 
-    /// Puts a new object under a key.
+    /// Puts a new object under a key, with the default retention of its bucket.
     pub(crate) fn place(
+        &mut self,
+        tx: &mut Tx<'_>,
+        bucket: BucketId,
+        key: &[u8],
+        found: ObjectEntry,
+        mut new: wire::ObjectRow,
+    ) -> Result<wire::CommitObjectReply> {
+        self.lock_new_version(tx, bucket, &mut new)?;
+        self.place_as_it_is(tx, bucket, key, found, new)
+    }
+
+    /// Puts a new object under a key. The caller counts its lock, if it has one.
+    pub(crate) fn place_as_it_is(
         &mut self,
         tx: &mut Tx<'_>,
         bucket: BucketId,
@@ -37,7 +50,7 @@ impl MetaState {
         let versioning = self.versioning(bucket);
         new.named = versioning == Versioning::Enabled;
         self.make_room(tx, bucket, key, found.row)?;
-        self.lock_new_version(tx, bucket, &mut new)?;
+        tx.tally.put.add(wire::Quantity::version(new.size));
         self.count_object(tx, bucket, None, Some(new.size))?;
         tx.put(t::OBJECTS, found.table_key, &new);
         Ok(wire::CommitObjectReply {
@@ -46,6 +59,48 @@ impl MetaState {
             versioning: versioning.into(),
             ..Default::default()
         })
+    }
+
+    /// Puts an earlier version back among the versions of its key, in the place of its number.
+    pub(crate) fn insert_version(
+        &mut self,
+        tx: &mut Tx<'_>,
+        bucket: BucketId,
+        key: &[u8],
+        row: &wire::ObjectRow,
+    ) -> Result<()> {
+        self.count_lock(tx, bucket, wire::Lock::default(), row.lock())?;
+        let found = ObjectEntry::read(tx, bucket, key)?;
+        let is_covered = found.version() > Some(row.version);
+        if let Some(latest) = found.row.filter(|_| !is_covered) {
+            self.count_object(tx, bucket, Some(latest.size), None)?;
+            tx.delete(t::OBJECTS, found.table_key.clone());
+            self.add_older(tx, bucket, key, &wire::ObjectRow { replaced_ms: row.modified_ms, ..latest })?;
+        }
+        let has_older = self.buckets.get(&bucket).is_some_and(|row| row.older_versions > 0);
+        let newest = if has_older && !is_covered { newest_older(&tx.view(), bucket, key)? } else { None };
+        if row.is_marker || is_covered || newest.is_some_and(|newest| newest.version > row.version) {
+            // Expiry counts the age of an older version from this time.
+            let replaced_ms =
+                if row.is_marker || row.replaced_ms != 0 { row.replaced_ms } else { tx.now.as_millis() };
+            return self.add_older(tx, bucket, key, &wire::ObjectRow { replaced_ms, ..row.clone() });
+        }
+        tx.put(t::OBJECTS, found.table_key, &wire::ObjectRow { replaced_ms: 0, ..row.clone() });
+        self.count_object(tx, bucket, None, Some(row.size))
+    }
+
+    /// Stores new tags or a new lock of a version, and remembers the earlier ones.
+    pub(crate) fn change_version(
+        &mut self,
+        tx: &mut Tx<'_>,
+        bucket: BucketId,
+        key: &[u8],
+        before: &wire::ObjectRow,
+        after: &wire::ObjectRow,
+    ) -> Result<()> {
+        self.remember_change(tx, bucket, key, before, after)?;
+        rewrite_version(tx, bucket, key, after)?;
+        self.count_lock(tx, bucket, before.lock(), after.lock())
     }
 
     /// Deletes the object under a key, or one of its versions. Also returns the number of extents that went to the garbage.
@@ -114,16 +169,17 @@ impl MetaState {
     }
 
     /// Sets the tags of a version.
-    pub(crate) fn set_object_tags(&self, tx: &mut Tx<'_>, set: wire::SetObjectTags) -> Result<Outcome> {
+    pub(crate) fn set_object_tags(&mut self, tx: &mut Tx<'_>, set: wire::SetObjectTags) -> Result<Outcome> {
         let key = ObjectKey::parse(set.key)?;
         let tags = set.tags.unwrap_or_default().tags;
         s3_metadata::check_tags(&tags, TAGS_MAX)?;
         let bucket = BucketId(self.bucket(&set.tenant, &set.bucket)?.id);
         let found = find_version(&tx.view(), bucket, key.as_bytes(), set.version)?;
         let found = found.filter(|row| !row.is_marker);
-        let mut row = found.ok_or_else(|| no_such_object(&set.bucket, &key))?;
+        let before = found.ok_or_else(|| no_such_object(&set.bucket, &key))?;
+        let mut row = before.clone();
         row.s3.get_or_insert_default().tags = tags;
-        rewrite_version(tx, bucket, key.as_bytes(), &row)?;
+        self.change_version(tx, bucket, key.as_bytes(), &before, &row)?;
         Ok(Outcome::Done(true))
     }
 
@@ -141,6 +197,7 @@ impl MetaState {
         if let Some(latest) = latest {
             self.count_object(tx, bucket, Some(latest.size), None)?;
             if is_kept(versioning, &latest) {
+                tx.tally.lost.add(wire::Quantity::version(latest.size));
                 let older = wire::ObjectRow { replaced_ms: tx.now.as_millis(), ..latest };
                 self.add_older(tx, bucket, key, &older)?;
             } else {
@@ -157,6 +214,9 @@ impl MetaState {
 
     /// Restores the invariant after a deletion: the newest remaining version moves to `objects`, unless it is a marker.
     fn promote(&mut self, tx: &mut Tx<'_>, bucket: BucketId, key: &[u8]) -> Result<()> {
+        if self.buckets.get(&bucket).is_some_and(|row| row.older_versions == 0) {
+            return Ok(());
+        }
         let newest = newest_older(&tx.view(), bucket, key)?;
         let Some(row) = newest.filter(|row| !row.is_marker) else { return Ok(()) };
         self.forget_older(tx, bucket, key, &row)?;

@@ -44,6 +44,8 @@ impl Request {
                 | Change::GraceMs(_)
                 | Change::ReleaseTimeMs(_)
                 | Change::SetTimeBackMs(_)
+                | Change::OnFullDisks(_)
+                | Change::PurgeDeleted(_)
                 | Change::AddMember(_)
                 | Change::RemoveMember(_) => true,
                 Change::LongestRetentionMs(_)
@@ -53,6 +55,7 @@ impl Request {
                 | Change::DeleteBucket(_)
                 | Change::SetBucketLock(_)
                 | Change::SetLock(_)
+                | Change::Restore(_)
                 | Change::AddAccessKey(_) => false,
             }
     }
@@ -64,6 +67,7 @@ pub(super) fn signatures_needed(change: &Change, now: wire::Safeguards) -> usize
         Change::NeedsTwoPersons(true) | Change::NeedsGrants(true) => false,
         Change::NeedsGrants(false) => now.needs_grants,
         Change::GraceMs(ms) if *ms >= now.grace_ms => false,
+        Change::OnFullDisks(choice) if *choice == i32::from(wire::OnFullDisks::RefuseWrites) => false,
         _ => now.needs_two_persons,
     };
     1 + usize::from(needs_two)
@@ -138,6 +142,7 @@ impl MetaState {
                 key.grants.iter().flat_map(wire::Grant::rights).any(|right| right == wire::Right::Bypass),
                 "an access key that bypasses locks",
             ),
+            Change::Restore(restore) => (restore.unlocks, "a restore that undoes locks"),
             Change::AddMember(add) => (!self.may_add(add.id), "adding a metadata server"),
             Change::RemoveMember(remove) => (!self.may_remove(remove.id), "removing a metadata server"),
             Change::NeedsTwoPersons(_)
@@ -146,6 +151,8 @@ impl MetaState {
             | Change::LongestRetentionMs(_)
             | Change::ReleaseTimeMs(_)
             | Change::SetTimeBackMs(_)
+            | Change::OnFullDisks(_)
+            | Change::PurgeDeleted(_)
             | Change::RevokeHolder(_)
             | Change::Revoke(_) => (self.operators_needed(change, None) > 1, "this setting"),
         };
@@ -314,6 +321,8 @@ impl MetaState {
             Change::NeedsGrants(is_on) => safeguards.needs_grants = *is_on,
             Change::GraceMs(ms) => safeguards.grace_ms = *ms,
             Change::LongestRetentionMs(ms) => safeguards.longest_retention_ms = *ms,
+            Change::OnFullDisks(choice) => safeguards.on_full_disks = *choice,
+            Change::PurgeDeleted(purge) => self.purge_deleted(tx, purge)?,
             Change::ReleaseTimeMs(ms) => self.release_time(tx, *ms)?,
             Change::SetTimeBackMs(ms) => self.allow_set_back(tx, *ms)?,
             Change::Revoke(serial) => self.revoke(tx, Serial::new(serial))?,

@@ -19,7 +19,7 @@ const ROW_BYTES: usize = 128;
 const OF_HISTORY: &[u8] = b"h";
 
 /// The approximate space that a row with this key and content takes until it is purged.
-pub(super) fn row_bytes(key: &[u8], content_bytes: usize) -> u64 {
+pub(crate) fn row_bytes(key: &[u8], content_bytes: usize) -> u64 {
     (ROW_BYTES + 2 * key.len() + content_bytes) as u64
 }
 
@@ -42,6 +42,9 @@ impl MetaState {
         // No client has seen a version that its own command deletes.
         if row.version == tx.version.0 {
             return self.discard(tx, row);
+        }
+        if !row.is_marker {
+            tx.tally.lost.add(wire::Quantity::version(row.size));
         }
         let key = self.deleted_key(bucket, key, row.version)?;
         if self.safeguards().grace_ms == 0 {

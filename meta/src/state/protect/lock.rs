@@ -7,7 +7,7 @@ use wire::{Hold, LockMode, Retention};
 
 use crate::state::error::{Error, Result, invalid, refuse};
 use crate::state::objects::no_such_object;
-use crate::state::objects::versions::{find_version, rewrite_version};
+use crate::state::objects::versions::find_version;
 use crate::state::{Invariant, MetaState, Tx};
 
 /// Proof that no lock keeps the version.
@@ -90,8 +90,8 @@ impl MetaState {
         let bucket = BucketId(bucket.id);
         let found =
             find_version(&tx.view(), bucket, key.as_bytes(), set.version)?.filter(|row| !row.is_marker);
-        let mut row = found.ok_or_else(|| no_such_object(&set.bucket, &key))?;
-        let (before, mut after) = (row.lock(), row.lock());
+        let found = found.ok_or_else(|| no_such_object(&set.bucket, &key))?;
+        let (before, mut after) = (found.lock(), found.lock());
         if let Some(retention) = set.retention {
             after.retention = Some(retention).filter(|retention| *retention != Retention::default());
             if let Some(old) = before.retention_at(self.retention_time())
@@ -106,9 +106,9 @@ impl MetaState {
             let by_operator = tx.caller.as_ref().is_some_and(wire::Holder::is_operator);
             after.set_hold(next_hold(before.hold(), is_wanted, by_operator, set.bypass)?);
         }
+        let mut row = found.clone();
         row.s3.get_or_insert_default().lock = Some(after);
-        rewrite_version(tx, bucket, key.as_bytes(), &row)?;
-        self.count_lock(tx, bucket, before, after)?;
+        self.change_version(tx, bucket, key.as_bytes(), &found, &row)?;
         Ok(Outcome::Done(true))
     }
 
@@ -142,9 +142,7 @@ impl MetaState {
         let Ok(bucket) = self.bucket(&set.tenant, &set.bucket) else { return false };
         let old = bucket.lock.and_then(|lock| lock.default_retention);
         set.longest_retention_ms.is_some()
-            || old
-                .zip(set.default_retention)
-                .is_some_and(|(old, new)| new.mode() < old.mode() || new.period_ms < old.period_ms)
+            || old.zip(set.default_retention).is_some_and(|(old, new)| is_weaker_default(new, old))
     }
 
     /// The settings of a bucket with object lock, with the longest retention that applies.
@@ -164,13 +162,16 @@ impl MetaState {
         check_period(retention.mode(), period_ms, settings.longest_retention_ms)
     }
 
-    fn count_lock(
+    pub(crate) fn count_lock(
         &mut self,
         tx: &mut Tx<'_>,
         bucket: BucketId,
         before: wire::Lock,
         after: wire::Lock,
     ) -> Result<()> {
+        if before == after {
+            return Ok(());
+        }
         Ok(self.count(tx, bucket, |row| {
             let sums = row.lock.get_or_insert_default();
             sums.holds =
@@ -188,6 +189,10 @@ impl MetaState {
             if yields(retention, true) { "only a bypass overrides that" } else { "nobody can shorten that" };
         refuse(ErrorCode::Locked, format!("the version is locked in mode {retention}{longer}: {way}"))
     }
+}
+
+pub(crate) fn is_weaker_default(new: wire::DefaultRetention, old: wire::DefaultRetention) -> bool {
+    new.mode() < old.mode() || new.period_ms < old.period_ms
 }
 
 fn yields(retention: Retention, bypass: bool) -> bool {

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | [`time`] | cluster time needs the signatures of a majority, and its jumps end no retention |
 //! | [`lock`] | a locked version is not deleted |
-//! | [`deleted`], [`undelete`] | a deleted version can be restored during its grace |
+//! | [`deleted`], [`undelete`], [`purge`] | a deleted version can be restored during its grace |
 //! | [`changes`] | operators sign the changes that weaken protection |
 //! | [`revocations`] | one operator can stop a client, but no server, node or other operator |
 //! | [`audit`] | administrative acts leave a chain of records |
@@ -20,6 +20,7 @@ pub mod changes;
 pub mod deleted;
 pub mod drops;
 pub(super) mod lock;
+pub mod purge;
 pub(super) mod revocations;
 pub mod successor;
 pub mod time;
@@ -81,7 +82,11 @@ impl MetaState {
 
     /// The state of protection, for operators.
     pub fn protection_status(&self) -> Option<wire::ProtectionStatus> {
+        let (keys, keys_total) = self.key_notices(self.totals.cluster_time_ms);
         Some(wire::ProtectionStatus {
+            has_ledgers: self.has_ledgers(),
+            keys,
+            keys_total,
             safeguards: Some(self.protection.safeguards?),
             held_back_ms: self.protection.held_back_ms,
             deleted_versions: self.totals.deleted_versions,
@@ -104,6 +109,7 @@ impl MetaState {
                 row.safeguards = Some(wire::Safeguards {
                     grace_ms,
                     longest_retention_ms: LONGEST_RETENTION_MS,
+                    on_full_disks: begin.on_full_disks,
                     ..Default::default()
                 });
                 row.grant_key = begin.grant_key;

@@ -59,10 +59,13 @@ impl MetaState {
         if !self.has_ledgers() {
             let is_empty = self.totals.deleted_versions == 0 || self.is_salvaging();
             let oldest = if is_empty { None } else { self.shared_queue(kv, 1)?.pop() };
-            let next = |(ms, _)| if self.is_grace_over(ms, wall) { NextPurge::Due } else { NextPurge::IfFull(ms) };
+            let next =
+                |(ms, _)| if self.is_grace_over(ms, wall) { NextPurge::Due } else { NextPurge::IfFull(ms) };
             return Ok(oldest.map_or(NextPurge::None, next));
         }
-        if !self.are_ledgers_complete() || self.ledgers().any(|ledger| self.is_due(ledger, ledger.oldest_ms, wall)) {
+        if !self.are_ledgers_complete()
+            || self.ledgers().any(|ledger| self.is_due(ledger, ledger.oldest_ms, wall))
+        {
             return Ok(NextPurge::Due);
         }
         Ok(self.first_to_purge_early().map_or(NextPurge::None, |ledger| NextPurge::IfFull(ledger.oldest_ms)))
@@ -75,13 +78,15 @@ impl MetaState {
 
     /// Whether a row of the tenant's queue may be purged without full disks.
     fn is_due(&self, ledger: &wire::Ledger, time_ms: u64, wall: Timestamp) -> bool {
-        let is_over = || self.is_grace_over(time_ms.max(ledger.thawed_ms), wall) && !self.is_held(&ledger.tenant);
+        let is_over =
+            || self.is_grace_over(time_ms.max(ledger.thawed_ms), wall) && !self.is_held(&ledger.tenant);
         ledger.row_bytes > 0 && (time_ms <= ledger.purge_until_ms || is_over())
     }
 
     fn first_to_purge_early(&self) -> Option<&wire::Ledger> {
         let is_allowed = self.safeguards().on_full_disks() != OnFullDisks::RefuseWrites;
-        let ledgers = self.ledgers().filter(|it| is_allowed && it.deleted_versions > 0 && !self.is_held(&it.tenant));
+        let ledgers =
+            self.ledgers().filter(|it| is_allowed && it.deleted_versions > 0 && !self.is_held(&it.tenant));
         ledgers.min_by_key(|ledger| ledger.oldest_ms)
     }
 
@@ -112,7 +117,9 @@ impl MetaState {
         }
         if let Some(time_ms) = full_ms.filter(|_| purged.early > 0) {
             if time_ms > self.full_ms() {
-                self.change_protection(tx, |row| row.full = Some(wire::Witnessed { time_ms, testimonies: purge.full }));
+                self.change_protection(tx, |row| {
+                    row.full = Some(wire::Witnessed { time_ms, testimonies: purge.full })
+                });
             }
             let (early, to) = (purged.early, Timestamp::from_millis(purged.early_to_ms));
             self.record(tx, None, Act::new("purge-early", format!("versions {early}, deleted until {to}")))?;
@@ -125,7 +132,9 @@ impl MetaState {
         while purged.has_room() {
             let due = self.ledgers().filter(|ledger| self.is_due(ledger, ledger.oldest_ms, tx.now));
             let due = due.min_by_key(|ledger| ledger.oldest_ms).map(|ledger| (ledger, None));
-            let early = || self.first_to_purge_early().filter(|it| full_ms >= Some(it.oldest_ms)).map(|it| (it, full_ms));
+            let early = || {
+                self.first_to_purge_early().filter(|it| full_ms >= Some(it.oldest_ms)).map(|it| (it, full_ms))
+            };
             let Some((ledger, full_ms)) = due.or_else(early) else { break };
             self.purge_tenant(tx, &ledger.clone(), full_ms, purged)?;
             purged.rows += 1;
@@ -133,11 +142,19 @@ impl MetaState {
         Ok(())
     }
 
-    fn purge_tenant(&mut self, tx: &mut Tx<'_>, ledger: &wire::Ledger, full_ms: Option<u64>, purged: &mut Purged) -> Result<()> {
+    fn purge_tenant(
+        &mut self,
+        tx: &mut Tx<'_>,
+        ledger: &wire::Ledger,
+        full_ms: Option<u64>,
+        purged: &mut Purged,
+    ) -> Result<()> {
         let (tenant, mut reached_ms, mut purged_ms) = (&ledger.tenant, ledger.oldest_ms, 0);
         let rows = tx.scan(t::PURGES, &queue_from(tenant, ledger.oldest_ms), CHUNK)?;
         if rows.is_empty() {
-            return Err(corrupt(format!("the ledger of tenant {tenant} counts rows that its queue lacks")).into());
+            return Err(
+                corrupt(format!("the ledger of tenant {tenant} counts rows that its queue lacks")).into()
+            );
         }
         for (place, kind) in rows {
             let (time_ms, key) = t::purge_of(&place, tenant)?;
@@ -154,21 +171,25 @@ impl MetaState {
                 self.take_deleted(tx, tenant, key, &row);
             } else {
                 let bytes = row_bytes(&key, tx.get(t::HISTORY, &key)?.unwrap_or_default().len());
-                self.change_ledger(tx, tenant, |ledger| ledger.row_bytes = ledger.row_bytes.saturating_sub(bytes));
+                self.change_ledger(tx, tenant, |ledger| {
+                    ledger.row_bytes = ledger.row_bytes.saturating_sub(bytes)
+                });
                 tx.delete(t::HISTORY, key);
                 tx.delete(t::PURGES, place);
             }
             (purged.rows, purged_ms) = (purged.rows + 1, time_ms);
         }
         self.change_ledger(tx, tenant, |ledger| {
-            (ledger.oldest_ms, ledger.complete_from_ms) = (reached_ms, ledger.complete_from_ms.max(purged_ms));
+            (ledger.oldest_ms, ledger.complete_from_ms) =
+                (reached_ms, ledger.complete_from_ms.max(purged_ms));
         });
         self.forget_deleted_tenant(tx, tenant)
     }
 
     /// Removes the ledger and the activity of a deleted tenant when its last row is purged.
     fn forget_deleted_tenant(&mut self, tx: &mut Tx<'_>, tenant: &str) -> Result<()> {
-        let is_in_use = self.tenants.contains_key(tenant) || self.tasks.active().any(|task| task.tenant == tenant);
+        let is_in_use =
+            self.tenants.contains_key(tenant) || self.tasks.active().any(|task| task.tenant == tenant);
         if !is_in_use && self.ledger(tenant).is_some_and(|ledger| ledger.row_bytes == 0) {
             let base = t::tenant_key(tenant, &[]);
             for (key, _) in tx.scan(t::ACTIVITY, &KeyRange::prefix(&base), usize::MAX)? {
@@ -185,11 +206,16 @@ impl MetaState {
         let wire::PurgeDeleted { tenant, until_ms } = purge;
         self.check_known(tenant)?;
         if self.is_frozen(tenant) || self.restore_of(tenant).is_some() {
-            let sentence = format!("tenant {tenant} is frozen or being restored: nothing is purged until that has ended");
+            let sentence = format!(
+                "tenant {tenant} is frozen or being restored: nothing is purged until that has ended"
+            );
             return Err(refuse(ErrorCode::Locked, sentence));
         }
         if *until_ms >= tx.now.as_millis() {
-            return Err(invalid(format!("the time of the purge is not in the past: cluster time is {}", tx.now)));
+            return Err(invalid(format!(
+                "the time of the purge is not in the past: cluster time is {}",
+                tx.now
+            )));
         }
         self.change_ledger(tx, tenant, |ledger| ledger.purge_until_ms = ledger.purge_until_ms.max(*until_ms));
         Ok(())
@@ -200,7 +226,8 @@ impl MetaState {
     }
 
     pub(crate) fn check_ledgers_complete(&self) -> Result<()> {
-        let sentence = "the cluster is still counting the deleted versions of each tenant, after its upgrade: try again";
+        let sentence =
+            "the cluster is still counting the deleted versions of each tenant, after its upgrade: try again";
         if self.are_ledgers_complete() { Ok(()) } else { Err(refuse(ErrorCode::Unavailable, sentence)) }
     }
 
@@ -214,7 +241,12 @@ impl MetaState {
         Ok(())
     }
 
-    fn purge_shared_queue(&mut self, tx: &mut Tx<'_>, full_ms: Option<u64>, purged: &mut Purged) -> Result<()> {
+    fn purge_shared_queue(
+        &mut self,
+        tx: &mut Tx<'_>,
+        full_ms: Option<u64>,
+        purged: &mut Purged,
+    ) -> Result<()> {
         for (deleted_ms, key) in self.shared_queue(&tx.view(), DELETE_KEYS_MAX)? {
             let is_early = !self.is_grace_over(deleted_ms, tx.now);
             if !purged.has_room() || is_early && full_ms < Some(deleted_ms) {
@@ -252,7 +284,11 @@ fn deleted_row(kv: &dyn KvRead, key: &[u8], deleted_ms: u64) -> Result<wire::Obj
 /// # Errors
 ///
 /// `NoSuchTenant`, `UpgradeNeeded`; those of the store.
-pub fn plan_purge(state: &MetaState, kv: &dyn KvRead, plan: &wire::PlanPurge) -> Result<wire::PlanPurgeReply> {
+pub fn plan_purge(
+    state: &MetaState,
+    kv: &dyn KvRead,
+    plan: &wire::PlanPurge,
+) -> Result<wire::PlanPurgeReply> {
     let (tenant, mut reply) = (&plan.tenant, wire::PlanPurgeReply::default());
     state.check_known(tenant)?;
     state.check_ledgers_complete()?;
@@ -265,8 +301,13 @@ pub fn plan_purge(state: &MetaState, kv: &dyn KvRead, plan: &wire::PlanPurge) ->
         }
         if kind.is_empty() {
             let bucket = t::name_at(&key, t::tenant_key(tenant, &[]).len());
-            reply.buckets.entry(bucket).or_default().add(wire::Quantity::version(deleted_row(kv, &key, time_ms)?.size));
-            (reply.first_ms, reply.last_ms) = (if reply.first_ms == 0 { time_ms } else { reply.first_ms }, time_ms);
+            reply
+                .buckets
+                .entry(bucket)
+                .or_default()
+                .add(wire::Quantity::version(deleted_row(kv, &key, time_ms)?.size));
+            (reply.first_ms, reply.last_ms) =
+                (if reply.first_ms == 0 { time_ms } else { reply.first_ms }, time_ms);
         }
         reply.next = place;
     }

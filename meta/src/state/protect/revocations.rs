@@ -35,12 +35,12 @@ impl MetaState {
             _ => return false,
         };
         listed < REVOKED_MAX / 2
-            && (is_harmless || !self.safeguards().needs_two_persons || self.level() < Level::RECHECKS)
+            && (is_harmless || !self.safeguards().needs_two_persons || self.level() < Level::RECOVERY)
     }
 
     /// A thief must not be able to reject the revocation of the stolen certificate.
     pub(super) fn check_rejection(&self, change: &Change, caller: Option<&wire::Holder>) -> Result<()> {
-        if self.level() >= Level::RECHECKS && revokes(change, caller) {
+        if self.level() >= Level::RECOVERY && revokes(change, caller) {
             let sentence = "the request revokes your certificate: only another operator can reject it";
             return Err(refuse(ErrorCode::Forbidden, sentence));
         }
@@ -67,7 +67,7 @@ impl MetaState {
     /// Revokes the certificates of a tenant that is deleted, so that they do not open a new tenant of that name.
     pub(crate) fn revoke_tenant(&mut self, tx: &mut Tx<'_>, tenant: &str) {
         let has_room = self.protection.revoked_holders.len() < REVOKED_MAX / 2;
-        if self.level() >= Level::RECHECKS && self.is_protected() && has_room {
+        if self.level() >= Level::RECOVERY && self.is_protected() && has_room {
             // A wrong cluster time would also revoke the certificates of the next tenant.
             let until_ms = self.settled_time().as_millis();
             for role in ["tenant", "writer"] {

@@ -9,7 +9,7 @@
 //!
 //! The rows are read page by page, and memory does not grow with their number.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
@@ -25,7 +25,7 @@ use super::changes::{Request, signatures_needed};
 use crate::state::MetaState;
 use crate::state::db::tables as t;
 use crate::state::db::tx::{CHUNK, decode, row};
-use crate::state::error::{Error, Result, refuse};
+use crate::state::error::{Result, refuse};
 use crate::state::objects::contents::extents_from;
 use crate::state::objects::extent_id;
 
@@ -55,6 +55,12 @@ pub struct Comparison<'a> {
     new: &'a MetaState,
     /// The shortest grace between the two states.
     grace_ms: u64,
+    /// Full disks may have ended the grace of the versions that were deleted until this time.
+    full_ms: u64,
+    /// By tenant: operators have ordered the purge of the versions that were deleted until this time.
+    purged_ms: BTreeMap<&'a str, u64>,
+    /// The buckets of the snapshot, by the beginning of their keys in `deleted`. A restore may have made them anew.
+    buckets: BTreeMap<Bytes, Vec<BucketId>>,
     /// The earliest cluster time between the two states.
     earliest_ms: u64,
     /// The snapshot's state, with the latest retention time between the two states.
@@ -126,7 +132,8 @@ impl<'a> Comparison<'a> {
         let found = new.safeguards();
         let is_kept = found.needs_two_persons >= weakest.needs_two_persons
             && found.needs_grants >= weakest.needs_grants
-            && found.grace_ms >= weakest.grace_ms;
+            && found.grace_ms >= weakest.grace_ms
+            && purges_early(found) <= purges_early(weakest);
         require(is_kept, "it weakens protection without signatures")?;
         let [before, after] = [own, new].map(|state| BTreeSet::from_iter(state.protection.voters.clone()));
         require(
@@ -160,6 +167,9 @@ impl<'a> Comparison<'a> {
             own,
             new,
             grace_ms: weakest.grace_ms,
+            full_ms: if purges_early(weakest) { new.full_ms() } else { 0 },
+            purged_ms: ordered_purges(new),
+            buckets: buckets_by_name(new),
             earliest_ms: back.earliest.as_millis(),
             at_latest,
             passes: PASSES,
@@ -243,12 +253,15 @@ impl<'a> Comparison<'a> {
         let is_free = until_ms <= now.as_millis();
         // The version cannot have been deleted earlier.
         let earliest_ms = if table == t::DELETED { old.deleted_ms } else { until_ms.max(self.earliest_ms) };
-        let is_possible = match self.find(new, table, key, old.version)? {
+        let place = self.place_in_deleted(table, key, old.version)?;
+        let is_possible = match self.find(new, &place, old.version)? {
             None => {
+                let purged_ms =
+                    self.purged_ms.get(t::tenant_of(&place).as_str()).copied().unwrap_or_default();
                 is_free
                     && (self.grace_ms == 0
                         || earliest_ms.saturating_add(self.grace_ms) <= now.as_millis()
-                        || earliest_ms <= self.new.full_ms())
+                        || earliest_ms <= self.full_ms.max(purged_ms))
             }
             Some((_, found)) if constant(own, old)? != constant(new, &found)? => false,
             Some((t::DELETED, found)) => is_free && found.deleted_ms >= earliest_ms,
@@ -268,37 +281,36 @@ impl<'a> Comparison<'a> {
         )
     }
 
-    /// Finds a version of the own state in the snapshot.
-    fn find(
-        &self,
-        new: &dyn KvRead,
-        table: Table,
-        key: &Bytes,
-        version: u64,
-    ) -> Result<Option<(Table, ObjectRow)>> {
-        let get = |table, key: &[u8]| {
-            Ok::<_, Error>(
-                row::<ObjectRow>(new, table, key)?
-                    .filter(|row| row.version == version)
-                    .map(|row| (table, row)),
-            )
+    /// The key that a version of the own state has once it is deleted.
+    fn place_in_deleted(&self, table: Table, key: &Bytes, version: u64) -> Result<Bytes> {
+        let object = match table {
+            t::DELETED => return Ok(key.clone()),
+            t::OBJECTS => t::object_of(key)?,
+            _ => t::versioned_object_of(key)?,
         };
-        if table == t::DELETED {
-            return get(table, key);
-        }
-        let bucket = BucketId(t::number_of(key)?);
-        let object = if table == t::OBJECTS { t::object_of(key)? } else { t::versioned_object_of(key)? };
-        if self.new.buckets.contains_key(&bucket) {
-            for (table, key) in [
-                (t::OBJECTS, t::object_key(bucket, &object)),
-                (t::VERSIONS, t::version_key(bucket, &object, version)),
-            ] {
-                if let Some(found) = get(table, &key)? {
-                    return Ok(Some(found));
-                }
+        Ok(self.own.deleted_key(BucketId(t::number_of(key)?), &object, version)?)
+    }
+
+    /// Finds a version in the snapshot, by its key in `deleted`.
+    fn find(&self, new: &dyn KvRead, place: &Bytes, version: u64) -> Result<Option<(Table, ObjectRow)>> {
+        let bucket =
+            self.buckets.range(..=place.clone()).next_back().filter(|(base, _)| place.starts_with(base));
+        let mut places = Vec::new();
+        if let Some((base, ids)) = bucket {
+            let object = t::deleted_object_of(place, base.len())?;
+            for id in ids {
+                places.extend([
+                    (t::OBJECTS, t::object_key(*id, &object)),
+                    (t::VERSIONS, t::version_key(*id, &object, version)),
+                ]);
             }
         }
-        get(t::DELETED, &self.own.deleted_key(bucket, &object, version)?)
+        for (table, key) in places.into_iter().chain([(t::DELETED, place.clone())]) {
+            if let Some(found) = row::<ObjectRow>(new, table, &key)?.filter(|row| row.version == version) {
+                return Ok(Some((table, found)));
+            }
+        }
+        Ok(None)
     }
 
     /// Enters a row of the snapshot in the balance.
@@ -351,6 +363,30 @@ fn constant(kv: &dyn KvRead, row: &ObjectRow) -> Result<ObjectRow> {
     })
 }
 
+fn purges_early(safeguards: wire::Safeguards) -> bool {
+    safeguards.on_full_disks() != wire::OnFullDisks::RefuseWrites
+}
+
+/// [`signed_changes`] checks the signatures of these orders.
+fn ordered_purges(state: &MetaState) -> BTreeMap<&str, u64> {
+    let mut ordered = BTreeMap::new();
+    for request in state.requests.values().filter(|request| request.is_proof()) {
+        if let Change::PurgeDeleted(purge) = &request.change {
+            let until_ms = ordered.entry(purge.tenant.as_str()).or_default();
+            *until_ms = purge.until_ms.max(*until_ms);
+        }
+    }
+    ordered
+}
+
+fn buckets_by_name(state: &MetaState) -> BTreeMap<Bytes, Vec<BucketId>> {
+    let mut buckets = BTreeMap::<_, Vec<_>>::new();
+    for (id, (tenant, name)) in state.buckets.keys().filter_map(|id| Some((*id, state.names_of(*id)?))) {
+        buckets.entry(t::deleted_of(tenant, name)).or_default().push(id);
+    }
+    buckets
+}
+
 fn changed_requests<'a>(
     own: &'a MetaState,
     new: &'a MetaState,
@@ -376,6 +412,7 @@ fn signed_changes(
             Change::NeedsTwoPersons(is_on) => weakest.needs_two_persons &= is_on,
             Change::NeedsGrants(is_on) => weakest.needs_grants &= is_on,
             Change::GraceMs(ms) => weakest.grace_ms = weakest.grace_ms.min(*ms),
+            Change::OnFullDisks(choice) if !purges_early(weakest) => weakest.on_full_disks = *choice,
             Change::ReleaseTimeMs(ms) => released_ms = Some(released_ms.unwrap_or(0).saturating_add(*ms)),
             _ => {}
         }

@@ -152,7 +152,7 @@ impl MetaState {
             // The only voter may have removed the others itself.
             step_ms
         };
-        let is_undoable = is_seconded && held_ms > 0 && self.level() >= Level::RECHECKS;
+        let is_undoable = is_seconded && held_ms > 0 && self.level() >= Level::RECOVERY;
         tx.now = self.cluster_time();
         self.change_protection(tx, |row| {
             row.time = Some(wire::Witnessed { time_ms, testimonies: witness.clocks });
@@ -236,6 +236,22 @@ impl MetaState {
             row.usage.retain(|sample| sample.time_ms <= now_ms);
         });
         self.reject_future_requests(tx);
+        for tenant in self.ledgers.keys().cloned().collect::<Vec<_>>() {
+            self.change_ledger(tx, &tenant, |ledger| {
+                ledger.frozen.iter_mut().for_each(|frozen| lower(&mut frozen.since_ms));
+                ledger.alarm.iter_mut().for_each(|alarm| lower(&mut alarm.began_ms));
+                lower(&mut ledger.thawed_ms);
+                lower(&mut ledger.complete_from_ms);
+                // An order to purge must not reach the deletions that are still to come.
+                ledger.purge_until_ms = ledger.purge_until_ms.min(now_ms.saturating_sub(1));
+            });
+        }
+    }
+
+    /// The time of a change by the right clocks. A change that is dated in the future was made before cluster time last went back.
+    pub(crate) fn corrected_ms(&self, dated_ms: u64, now: Timestamp) -> u64 {
+        let returned = self.protection.returned.as_ref().filter(|_| dated_ms > now.as_millis());
+        returned.map_or(dated_ms, |returned| returned.time_ms)
     }
 }
 

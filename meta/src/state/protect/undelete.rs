@@ -140,7 +140,7 @@ fn restorable(
 }
 
 /// The fields of a version that an undelete restores.
-fn copy_of(row: &wire::ObjectRow) -> wire::ObjectRow {
+pub(crate) fn copy_of(row: &wire::ObjectRow) -> wire::ObjectRow {
     let s3 = row.s3.clone().map(|facts| wire::S3Facts { lock: None, ..facts });
     let s3 = s3.filter(|facts| *facts != wire::S3Facts::default());
     wire::ObjectRow {

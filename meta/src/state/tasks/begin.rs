@@ -102,7 +102,10 @@ impl MetaState {
             }
             Ok(TaskKind::Rebalance) => TaskGoal::Rebalance,
             Ok(TaskKind::Scrub) => TaskGoal::Scrub(self.parse_scope(begin)?),
-            Ok(TaskKind::Unspecified | TaskKind::DeleteBucket | TaskKind::DeleteTenant) | Err(_) => {
+            Ok(
+                TaskKind::Unspecified | TaskKind::DeleteBucket | TaskKind::DeleteTenant | TaskKind::Restore,
+            )
+            | Err(_) => {
                 return Err(invalid(format!("tasks of kind {} are unknown: expected 1 to 6", begin.kind)));
             }
         };

@@ -80,6 +80,10 @@ impl Ending {
         Self { state: TaskState::Done, reason: String::new() }
     }
 
+    pub(super) fn failed(reason: &str) -> Self {
+        Self { state: TaskState::Failed, reason: shortened(reason, REASON_BYTES_MAX) }
+    }
+
     pub(super) fn cancelled() -> Self {
         Self { state: TaskState::Cancelled, reason: String::new() }
     }
@@ -132,6 +136,7 @@ pub(crate) fn describe(task: &wire::Task) -> String {
         },
         TaskKind::DeleteBucket => format!("deletion of bucket {}/{}", task.tenant, task.bucket),
         TaskKind::DeleteTenant => format!("deletion of tenant {}", task.tenant),
+        TaskKind::Restore => format!("restore of tenant {}", task.tenant),
         TaskKind::Unspecified => "of an unknown kind".to_owned(),
     };
     format!("task {} ({what})", task.id)
@@ -257,8 +262,8 @@ impl MetaState {
         if task.kind() == TaskKind::Scrub {
             return task.slots_done >= task.slots_total;
         }
-        // A deletion ends itself.
-        if task.kind().is_deletion() {
+        // A deletion or a restore ends itself.
+        if task.kind().is_deletion() || task.kind() == TaskKind::Restore {
             return false;
         }
         self.work.moving(TaskId(task.id)) == 0

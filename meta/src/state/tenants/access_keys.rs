@@ -2,8 +2,8 @@
 //!
 //! Secrets are stored sealed, so a copy of the metadata contains no usable key.
 
-use proto::limits::{ACCESS_KEY_BYTES_MAX, GRANTS_MAX, KEY_BYTES_MAX};
-use proto::{BucketName, ErrorCode, InvalidInput, wire};
+use proto::limits::{ACCESS_KEY_BYTES_MAX, GRANTS_MAX, KEY_BYTES_MAX, KEY_USES_MAX};
+use proto::{BucketName, ErrorCode, Failure, InvalidInput, Timestamp, wire};
 use wire::outcome::Outcome;
 
 use crate::state::db::tables as t;
@@ -24,7 +24,7 @@ impl MetaState {
             let sentence = format!("there is an access key {} already: take another id", key.id);
             return Err(refuse(ErrorCode::AlreadyExists, sentence));
         }
-        let key = wire::AccessKey { created_ms: tx.now.as_millis(), rate_limit: None, ..key };
+        let key = wire::AccessKey { created_ms: tx.now.as_millis(), ..key.into_new() };
         tx.put(t::ACCESS_KEYS, t::access_key(&key.id), &key);
         self.access_keys.insert(key.id.clone(), key);
         Ok(Outcome::Done(true))
@@ -53,10 +53,54 @@ impl MetaState {
         self.access_keys.remove(id);
     }
 
-    fn access_key(&self, id: &str) -> Result<&wire::AccessKey> {
+    /// Changes a key, if it exists.
+    pub(crate) fn change_access_key(
+        &mut self,
+        tx: &mut Tx<'_>,
+        id: &str,
+        change: impl FnOnce(&mut wire::AccessKey),
+    ) {
+        if let Some(key) = self.access_keys.get_mut(id) {
+            change(key);
+            tx.put(t::ACCESS_KEYS, t::access_key(id), key);
+        }
+    }
+
+    /// Keeps the latest use of each key. Reports may come twice, or out of order.
+    pub(crate) fn record_key_uses(&mut self, tx: &mut Tx<'_>, note: wire::NoteKeyUse) -> Result<Outcome> {
+        let is_address = |address: &str| address.is_empty() || address.parse::<std::net::IpAddr>().is_ok();
+        if note.uses.len() > KEY_USES_MAX || !note.uses.iter().all(|used| is_address(&used.address)) {
+            return Err(invalid(format!(
+                "the report has more than {KEY_USES_MAX} keys, or an invalid address"
+            )));
+        }
+        let now_ms = tx.now.as_millis();
+        for wire::KeyUse { id, time_ms, address } in note.uses {
+            let time_ms = if time_ms == 0 { now_ms } else { time_ms.min(now_ms) };
+            self.change_access_key(tx, &id, |key| {
+                if key.last_use.as_ref().is_none_or(|last| last.time_ms <= time_ms || last.time_ms > now_ms) {
+                    key.last_use = Some(wire::KeyUse { id: String::new(), time_ms, address });
+                }
+            });
+        }
+        Ok(Outcome::Done(true))
+    }
+
+    pub(crate) fn access_key(&self, id: &str) -> Result<&wire::AccessKey> {
         let missing = || refuse(ErrorCode::NoSuchAccessKey, format!("there is no access key {id}"));
         self.access_keys.get(id).ok_or_else(missing)
     }
+}
+
+pub(crate) fn check_not_suspended(key: &wire::AccessKey) -> Result<(), Failure> {
+    if key.suspended_ms == 0 {
+        return Ok(());
+    }
+    let since = Timestamp::from_millis(key.suspended_ms);
+    Err(Failure::new(
+        ErrorCode::Locked,
+        format!("access key {} is suspended since {since}: ask an operator", key.id),
+    ))
 }
 
 fn check(key: &wire::AccessKey) -> Result<(), InvalidInput> {
@@ -94,11 +138,12 @@ fn check(key: &wire::AccessKey) -> Result<(), InvalidInput> {
 ///
 /// # Errors
 ///
-/// `NoSuchAccessKey`.
+/// `NoSuchAccessKey`; `Locked` for a suspended key.
 pub fn get(state: &MetaState, get: &wire::GetAccessKey) -> Result<wire::GetAccessKeyReply> {
     let key = state.access_key(&get.id)?;
+    check_not_suspended(key)?;
     let rate_limit = state.tenants.get(&key.tenant).and_then(|tenant| tenant.rate_limit);
-    Ok(wire::GetAccessKeyReply { key: Some(wire::AccessKey { rate_limit, ..key.clone() }) })
+    Ok(wire::GetAccessKeyReply { key: Some(wire::AccessKey { rate_limit, ..key.clone().into_new() }) })
 }
 
 /// The access keys of a tenant or of all, without their secrets.

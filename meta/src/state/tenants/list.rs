@@ -21,20 +21,9 @@ pub fn list_buckets(
     let tenant = state.tenant(&list.tenant)?;
     let (tenant, rate_limit) = (TenantId(tenant.id), tenant.rate_limit);
     if !list.bucket.is_empty() {
-        let bucket = state.describe_bucket(state.bucket(&list.tenant, &list.bucket)?);
-        let settings = row(kv, t::BUCKET_SETTINGS, &t::number_key(bucket.id))?;
-        let wire::BucketSettings { tags, expiry, cors, encrypts, public_access, is_owner_enforced } =
-            settings.unwrap_or_default();
-        let bucket = wire::Bucket {
-            tags,
-            expiry,
-            cors,
-            encrypts,
-            public_access,
-            is_owner_enforced,
-            rate_limit,
-            ..bucket
-        };
+        let bucket = state.bucket(&list.tenant, &list.bucket)?;
+        let settings = row(kv, t::BUCKET_SETTINGS, &t::number_key(bucket.id))?.unwrap_or_default();
+        let bucket = wire::Bucket { rate_limit, ..state.describe_settings(bucket, settings) };
         return Ok(wire::ListBucketsReply { buckets: vec![bucket] });
     }
     let buckets = state.buckets_of(tenant).map(|row| state.describe_bucket(row)).collect();
@@ -70,6 +59,10 @@ pub fn get_cors_rules(
 /// `NotBootstrapped`.
 pub fn list_tenants(state: &MetaState) -> Result<wire::ListTenantsReply> {
     state.require_bootstrapped()?;
-    let tenants = state.tenants.values().map(|row| state.describe_tenant(row)).collect();
+    let describe = |row: &wire::TenantRow| wire::Tenant {
+        ledger: state.ledger_status(&row.name),
+        ..state.describe_tenant(row)
+    };
+    let tenants = state.tenants.values().map(describe).collect();
     Ok(wire::ListTenantsReply { tenants })
 }

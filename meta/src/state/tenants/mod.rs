@@ -35,7 +35,7 @@ impl MetaState {
     }
 
     pub(super) fn create_bucket(&mut self, tx: &mut Tx<'_>, create: wire::CreateBucket) -> Result<Outcome> {
-        let tenant = TenantId(self.tenant(&create.tenant)?.id);
+        self.tenant(&create.tenant)?;
         let name: BucketName = create.bucket.parse()?;
         let profile = self.profile_for_bucket(&create.profile)?;
         match self.bucket(&create.tenant, name.as_str()) {
@@ -52,24 +52,29 @@ impl MetaState {
                 return Err(refuse(ErrorCode::AlreadyExists, sentence));
             }
             Err(_) => {
-                let (id, next) = next_id(self.totals.next_bucket, "buckets")?;
-                self.totals.next_bucket = next;
                 let row = wire::BucketRow {
-                    id,
                     name: name.to_string(),
-                    tenant: tenant.0,
                     profile: profile.0,
                     lock: create.with_lock.then(wire::BucketLock::default),
                     versioning: if create.with_lock { wire::Versioning::Enabled.into() } else { 0 },
-                    created_ms: tx.now.as_millis(),
                     ..Default::default()
                 };
-                tx.put(t::BUCKETS, t::number_key(id), &row);
-                self.remember_bucket(row);
+                self.add_bucket(tx, &create.tenant, row)?;
             }
         }
         let row = self.bucket(&create.tenant, name.as_str())?;
         Ok(Outcome::CreateBucket(wire::CreateBucketReply { bucket: Some(self.describe_bucket(row)) }))
+    }
+
+    /// Stores a new bucket, with its id, its tenant and its time.
+    pub(super) fn add_bucket(&mut self, tx: &mut Tx<'_>, tenant: &str, row: wire::BucketRow) -> Result<()> {
+        let (id, next) = next_id(self.totals.next_bucket, "buckets")?;
+        let row =
+            wire::BucketRow { id, tenant: self.tenant(tenant)?.id, created_ms: tx.now.as_millis(), ..row };
+        self.totals.next_bucket = next;
+        tx.put(t::BUCKETS, t::number_key(id), &row);
+        self.remember_bucket(row);
+        Ok(())
     }
 
     pub(super) fn delete_bucket(&mut self, tx: &mut Tx<'_>, delete: wire::DeleteBucket) -> Result<Outcome> {
@@ -113,7 +118,12 @@ impl MetaState {
         let before: wire::BucketSettings = tx.row(t::BUCKET_SETTINGS, &key)?.unwrap_or_default();
         let versioning = set.versioning.map(wire::Versioning::try_from).transpose();
         let versioning = versioning.map_err(|_| invalid("there is no such versioning"))?;
+        let by_tenant = self.has_ledgers() && tx.caller.as_ref().is_some_and(|caller| !caller.is_operator());
         let row = row_of(&mut self.buckets, id)?;
+        if by_tenant && set.quota.is_some() && row.quota.is_some() && !row.is_quota_of_tenant {
+            let sentence = format!("only an operator can change the quota of bucket {}: ask one", row.name);
+            return Err(refuse(ErrorCode::Forbidden, sentence));
+        }
         if versioning == Some(wire::Versioning::Never) && row.versioning() != wire::Versioning::Never {
             return Err(invalid("a bucket that was versioned once can only be suspended"));
         }
@@ -128,8 +138,9 @@ impl MetaState {
         }
         if let Some(quota) = set.quota {
             quota::set(&mut row.quota, quota);
+            row.is_quota_of_tenant = by_tenant && row.quota.is_some();
         }
-        tx.put(t::BUCKETS, key.clone(), row);
+        tx.put(t::BUCKETS, key, row);
         let no_access = wire::PublicAccess::default();
         let settings = wire::BucketSettings {
             tags: tags.unwrap_or(before.tags),
@@ -141,12 +152,16 @@ impl MetaState {
                 .map_or(before.public_access, |access| Some(access).filter(|access| *access != no_access)),
             is_owner_enforced: set.is_owner_enforced.unwrap_or(before.is_owner_enforced),
         };
-        if settings == wire::BucketSettings::default() {
-            tx.delete(t::BUCKET_SETTINGS, key);
-        } else {
-            tx.put(t::BUCKET_SETTINGS, key, &settings);
-        }
+        Self::put_settings(tx, id.0, &settings);
         Ok(Outcome::Done(true))
+    }
+
+    pub(super) fn put_settings(tx: &mut Tx<'_>, bucket: u32, settings: &wire::BucketSettings) {
+        if *settings == wire::BucketSettings::default() {
+            tx.delete(t::BUCKET_SETTINGS, t::number_key(bucket));
+        } else {
+            tx.put(t::BUCKET_SETTINGS, t::number_key(bucket), settings);
+        }
     }
 
     pub(super) fn set_tenant(&mut self, tx: &mut Tx<'_>, set: wire::SetTenant) -> Result<Outcome> {
@@ -217,6 +232,25 @@ impl MetaState {
             lock: self.lock_settings(row),
             quota: row.quota,
             ..Default::default()
+        }
+    }
+
+    /// A bucket with all its settings.
+    pub(super) fn describe_settings(
+        &self,
+        row: &wire::BucketRow,
+        settings: wire::BucketSettings,
+    ) -> wire::Bucket {
+        let wire::BucketSettings { tags, expiry, cors, encrypts, public_access, is_owner_enforced } =
+            settings;
+        wire::Bucket {
+            tags,
+            expiry,
+            cors,
+            encrypts,
+            public_access,
+            is_owner_enforced,
+            ..self.describe_bucket(row)
         }
     }
 

@@ -196,6 +196,13 @@ message!($kind, tenant: "t", bucket: "b", command_id: id $(, $field: $value)*)
             Undrain => message!(Undrain, command_id: id, disk: disk),
             ForgetNode => message!(ForgetNode, command_id: id, node: node),
             FailDisk => message!(FailDisk, disk: disk, reason: "broken"),
+            Freeze => message!(Freeze, command_id: id, tenant: self.pick(&["t", "other", "other", "other"])),
+            Thaw => message!(Thaw, command_id: id),
+            SetLossRules => message!(SetLossRules, command_id: id, tenant: "t", closes_alarm: true),
+            SetAccessKey => message!(SetAccessKey, command_id: id, id: "KEY"),
+            NoteKeyUse => wire::NoteKeyUse::default(),
+            BeginRestore => message!(BeginRestore, command_id: id, restore: message!(Restore, tenant: "t", as_of_ms: START_MS, removes_newer: true)),
+            ContinueRestore => message!(ContinueRestore, task: task),
             ForgetLeftovers => wire::ForgetLeftovers { disk },
         }
     }

@@ -3,6 +3,7 @@
 //! Versioning and object lock cannot be switched off while the bucket has versions that depend on them. So they are switched off
 //! last, and only if the tenant was frozen all the time, since a client could otherwise have added such a version.
 
+use env::KeyRange;
 use proto::{BucketId, wire};
 use wire::Versioning;
 
@@ -21,14 +22,27 @@ impl MetaState {
     /// The bucket at the time of the restore.
     pub(super) fn bucket_then(&self, tx: &Tx<'_>, step: &Step<'_>) -> Result<BucketState> {
         let (tenant, name) = (&step.restore.tenant, &step.progress.bucket);
-        match history::first_after(tx, &t::bucket_history(tenant, name), step.restore.as_of_ms)? {
+        match self.first_after(tx, &t::bucket_history(tenant, name), step.restore.as_of_ms)? {
             Some(row) => Ok(BucketState { row: row.bucket, settings: row.settings }),
             None => self.bucket_state(tx, tenant, name),
         }
     }
 
+    /// Whether the history of the bucket begins before the time of the restore.
+    pub(super) fn has_earlier_history(tx: &Tx<'_>, step: &Step<'_>) -> Result<bool> {
+        let subject = t::bucket_history(&step.restore.tenant, &step.progress.bucket);
+        let first = tx.scan(t::HISTORY, &KeyRange::prefix(&subject), 1)?.pop();
+        Ok(first.is_some_and(|(key, _)| key <= t::history_key(&subject, step.restore.as_of_ms, u64::MAX)))
+    }
+
     /// Gives the bucket its earlier settings. Each step does so, in case a client has changed them again.
-    pub(super) fn open_bucket(&mut self, tx: &mut Tx<'_>, step: &mut Step<'_>, then: &BucketState, is_first: bool) -> Result<()> {
+    pub(super) fn open_bucket(
+        &mut self,
+        tx: &mut Tx<'_>,
+        step: &mut Step<'_>,
+        then: &BucketState,
+        is_first: bool,
+    ) -> Result<()> {
         let (restore, target) = (step.restore, step.target().to_owned());
         let now = self.bucket_state(tx, &restore.tenant, &target)?;
         let (wanted, is_unlocking) = if restore.into.is_empty() {
@@ -50,9 +64,15 @@ impl MetaState {
     }
 
     /// Returns false if the bucket needs another step.
-    pub(super) fn close_bucket(&mut self, tx: &mut Tx<'_>, step: &mut Step<'_>, then: &BucketState) -> Result<bool> {
+    pub(super) fn close_bucket(
+        &mut self,
+        tx: &mut Tx<'_>,
+        step: &mut Step<'_>,
+        then: &BucketState,
+    ) -> Result<bool> {
         let (restore, name) = (step.restore, step.progress.bucket.clone());
-        let Some(row) = self.bucket(&restore.tenant, &name).ok().filter(|_| restore.into.is_empty()).cloned() else {
+        let Some(row) = self.bucket(&restore.tenant, &name).ok().filter(|_| restore.into.is_empty()).cloned()
+        else {
             return Ok(true);
         };
         if restore.removes_newer && self.abort_newer_uploads(tx, row.id, restore.as_of_ms)? {
@@ -60,7 +80,11 @@ impl MetaState {
         }
         let now = self.bucket_state(tx, &restore.tenant, &name)?;
         let Some((earlier, mut wanted)) = then.row.as_ref().zip(now.row.clone()) else {
-            if restore.removes_newer && row.objects == 0 && row.older_versions == 0 && !Self::has_uploads(tx, row.id)? {
+            if restore.removes_newer
+                && row.objects == 0
+                && row.older_versions == 0
+                && !Self::has_uploads(tx, row.id)?
+            {
                 self.put_bucket_state(tx, step, now, BucketState::default())?;
             }
             return Ok(true);
@@ -75,7 +99,10 @@ impl MetaState {
             wanted.versioning = if is_plain { earlier.versioning } else { closest(earlier, &wanted).into() };
         }
         let lock = |row: &wire::BucketRow| row.lock.map(|lock| lock.default_retention);
-        raise(&mut step.counts.buckets_differing, (wanted.versioning, lock(&wanted)) != (earlier.versioning, lock(earlier)));
+        raise(
+            &mut step.counts.buckets_differing,
+            (wanted.versioning, lock(&wanted)) != (earlier.versioning, lock(earlier)),
+        );
         let wanted = BucketState { row: Some(wanted), settings: now.settings.clone() };
         self.put_bucket_state(tx, step, now, wanted).map(|()| true)
     }
@@ -83,7 +110,8 @@ impl MetaState {
     /// Returns whether there was such an upload.
     fn abort_newer_uploads(&mut self, tx: &mut Tx<'_>, bucket: u32, as_of_ms: u64) -> Result<bool> {
         let rows = tx.scan(t::OPEN_UPLOADS, &t::rows_of(bucket), UPLOADS_READ)?;
-        let mut ids = rows.iter().map(|(key, _)| Ok(t::open_upload_of(key)?.1)).collect::<Result<Vec<_>>>()?;
+        let mut ids =
+            rows.iter().map(|(key, _)| Ok(t::open_upload_of(key)?.1)).collect::<Result<Vec<_>>>()?;
         ids.retain(|id| id.made().as_millis() > as_of_ms);
         for id in ids.iter().take(UPLOADS_ABORTED) {
             let row = tx.row(t::UPLOADS, &t::command_key(*id))?.unwrap_or_default();
@@ -94,7 +122,12 @@ impl MetaState {
 
     /// The bucket that gets a restored version. If the version is older than the history of its bucket, the bucket may be
     /// missing, or lack the versioning that the version needs.
-    pub(super) fn bucket_for(&mut self, tx: &mut Tx<'_>, step: &Step<'_>, needs_versions: bool) -> Result<BucketId> {
+    pub(super) fn bucket_for(
+        &mut self,
+        tx: &mut Tx<'_>,
+        step: &Step<'_>,
+        needs_versions: bool,
+    ) -> Result<BucketId> {
         let (tenant, name) = (&step.restore.tenant, step.target());
         let row = self.bucket(tenant, name).map_err(|_| {
             invalid(format!(
@@ -110,14 +143,28 @@ impl MetaState {
     }
 
     /// Creates, changes or deletes the target of the step. A bucket that is deleted must be empty.
-    fn put_bucket_state(&mut self, tx: &mut Tx<'_>, step: &Step<'_>, now: BucketState, wanted: BucketState) -> Result<()> {
+    fn put_bucket_state(
+        &mut self,
+        tx: &mut Tx<'_>,
+        step: &Step<'_>,
+        now: BucketState,
+        wanted: BucketState,
+    ) -> Result<()> {
         let (tenant, name) = (&step.restore.tenant, step.target());
         if now == wanted {
             return Ok(());
         }
         if let Some(wanted_row) = wanted.row {
             if now.row.is_none() {
-                self.add_bucket(tx, tenant, wire::BucketRow { name: name.to_owned(), profile: wanted_row.profile, ..Default::default() })?;
+                self.add_bucket(
+                    tx,
+                    tenant,
+                    wire::BucketRow {
+                        name: name.to_owned(),
+                        profile: wanted_row.profile,
+                        ..Default::default()
+                    },
+                )?;
             }
             let id = self.bucket(tenant, name)?.id;
             self.count(tx, BucketId(id), |row| {
@@ -128,10 +175,14 @@ impl MetaState {
             })?;
             Self::put_settings(tx, id, &wanted.settings.unwrap_or_default());
         } else {
-            self.delete_bucket(tx, wire::DeleteBucket { tenant: tenant.clone(), bucket: name.to_owned(), ..Default::default() })?;
+            self.delete_bucket(
+                tx,
+                wire::DeleteBucket { tenant: tenant.clone(), bucket: name.to_owned(), ..Default::default() },
+            )?;
         }
         let actor = wire::Actor { identity: "a restore".to_owned(), ..Default::default() };
-        let detail = wire::Restore { bucket: step.progress.bucket.clone(), ..step.restore.clone() }.to_string();
+        let detail =
+            wire::Restore { bucket: step.progress.bucket.clone(), ..step.restore.clone() }.to_string();
         let event = history::event(tx, actor, "restore", &detail);
         self.remember_bucket_state(tx, tenant, name, now, &event).map(drop)
     }
@@ -146,7 +197,8 @@ fn restored(then: &BucketState, now: &BucketState, unlocks: bool) -> (BucketStat
         (None, _) => return (now.clone(), false),
     };
     let default = |row: &wire::BucketRow| row.lock.and_then(|lock| lock.default_retention);
-    let is_weaker = default(present).is_some_and(|old| is_weaker_default(default(earlier).unwrap_or_default(), old));
+    let is_weaker =
+        default(present).is_some_and(|old| is_weaker_default(default(earlier).unwrap_or_default(), old));
     let default_retention = if is_weaker && !unlocks { default(present) } else { default(earlier) };
     // Only operators set the longest retention, and their quotas stay, too.
     let lock = present.lock.or(earlier.lock).map(|lock| wire::BucketLock { default_retention, ..lock });
@@ -172,7 +224,11 @@ fn closest(earlier: &wire::BucketRow, present: &wire::BucketRow) -> Versioning {
 
 /// A new bucket for copies of another one. Nothing expires in it, and nothing is locked.
 fn for_copies(then: &BucketState, name: &str) -> BucketState {
-    let row = then.row.as_ref().map(|row| wire::BucketRow { name: name.to_owned(), profile: row.profile, ..Default::default() });
+    let row = then.row.as_ref().map(|row| wire::BucketRow {
+        name: name.to_owned(),
+        profile: row.profile,
+        ..Default::default()
+    });
     let encrypts = then.settings.as_ref().is_some_and(|settings| settings.encrypts);
     BucketState { row, settings: encrypts.then(|| wire::BucketSettings { encrypts, ..Default::default() }) }
 }

@@ -45,9 +45,14 @@ impl MetaState {
     }
 
     /// Commands that continue the running restores.
-    pub(crate) fn restores(&self) -> Vec<wire::ContinueRestore> {
-        let is_running = |task: &&wire::Task| task.state() == TaskState::Running && task.kind() == TaskKind::Restore;
-        self.tasks.active().filter(is_running).map(|task| wire::ContinueRestore { task: task.id }).collect()
+    pub(crate) fn restores(&self, versions_max: u32) -> Vec<wire::ContinueRestore> {
+        let is_running =
+            |task: &&wire::Task| task.state() == TaskState::Running && task.kind() == TaskKind::Restore;
+        self.tasks
+            .active()
+            .filter(is_running)
+            .map(|task| wire::ContinueRestore { task: task.id, versions_max })
+            .collect()
     }
 
     pub(crate) fn begin_restore(&mut self, tx: &mut Tx<'_>, begin: wire::BeginRestore) -> Result<Outcome> {
@@ -84,7 +89,10 @@ impl MetaState {
             name.parse::<BucketName>()?;
         }
         if *as_of_ms >= tx.now.as_millis() {
-            return Err(invalid(format!("the time of the restore is not in the past: cluster time is {}", tx.now)));
+            return Err(invalid(format!(
+                "the time of the restore is not in the past: cluster time is {}",
+                tx.now
+            )));
         }
         let complete_from_ms = self.complete_from_ms(tenant);
         if *removes_newer && *as_of_ms < complete_from_ms {
@@ -95,13 +103,19 @@ impl MetaState {
             )));
         }
         if !into.is_empty() && (bucket.is_empty() || *removes_newer || into == bucket) {
-            return Err(invalid("a restore into another bucket needs one source bucket, and removes nothing"));
+            return Err(invalid(
+                "a restore into another bucket needs one source bucket, and removes nothing",
+            ));
         }
         if self.bucket(tenant, into).is_ok() {
-            return Err(refuse(ErrorCode::AlreadyExists, format!("bucket {into} exists already: name a new bucket")));
+            return Err(refuse(
+                ErrorCode::AlreadyExists,
+                format!("bucket {into} exists already: name a new bucket"),
+            ));
         }
         if !bucket.is_empty() && self.next_bucket(tx, tenant, bucket.as_bytes())?.as_ref() != Some(bucket) {
-            let sentence = format!("tenant {tenant} has no bucket {bucket}, and no deleted versions of such a bucket");
+            let sentence =
+                format!("tenant {tenant} has no bucket {bucket}, and no deleted versions of such a bucket");
             return Err(refuse(ErrorCode::NoSuchBucket, sentence));
         }
         Ok(())
@@ -110,25 +124,40 @@ impl MetaState {
     fn check_restorable(&self, tenant: &str) -> Result<()> {
         self.check_known(tenant)?;
         if !self.tenants.contains_key(tenant) {
-            let sentence = format!("tenant {tenant} is deleted: create it again with `clusterctl tenant create {tenant}`");
+            let sentence = format!(
+                "tenant {tenant} is deleted: create it again with `clusterctl tenant create {tenant}`"
+            );
             return Err(refuse(ErrorCode::NoSuchTenant, sentence));
         }
-        if let Some(task) = self.tasks.active().find(|task| task.kind().is_deletion() && task.tenant == tenant) {
-            let sentence = format!("{} is under way: let it end, since its versions can be restored then", describe(task));
+        if let Some(task) =
+            self.tasks.active().find(|task| task.kind().is_deletion() && task.tenant == tenant)
+        {
+            let sentence = format!(
+                "{} is under way: let it end, since its versions can be restored then",
+                describe(task)
+            );
             return Err(refuse(ErrorCode::WrongBucketState, sentence));
         }
         self.check_ledgers_complete()
     }
 
-    pub(crate) fn continue_restore(&mut self, tx: &mut Tx<'_>, next: wire::ContinueRestore) -> Result<Outcome> {
-        let task = self.tasks.get(TaskId(next.task)).filter(|task| task.state() == TaskState::Running).cloned();
+    pub(crate) fn continue_restore(
+        &mut self,
+        tx: &mut Tx<'_>,
+        next: wire::ContinueRestore,
+    ) -> Result<Outcome> {
+        let task =
+            self.tasks.get(TaskId(next.task)).filter(|task| task.state() == TaskState::Running).cloned();
         let Some((restore, mut task)) = task.and_then(|task| Some((task.restore.clone()?, task))) else {
             return Ok(Outcome::Done(true));
         };
         let mut step = Step::new(&restore, task.created_ms, task.restored.take());
-        let ending = match self.check_restorable(&restore.tenant).and_then(|()| self.take_step(tx, &mut step)) {
+        let ending = match self
+            .check_restorable(&restore.tenant)
+            .and_then(|()| self.take_step(tx, &mut step, next.versions_max))
+        {
             Ok(is_done) => is_done.then(Ending::done),
-            Err(Error::Refused(failure)) => Some(Ending::failed(failure.message)),
+            Err(Error::Refused(failure)) => Some(Ending::failed(&failure.message)),
             Err(error) => return Err(error),
         };
         (task.slots_done, task.bytes_done) = (step.counts.versions_read, step.counts.bytes);
@@ -143,8 +172,9 @@ impl MetaState {
     }
 
     /// Returns whether the restore is complete.
-    fn take_step(&mut self, tx: &mut Tx<'_>, step: &mut Step<'_>) -> Result<bool> {
-        let mut budget = VERSIONS_PER_STEP;
+    fn take_step(&mut self, tx: &mut Tx<'_>, step: &mut Step<'_>, versions_max: u32) -> Result<bool> {
+        let mut budget =
+            if versions_max == 0 { VERSIONS_PER_STEP } else { VERSIONS_PER_STEP.min(versions_max as usize) };
         while budget > 0 {
             let is_new = step.progress.bucket.is_empty() || step.progress.is_bucket_done;
             if is_new {
@@ -153,7 +183,9 @@ impl MetaState {
             }
             let then = self.bucket_then(tx, step)?;
             self.open_bucket(tx, step, &then, is_new)?;
-            let read = self.restore_versions(tx, step, budget)?;
+            // The versions of a deleted bucket are deleted one by one, after the bucket.
+            let was_deleted = then.row.is_none() && Self::has_earlier_history(tx, step)?;
+            let read = self.restore_versions(tx, step, budget, was_deleted)?;
             if read < budget {
                 step.progress.is_bucket_done = self.close_bucket(tx, step, &then)?;
             }
@@ -174,8 +206,11 @@ impl MetaState {
 
     /// The first name from `from` on, among the buckets that exist, have a history, or have left deleted versions.
     fn next_bucket(&self, tx: &Tx<'_>, tenant: &str, from: &[u8]) -> Result<Option<String>> {
-        let mut names = Vec::from_iter(self.bucket_names(tenant).find(|name| name.as_bytes() >= from).map(str::to_owned));
-        for (table, base) in [(t::HISTORY, t::bucket_histories(tenant)), (t::DELETED, t::tenant_key(tenant, &[]))] {
+        let mut names =
+            Vec::from_iter(self.bucket_names(tenant).find(|name| name.as_bytes() >= from).map(str::to_owned));
+        for (table, base) in
+            [(t::HISTORY, t::bucket_histories(tenant)), (t::DELETED, t::tenant_key(tenant, &[]))]
+        {
             let first = tx.scan(table, &KeyRange::prefix(&base).from(&[&base, from].concat()), 1)?.pop();
             names.extend(first.map(|(key, _)| t::name_at(&key, base.len())));
         }
@@ -227,7 +262,7 @@ pub fn plan_restore(
     let mut tx = Tx::new(kv, &mut pending, u64::MAX >> 1, now);
     copy.check_new_restore(&tx, &restore)?;
     let mut step = Step::new(&restore, now.as_millis(), plan.progress);
-    let is_done = copy.take_step(&mut tx, &mut step)?;
+    let is_done = copy.take_step(&mut tx, &mut step, 0)?;
     Ok(wire::PlanRestoreReply {
         is_done,
         buckets: std::mem::take(&mut step.changes),

@@ -17,7 +17,6 @@ use super::{Step, raise};
 use crate::state::db::tables as t;
 use crate::state::db::tx::decode;
 use crate::state::error::Result;
-use crate::state::incident::history;
 use crate::state::objects::ObjectEntry;
 use crate::state::objects::list::Cursor;
 use crate::state::objects::versions::{Versions, find_version, newest_older, rewrite_version};
@@ -44,7 +43,13 @@ fn id_of(row: &wire::ObjectRow) -> u64 {
 
 impl MetaState {
     /// Handles at most `limit` versions behind the position of the step, and returns their number.
-    pub(super) fn restore_versions(&mut self, tx: &mut Tx<'_>, step: &mut Step<'_>, limit: usize) -> Result<usize> {
+    pub(super) fn restore_versions(
+        &mut self,
+        tx: &mut Tx<'_>,
+        step: &mut Step<'_>,
+        limit: usize,
+        was_deleted: bool,
+    ) -> Result<usize> {
         let found = self.read_versions(&tx.view(), step, limit)?;
         let (count, has_history) = (found.len(), has_history(tx, step, &found)?);
         for found in found {
@@ -55,12 +60,11 @@ impl MetaState {
             }
             position.version = found.row.version;
             raise(&mut step.counts.versions_read, true);
-            let (row, as_of_ms) = (&found.row, step.restore.as_of_ms);
-            let existed = row.modified_ms <= as_of_ms && (found.table != t::DELETED || row.deleted_ms > as_of_ms);
-            // After an earlier restore, two `null` versions may seem to have existed at once. The newer one has replaced the other.
-            if existed && (row.named || !position.has_null) {
-                position.has_null |= !row.named;
-                self.restore_version(tx, step, &found, has_history)?;
+            let earlier = if was_deleted { None } else { self.version_then(tx, step, &found, has_history)? };
+            // A key has one `null` version at a time, even if wrong clocks make it seem otherwise.
+            if let Some(earlier) = earlier.filter(|row| row.named || !step.progress.has_null) {
+                step.progress.has_null |= !earlier.named;
+                self.restore_version(tx, step, &found, &earlier)?;
             } else if found.table != t::DELETED && step.restore.into.is_empty() {
                 self.handle_newer(tx, step, &found)?;
             }
@@ -68,16 +72,44 @@ impl MetaState {
         Ok(count)
     }
 
+    /// The version with the tags and the lock that it had at the time of the restore; `None` if it did not exist then.
+    fn version_then(
+        &self,
+        tx: &Tx<'_>,
+        step: &Step<'_>,
+        found: &Found,
+        has_history: bool,
+    ) -> Result<Option<wire::ObjectRow>> {
+        let (wire::Restore { tenant, as_of_ms, .. }, Found { key, row, .. }) = (step.restore, found);
+        let is_earlier = |dated_ms| self.corrected_ms(dated_ms, tx.now) <= *as_of_ms;
+        if !is_earlier(row.modified_ms) || found.table == t::DELETED && is_earlier(row.deleted_ms) {
+            return Ok(None);
+        }
+        let subject = || t::version_history(tenant, &step.progress.bucket, key, row.version);
+        Ok(match if has_history { self.first_after(tx, &subject(), *as_of_ms)? } else { None } {
+            Some(earlier) if earlier.deleted_ms != 0 && is_earlier(earlier.deleted_ms) => None,
+            Some(earlier) => Some(with(row, Some(earlier.tags), earlier.lock)),
+            None => Some(row.clone()),
+        })
+    }
+
     /// Merges the versions in the bucket with its deleted ones.
-    fn read_versions(&self, kv: &dyn KvRead, step: &Step<'_>, limit: usize) -> Result<Vec<Found>, StorageError> {
-        let (tenant, wire::RestoreProgress { bucket, key, version, .. }) = (&step.restore.tenant, &step.progress);
+    fn read_versions(
+        &self,
+        kv: &dyn KvRead,
+        step: &Step<'_>,
+        limit: usize,
+    ) -> Result<Vec<Found>, StorageError> {
+        let (tenant, wire::RestoreProgress { bucket, key, version, .. }) =
+            (&step.restore.tenant, &step.progress);
         let mut found = Vec::new();
         if let Ok(row) = self.bucket(tenant, bucket) {
             let mut versions = Versions::new(kv, BucketId(row.id), &[], limit);
             if !key.is_empty() {
                 versions.go_behind(key, *version);
                 // An older version of the key may have become its current one.
-                let latest = find_version(kv, BucketId(row.id), key, 0)?.filter(|latest| latest.version < *version);
+                let latest =
+                    find_version(kv, BucketId(row.id), key, 0)?.filter(|latest| latest.version < *version);
                 found.extend(latest.map(|row| Found { key: key.clone(), row, table: t::OBJECTS }));
             }
             while let Some((key, is_latest)) = versions.peek()?.filter(|_| found.len() < limit) {
@@ -125,7 +157,13 @@ impl MetaState {
     }
 
     /// Deletes a version of the present key, unless its lock prevents that. Returns whether it is deleted.
-    fn remove_version(&mut self, tx: &mut Tx<'_>, step: &mut Step<'_>, bucket: BucketId, row: &wire::ObjectRow) -> Result<bool> {
+    fn remove_version(
+        &mut self,
+        tx: &mut Tx<'_>,
+        step: &mut Step<'_>,
+        bucket: BucketId,
+        row: &wire::ObjectRow,
+    ) -> Result<bool> {
         let key = step.progress.key.clone();
         if self.release(row, false).is_err() {
             let unlocked = with(row, None, self.restored_lock(None, row.lock(), step.restore.unlocks));
@@ -141,14 +179,21 @@ impl MetaState {
     }
 
     /// Puts back a version that existed at the time of the restore, with the tags and the lock that it had.
-    fn restore_version(&mut self, tx: &mut Tx<'_>, step: &mut Step<'_>, found: &Found, has_history: bool) -> Result<()> {
-        let (wire::Restore { tenant, as_of_ms, into, .. }, Found { key, row, .. }) = (step.restore, found);
+    fn restore_version(
+        &mut self,
+        tx: &mut Tx<'_>,
+        step: &mut Step<'_>,
+        found: &Found,
+        earlier: &wire::ObjectRow,
+    ) -> Result<()> {
+        let (into, Found { key, row, .. }) = (&step.restore.into, found);
         let is_top = !std::mem::replace(&mut step.progress.has_top, true) && !row.is_marker;
-        let subject = || t::version_history(tenant, &step.progress.bucket, key, row.version);
-        let earlier = if has_history { history::first_after(tx, &subject(), *as_of_ms)? } else { None };
-        let earlier = earlier.map_or_else(|| row.clone(), |earlier| with(row, Some(earlier.tags), earlier.lock));
         if !into.is_empty() {
-            return if is_top { self.copy_to_top(tx, step, found, &earlier).map(|()| step.count_object(row)) } else { Ok(()) };
+            return if is_top {
+                self.copy_to_top(tx, step, found, earlier).map(|()| step.count_object(row))
+            } else {
+                Ok(())
+            };
         }
         let bucket = self.bucket_for(tx, step, row.named || row.is_marker)?;
         if is_top && step.progress.is_newer {
@@ -159,7 +204,9 @@ impl MetaState {
         // An earlier restore or undelete may have copied the top already.
         let is_current = |tx: &Tx<'_>| {
             let latest = ObjectEntry::read(tx, bucket, key)?.row;
-            Ok::<_, StorageError>(latest.is_some_and(|it| it.version == row.version || copy_of(&it) == copy_of(&earlier)))
+            Ok::<_, StorageError>(
+                latest.is_some_and(|it| it.version == row.version || copy_of(&it) == copy_of(earlier)),
+            )
         };
         let was_current = is_top && is_current(tx)?;
         if was_current && found.table == t::DELETED && !row.named && !step.restore.removes_newer {
@@ -167,7 +214,7 @@ impl MetaState {
         }
         let is_back = found.table == t::DELETED && self.put_back(tx, step, bucket, found)?;
         if is_back || found.table != t::DELETED {
-            self.restore_properties(tx, step, bucket, found, &earlier)?;
+            self.restore_properties(tx, step, bucket, found, earlier)?;
         }
         if !is_top {
             raise(&mut step.counts.older_versions, is_back);
@@ -176,7 +223,7 @@ impl MetaState {
         if !was_current {
             self.remove_newer_markers(tx, step, bucket)?;
             if !is_current(tx)? {
-                self.copy_to_top(tx, step, found, &earlier)?;
+                self.copy_to_top(tx, step, found, earlier)?;
             }
         }
         if is_back || !was_current || found.table == t::VERSIONS && step.restore.removes_newer {
@@ -186,7 +233,13 @@ impl MetaState {
     }
 
     /// Moves a deleted version into its bucket. Returns false if a locked `null` version takes its place.
-    fn put_back(&mut self, tx: &mut Tx<'_>, step: &mut Step<'_>, bucket: BucketId, found: &Found) -> Result<bool> {
+    fn put_back(
+        &mut self,
+        tx: &mut Tx<'_>,
+        step: &mut Step<'_>,
+        bucket: BucketId,
+        found: &Found,
+    ) -> Result<bool> {
         let Found { key, row, .. } = found;
         if !row.named
             && let Some(other) = find_version(&tx.view(), bucket, key, NULL_VERSION)?
@@ -196,7 +249,8 @@ impl MetaState {
         }
         let place = self.deleted_key(bucket, key, row.version)?;
         self.take_deleted(tx, &step.restore.tenant, place, row);
-        self.insert_version(tx, bucket, key, wire::ObjectRow { deleted_ms: 0, ..row.clone() }).map(|()| true)
+        self.remember_version(tx, bucket, key, row)?;
+        self.insert_version(tx, bucket, key, &wire::ObjectRow { deleted_ms: 0, ..row.clone() }).map(|()| true)
     }
 
     fn restore_properties(
@@ -207,7 +261,7 @@ impl MetaState {
         found: &Found,
         earlier: &wire::ObjectRow,
     ) -> Result<()> {
-        let changed = if *earlier == found.row { None } else { live(tx, bucket, &found.key, earlier)? };
+        let changed = if earlier.s3 == found.row.s3 { None } else { live(tx, bucket, &found.key, earlier)? };
         let Some(row) = changed else {
             step.keep(earlier);
             return Ok(());
@@ -245,7 +299,9 @@ impl MetaState {
             if ObjectEntry::read(tx, bucket, &key)?.row.is_some() {
                 break;
             }
-            let Some(marker) = newest_older(&tx.view(), bucket, &key)?.filter(|row| row.version > top) else { break };
+            let Some(marker) = newest_older(&tx.view(), bucket, &key)?.filter(|row| row.version > top) else {
+                break;
+            };
             self.delete_version(tx, bucket, &key, id_of(&marker), false)?;
             raise(&mut step.counts.removed_versions, marker.version != tx.version.0);
         }
@@ -253,7 +309,13 @@ impl MetaState {
     }
 
     /// Makes a copy of the top the current version in the target of the restore. The copy has no lock.
-    fn copy_to_top(&mut self, tx: &mut Tx<'_>, step: &mut Step<'_>, found: &Found, earlier: &wire::ObjectRow) -> Result<()> {
+    fn copy_to_top(
+        &mut self,
+        tx: &mut Tx<'_>,
+        step: &mut Step<'_>,
+        found: &Found,
+        earlier: &wire::ObjectRow,
+    ) -> Result<()> {
         let (tenant, name, key) = (&step.restore.tenant, &step.progress.bucket, &found.key);
         let target = self.bucket_for(tx, step, false)?;
         let (version, modified_ms) = (tx.version.0, tx.now.as_millis());
@@ -271,7 +333,7 @@ impl MetaState {
         }
         step.progress.has_named |= self.versioning(target) == wire::Versioning::Enabled;
         let present = ObjectEntry::read(tx, target, key)?;
-        self.place_unlocked(tx, target, key, present, copy).map(drop)
+        self.place_as_it_is(tx, target, key, present, copy).map(drop)
     }
 }
 
@@ -291,13 +353,20 @@ impl Step<'_> {
 /// Whether a version of these keys has a history. Most have none, and one scan shows that.
 fn has_history(tx: &Tx<'_>, step: &Step<'_>, found: &[Found]) -> Result<bool, StorageError> {
     let (Some(first), Some(last)) = (found.first(), found.last()) else { return Ok(false) };
-    let subject = |key: &[u8], version| t::version_history(&step.restore.tenant, &step.progress.bucket, key, version);
-    let range = KeyRange { end: Some(subject(&last.key, 0).to_vec()), ..t::whole_table() }.from(&subject(&first.key, u64::MAX));
+    let subject =
+        |key: &[u8], version| t::version_history(&step.restore.tenant, &step.progress.bucket, key, version);
+    let range = KeyRange { end: Some(subject(&last.key, 0).to_vec()), ..t::whole_table() }
+        .from(&subject(&first.key, u64::MAX));
     Ok(!tx.view().scan(t::HISTORY, &range, Order::Ascending, 1)?.is_empty())
 }
 
 /// The present row of a version, if the version is in the bucket.
-fn live(tx: &Tx<'_>, bucket: BucketId, key: &[u8], row: &wire::ObjectRow) -> Result<Option<wire::ObjectRow>, StorageError> {
+fn live(
+    tx: &Tx<'_>,
+    bucket: BucketId,
+    key: &[u8],
+    row: &wire::ObjectRow,
+) -> Result<Option<wire::ObjectRow>, StorageError> {
     match ObjectEntry::read(tx, bucket, key)?.row {
         Some(latest) if latest.version == row.version => Ok(Some(latest)),
         _ => tx.row(t::VERSIONS, &t::version_key(bucket, key, row.version)),
@@ -305,7 +374,11 @@ fn live(tx: &Tx<'_>, bucket: BucketId, key: &[u8], row: &wire::ObjectRow) -> Res
 }
 
 /// The row with another lock, and with other tags if they are given.
-fn with(row: &wire::ObjectRow, tags: Option<std::collections::BTreeMap<String, String>>, lock: Option<wire::Lock>) -> wire::ObjectRow {
+fn with(
+    row: &wire::ObjectRow,
+    tags: Option<std::collections::BTreeMap<String, String>>,
+    lock: Option<wire::Lock>,
+) -> wire::ObjectRow {
     let facts = row.s3.clone().unwrap_or_default();
     let facts = wire::S3Facts { tags: tags.unwrap_or_else(|| facts.tags.clone()), lock, ..facts };
     wire::ObjectRow { s3: Some(facts).filter(|facts| *facts != wire::S3Facts::default()), ..row.clone() }
