@@ -20,7 +20,9 @@ const QUIET_FOR: Duration = Duration::from_mins(5);
 /// The pause between two reports.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// The pause after a report that has failed, as each does below level 3.
-const RETRY_AFTER: Duration = Duration::from_mins(1);
+const RETRY_AFTER: Duration = Duration::from_secs(30);
+/// An idle gateway calls the leader this often, so that the status of the cluster counts it as up.
+const CALL_EVERY: Duration = Duration::from_secs(20);
 /// The time for the reports of a gateway that stops.
 const LAST_WITHIN: Duration = Duration::from_secs(1);
 /// The most keys that are noted. A further key is noted at a later use, when there is room again.
@@ -80,8 +82,14 @@ impl<E: Env> Gateway<E> {
     /// Reports the noted uses to the cluster until the future is dropped. Dropping it loses no note.
     pub async fn report_key_uses(&self) -> Infallible {
         let clock = self.env().clock();
+        let mut call_due = clock.now();
         loop {
             clock.sleep(REPORT_EVERY).await;
+            if clock.now() >= call_due {
+                // The call is made for the leader's sake. Its result is kept for load balancers.
+                drop(self.check_health().await);
+                call_due = clock.now().after(CALL_EVERY);
+            }
             if let Err(error) = self.report_due(clock.now()).await {
                 debug!(%error, "the last use of access keys was not reported");
                 clock.sleep(RETRY_AFTER).await;

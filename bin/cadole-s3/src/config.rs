@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail};
-use daemon::config::{Log, Monitor, parse};
+use daemon::config::{Log, Monitor, machine, parse};
 use os::CredentialPaths;
 use proto::{BucketName, ByteSize, ProfileName, check_address};
 use s3::{Limits, Settings};
@@ -79,15 +79,41 @@ impl Config {
             config.log.level += ",s3s=off";
         }
         let base = file.parent().unwrap_or(Path::new("."));
-        let https = config.https.iter_mut().flat_map(|https| [&mut https.certificate, &mut https.key]);
+        let https = config.https.iter_mut();
+        let https = https
+            .flat_map(|https| [("https.certificate", &mut https.certificate), ("https.key", &mut https.key)]);
         let tls = &mut config.tls;
-        for path in [&mut tls.ca, &mut tls.certificate, &mut tls.key, &mut config.sealing_key]
-            .into_iter()
-            .chain(https)
-        {
-            *path = base.join(&*path);
-        }
+        let paths = [
+            ("tls.ca", &mut tls.ca),
+            ("tls.certificate", &mut tls.certificate),
+            ("tls.key", &mut tls.key),
+            ("sealing_key", &mut config.sealing_key),
+        ];
+        os::text::resolve(base, paths.into_iter().chain(https))
+            .with_context(|| file.display().to_string())?;
         Ok(config)
+    }
+
+    /// Checks what only the start would notice: the log filter, the addresses and the files of this machine.
+    ///
+    /// # Errors
+    ///
+    /// The first problem, with its key.
+    pub(crate) fn check_on_machine(&self) -> anyhow::Result<()> {
+        machine::check_log(&self.log)?;
+        machine::check_sockets(("listen", &self.listen), &self.monitor)?;
+        self.metas.iter().try_for_each(|address| machine::check_peer("metas", address))?;
+        machine::check_authority("authority", self.authority.as_deref(), &self.tls)?;
+        match &self.https {
+            Some(https) => {
+                machine::check_https(("https.certificate", &https.certificate), ("https.key", &https.key))
+            }
+            None if machine::is_loopback(&self.listen) => Ok(()),
+            None => bail!(
+                "listen is {}, which other machines can reach: add [https], or listen on 127.0.0.1",
+                self.listen
+            ),
+        }
     }
 
     /// The settings that the crate `s3` needs.

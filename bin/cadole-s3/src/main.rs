@@ -87,8 +87,9 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
             credentials.identity()
         );
     };
-    let sealing = sealing_key(&config.sealing_key)?;
+    let sealing = sealing_key(&config.sealing_key).context("sealing_key")?;
     if arguments.check {
+        config.check_on_machine().with_context(|| file.display().to_string())?;
         // A closed standard output is not a failure.
         let _ = writeln!(io::stdout(), "{}: good for an S3 gateway, gateway/{name}", file.display());
         return Ok(());

@@ -20,7 +20,7 @@ impl MetaState {
     /// restore it stays at the time of the restored state. So the shards of the objects that were lost can still be salvaged.
     pub fn orphan_time(&self) -> Timestamp {
         let (restoration, settled) = (self.upkeep.restoration, self.settled_time());
-        let keeping = restoration.filter(|last| settled.as_millis() < last.orphans_kept_until_ms);
+        let keeping = restoration.filter(|_| self.is_salvaging());
         keeping.map_or(settled, |last| settled.min(Timestamp::from_millis(last.state_ms)))
     }
 
@@ -28,7 +28,7 @@ impl MetaState {
     pub fn is_salvaging(&self) -> bool {
         self.upkeep
             .restoration
-            .is_some_and(|last| self.settled_time().as_millis() < last.orphans_kept_until_ms)
+            .is_some_and(|last| self.retention_time().as_millis() < last.orphans_kept_until_ms)
     }
 
     pub(crate) fn record_backup(&mut self, tx: &mut Tx<'_>, note: wire::NoteBackup) -> Result<Outcome> {

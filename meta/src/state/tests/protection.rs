@@ -30,6 +30,7 @@ impl Cluster {
         cluster.done(Action::BeginProtection(wire::BeginProtection {
             grant_key: "key".into(),
             grace_ms: 3 * DAY_MS,
+            ..Default::default()
         }));
         cluster.state.follow_voters(&cluster.kv, cluster.index, vec![1, 2, 3], &mut cluster.pending).unwrap();
         cluster

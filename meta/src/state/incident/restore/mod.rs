@@ -40,7 +40,7 @@ struct Step<'a> {
 
 impl MetaState {
     /// The task that is restoring a tenant.
-    pub(super) fn restore_of(&self, tenant: &str) -> Option<&wire::Task> {
+    pub(crate) fn restore_of(&self, tenant: &str) -> Option<&wire::Task> {
         self.tasks.active().find(|task| task.kind() == TaskKind::Restore && task.tenant == tenant)
     }
 
