@@ -42,7 +42,7 @@ macro_rules! invariants {
 }
 
 invariants! {
-    /// Cluster time never falls.
+    /// Cluster time falls only when it returns with the clocks, to a time that a majority has signed.
     ClusterTime = 1;
     /// No id is given twice, and the cluster never goes back to a lower level or an older version of its map.
     Progress = 2;

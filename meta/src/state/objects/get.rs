@@ -108,7 +108,7 @@ pub fn get_placement(state: &MetaState, get: &wire::GetPlacement) -> Result<wire
 /// A page of a group's committed extents, sorted by id, and the cluster time of the state.
 ///
 /// Together they are a proof. Take an extent id in the page's range that is not in the page, and whose grant was over at that
-/// time. It is not committed and never will be, since cluster time never falls.
+/// time. It is not committed and never will be, since no grant becomes valid again.
 ///
 /// # Errors
 ///

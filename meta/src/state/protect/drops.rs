@@ -11,7 +11,7 @@ use crate::state::error::{Result, corrupt, invalid};
 use crate::state::parse::is_over;
 
 /// The stripes of each extent that are needed. The state may be old: an extent that it releases is released in every later
-/// state, since deleted extents never return and cluster time never falls.
+/// state, since deleted extents never return and no grant becomes valid again.
 ///
 /// # Errors
 ///

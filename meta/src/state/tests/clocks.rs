@@ -31,13 +31,8 @@ impl Cluster {
         self.show_clocks(&[("meta/1", ms), ("meta/2", ms)])
     }
 
-    fn replica(&mut self) -> (MetaState, TestKv) {
-        self.flush();
-        (self.state.clone(), self.kv.clone())
-    }
-
     /// Whether a server with an earlier state accepts the present one as a snapshot.
-    fn follows(&mut self, (state, kv): &(MetaState, TestKv)) -> crate::state::Result<()> {
+    pub(super) fn follows(&mut self, (state, kv): &(MetaState, TestKv)) -> crate::state::Result<()> {
         self.flush();
         let mut comparison = Comparison::new(state, &self.state, 7)?;
         while comparison.step(kv, &self.kv)? {}

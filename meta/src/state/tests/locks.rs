@@ -19,14 +19,6 @@ macro_rules! every_action {
     }};
 }
 
-/// A message with these fields, and defaults for the others.
-macro_rules! message {
-    ($kind:ident $(, $field:ident: $value:expr)*) => {{
-        #[allow(clippy::needless_update, clippy::useless_conversion)]
-        wire::$kind { $($field: $value.clone().into(),)* ..Default::default() }
-    }};
-}
-
 const KEYS: [&str; 3] = ["a", "b", "c"];
 const FUTURE_MS: u64 = 40_000 * DAY_MS;
 

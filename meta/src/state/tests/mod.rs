@@ -1,5 +1,13 @@
 //! A simulated cluster for the tests of the state machine.
 
+/// A message with these fields, and defaults for the others.
+macro_rules! message {
+    ($kind:ident $(, $field:ident: $value:expr)*) => {{
+        #[allow(clippy::needless_update, clippy::useless_conversion)]
+        wire::$kind { $($field: $value.clone().into(),)* ..Default::default() }
+    }};
+}
+
 mod allowances;
 mod can_stop;
 mod clocks;
@@ -7,6 +15,7 @@ mod commands;
 mod edges;
 mod garbage;
 mod growth;
+mod ledgers;
 mod levels;
 mod locks;
 mod maps;
@@ -15,6 +24,7 @@ mod protection;
 mod queries;
 mod rechecks;
 mod repair;
+mod restores;
 mod revocations;
 mod tasks;
 mod uploads;

@@ -9,7 +9,7 @@ use crate::state::objects::get;
 use crate::state::protect::{audit, drops, undelete};
 
 /// The state machine assumes that signatures are genuine.
-fn signature(identity: &str) -> Option<wire::Signature> {
+pub(super) fn signature(identity: &str) -> Option<wire::Signature> {
     let holder = wire::Holder { identity: identity.into(), serial: identity.to_owned().into() };
     Some(wire::Signature { holder: Some(holder), certificate_end_ms: u64::MAX, ..Default::default() })
 }
@@ -50,25 +50,25 @@ impl Cluster {
     }
 
     /// Alice signs a new request.
-    fn ask_for(&mut self, change: Change) -> Bytes {
+    pub(super) fn ask_for(&mut self, change: Change) -> Bytes {
         let request = self.request(change);
         self.done(Action::SignChange(sign(&request, "operator/alice")));
         request
     }
 
-    fn pass(&mut self, ms: u64) {
+    pub(super) fn pass(&mut self, ms: u64) {
         self.step_clocks(ms, ms);
         self.done(Action::Purge(wire::Purge::default()));
     }
 
-    fn store(&mut self, key: &str, size: u64) -> wire::ExtentName {
+    pub(super) fn store(&mut self, key: &str, size: u64) -> wire::ExtentName {
         let commit = self.extents(key, &[size]).unwrap();
         let name = wire::ExtentName { group: commit.extents[0].group, extent: commit.extents[0].id.clone() };
         self.commit(commit);
         name
     }
 
-    fn remove(&mut self, key: &'static str) {
+    pub(super) fn remove(&mut self, key: &'static str) {
         let (tenant, bucket, command_id) = ("t".into(), "b".into(), self.command_id());
         self.done(Action::DeleteObject(wire::DeleteObject {
             tenant,
@@ -108,14 +108,14 @@ impl Cluster {
             != [0]
     }
 
-    fn records(&self) -> Vec<wire::AuditRecord> {
+    pub(super) fn records(&self) -> Vec<wire::AuditRecord> {
         audit::list_audit(&self.state, &self.pending.over(&self.kv), &wire::ListAudit { after: 0 })
             .unwrap()
             .records
     }
 
     /// The code of a refusal. Unlike [`Self::refused`], this allows a record in the audit log.
-    fn refusal(&mut self, action: Action) -> u32 {
+    pub(super) fn refusal(&mut self, action: Action) -> u32 {
         match self.apply(action) {
             Outcome::Failure(failure) => failure.code,
             answer => panic!("{answer:?}"),

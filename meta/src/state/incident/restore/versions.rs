@@ -10,16 +10,16 @@
 use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, StorageError, Table};
 use proto::limits::NULL_VERSION;
-use proto::{BucketId, wire};
+use proto::{BucketId, GroupId, wire};
 use wire::{Hold, LockMode};
 
 use super::{Step, raise};
 use crate::state::db::tables as t;
 use crate::state::db::tx::decode;
 use crate::state::error::Result;
-use crate::state::objects::ObjectEntry;
 use crate::state::objects::list::Cursor;
 use crate::state::objects::versions::{Versions, find_version, newest_older, rewrite_version};
+use crate::state::objects::{ObjectEntry, extent_id};
 use crate::state::protect::undelete::copy_of;
 use crate::state::{MetaState, Tx};
 
@@ -212,7 +212,7 @@ impl MetaState {
         if was_current && found.table == t::DELETED && !row.named && !step.restore.removes_newer {
             return Ok(());
         }
-        let is_back = found.table == t::DELETED && self.put_back(tx, step, bucket, found)?;
+        let is_back = found.table == t::DELETED && self.put_back(tx, step, bucket, found, is_top)?;
         if is_back || found.table != t::DELETED {
             self.restore_properties(tx, step, bucket, found, earlier)?;
         }
@@ -232,24 +232,26 @@ impl MetaState {
         Ok(())
     }
 
-    /// Moves a deleted version into its bucket. Returns false if a locked `null` version takes its place.
+    /// Moves a deleted version into its bucket. Returns false if a `null` version that stays takes its place.
     fn put_back(
         &mut self,
         tx: &mut Tx<'_>,
         step: &mut Step<'_>,
         bucket: BucketId,
         found: &Found,
+        is_top: bool,
     ) -> Result<bool> {
         let Found { key, row, .. } = found;
         if !row.named
             && let Some(other) = find_version(&tx.view(), bucket, key, NULL_VERSION)?
-            && !self.remove_version(tx, step, bucket, &other)?
+            && !((is_top || step.restore.removes_newer) && self.remove_version(tx, step, bucket, &other)?)
         {
             return Ok(false);
         }
         let place = self.deleted_key(bucket, key, row.version)?;
         self.take_deleted(tx, &step.restore.tenant, place, row);
         self.remember_version(tx, bucket, key, row)?;
+        name_bucket(tx, bucket, &row.extents)?;
         self.insert_version(tx, bucket, key, &wire::ObjectRow { deleted_ms: 0, ..row.clone() }).map(|()| true)
     }
 
@@ -358,6 +360,17 @@ fn has_history(tx: &Tx<'_>, step: &Step<'_>, found: &[Found]) -> Result<bool, St
     let range = KeyRange { end: Some(subject(&last.key, 0).to_vec()), ..t::whole_table() }
         .from(&subject(&first.key, u64::MAX));
     Ok(!tx.view().scan(t::HISTORY, &range, Order::Ascending, 1)?.is_empty())
+}
+
+/// The row of an extent names the bucket of its object, and a bucket that was made anew has another id.
+fn name_bucket(tx: &mut Tx<'_>, bucket: BucketId, extents: &[wire::ExtentRef]) -> Result<(), StorageError> {
+    for extent in extents {
+        let key = t::extent_key(GroupId(extent.group), extent_id(extent)?);
+        if let Some(row) = tx.row::<wire::ExtentRow>(t::EXTENTS, &key)?.filter(|row| row.bucket != bucket.0) {
+            tx.put(t::EXTENTS, key, &wire::ExtentRow { bucket: bucket.0, ..row });
+        }
+    }
+    Ok(())
 }
 
 /// The present row of a version, if the version is in the bucket.

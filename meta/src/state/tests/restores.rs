@@ -1,0 +1,230 @@
+//! A restore brings a tenant back to any time within the grace period.
+
+use proto::limits::{DAY_MS, NULL_VERSION};
+use simhost::Stream;
+use wire::{LockMode, TaskState};
+
+use super::*;
+use crate::state::incident::restore::plan_restore;
+use crate::state::objects::get::get_object;
+use crate::state::objects::versions::list_versions;
+use crate::state::tenants::list_buckets;
+
+/// All that a client can see of the tenant: each bucket with its settings, and with its versions in their order.
+type View = Vec<(wire::Bucket, Vec<wire::Object>)>;
+
+impl Cluster {
+    fn view(&self) -> View {
+        let kv = self.pending.over(&self.kv);
+        let buckets = |name: &str| {
+            list_buckets(&self.state, &kv, &message!(ListBuckets, tenant: "t", bucket: name)).unwrap().buckets
+        };
+        let with_versions = |listed: wire::Bucket| {
+            let mut bucket = wire::Bucket { id: 0, created_ms: 0, ..buckets(&listed.name).remove(0) };
+            bucket.lock = bucket.lock.map(|lock| wire::BucketLock { retained_until_ms: 0, ..lock });
+            let list =
+                list_versions(&self.state, &kv, &message!(ListVersions, tenant: "t", bucket: listed.name))
+                    .unwrap();
+            let whole = |brief: wire::Object| {
+                let get = |version: u64| {
+                    let get = message!(GetObject, tenant: "t", bucket: listed.name, key: brief.key, version: version);
+                    get_object(&self.state, &kv, &get).ok()?.object
+                };
+                let mut object = get(brief.version)
+                    .or_else(|| get(NULL_VERSION).filter(|it| it.version == brief.version))
+                    .unwrap_or(brief);
+                object.s3 = object.s3.filter(|facts| *facts != wire::S3Facts::default());
+                object
+            };
+            (bucket, list.versions.into_iter().map(whole).collect())
+        };
+        buckets("").into_iter().map(with_versions).collect()
+    }
+
+    /// Runs a restore to its end, in steps of this many versions. Its plan has the same counts.
+    fn restore_as(&mut self, restore: &wire::Restore, versions_max: u32) -> wire::RestoreCounts {
+        self.pass(1);
+        let (id, task) = (self.command_id(), self.state.totals.next_task.max(1));
+        let plan = message!(PlanRestore, restore: restore.clone());
+        let plan = plan_restore(&self.state, &self.pending.over(&self.kv), plan, Timestamp::ZERO).unwrap();
+        self.done(Action::BeginRestore(message!(BeginRestore, command_id: id, restore: restore.clone())));
+        while !self.state.restores(0).is_empty() {
+            self.done(Action::ContinueRestore(wire::ContinueRestore { task, versions_max }));
+            self.verify();
+        }
+        let task = self.state.tasks.get(proto::TaskId(task)).unwrap();
+        assert_eq!(task.state(), TaskState::Done, "{task:?}");
+        let counts = task.restored.clone().unwrap().counts.unwrap();
+        if versions_max == 0 {
+            assert_eq!(plan.progress.unwrap().counts.as_ref(), Some(&counts));
+        }
+        counts
+    }
+
+    /// A random change of a client. Many of them are refused.
+    fn change_something(&mut self, draws: &Stream) {
+        let (id, bucket, key) = (
+            self.command_id(),
+            *draws.pick(&["b", "b", "c"]).unwrap(),
+            *draws.pick(&["x", "y", "z"]).unwrap(),
+        );
+        let versions: Vec<_> =
+            self.view().into_iter().flat_map(|(_, versions)| versions).filter(|it| it.key == key).collect();
+        let version =
+            draws.pick(&versions).map_or(0, |it| if draws.below(3) == 0 { NULL_VERSION } else { it.version });
+        let tags = wire::Tags { tags: [("n".to_owned(), self.index.to_string())].into() };
+        let retention = message!(Retention, mode: LockMode::Governance, until_ms: self.now_ms + DAY_MS);
+        let default =
+            message!(DefaultRetention, mode: LockMode::Governance, period_ms: (1 + draws.below(3)) * DAY_MS);
+        macro_rules! of_bucket {
+            ($kind:ident $(, $field:ident: $value:expr)*) => {
+                Action::$kind(message!($kind, tenant: "t", bucket: bucket, command_id: id $(, $field: $value)*))
+            };
+        }
+        let action = match draws.below(24) {
+            0..=7 => {
+                let commit =
+                    self.extents(key, &[100_000 + self.index]).unwrap_or_else(|| self.inline(key, &id));
+                Action::CommitObject(wire::CommitObject { bucket: bucket.into(), ..commit })
+            }
+            8..=10 => of_bucket!(DeleteObject, key: key),
+            11..=13 => of_bucket!(DeleteObject, key: key, version: version),
+            14 | 15 => of_bucket!(SetObjectTags, key: key, version: version, tags: tags),
+            16 => of_bucket!(CopyObject, key: key, from_bucket: "b", from_key: "x"),
+            17 => of_bucket!(SetBucket, versioning: *draws.pick(&[1, 1, 2]).unwrap()),
+            18 => of_bucket!(SetBucket, tags: tags, encrypts: draws.below(2) == 0),
+            19 if draws.below(2) == 0 => of_bucket!(SetBucketLock, default_retention: default),
+            19 | 20 => {
+                of_bucket!(SetLock, key: key, version: version, retention: retention, hold: draws.below(2) == 0)
+            }
+            21 if draws.below(2) == 0 => of_bucket!(BeginTask, kind: wire::TaskKind::DeleteBucket),
+            _ => of_bucket!(CreateBucket, profile: "rs-2-1"),
+        };
+        self.send("THIEF", action);
+    }
+}
+
+fn exactly(as_of_ms: u64) -> wire::Restore {
+    message!(Restore, tenant: "t", as_of_ms: as_of_ms, removes_newer: true, unlocks: true)
+}
+
+/// Restores go back and forth, and a step may end after any version. A follower that is behind accepts each result.
+#[test]
+fn a_frozen_tenant_returns_to_any_earlier_state() {
+    for seed in 0..60 {
+        let (mut cluster, draws, mut views) = (Cluster::with_ledgers(), Stream::new(seed), Vec::new());
+        for _ in 0..60 {
+            views.push((cluster.now_ms, cluster.view()));
+            cluster.pass(1);
+            let deletions = cluster.state.deletions();
+            cluster.change_something(&draws);
+            for clear in deletions {
+                (0..4).for_each(|_| drop(cluster.apply(Action::Clear(clear))));
+            }
+        }
+        while let Some(clear) = cluster.state.deletions().pop() {
+            cluster.done(Action::Clear(clear));
+        }
+        cluster.freeze(true);
+        for round in 0..4 {
+            let (follower, (time_ms, view)) = (cluster.replica(), draws.pick(&views).unwrap());
+            cluster.restore_as(&exactly(*time_ms), *draws.pick(&[0, 1, 3]).unwrap());
+            assert_eq!(&cluster.view(), view, "seed {seed}, round {round}, as of {time_ms}");
+            cluster.follows(&follower).unwrap();
+        }
+        cluster.freeze(false);
+        cluster.pass(3 * DAY_MS);
+        cluster.verify();
+        assert_eq!(cluster.state.ledger("t").unwrap().row_bytes, 0);
+    }
+}
+
+/// Without the order to remove them, newer keys and versions stay. The objects of that time are current again, here or in copies.
+#[test]
+fn a_plain_restore_keeps_newer_keys() {
+    let current = |view: &View, name: &str| {
+        let versions =
+            view.iter().filter(|(bucket, _)| bucket.name == name).flat_map(|(_, versions)| versions);
+        let mut seen = BTreeSet::new();
+        let objects = versions.filter(|it| seen.insert(it.key.clone()) && it.size > 0);
+        objects.map(|it| (it.key.clone(), it.size)).collect::<BTreeSet<_>>()
+    };
+    for seed in 0..40 {
+        let (mut cluster, draws) = (Cluster::with_ledgers(), Stream::new(seed));
+        let run = |cluster: &mut Cluster| {
+            for _ in 0..20 {
+                cluster.pass(1);
+                cluster.change_something(&draws);
+                while let Some(clear) = cluster.state.deletions().pop() {
+                    cluster.done(Action::Clear(clear));
+                }
+            }
+            (cluster.now_ms, current(&cluster.view(), "b"))
+        };
+        let ((as_of_ms, then), (_, mut expected)) = (run(&mut cluster), run(&mut cluster));
+        let restore = message!(Restore, tenant: "t", bucket: "b", as_of_ms: as_of_ms);
+        cluster.restore_as(&wire::Restore { into: "copies".into(), ..restore.clone() }, 2);
+        assert_eq!(
+            (current(&cluster.view(), "copies"), &current(&cluster.view(), "b")),
+            (then.clone(), &expected),
+            "seed {seed}"
+        );
+        expected.retain(|(key, _)| then.iter().all(|(old, _)| old != key));
+        assert_eq!(cluster.restore_as(&restore, 0).newer_keys, expected.len() as u64, "seed {seed}");
+        expected.extend(then);
+        assert_eq!(current(&cluster.view(), "b"), expected, "seed {seed}");
+        assert_eq!(cluster.restore_as(&restore, 0).objects, 0, "seed {seed}: a second restore has no work");
+    }
+}
+
+/// Nobody can delete the intruder's locked version, but his default retention does not reach the restored object.
+#[test]
+fn a_later_compliance_lock_stays_on_the_later_version() {
+    let mut cluster = Cluster::with_ledgers();
+    cluster.store("a", 100_001);
+    cluster.pass(1);
+    let (first, second) = (cluster.command_id(), cluster.command_id());
+    let default = message!(DefaultRetention, mode: LockMode::Compliance, period_ms: 400 * DAY_MS);
+    cluster.done(Action::SetBucket(
+        message!(SetBucket, tenant: "t", bucket: "b", command_id: first, versioning: 1),
+    ));
+    cluster.done(Action::SetBucketLock(
+        message!(SetBucketLock, tenant: "t", bucket: "b", command_id: second, default_retention: default),
+    ));
+    cluster.store("a", 100_002);
+    cluster.store("ransom-note", 100_003);
+    cluster.freeze(true);
+    let counts = cluster.restore_as(&exactly(START_MS), 0);
+    assert_eq!((counts.objects, counts.locks_kept, counts.buckets_differing), (1, 2, 1));
+    let object = cluster.read("a".into(), 0).unwrap().object.unwrap();
+    assert_eq!((object.size, object.s3.unwrap_or_default().lock), (100_001, None));
+    assert_eq!(cluster.read("ransom-note".into(), 0), None);
+    assert_eq!(cluster.view()[0].0.lock.unwrap().default_retention, None);
+}
+
+/// Changes under clocks that were far ahead have dates in the future. They count as made when the clocks returned.
+#[test]
+fn wrong_clocks_do_not_mislead_a_restore() {
+    let (mut cluster, draws, mut views) = (Cluster::with_ledgers(), Stream::new(7), Vec::new());
+    for now_ms in
+        [START_MS + MINUTE_MS, START_MS + 400 * DAY_MS, START_MS + 5 * MINUTE_MS, START_MS + 6 * MINUTE_MS]
+    {
+        cluster.now_ms = now_ms;
+        let clocks = protection::testimonies(&["meta/1", "meta/2"], now_ms);
+        cluster.apply_command(wire::Command {
+            action: Some(Action::WitnessTime(message!(WitnessTime, clocks: clocks))),
+            ..Default::default()
+        });
+        assert_eq!(cluster.state.cluster_time().as_millis(), now_ms);
+        (0..25).for_each(|_| cluster.change_something(&draws));
+        while let Some(clear) = cluster.state.deletions().pop() {
+            cluster.done(Action::Clear(clear));
+        }
+        views.push((now_ms, cluster.view()));
+    }
+    cluster.freeze(true);
+    for (time_ms, view) in [&views[2], &views[0]] {
+        cluster.restore_as(&exactly(*time_ms), 0);
+        assert_eq!(&cluster.view(), view, "as of {time_ms}");
+    }
+}
