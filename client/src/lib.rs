@@ -67,6 +67,7 @@ mod cluster;
 mod error;
 mod get;
 mod group;
+mod incident;
 mod latency;
 mod leases;
 mod listing;

@@ -96,7 +96,7 @@ impl<E: Env> Admin<E> {
         }
     }
 
-    /// Makes the change with a plain command, without a signature. Returns the task of a deletion.
+    /// Makes the change with a plain command, without a signature. Returns the task of a deletion or a restore.
     ///
     /// # Errors
     ///
@@ -109,6 +109,7 @@ impl<E: Env> Admin<E> {
         let reply = self.session.leader.call(call, self.session.limit(None)).await;
         match reply.map_err(|error| Error::of_call(name, error))?.result {
             Reply::BeginTask(wire::BeginTaskReply { task: task @ Some(_), .. }) => Ok(task),
+            Reply::BeginRestore(wire::BeginRestoreReply { task: task @ Some(_) }) => Ok(task),
             Reply::AddMember(_)
             | Reply::RemoveMember(_)
             | Reply::SetBucketLock(_)

@@ -9,6 +9,7 @@ mod can_stop;
 mod catch_up;
 mod energy;
 mod health;
+mod incident;
 mod names;
 mod object;
 mod offline;
@@ -83,7 +84,7 @@ const EXIT_WAITS: u8 = 6;
 enum Command {
     /// Show the state of the cluster, its problems and what to do. Exit status 4 if there is a problem.
     Status {
-        /// Wait until there is no problem, at most this many seconds.
+        /// Wait until the storage has no problem, at most this many seconds. Problems of tenants do not count.
         #[arg(long, value_name = "SECONDS")]
         wait: Option<u64>,
     },
@@ -113,7 +114,7 @@ enum Command {
     /// Scrub disks: read and verify all shards, and show the progress.
     #[command(subcommand)]
     Scrub(scrub::Command),
-    /// Running drains, replacements, rebalances and scrubs, and those that ended recently.
+    /// Running drains, replacements, rebalances, scrubs, deletions and restores, and those that ended recently.
     #[command(subcommand)]
     Task(TaskCommand),
     /// Placement groups.
@@ -149,6 +150,21 @@ enum Command {
     Lock(protect::lock::Command),
     /// Restore deleted or replaced objects. Shows the plan, and asks.
     Undelete(protect::undelete::Arguments),
+    /// Stop an attack: refuse the writes and deletes of a tenant, and stop its expiry and purge. Reads go on.
+    #[command(after_help = "Examples:\n  clusterctl freeze dijon\n  clusterctl freeze --all")]
+    Freeze(incident::freeze::Tenants),
+    /// End the freeze and the alarm of a tenant. The grace period of its deleted versions begins anew.
+    #[command(after_help = "Examples:\n  clusterctl thaw dijon\n  clusterctl thaw --all")]
+    Thaw(incident::freeze::Tenants),
+    /// Report the changes of a tenant's objects, settings, locks and keys since a time, and who made them.
+    #[command(after_help = incident::report::EXAMPLES)]
+    Incident(incident::report::Arguments),
+    /// Put a tenant's objects, versions, tags and settings back as they were at a time. Shows the plan, asks, and waits.
+    #[command(after_help = incident::restore::EXAMPLES)]
+    Restore(incident::restore::Arguments),
+    /// Destroy a tenant's deleted versions before their grace period is over. Shows the plan, and asks.
+    #[command(after_help = incident::purge::EXAMPLES)]
+    Purge(incident::purge::Arguments),
     /// Show or change how the cluster protects stored data.
     Protect(protect::Arguments),
     /// Approve the request of another operator, or list the pending requests.
@@ -348,12 +364,27 @@ enum TenantCommand {
         #[command(flatten)]
         limits: usage::Limits,
     },
-    /// Show or set the requests and bytes per second that each S3 gateway serves for it.
+    /// Show or set the rates that each S3 gateway serves for it, and the deleted data beyond which it is frozen.
+    #[command(after_help = "Examples:\n  clusterctl tenant limit dijon --requests 500 --bytes 50MB\n  \
+                            clusterctl tenant limit dijon --deleted-bytes 500GB --deleted-versions 100000")]
     Limit {
         /// Name of the tenant.
         name: TenantName,
         #[command(flatten)]
         limits: rate_limit::RateLimits,
+        #[command(flatten)]
+        losses: incident::limits::LossLimits,
+    },
+    /// Show or set the share of its data that it may lose in 24 hours before the alarm MASS_DELETION is raised.
+    #[command(
+        after_help = "Examples:\n  clusterctl tenant alarm dijon 30\n  clusterctl tenant alarm dijon off"
+    )]
+    Alarm {
+        /// Name of the tenant.
+        name: TenantName,
+        /// A percentage, which may be above 100, or off.
+        #[arg(value_parser = incident::limits::parse_percent)]
+        percent: Option<u32>,
     },
     /// Remove a tenant without buckets, or a tenant with all its buckets.
     Rm {
@@ -383,6 +414,11 @@ enum BucketCommand {
         #[command(flatten)]
         limits: usage::Limits,
     },
+    /// Show or remove its expiry rules. S3 clients set them.
+    #[command(
+        after_help = "Examples:\n  clusterctl bucket expiry share\n  clusterctl bucket expiry share --remove old-logs"
+    )]
+    Expiry(incident::settings::ExpiryArguments),
     /// Remove an empty bucket, or a bucket with all its objects.
     Rm {
         /// Name of the bucket.
@@ -602,8 +638,11 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         Command::Tenant(TenantCommand::Quota { name, limits }) => {
             usage::limit_tenant(session, &name, limits).await?;
         }
-        Command::Tenant(TenantCommand::Limit { name, limits }) => {
-            rate_limit::run(session, &name, limits).await?
+        Command::Tenant(TenantCommand::Limit { name, limits, losses }) => {
+            rate_limit::run(session, &name, limits, losses).await?;
+        }
+        Command::Tenant(TenantCommand::Alarm { name, percent }) => {
+            incident::limits::alarm(session, &name, percent).await?
         }
         Command::Tenant(TenantCommand::Rm { name, deletion }) => {
             names::remove_tenant(session, &name, &deletion).await?;
@@ -618,12 +657,20 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         Command::Bucket(BucketCommand::Rm { name, deletion }) => {
             names::remove_bucket(session, &name, &deletion).await?;
         }
+        Command::Bucket(BucketCommand::Expiry(arguments)) => {
+            incident::settings::expiry(session, &arguments).await?
+        }
         Command::Bucket(BucketCommand::Ls) => names::list_buckets(session).await?,
         Command::Usage(asked) => usage::show(session, &asked).await?,
         Command::S3(command) => return s3::run(session, command).await,
         Command::Object(command) => return object::run(session, &command).await,
         Command::Lock(command) => protect::lock::run(session, command).await?,
         Command::Undelete(arguments) => return protect::undelete::run(session, &arguments).await,
+        Command::Freeze(tenants) => incident::freeze::freeze(session, &tenants).await?,
+        Command::Thaw(tenants) => incident::freeze::thaw(session, &tenants).await?,
+        Command::Incident(arguments) => incident::report::run(session, &arguments).await?,
+        Command::Restore(arguments) => incident::restore::run(session, &arguments).await?,
+        Command::Purge(arguments) => incident::purge::run(session, &arguments).await?,
         Command::Protect(arguments) => protect::run(session, &arguments).await?,
         Command::Approve(arguments) => protect::approval::run(session, &arguments).await?,
         Command::Audit(command) => protect::audit::run(session, command).await?,

@@ -1,4 +1,5 @@
-//! `clusterctl tenant limit`: the requests and bytes per second that each S3 gateway serves for a tenant.
+//! `clusterctl tenant limit`: the requests and bytes per second that each S3 gateway serves for a tenant, and its limit on
+//! deleted data.
 
 use std::num::NonZeroU64;
 
@@ -7,6 +8,7 @@ use proto::{ErrorCode, Failure, TenantName, TypedSize, wire};
 use serde_json::json;
 
 use crate::Session;
+use crate::incident::limits::{self, LossLimits};
 use crate::task::Rate;
 use crate::usage::Limit;
 
@@ -26,7 +28,12 @@ pub(crate) struct RateLimits {
 /// # Errors
 ///
 /// When the tenant does not exist, a limit is 0, or the cluster is below level 3.
-pub(crate) async fn run(session: &Session, name: &TenantName, limits: RateLimits) -> anyhow::Result<()> {
+pub(crate) async fn run(
+    session: &Session,
+    name: &TenantName,
+    limits: RateLimits,
+    losses: LossLimits,
+) -> anyhow::Result<()> {
     let admin = session.admin().await?;
     let changes = wire::RateLimit {
         requests_per_s: limits.requests.map(|Limit(count)| count.map_or(NO_QUOTA, NonZeroU64::get)),
@@ -35,6 +42,7 @@ pub(crate) async fn run(session: &Session, name: &TenantName, limits: RateLimits
     if changes != wire::RateLimit::default() {
         admin.set_tenant_rate_limit(name, changes).await?;
     }
+    losses.set(&admin, name).await?;
     let tenant = admin.tenants().await?.into_iter().find(|tenant| tenant.name == name.as_str());
     let missing = || {
         Failure::new(
@@ -42,14 +50,22 @@ pub(crate) async fn run(session: &Session, name: &TenantName, limits: RateLimits
             format!("there is no tenant {name}: see `clusterctl tenant ls`"),
         )
     };
-    let limit = tenant.ok_or_else(missing)?.rate_limit;
+    let wire::Tenant { rate_limit: limit, ledger: status, .. } = tenant.ok_or_else(missing)?;
     let wire::RateLimit { requests_per_s, bytes_per_s } = limit.unwrap_or_default();
-    let value =
+    let mut value =
         json!({ "tenant": name.as_str(), "requests_per_s": requests_per_s, "bytes_per_s": bytes_per_s });
-    session.format.print(&value, || match limit {
+    let mut lines = vec![match limit {
         Some(limit) => format!("tenant {name}: at most {} at each gateway", text(limit)),
         None => format!("tenant {name} has no rate limit"),
-    });
+    }];
+    if let Some(wire::LedgerStatus { ledger, lost, .. }) = status {
+        let limit = ledger.and_then(|ledger| ledger.limit);
+        if let Some(limit) = limit {
+            value["deleted_limit"] = limits::to_json(limit);
+        }
+        lines.push(limits::tenant_text(name, limit, lost.unwrap_or_default()));
+    }
+    session.format.print(&value, || lines.join("\n"));
     Ok(())
 }
 

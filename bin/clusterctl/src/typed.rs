@@ -26,8 +26,12 @@ const CRATES: [&str; 13] = [
 ];
 const INVITATION: &str = "b+a+node/2,a:7001,0000000000000000000000000000000000000000000000000000000000000000,\
                           00000000000000000000000000000000";
+const TIME: &str = "2026-12-24T17:00:00Z";
 /// Placeholders in messages and pages, each with a valid value.
-const PLACEHOLDERS: [(&str, &str); 8] = [
+const PLACEHOLDERS: [(&str, &str); 11] = [
+    ("TENANT", "dijon"),
+    ("TIME", TIME),
+    ("PERCENT", "25"),
     ("ID", "1"),
     ("DISK", "1"),
     ("RATE", "1MB/s"),
@@ -76,6 +80,13 @@ fn refusal(command: &str) -> Option<String> {
         let placeholder = PLACEHOLDERS.iter().find(|(placeholder, _)| *placeholder == word);
         placeholder.map_or(word, |(_, value)| value).replace('\'', "")
     };
+    // Alert rules have placeholders of the form `{{ $labels.id }}`.
+    let mut command = command.replace("{{ ", "{").replace(" }}", "}");
+    for option in ["--as-of", "--since"] {
+        if let Some((before, rest)) = command.split_once(&format!("{option} {{")) {
+            command = format!("{before}{option} {TIME}{}", rest.split_once('}').map_or("", |(_, rest)| rest));
+        }
+    }
     let words: Vec<String> =
         command.split_whitespace().map(value).map(|word| without_braces(&word)).collect();
     let error = match words.first().map(String::as_str) {

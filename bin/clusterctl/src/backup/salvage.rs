@@ -12,6 +12,7 @@ use proto::{BucketName, ByteSize, TenantName, Timestamp, printable, wire};
 use serde_json::{Value, json};
 
 use crate::output::{Format, PagedTable, count, line, size};
+use crate::protect::parse_time;
 use crate::question::ask;
 use crate::status::time;
 use crate::{Session, progress};
@@ -46,12 +47,6 @@ pub(crate) struct Arguments {
     /// Do not ask.
     #[arg(long, short)]
     yes: bool,
-}
-
-fn parse_time(text: &str) -> Result<Timestamp, &'static str> {
-    let time = chrono::DateTime::parse_from_rfc3339(text.trim()).ok();
-    let ms = time.and_then(|time| u64::try_from(time.timestamp_millis()).ok());
-    ms.map(Timestamp::from_millis).ok_or("write a time with its zone, for example 2026-12-24T18:00:00+01:00")
 }
 
 pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Result<ExitCode> {

@@ -46,7 +46,7 @@ pub(crate) struct Request {
     signed: SignedChange,
     change: Change,
     expires: Timestamp,
-    /// The task of a deletion that has begun.
+    /// The task of a deletion or a restore that has begun.
     task: Option<Task>,
 }
 
@@ -56,7 +56,7 @@ impl Request {
         Ok(Self { signed, change, expires: ChangeRequest::lapses(id), task: None })
     }
 
-    /// Does the steps that follow the last signature: it changes the membership, or finds the task of a deletion.
+    /// Does the steps that follow the last signature: it changes the membership, or finds the task that has begun.
     async fn complete(admin: &Admin<Host>, signed: SignedChange) -> anyhow::Result<Self> {
         let mut request = Self::parse(signed)?;
         match request.change.command(Bytes::new()).filter(|_| request.signed.is_done()) {
@@ -73,13 +73,22 @@ impl Request {
                 });
                 request.task = same.max_by_key(|task| task.id);
             }
+            Some(Action::BeginRestore(begin)) => {
+                let tasks = admin.tasks().await.map(|listed| listed.tasks).unwrap_or_default().into_iter();
+                request.task = tasks.filter(|task| task.restore == begin.restore).max_by_key(|task| task.id);
+            }
             _ => {}
         }
         Ok(request)
     }
 
     /// Shows and signs a new request. The operator has typed the change, so only a terminal is asked once more.
-    async fn sign(session: &Session, admin: &Admin<Host>, change: Change, yes: bool) -> anyhow::Result<Self> {
+    pub(crate) async fn sign(
+        session: &Session,
+        admin: &Admin<Host>,
+        change: Change,
+        yes: bool,
+    ) -> anyhow::Result<Self> {
         note(&format!("you sign: {change}"));
         ask(
             session,
@@ -100,14 +109,22 @@ impl Request {
 
     pub(crate) fn to_text(&self) -> String {
         let (number, expires) = (self.signed.number, self.expires);
-        if let Some(Task { id, .. }) = self.task {
-            return format!(
-                "request {number} is approved: {}\nthe deletion has begun: clusterctl task show {id}",
-                self.change
-            );
-        }
         if self.signed.is_done() {
-            return format!("request {number} is carried out: {}", self.change);
+            let show = self.task.as_ref().map_or_else(
+                || "clusterctl task ls".to_owned(),
+                |task| format!("clusterctl task show {}", task.id),
+            );
+            let begun = match self.change {
+                Change::DeleteTenant(_) | Change::DeleteBucket(_) => {
+                    format!("the deletion has begun: {show}")
+                }
+                Change::Restore(_) => format!("the restore has begun: {show}"),
+                Change::PurgeDeleted(_) => {
+                    "the purge has begun; to see the deleted bytes fall: clusterctl usage".to_owned()
+                }
+                _ => return format!("request {number} is carried out: {}", self.change),
+            };
+            return format!("request {number} is approved: {}\n{begun}", self.change);
         }
         format!(
             "nothing has changed yet; until {expires}, another operator can type: clusterctl approve {number}"

@@ -9,13 +9,14 @@ pub(crate) mod undelete;
 use anyhow::{Context, bail, ensure};
 use proto::limits::UNWITNESSED_MS_MAX;
 use proto::time::Period;
+use proto::wire::OnFullDisks;
 use proto::wire::change_request::Change;
 use proto::{Timestamp, wire};
 use serde_json::json;
 
 use crate::Session;
 use crate::output::{count, note, size};
-use crate::question::confirm_period;
+use crate::question::{confirm_period, warn};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -46,6 +47,12 @@ enum Command {
         #[arg(value_parser = parse_period)]
         period: Period,
     },
+    /// Choose what happens when deleted versions would fill the disks.
+    #[command(after_help = "Example:\n  clusterctl protect full-disks refuse-writes")]
+    FullDisks {
+        #[arg(value_enum)]
+        choice: FullDisks,
+    },
     /// Set the longest retention of buckets that have none of their own.
     LongestRetention {
         /// For example 400d or 10y.
@@ -56,6 +63,14 @@ enum Command {
     ReleaseTime,
     /// Set cluster time back to the clocks of the metadata servers, after they were ahead. Correct the clocks first.
     SetTimeBack,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum FullDisks {
+    /// Refuse the writes of the tenants with too many deleted versions. No grace period ends early.
+    RefuseWrites,
+    /// Purge the oldest deleted versions of all tenants. One tenant can then end the grace period of all.
+    PurgeEarly,
 }
 
 /// Shows the settings, or signs a change of them.
@@ -76,6 +91,17 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         Command::Grace { period } => Change::GraceMs(confirm("the grace period", grace_ms, period)?.0),
         Command::LongestRetention { period } => {
             Change::LongestRetentionMs(confirm("the longest retention", longest_retention_ms, period)?.0)
+        }
+        Command::FullDisks { choice: FullDisks::RefuseWrites } => {
+            Change::OnFullDisks(OnFullDisks::RefuseWrites.into())
+        }
+        Command::FullDisks { choice: FullDisks::PurgeEarly } => {
+            warn(
+                session,
+                arguments.yes,
+                "a tenant that fills the disks will end the grace period of all tenants",
+            )?;
+            Change::OnFullDisks(OnFullDisks::PurgeEarly.into())
         }
         Command::ReleaseTime if protection.held_back_ms == 0 => bail!("no time is held back"),
         Command::ReleaseTime => {
@@ -103,12 +129,20 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
 fn show(session: &Session, protection: &wire::ProtectionStatus) {
     let wire::ProtectionStatus { held_back_ms, deleted_versions, deleted_bytes, changes_waiting, .. } =
         *protection;
-    let wire::Safeguards { needs_two_persons, needs_grants, grace_ms, longest_retention_ms } =
-        protection.safeguards.unwrap_or_default();
+    let safeguards = protection.safeguards.unwrap_or_default();
+    let wire::Safeguards { needs_two_persons, needs_grants, grace_ms, longest_retention_ms, .. } = safeguards;
+    let full_disks = match safeguards.on_full_disks() {
+        OnFullDisks::Undecided if protection.has_ledgers => {
+            "undecided, so purge-early; to keep all grace periods: clusterctl protect full-disks refuse-writes"
+        }
+        OnFullDisks::Undecided => "purge-early; the choice needs level 3",
+        choice => choice.name(),
+    };
     let value = json!({
         "two_persons": needs_two_persons, "grants": needs_grants, "grace_ms": grace_ms,
         "longest_retention_ms": longest_retention_ms, "held_back_ms": held_back_ms,
         "deleted_versions": deleted_versions, "deleted_bytes": deleted_bytes, "requests_waiting": changes_waiting,
+        "full_disks": safeguards.on_full_disks().name(),
     });
     session.format.print(&value, || {
         [
@@ -126,6 +160,7 @@ fn show(session: &Session, protection: &wire::ProtectionStatus) {
                 count(deleted_versions, "deleted version"),
                 size(deleted_bytes)
             ),
+            format!("full disks         {full_disks}"),
             format!("longest retention  {}", Period(longest_retention_ms)),
             format!("held-back time     {}", Period(held_back_ms)),
             format!("requests waiting   {changes_waiting}"),
@@ -139,7 +174,7 @@ pub(crate) fn parse_period(text: &str) -> Result<Period, String> {
 }
 
 /// A time needs its zone: an hour's error would restore the wrong objects.
-fn parse_time(text: &str) -> Result<Timestamp, String> {
+pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
     let ms = chrono::DateTime::parse_from_rfc3339(text.trim())
         .ok()
         .and_then(|time| u64::try_from(time.timestamp_millis()).ok());

@@ -11,10 +11,12 @@ use serde_json::json;
 
 use super::parse_time;
 use crate::Session;
+use crate::incident::settings::{default_retention, rule_text};
+use crate::incident::{exact_time, restore};
 use crate::object::Path;
 use crate::output::{Format, PagedTable, count, line, note, size};
 use crate::progress::{counter, spinner};
-use crate::question::ask;
+use crate::question::{ask, warn};
 use crate::status::time;
 
 #[derive(Debug, clap::Args)]
@@ -24,9 +26,12 @@ pub(crate) struct Arguments {
     /// Take the key as a prefix, also without a slash at its end.
     #[arg(long, short)]
     recursive: bool,
-    /// Give each key the object that it had at this time, such as 2026-12-24T18:00:00+01:00. Keys that had none stay as they are.
+    /// Give each key the object that it had at this time, such as 2026-12-24T18:00:00+01:00. Newer keys and all settings stay.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     as_of: Option<Timestamp>,
+    /// Go on although the bucket's default retention or expiry rules were set after --as-of. They apply to the restored objects.
+    #[arg(long, requires = "as_of")]
+    apply_later_settings: bool,
     /// List the objects, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -64,6 +69,93 @@ struct Plan {
     replaced: u64,
 }
 
+/// The changes of the bucket after `--as-of` that an undelete does not undo.
+struct Later {
+    /// The plan of a restore of the bucket. It is absent without `--as-of`, and if the cluster cannot tell.
+    plan: Option<restore::Plan>,
+    /// The command of that restore.
+    command: String,
+}
+
+impl Later {
+    async fn read(
+        session: &Session,
+        bucket: &Bucket<Host>,
+        as_of_ms: u64,
+        is_key: bool,
+    ) -> anyhow::Result<Self> {
+        let (tenant, bucket) = (bucket.tenant().to_string(), bucket.name().to_string());
+        let command =
+            format!("clusterctl restore {tenant} --bucket {bucket} --as-of {}", exact_time(as_of_ms));
+        if as_of_ms == 0 {
+            return Ok(Self { plan: None, command });
+        }
+        let restore = wire::Restore { tenant, bucket, as_of_ms, ..Default::default() };
+        let pages = if is_key { 1 } else { usize::MAX };
+        match restore::Plan::read(&session.admin().await?, &restore, pages).await {
+            // An undelete also works below level 3, and while another bucket is being deleted.
+            Err(client::Error::Refused(_)) => Ok(Self { plan: None, command }),
+            plan => Ok(Self { plan: Some(plan?), command }),
+        }
+    }
+
+    fn tell_newer_keys(&self) {
+        match &self.plan {
+            None => note("keys that did not exist at that time stay"),
+            Some(plan) if plan.counts.newer_keys > 0 => note(&format!(
+                "the bucket keeps {}, which did not exist at that time; to delete them, too: {} --remove-newer",
+                restore::newer_keys(&plan.counts),
+                self.command
+            )),
+            Some(_) => {}
+        }
+    }
+
+    /// Refuses the settings that are known to be later, since an intruder may have made them. Warns of the others.
+    fn confirm_settings(
+        &self,
+        session: &Session,
+        arguments: &Arguments,
+        now: &wire::Bucket,
+    ) -> anyhow::Result<()> {
+        let applied = applied_settings(now);
+        if let Some(change) = self.plan.as_ref().and_then(|plan| plan.buckets.first()) {
+            let then = change.then.as_ref().map(applied_settings).unwrap_or_default();
+            let later: Vec<_> = applied.iter().filter(|setting| !then.contains(setting)).cloned().collect();
+            if !later.is_empty() && !arguments.apply_later_settings {
+                bail!(
+                    "the restored objects would get settings that were made after that time: {}. To put the settings back, \
+                     too, type `{}`; to accept them, add --apply-later-settings",
+                    later.join("; "),
+                    self.command
+                );
+            }
+        }
+        if applied.is_empty() {
+            return Ok(());
+        }
+        warn(
+            session,
+            arguments.yes,
+            &format!("the restored objects are new versions, and get {}", applied.join("; ")),
+        )
+    }
+}
+
+/// The settings of a bucket that lock or delete a new version.
+fn applied_settings(bucket: &wire::Bucket) -> Vec<String> {
+    let deletes = |rule: &&wire::ExpiryRule| {
+        !rule.is_off && [rule.after_ms, rule.from_ms, rule.older_after_ms] != [0; 3]
+    };
+    let rules =
+        bucket.expiry.iter().filter(deletes).map(|rule| format!("an expiry rule ({})", rule_text(rule)));
+    default_retention(bucket)
+        .map(|default| format!("a default retention ({default})"))
+        .into_iter()
+        .chain(rules)
+        .collect()
+}
+
 /// Counts the objects, asks, and restores them.
 pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let path = &arguments.path;
@@ -93,6 +185,19 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         size(bytes)
     );
     let mut value = json!({ "objects": objects, "bytes": bytes, "replaced": replaced, "restored": 0 });
+    let later = Later::read(session, &bucket, as_of_ms, is_key).await?;
+    value["newer_keys"] = json!(later.plan.as_ref().filter(|_| !is_key).map(|plan| plan.counts.newer_keys));
+    if as_of_ms > 0 && !is_key {
+        later.tell_newer_keys();
+    }
+    if arguments.dry_run
+        && objects > 0
+        && let Ok(now) = bucket.settings().await
+    {
+        applied_settings(&now)
+            .iter()
+            .for_each(|setting| note(&format!("the restored objects would get {setting}")));
+    }
     if arguments.dry_run || objects == 0 {
         session.format.print(&value, || {
             if objects == 0 {
@@ -103,9 +208,10 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         });
         return Ok(ExitCode::SUCCESS);
     }
-    bucket.settings().await.with_context(|| {
+    let now = bucket.settings().await.with_context(|| {
         format!("{} can be restored into a bucket of the same name", count(objects, "object"))
     })?;
+    later.confirm_settings(session, arguments, &now)?;
     ask(
         session,
         arguments.yes || is_key && replaced == 0,

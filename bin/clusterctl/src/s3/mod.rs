@@ -18,6 +18,7 @@ use proto::{BucketName, Timestamp};
 use serde_json::{Value, json};
 
 use crate::Session;
+use crate::incident::limits::{self, Consequence, LossLimits};
 use crate::output::table;
 use crate::protect::approval::{self, Request, Submitted};
 use crate::question::shell_word;
@@ -44,8 +45,30 @@ pub(crate) enum Command {
 pub(crate) enum KeyCommand {
     /// Create an access key, and print its secret. The secret cannot be shown again.
     Add(NewKey),
-    /// List the access keys, without their secrets.
+    /// List the access keys with their last use, without their secrets.
     Ls,
+    /// Show or set the data that an access key may delete or replace in 24 hours.
+    #[command(after_help = "Examples:\n  clusterctl s3 key limit ID --deleted-bytes 50GB\n  \
+                            clusterctl s3 key limit ID --deleted-versions 10000 --then freeze")]
+    Limit {
+        /// Id of the access key.
+        id: String,
+        #[command(flatten)]
+        limits: LossLimits,
+        /// The effect of exceeding the limit.
+        #[arg(long, value_enum)]
+        then: Option<Consequence>,
+    },
+    /// Refuse the requests of an access key until it is resumed.
+    Suspend {
+        /// Id of the access key.
+        id: String,
+    },
+    /// Accept a suspended access key again. Its deletions count from zero.
+    Resume {
+        /// Id of the access key.
+        id: String,
+    },
     /// Remove an access key. Gateways may accept it for another ten seconds.
     Rm {
         /// Id of the access key.
@@ -105,6 +128,11 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
         Command::SealingKey { file } => make_sealing_key(session, &file)?,
         Command::Key(KeyCommand::Add(new)) => add(session, &new).await?,
         Command::Key(KeyCommand::Ls) => list(session).await?,
+        Command::Key(KeyCommand::Limit { id, limits, then }) => {
+            limits::limit_key(session, &id, limits, then).await?
+        }
+        Command::Key(KeyCommand::Suspend { id }) => limits::suspend_key(session, &id, true).await?,
+        Command::Key(KeyCommand::Resume { id }) => limits::suspend_key(session, &id, false).await?,
         Command::Key(KeyCommand::Rm { id }) => {
             session.admin().await?.delete_access_key(&id).await?;
             session
@@ -209,26 +237,31 @@ fn lines(config: &S3, id: &str, secret: &str, new: &NewKey) -> String {
 
 async fn list(session: &Session) -> anyhow::Result<()> {
     let keys = session.admin().await?.access_keys(session.tenant.as_ref()).await?;
-    session.format.print(&keys.iter().map(key_json).collect::<Value>(), || {
-        let row = |key: &AccessKey| {
-            let expires = if key.expires_ms == 0 { "never".to_owned() } else { time(key.expires_ms) };
-            let may = key.grants.iter().map(grant_text).collect::<Vec<_>>().join("; ");
-            vec![
-                key.id.clone(),
-                key.tenant.clone(),
-                may,
-                time(key.created_ms),
-                expires,
-                key.description.clone(),
-            ]
-        };
-        table(
-            &["access key", "tenant", "may", "created", "expires", "description"],
-            &[],
-            keys.iter().map(row).collect(),
-        )
-    });
+    session.format.print(&keys.iter().map(key_json).collect::<Value>(), || key_table(&keys));
     Ok(())
+}
+
+pub(crate) fn key_table(keys: &[AccessKey]) -> String {
+    let row = |key: &AccessKey| {
+        let expires = if key.expires_ms == 0 { "never".to_owned() } else { time(key.expires_ms) };
+        let may = key.grants.iter().map(grant_text).collect::<Vec<_>>().join("; ");
+        let last_use =
+            key.last_use.as_ref().map(|last| format!("{} from {}", time(last.time_ms), last.address));
+        let suspended =
+            (key.suspended_ms != 0).then(|| format!("suspended since {}", time(key.suspended_ms)));
+        vec![
+            key.id.clone(),
+            key.tenant.clone(),
+            may,
+            time(key.created_ms),
+            expires,
+            key.description.clone(),
+            last_use.unwrap_or_else(|| "not seen".to_owned()),
+            suspended.or_else(|| key.limit.map(limits::text)).unwrap_or_default(),
+        ]
+    };
+    let header = ["access key", "tenant", "may", "created", "expires", "description", "last use", "limit"];
+    table(&header, &[], keys.iter().map(row).collect())
 }
 
 fn right_name(right: i32) -> &'static str {
@@ -252,7 +285,7 @@ fn grant_text(grant: &Grant) -> String {
     format!("{} in {bucket}{below}", rights.join(", "))
 }
 
-fn key_json(key: &AccessKey) -> Value {
+pub(crate) fn key_json(key: &AccessKey) -> Value {
     let grant = |grant: &Grant| {
         json!({
             "bucket": grant.bucket, "prefix": String::from_utf8_lossy(&grant.prefix),
@@ -264,5 +297,8 @@ fn key_json(key: &AccessKey) -> Value {
         "grants": key.grants.iter().map(grant).collect::<Vec<_>>(),
         "created_ms": key.created_ms, "expires_ms": key.expires_ms,
         "expires": (key.expires_ms != 0).then(|| Timestamp::from_millis(key.expires_ms).to_string()),
+        "last_use_ms": key.last_use.as_ref().map(|last| last.time_ms),
+        "last_use_address": key.last_use.as_ref().map(|last| &last.address),
+        "suspended_ms": (key.suspended_ms != 0).then_some(key.suspended_ms), "deleted_limit": key.limit.map(limits::to_json),
     })
 }

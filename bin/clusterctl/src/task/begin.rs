@@ -250,7 +250,7 @@ fn runs_already(task: &wire::Task) -> String {
 }
 
 /// Prints a line for the operator besides the result.
-pub(super) fn say(session: &Session, text: &str) {
+pub(crate) fn say(session: &Session, text: &str) {
     if session.format == Format::Text {
         text.lines().for_each(note);
     }

@@ -8,6 +8,7 @@ use wire::{TaskKind, TaskState};
 use super::progress::progress;
 use super::{Rate, kind_name, pace, to_json, what};
 use crate::Session;
+use crate::incident::restore;
 use crate::output::table;
 use crate::status::time;
 
@@ -127,7 +128,8 @@ fn show_text(task: &wire::Task, pace: Option<&wire::TaskPace>) -> String {
         ("progress", progress(task, pace)),
     ];
     let rows = rows.iter().filter(|(_, value)| !value.is_empty());
-    rows.map(|(key, value)| format!("{key:<10}{}", printable(value))).collect::<Vec<_>>().join("\n")
+    let rows = rows.map(|(key, value)| format!("{key:<10}{}", printable(value)));
+    rows.chain(restore::result_text(task)).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]

@@ -12,11 +12,13 @@ mod watch;
 use proto::{ByteSize, DiskId, InvalidInput, NodeId, wire};
 use serde_json::{Value, json};
 
-pub(crate) use begin::{delete, drain_disk, drain_node, fail_disk, rebalance, scrub};
+pub(crate) use begin::{delete, drain_disk, drain_node, fail_disk, rebalance, say, scrub};
 pub(crate) use list::{list, rebalance_status, scrubs, set, set_limit, set_rebalance, show};
 pub(crate) use replace::replace;
+pub(crate) use watch::watch;
 
 use crate::Session;
+use crate::incident::restore;
 use crate::question::ask;
 use wire::TaskKind;
 
@@ -130,13 +132,16 @@ fn what(task: &wire::Task) -> String {
         }
         TaskKind::DeleteBucket => format!("deletion of bucket {}/{}", task.tenant, task.bucket),
         TaskKind::DeleteTenant => format!("deletion of tenant {}", task.tenant),
+        TaskKind::Restore => {
+            format!("restore of {}", task.restore.as_ref().map(restore::subject).unwrap_or_default())
+        }
         TaskKind::Unspecified => "unknown".to_owned(),
     }
 }
 
 /// The unit in which tasks of this kind count their progress.
 fn unit(kind: TaskKind) -> &'static str {
-    if kind.is_deletion() { "version" } else { "slot" }
+    if kind.is_deletion() || kind == TaskKind::Restore { "version" } else { "slot" }
 }
 
 /// `4, drain of node 3: 12 of 80 slots, …`.
@@ -154,6 +159,7 @@ fn kind_name(kind: TaskKind) -> &'static str {
         TaskKind::Scrub => "scrub",
         TaskKind::DeleteBucket => "delete-bucket",
         TaskKind::DeleteTenant => "delete-tenant",
+        TaskKind::Restore => "restore",
         TaskKind::Unspecified => "unknown",
     }
 }
@@ -174,6 +180,7 @@ pub(crate) fn to_json(task: &wire::Task, pace: Option<&wire::TaskPace>) -> Value
         "slots_total": task.slots_total, "slots_done": task.slots_done,
         "bytes_total": task.bytes_total, "bytes_done": task.bytes_done, "bytes_per_s": pace.map(|pace| pace.bytes_per_s),
         "stuck": pace.map(|pace| &pace.stuck).filter(|stuck| !stuck.is_empty()),
+        "restore": restore::result_json(task),
     })
 }
 

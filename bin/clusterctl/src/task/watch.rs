@@ -28,7 +28,7 @@ const FAILURES_MAX: u32 = 5;
 ///
 /// When the task was cancelled, has failed, or is no longer listed, or no metadata server answers. In the last case the task
 /// continues.
-pub(super) async fn watch(session: &Session, admin: &Admin<Host>, id: u32) -> anyhow::Result<wire::Task> {
+pub(crate) async fn watch(session: &Session, admin: &Admin<Host>, id: u32) -> anyhow::Result<wire::Task> {
     let mut shown = Line::new(session);
     let mut failures = 0;
     loop {

@@ -1,0 +1,75 @@
+//! `clusterctl freeze` and `clusterctl thaw`.
+
+use proto::{TenantName, wire};
+use serde_json::json;
+
+use crate::Session;
+use crate::output::{count, note};
+
+#[derive(Debug, clap::Args)]
+#[group(required = true, multiple = false)]
+pub(crate) struct Tenants {
+    /// Name of the tenant.
+    #[arg(value_name = "TENANT")]
+    name: Option<TenantName>,
+    /// All tenants.
+    #[arg(long)]
+    all: bool,
+}
+
+/// Freezes without a question: every second counts, and a thaw undoes it.
+pub(crate) async fn freeze(session: &Session, tenants: &Tenants) -> anyhow::Result<()> {
+    let name = tenants.name.as_ref();
+    session.admin().await?.freeze(name).await?;
+    let value = json!({ "tenant": name.map(TenantName::as_str), "all": tenants.all, "frozen": true });
+    session.format.print(&value, || {
+        let effect = "reads go on, writes and deletes are refused, and nothing expires or is purged";
+        match name {
+            Some(name) => format!(
+                "tenant {name} is frozen: {effect}\nto see what has changed: clusterctl incident {name}\n\
+                 to end the freeze: clusterctl thaw {name}"
+            ),
+            None => format!("all tenants are frozen: {effect}\nto end the freeze: clusterctl thaw --all"),
+        }
+    });
+    Ok(())
+}
+
+pub(crate) async fn thaw(session: &Session, tenants: &Tenants) -> anyhow::Result<()> {
+    let (admin, name) = (session.admin().await?, tenants.name.as_ref());
+    let ledgers = match name {
+        Some(name) => vec![admin.ledger(name).await?],
+        None => admin.status().await?.protection.unwrap_or_default().ledgers,
+    };
+    let ledgers: Vec<wire::Ledger> = ledgers.into_iter().filter_map(|status| status.ledger).collect();
+    let frozen: Vec<&str> =
+        ledgers.iter().filter(|it| it.frozen.is_some()).map(|it| it.tenant.as_str()).collect();
+    let is_affected = |task: &&wire::Task| task.is_active() && frozen.contains(&task.tenant.as_str());
+    if let Some(task) =
+        admin.tasks().await?.tasks.iter().filter(is_affected).find(|task| task.restore.is_some())
+    {
+        anyhow::bail!(
+            "task {} is still restoring tenant {}, and would undo new writes: wait for it, or type `clusterctl task cancel {0}`",
+            task.id,
+            task.tenant
+        );
+    }
+    admin.thaw(name).await?;
+    session.format.print(&json!({ "thawed": frozen }), || match (name, &frozen[..]) {
+        (Some(name), []) => format!("tenant {name} is not frozen"),
+        (None, []) => "no tenant is frozen".to_owned(),
+        (_, [name]) => {
+            format!("tenant {name} is thawed: its alarm has ended, and its grace periods begin anew")
+        }
+        (_, names) => {
+            format!(
+                "{} are thawed: their alarms have ended, and their grace periods begin anew",
+                count(names.len() as u64, "tenant")
+            )
+        }
+    });
+    for wire::Ledger { tenant, .. } in ledgers.iter().filter(|it| it.frozen.is_none() && it.alarm.is_some()) {
+        note(&format!("the alarm of tenant {tenant} stays; to end it: clusterctl incident {tenant} --close"));
+    }
+    Ok(())
+}

@@ -1,0 +1,114 @@
+//! `clusterctl purge`: ends the grace period of one tenant's deleted versions.
+
+use anyhow::{bail, ensure};
+use proto::wire::change_request::Change;
+use proto::{ErrorCode, Failure, TenantName, Timestamp, wire};
+use serde_json::{Map, Value, json};
+
+use super::{exact_time, labelled, quantity_json, quantity_text};
+use crate::Session;
+use crate::output::{size, table};
+use crate::progress::spinner;
+use crate::protect::approval::Request;
+use crate::protect::parse_time;
+use crate::question::ask;
+use crate::status::time;
+use crate::task::say;
+
+pub(crate) const EXAMPLES: &str = "Examples:
+  clusterctl purge dijon --dry-run
+  clusterctl purge dijon --until 2026-12-20T00:00:00+01:00";
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// Name of the tenant.
+    #[arg(value_name = "TENANT")]
+    name: TenantName,
+    /// Only the versions that were deleted or replaced until this time. Default: now.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    until: Option<Timestamp>,
+    /// Only show the plan.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+/// Shows the plan, asks, and signs the purge.
+pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
+    let (admin, name) = (session.admin().await?, &arguments.name);
+    let ledger = admin.ledger(name).await?.ledger.unwrap_or_default();
+    let now_ms = admin.status().await?.cluster_time_ms;
+    // The time is fixed before the plan is made, so the purge destroys nothing that the plan has not counted.
+    let until_ms = arguments.until.map_or(now_ms.saturating_sub(1), Timestamp::as_millis);
+    ensure!(until_ms < now_ms, "--until is not in the past: cluster time is {}", time(now_ms));
+    let counting = spinner("counting");
+    let plan = admin.plan_purge(name, until_ms).await?;
+    counting.finish_and_clear();
+    let (mut value, text) = (plan_json(name, until_ms, &plan), plan_text(&ledger, until_ms, &plan));
+    // The history of settings takes space, too, even without a deleted version.
+    if arguments.dry_run || ledger.row_bytes == 0 || ledger.oldest_ms > until_ms {
+        session.format.print(&value, || text);
+        return Ok(());
+    }
+    if ledger.frozen.is_some() {
+        let text = format!("tenant {name} is frozen, so nothing is purged before `clusterctl thaw {name}`");
+        bail!(Failure::new(ErrorCode::Locked, text));
+    }
+    say(session, &text);
+    ask(session, arguments.yes, "destroy them for good?", "read the plan with --dry-run, then add --yes")?;
+    let change = Change::PurgeDeleted(wire::PurgeDeleted { tenant: name.to_string(), until_ms });
+    let request = Request::sign(session, &admin, change, true).await?;
+    value["request"] = request.to_json();
+    session.format.print(&value, || request.to_text());
+    request.outcome()
+}
+
+fn total(plan: &wire::PlanPurgeReply) -> wire::Quantity {
+    let mut total = wire::Quantity::default();
+    plan.buckets.values().for_each(|quantity| total.add(*quantity));
+    total
+}
+
+fn plan_json(name: &TenantName, until_ms: u64, plan: &wire::PlanPurgeReply) -> Value {
+    let buckets: Map<_, _> =
+        plan.buckets.iter().map(|(name, it)| (name.clone(), quantity_json(*it))).collect();
+    let wire::Quantity { versions, bytes } = total(plan);
+    json!({
+        "tenant": name.as_str(), "until_ms": until_ms, "versions": versions, "bytes": bytes, "buckets": buckets,
+        "first_ms": (versions > 0).then_some(plan.first_ms), "last_ms": (versions > 0).then_some(plan.last_ms),
+        "request": null,
+    })
+}
+
+fn plan_text(ledger: &wire::Ledger, until_ms: u64, plan: &wire::PlanPurgeReply) -> String {
+    let (tenant, until) = (&ledger.tenant, exact_time(until_ms));
+    let mut lines = Vec::new();
+    if plan.buckets.is_empty() {
+        lines.push(format!("tenant {tenant} has no versions that were deleted until {until}"));
+    } else {
+        let row = |(name, it): (&String, &wire::Quantity)| {
+            vec![name.clone(), it.versions.to_string(), size(it.bytes)]
+        };
+        lines.push(table(&["bucket", "versions", "bytes"], &[1, 2], plan.buckets.iter().map(row).collect()));
+        let (first, last) = (time(plan.first_ms), time(plan.last_ms));
+        lines.push(labelled(
+            "destroys",
+            &format!("{}, deleted from {first} to {last}", quantity_text(total(plan))),
+        ));
+    }
+    if ledger.row_bytes > 0 && ledger.oldest_ms <= until_ms {
+        lines.push(labelled(
+            "ends",
+            &format!("the restore of tenant {tenant} and its settings to any time before {until}"),
+        ));
+    }
+    if ledger.alarm.as_ref().is_some_and(|alarm| alarm.began_ms <= until_ms) {
+        let text = format!(
+            "the alarm is raised, and these may be the only good copies; first: clusterctl incident {tenant}"
+        );
+        lines.push(labelled("warning", &text));
+    }
+    lines.join("\n")
+}

@@ -1,0 +1,350 @@
+//! `clusterctl restore`: puts a tenant's objects and settings back as they were at a time.
+
+use anyhow::bail;
+use client::Admin;
+use os::Host;
+use proto::text::quoted;
+use proto::wire::change_request::Change;
+use proto::{BucketName, ErrorCode, TenantName, Timestamp, wire};
+use serde_json::{Value, json};
+
+use super::report::{LOOK_BACK_MS, earlier_changes};
+use super::settings::{Difference, differences};
+use super::{exact_time, labelled};
+use crate::Session;
+use crate::output::{count, size};
+use crate::progress::spinner;
+use crate::protect::approval::{self, Request};
+use crate::protect::parse_time;
+use crate::question::ask;
+use crate::task::{self, say, watch};
+
+pub(crate) const EXAMPLES: &str = "Examples:
+  clusterctl restore dijon --as-of 2026-12-24T18:00:00+01:00 --dry-run
+  clusterctl restore dijon --as-of 2026-12-24T18:00:00+01:00 --remove-newer
+  clusterctl restore dijon --as-of 2026-12-24T18:00:00+01:00 --bucket share --into share-friday";
+/// The characters of a setting in the text. JSON has all.
+const SETTING_CHARS_MAX: usize = 300;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// Name of the tenant.
+    #[arg(value_name = "TENANT")]
+    name: TenantName,
+    /// The time to return to, with its zone.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    as_of: Timestamp,
+    /// Only this bucket. Default: all buckets, including deleted ones.
+    #[arg(long)]
+    bucket: Option<BucketName>,
+    /// Also delete the keys, versions and buckets that did not exist at that time. They get a grace period.
+    #[arg(long)]
+    remove_newer: bool,
+    /// Copy the objects of that time into this new bucket, and leave the original unchanged.
+    #[arg(long, value_name = "BUCKET", requires = "bucket", conflicts_with = "remove_newer")]
+    into: Option<BucketName>,
+    /// Keep the retentions, legal holds and default retentions that were set later. This needs no second operator.
+    #[arg(long)]
+    keep_locks: bool,
+    /// Only show the plan.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask.
+    #[arg(long, short)]
+    yes: bool,
+    /// Do not wait until it is done.
+    #[arg(long)]
+    no_wait: bool,
+}
+
+/// The changes that a restore would make.
+#[derive(Default)]
+pub(crate) struct Plan {
+    pub(crate) counts: wire::RestoreCounts,
+    pub(crate) buckets: Vec<wire::BucketChange>,
+    complete_from_ms: u64,
+}
+
+impl Plan {
+    /// Reads at most `pages` pages. The first page has the settings of the first bucket.
+    pub(crate) async fn read(
+        admin: &Admin<Host>,
+        restore: &wire::Restore,
+        pages: usize,
+    ) -> Result<Self, client::Error> {
+        let (spinner, mut plan, mut progress) = (spinner("planning"), Self::default(), None);
+        for _ in 0..pages {
+            let page = admin.plan_restore(restore, progress).await?;
+            progress = page.progress;
+            plan.counts = progress.as_ref().and_then(|progress| progress.counts.clone()).unwrap_or_default();
+            plan.buckets.extend(page.buckets);
+            plan.complete_from_ms = page.complete_from_ms;
+            spinner.set_message(format!("planning: {} read", count(plan.counts.versions_read, "version")));
+            if page.is_done {
+                break;
+            }
+        }
+        spinner.finish_and_clear();
+        Ok(plan)
+    }
+
+    fn to_json(&self, warnings: &[String]) -> Value {
+        let setting =
+            |Difference { setting, then, now }| json!({ "setting": setting, "then": then, "now": now });
+        let bucket = |change: &wire::BucketChange| {
+            json!({
+                "bucket": name_of(change), "existed": change.then.is_some(), "exists": change.now.is_some(),
+                "settings": differences(change).into_iter().map(setting).collect::<Value>(),
+            })
+        };
+        json!({
+            "counts": counts_json(&self.counts), "buckets": self.buckets.iter().map(bucket).collect::<Value>(),
+            "complete_from_ms": self.complete_from_ms, "warnings": warnings,
+        })
+    }
+
+    fn to_text(&self, restore: &wire::Restore, warnings: &[String]) -> String {
+        let mut lines = vec![labelled("plan", &subject(restore))];
+        for change in &self.buckets {
+            let fate = match (&change.then, &change.now) {
+                (Some(_), Some(_)) => "has other settings now",
+                (Some(_), None) => "was deleted, and is created again",
+                (None, _) if restore.removes_newer => {
+                    "did not exist then, and is deleted unless it has locked versions"
+                }
+                (None, _) => "did not exist then, and stays",
+            };
+            lines.push(labelled("bucket", &format!("{} {fate}", name_of(change))));
+            for Difference { setting, then, now } in differences(change) {
+                lines.push(labelled(
+                    "",
+                    &format!("{setting}: then {}; now {}", shortened(&then), shortened(&now)),
+                ));
+            }
+        }
+        lines.extend(counts_text(restore, &self.counts));
+        lines.extend(warnings.iter().map(|warning| labelled("warning", warning)));
+        lines.join("\n")
+    }
+}
+
+/// Shows the plan, asks, begins the task, and watches it. The same command finds its task again.
+pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
+    let admin = session.admin().await?;
+    let name = |name: &Option<BucketName>| name.as_ref().map(ToString::to_string).unwrap_or_default();
+    let mut restore = wire::Restore {
+        tenant: arguments.name.to_string(),
+        bucket: name(&arguments.bucket),
+        as_of_ms: arguments.as_of.as_millis(),
+        removes_newer: arguments.remove_newer,
+        into: name(&arguments.into),
+        unlocks: !arguments.keep_locks,
+    };
+    if let Some(task) = running(&admin, &restore).await? {
+        say(session, &format!("task {} runs already", task.id));
+        return follow(session, &admin, task, Value::Null, !arguments.no_wait && !arguments.dry_run).await;
+    }
+    let plan = Plan::read(&admin, &restore, usize::MAX).await?;
+    restore.unlocks &= plan.counts.unlocked > 0;
+    let warnings = warnings(&admin, &arguments.name, &restore, &plan).await?;
+    let (value, text) = (plan.to_json(&warnings), plan.to_text(&restore, &warnings));
+    if arguments.dry_run {
+        session.format.print(&json!({ "plan": value }), || text);
+        return Ok(());
+    }
+    say(session, &text);
+    ask(session, arguments.yes, "continue?", "read the plan with --dry-run, then add --yes")?;
+    let change = Change::Restore(restore.clone());
+    match approval::check(session, &admin, &change).await {
+        Err(error) if error.code() == Some(ErrorCode::ApprovalNeeded) => {
+            say(
+                session,
+                "undoing locks takes two operators; with --keep-locks, one operator can restore the rest now",
+            );
+            let request = Request::sign(session, &admin, change, arguments.yes).await?;
+            session
+                .format
+                .print(&json!({ "plan": value, "request": request.to_json() }), || request.to_text());
+            return request.outcome();
+        }
+        checked => checked?,
+    }
+    let task = admin.begin_restore(&restore, &plan.counts).await?;
+    say(session, &format!("task {} begins; it continues if this command is interrupted", task.id));
+    follow(session, &admin, task, value, !arguments.no_wait).await
+}
+
+/// The task that does this restore already. It may have had no locks to undo.
+async fn running(admin: &Admin<Host>, restore: &wire::Restore) -> anyhow::Result<Option<wire::Task>> {
+    for task in admin
+        .tasks()
+        .await?
+        .tasks
+        .into_iter()
+        .filter(|task| task.is_active() && task.tenant == restore.tenant)
+    {
+        let Some(other) = &task.restore else { continue };
+        if *other == (wire::Restore { unlocks: restore.unlocks && other.unlocks, ..restore.clone() }) {
+            return Ok(Some(task));
+        }
+        bail!(
+            "task {} is restoring {}: wait for it, or type `clusterctl task cancel {0}`",
+            task.id,
+            subject(other)
+        );
+    }
+    Ok(None)
+}
+
+async fn warnings(
+    admin: &Admin<Host>,
+    name: &TenantName,
+    restore: &wire::Restore,
+    plan: &Plan,
+) -> anyhow::Result<Vec<String>> {
+    let mut warnings = Vec::new();
+    if restore.as_of_ms < plan.complete_from_ms {
+        let until = exact_time(plan.complete_from_ms);
+        warnings.push(format!(
+            "versions and settings that were replaced until {until} are purged, so some may be missing"
+        ));
+    }
+    if !restore.into.is_empty() {
+        return Ok(warnings);
+    }
+    let history = admin.history(name, restore.as_of_ms.saturating_sub(LOOK_BACK_MS)).await?;
+    let ledger = history.status.and_then(|status| status.ledger).unwrap_or_default();
+    if ledger.frozen.is_none() {
+        warnings.push(format!(
+            "the tenant can still write, so later versioning and object lock stay on; first: clusterctl freeze {name}"
+        ));
+    }
+    if ledger.alarm.as_ref().is_some_and(|alarm| alarm.began_ms <= restore.as_of_ms) {
+        warnings.push(format!("the losses of the alarm began before that time: clusterctl incident {name}"));
+    }
+    let earlier = earlier_changes(&ledger, &history.events, restore.as_of_ms);
+    if let Some(first) = earlier.first() {
+        warnings.push(format!(
+            "{} made {} of settings before that time, the first at {}; to list them: clusterctl incident {name}",
+            first.actor.clone().unwrap_or_default(),
+            count(earlier.len() as u64, "change"),
+            exact_time(first.time_ms)
+        ));
+    }
+    Ok(warnings)
+}
+
+async fn follow(
+    session: &Session,
+    admin: &Admin<Host>,
+    task: wire::Task,
+    plan: Value,
+    waits: bool,
+) -> anyhow::Result<()> {
+    let (id, task) = (task.id, if waits { watch(session, admin, task.id).await? } else { task });
+    session.format.print(&json!({ "plan": plan, "task": task::to_json(&task, None) }), || {
+        if !waits {
+            return format!("task {id} continues: clusterctl task show {id}");
+        }
+        let restore = task.restore.clone().unwrap_or_default();
+        let mut lines = vec![format!("task {id} has restored {}", subject(&restore))];
+        lines.extend(result_text(&task));
+        if restore.into.is_empty() {
+            lines.push(format!(
+                "when its data and credentials are safe, end a freeze: clusterctl thaw {}",
+                restore.tenant
+            ));
+        }
+        lines.join("\n")
+    });
+    Ok(())
+}
+
+/// `bucket dijon/share as of 2026-12-24T17:00:00Z`.
+pub(crate) fn subject(restore: &wire::Restore) -> String {
+    let wire::Restore { tenant, bucket, into, .. } = restore;
+    let source =
+        if bucket.is_empty() { format!("tenant {tenant}") } else { format!("bucket {tenant}/{bucket}") };
+    let target = if into.is_empty() { String::new() } else { format!(" into bucket {into}") };
+    format!("{source} as of {}{target}", exact_time(restore.as_of_ms))
+}
+
+/// The results of a task so far; none unless it is a restore.
+pub(crate) fn result_text(task: &wire::Task) -> Vec<String> {
+    let Some(restore) = &task.restore else { return Vec::new() };
+    let counts = task.restored.as_ref().and_then(|progress| progress.counts.clone()).unwrap_or_default();
+    let mut lines = counts_text(restore, &counts);
+    if counts.buckets > 0 {
+        lines.push(labelled("buckets", &format!("{} had changed", counts.buckets)));
+    }
+    if counts.buckets_differing > 0 {
+        let buckets = count(counts.buckets_differing, "bucket");
+        let text =
+            format!("in {buckets}, versioning, object lock or the default retention could not be put back");
+        lines.push(labelled("warning", &text));
+    }
+    lines
+}
+
+/// The arguments and the results of a task, if it is a restore.
+pub(crate) fn result_json(task: &wire::Task) -> Option<Value> {
+    let restore = task.restore.as_ref()?;
+    let counts = task.restored.as_ref().and_then(|progress| progress.counts.clone()).unwrap_or_default();
+    Some(json!({
+        "as_of_ms": restore.as_of_ms, "remove_newer": restore.removes_newer, "unlocks": restore.unlocks,
+        "into": (!restore.into.is_empty()).then_some(&restore.into), "counts": counts_json(&counts),
+    }))
+}
+
+/// `2 keys, such as "share/a", "share/b"`.
+pub(crate) fn newer_keys(counts: &wire::RestoreCounts) -> String {
+    let (keys, examples) =
+        (count(counts.newer_keys, "key"), counts.newer_examples.iter().map(quoted).collect::<Vec<_>>());
+    if examples.is_empty() { keys } else { format!("{keys}, such as {}", examples.join(", ")) }
+}
+
+/// The same lines describe a plan and a result.
+fn counts_text(restore: &wire::Restore, counts: &wire::RestoreCounts) -> Vec<String> {
+    let line = |label: &str, number: u64, text: String| (number > 0).then(|| labelled(label, &text));
+    let (objects, older) = (count(counts.objects, "object"), count(counts.older_versions, "older version"));
+    let newer = if restore.removes_newer { "" } else { "; only --remove-newer deletes them" };
+    let lines = [
+        Some(labelled("restores", &format!("{objects} with {}, and {older}", size(counts.bytes)))),
+        line("tags", counts.tags, format!("of {}", count(counts.tags, "version"))),
+        line("locks", counts.locks, format!("of {}", count(counts.locks, "version"))),
+        line(
+            if restore.removes_newer { "removes" } else { "keeps" },
+            counts.newer_keys,
+            format!("{}, which did not exist then{newer}", newer_keys(counts)),
+        ),
+        line(
+            "deletes",
+            counts.removed_versions,
+            format!("{}, with a grace period", count(counts.removed_versions, "newer version")),
+        ),
+        line("unlocks", counts.unlocked, format!("later locks and default retentions: {}", counts.unlocked)),
+        line("keeps", counts.locks_kept, format!("later locks on {}", count(counts.locks_kept, "version"))),
+    ];
+    lines.into_iter().flatten().collect()
+}
+
+fn counts_json(counts: &wire::RestoreCounts) -> Value {
+    let examples: Vec<_> = counts.newer_examples.iter().map(|path| String::from_utf8_lossy(path)).collect();
+    json!({
+        "versions_read": counts.versions_read, "objects": counts.objects, "bytes": counts.bytes,
+        "older_versions": counts.older_versions, "newer_keys": counts.newer_keys, "newer_examples": examples,
+        "removed_versions": counts.removed_versions, "tags": counts.tags, "locks": counts.locks, "unlocked": counts.unlocked,
+        "locks_kept": counts.locks_kept, "buckets": counts.buckets, "buckets_differing": counts.buckets_differing,
+    })
+}
+
+fn name_of(change: &wire::BucketChange) -> &str {
+    change.then.as_ref().or(change.now.as_ref()).map_or("", |bucket| &bucket.name)
+}
+
+fn shortened(text: &str) -> String {
+    match text.char_indices().nth(SETTING_CHARS_MAX) {
+        Some((end, _)) => format!("{} … (--json shows all)", &text[..end]),
+        None => text.to_owned(),
+    }
+}

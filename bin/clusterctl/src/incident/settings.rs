@@ -1,0 +1,196 @@
+//! The settings of buckets as text, and `clusterctl bucket expiry`.
+
+use std::collections::BTreeMap;
+
+use anyhow::ensure;
+use proto::text::quoted;
+use proto::time::Period;
+use proto::{BucketName, wire};
+use serde_json::{Value, json};
+
+use crate::Session;
+use crate::output::{count, size, table};
+use crate::status::time;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ExpiryArguments {
+    /// Name of the bucket.
+    name: BucketName,
+    /// Remove the rule with this id.
+    #[arg(long, value_name = "ID")]
+    remove: Vec<String>,
+    /// Remove all rules.
+    #[arg(long, conflicts_with = "remove")]
+    remove_all: bool,
+}
+
+/// Removes the expiry rules that are named, and prints the others.
+pub(crate) async fn expiry(session: &Session, arguments: &ExpiryArguments) -> anyhow::Result<()> {
+    let ExpiryArguments { name, remove, remove_all } = arguments;
+    let bucket = session.tenant().await?.bucket(name.clone());
+    let rules = bucket.settings().await?.expiry;
+    for id in remove {
+        let is_known = rules.iter().any(|rule| rule.id == *id);
+        ensure!(is_known, "there is no rule {}: see `clusterctl bucket expiry {name}`", quoted(id));
+    }
+    let (removed, rules): (Vec<_>, Vec<_>) =
+        rules.into_iter().partition(|rule| *remove_all || remove.contains(&rule.id));
+    if !removed.is_empty() {
+        let expiry = Some(wire::ExpiryRules { rules: rules.clone() });
+        bucket.set(wire::SetBucket { expiry, ..Default::default() }).await?;
+    }
+    let list = |rules: &[wire::ExpiryRule]| rules.iter().map(rule_json).collect::<Value>();
+    session.format.print(
+        &json!({ "bucket": name.as_str(), "rules": list(&rules), "removed": list(&removed) }),
+        || {
+            let row = |rule: &wire::ExpiryRule| vec![rule.id.clone(), selection(rule), effect(rule)];
+            let left = match rules[..] {
+                [] => format!("bucket {name} has no expiry rules"),
+                _ => table(&["rule", "applies to", "deletes"], &[], rules.iter().map(row).collect()),
+            };
+            if removed.is_empty() {
+                left
+            } else {
+                format!("removed {}\n{left}", count(removed.len() as u64, "rule"))
+            }
+        },
+    );
+    Ok(())
+}
+
+fn rule_json(rule: &wire::ExpiryRule) -> Value {
+    let given = |ms: u64| (ms != 0).then_some(ms);
+    json!({
+        "id": rule.id, "enabled": !rule.is_off, "prefix": String::from_utf8_lossy(&rule.prefix), "tags": rule.tags,
+        "larger_than": rule.larger_than, "smaller_than": rule.smaller_than, "after_ms": given(rule.after_ms),
+        "from_ms": given(rule.from_ms), "markers": rule.markers, "older_after_ms": given(rule.older_after_ms),
+        "older_kept": rule.older_kept, "uploads_after_ms": given(rule.uploads_after_ms),
+    })
+}
+
+/// The parts that are present, or `otherwise`.
+fn joined(parts: impl IntoIterator<Item = Option<String>>, separator: &str, otherwise: &str) -> String {
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    if parts.is_empty() { otherwise.to_owned() } else { parts.join(separator) }
+}
+
+fn tags_text(tags: &BTreeMap<String, String>) -> String {
+    joined(
+        tags.iter().map(|(name, value)| Some(format!("{} = {}", quoted(name), quoted(value)))),
+        ", ",
+        "none",
+    )
+}
+
+fn selection(rule: &wire::ExpiryRule) -> String {
+    let conditions = [
+        (!rule.prefix.is_empty()).then(|| format!("prefix {}", quoted(&rule.prefix))),
+        (!rule.tags.is_empty()).then(|| format!("tags {}", tags_text(&rule.tags))),
+        rule.larger_than.map(|bytes| format!("more than {bytes} bytes")),
+        rule.smaller_than.map(|bytes| format!("fewer than {bytes} bytes")),
+    ];
+    joined(conditions, ", ", "all keys")
+}
+
+fn effect(rule: &wire::ExpiryRule) -> String {
+    let after = |what: &str, ms: u64| (ms != 0).then(|| format!("{what} after {}", Period(ms).in_words()));
+    let kept =
+        if rule.older_kept == 0 { String::new() } else { format!(" except the newest {}", rule.older_kept) };
+    let effects = [
+        after("objects", rule.after_ms),
+        (rule.from_ms != 0).then(|| format!("objects from {}", time(rule.from_ms))),
+        after(&format!("older versions{kept}"), rule.older_after_ms),
+        rule.markers.then(|| "lone delete markers".to_owned()),
+        after("incomplete uploads", rule.uploads_after_ms),
+    ];
+    joined(effects, ", ", "nothing") + if rule.is_off { " (disabled)" } else { "" }
+}
+
+/// `"old" for prefix "logs/" deletes objects after 30 days`.
+pub(crate) fn rule_text(rule: &wire::ExpiryRule) -> String {
+    format!("{} for {} deletes {}", quoted(&rule.id), selection(rule), effect(rule))
+}
+
+fn cors_text(rule: &wire::CorsRule) -> String {
+    let wire::CorsRule { id, origins, methods, headers, exposed, max_age_s } = rule;
+    let list =
+        |name: &str, items: &[String]| (!items.is_empty()).then(|| format!("{name} {}", items.join(" ")));
+    let parts = [
+        (!id.is_empty()).then(|| quoted(id)),
+        list("origins", origins),
+        list("methods", methods),
+        list("headers", headers),
+        list("exposes", exposed),
+        max_age_s.map(|seconds| format!("cached for {seconds} s")),
+    ];
+    joined(parts, ", ", "")
+}
+
+/// The default retention of a bucket, if it has one.
+pub(crate) fn default_retention(bucket: &wire::Bucket) -> Option<wire::DefaultRetention> {
+    bucket.lock?.default_retention.filter(|default| default.mode() != wire::LockMode::None)
+}
+
+/// Each setting that a restore puts back, by name.
+fn settings(bucket: &wire::Bucket) -> [(&'static str, String); 10] {
+    let switch = |is_on: bool| if is_on { "on" } else { "off" }.to_owned();
+    let versioning = bucket.versioning().as_str_name().trim_start_matches("VERSIONING_").to_ascii_lowercase();
+    let wire::Quota { bytes, objects } = bucket.quota.unwrap_or_default();
+    let wire::PublicAccess { blocks_lists, ignores_lists, blocks_policies, is_restricted } =
+        bucket.public_access.unwrap_or_default();
+    let blocks = [
+        (blocks_lists, "BlockPublicAcls"),
+        (ignores_lists, "IgnorePublicAcls"),
+        (blocks_policies, "BlockPublicPolicy"),
+        (is_restricted, "RestrictPublicBuckets"),
+    ];
+    [
+        ("versioning", versioning),
+        ("object lock", switch(bucket.lock.is_some())),
+        ("default retention", default_retention(bucket).unwrap_or_default().to_string()),
+        ("expiry rules", joined(bucket.expiry.iter().map(|rule| Some(rule_text(rule))), "; ", "none")),
+        ("CORS rules", joined(bucket.cors.iter().map(|rule| Some(cors_text(rule))), "; ", "none")),
+        ("tags", tags_text(&bucket.tags)),
+        ("quota", joined([bytes.map(size), objects.map(|objects| count(objects, "object"))], ", ", "none")),
+        ("default encryption", switch(bucket.encrypts)),
+        (
+            "public access block",
+            joined(blocks.map(|(is_on, name)| is_on.then(|| name.to_owned())), ", ", "none"),
+        ),
+        ("owner enforced", switch(bucket.is_owner_enforced)),
+    ]
+}
+
+/// A setting that has changed.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Difference {
+    pub(super) setting: &'static str,
+    pub(super) then: String,
+    pub(super) now: String,
+}
+
+/// The settings that differ. A bucket that does not exist counts as one without settings.
+pub(super) fn differences(change: &wire::BucketChange) -> Vec<Difference> {
+    let [then, now] = [&change.then, &change.now].map(|bucket| settings(&bucket.clone().unwrap_or_default()));
+    let all = then.into_iter().zip(now).map(|((setting, then), (_, now))| Difference { setting, then, now });
+    all.filter(|difference| difference.then != difference.now).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::limits::DAY_MS;
+
+    use super::*;
+
+    /// Only the settings that differ are named, and a rule is shown with its conditions.
+    #[test]
+    fn changed_settings_are_named() {
+        let then = wire::Bucket { encrypts: true, objects: 7, ..Default::default() };
+        let rule =
+            wire::ExpiryRule { id: "x".into(), prefix: "a/".into(), after_ms: DAY_MS, ..Default::default() };
+        let now = wire::Bucket { expiry: vec![rule], objects: 0, ..then.clone() };
+        let found = differences(&wire::BucketChange { then: Some(then), now: Some(now) });
+        let now = r#""x" for prefix "a/" deletes objects after 1 day"#.to_owned();
+        assert_eq!(found, [Difference { setting: "expiry rules", then: "none".to_owned(), now }]);
+    }
+}
