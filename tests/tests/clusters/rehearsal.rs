@@ -1,0 +1,177 @@
+//! A ransomware attack on nearly full disks, and the recovery by the runbook of `docs/protection.md`.
+
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use cadoled::dev::{Access, Shape};
+use client::Bucket;
+use os::Host;
+use serde_json::{Value, json};
+use tests::program::{self, Said};
+use tests::{Content, Ledger, TestCluster, eventually, put, shape};
+
+/// The access key and the time of the runbook's example.
+const EXAMPLE_KEY: &str = "STOLEN-KEY";
+const EXAMPLE_TIME: &str = "2026-12-25T18:00:00+01:00";
+
+struct Rehearsal {
+    cluster: TestCluster,
+    endpoint: String,
+}
+
+impl Rehearsal {
+    async fn start() -> Self {
+        let cluster = TestCluster::make(Shape { disks: 1, ..shape() }).await;
+        cluster.limit_disks("32MiB");
+        cluster.start_again("all");
+        cluster.found().await;
+        let access = Access::open_or_make(cluster.path(), cluster.layout()).await.expect("an access key");
+        cluster.spawn(&access.gateway);
+        eventually("the gateway listens", async || access.is_served().then_some(())).await;
+        let variables = std::fs::read_to_string(&access.variables).expect("the variables");
+        let endpoint = variables.split_whitespace().find_map(|word| word.strip_prefix("AWS_ENDPOINT_URL="));
+        Self { endpoint: endpoint.expect("an endpoint").to_owned(), cluster }
+    }
+
+    fn json(&self, line: &str) -> Value {
+        self.cluster.run(&format!("--json {line}")).ok().json()
+    }
+
+    /// Runs a step of `tests/s3/ransomware.py` with an access key.
+    fn s3(&self, step: &str, key: &Value) -> Said {
+        let mut python = Command::new("python3");
+        python.env_clear().env("PATH", "/usr/bin:/bin").env("HOME", self.cluster.path());
+        python
+            .env("ENDPOINT", &self.endpoint)
+            .env("ACCESS_KEY", text(&key["id"]))
+            .env("SECRET_KEY", text(&key["secret"]));
+        python.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("s3"));
+        program::run(python.args(["-B", "ransomware.py", step]).arg(self.cluster.path().join("friday.json")))
+            .ok()
+    }
+
+    /// Puts objects of the other tenant until the disks are 70 % full.
+    async fn fill(&self, bucket: &Bucket<Host>) -> Ledger {
+        const OBJECT_BYTES: u64 = 1 << 20;
+        let admin = self.cluster.operator().await.admin();
+        let capacity: u64 =
+            admin.map().await.expect("a map").disks.iter().map(|disk| disk.capacity_bytes).sum();
+        // The profile stores 6 bytes for 4.
+        let missing = capacity * 70 / 100 * 4 / 6 - admin.status().await.expect("a status").object_bytes;
+        let mut ledger = Ledger::new();
+        for seed in 0..missing.div_ceil(OBJECT_BYTES) {
+            write(bucket, &mut ledger, &format!("old/{seed}"), Content::new(seed, OBJECT_BYTES)).await;
+        }
+        ledger
+    }
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().expect("a text")
+}
+
+async fn write(bucket: &Bucket<Host>, ledger: &mut Ledger, key: &str, content: Content) {
+    ledger.begin(key, content);
+    put(bucket, key, content).await.expect("the other tenant is never refused");
+    ledger.acknowledge(key, content);
+}
+
+/// The commands of the runbook's first block, without the name of the program.
+fn runbook() -> Vec<String> {
+    let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/protection.md"));
+    let page = page.expect("the page");
+    let (_, section) = page.split_once("## A stolen access key").expect("the runbook");
+    let block = section.split("```").nth(1).expect("its commands");
+    block.lines().filter_map(|line| line.strip_prefix("$ clusterctl ")).map(str::to_owned).collect()
+}
+
+/// An intruder destroys all he can. The alarm names his key, four commands undo everything, and another tenant notices nothing.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_attack_is_noticed_stopped_and_undone() {
+    let rehearsal = Rehearsal::start().await;
+    let cluster = &rehearsal.cluster;
+    cluster.run("tenant create dijon").ok();
+    cluster.run("tenant quota dijon --bytes 10MB").ok();
+    let [own, stolen] = [(); 2].map(|()| rehearsal.json("--tenant dijon s3 key add --preset full"));
+    rehearsal.s3("friday", &own);
+    let other = cluster.client("tenant/demo").await.tenant("demo".parse().expect("a name"));
+    let other = other.bucket(tests::BUCKET.parse().expect("a name"));
+    let mut ledger = rehearsal.fill(&other).await;
+    let is_over = Arc::new(AtomicBool::new(false));
+    let writer = tokio::spawn({
+        let (other, is_over) = (other.clone(), is_over.clone());
+        async move {
+            for seed in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+                write(&other, &mut ledger, &format!("new/{seed}"), Content::new(seed, 8_000)).await;
+                tokio::time::sleep(Duration::from_millis(200)).await;
+            }
+            ledger
+        }
+    });
+
+    let refusal = rehearsal.s3("attack", &stolen).out;
+    assert!(refusal.contains("no room for more deleted data"), "{refusal}");
+    let problems = cluster.problems();
+    let alarm = problems.iter().find(|problem| problem["code"] == "MASS_DELETION").expect("the alarm");
+    assert!(alarm.to_string().contains(text(&stolen["id"])), "{alarm}");
+    let incident = rehearsal.json("incident dijon");
+    assert_eq!(incident["actors"][0]["actor"]["access_key"], stolen["id"]);
+    let (_, time) = text(&incident["restore_earlier"]).rsplit_once(' ').expect("a time");
+    eprintln!("{}", cluster.run("incident dijon").ok().out);
+    cluster.run(&format!("--tenant dijon undelete share --as-of {time} --yes")).failed_with(&[
+        "READ-ME",
+        "after 1 day",
+        "clusterctl restore dijon",
+    ]);
+
+    let commands = runbook();
+    assert!((1..=4).contains(&commands.len()), "{commands:?}");
+    for command in commands {
+        let yes = if command.starts_with("restore") { " --yes" } else { "" };
+        let said = cluster
+            .run(&(command.replace(EXAMPLE_KEY, text(&stolen["id"])).replace(EXAMPLE_TIME, time) + yes))
+            .ok();
+        eprintln!("{command}\n{}{}", said.err, said.out);
+    }
+    rehearsal.s3("monday", &own);
+    assert!(cluster.problems().iter().all(|problem| problem["code"] != "MASS_DELETION"));
+    is_over.store(true, Ordering::Relaxed);
+    writer.await.expect("all its writes succeeded").check(&other, "after the attack").await;
+
+    purge_and_copy(&rehearsal, time).await;
+    limit_deletions(&rehearsal, text(&own["id"]));
+}
+
+/// A purge ends the refusal of writes. A copy of a bucket has the objects of that time.
+async fn purge_and_copy(rehearsal: &Rehearsal, time: &str) {
+    let copied =
+        rehearsal.json(&format!("restore dijon --as-of {time} --bucket archive --into evidence --yes"));
+    assert_eq!(copied["task"]["restore"]["counts"]["objects"], 2, "{copied}");
+    rehearsal.cluster.run("--tenant dijon object stat evidence/minutes").ok();
+    rehearsal.cluster.run("purge dijon").failed_with(&["destroys", "share", "--yes"]);
+    assert!(rehearsal.json("purge dijon --yes")["bytes"].as_u64() > Some(1_000_000));
+    let is_purged = async || (rehearsal.json("incident dijon")["deleted_versions"] == 0).then_some(());
+    eventually("the intruder's versions are purged", is_purged).await;
+    let plan = rehearsal.cluster.run(&format!("restore dijon --as-of {time} --dry-run")).ok().out;
+    assert!(plan.contains("are purged"), "{plan}");
+}
+
+/// The deletion that exceeds a tenant's limit is its last one.
+fn limit_deletions(rehearsal: &Rehearsal, key: &str) {
+    let run = |line: &str| rehearsal.cluster.run(&format!("--tenant dijon {line}"));
+    run(&format!("s3 key limit {key} --deleted-bytes 2MB")).ok();
+    run(&format!("s3 key suspend {key}")).ok();
+    let listed = &rehearsal.json("--tenant dijon s3 key ls")[0];
+    assert_eq!(listed["deleted_limit"], json!({ "bytes": 2_000_000, "versions": null, "then": "suspend" }));
+    assert!(listed["suspended_ms"].is_u64(), "{listed}");
+    assert_eq!(rehearsal.json("--tenant dijon bucket expiry share --remove town")["rules"], json!([]));
+    run("tenant limit dijon --deleted-versions 1").ok();
+    run("object rm share/letters/0").ok();
+    run("object rm share/letters/1").ok();
+    run("object rm share/letters/2").failed_with(&["frozen", "its limit"]);
+    run("purge dijon --yes").failed_with(&["frozen"]);
+    assert_eq!(rehearsal.json("thaw --all")["thawed"], json!(["dijon"]));
+}
