@@ -66,6 +66,7 @@ impl Founded {
         state.apply(Action::BeginProtection(wire::BeginProtection {
             grant_key: vec![7; 32].into(),
             grace_ms: GRACE_MS,
+            ..Default::default()
         }))?;
         Ok(state)
     }
