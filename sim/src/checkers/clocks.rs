@@ -1,5 +1,5 @@
-//! Cluster time never falls, and is never ahead of all metadata servers except one. So a single wrong clock cannot expire the
-//! grants of clients.
+//! Cluster time falls only to a time that a majority has signed, and is never ahead of all metadata servers except one. So a single
+//! wrong clock cannot expire the grants of clients.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +26,8 @@ const OTHERS: [FaultClass; 3] = [FaultClass::SwapMeta, FaultClass::MetaLost, Fau
 pub(super) struct Clocks {
     /// For each metadata server, the most that its clock has ever been ahead of virtual time.
     ahead: BTreeMap<MetaId, u64>,
-    /// The last entry of the log that was applied, and cluster time after it.
-    latest: (u64, Timestamp),
+    /// The last entry of the log that was applied, cluster time after it, and the time to which the clocks had last returned.
+    latest: (u64, Timestamp, Option<u64>),
 }
 
 impl Clocks {
@@ -51,21 +51,22 @@ impl Clocks {
         }
     }
 
-    /// Cluster time never decreases along the log.
+    /// Cluster time decreases along the log only when it returns with the clocks.
     fn check_order(&mut self, cluster: &Cluster, latest: &Metadata) {
         let (applied, time) = (latest.rows.applied, latest.machine.cluster_time());
-        let (applied_before, time_before) = self.latest;
+        let returned_ms = latest.machine.protection().returned.as_ref().map(|returned| returned.time_ms);
+        let (applied_before, time_before, returned_before_ms) = self.latest;
         if applied < applied_before {
             // The server with the latest entry has lost entries that it had not flushed.
             return;
         }
-        if time < time_before {
+        if time < time_before && returned_ms == returned_before_ms {
             let text = format!(
                 "{}: cluster time was {time_before} at entry {applied_before}, and is {time} at entry {applied}",
                 Invariant::ClusterTime
             );
             cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
         }
-        self.latest = (applied, time);
+        self.latest = (applied, time, returned_ms);
     }
 }

@@ -5,6 +5,7 @@
 //! actual stores, disks and messages, not the status that servers report.
 
 mod admin_states;
+pub(crate) mod attack;
 mod clocks;
 mod commands;
 mod convergence;
@@ -99,6 +100,42 @@ pub const TABLE: &[Checker] = &[
         "run/byzantine/",
     ),
     checker(
+        attack::FREEZE,
+        "from an acknowledged freeze to the thaw, only a restore changes the tenant, and none of its versions expires or is purged",
+        "operators need time to understand an attack",
+        "run/attack/model.rs",
+    ),
+    checker(
+        attack::LIMITS,
+        "the command that exceeds the limit on the losses of a tenant or an access key is its last one that loses a version",
+        "an attack at night must stop by itself",
+        "run/attack/model.rs",
+    ),
+    checker(
+        attack::GRACE,
+        "no deleted version is destroyed during its grace period, however full the disks are, unless operators have decided so; and a tenant with few deleted bytes is not refused for those of another",
+        "an intruder must not be able to destroy the originals by filling the disks",
+        "run/attack/model.rs, run/attack/clients.rs",
+    ),
+    checker(
+        attack::LOCKS,
+        "jumps of all clocks end locks and the lives of objects at most a day early, and the cluster works by the right time after the clocks have returned",
+        "a wrong source of time reaches all machines at once",
+        "run/attack/model.rs, run/attack/mod.rs",
+    ),
+    checker(
+        attack::RESTORE,
+        "after a restore to a point in time, each object, version, tag, lock and setting is as it was at that time, and has its bytes",
+        "the restore is the way back after an attack",
+        "run/attack/operators.rs",
+    ),
+    checker(
+        attack::SALVAGE,
+        "after a restore of the metadata, nothing expires, and only operators purge",
+        "the restored state lacks the locks, freezes and undeletes since the backup",
+        "run/attack/model.rs",
+    ),
+    checker(
         gateway::NAME,
         "an S3 gateway lists, reads and counts all versions like a small model of S3",
         "S3 clients rely on the rules of S3 for versions, delete markers and parts",
@@ -178,7 +215,7 @@ pub const TABLE: &[Checker] = &[
     ),
     checker(
         clocks::NAME,
-        "cluster time never falls, and is never ahead of all metadata servers but one",
+        "cluster time falls only when it returns with the clocks, and is never ahead of all metadata servers but one",
         "one wrong clock must not expire the grants of clients",
         "checkers/clocks.rs",
     ),

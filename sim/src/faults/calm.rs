@@ -256,8 +256,8 @@ async fn has_broken_disk(cluster: &Cluster, node: &NodeHost) -> bool {
 }
 
 /// Sets all wall clocks to a time at which every grant has expired, so that orphaned shards can be dropped. Called
-/// after the end of the load and after the last puts, because later writes have later grants. Cluster time never falls,
-/// so the new time is later than all earlier clock jumps.
+/// after the end of the load and after the last puts, because later writes have later grants. The new time is later than
+/// all earlier clock jumps, since cluster time does not follow small jumps back.
 pub fn leap(cluster: &Cluster) {
     let mut hosts: Vec<Host> = victims::everybody(cluster);
     hosts.push(cluster.operator_host().clone());

@@ -2,8 +2,8 @@
 
 use super::fault::{Fault, Outcome};
 use super::{
-    admin, clocks, damage, losses, metas, moves, network, operators, power, processes, requests, storage,
-    stores,
+    admin, clocks, damage, losses, metas, moves, network, operators, power, processes, requests, restores,
+    storage, stores,
 };
 use crate::world::fault_class::FaultClass;
 
@@ -66,8 +66,10 @@ fn perform(fault: &Fault<'_>) -> Outcome {
         FaultClass::RudeClient => requests::rude_client(fault),
         FaultClass::OldWork => requests::old_work(fault),
         FaultClass::OddAnswers => requests::odd_answers(fault),
-        // A Byzantine run tells its own lies.
-        FaultClass::LyingMeta => Outcome::Nobody,
+        // These runs have their own attackers.
+        FaultClass::LyingMeta | FaultClass::Ransomware => Outcome::Nobody,
+        FaultClass::AllClocksJump => clocks::jump_all(fault),
+        FaultClass::MetaRestore => restores::restore(fault),
         FaultClass::Ambush => power::ambush(fault),
         FaultClass::LogDamage => damage::log(fault),
         FaultClass::IndexLost => stores::index_lost(fault),

@@ -4,6 +4,7 @@
 //! that does not flush, a store that loses rows) or by changing messages on the network, so that the production code
 //! stays unchanged. `sim/planted.txt` contains the seed that finds each bug.
 
+mod attack;
 mod hardware;
 mod log;
 mod tasks;
@@ -19,6 +20,7 @@ use proto::wire::response::Result as Reply;
 use simhost::Stream;
 
 use crate::world::cluster::Cluster;
+use crate::world::fault_class::FaultClass::{self, AllClocksJump, MetaRestore, PowerAll, Ransomware};
 use crate::world::process::lock;
 use crate::world::traffic::Mutation;
 
@@ -29,6 +31,8 @@ pub struct Plant {
     /// The simulated mistake.
     pub meaning: &'static str,
     mechanism: Mechanism,
+    /// The classes of faults that are enabled with the bug, whatever the seed says.
+    needs: &'static [FaultClass],
 }
 
 /// The implementation of a planted bug.
@@ -346,10 +350,76 @@ pub const ALL: &[Plant] = &[
         "nodes accept the certificate of a removed metadata server",
         Mechanism::Guard(DisabledGuard::FormerMemberCounts),
     ),
+    plant(
+        "freeze-forgotten",
+        "a metadata server does not store a freeze",
+        Mechanism::Hardware(attack::freeze_forgotten),
+    )
+    .needing(&[Ransomware]),
+    plant(
+        "tenant-limit-late",
+        "the limit of a tenant acts only at twice its value",
+        Mechanism::Request(attack::tenant_limit_late),
+    )
+    .needing(&[Ransomware]),
+    plant(
+        "key-limit-late",
+        "the limit of an access key acts only at twice its value",
+        Mechanism::Request(attack::key_limit_late),
+    )
+    .needing(&[Ransomware]),
+    plant(
+        "refusal-forgotten",
+        "a metadata server that restarts purges early again",
+        Mechanism::Hardware(attack::refusal_forgotten),
+    )
+    .needing(&[Ransomware, PowerAll]),
+    plant(
+        "all-tenants-refused",
+        "the deleted bytes of one tenant stop the writes of all",
+        Mechanism::Reply(attack::all_tenants_refused),
+    )
+    .needing(&[Ransomware]),
+    plant(
+        "tags-not-remembered",
+        "the history of a version does not have its earlier tags",
+        Mechanism::Hardware(attack::tags_not_remembered),
+    )
+    .needing(&[Ransomware]),
+    plant(
+        "newer-versions-stay",
+        "a restore keeps the newer versions that it should remove",
+        Mechanism::Request(attack::newer_versions_stay),
+    )
+    .needing(&[Ransomware]),
+    plant(
+        "jumps-end-protection",
+        "followers take a jump of all clocks for time that has passed",
+        Mechanism::Request(attack::jumps_end_protection),
+    )
+    .needing(&[Ransomware, AllClocksJump]),
+    plant(
+        "time-stays-ahead",
+        "a server signs no time before one that it has signed",
+        Mechanism::Reply(attack::time_stays_ahead),
+    )
+    .needing(&[Ransomware, AllClocksJump]),
+    plant(
+        "salvage-unprotected",
+        "restored metadata do not say that they were restored",
+        Mechanism::Hardware(attack::salvage_unprotected),
+    )
+    .needing(&[Ransomware, MetaRestore]),
 ];
 
 const fn plant(name: &'static str, meaning: &'static str, mechanism: Mechanism) -> Plant {
-    Plant { name, meaning, mechanism }
+    Plant { name, meaning, mechanism, needs: &[] }
+}
+
+impl Plant {
+    const fn needing(self, needs: &'static [FaultClass]) -> Self {
+        Self { needs, ..self }
+    }
 }
 
 /// The state of a planted bug that changes messages.
@@ -364,6 +434,10 @@ pub struct BugState {
     command_id: Option<Bytes>,
     /// The encryption of the parts that gateways have listed, by upload and number.
     listed: BTreeMap<(Bytes, u32), Option<messages::Encryption>>,
+    /// The last refusal for too many deleted bytes.
+    refusal: Option<messages::Failure>,
+    /// The latest time that a server has signed.
+    signed_ms: u64,
 }
 
 /// A planted bug that changes messages.
@@ -414,6 +488,8 @@ pub fn install(cluster: &Arc<Cluster>, name: Option<&str>) {
         whole_slots: BTreeMap::new(),
         command_id: None,
         listed: BTreeMap::new(),
+        refusal: None,
+        signed_ms: 0,
     };
     if let Some(tap) = lock(&cluster.traffic).as_ref() {
         tap.mutate(Box::new(MessageBug { mechanism: &plant.mechanism, memory }));
@@ -426,4 +502,9 @@ pub(crate) fn disabled_guard(name: Option<&str>) -> Option<DisabledGuard> {
         Mechanism::Guard(disabled_guard) => Some(disabled_guard),
         _ => None,
     }
+}
+
+/// The classes of faults without which a planted bug cannot show.
+pub(crate) fn needed_faults(name: Option<&str>) -> &'static [FaultClass] {
+    ALL.iter().find(|plant| Some(plant.name) == name).map_or(&[], |plant| plant.needs)
 }

@@ -15,8 +15,9 @@
 //!    acknowledged since the damage.
 //! 8. Audit: every object and every disk is read, and everything is checked.
 //!
-//! A run with a lying metadata server has other phases: see `byzantine`.
+//! A run with a lying metadata server has other phases: see `byzantine`. So has an attack on a tenant: see `attack`.
 
+mod attack;
 mod byzantine;
 mod options;
 pub mod rehearsal;
@@ -25,6 +26,8 @@ pub mod speed;
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::wire::OnFullDisks;
+use proto::wire::change_request::Change;
 use simhost::{Stuck, World, WorldOptions};
 
 use crate::checkers::{self, tap};
@@ -33,8 +36,9 @@ use crate::load::{self, gateway};
 use crate::plants;
 use crate::world::cluster::Cluster;
 use crate::world::fault_class::FaultClass;
+use crate::world::process::lock;
 use crate::world::verdict::{Kind, Report, millis};
-use crate::world::{logs, probes};
+use crate::world::{logs, oracle, probes};
 
 pub use options::{HEALING_LIMIT, RunOptions, VARIED};
 
@@ -53,6 +57,8 @@ pub fn run(options: &RunOptions, story: simhost::TraceOutput) -> Report {
     let cluster = Cluster::build(&world, plan);
     let ended = if cluster.plan.is_byzantine() {
         world.run(RUN_LIMIT, byzantine::run(cluster.clone(), options.clone()))
+    } else if cluster.plan.is_attack() {
+        world.run(RUN_LIMIT, attack::run(cluster.clone(), options.clone()))
     } else {
         tap::install(&cluster);
         plants::install(&cluster, options.plant.as_deref());
@@ -67,9 +73,16 @@ pub fn run(options: &RunOptions, story: simhost::TraceOutput) -> Report {
 /// The plan of the seed, changed by the options.
 pub fn plan_of(options: &RunOptions) -> crate::world::plan::Plan {
     let mut plan = crate::world::plan::Plan::draw(options.seed, options.beyond);
-    for class in &options.with {
+    let with = [&options.with, plants::needed_faults(options.plant.as_deref())].concat();
+    for class in &with {
         let pace = plan.faults.entry(*class).or_insert(PACE);
         *pace = PACE.min(*pace);
+    }
+    if with.iter().any(|class| class.is_of_attack()) {
+        plan.faults.insert(FaultClass::Ransomware, PACE);
+        plan.faults.remove(&FaultClass::LyingMeta);
+    } else if options.plant.is_some() || options.beyond || !with.is_empty() {
+        plan.faults.remove(&FaultClass::Ransomware);
     }
     plan.faults.retain(|class, _| !options.without.contains(class));
     if plants::disabled_guard(options.plant.as_deref()).is_some() {
@@ -79,6 +92,10 @@ pub fn plan_of(options: &RunOptions) -> crate::world::plan::Plan {
     }
     if plan.is_byzantine() {
         byzantine::adapt(&mut plan);
+    } else if plan.is_attack() {
+        attack::adapt(&mut plan);
+    } else {
+        plan.faults.retain(|class, _| !class.is_of_attack());
     }
     if let Some(most) = options.operations_max {
         plan.load.operations_max = plan.load.operations_max.min(most);
@@ -90,7 +107,7 @@ async fn phases(cluster: Arc<Cluster>, options: RunOptions) {
     let world = cluster.world.clone();
     world.event(None, "phase", &[1], || format!("founding: {:?}", cluster.plan));
     checkers::settings(&cluster).await;
-    if let Err(error) = cluster.found().await {
+    if let Err(error) = found(&cluster).await {
         cluster.findings.report(&world, Kind::Liveness, "founding", error);
         return;
     }
@@ -119,6 +136,17 @@ async fn phases(cluster: Arc<Cluster>, options: RunOptions) {
     checkers::audit(&cluster).await;
 }
 
+/// Founds a cluster that purges early when its disks are full, so that the load goes on. Attacks test the refusal of writes.
+async fn found(cluster: &Cluster) -> Result<(), String> {
+    cluster.found().await?;
+    if oracle::latest(cluster).is_some_and(|latest| latest.machine.has_ledgers()) {
+        let change = Change::OnFullDisks(OnFullDisks::PurgeEarly.into());
+        let chosen = async { cluster.admin().await?.request_change(change).await };
+        chosen.await.map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
 fn judge_end(cluster: &Cluster, ended: Result<(), Stuck>) {
     let findings = &cluster.findings;
     match ended {
@@ -137,7 +165,8 @@ fn report(cluster: &Cluster, options: &RunOptions) -> Report {
     let world = &cluster.world;
     let (hash, events) = world.trace_hash();
     let findings = cluster.findings.all();
-    let (operations, acknowledged) = load::counts(cluster);
+    let (operations, acknowledged) =
+        if cluster.plan.is_attack() { *lock(&cluster.attack_operations) } else { load::counts(cluster) };
     Report {
         seed: options.seed,
         planted: options.plant.clone(),

@@ -85,6 +85,8 @@ pub struct Cluster {
     pub findings: Findings,
     /// The operations of all clients.
     pub ledger: Mutex<Ledger>,
+    /// Number of all operations of an attack, and of the acknowledged ones. The ledger does not record them.
+    pub(crate) attack_operations: Mutex<(u64, u64)>,
     metas: Mutex<Vec<Arc<MetaHost>>>,
     nodes: Mutex<Vec<Arc<NodeHost>>>,
     clients: Mutex<Vec<Process>>,
@@ -131,6 +133,7 @@ impl Cluster {
             plan,
             findings: Findings::default(),
             ledger: Mutex::default(),
+            attack_operations: Mutex::default(),
             metas: Mutex::default(),
             nodes: Mutex::default(),
             clients: Mutex::default(),
@@ -235,6 +238,7 @@ impl Cluster {
         options.raft.snapshot_every_entries = tunables.snapshot_every;
         options.raft.entries_kept = tunables.snapshot_every;
         options.first_grace = tunables.grace;
+        options.restore_step_versions = tunables.restore_step_versions;
         options.expiry_every = EXPIRY_EVERY;
         options.follower_reads = tunables.follower_reads;
         options.page_bytes = tunables.page_bytes;

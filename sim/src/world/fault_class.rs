@@ -137,12 +137,28 @@ classes! {
     OddAnswers = "odd-answers",
     /// One metadata server lies. The run then has the phases of `run/byzantine`.
     LyingMeta = "lying-meta",
+    /// An intruder attacks a tenant, and operators stop and undo the attack. The run then has the phases of `run/attack`.
+    Ransomware = "ransomware",
+    /// The clocks of all machines jump by days or years, and return. Only in runs with `ransomware`.
+    AllClocksJump = "all-clocks-jump",
+    /// The metadata servers lose their disks, and an operator restores an earlier state. Only in runs with `ransomware`.
+    MetaRestore = "meta-restore",
 }
 
 impl FaultClass {
     /// Returns true if the class neither destroys nor stops anything. Most runs have such classes.
     pub(crate) fn is_mild(self) -> bool {
         matches!(self, Self::MoveSlots | Self::LateRequests | Self::RudeClient | Self::OldWork)
+    }
+
+    /// Returns true if only the checkers of an attack apply after faults of this class.
+    pub(crate) fn is_of_attack(self) -> bool {
+        matches!(self, Self::Ransomware | Self::AllClocksJump | Self::MetaRestore)
+    }
+
+    /// Returns true if the class selects a kind of run, and has no faults of its own.
+    pub(crate) fn is_kind_of_run(self) -> bool {
+        matches!(self, Self::LyingMeta | Self::Ransomware)
     }
 
     /// Returns true if operators do this to the disks of a cluster that may be healthy.

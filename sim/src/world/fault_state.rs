@@ -31,6 +31,10 @@ pub struct FaultState {
     pub(crate) orders: AtomicU64,
     /// The connection of the operators.
     pub(crate) admin: Mutex<Option<Caller<SimEnv>>>,
+    /// The jumps of all clocks.
+    pub(crate) clocks: Mutex<ClockJumps>,
+    /// The restores of the metadata.
+    pub(crate) restores: Mutex<Restores>,
     calm: AtomicBool,
     counts: Mutex<BTreeMap<String, u64>>,
 }
@@ -53,6 +57,26 @@ pub(crate) struct Membership {
     pub(crate) voters: BTreeSet<MetaId>,
     /// The initial voters, which the configuration of nodes and clients names.
     pub(crate) founders: BTreeSet<MetaId>,
+}
+
+/// The jumps of all clocks together.
+#[derive(Default)]
+pub(crate) struct ClockJumps {
+    /// The present error of all clocks.
+    pub(crate) error_ms: i64,
+    /// Number of jumps so far.
+    pub(crate) count: u64,
+}
+
+/// The restores of the metadata. There is one at a time.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Restores {
+    /// An operator has begun a backup that will be restored.
+    pub(crate) busy: bool,
+    /// The servers have lost their disks, and the restore is not complete.
+    pub(crate) is_down: bool,
+    /// Number of times that the servers have lost their disks.
+    pub(crate) count: u64,
 }
 
 impl FaultState {

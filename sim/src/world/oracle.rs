@@ -118,7 +118,7 @@ impl Metadata {
     /// Returns true if the extent can no longer be committed. Until then, its shards may be on disks without a commit.
     /// Grants of a leader whose clock was ahead end later.
     pub fn grant_is_over(&self, extent: ExtentId) -> bool {
-        extent.granted().as_millis().saturating_add(GRANT_MS) < self.machine.cluster_time().as_millis()
+        extent.granted().as_millis().saturating_add(GRANT_MS) < self.machine.orphan_time().as_millis()
     }
 
     /// Number of stripes of the extent.

@@ -142,6 +142,8 @@ pub struct Tunables {
     pub extent_stripes_max: u64,
     /// How long deleted objects can be restored.
     pub grace: Duration,
+    /// The versions that one step of a restore handles; 0 for the default.
+    pub restore_step_versions: u32,
     /// True if clients read from followers, too.
     pub follower_reads: bool,
     /// The bytes of a page of the map or of the status.
@@ -285,6 +287,7 @@ impl Plan {
                 shard_timeout: Duration::from_secs(4),
                 extent_stripes_max: u64::MAX,
                 grace: Duration::ZERO,
+                restore_step_versions: 0,
                 follower_reads: false,
                 page_bytes: PAGE_BYTES,
                 delete_objects_per_s: 5_000,
@@ -298,6 +301,11 @@ impl Plan {
     /// Whether a metadata server lies in this run.
     pub fn is_byzantine(&self) -> bool {
         self.faults.contains_key(&FaultClass::LyingMeta)
+    }
+
+    /// Whether a tenant is attacked in this run.
+    pub fn is_attack(&self) -> bool {
+        self.faults.contains_key(&FaultClass::Ransomware)
     }
 
     /// Number of nodes at the beginning.
@@ -429,6 +437,7 @@ impl Tunables {
             queue_max: [1, 3, 4_096, 4_096][stream.fork("queues").index(4)],
             scrubs_late: stream.fork("hours").chance(50_000),
             grace: Duration::from_secs([0, 1, 5, 20][stream.fork("grace").index(4)]),
+            restore_step_versions: [1, 3, 10, 0][stream.fork("restores").index(4)],
             follower_reads: stream.fork("followers").chance(400_000),
             page_bytes: [1_000, 4_000, PAGE_BYTES][stream.fork("pages").index(3)],
             delete_objects_per_s: [0, 20, 5_000][stream.fork("deletions").index(3)],
@@ -482,6 +491,12 @@ const OPERATOR_SHARE_PPM: u32 = 350_000;
 /// The share of runs that are sieges, in a million.
 const BYZANTINE_PPM: u32 = 100_000;
 
+/// The share of the other runs in which a tenant is attacked, in a million.
+const ATTACK_PPM: u32 = 200_000;
+
+/// The share of these runs that have each class of faults that is only for them, in a million.
+const ATTACK_FAULT_PPM: u32 = 350_000;
+
 /// Enables random classes, each with its own interval.
 fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
     let share = [100_000, 300_000, 500_000][stream.index(3)];
@@ -491,7 +506,15 @@ fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
         let (share, pace) =
             if class.is_mild() { (share.max(MILD_SHARE_PPM), pace / 2) } else { (share, pace) };
         let share = if class.is_by_operator() { share.max(OPERATOR_SHARE_PPM) } else { share };
-        if stream.chance(if class == FaultClass::LyingMeta { BYZANTINE_PPM } else { share }) {
+        let share = match class {
+            FaultClass::LyingMeta => BYZANTINE_PPM,
+            FaultClass::Ransomware if faults.contains_key(&FaultClass::LyingMeta) => 0,
+            FaultClass::Ransomware => ATTACK_PPM,
+            _ if class.is_of_attack() && !faults.contains_key(&FaultClass::Ransomware) => 0,
+            _ if class.is_of_attack() => ATTACK_FAULT_PPM,
+            _ => share,
+        };
+        if stream.chance(share) {
             faults.insert(class, pace);
         }
     }

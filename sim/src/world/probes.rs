@@ -185,6 +185,21 @@ pub const ALL: &[(&str, &str)] = &[
     ("a liar removed the members", "all but itself"),
     ("a liar sent an invented snapshot", "which was refused"),
     ("a cluster recovered from a siege", "all objects were restored and read, without the liar"),
+    ("the metadata were restored from a backup", "during an attack"),
+    ("the metadata went on from the last server", "during an attack"),
+    ("a frozen tenant tried to write", "and was refused"),
+    ("a tenant had too many deleted bytes", "and its put was refused"),
+    ("a tenant exceeded its limit on losses", "by the count of the model"),
+    ("an access key exceeded its limit on losses", "by the count of the model"),
+    ("an intruder deleted a bucket", "after all its versions"),
+    ("the rule of an intruder deleted a version", "by expiry"),
+    ("a grace period ended during an attack", "in a run with a short one"),
+    ("full disks ended a grace period", "operators had chosen `purge-early`"),
+    ("operators purged the deleted versions of a tenant", "with a signed change"),
+    ("the leader died during a restore", "between two steps of the task"),
+    ("a restored tenant was compared with its past", "the checker of restores had something to do"),
+    ("operators set cluster time back", "it had not returned with the clocks"),
+    ("a cluster worked by the right time again", "after a jump of all clocks"),
 ];
 
 /// Constant log messages of the production code, each with its rare situation.

@@ -1,11 +1,12 @@
 //! Runs of seeds that once found bugs, and tests of the simulator itself.
 
 use sim::run::{RunOptions, run};
+use sim::world::fault_class::FaultClass;
 use sim::world::verdict::{Kind, Report};
 use simhost::TraceOutput;
 
 fn run_seed(seed: u64, plant: Option<&str>) -> Report {
-    let without = vec![sim::world::fault_class::FaultClass::LyingMeta];
+    let without = vec![FaultClass::LyingMeta, FaultClass::Ransomware];
     let options = RunOptions { seed, plant: plant.map(str::to_owned), without, ..RunOptions::default() };
     run(&options, TraceOutput::Off)
 }
@@ -67,8 +68,9 @@ fn seeds_repeat() {
 /// Skipped faults and operations do not occur.
 #[test]
 fn options_leave_out() {
+    let (operations_max, without) = (Some(10), vec![FaultClass::Ransomware]);
     let options =
-        RunOptions { seed: 3, operations_max: Some(10), faults_max: Some(0), ..RunOptions::default() };
+        RunOptions { seed: 3, operations_max, faults_max: Some(0), without, ..RunOptions::default() };
     let report = run(&options, TraceOutput::Off);
     assert!(report.findings.is_empty(), "{:?}", report.findings);
     let whole = run_seed(3, None);

@@ -1,4 +1,4 @@
-//! Invented commands about the existing nodes, disks, groups and tasks.
+//! Invented commands about the existing nodes, disks, groups, tasks and tenants.
 
 use bytes::Bytes;
 use meta::state::MetaState;
@@ -30,7 +30,7 @@ pub(super) fn command(machine: &MetaState, now: Timestamp, draws: &Stream) -> wi
     let task = || any(machine.tasks().all().map(|task| task.id), draws);
     let command_id = CommandId::new(now, draws.u128()).to_wire();
     let reason = ["", "worn out"][draws.index(2)].to_owned();
-    let action = match draws.below(18) {
+    let action = match draws.below(22) {
         0..=2 => Action::BeginTask(begin(node(), disk(), [0, disk()][draws.index(2)], command_id, draws)),
         3 => Action::SetTask(wire::SetTask {
             id: task(),
@@ -56,6 +56,7 @@ pub(super) fn command(machine: &MetaState, now: Timestamp, draws: &Stream) -> wi
             ..Default::default()
         }),
         kind @ 12..=16 => of_tenant(kind, command_id, draws),
+        17..=20 => of_incident(machine, now, command_id, draws),
         _ => Action::RegisterNode(registration(machine, node(), draws)),
     };
     wire::Command { proposed_ms: now.as_millis(), action: Some(action), ..Default::default() }
@@ -102,6 +103,29 @@ fn of_tenant(kind: u64, command_id: Bytes, draws: &Stream) -> Action {
             }],
             uploads: draws.chance(300_000).then_some(command_id).into_iter().collect(),
         }),
+    }
+}
+
+/// A command that stops or undoes an attack on a tenant.
+fn of_incident(machine: &MetaState, now: Timestamp, command_id: Bytes, draws: &Stream) -> Action {
+    let tenant = any(machine.ledgers().map(|ledger| ledger.tenant.clone()), draws);
+    let restoring = machine.tasks().all().find(|task| task.restore.is_some() && task.state() == wire::TaskState::Running);
+    match (draws.below(8), restoring) {
+        (0, _) => Action::Freeze(wire::Freeze { tenant, command_id }),
+        (1, _) => Action::Thaw(wire::Thaw { tenant, command_id }),
+        (2, _) => {
+            let limit = Some(wire::LossLimit { versions: Some(draws.below(10)), ..Default::default() });
+            Action::SetLossRules(wire::SetLossRules { tenant, command_id, limit, ..Default::default() })
+        }
+        (_, Some(task)) => {
+            Action::ContinueRestore(wire::ContinueRestore { task: task.id, versions_max: [0, 5][draws.index(2)] })
+        }
+        (_, None) => {
+            let as_of_ms = now.as_millis().saturating_sub(draws.skewed(1, 30_000));
+            let (removes_newer, unlocks) = (draws.chance(500_000), draws.chance(500_000));
+            let restore = Some(wire::Restore { tenant, as_of_ms, removes_newer, unlocks, ..Default::default() });
+            Action::BeginRestore(wire::BeginRestore { restore, command_id, ..Default::default() })
+        }
     }
 }
 
