@@ -119,6 +119,7 @@ impl<E: Env> Leader<E> {
                     let is_rest = limit < ATTEMPT_MIN && matches!(error, CallError::TimedOut { .. });
                     let next = attempts.after(&address, &error, servers);
                     if next == Next::GiveUp {
+                        self.check_time(&target, &error, deadline).await;
                         return Err(error);
                     }
                     debug!(%error, call = calls::rule(&call).name, "metadata call repeated");
@@ -250,6 +251,23 @@ impl<E: Env> Leader<E> {
                 known.leader = Some(address.to_owned());
                 known.learn_time(reply.cluster_time_ms, now);
             }
+        }
+    }
+
+    /// Learns cluster time anew from a leader that may have refused a command for the time in its id. A refusal does not tell the
+    /// time, so after a jump of the clocks, a client that sends only commands would be refused for ever.
+    async fn check_time(&self, leader: &Target, error: &CallError, deadline: Monotonic) {
+        let CallError::Failed(Failure {
+            code: ErrorCode::InvalidRequest | ErrorCode::CommandExpired, ..
+        }) = error
+        else {
+            return;
+        };
+        let clock = self.caller.env().clock();
+        let (call, limit) = (Call::ClusterInfo(wire::ClusterInfo {}), deadline.since(clock.now()));
+        match self.caller.call(leader, call, Vec::new(), limit.min(MEMBERS_TIMEOUT)).await {
+            Ok(reply) => self.known().learn_time(reply.cluster_time_ms, clock.now()),
+            Err(error) => debug!(%error, "cluster time not refreshed"),
         }
     }
 

@@ -40,7 +40,7 @@ struct Arguments {
     /// The number of objects, such as 1e7. Each takes about 250 bytes of the disk.
     #[arg(long, default_value = "1e6", value_parser = number)]
     objects: u64,
-    /// The measurements; without this, all but `versions`.
+    /// The measurements; without this, all but `restore` and `versions`.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Part>,
     /// The length of each measurement under load.
@@ -69,6 +69,8 @@ enum Part {
     CatchUp,
     /// A tenant with a tenth of the objects is deleted under load.
     Deletion,
+    /// A client deletes a tenth of the objects, and their tenant is restored under load.
+    Restore,
     /// The sizes of replies at 290, 1800 and 18 000 disks.
     Replies,
     /// Listings beside older versions, and an upload of 10 000 parts.
@@ -79,7 +81,7 @@ enum Part {
 
 impl Arguments {
     fn wants(&self, part: Part) -> bool {
-        self.only.contains(&part) || self.only.is_empty() && part != Part::Versions
+        self.only.contains(&part) || self.only.is_empty() && ![Part::Restore, Part::Versions].contains(&part)
     }
 
     fn length(&self) -> Duration {

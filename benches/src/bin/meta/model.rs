@@ -19,7 +19,7 @@ const BUCKETS: u64 = (TENANTS * BUCKETS_OF_TENANT) as u64;
 pub(crate) const DISK_BYTES: u64 = 16_000_000_000_000;
 const PROFILE: &str = "rs-4-2";
 /// The grace of deleted versions is short, so that a measurement sees them purged.
-const GRACE_MS: u64 = 5_000;
+pub(crate) const GRACE_MS: u64 = 5_000;
 
 /// A state without objects, which is only in memory.
 pub(crate) struct Founded {

@@ -10,7 +10,7 @@ use env::Clock;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use os::CredentialPaths;
 use os::clock::OsClock;
-use proto::limits::LIST_PAGE_MAX;
+use proto::limits::{DAY_MS, LIST_PAGE_MAX};
 use proto::wire;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::task::JoinSet;
@@ -23,8 +23,8 @@ use crate::server::{self, SECOND_ADDRESS, Server};
 use crate::{Arguments, Part, fill};
 
 /// The parts in their order. A part may leave the server with more to do, so the larger changes come last.
-pub(crate) const WITH_SERVER: [Part; 5] =
-    [Part::Load, Part::Connections, Part::Questions, Part::Deletion, Part::CatchUp];
+pub(crate) const WITH_SERVER: [Part; 6] =
+    [Part::Load, Part::Connections, Part::Questions, Part::Restore, Part::Deletion, Part::CatchUp];
 /// Commits at a time, when their highest rate is measured.
 const COMMITS_AT_ONCE: usize = 64;
 const CONNECTIONS: usize = 2_000;
@@ -82,6 +82,7 @@ pub(crate) async fn run(arguments: &Arguments) -> anyhow::Result<()> {
             }
             Part::Connections => bench.connections(&server).await?,
             Part::Questions => bench.questions().await?,
+            Part::Restore => bench.restore(&server).await?,
             Part::Deletion => bench.deletion().await?,
             Part::CatchUp => bench.catch_up().await?,
             Part::Replies | Part::Versions | Part::Volume => {}
@@ -188,11 +189,10 @@ impl<'a> Bench<'a> {
         Ok(())
     }
 
-    /// Deletes the first keys of the largest bucket, and lists across them beside the status and the load.
-    async fn questions(&self) -> anyhow::Result<()> {
+    /// Deletes the first keys of the largest bucket.
+    async fn delete_keys(&self, keys: u64) -> anyhow::Result<()> {
         let (tenant, bucket) = model::names(1);
-        let (keys, began) =
-            ((self.client.objects.of_first_bucket().end / 2).min(DELETED_MAX), Instant::now());
+        let began = Instant::now();
         for first in (0..keys).step_by(LIST_PAGE_MAX) {
             let keys = (first..keys).take(LIST_PAGE_MAX).map(model::key).collect();
             let (tenant, bucket, command_id) = (tenant.clone(), bucket.clone(), self.client.command_id());
@@ -202,6 +202,13 @@ impl<'a> Bench<'a> {
                 .await?;
         }
         println!("{keys} keys deleted by a client: {:.0}/s", keys as f64 / began.elapsed().as_secs_f64());
+        Ok(())
+    }
+
+    /// Lists across deleted keys, beside the status and the load.
+    async fn questions(&self) -> anyhow::Result<()> {
+        self.delete_keys((self.client.objects.of_first_bucket().end / 2).min(DELETED_MAX)).await?;
+        let (tenant, bucket) = model::names(1);
         let list = wire::ListObjects { tenant, bucket, ..Default::default() };
         let began = Instant::now();
         self.client.peer.ask(list.clone()).await?;
@@ -227,10 +234,58 @@ impl<'a> Bench<'a> {
         Ok(())
     }
 
+    async fn set_grace(&self, grace_ms: u64) -> anyhow::Result<()> {
+        let change = Some(wire::change_request::Change::GraceMs(grace_ms));
+        self.operator.sign(&wire::ChangeRequest { id: self.client.command_id(), change }).await.map(drop)
+    }
+
+    async fn task(&self, id: u32) -> anyhow::Result<wire::Task> {
+        let tasks = self.operator.ask(wire::ListTasks {}).await?.tasks;
+        tasks.into_iter().find(|task| task.id == id).context("the task is gone")
+    }
+
+    /// Deletes all objects of the largest bucket, and restores its tenant beside the load of the other tenants.
+    async fn restore(&self, server: &Server) -> anyhow::Result<()> {
+        self.set_grace(DAY_MS).await?;
+        let (keys, as_of_ms) = (self.client.objects.of_first_bucket().end, OsClock::new().wall().as_millis());
+        sleep(Duration::from_millis(10)).await;
+        self.delete_keys(keys).await?;
+        let [memory, peak] = server.memory();
+        let restore = Some(wire::Restore { tenant: model::names(1).0, as_of_ms, ..Default::default() });
+
+        let (mut plan, began) = (wire::PlanRestoreReply::default(), Instant::now());
+        while !plan.is_done {
+            let page = wire::PlanRestore { restore: restore.clone(), progress: plan.progress };
+            plan = self.operator.ask(page).await?;
+        }
+        println!("the plan of the restore: {:.1} s", began.elapsed().as_secs_f64());
+
+        let begin =
+            wire::BeginRestore { restore, command_id: self.client.command_id(), ..Default::default() };
+        let (mut task, began) = (self.operator.ask(begin).await?.task.context("no task")?, Instant::now());
+        let watch = async {
+            while task.state() == wire::TaskState::Running {
+                sleep(Duration::from_millis(200)).await;
+                task = self.task(task.id).await?;
+            }
+            anyhow::Ok(began.elapsed().as_secs_f64())
+        };
+        let (measured, seconds) = self.client.beside(COMMITS_BESIDE_DELETION, watch).await;
+        let objects = task.restored.and_then(|progress| progress.counts).map_or(0, |counts| counts.objects);
+        let seconds = seconds?;
+        ensure!(objects == keys, "the restore has put back {objects} of {keys} objects");
+        println!(
+            "{objects} objects restored in {seconds:.1} s, {:.0}/s; memory before: {memory} MiB, at most {peak} MiB; \
+             at most {} MiB since; beside it:\n{measured}",
+            objects as f64 / seconds,
+            server.memory()[1],
+        );
+        self.set_grace(model::GRACE_MS).await
+    }
+
     async fn deletion(&self) -> anyhow::Result<()> {
         if let Some(seconds) = self.arguments.grace {
-            let change = Some(wire::change_request::Change::GraceMs(u64::from(seconds) * 1000));
-            self.operator.sign(&wire::ChangeRequest { id: self.client.command_id(), change }).await?;
+            self.set_grace(u64::from(seconds) * 1000).await?;
         }
         let (tenant, _) = model::names(1);
         let kind = wire::TaskKind::DeleteTenant.into();
@@ -242,14 +297,7 @@ impl<'a> Bench<'a> {
             let mut minutes = 0;
             loop {
                 sleep(Duration::from_secs(1)).await;
-                let known = self
-                    .operator
-                    .ask(wire::ListTasks {})
-                    .await?
-                    .tasks
-                    .into_iter()
-                    .find(|known| known.id == task.id);
-                let done = known.map_or(0, |known| known.slots_done);
+                let done = self.task(task.id).await?.slots_done;
                 if began.elapsed() >= Duration::from_mins(minutes + 1) {
                     minutes += 1;
                     eprintln!("{done} of {} objects deleted after {minutes} min", task.slots_total);

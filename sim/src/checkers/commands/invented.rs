@@ -109,7 +109,8 @@ fn of_tenant(kind: u64, command_id: Bytes, draws: &Stream) -> Action {
 /// A command that stops or undoes an attack on a tenant.
 fn of_incident(machine: &MetaState, now: Timestamp, command_id: Bytes, draws: &Stream) -> Action {
     let tenant = any(machine.ledgers().map(|ledger| ledger.tenant.clone()), draws);
-    let restoring = machine.tasks().all().find(|task| task.restore.is_some() && task.state() == wire::TaskState::Running);
+    let restoring =
+        machine.tasks().all().find(|task| task.restore.is_some() && task.state() == wire::TaskState::Running);
     match (draws.below(8), restoring) {
         (0, _) => Action::Freeze(wire::Freeze { tenant, command_id }),
         (1, _) => Action::Thaw(wire::Thaw { tenant, command_id }),
@@ -117,13 +118,15 @@ fn of_incident(machine: &MetaState, now: Timestamp, command_id: Bytes, draws: &S
             let limit = Some(wire::LossLimit { versions: Some(draws.below(10)), ..Default::default() });
             Action::SetLossRules(wire::SetLossRules { tenant, command_id, limit, ..Default::default() })
         }
-        (_, Some(task)) => {
-            Action::ContinueRestore(wire::ContinueRestore { task: task.id, versions_max: [0, 5][draws.index(2)] })
-        }
+        (_, Some(task)) => Action::ContinueRestore(wire::ContinueRestore {
+            task: task.id,
+            versions_max: [0, 5][draws.index(2)],
+        }),
         (_, None) => {
             let as_of_ms = now.as_millis().saturating_sub(draws.skewed(1, 30_000));
             let (removes_newer, unlocks) = (draws.chance(500_000), draws.chance(500_000));
-            let restore = Some(wire::Restore { tenant, as_of_ms, removes_newer, unlocks, ..Default::default() });
+            let restore =
+                Some(wire::Restore { tenant, as_of_ms, removes_newer, unlocks, ..Default::default() });
             Action::BeginRestore(wire::BeginRestore { restore, command_id, ..Default::default() })
         }
     }

@@ -52,7 +52,7 @@ const STOLEN_KEY: &str = "STOLEN";
 const SECOND: Duration = Duration::from_secs(1);
 const DISK_BYTES: u64 = 32 << 20;
 /// The configured capacity of a disk, in the runs with small disks.
-const SMALL_DISK_BYTES: u64 = 4 << 20;
+const SMALL_DISK_BYTES: u64 = 8 << 20;
 /// After the faults, a step of the recovery succeeds within this time.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 /// Cluster time that is less far ahead is not set back. It stands still until the clocks reach it.
@@ -148,7 +148,7 @@ impl Attack {
         neighbour.create_bucket(beside.name(), &PROFILE.parse()?).await?;
         neighbour.create_bucket_with_lock(&VAULT.parse()?, &PROFILE.parse()?).await?;
         for number in 0..if self.has_small_disks { self.draws.between(12, 20) } else { 1 } {
-            self.put(&beside, &format!("ballast-{number}").parse()?, 256 << 10, None).await?;
+            self.put(&beside, &format!("ballast-{number}").parse()?, 512 << 10, None).await?;
         }
         self.fill(&owner).await?;
         lock(&self.model).points.clear();
