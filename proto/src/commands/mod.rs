@@ -24,6 +24,7 @@ pub type ToReply = fn(Outcome) -> Option<Reply>;
 pub type Signed<'a> = (Statement<'a>, &'a wire::Signature);
 
 /// The consent that a command needs besides the role of its sender.
+#[expect(clippy::large_enum_variant, reason = "a value is matched at once, and never stored")]
 pub enum Approval<'a> {
     /// The role is enough.
     None,
