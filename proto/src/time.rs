@@ -38,6 +38,14 @@ impl Timestamp {
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }
+
+    /// RFC 3339 in UTC, with the milliseconds if there are any.
+    pub fn to_exact_string(self) -> String {
+        match self.0 % 1000 {
+            0 => self.to_string(),
+            ms => format!("{}.{ms:03}Z", self.to_string().trim_end_matches('Z')),
+        }
+    }
 }
 
 impl fmt::Debug for Timestamp {

@@ -28,8 +28,7 @@ pub(crate) fn keys(status: &wire::GetStatusReply) -> impl Iterator<Item = &wire:
 
 /// The last millisecond before the first loss, in RFC 3339. A whole second would undo too much or too little.
 pub(crate) fn before(alarm: &wire::MassDeletion) -> String {
-    let time_ms = alarm.began_ms.saturating_sub(1);
-    format!("{}.{:03}Z", Timestamp::from_millis(time_ms).to_string().trim_end_matches('Z'), time_ms % 1000)
+    Timestamp::from_millis(alarm.began_ms.saturating_sub(1)).to_exact_string()
 }
 
 /// The commands that stop, examine and undo a mass deletion, in this order.

@@ -14,11 +14,7 @@ use crate::output::{count, size};
 
 /// A time in RFC 3339, with its milliseconds if it has any. A restore to the whole second would undo too much.
 pub(crate) fn exact_time(time_ms: u64) -> String {
-    let text = Timestamp::from_millis(time_ms).to_string();
-    match time_ms % 1000 {
-        0 => text,
-        ms => format!("{}.{ms:03}Z", text.trim_end_matches('Z')),
-    }
+    Timestamp::from_millis(time_ms).to_exact_string()
 }
 
 /// `3 versions, 2 KiB`.
