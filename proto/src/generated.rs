@@ -60,7 +60,7 @@ pub struct MassDeletion {
     /// The time of the first loss that seems to belong to it.
     #[prost(uint64, tag = "1")]
     pub began_ms: u64,
-    /// The actor with the most losses when the alarm was raised.
+    /// The actor with the most losses.
     #[prost(message, optional, tag = "2")]
     pub actor: ::core::option::Option<Actor>,
     /// The losses of the 24 hours before the alarm, and all losses since.
@@ -3560,7 +3560,7 @@ pub struct Activity {
     pub first_ms: u64,
     #[prost(uint64, tag = "3")]
     pub last_ms: u64,
-    /// 0 without losses.
+    /// 0 without losses since the last alarm was closed.
     #[prost(uint64, tag = "4")]
     pub first_loss_ms: u64,
     #[prost(message, optional, tag = "5")]

@@ -67,10 +67,18 @@ impl MetaState {
     }
 }
 
-/// The actor with the largest share of the losses of the last 24 hours, and the time at which its losses began.
-pub(super) fn main_cause(tx: &Tx<'_>, tenant: &str) -> Result<(wire::Actor, u64), StorageError> {
+/// The losses of one actor.
+pub(super) struct Cause {
+    pub(super) actor: wire::Actor,
+    pub(super) lost: wire::Quantity,
+    /// The time at which the actor's large losses began.
+    pub(super) began_ms: u64,
+}
+
+/// The actors with losses from this hour on. The one with the largest share is the last.
+pub(super) fn causes(tx: &Tx<'_>, tenant: &str, hour: u64) -> Result<Vec<Cause>, StorageError> {
     let (mut by_actor, mut all) = (BTreeMap::<String, Vec<wire::Activity>>::new(), wire::Quantity::default());
-    for_each_row(&tx.view(), t::ACTIVITY, rows_from(tenant, first_hour(tx.now)), |_, value| {
+    for_each_row(&tx.view(), t::ACTIVITY, rows_from(tenant, hour), |_, value| {
         let row: wire::Activity = decode(t::ACTIVITY, value)?;
         if row.first_loss_ms != 0 {
             all.add(row.lost.unwrap_or_default());
@@ -78,25 +86,39 @@ pub(super) fn main_cause(tx: &Tx<'_>, tenant: &str) -> Result<(wire::Actor, u64)
         }
         Ok(())
     })?;
-    // Versions and bytes have the same weight.
-    let share = |row: &wire::Activity| {
-        let part = |own: u64, all: u64| (u128::from(own) << 32) / u128::from(all.max(1));
-        let lost = row.lost.unwrap_or_default();
-        part(lost.versions, all.versions) + part(lost.bytes, all.bytes)
-    };
-    let total = |rows: &Vec<wire::Activity>| rows.iter().map(share).sum::<u128>();
-    let rows = by_actor.into_values().max_by_key(total).unwrap_or_default();
-    // The ordinary work of a stolen key is left out: the attack begins with the first hour of large losses, or with the run of
-    // changes that leads into that hour.
-    let large = total(&rows) / (2 * rows.len().max(1) as u128);
-    let mut earlier =
-        rows.iter().take(rows.iter().position(|row| share(row) >= large).unwrap_or_default() + 1).rev();
-    let Some(mut first) = earlier.next() else { return Ok((wire::Actor::default(), tx.now.as_millis())) };
+    let mut causes: Vec<_> = by_actor.values().filter_map(|rows| cause(rows, all)).collect();
+    causes.sort_by_key(|cause| share(cause.lost, all));
+    Ok(causes)
+}
+
+/// The ordinary work of a stolen key is left out: the attack begins with the first hour of large losses, or with the run of
+/// changes that leads into that hour.
+fn cause(rows: &[wire::Activity], all: wire::Quantity) -> Option<Cause> {
+    let mut lost = wire::Quantity::default();
+    rows.iter().for_each(|row| lost.add(row.lost.unwrap_or_default()));
+    let large = share(lost, all).checked_div(2 * rows.len() as u128)?;
+    let place = rows.iter().position(|row| share(row.lost.unwrap_or_default(), all) >= large);
+    let mut earlier = rows.iter().take(place.unwrap_or_default() + 1).rev();
+    let mut first = earlier.next()?;
     for row in earlier {
         if row.last_ms.saturating_add(PAUSE_MS) < first.first_loss_ms {
             break;
         }
         first = row;
     }
-    Ok((first.actor.clone().unwrap_or_default(), first.first_loss_ms))
+    Some(Cause { actor: first.actor.clone()?, lost, began_ms: first.first_loss_ms })
+}
+
+/// Versions and bytes have the same weight.
+fn share(own: wire::Quantity, all: wire::Quantity) -> u128 {
+    let part = |own: u64, all: u64| (u128::from(own) << 32) / u128::from(all.max(1));
+    part(own.versions, all.versions) + part(own.bytes, all.bytes)
+}
+
+/// Keeps the losses so far from being taken for the cause of a later alarm.
+pub(super) fn dismiss_causes(tx: &mut Tx<'_>, tenant: &str) -> Result<(), StorageError> {
+    for (key, value) in tx.scan(t::ACTIVITY, &rows_from(tenant, first_hour(tx.now)), usize::MAX)? {
+        tx.put(t::ACTIVITY, key, &wire::Activity { first_loss_ms: 0, ..decode(t::ACTIVITY, value)? });
+    }
+    Ok(())
 }

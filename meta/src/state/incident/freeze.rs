@@ -94,10 +94,8 @@ impl MetaState {
         tenants.retain(|tenant| self.is_frozen(tenant));
         let now_ms = tx.now.as_millis();
         for tenant in tenants {
-            self.change_ledger(tx, &tenant, |ledger| {
-                (ledger.frozen, ledger.thawed_ms, ledger.alarm) = (None, now_ms, None);
-                ledger.losses.clear();
-            });
+            self.change_ledger(tx, &tenant, |ledger| (ledger.frozen, ledger.thawed_ms) = (None, now_ms));
+            self.close_alarm(tx, &tenant)?;
             self.forget_losses_of_keys(tx, &tenant);
             let event = history::event(tx, caller(tx), "thaw", "");
             self.remember_event(tx, &tenant, event)?;

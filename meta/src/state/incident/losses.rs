@@ -5,6 +5,7 @@ use proto::text::quoted;
 use proto::{TenantId, Timestamp, wire};
 use wire::outcome::Outcome;
 
+use super::activity;
 use crate::state::error::{Result, invalid};
 use crate::state::protect::audit::Act;
 use crate::state::{MetaState, Tx};
@@ -55,6 +56,12 @@ fn is_mass_deletion(ledger: &wire::Ledger, lost: wire::Quantity) -> bool {
         || is_large(lost.bytes, ALARM_BYTES_MIN, |hour| hour.stored_bytes)
 }
 
+/// Adds to a count. Returns true whenever the count has grown by about a tenth: one of its four highest bits has changed.
+fn grow(count: &mut u64, by: u64) -> bool {
+    let before = std::mem::replace(count, count.saturating_add(by));
+    (before ^ *count).leading_zeros() < count.leading_zeros() + 4 && by > 0
+}
+
 /// A limit without values is no limit.
 fn limit_of(limit: wire::LossLimit) -> Option<wire::LossLimit> {
     limit.versions.or(limit.bytes).map(|_| limit)
@@ -76,20 +83,20 @@ impl MetaState {
             bytes: usage.bytes,
         }));
         let now = tx.now;
-        let (mut total, mut is_massive, mut limit) = (lost, false, None);
+        let (mut is_massive, mut has_grown, mut of_tenant) = (false, None, None);
         self.change_ledger(tx, tenant, |ledger| {
             add(&mut ledger.losses, now, lost, stored);
-            total = sum(&ledger.losses, now);
-            (is_massive, limit) = (is_mass_deletion(ledger, total), ledger.limit);
-            if let Some(alarm) = &mut ledger.alarm {
-                alarm.versions = alarm.versions.saturating_add(lost.versions);
-                alarm.bytes = alarm.bytes.saturating_add(lost.bytes);
-            }
+            let total = sum(&ledger.losses, now);
+            is_massive = is_mass_deletion(ledger, total);
+            of_tenant = ledger.limit.filter(|limit| limit.is_exceeded_by(total));
+            let alarm = ledger.alarm.as_mut();
+            has_grown =
+                alarm.map(|it| grow(&mut it.versions, lost.versions) | grow(&mut it.bytes, lost.bytes));
         });
-        let of_tenant = limit.filter(|limit| limit.is_exceeded_by(total));
         let of_key = self.count_losses_of_key(tx, &actor.access_key, lost);
-        if is_massive || of_tenant.or(of_key).is_some() {
-            self.raise_alarm(tx, tenant, total)?;
+        // The search for the cause reads many rows, so an open alarm does not repeat it for each loss.
+        if has_grown.unwrap_or(is_massive) || of_tenant.or(of_key).is_some() {
+            self.raise_alarm(tx, tenant)?;
         }
         if let Some(limit) = of_key.filter(|limit| limit.suspends) {
             self.change_access_key(tx, &actor.access_key, |key| key.suspended_ms = now.as_millis());
@@ -118,18 +125,37 @@ impl MetaState {
         limit.is_exceeded_by(sum(&self.access_keys.get(id)?.losses, now)).then_some(limit)
     }
 
-    fn raise_alarm(&mut self, tx: &mut Tx<'_>, tenant: &str, lost: wire::Quantity) -> Result<()> {
-        if self.ledger(tenant).is_some_and(|ledger| ledger.alarm.is_some()) {
+    /// Raises the alarm, or corrects an open one that names another actor. An intruder's first losses may only have added the
+    /// last percent to those of a backup program.
+    fn raise_alarm(&mut self, tx: &mut Tx<'_>, tenant: &str) -> Result<()> {
+        let Some(ledger) = self.ledger(tenant) else { return Ok(()) };
+        let wire::Quantity { versions, bytes } = sum(&ledger.losses, tx.now);
+        let new = wire::MassDeletion { began_ms: tx.now.as_millis(), actor: None, versions, bytes };
+        let mut alarm = ledger.alarm.clone().unwrap_or(new);
+        let mut causes = activity::causes(tx, tenant, first_hour(tx.now).min(alarm.began_ms / HOUR_MS))?;
+        let Some(main) = causes.pop().filter(|main| alarm.actor.as_ref() != Some(&main.actor)) else {
             return Ok(());
-        }
-        let (actor, began_ms) = super::activity::main_cause(tx, tenant)?;
-        let wire::Quantity { versions, bytes } = lost;
-        let began = Timestamp::from_millis(began_ms);
-        let detail =
-            format!("{}, {versions} versions, {bytes} bytes, by {actor} since {began}", quoted(tenant));
-        let alarm = wire::MassDeletion { began_ms, actor: Some(actor), versions, bytes };
+        };
+        // An intruder may have several keys.
+        causes.retain(|other| is_mass_deletion(ledger, other.lost));
+        alarm.began_ms = causes.iter().map(|other| other.began_ms).fold(main.began_ms, u64::min);
+        let detail = format!(
+            "{}, {} versions, {} bytes, by {} since {}",
+            quoted(tenant),
+            alarm.versions,
+            alarm.bytes,
+            main.actor,
+            Timestamp::from_millis(alarm.began_ms)
+        );
+        alarm.actor = Some(main.actor);
         self.change_ledger(tx, tenant, |ledger| ledger.alarm = Some(alarm));
         Ok(self.record(tx, None, Act::new("mass-deletion", detail))?)
+    }
+
+    /// Ends the alarm, and counts the tenant's losses from zero.
+    pub(super) fn close_alarm(&mut self, tx: &mut Tx<'_>, tenant: &str) -> Result<()> {
+        self.change_ledger(tx, tenant, |ledger| (ledger.alarm, ledger.losses) = (None, Vec::new()));
+        Ok(activity::dismiss_causes(tx, tenant)?)
     }
 
     pub(crate) fn set_loss_rules(&mut self, tx: &mut Tx<'_>, set: wire::SetLossRules) -> Result<Outcome> {
@@ -142,11 +168,10 @@ impl MetaState {
         self.change_ledger(tx, &set.tenant, |ledger| {
             ledger.limit = set.limit.map_or(ledger.limit, limit_of);
             ledger.alarm_percent = set.alarm_percent.or(ledger.alarm_percent);
-            if set.closes_alarm {
-                ledger.alarm = None;
-                ledger.losses.clear();
-            }
         });
+        if set.closes_alarm {
+            self.close_alarm(tx, &set.tenant)?;
+        }
         Ok(Outcome::Done(true))
     }
 

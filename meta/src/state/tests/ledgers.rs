@@ -108,6 +108,31 @@ fn the_alarm_names_the_key_and_the_beginning() {
     cluster.verify();
 }
 
+/// The alarm names the intruder although another key had more losses at first. It begins with the losses of that key only if
+/// they were a mass deletion themselves, and operators have not closed their alarm.
+#[test]
+fn earlier_losses_of_another_key_do_not_hide_an_intruder() {
+    for (pruned, is_closed, stolen) in [(90, false, 150), (300, true, 150), (120, false, 200)] {
+        let mut cluster = Cluster::with_ledgers();
+        let pruned_ms = cluster.now_ms;
+        (0..1_000).chain(0..pruned).for_each(|key| assert_eq!(cluster.write("NIGHTLY", key), None));
+        let id = cluster.command_id();
+        let set = message!(SetLossRules, command_id: id, tenant: "t", closes_alarm: is_closed);
+        cluster.done(Action::SetLossRules(set));
+        cluster.pass(5 * HOUR_MS);
+        let began_ms = if cluster.ledger().alarm.is_some() { pruned_ms } else { cluster.now_ms };
+        (0..stolen).for_each(|key| assert_eq!(cluster.write("THIEF", key), None));
+        cluster.pass(2 * DAY_MS);
+        (0..50).for_each(|key| assert_eq!(cluster.write("NIGHTLY", key), None));
+        let alarm = cluster.ledger().alarm.clone().unwrap();
+        assert_eq!(
+            (&alarm.actor.unwrap().access_key[..], alarm.began_ms),
+            ("THIEF", began_ms),
+            "{pruned} pruned"
+        );
+    }
+}
+
 #[test]
 fn a_limit_suspends_its_key_or_freezes_the_tenant() {
     for suspends in [true, false] {
