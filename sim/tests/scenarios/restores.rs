@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use backup::salvage::{Event, Fate, Options, Salvage};
 use backup::{BackupKey, Reader, Writer, losses};
 use bytes::Bytes;
 use client::Source;
@@ -11,7 +13,6 @@ use env::{Clock, DaemonEnv, Env};
 use meta::raft::Restore;
 use proto::wire;
 use sim::world::cluster::{Cluster, MetaHost};
-use sim::world::oracle;
 use sim::world::plan::Plan;
 use simhost::Death;
 
@@ -145,6 +146,13 @@ async fn check(cluster: &Arc<Cluster>, restored: &MetaHost, mut objects: Objects
         status.slots_missing + status.slots_rebuilding + status.bytes_away == 0
     })
     .await;
+    compare(cluster, objects).await;
+    let latest = metadata(cluster);
+    assert!(sim::checkers::metrics::tolerances(cluster, &latest).values().all(|(left, _)| *left == Some(2)));
+    assert_eq!(meta::state::invariants::verify::verify(&latest.machine, &latest.rows.kv).unwrap(), [""; 0]);
+}
+
+async fn compare(cluster: &Cluster, objects: Objects) {
     let bucket = bucket(cluster).await;
     for (name, bytes) in objects {
         let (mut stream, mut read) =
@@ -154,9 +162,46 @@ async fn check(cluster: &Arc<Cluster>, restored: &MetaHost, mut objects: Objects
         }
         assert!(read == bytes, "{name}");
     }
-    let latest = metadata(cluster);
-    assert!(sim::checkers::metrics::tolerances(cluster, &latest).values().all(|(left, _)| *left == Some(2)));
-    assert_eq!(meta::state::invariants::verify::verify(&latest.machine, &latest.rows.kv).unwrap(), [""; 0]);
+}
+
+/// The running cluster takes back each lost object that has shards, and each only once. The first attempts are interrupted, each
+/// a little later, and a machine loses its power during each of them.
+async fn salvage(cluster: &Cluster, mut lost: Objects) {
+    let (world, random) = (&cluster.world, cluster.world.stream("salvage"));
+    let deleted = metadata(cluster).machine.totals().deleted_versions;
+    let run = async || {
+        // The disks are listed several times.
+        let (options, mut fates) = (Options { memory_shards_max: 100, ..Options::default() }, Vec::new());
+        let note = |event| {
+            if let Event::Version(found) = event {
+                fates.push(found.fate);
+            }
+        };
+        Salvage::new(cluster.operator().await.ok()?, options).await.ok()?.run(note).await.ok()?;
+        Some(fates)
+    };
+    for length_ms in [10, 30, 100, 300, 1_000, 10_000] {
+        let strike = async {
+            world.sleep(Duration::from_millis(random.below(length_ms.min(200)))).await;
+            if random.chance(500_000) {
+                random.pick(&cluster.metas()).unwrap().process.kill(Death::Power, SECOND);
+            } else {
+                random.pick(&cluster.nodes()).unwrap().process.kill(Death::Power, SECOND);
+            }
+            world.sleep(Duration::from_millis(length_ms)).await;
+        };
+        tokio::select! {
+            biased;
+            () = strike => {}
+            _ = run() => {}
+        }
+        world.sleep(10 * SECOND).await;
+    }
+    run().await.unwrap();
+    lost.retain(|_, bytes| bytes.len() > SIZES[0]);
+    assert_eq!(run().await.unwrap(), vec![Fate::AlreadyBack; lost.len()]);
+    assert_eq!(metadata(cluster).machine.totals().deleted_versions, deleted, "an object was put twice");
+    compare(cluster, lost).await;
 }
 
 /// All servers lose their disks. Since the last backup, objects were put and deleted, and the slots of a failed node have moved.
@@ -173,34 +218,18 @@ fn a_backup_is_restored() {
             leader_and_followers(cluster).0.process.kill(Death::Power, 5 * SECOND);
             let (_, incremental) = back_up(cluster, Some(index)).await;
 
-            let known = Vec::from_iter(metadata(cluster).committed().iter().map(|extent| extent.id));
-            put_round(cluster, &mut Objects::new(), 3).await;
+            let mut lost = Objects::new();
+            put_round(cluster, &mut lost, 3).await;
             bucket(cluster).await.delete(&"2/2".parse().unwrap(), Default::default()).await.unwrap();
             let failed = &cluster.nodes()[usize::try_from(seed % 9).unwrap()];
             failed.process.kill(Death::Power, if seed % 2 == 0 { 900 * SECOND } else { 40 * SECOND });
             world.sleep(90 * SECOND).await;
-            let later = Vec::from_iter(
-                metadata(cluster).committed().into_iter().filter(|extent| !known.contains(&extent.id)),
-            );
 
             cluster.metas().iter().for_each(|meta| lose_disk(meta));
             let first = &cluster.metas()[usize::try_from(seed % 3).unwrap()];
             assert_eq!(restore(cluster, first, &[full, incremental]).await, 6);
             check(cluster, first, objects).await;
-            let latest = metadata(cluster);
-            let disks = oracle::disks(cluster);
-            for extent in later {
-                let shards = disks
-                    .by_uuid
-                    .values()
-                    .flat_map(|disk| disk.shards.keys())
-                    .filter(|shard| shard.extent == extent.id);
-                let k = latest.machine.map().profiles()[&extent.group.profile].k();
-                assert!(
-                    shards.count() >= k * latest.stripes(&extent) as usize,
-                    "{extent:?} can no longer be salvaged"
-                );
-            }
+            salvage(cluster, lost).await;
         });
     }
 }
@@ -215,10 +244,12 @@ fn the_last_server_goes_on() {
             world.sleep(SECOND).await;
             let survivor = &cluster.metas()[usize::try_from(seed % 3).unwrap()];
             survivor.process.kill(Death::Power, 900 * SECOND);
-            put_round(cluster, &mut Objects::new(), 2).await;
+            let mut lost = Objects::new();
+            put_round(cluster, &mut lost, 2).await;
             cluster.metas().iter().filter(|meta| meta.id != survivor.id).for_each(|meta| lose_disk(meta));
             assert_eq!(restore(cluster, survivor, &[]).await, 6);
             check(cluster, survivor, objects).await;
+            salvage(cluster, lost).await;
         });
     }
 }
