@@ -1,4 +1,4 @@
-//! A ransomware attack on nearly full disks, and the recovery by the runbook of `docs/protection.md`.
+//! A ransomware attack on nearly full disks, and the recovery by the runbooks of the manual.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,6 +9,7 @@ use std::time::Duration;
 use cadoled::dev::{Access, Shape};
 use client::Bucket;
 use os::Host;
+use proto::Timestamp;
 use serde_json::{Value, json};
 use tests::program::{self, Said};
 use tests::{Content, Ledger, TestCluster, eventually, put, shape};
@@ -79,13 +80,17 @@ async fn write(bucket: &Bucket<Host>, ledger: &mut Ledger, key: &str, content: C
     ledger.acknowledge(key, content);
 }
 
-/// The commands of the runbook's first block, without the name of the program.
-fn runbook() -> Vec<String> {
-    let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/protection.md"));
+/// The commands in the first block of a runbook, without the name of the program, and with the answer to their questions.
+fn runbook(page: &str, title: &str, time: &str) -> Vec<String> {
+    let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(page));
     let page = page.expect("the page");
-    let (_, section) = page.split_once("## A stolen access key").expect("the runbook");
-    let block = section.split("```").nth(1).expect("its commands");
-    block.lines().filter_map(|line| line.strip_prefix("$ clusterctl ")).map(str::to_owned).collect()
+    let (_, section) = page.split_once(&format!("## {title}")).expect("the runbook");
+    let command = |line: &str| {
+        let command = line.split('#').next()?.trim().strip_prefix("$ clusterctl ")?;
+        let asks = command.starts_with("restore") || command.starts_with("cert");
+        Some(command.replace(EXAMPLE_TIME, time) + if asks { " --yes" } else { "" })
+    };
+    section.split("```").nth(1).expect("its commands").lines().filter_map(command).collect()
 }
 
 /// An intruder destroys all he can. The alarm names his key, four commands undo everything, and another tenant notices nothing.
@@ -127,13 +132,10 @@ async fn an_attack_is_noticed_stopped_and_undone() {
         "clusterctl restore dijon",
     ]);
 
-    let commands = runbook();
+    let commands = runbook("protection.md", "A stolen access key", time);
     assert!((1..=4).contains(&commands.len()), "{commands:?}");
     for command in commands {
-        let yes = if command.starts_with("restore") { " --yes" } else { "" };
-        let said = cluster
-            .run(&(command.replace(EXAMPLE_KEY, text(&stolen["id"])).replace(EXAMPLE_TIME, time) + yes))
-            .ok();
+        let said = cluster.run(&command.replace(EXAMPLE_KEY, text(&stolen["id"]))).ok();
         eprintln!("{command}\n{}{}", said.err, said.out);
     }
     rehearsal.s3("monday", &own);
@@ -174,4 +176,55 @@ fn limit_deletions(rehearsal: &Rehearsal, key: &str) {
     run("object rm share/letters/2").failed_with(&["frozen", "its limit"]);
     run("purge dijon --yes").failed_with(&["frozen"]);
     assert_eq!(rehearsal.json("thaw --all")["thawed"], json!(["dijon"]));
+}
+
+/// Under the two-person rule, one operator stops the thief of a tenant's certificate and of her own, by the runbooks.
+#[tokio::test(flavor = "multi_thread")]
+async fn stolen_certificates_are_stopped() {
+    let cluster = TestCluster::start(Shape { metas: 1, disks: 1, ..shape() }).await;
+    let issue = |role: &str, id: &str, out: &str| {
+        let line = format!("ca issue --dir ca --role {role} --id {id} --out {out}");
+        program::run(
+            Command::new(program::path("cadoled")).current_dir(cluster.path()).args(line.split(' ')),
+        )
+        .ok();
+        format!("{out}/{role}-{id}")
+    };
+    let run_as = |files: &str, line: &str| {
+        let mut command = cluster.clusterctl();
+        command.env("CADOLE_CERTIFICATE", format!("{files}.crt")).env("CADOLE_KEY", format!("{files}.key"));
+        program::run(command.current_dir(cluster.path()).args(line.split(' ')))
+    };
+    let stat = "--tenant dijon object stat share/budget";
+    let wait_until_revoked = async |files: &str| {
+        eventually("the thief is refused", async || {
+            run_as(files, stat).err.contains("revoked").then_some(())
+        })
+        .await;
+    };
+    cluster.run("protect two-persons --yes").ok();
+    cluster.run("tenant create dijon").ok();
+    cluster.run("--tenant dijon bucket create share --profile rs-4-2").ok();
+    cluster.run("--tenant dijon object put cluster.toml share/budget").ok();
+
+    let thief = issue("tenant", "dijon", "stolen");
+    run_as(&thief, "--tenant dijon object rm share/budget").ok();
+    let actor = &cluster.run("--json incident dijon").ok().json()["actors"][0];
+    assert_eq!(actor["actor"]["identity"], "tenant/dijon");
+    let time = Timestamp::from_millis(actor["first_ms"].as_u64().expect("a time") - 1).to_exact_string();
+    for command in runbook("security.md", "A stolen tenant certificate", &time) {
+        cluster.run(&command).ok();
+    }
+    wait_until_revoked(&thief).await;
+    run_as(&issue("tenant", "dijon", "certs"), stat).ok();
+
+    let (thief, alice) = (issue("operator", "alice", "stolen"), issue("operator", "alice", "certs"));
+    for line in ["cert revoke certs/meta-1.crt --yes", "protect full-disks purge-early --yes"] {
+        assert_eq!(run_as(&thief, line).code, Some(6), "{line} waits for a second operator");
+    }
+    for command in runbook("security.md", "A stolen operator certificate", &time) {
+        run_as(&alice, &command).ok();
+    }
+    wait_until_revoked(&thief).await;
+    run_as(&alice, "--tenant dijon object rm share/budget").failed_with(&["frozen"]);
 }

@@ -222,3 +222,40 @@ async fn tools_bring_back_what_they_stored() {
     s3.run(&format!("{s3cmd} del --recursive --force s3://plain"));
     s3.run(&format!("{aws} s3 rb s3://plain"));
 }
+
+/// Restic prunes a tenth of its repository each night for a week. The threshold that the manual recommends raises no false alarm,
+/// and still notices the deletion of the repository.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "nightly: it stores 7 GB"]
+async fn a_week_of_restic_raises_no_alarm() {
+    let s3 = S3::start().await;
+    let endpoint = s3.variable("AWS_ENDPOINT_URL");
+    let write =
+        |file: u32| s3.run(&format!("dd if=/dev/urandom of=tree/{file} bs=10M count=1 iflag=fullblock"));
+    let restic = |line: &str| {
+        let options = "-q --password-file password --pack-size 4 --compression off";
+        s3.run(&format!("restic {options} -r s3:{endpoint}/backup {line}"))
+    };
+    let alarm = || s3.cluster.run("--json tenant alarm demo").ok().json();
+    fs::write(s3.home.join("password"), "secret").expect("written");
+    fs::create_dir(s3.home.join("tree")).expect("made");
+    s3.cluster.run("tenant alarm demo 40").ok();
+    (0..400).for_each(|file| drop(write(file)));
+    restic("init");
+    restic("backup tree");
+    let mut versions_max = 0;
+    for day in 0..7 {
+        (day..400).step_by(10).for_each(|file| drop(write(file)));
+        restic("backup tree");
+        restic("forget --keep-last 1 --prune");
+        let alarm = alarm();
+        eprintln!("day {day}: {alarm}\n{}", s3.cluster.run("usage").ok().out);
+        assert_eq!(alarm["raised"], false, "{alarm}");
+        versions_max = alarm["lost"]["versions"].as_u64().expect("a count").max(versions_max);
+        // This stands for the 24 hours after which the losses no longer count.
+        s3.cluster.run("incident demo --close").ok();
+    }
+    assert!(versions_max >= proto::limits::ALARM_VERSIONS_MIN, "no threshold would have raised the alarm");
+    s3.run("rclone delete cadole:backup");
+    assert_eq!(alarm()["raised"], true);
+}
