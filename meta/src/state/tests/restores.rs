@@ -48,6 +48,11 @@ impl Cluster {
         let plan = message!(PlanRestore, restore: restore.clone());
         let plan = plan_restore(&self.state, &self.pending.over(&self.kv), plan, Timestamp::ZERO).unwrap();
         self.done(Action::BeginRestore(message!(BeginRestore, command_id: id, restore: restore.clone())));
+        if self.state.is_frozen("t") {
+            let id = self.command_id();
+            let hold = message!(SetLock, tenant: "t", bucket: "b", key: "x", command_id: id, hold: true);
+            assert_eq!(self.send("THIEF", Action::SetLock(hold)), Some(ErrorCode::Locked));
+        }
         while !self.state.restores(0).is_empty() {
             self.done(Action::ContinueRestore(wire::ContinueRestore { task, versions_max }));
             self.verify();
@@ -104,6 +109,14 @@ impl Cluster {
     }
 }
 
+/// The keys and sizes of the current objects of a bucket.
+fn current(view: &View, name: &str) -> BTreeSet<(Bytes, u64)> {
+    let versions = view.iter().filter(|(bucket, _)| bucket.name == name).flat_map(|(_, versions)| versions);
+    let mut seen = BTreeSet::new();
+    let objects = versions.filter(|it| seen.insert(it.key.clone()) && it.size > 0);
+    objects.map(|it| (it.key.clone(), it.size)).collect()
+}
+
 fn exactly(as_of_ms: u64) -> wire::Restore {
     message!(Restore, tenant: "t", as_of_ms: as_of_ms, removes_newer: true, unlocks: true)
 }
@@ -142,13 +155,6 @@ fn a_frozen_tenant_returns_to_any_earlier_state() {
 /// Without the order to remove them, newer keys and versions stay. The objects of that time are current again, here or in copies.
 #[test]
 fn a_plain_restore_keeps_newer_keys() {
-    let current = |view: &View, name: &str| {
-        let versions =
-            view.iter().filter(|(bucket, _)| bucket.name == name).flat_map(|(_, versions)| versions);
-        let mut seen = BTreeSet::new();
-        let objects = versions.filter(|it| seen.insert(it.key.clone()) && it.size > 0);
-        objects.map(|it| (it.key.clone(), it.size)).collect::<BTreeSet<_>>()
-    };
     for seed in 0..40 {
         let (mut cluster, draws) = (Cluster::with_ledgers(), Stream::new(seed));
         let run = |cluster: &mut Cluster| {
@@ -175,6 +181,50 @@ fn a_plain_restore_keeps_newer_keys() {
         assert_eq!(current(&cluster.view(), "b"), expected, "seed {seed}");
         assert_eq!(cluster.restore_as(&restore, 0).objects, 0, "seed {seed}: a second restore has no work");
     }
+}
+
+/// Restores of both kinds follow one another, also to times at which an earlier restore had made copies.
+#[test]
+fn restores_undo_restores() {
+    for seed in 0..std::env::var("CADOLE_RESTORES").map_or(4, |count| count.parse::<u64>().unwrap()) * 10 {
+        let (mut cluster, draws, mut views) = (Cluster::with_ledgers(), Stream::new(seed), Vec::new());
+        for round in 0..12 {
+            views.push((cluster.now_ms, cluster.view()));
+            cluster.pass(1);
+            (0..draws.below(20)).for_each(|_| cluster.change_something(&draws));
+            while let Some(clear) = cluster.state.deletions().pop() {
+                cluster.done(Action::Clear(clear));
+            }
+            views.push((cluster.now_ms, cluster.view()));
+            let ((time_ms, then), is_exact) = (draws.pick(&views).unwrap(), draws.below(3) == 0);
+            let restore = wire::Restore { removes_newer: is_exact, unlocks: is_exact, ..exactly(*time_ms) };
+            cluster.freeze(true);
+            cluster.restore_as(&restore, *draws.pick(&[0, 0, 2]).unwrap());
+            cluster.freeze(false);
+            let now = cluster.view();
+            assert!(current(then, "b").is_subset(&current(&now, "b")), "seed {seed}, round {round}");
+            assert!(!is_exact || now == *then, "seed {seed}, round {round}: {now:?} is not {then:?}");
+        }
+    }
+}
+
+/// The current object equals the wanted one, but is older than another version that returns.
+#[test]
+fn an_older_twin_does_not_stand_for_the_restored_object() {
+    let mut cluster = Cluster::with_ledgers();
+    cluster.store("a", 100_001);
+    cluster.pass(1);
+    let id = cluster.command_id();
+    cluster.done(Action::SetBucket(
+        message!(SetBucket, tenant: "t", bucket: "b", command_id: id, versioning: 1),
+    ));
+    cluster.store("a", 100_002);
+    let plain = |as_of_ms: u64| message!(Restore, tenant: "t", as_of_ms: as_of_ms);
+    cluster.restore_as(&plain(START_MS), 0);
+    let copied_ms = cluster.now_ms;
+    cluster.restore_as(&exactly(START_MS), 0);
+    cluster.restore_as(&plain(copied_ms), 0);
+    assert_eq!(current(&cluster.view(), "b"), [("a".into(), 100_001)].into());
 }
 
 /// Nobody can delete the intruder's locked version, but his default retention does not reach the restored object.

@@ -201,12 +201,12 @@ impl MetaState {
             let path = step.path();
             step.counts.newer_examples.retain(|example| *example != path);
         }
-        // An earlier restore or undelete may have copied the top already.
+        // An earlier restore or undelete may have copied the top already. An older version with the same content does not count,
+        // since the versions between the two return above it.
+        let is_copy = |it: &wire::ObjectRow| it.version > row.version && copy_of(it) == copy_of(earlier);
         let is_current = |tx: &Tx<'_>| {
             let latest = ObjectEntry::read(tx, bucket, key)?.row;
-            Ok::<_, StorageError>(
-                latest.is_some_and(|it| it.version == row.version || copy_of(&it) == copy_of(earlier)),
-            )
+            Ok::<_, StorageError>(latest.is_some_and(|it| it.version == row.version || is_copy(&it)))
         };
         let was_current = is_top && is_current(tx)?;
         if was_current && found.table == t::DELETED && !row.named && !step.restore.removes_newer {
