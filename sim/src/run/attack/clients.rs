@@ -56,7 +56,7 @@ impl Attack {
 
     /// The size of an object. Objects lie in the metadata, in copies, or in shards.
     pub(super) fn size(&self, draws: &Stream) -> u64 {
-        if self.has_small_disks { draws.between(1, 600_000) } else { draws.skewed(10, 150_000) }
+        if self.has_full_disks { draws.between(1, 1_000_000) } else { draws.skewed(10, 150_000) }
     }
 
     /// Changes the victim at random until the faults end.

@@ -24,9 +24,9 @@ use env::rpc::{Caller, Leader, Local};
 use meta::state::invariants::verify;
 use proto::limits::{DAY_MS, GRANT_MS, UNWITNESSED_MS_MAX};
 use proto::wire::change_request::Change;
-use proto::{ByteSize, Identity, wire};
+use proto::{ErrorCode, Identity, wire};
 use simhost::kv::KvAct;
-use simhost::{Death, Host, SimEnv, Stream};
+use simhost::{Host, SimEnv, Stream};
 
 use crate::checkers::attack::{LOCKS, RESTORE};
 use crate::run::options::RunOptions;
@@ -50,9 +50,8 @@ const BUCKETS: [&str; 3] = ["plain", VAULT, "versioned"];
 /// The access key of the intruder.
 const STOLEN_KEY: &str = "STOLEN";
 const SECOND: Duration = Duration::from_secs(1);
+/// A smaller disk has segments for so few shards that it is full before 80 %.
 const DISK_BYTES: u64 = 32 << 20;
-/// The configured capacity of a disk, in the runs with small disks.
-const SMALL_DISK_BYTES: u64 = 8 << 20;
 /// After the faults, a step of the recovery succeeds within this time.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 /// Cluster time that is less far ahead is not set back. It stands still until the clocks reach it.
@@ -101,7 +100,7 @@ struct Attack {
     /// The operators' machine. No fault affects it, so its clock shows the right time.
     desk: Host,
     leader: Leader<SimEnv>,
-    has_small_disks: bool,
+    has_full_disks: bool,
     /// Number of puts so far.
     puts: AtomicU64,
 }
@@ -116,7 +115,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, options: RunOptions) {
     let draws = world.stream("attack");
     let attack = Attack {
         leader: Leader::new(Caller::new(desk.boot(), Local::new()), cluster.meta_addresses()),
-        has_small_disks: draws.chance(400_000),
+        has_full_disks: draws.chance(400_000),
         model: Arc::default(),
         puts: AtomicU64::new(0),
         cluster,
@@ -147,10 +146,16 @@ impl Attack {
         let beside = neighbour.bucket("plain".parse()?);
         neighbour.create_bucket(beside.name(), &PROFILE.parse()?).await?;
         neighbour.create_bucket_with_lock(&VAULT.parse()?, &PROFILE.parse()?).await?;
-        for number in 0..if self.has_small_disks { self.draws.between(12, 20) } else { 1 } {
-            self.put(&beside, &format!("ballast-{number}").parse()?, 512 << 10, None).await?;
-        }
         self.fill(&owner).await?;
+        let percent = if self.has_full_disks { self.draws.between(55, 68) } else { 0 };
+        let stored: u64 = lock(&self.model).state.victim.live.values().map(|version| version.size).sum();
+        // The profile stores 3 bytes for 2.
+        for number in 0..=(self.capacity_bytes() * percent / 150).saturating_sub(stored) >> 20 {
+            match self.put(&beside, &format!("ballast-{number}").parse()?, 1 << 20, None).await {
+                Err(error) if error.code() == Some(ErrorCode::ClusterFull) => break,
+                put => put?,
+            };
+        }
         lock(&self.model).points.clear();
 
         world.event(None, "phase", &[2], || "attack".to_owned());
@@ -176,11 +181,6 @@ impl Attack {
 
     async fn found(&self) -> Outcome {
         let cluster = &self.cluster;
-        for node in cluster.nodes().iter().filter(|_| self.has_small_disks) {
-            lock(&node.capacities)
-                .extend(node.disks.iter().map(|path| (path.clone(), ByteSize(SMALL_DISK_BYTES))));
-            node.process.kill(Death::Process, Duration::ZERO);
-        }
         self.watch();
         cluster.found().await?;
         let admin = cluster.admin().await?;
@@ -194,7 +194,7 @@ impl Attack {
             ..Default::default()
         };
         admin.add_access_key(key).await?;
-        let purges_early = self.has_small_disks && self.draws.chance(250_000);
+        let purges_early = self.has_full_disks && self.draws.chance(250_000);
         if purges_early {
             admin.request_change(Change::OnFullDisks(wire::OnFullDisks::PurgeEarly.into())).await?;
         }
@@ -304,7 +304,7 @@ impl Attack {
 
     /// The capacity of all disks.
     fn capacity_bytes(&self) -> u64 {
-        self.cluster.plan.nodes() as u64 * if self.has_small_disks { SMALL_DISK_BYTES } else { DISK_BYTES }
+        self.cluster.plan.nodes() as u64 * DISK_BYTES
     }
 
     fn report(&self, checker: &'static str, text: impl Into<String>) {

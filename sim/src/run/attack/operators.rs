@@ -176,8 +176,9 @@ impl Attack {
         if model.thaws != thaws || lock(&self.cluster.faults.restores).is_down {
             return Err("the metadata was restored meanwhile".into());
         }
-        let wrong = match task.state() {
-            wire::TaskState::Done => mismatch(&restore, &then, &model.state.victim),
+        let wrong = match (task.state(), &model.restored) {
+            (wire::TaskState::Done, Some(restored)) => mismatch(&restore, &then, restored),
+            (wire::TaskState::Done, None) => return Ok(()),
             _ => Some(format!("the task has not succeeded: {task:?}")),
         };
         match wrong {
