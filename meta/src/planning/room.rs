@@ -28,6 +28,10 @@ impl Space {
         Self { until_short: until(PURGE_PERCENT.min(full_percent)), until_full: until(full_percent).max(0) }
     }
 
+    fn map(self, change: impl Fn(i128) -> i128) -> Self {
+        Self { until_short: change(self.until_short), until_full: change(self.until_full) }
+    }
+
     /// The most that a tenant may hold. It stays the same while the tenant overwrites objects, so it holds until the next look.
     fn allowance(self, held: u64) -> u64 {
         let held = i128::from(held);
@@ -95,20 +99,36 @@ impl Room {
 
 /// The space of the disks in service, without parity. Reports lag behind, so the committed bytes count if they are more.
 fn disk_space(state: &MetaState, used: &BTreeMap<DiskId, u64>, full_percent: u8) -> Option<Space> {
-    let (mut capacity, mut reported) = (0, 0);
-    for disk in state.map().disks().values().filter(|disk| disk.duty == AdminState::InService) {
-        capacity += u128::from(disk.capacity_bytes);
-        reported += u128::from(used.get(&disk.id).copied().unwrap_or_default());
-    }
-    let (mut objects, mut committed) = (0, 0);
-    for group in state.map().groups().values() {
+    let (groups, mut objects) = (state.map().groups().values(), 0);
+    let mut loads = BTreeMap::<DiskId, (i128, u128)>::new();
+    for group in groups.clone() {
         objects += u128::from(state.group_bytes(group.id));
-        committed += u128::from(state.slot_bytes(group.id)) * group.slots.len() as u128;
+        let slot_bytes = u128::from(state.slot_bytes(group.id));
+        for slot in &group.slots {
+            let (slots, committed) = loads.entry(slot.disk).or_default();
+            (*slots, *committed) = (*slots + 1, *committed + slot_bytes);
+        }
     }
     // The share of the stored bytes that is not parity, in 1024ths.
-    let share = (objects * 1024).checked_div(committed).unwrap_or(1024);
-    (capacity > 0)
-        .then(|| Space::new(reported.max(committed) * share / 1024, capacity * share / 1024, full_percent))
+    let share =
+        (objects * 1024).checked_div(loads.values().map(|(_, committed)| committed).sum()).unwrap_or(1024);
+    let of_slot = |(id, (slots, committed)): (DiskId, (i128, u128))| {
+        let disk = state.map().disks().get(&id).filter(|disk| disk.duty == AdminState::InService)?;
+        let used = committed.max(used.get(&id).copied().unwrap_or_default().into());
+        let space =
+            Space::new(used * share / 1024, u128::from(disk.capacity_bytes) * share / 1024, full_percent);
+        Some((id, space.map(|bytes| bytes / slots)))
+    };
+    let of_slots: BTreeMap<_, _> = loads.into_iter().filter_map(of_slot).collect();
+    // All slots of a group grow alike, so the group is full with its fullest disk.
+    let of_groups = groups.filter_map(|group| {
+        let spaces = group.slots.iter().filter_map(|slot| of_slots.get(&slot.disk));
+        Some(spaces.min_by_key(|space| space.until_full)?.map(|bytes| bytes * group.slots.len() as i128))
+    });
+    of_groups.reduce(|sum, space| Space {
+        until_short: sum.until_short + space.until_short,
+        until_full: sum.until_full + space.until_full,
+    })
 }
 
 #[cfg(test)]

@@ -87,7 +87,7 @@ fn deleted(ledger: &wire::Ledger, status: &wire::LedgerStatus) -> Option<Problem
         (false, false) => return None,
     };
     let places = [
-        (ledger.deleted_bytes, status.deleted_bytes_max, "of data", "add disks"),
+        (ledger.deleted_bytes, status.deleted_bytes_max, "of data", "add disks and rebalance"),
         (
             ledger.row_bytes,
             status.row_bytes_max,

@@ -6,6 +6,7 @@ use wire::change_request::Change;
 
 use super::protection::{signature, testimonies};
 use super::*;
+use crate::planning::room::Room;
 use crate::state::protect::purge::{NextPurge, plan_purge};
 use crate::state::tenants::access_keys;
 
@@ -257,4 +258,24 @@ fn a_tenant_changes_only_its_own_quotas() {
     };
     assert_eq!([set("tenant/t", 1), set("tenant/t", 2), set("operator/alice", 3)], [None; 3]);
     assert_eq!(set("tenant/t", proto::limits::NO_QUOTA), Some(ErrorCode::Forbidden));
+}
+
+/// Empty disks give a tenant no room if every group also has a full one.
+#[test]
+fn only_space_that_puts_can_reach_is_room() {
+    let mut cluster = Cluster::with_ledgers();
+    let choice = cluster.request(Change::OnFullDisks(OnFullDisks::RefuseWrites.into()));
+    cluster.done(Action::SignChange(protection::sign(&choice, "operator/alice")));
+    let map = cluster.state.map();
+    let mut full = std::collections::BTreeMap::new();
+    let ledger = message!(Ledger, tenant: "t", deleted_bytes: 1_u64);
+    for group in map.groups().values() {
+        if group.slots.iter().all(|slot| !full.contains_key(&slot.disk)) {
+            assert!(!Room::new(&cluster.state, &full, &[], 95).is_exceeded(&ledger));
+            let disk = group.slots.iter().map(|slot| slot.disk).min().unwrap();
+            full.insert(disk, map.disks()[&disk].capacity_bytes);
+        }
+    }
+    assert!(full.len() < map.disks().len());
+    assert!(Room::new(&cluster.state, &full, &[], 95).is_exceeded(&ledger));
 }
