@@ -491,6 +491,7 @@ impl<E: DaemonEnv> Slot<E> {
             name,
             capacity_bytes: report.capacity_bytes,
             used_bytes: report.used_bytes,
+            usable_bytes: Some(report.usable_bytes),
             shards: report.shards,
             failure: report.failure.unwrap_or_default(),
             engine: report.engine,

@@ -1089,6 +1089,9 @@ pub struct DiskReport {
     /// The cause of `failure`. It is never stored: the leader removes it before proposing `RegisterNode`.
     #[prost(enumeration = "DiskTrouble", tag = "21")]
     pub trouble: i32,
+    /// The `used_bytes` at which the disk refuses the writes of clients. Like `trouble`, it is never stored. Older nodes omit it.
+    #[prost(uint64, optional, tag = "22")]
+    pub usable_bytes: ::core::option::Option<u64>,
 }
 /// A file system that a daemon itself needs: the one with its `data` directory, or the one with its log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

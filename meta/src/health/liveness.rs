@@ -403,6 +403,12 @@ impl Liveness {
         reports.map(|(disk, report)| (*disk, report.used_bytes))
     }
 
+    /// The bytes that each disk can take at most, if its latest report says so.
+    pub fn usable_bytes(&self) -> impl Iterator<Item = (DiskId, u64)> {
+        let reports = self.nodes.values().filter_map(|heard| heard.disks.as_ref()).flatten();
+        reports.filter_map(|(disk, report)| Some((*disk, report.usable_bytes?)))
+    }
+
     /// Disks whose latest report says that they have no room for shards to reconstruct, with the groups of these shards.
     pub fn without_room(&self) -> impl Iterator<Item = (DiskId, GroupId)> {
         let reports = self.nodes.values().filter_map(|heard| heard.disks.as_ref()).flatten();

@@ -23,9 +23,10 @@ struct Space {
 }
 
 impl Space {
-    fn new(used: u128, capacity: u128, full_percent: u8) -> Self {
-        let until = |percent: u8| (capacity * u128::from(percent) / 100).cast_signed() - used.cast_signed();
-        Self { until_short: until(PURGE_PERCENT.min(full_percent)), until_full: until(full_percent).max(0) }
+    /// The reserves of a small disk, or other files, may leave much less than its capacity `usable`. Space is then short earlier.
+    fn new(used: i128, capacity: i128, usable: i128) -> Self {
+        let short = (capacity * i128::from(PURGE_PERCENT) / 100).min(usable - usable / 8);
+        Self { until_short: short - used, until_full: (usable - used).max(0) }
     }
 
     fn map(self, change: impl Fn(i128) -> i128) -> Self {
@@ -39,6 +40,17 @@ impl Space {
     }
 }
 
+/// The space that nodes and metadata servers have reported.
+#[derive(Debug, Default)]
+pub struct Reports {
+    /// The bytes on each disk.
+    pub used: BTreeMap<DiskId, u64>,
+    /// The bytes that each disk can take at most.
+    pub usable: BTreeMap<DiskId, u64>,
+    /// The data volume of each metadata server.
+    pub volumes: Vec<wire::Volume>,
+}
+
 /// The leader's latest look at the free space. The default limits nothing.
 #[derive(Clone, Debug, Default)]
 pub struct Room {
@@ -49,30 +61,20 @@ pub struct Room {
 }
 
 impl Room {
-    /// Looks at the reported bytes of the disks, and at the data volume of each metadata server.
-    pub fn new(
-        state: &MetaState,
-        used: &BTreeMap<DiskId, u64>,
-        volumes: &[wire::Volume],
-        full_percent: u8,
-    ) -> Self {
+    /// Looks at the reports.
+    pub fn new(state: &MetaState, reports: &Reports, full_percent: u8) -> Self {
         if state.safeguards().on_full_disks() != wire::OnFullDisks::RefuseWrites {
             return Self::default();
         }
-        let mut volumes: Vec<Space> = volumes
-            .iter()
-            .filter(|volume| volume.capacity_bytes > 0)
-            .map(|it| {
-                Space::new(
-                    it.capacity_bytes.saturating_sub(it.available_bytes).into(),
-                    it.capacity_bytes.into(),
-                    100,
-                )
-            })
-            .collect();
+        let space = |volume: &wire::Volume| {
+            let capacity = i128::from(volume.capacity_bytes);
+            (capacity > 0)
+                .then(|| Space::new(capacity - i128::from(volume.available_bytes), capacity, capacity))
+        };
+        let mut volumes: Vec<Space> = reports.volumes.iter().filter_map(space).collect();
         volumes.sort_by_key(|space| space.until_full);
         Self {
-            disks: disk_space(state, used, full_percent),
+            disks: disk_space(state, reports, full_percent),
             // One server with a full volume stops no tenant.
             volumes: volumes.get(1).or(volumes.first()).copied(),
             held: state.ledgers().map(|it| (it.tenant.clone(), (it.deleted_bytes, it.row_bytes))).collect(),
@@ -98,12 +100,12 @@ impl Room {
 }
 
 /// The space of the disks in service, without parity. Reports lag behind, so the committed bytes count if they are more.
-fn disk_space(state: &MetaState, used: &BTreeMap<DiskId, u64>, full_percent: u8) -> Option<Space> {
+fn disk_space(state: &MetaState, reports: &Reports, full_percent: u8) -> Option<Space> {
     let (groups, mut objects) = (state.map().groups().values(), 0);
-    let mut loads = BTreeMap::<DiskId, (i128, u128)>::new();
+    let mut loads = BTreeMap::<DiskId, (i128, i128)>::new();
     for group in groups.clone() {
-        objects += u128::from(state.group_bytes(group.id));
-        let slot_bytes = u128::from(state.slot_bytes(group.id));
+        objects += i128::from(state.group_bytes(group.id));
+        let slot_bytes = i128::from(state.slot_bytes(group.id));
         for slot in &group.slots {
             let (slots, committed) = loads.entry(slot.disk).or_default();
             (*slots, *committed) = (*slots + 1, *committed + slot_bytes);
@@ -112,12 +114,13 @@ fn disk_space(state: &MetaState, used: &BTreeMap<DiskId, u64>, full_percent: u8)
     // The share of the stored bytes that is not parity, in 1024ths.
     let share =
         (objects * 1024).checked_div(loads.values().map(|(_, committed)| committed).sum()).unwrap_or(1024);
-    let of_slot = |(id, (slots, committed)): (DiskId, (i128, u128))| {
+    let of_slot = |(id, (slots, committed)): (DiskId, (i128, i128))| {
         let disk = state.map().disks().get(&id).filter(|disk| disk.duty == AdminState::InService)?;
-        let used = committed.max(used.get(&id).copied().unwrap_or_default().into());
-        let space =
-            Space::new(used * share / 1024, u128::from(disk.capacity_bytes) * share / 1024, full_percent);
-        Some((id, space.map(|bytes| bytes / slots)))
+        let used = committed.max(reports.used.get(&id).copied().unwrap_or_default().into());
+        let (capacity, usable) =
+            (i128::from(disk.capacity_bytes), reports.usable.get(&id).unwrap_or(&u64::MAX));
+        let usable = (capacity * i128::from(full_percent) / 100).min((*usable).into());
+        Some((id, Space::new(used, capacity, usable).map(|bytes| bytes * share / 1024 / slots)))
     };
     let of_slots: BTreeMap<_, _> = loads.into_iter().filter_map(of_slot).collect();
     // All slots of a group grow alike, so the group is full with its fullest disk.
@@ -141,14 +144,15 @@ mod tests {
         for (live, stop) in [(350, 450), (700, 125), (900, 25)] {
             for held in 0..=stop {
                 assert_eq!(
-                    Space::new((live + held).into(), 1000, 95).allowance(held),
+                    Space::new((live + held).into(), 1000, 950).allowance(held),
                     stop,
                     "{live} + {held}"
                 );
             }
-            let other = Space::new((live + stop).into(), 1000, 95).allowance(0);
+            let other = Space::new((live + stop).into(), 1000, 950).allowance(0);
             assert!(other >= 12, "another tenant may delete {other} of 1000");
         }
-        assert_eq!(Space::new(990, 1000, 95).allowance(0), 0);
+        assert_eq!(Space::new(990, 1000, 950).allowance(0), 0);
+        assert_eq!(Space::new(600, 1000, 720).allowance(0), 60, "a disk that is full at 72 %");
     }
 }

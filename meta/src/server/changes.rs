@@ -136,6 +136,7 @@ impl<E: DaemonEnv> ServerState<E> {
 fn logged(mut register: wire::RegisterNode) -> wire::RegisterNode {
     for disk in &mut register.disks {
         disk.set_trouble(wire::DiskTrouble::Unspecified);
+        disk.usable_bytes = None;
     }
     register
 }

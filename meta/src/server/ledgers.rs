@@ -4,18 +4,19 @@ use env::DaemonEnv;
 use proto::{Failure, wire};
 
 use super::service::ServerState;
-use crate::planning::room::Room;
+use crate::planning::room::{Reports, Room};
 use crate::state::incident::{history, restore};
 use crate::state::{MetaState, tenants};
 
 impl<E: DaemonEnv> ServerState<E> {
     /// Looks at the free space again.
     pub(super) fn measure_room(&self, term: u64) {
-        let volumes: Vec<_> =
+        let volumes =
             self.raft.member_status().into_iter().filter_map(|it| it.volumes.into_iter().next()).collect();
         let used = self.leader_state(term).liveness.used_bytes().collect();
-        let room =
-            self.read_local(|state| Room::new(state, &used, &volumes, self.options.fullness.full_percent));
+        let usable = self.leader_state(term).liveness.usable_bytes().collect();
+        let reports = Reports { used, usable, volumes };
+        let room = self.read_local(|state| Room::new(state, &reports, self.options.fullness.full_percent));
         self.leader_state(term).room = room;
     }
 

@@ -18,7 +18,8 @@ const HEARD_MS_MAX: u64 = 2_500;
 const NODES_NAMED_MAX: usize = 8;
 const HEALS: &str =
     "nothing to do: the cluster repairs this when the disks answer; to watch it: clusterctl group ls";
-const MAKE_ROOM: &str = "add disks, then clusterctl rebalance; or delete objects";
+const MAKE_ROOM: &str =
+    "add disks, then clusterctl rebalance; or delete objects, then clusterctl purge TENANT";
 
 /// Returns the problems, the worst first.
 pub fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {

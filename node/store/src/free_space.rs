@@ -90,16 +90,20 @@ impl FreeSpace {
         (self.capacity_bytes() / self.segment_bytes).min(self.segments_possible)
     }
 
-    /// Whether `incoming` more bytes fit beside `used` bytes.
+    /// The bytes that shards may take before writes of this priority are refused.
     ///
     /// Clients' writes leave a sixteenth of the room free, so that compaction always finds dead space. Repairs may
     /// take half of that sixteenth. Neither the spare segments nor the unused ends of segments count as room.
-    fn fits(&self, used: u64, incoming: u64, priority: Priority) -> bool {
+    pub(super) fn usable_bytes(&self, priority: Priority) -> u64 {
         let usable = self.segment_bytes.saturating_sub(2 * PAGE_BYTES as u64);
         let all = self.segments_max().saturating_sub(SPARE).saturating_mul(usable);
-        let taken = used.saturating_add(self.wasted_bytes).saturating_add(self.reserved_bytes);
         let free_share = if priority == Priority::Client { 16 } else { 32 };
-        taken.saturating_add(incoming) <= all - all / free_share
+        (all - all / free_share).saturating_sub(self.wasted_bytes)
+    }
+
+    /// Whether `incoming` more bytes fit beside `used` bytes.
+    fn fits(&self, used: u64, incoming: u64, priority: Priority) -> bool {
+        used.saturating_add(self.reserved_bytes).saturating_add(incoming) <= self.usable_bytes(priority)
     }
 
     /// Whether an ordinary write, or the write that was refused last, would not fit.

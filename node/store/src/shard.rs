@@ -267,6 +267,8 @@ pub struct StoreReport {
     pub capacity_bytes: u64,
     /// Bytes that the shards take, headers and padding included.
     pub used_bytes: u64,
+    /// Bytes that the shards may take before the writes of clients are refused.
+    pub usable_bytes: u64,
     /// Number of shards.
     pub shards: u64,
     /// Why the disk takes no writes; `None` while it does.

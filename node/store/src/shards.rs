@@ -376,6 +376,7 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
         StoreReport {
             capacity_bytes: free_space.capacity_bytes(),
             used_bytes,
+            usable_bytes: free_space.usable_bytes(Priority::Client),
             shards: inner.index.shards(),
             failure,
             trouble,

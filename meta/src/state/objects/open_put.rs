@@ -158,7 +158,8 @@ fn choose<'a>(
             let full = options.full_disks.len();
             let sentence = format!(
                 "the cluster is full: each group of profile {} has too many of the {full} full disks. Deletes still \
-                 work; delete objects, or add disks and then `clusterctl rebalance`",
+                 work, but free no space before their grace period ends or an operator purges them; add disks and then \
+                 `clusterctl rebalance`",
                 profile.name()
             );
             return Err(refuse(ErrorCode::ClusterFull, sentence));

@@ -6,7 +6,7 @@ use wire::change_request::Change;
 
 use super::protection::{signature, testimonies};
 use super::*;
-use crate::planning::room::Room;
+use crate::planning::room::{Reports, Room};
 use crate::state::protect::purge::{NextPurge, plan_purge};
 use crate::state::tenants::access_keys;
 
@@ -267,15 +267,15 @@ fn only_space_that_puts_can_reach_is_room() {
     let choice = cluster.request(Change::OnFullDisks(OnFullDisks::RefuseWrites.into()));
     cluster.done(Action::SignChange(protection::sign(&choice, "operator/alice")));
     let map = cluster.state.map();
-    let mut full = std::collections::BTreeMap::new();
+    let mut full = Reports::default();
     let ledger = message!(Ledger, tenant: "t", deleted_bytes: 1_u64);
     for group in map.groups().values() {
-        if group.slots.iter().all(|slot| !full.contains_key(&slot.disk)) {
-            assert!(!Room::new(&cluster.state, &full, &[], 95).is_exceeded(&ledger));
+        if group.slots.iter().all(|slot| !full.used.contains_key(&slot.disk)) {
+            assert!(!Room::new(&cluster.state, &full, 95).is_exceeded(&ledger));
             let disk = group.slots.iter().map(|slot| slot.disk).min().unwrap();
-            full.insert(disk, map.disks()[&disk].capacity_bytes);
+            full.used.insert(disk, map.disks()[&disk].capacity_bytes);
         }
     }
-    assert!(full.len() < map.disks().len());
-    assert!(Room::new(&cluster.state, &full, &[], 95).is_exceeded(&ledger));
+    assert!(full.used.len() < map.disks().len());
+    assert!(Room::new(&cluster.state, &full, 95).is_exceeded(&ledger));
 }

@@ -13,7 +13,7 @@ use simhost::{SimEnv, Stream};
 use wire::Versioning;
 
 use super::contents::Name;
-use super::{Attack, BUCKETS, Outcome, SECOND, VAULT, VICTIM};
+use super::{Attack, BUCKETS, DISK_BYTES, Outcome, SECOND, VAULT, VICTIM};
 use crate::checkers::attack::GRACE;
 use crate::world::cluster::PROFILE;
 use crate::world::oracle;
@@ -25,8 +25,9 @@ const KEYS: u64 = 6;
 pub(super) const MONTH_MS: u64 = 30 * DAY_MS;
 /// A bucket that only the intruder creates.
 const RANSOM: &str = "ransom";
-/// Up to this share of the disks, a tenant with few deleted bytes must find room.
-const ROOM_PERCENT: u64 = 88;
+/// Until shards fill this share of some disk, a tenant with few deleted bytes must find room. Headers and reserves take a quarter of
+/// these small disks.
+const ROOM_PERCENT: u64 = 72;
 
 /// The bytes of the version with this label.
 pub(super) fn bytes_of(label: &str, size: u64) -> Bytes {
@@ -163,9 +164,10 @@ impl Attack {
             self.count_operation(put.is_ok());
             if let Some(error) = put.err().filter(|error| error.code() == Some(ErrorCode::QuotaExceeded)) {
                 let disks = oracle::disks(&self.cluster).by_uuid;
-                let shards = disks.values().flat_map(|disk| &disk.survey.shards);
-                let used: u64 = shards.map(|shard| u64::from(shard.shard_bytes)).sum();
-                let percent = used * 100 / self.capacity_bytes();
+                let used = disks
+                    .values()
+                    .map(|disk| disk.survey.shards.iter().map(|it| u64::from(it.shard_bytes)).sum::<u64>());
+                let percent = used.max().unwrap_or_default() * 100 / DISK_BYTES;
                 if percent < ROOM_PERCENT {
                     self.report(
                         GRACE,
