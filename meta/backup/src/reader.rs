@@ -72,7 +72,10 @@ impl<S: Source> Reader<S> {
         }
         let is_same = match restore.next_index()?.checked_sub(1) {
             Some(last) if last == self.head.index => {
-                Some(restore.replica()?.read_memory(|state| state.totals().clone())) == self.head.totals
+                // A `clusterctl` of 0.2.0 drops the fields of the head that it does not know.
+                let known = |totals| wire::Totals { moved_to_ms: 0, ..totals };
+                let restored = restore.replica()?.read_memory(|state| state.totals().clone());
+                Some(known(restored)) == self.head.totals.map(known)
             }
             // Two backups ran at once, and the other one got further.
             last => last > Some(self.head.index),

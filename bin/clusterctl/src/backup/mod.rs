@@ -123,11 +123,13 @@ async fn back_up(session: &Session, arguments: &Backup) -> anyhow::Result<()> {
     {
         match place.check(chain, &key, 0).await {
             Ok(covered) => previous = Some(covered),
-            Err(error) => {
-                note(&format!("making a full backup, since the last chain of backups is broken: {error:#}"));
-                broken = Some(format!("{error:#}"));
-            }
+            Err(error) => broken = Some(format!("{error:#}")),
         }
+    } else if !names.is_empty() && Name::chain(&names).is_none() {
+        broken = Some("its full backup is missing".to_owned());
+    }
+    if let Some(reason) = &broken {
+        note(&format!("making a full backup, since the last chain of backups is broken: {reason}"));
     }
     let mut writer = Writer::begin(cluster.admin(), &OsRng::new(), &key, previous).await?;
     let (head, name) = (writer.head().clone(), Name::of(writer.head()));

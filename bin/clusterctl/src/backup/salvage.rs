@@ -8,7 +8,7 @@ use backup::salvage::{Event, Fate, Found, Options, Salvage, Summary};
 use client::Cluster;
 use os::Host;
 use proto::limits::INLINE_BYTES_MAX;
-use proto::{BucketName, ByteSize, TenantName, Timestamp, printable, wire};
+use proto::{BucketName, ByteSize, Timestamp, printable, wire};
 use serde_json::{Value, json};
 
 use crate::output::{Format, PagedTable, count, line, size};
@@ -75,9 +75,9 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
 
 /// Runs a salvage, and prints its table as it grows.
 async fn pass(format: Format, cluster: &Cluster<Host>, options: Options) -> anyhow::Result<Report> {
-    let (is_dry, tenant) = (options.is_dry, options.filter.tenant.clone());
+    let (is_dry, filter) = (options.is_dry, options.filter.clone());
     let salvage = Salvage::new(cluster.clone(), options).await?;
-    let mut report = Report { is_dry, tenant, restoration: salvage.restoration(), ..Report::default() };
+    let mut report = Report { is_dry, filter, restoration: salvage.restoration(), ..Report::default() };
     let mut table = PagedTable::new(&["object", "put begun", "bytes", "result"], &[2], &[40, 20, 12, 0]);
     let (spinner, mut rows) = (progress::spinner("listing the disks"), Vec::new());
     let mut print = |rows: &mut Vec<Vec<String>>| {
@@ -114,6 +114,7 @@ async fn pass(format: Format, cluster: &Cluster<Host>, options: Options) -> anyh
 }
 
 const TAKEN_BACK: &str = "taken_back";
+const COVERED: &str = "covered";
 const OPEN_END: &str = "open_end";
 const INCOMPLETE: &str = "incomplete";
 const NO_BUCKET: &str = "no_bucket";
@@ -130,6 +131,7 @@ fn describe(fate: &Fate, is_dry: bool) -> (&'static str, String) {
         Fate::TakenBack { replaces: true } => (TAKEN_BACK, "taken back, and has replaced an older object"),
         Fate::AlreadyBack => ("already_back", "already back"),
         Fate::Superseded => ("superseded", "not needed: the key was written or deleted later"),
+        Fate::Covered => (COVERED, "left out: the key has a version from after the restore"),
         Fate::Exists => ("exists", "left out: the key has an object"),
         Fate::OpenEnd => (OPEN_END, "left out: its end is unknown"),
         Fate::NoBucket => (NO_BUCKET, "left out: there is no such bucket"),
@@ -142,7 +144,7 @@ fn describe(fate: &Fate, is_dry: bool) -> (&'static str, String) {
 #[derive(Default)]
 struct Report {
     is_dry: bool,
-    tenant: Option<TenantName>,
+    filter: Filter,
     restoration: wire::Restoration,
     /// The nodes no longer keep the shards.
     has_ended: bool,
@@ -174,6 +176,12 @@ impl Report {
     }
 
     fn headline(&self) -> String {
+        let Filter { tenant, bucket, prefix } = &self.filter;
+        let selection = [
+            tenant.as_ref().map(|tenant| format!(", only of tenant {tenant}")),
+            bucket.as_ref().map(|bucket| format!(", only in bucket {bucket}")),
+            (!prefix.is_empty()).then(|| format!(", only below {prefix:?}")),
+        ];
         format!(
             "{} {}, {}, of {} found since the state of {}{}",
             if self.is_dry { "can take back" } else { "took back" },
@@ -181,7 +189,7 @@ impl Report {
             size(self.bytes),
             self.counts.values().sum::<u64>(),
             time(self.restoration.state_ms),
-            self.tenant.as_ref().map(|tenant| format!(", only of tenant {tenant}")).unwrap_or_default(),
+            selection.into_iter().flatten().collect::<String>(),
         )
     }
 
@@ -192,6 +200,10 @@ impl Report {
             "no bucket: create {buckets} and its tenant again, with their settings, and repeat this command"
         );
         let of_versions = [
+            (
+                COVERED,
+                "a newer version: if the bucket lacks them, only `clusterctl offline salvage` can save them",
+            ),
             (OPEN_END, "an unknown end: add --open-ends, and have the owners check these objects"),
             (
                 INCOMPLETE,

@@ -27,6 +27,7 @@ enum Verdict {
     Spoilt,
     /// Only the client has the key (SSE-C).
     NeedsCustomerKey,
+    WithoutMd5,
     /// The version was deleted or replaced after it was listed.
     Gone,
     Unreadable(String),
@@ -129,6 +130,9 @@ impl Verifier {
         };
         // Listings have no salts and no sizes of parts.
         let facts = stream.s3_object().facts.clone();
+        if facts.md5.is_empty() {
+            return Ok(Verdict::WithoutMd5);
+        }
         let encryption = facts.encryption.unwrap_or_default();
         let cipher = Cipher::open(&self.sealing, &encryption)
             .context("it was encrypted with a different sealing key from the configured one")?;
@@ -200,7 +204,7 @@ impl Verdict {
         match self {
             Self::Intact => "intact",
             Self::Spoilt => "spoilt",
-            Self::NeedsCustomerKey | Self::Gone => "unchecked",
+            Self::NeedsCustomerKey | Self::WithoutMd5 | Self::Gone => "unchecked",
             Self::Unreadable(_) => "unreadable",
         }
     }
@@ -210,6 +214,7 @@ impl Verdict {
             Self::Intact => "",
             Self::Spoilt => "its decrypted bytes do not match its ETag",
             Self::NeedsCustomerKey => "only its owner has the key (SSE-C)",
+            Self::WithoutMd5 => "it has no MD5, as after a salvage",
             Self::Gone => "it was deleted or replaced during the check",
             Self::Unreadable(reason) => reason,
         }

@@ -123,6 +123,9 @@ pub(super) fn decide(
         };
         match &candidate.has_end {
             _ if salvaged == Some(put) => Fate::AlreadyBack,
+            Ok(_) if latest.keeps_versions && salvaged.is_none() && latest.changed_ms >= restored_ms => {
+                Fate::Covered
+            }
             _ if is_superseded => Fate::Superseded,
             Err(problem) => Fate::Incomplete(problem.clone()),
             Ok(_) if options.keeps_existing && replaces && salvaged.is_none() => Fate::Exists,
@@ -142,7 +145,7 @@ pub(super) fn decide(
 mod tests {
     use proto::{CommandId, ObjectHint};
 
-    use super::Fate::{AlreadyBack, Exists, Incomplete, OpenEnd, Superseded, TakenBack};
+    use super::Fate::{AlreadyBack, Covered, Exists, Incomplete, OpenEnd, Superseded, TakenBack};
     use super::*;
     use crate::salvage::inventory::Inventory;
     use crate::salvage::plan::tests::{FULL, hint, planned, short, stripe};
@@ -201,7 +204,7 @@ mod tests {
         };
         assert_eq!(after(&puts[0]), [AlreadyBack, OVER]);
         assert_eq!(after(&puts[1]), [Superseded, AlreadyBack]);
-        assert_eq!(after(&hint("b", 5000)), [Superseded, Superseded]);
+        assert_eq!(after(&hint("b", 5000)), [Covered, Covered]);
     }
 
     /// An interrupted put never comes back, and one that may have been interrupted only on request. Neither hides an older put.

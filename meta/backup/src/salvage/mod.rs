@@ -76,6 +76,8 @@ pub enum Fate {
     AlreadyBack,
     /// The key has a newer object, or was deleted later.
     Superseded,
+    /// The bucket keeps versions, but the key was changed after the restore, and a put cannot go below a newer version.
+    Covered,
     /// The key has an older object, and [`Options::keeps_existing`] is set.
     Exists,
     /// The version may have been longer, and [`Options::takes_open_ends`] is not set.
