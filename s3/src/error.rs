@@ -202,6 +202,8 @@ impl From<client::Error> for Error {
             (Some(ErrorCode::NotEmpty), _) => Code::BucketNotEmpty,
             (Some(ErrorCode::AlreadyExists), _) => Code::BucketAlreadyOwnedByYou,
             (Some(ErrorCode::ClusterFull | ErrorCode::NoLegalPlace), _) => Code::SlowDown,
+            // The gateway has dated the command, so a repeat by the client gets a new date.
+            (Some(ErrorCode::CommandExpired), _) => Code::SlowDown,
             (_, Remedy::FixRequest) => Code::InvalidArgument,
             (_, Remedy::AskOperator) => Code::InternalError,
             _ => Code::SlowDown,

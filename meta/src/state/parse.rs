@@ -18,7 +18,7 @@ pub(crate) fn is_over(began: Timestamp, now: Timestamp) -> bool {
 }
 
 /// Whether an id is further ahead of cluster time than a leader's clock can be wrong. Such ids would never expire.
-fn is_far_ahead(began: Timestamp, now: Timestamp) -> bool {
+pub(crate) fn is_far_ahead(began: Timestamp, now: Timestamp) -> bool {
     now.after(GRANT) < began
 }
 

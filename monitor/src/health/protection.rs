@@ -25,7 +25,8 @@ pub(super) fn protection(status: &wire::GetStatusReply) -> Vec<Problem> {
         text: format!("at {}, {}", Timestamp::from_millis(alarm.time_ms), alarm.text),
         next: "a metadata server may be compromised: follow docs/security.md".to_owned(),
     });
-    let held = (protection.held_back_ms > 0).then(|| Problem {
+    // A return of the clocks leaves a small rest.
+    let held = (protection.held_back_ms > UNWITNESSED_MS_MAX).then(|| Problem {
         code: "TIME_HELD_BACK",
         subject: Subject::Cluster,
         text: format!(
@@ -98,7 +99,7 @@ mod tests {
         ] {
             let row = wire::ProtectionStatus {
                 clock_ms,
-                held_back_ms: 1,
+                held_back_ms: DAY_MS,
                 full_ms: cluster_time_ms + 1,
                 ..Default::default()
             };

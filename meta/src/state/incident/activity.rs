@@ -7,7 +7,6 @@ use proto::limits::{DAY_MS, HOUR_MS};
 use proto::wire;
 
 use super::Tally;
-use super::losses::first_hour;
 use crate::state::db::tables as t;
 use crate::state::db::tx::{decode, for_each_row};
 use crate::state::{MetaState, Tx};
@@ -115,9 +114,9 @@ fn share(own: wire::Quantity, all: wire::Quantity) -> u128 {
     part(own.versions, all.versions) + part(own.bytes, all.bytes)
 }
 
-/// Keeps the losses so far from being taken for the cause of a later alarm.
-pub(super) fn dismiss_causes(tx: &mut Tx<'_>, tenant: &str) -> Result<(), StorageError> {
-    for (key, value) in tx.scan(t::ACTIVITY, &rows_from(tenant, first_hour(tx.now)), usize::MAX)? {
+/// Marks the losses since this hour as examined, so that they are not the cause of a later alarm.
+pub(super) fn dismiss_causes(tx: &mut Tx<'_>, tenant: &str, hour: u64) -> Result<(), StorageError> {
+    for (key, value) in tx.scan(t::ACTIVITY, &rows_from(tenant, hour), usize::MAX)? {
         tx.put(t::ACTIVITY, key, &wire::Activity { first_loss_ms: 0, ..decode(t::ACTIVITY, value)? });
     }
     Ok(())

@@ -14,7 +14,7 @@ use crate::state::{MetaState, Tx};
 const HOURS: u64 = 24;
 
 /// The first hour that counts at `now`.
-pub(super) fn first_hour(now: Timestamp) -> u64 {
+fn first_hour(now: Timestamp) -> u64 {
     (now.as_millis() / HOUR_MS + 1).saturating_sub(HOURS)
 }
 
@@ -132,7 +132,7 @@ impl MetaState {
         let wire::Quantity { versions, bytes } = sum(&ledger.losses, tx.now);
         let new = wire::MassDeletion { began_ms: tx.now.as_millis(), actor: None, versions, bytes };
         let mut alarm = ledger.alarm.clone().unwrap_or(new);
-        let mut causes = activity::causes(tx, tenant, first_hour(tx.now).min(alarm.began_ms / HOUR_MS))?;
+        let mut causes = activity::causes(tx, tenant, self.first_hour_of_alarm(tx, tenant))?;
         let Some(main) = causes.pop().filter(|main| alarm.actor.as_ref() != Some(&main.actor)) else {
             return Ok(());
         };
@@ -154,8 +154,15 @@ impl MetaState {
 
     /// Ends the alarm, and counts the tenant's losses from zero.
     pub(super) fn close_alarm(&mut self, tx: &mut Tx<'_>, tenant: &str) -> Result<()> {
+        let hour = self.first_hour_of_alarm(tx, tenant);
         self.change_ledger(tx, tenant, |ledger| (ledger.alarm, ledger.losses) = (None, Vec::new()));
-        Ok(activity::dismiss_causes(tx, tenant)?)
+        Ok(activity::dismiss_causes(tx, tenant, hour)?)
+    }
+
+    /// An open alarm may be older than the hours that count.
+    fn first_hour_of_alarm(&self, tx: &Tx<'_>, tenant: &str) -> u64 {
+        let alarm = self.ledger(tenant).and_then(|ledger| ledger.alarm.as_ref());
+        first_hour(tx.now).min(alarm.map_or(u64::MAX, |alarm| alarm.began_ms / HOUR_MS))
     }
 
     pub(crate) fn set_loss_rules(&mut self, tx: &mut Tx<'_>, set: wire::SetLossRules) -> Result<Outcome> {

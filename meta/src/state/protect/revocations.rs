@@ -60,6 +60,14 @@ impl MetaState {
         if revoke.until_ms == 0 || revoke.until_ms > tx.now.as_millis().saturating_add(UNWITNESSED_MS_MAX) {
             return Err(invalid(format!("name a time after 1970, and not after cluster time {}", tx.now)));
         }
+        // If the clocks return, the holder could get no valid certificate until that date.
+        let settled = self.settled_time();
+        if revoke.until_ms > settled.as_millis().saturating_add(UNWITNESSED_MS_MAX) {
+            return Err(invalid(format!(
+                "cluster time has jumped, and may be wrong: add --until {settled}, and revoke later certificates one by one; \
+                 or check the clocks, and type `clusterctl protect release-time` first"
+            )));
+        }
         self.revoke_until(tx, revoke.identity.clone(), revoke.until_ms);
         Ok(())
     }

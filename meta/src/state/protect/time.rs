@@ -19,7 +19,7 @@ use wire::outcome::Outcome;
 
 use super::audit::Act;
 use crate::state::error::{Result, invalid, refuse};
-use crate::state::parse::{TIME_MS_MAX, check_age};
+use crate::state::parse::{TIME_MS_MAX, check_age, is_far_ahead};
 use crate::state::{MetaState, Tx};
 
 /// Jumps of this length in all count as ordinary time within each [`JUMPS_WINDOW_MS`].
@@ -70,13 +70,13 @@ impl MetaState {
 
     /// Checks that a command with this id is still accepted.
     pub(crate) fn check_command_age(&self, id: CommandId) -> Result<()> {
-        check_age(id, self.cluster_time())?;
-        if id.made().as_millis() < self.protection.command_ms_min {
+        let is_ahead = self.protection.returned.is_some() && is_far_ahead(id.made(), self.cluster_time());
+        if is_ahead || id.made().as_millis() < self.protection.command_ms_min {
             let sentence = "cluster time was set back after the command was made; whether it was carried out can \
                             no longer be told: look at the result, then send a new command";
             return Err(refuse(ErrorCode::CommandExpired, sentence));
         }
-        Ok(())
+        check_age(id, self.cluster_time())
     }
 
     /// Whether cluster time goes back to this time once a majority has signed it.

@@ -55,6 +55,10 @@ fn time_returns_with_the_clocks() {
     cluster.done(Action::Tick(wire::Tick {}));
     assert!(cluster.needs(&name_of(&open)));
     assert!(!cluster.state.has_expired_commands(Timestamp::from_millis(cluster.now_ms)));
+    let revoke = message!(RevokeHolder, identity: "tenant/t", until_ms: cluster.now_ms);
+    let revoke = sign(&cluster.request(Change::RevokeHolder(revoke)), "operator/alice");
+    assert_eq!(cluster.refusal(Action::SignChange(revoke)), ErrorCode::InvalidRequest.number());
+    let late = cluster.inline("c", b"1");
     let (during, right_ms) = (cluster.replica(), START_MS + MINUTE_MS);
 
     assert_eq!(cluster.set_clocks(right_ms), right_ms);
@@ -62,6 +66,7 @@ fn time_returns_with_the_clocks() {
         (cluster.state.protection().held_back_ms, cluster.state.retention_time().as_millis()),
         (0, right_ms)
     );
+    assert_eq!(cluster.refusal(Action::CommitObject(late)), ErrorCode::CommandExpired.number());
     assert!(cluster.commit(done).repeated);
     cluster.commit(open);
     cluster.follows(&before).unwrap();
