@@ -47,6 +47,15 @@ impl LedgerStatus {
     }
 }
 
+impl Actor {
+    /// The command that stops this actor, unless the actor is the cluster itself.
+    pub fn stop_command(&self) -> Option<String> {
+        let (id, serial) = (&self.access_key, Serial::new(&self.serial));
+        let of_key = (!id.is_empty()).then(|| format!("clusterctl s3 key suspend {id}"));
+        of_key.or_else(|| (!self.serial.is_empty()).then(|| format!("clusterctl cert revoke {serial}")))
+    }
+}
+
 impl OnFullDisks {
     /// The name in commands and in JSON.
     pub fn name(self) -> &'static str {
@@ -97,7 +106,7 @@ impl fmt::Display for Restore {
         } else {
             write!(f, "bucket {}", path(tenant, bucket))?;
         }
-        write!(f, " as of {}", Timestamp::from_millis(*as_of_ms))?;
+        write!(f, " as of {}", Timestamp::from_millis(*as_of_ms).to_exact_string())?;
         if !into.is_empty() {
             write!(f, ", into the new bucket {}", quoted(into))?;
         }

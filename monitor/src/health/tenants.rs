@@ -31,12 +31,16 @@ pub(crate) fn before(alarm: &wire::MassDeletion) -> String {
     Timestamp::from_millis(alarm.began_ms.saturating_sub(1)).to_exact_string()
 }
 
-/// The commands that stop, examine and undo a mass deletion, in this order.
-pub(crate) fn recovery_commands(ledger: &wire::Ledger, alarm: &wire::MassDeletion) -> Vec<String> {
+/// The commands that freeze the tenant, examine the deletion, stop its actor, restore and thaw. A needless step is `None`.
+pub(crate) fn recovery_commands(ledger: &wire::Ledger, alarm: &wire::MassDeletion) -> [Option<String>; 5] {
     let (tenant, time) = (&ledger.tenant, before(alarm));
-    let freeze = ledger.frozen.is_none().then(|| format!("clusterctl freeze {tenant}"));
-    let examine = format!("clusterctl incident {tenant} --since {time}");
-    freeze.into_iter().chain([examine, format!("clusterctl restore {tenant} --as-of {time}")]).collect()
+    [
+        ledger.frozen.is_none().then(|| format!("clusterctl freeze {tenant}")),
+        Some(format!("clusterctl incident {tenant} --since {time}")),
+        alarm.actor.as_ref().and_then(wire::Actor::stop_command),
+        Some(format!("clusterctl restore {tenant} --as-of {time}")),
+        Some(format!("clusterctl thaw {tenant}")),
+    ]
 }
 
 pub(super) fn mass_deletions(status: &wire::GetStatusReply) -> impl Iterator<Item = Problem> {
@@ -52,8 +56,8 @@ pub(super) fn mass_deletions(status: &wire::GetStatusReply) -> impl Iterator<Ite
             alarm.actor.clone().unwrap_or_default()
         ),
         next: format!(
-            "{}; to end the alarm: clusterctl incident {} --close",
-            recovery_commands(ledger, alarm).join("; "),
+            "{}; after a false alarm: clusterctl incident {} --close",
+            Vec::from_iter(recovery_commands(ledger, alarm).into_iter().flatten()).join("; "),
             ledger.tenant
         ),
     })
@@ -179,8 +183,9 @@ mod tests {
         assert_eq!(
             found[0].next,
             "clusterctl freeze dijon; clusterctl incident dijon --since 2026-12-25T23:39:59.999Z; \
-             clusterctl restore dijon --as-of 2026-12-25T23:39:59.999Z; \
-             to end the alarm: clusterctl incident dijon --close"
+             clusterctl s3 key suspend CKSTOLEN4QX7M2PLW9AB; \
+             clusterctl restore dijon --as-of 2026-12-25T23:39:59.999Z; clusterctl thaw dijon; \
+             after a false alarm: clusterctl incident dijon --close"
         );
         assert_eq!(
             before(&wire::MassDeletion { began_ms: 1008, ..Default::default() }),

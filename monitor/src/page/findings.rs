@@ -187,11 +187,19 @@ impl Page<'_> {
             )
         };
         let steps = language.pick(
-            ["Stop all further changes:", "See what has changed:", "Restore the files:"],
+            [
+                "Stop all further changes:",
+                "See what has changed:",
+                "Lock the intruder out:",
+                "Restore the files:",
+                "Allow changes again:",
+            ],
             [
                 "Bloquer toute modification\u{a0}:",
                 "Voir ce qui a changé\u{a0}:",
+                "Couper l’accès de l’intrus\u{a0}:",
                 "Restaurer les fichiers\u{a0}:",
+                "Autoriser de nouveau les modifications\u{a0}:",
             ],
         );
         let commands = recovery_commands(ledger, alarm);
@@ -201,11 +209,10 @@ impl Page<'_> {
                 format!("{files} ({size}) depuis le {time}, il y a {ago}."),
             ))
             p { (source) strong { (printable(&name)) } }
-            // A frozen tenant needs no first step.
-            ol { @for (step, command) in steps.iter().skip(steps.len().saturating_sub(commands.len())).zip(&commands) {
-                li { (step) (command_line(command)) }
+            ol { @for (step, command) in steps.iter().zip(&commands) {
+                @if let Some(command) = command { li { (step) (command_line(command)) } }
             } }
-            p { (language.pick("Afterwards, or if this was intended, end the alarm:", "Ensuite, ou si c’était voulu, clore l’alerte\u{a0}:")) }
+            p { (language.pick("If this was intended, end the alarm:", "Si c’était voulu, clore l’alerte\u{a0}:")) }
             (command_line(&format!("clusterctl incident {} --close", ledger.tenant)))
         }
     }

@@ -137,7 +137,10 @@ pub(super) fn loss_rules(set: &wire::SetLossRules) -> String {
     [
         quoted(&set.tenant),
         named("limit", set.limit),
-        named("alarm at", set.alarm_percent.map(|percent| format!("{percent} %"))),
+        named(
+            "alarm",
+            set.alarm_percent.map(|it| if it == 0 { "off".to_owned() } else { format!("at {it} %") }),
+        ),
         named("alarm", set.closes_alarm.then_some("closed")),
     ]
     .concat()

@@ -132,11 +132,16 @@ async fn an_attack_is_noticed_stopped_and_undone() {
         "clusterctl restore dijon",
     ]);
 
+    let late = text(&incident["restore"]).trim_start_matches("clusterctl ");
+    let plan = cluster.run(&format!("{late} --dry-run")).ok().out;
+    assert!(plan.contains("is not undone"), "{plan}");
+
     let commands = runbook("protection.md", "A stolen access key", time);
     assert!((1..=4).contains(&commands.len()), "{commands:?}");
     for command in commands {
         let said = cluster.run(&command.replace(EXAMPLE_KEY, text(&stolen["id"]))).ok();
         eprintln!("{command}\n{}{}", said.err, said.out);
+        assert_eq!(command.starts_with("thaw"), said.err.contains("expiry resumes in dijon/share: \"town\""));
     }
     rehearsal.s3("monday", &own);
     assert!(cluster.problems().iter().all(|problem| problem["code"] != "MASS_DELETION"));
@@ -212,6 +217,7 @@ async fn stolen_certificates_are_stopped() {
     let actor = &cluster.run("--json incident dijon").ok().json()["actors"][0];
     assert_eq!(actor["actor"]["identity"], "tenant/dijon");
     let time = Timestamp::from_millis(actor["first_ms"].as_u64().expect("a time") - 1).to_exact_string();
+    cluster.run("cert revoke-all tenant/djion --yes").failed_with(&["no tenant djion"]);
     for command in runbook("security.md", "A stolen tenant certificate", &time) {
         cluster.run(&command).ok();
     }

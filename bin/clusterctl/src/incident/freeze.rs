@@ -1,10 +1,14 @@
 //! `clusterctl freeze` and `clusterctl thaw`.
 
-use proto::{TenantName, wire};
+use client::Cluster;
+use os::Host;
+use proto::{ErrorCode, TenantName, wire};
 use serde_json::json;
 
+use super::settings::rule_text;
 use crate::Session;
 use crate::output::{count, note};
+use crate::question::warn;
 
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
@@ -36,7 +40,8 @@ pub(crate) async fn freeze(session: &Session, tenants: &Tenants) -> anyhow::Resu
 }
 
 pub(crate) async fn thaw(session: &Session, tenants: &Tenants) -> anyhow::Result<()> {
-    let (admin, name) = (session.admin().await?, tenants.name.as_ref());
+    let cluster = session.connect().await?;
+    let (admin, name) = (cluster.admin(), tenants.name.as_ref());
     let ledgers = match name {
         Some(name) => vec![admin.ledger(name).await?],
         None => admin.status().await?.protection.unwrap_or_default().ledgers,
@@ -53,6 +58,12 @@ pub(crate) async fn thaw(session: &Session, tenants: &Tenants) -> anyhow::Result
             task.id,
             task.tenant
         );
+    }
+    for ledger in ledgers.iter().filter(|it| it.frozen.is_some()) {
+        let dangers = dangers(&cluster, ledger).await?;
+        if !dangers.is_empty() {
+            warn(session, false, &dangers.join("\n"))?;
+        }
     }
     admin.thaw(name).await?;
     session.format.print(&json!({ "thawed": frozen }), || match (name, &frozen[..]) {
@@ -72,4 +83,26 @@ pub(crate) async fn thaw(session: &Session, tenants: &Tenants) -> anyhow::Result
         note(&format!("the alarm of tenant {tenant} stays; to end it: clusterctl incident {tenant} --close"));
     }
     Ok(())
+}
+
+/// The ways in which the deletion of an open alarm could go on after a thaw: its access key, and the tenant's expiry rules.
+async fn dangers(cluster: &Cluster<Host>, ledger: &wire::Ledger) -> anyhow::Result<Vec<String>> {
+    let Some(actor) = ledger.alarm.as_ref().and_then(|alarm| alarm.actor.as_ref()) else {
+        return Ok(Vec::new());
+    };
+    let name: TenantName = ledger.tenant.parse()?;
+    let keys = match cluster.admin().access_keys(Some(&name)).await {
+        Err(error) if error.code() == Some(ErrorCode::NoSuchTenant) => return Ok(Vec::new()),
+        keys => keys?,
+    };
+    let works = keys.iter().any(|key| key.id == actor.access_key && key.suspended_ms == 0);
+    let mut dangers =
+        Vec::from_iter(works.then(|| format!("{actor} has raised the alarm, and can write again")));
+    let tenant = cluster.tenant(name.clone());
+    for bucket in tenant.buckets().await? {
+        let rules = tenant.bucket(bucket.name.parse()?).settings().await?.expiry;
+        let resumes = |rule| format!("expiry resumes in {name}/{}: {}", bucket.name, rule_text(rule));
+        dangers.extend(rules.iter().filter(|rule| !rule.is_off).map(resumes));
+    }
+    Ok(dangers)
 }

@@ -110,5 +110,8 @@ fn plan_text(ledger: &wire::Ledger, until_ms: u64, plan: &wire::PlanPurgeReply) 
         );
         lines.push(labelled("warning", &text));
     }
+    if ledger.frozen.is_some() {
+        lines.push(labelled("warning", "the tenant is frozen, so the purge would be refused"));
+    }
     lines.join("\n")
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use proto::limits::DAY_MS;
-use proto::{Serial, TenantName, Timestamp, wire};
+use proto::{ErrorCode, Serial, TenantName, Timestamp, wire};
 use serde_json::{Value, json};
 
 use super::{exact_time, labelled, quantity_json, quantity_text};
@@ -73,7 +73,11 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     anyhow::ensure!(since_ms <= now_ms, "--since is in the future: cluster time is {}", time(now_ms));
     let reading = spinner("reading the history");
     let history = admin.history(name, since_ms.saturating_sub(LOOK_BACK_MS)).await?;
-    let report = Report::new(since_ms, ledger, history, admin.access_keys(Some(name)).await?);
+    let keys = match admin.access_keys(Some(name)).await {
+        Err(error) if error.code() == Some(ErrorCode::NoSuchTenant) => Vec::new(),
+        keys => keys?,
+    };
+    let report = Report::new(since_ms, ledger, history, keys);
     reading.finish_and_clear();
     session.format.print(&report.to_json(), || report.to_text());
     Ok(())
@@ -172,8 +176,10 @@ impl Report {
                 events_table(&self.earlier)
             ));
         }
+        let stop = self.ledger.alarm.as_ref().and_then(|alarm| alarm.actor.as_ref()?.stop_command());
         let next = [
             self.ledger.frozen.is_none().then(|| format!("to stop an attack: clusterctl freeze {tenant}")),
+            stop.map(|command| format!("to lock the intruder out: {command}")),
             Some(format!("to undo the changes: {}", self.restore_command(self.since_ms))),
             self.earlier_command().map(|command| format!("to undo the earlier changes, too: {command}")),
             self.ledger

@@ -2,6 +2,7 @@
 
 use anyhow::bail;
 use client::Admin;
+use monitor::space::quota_percent;
 use os::Host;
 use proto::text::quoted;
 use proto::wire::change_request::Change;
@@ -12,7 +13,7 @@ use super::report::{LOOK_BACK_MS, earlier_changes};
 use super::settings::{Difference, differences};
 use super::{exact_time, labelled};
 use crate::Session;
-use crate::output::{count, size};
+use crate::output::{count, note, size};
 use crate::progress::spinner;
 use crate::protect::approval::{self, Request};
 use crate::protect::parse_time;
@@ -25,6 +26,8 @@ pub(crate) const EXAMPLES: &str = "Examples:
   clusterctl restore dijon --as-of 2026-12-24T18:00:00+01:00 --bucket share --into share-friday";
 /// The characters of a setting in the text. JSON has all.
 const SETTING_CHARS_MAX: usize = 300;
+/// The latest changes of the alarm's actor before the time of the restore that the plan names.
+const EARLIER_MAX: usize = 5;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -115,7 +118,7 @@ impl Plan {
                 (None, _) => "did not exist then, and stays",
             };
             lines.push(labelled("bucket", &format!("{} {fate}", name_of(change))));
-            for Difference { setting, then, now } in differences(change) {
+            for Difference { setting, then, now } in change.then.iter().flat_map(|_| differences(change)) {
                 lines.push(labelled(
                     "",
                     &format!("{setting}: then {}; now {}", shortened(&then), shortened(&now)),
@@ -161,7 +164,10 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
                 session,
                 "undoing locks takes two operators; with --keep-locks, one operator can restore the rest now",
             );
-            let request = Request::sign(session, &admin, change, arguments.yes).await?;
+            let request = match Request::pending(&admin, &change).await? {
+                Some(request) => request,
+                None => Request::sign(session, &admin, change, arguments.yes).await?,
+            };
             session
                 .format
                 .print(&json!({ "plan": value, "request": request.to_json() }), || request.to_text());
@@ -223,12 +229,13 @@ async fn warnings(
         warnings.push(format!("the losses of the alarm began before that time: clusterctl incident {name}"));
     }
     let earlier = earlier_changes(&ledger, &history.events, restore.as_of_ms);
-    if let Some(first) = earlier.first() {
+    for wire::Event { time_ms, actor, act, detail } in earlier.iter().rev().take(EARLIER_MAX) {
+        let (actor, time) = (actor.clone().unwrap_or_default(), exact_time(*time_ms));
+        warnings.push(format!("this earlier change by {actor} is not undone: {time} {act} {detail}"));
+    }
+    if !earlier.is_empty() {
         warnings.push(format!(
-            "{} made {} of settings before that time, the first at {}; to list them: clusterctl incident {name}",
-            first.actor.clone().unwrap_or_default(),
-            count(earlier.len() as u64, "change"),
-            exact_time(first.time_ms)
+            "for all earlier changes, and the restore that undoes them: clusterctl incident {name}"
         ));
     }
     Ok(warnings)
@@ -257,6 +264,11 @@ async fn follow(
         }
         lines.join("\n")
     });
+    // The restore has succeeded, so a failure of this query must not fail the command.
+    let tenant = admin.tenants().await.unwrap_or_default().into_iter().find(|it| it.name == task.tenant);
+    if let Some(percent) = tenant.as_ref().and_then(quota_percent).filter(|percent| *percent >= 100) {
+        note(&format!("tenant {} uses {percent} % of its quota, so its writes are refused", task.tenant));
+    }
     Ok(())
 }
 
@@ -279,8 +291,9 @@ pub(crate) fn result_text(task: &wire::Task) -> Vec<String> {
     }
     if counts.buckets_differing > 0 {
         let buckets = count(counts.buckets_differing, "bucket");
-        let text =
-            format!("in {buckets}, versioning, object lock or the default retention could not be put back");
+        let text = format!(
+            "in {buckets}, versioning, object lock or the default retention could not be put back; --dry-run names them"
+        );
         lines.push(labelled("warning", &text));
     }
     lines

@@ -82,6 +82,11 @@ impl Request {
         Ok(request)
     }
 
+    /// The pending request for this change, if there is one.
+    pub(crate) async fn pending(admin: &Admin<Host>, change: &Change) -> anyhow::Result<Option<Self>> {
+        Ok(admin.waiting_changes().await?.into_iter().flat_map(Self::parse).find(|it| it.change == *change))
+    }
+
     /// Shows and signs a new request. The operator has typed the change, so only a terminal is asked once more.
     pub(crate) async fn sign(
         session: &Session,

@@ -71,7 +71,15 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
                 (None, Some(file)) => before(&os::Certificate::open(&file)?, &holder)?,
                 // A revocation is permanent, so one clock that is ahead must not date it.
                 (None, None) => {
-                    let cluster_time_ms = session.admin().await?.status().await?.cluster_time_ms;
+                    let admin = session.admin().await?;
+                    if let Identity::Tenant(name) | Identity::Writer(name) = &holder {
+                        let exists = admin.tenants().await?.iter().any(|tenant| tenant.name == name.as_str());
+                        ensure!(
+                            exists,
+                            "there is no tenant {name}: correct the name, or add --until for a deleted tenant"
+                        );
+                    }
+                    let cluster_time_ms = admin.status().await?.cluster_time_ms;
                     cluster_time_ms.min(os::clock::OsClock::new().wall().as_millis())
                 }
             };

@@ -1,6 +1,7 @@
 //! Refuses the changes of a tenant that is frozen or lacks room, and of an access key that is suspended.
 
 use proto::{ByteSize, ErrorCode, Failure, Timestamp, wire};
+use wire::change_request::Change;
 use wire::outcome::Outcome;
 
 use super::{Effect, caller, history};
@@ -98,6 +99,11 @@ impl MetaState {
         for tenant in tenants {
             self.change_ledger(tx, &tenant, |ledger| (ledger.frozen, ledger.thawed_ms) = (None, now_ms));
             self.close_alarm(tx, &tenant)?;
+            // A restore that is approved later would undo the work since the thaw.
+            self.reject_requests(
+                tx,
+                |_, change| matches!(change, Change::Restore(it) if it.tenant == tenant),
+            );
             self.forget_losses_of_keys(tx, &tenant);
             let event = history::event(tx, caller(tx), "thaw", "");
             self.remember_event(tx, &tenant, event)?;

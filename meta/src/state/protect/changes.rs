@@ -290,10 +290,14 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    /// Rejects the pending requests that were made after the present cluster time. They would not lapse.
-    pub(super) fn reject_future_requests(&mut self, tx: &mut Tx<'_>) {
+    /// Rejects the pending requests that are outdated.
+    pub(crate) fn reject_requests(
+        &mut self,
+        tx: &mut Tx<'_>,
+        is_outdated: impl Fn(CommandId, &Change) -> bool,
+    ) {
         for (id, request) in self.requests.iter_mut() {
-            if id.made() > tx.now && !request.signed.is_done() {
+            if is_outdated(*id, &request.change) && !request.signed.is_done() {
                 request.signed.is_rejected = true;
                 tx.put(t::CHANGES, t::command_key(*id), &request.signed);
             }

@@ -92,7 +92,13 @@ impl MetaState {
             find_version(&tx.view(), bucket, key.as_bytes(), set.version)?.filter(|row| !row.is_marker);
         let found = found.ok_or_else(|| no_such_object(&set.bucket, &key))?;
         let (before, mut after) = (found.lock(), found.lock());
+        let by_operator = tx.caller.as_ref().is_some_and(wire::Holder::is_operator);
         if let Some(retention) = set.retention {
+            // No restore could remove this lock from an intruder's version, so a freeze prevents it.
+            let is_strict = |retention: Retention| retention.mode() == LockMode::Compliance;
+            if is_strict(retention) && !before.retention.is_some_and(is_strict) && !by_operator {
+                self.check_writable(&set.tenant, false)?;
+            }
             after.retention = Some(retention).filter(|retention| *retention != Retention::default());
             if let Some(old) = before.retention_at(self.retention_time())
                 && (retention.mode != old.mode || retention.until_ms < old.until_ms)
@@ -103,7 +109,6 @@ impl MetaState {
             after.retention.map_or(Ok(()), |retention| self.check_retention(settings, retention))?;
         }
         if let Some(is_wanted) = set.hold {
-            let by_operator = tx.caller.as_ref().is_some_and(wire::Holder::is_operator);
             after.set_hold(next_hold(before.hold(), is_wanted, by_operator, set.bypass)?);
         }
         let mut row = found.clone();

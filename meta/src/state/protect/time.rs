@@ -235,7 +235,8 @@ impl MetaState {
             lower(&mut row.drill_ms);
             row.usage.retain(|sample| sample.time_ms <= now_ms);
         });
-        self.reject_future_requests(tx);
+        // These requests would not lapse.
+        self.reject_requests(tx, |id, _| id.made().as_millis() > now_ms);
         for tenant in self.ledgers.keys().cloned().collect::<Vec<_>>() {
             self.change_ledger(tx, &tenant, |ledger| {
                 ledger.frozen.iter_mut().for_each(|frozen| lower(&mut frozen.since_ms));

@@ -279,3 +279,33 @@ fn only_space_that_puts_can_reach_is_room() {
     assert!(full.used.len() < map.disks().len());
     assert!(Room::new(&cluster.state, &full, 95).is_exceeded(&ledger));
 }
+
+/// A frozen tenant can extend a COMPLIANCE retention, but only operators can set a new one. A thaw ends a pending restore.
+#[test]
+fn nothing_final_slips_through_a_freeze() {
+    let mut cluster = Cluster::with_ledgers();
+    let id = cluster.command_id();
+    let create =
+        message!(CreateBucket, tenant: "t", bucket: "c", command_id: id, profile: "rs-2-1", with_lock: true);
+    cluster.done(Action::CreateBucket(create));
+    let commit = cluster.inline("a", b"1");
+    cluster.commit(wire::CommitObject { bucket: "c".into(), ..commit });
+    cluster.freeze(true);
+    for (days, sender, refusal) in
+        [(1, "THIEF", Some(ErrorCode::Locked)), (2, "operator/alice", None), (3, "THIEF", None)]
+    {
+        let retention =
+            message!(Retention, mode: wire::LockMode::Compliance, until_ms: START_MS + days * DAY_MS);
+        let id = cluster.command_id();
+        let set = message!(SetLock, tenant: "t", bucket: "c", key: "a", command_id: id, retention: retention);
+        assert_eq!(cluster.send(sender, Action::SetLock(set)), refusal);
+    }
+    let restore = message!(Restore, tenant: "t", as_of_ms: START_MS, unlocks: true);
+    for change in [Change::NeedsTwoPersons(true), Change::Restore(restore)] {
+        let request = cluster.request(change);
+        cluster.done(Action::SignChange(protection::sign(&request, "operator/alice")));
+    }
+    assert_eq!(cluster.state.waiting_changes().count(), 1);
+    cluster.freeze(false);
+    assert_eq!(cluster.state.waiting_changes().count(), 0);
+}
