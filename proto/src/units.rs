@@ -61,6 +61,21 @@ impl Decimal {
     }
 }
 
+/// A count as users type it: `100000` or `100 000`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Count(pub u64);
+
+impl FromStr for Count {
+    type Err = InvalidInput;
+
+    fn from_str(text: &str) -> Result<Self, InvalidInput> {
+        let whole = Decimal::parse(text.trim()).filter(|number| number.decimals == 0);
+        whole.and_then(|number| number.digits.try_into().ok()).map(Self).ok_or_else(|| {
+            InvalidInput::new(format!("{text:?} is not a count: write for example 100000 or 100 000"))
+        })
+    }
+}
+
 impl fmt::Display for Decimal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (scale, width) = (10_u128.pow(self.decimals), self.decimals as usize);

@@ -4,6 +4,7 @@ use std::str::FromStr;
 
 use anyhow::bail;
 use proto::limits::NO_QUOTA;
+use proto::units::Count;
 use proto::{BucketName, TenantName, TypedSize, wire};
 use serde_json::{Value, json};
 
@@ -35,7 +36,7 @@ pub(crate) struct Limits {
     bytes: Option<Limit<TypedSize>>,
     /// The maximum number of objects, older versions and delete markers together: 1000000, or none.
     #[arg(long, value_name = "COUNT")]
-    objects: Option<Limit<u64>>,
+    objects: Option<Limit<Count>>,
 }
 
 /// A limit, or `none`.
@@ -54,7 +55,7 @@ impl From<Limits> for wire::Quota {
     fn from(limits: Limits) -> Self {
         Self {
             bytes: limits.bytes.map(|Limit(bytes)| bytes.map_or(NO_QUOTA, |typed| typed.size().0)),
-            objects: limits.objects.map(|Limit(objects)| objects.unwrap_or(NO_QUOTA)),
+            objects: limits.objects.map(|Limit(objects)| objects.map_or(NO_QUOTA, |count| count.0)),
         }
     }
 }
@@ -386,11 +387,13 @@ mod tests {
     /// A limit is a number or `none`.
     #[test]
     fn limits_parse() {
-        assert!(matches!("none".parse::<Limit<u64>>(), Ok(Limit(None))));
+        assert!(matches!("none".parse::<Limit<Count>>(), Ok(Limit(None))));
         assert!(
             matches!("9TB".parse::<Limit<TypedSize>>(), Ok(Limit(Some(typed))) if typed.size().0 == 9_000_000_000_000)
         );
-        assert!("x".parse::<Limit<u64>>().is_err());
+        assert!(matches!("100\u{202f}000".parse(), Ok(Limit(Some(Count(100_000))))));
+        assert!("100,000".parse::<Count>().is_err());
+        assert!("x".parse::<Limit<Count>>().is_err());
     }
 
     /// Deleted versions and a freeze come last in each format. A cluster below level 3 shows none.

@@ -4,6 +4,7 @@ use anyhow::ensure;
 use client::Admin;
 use os::Host;
 use proto::limits::{ALARM_BYTES_MIN, ALARM_PERCENT, ALARM_VERSIONS_MIN};
+use proto::units::Count;
 use proto::{ErrorCode, Failure, TenantName, TypedSize, wire};
 use serde_json::{Value, json};
 
@@ -20,7 +21,7 @@ pub(crate) struct LossLimits {
     deleted_bytes: Option<Limit<TypedSize>>,
     /// The most versions that may be deleted, replaced or expired in 24 hours: 100000, or none.
     #[arg(long, value_name = "COUNT")]
-    deleted_versions: Option<Limit<u64>>,
+    deleted_versions: Option<Limit<Count>>,
 }
 
 /// The effect of an access key's limit.
@@ -41,7 +42,7 @@ impl LossLimits {
     fn applied_to(self, limit: wire::LossLimit) -> wire::LossLimit {
         wire::LossLimit {
             bytes: self.deleted_bytes.map_or(limit.bytes, |Limit(typed)| typed.map(|typed| typed.size().0)),
-            versions: self.deleted_versions.map_or(limit.versions, |Limit(versions)| versions),
+            versions: self.deleted_versions.map_or(limit.versions, |Limit(count)| count.map(|count| count.0)),
             ..limit
         }
     }

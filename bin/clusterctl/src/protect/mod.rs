@@ -175,9 +175,13 @@ pub(crate) fn parse_period(text: &str) -> Result<Period, String> {
 
 /// A time needs its zone: an hour's error would restore the wrong objects.
 pub(crate) fn parse_time(text: &str) -> Result<Timestamp, String> {
-    let ms = chrono::DateTime::parse_from_rfc3339(text.trim())
-        .ok()
-        .and_then(|time| u64::try_from(time.timestamp_millis()).ok());
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ").replace(',', ".").to_uppercase();
+    let other = |format| chrono::DateTime::parse_from_str(&text.replacen('T', " ", 1), format);
+    let time = chrono::DateTime::parse_from_rfc3339(&text)
+        .or_else(|_| other("%F %T%.f %#z"))
+        .or_else(|_| other("%F %R %#z"));
+    // A year of two digits is before 1970, and so refused.
+    let ms = time.ok().and_then(|time| u64::try_from(time.timestamp_millis()).ok());
     ms.filter(|ms| *ms > 0).map(Timestamp::from_millis).ok_or_else(|| {
         "write a time with its zone, for example 2026-12-24T18:00:00+01:00 or 2026-12-24T17:00:00Z".to_owned()
     })
@@ -192,6 +196,15 @@ mod tests {
     fn times_and_periods() {
         assert_eq!(parse_time("2026-12-24 18:00:00+01:00").unwrap().to_string(), "2026-12-24T17:00:00Z");
         assert!(parse_time("2026-12-24T18:00:00").is_err() && parse_time("1970-01-01T00:00:00Z").is_err());
+        for text in [
+            "2026-12-24T18:00+01:00",
+            "2026-12-24 18:00:00 +0100",
+            "2026-12-24T18:00:00,0+01",
+            "2026-12-24\u{a0}17:00z",
+        ] {
+            assert_eq!(parse_time(text), parse_time("2026-12-24T17:00:00Z"), "{text}");
+        }
+        assert!(parse_time("24-12-26 18:00+01:00").is_err() && parse_time("2026-12-24 18:00").is_err());
         assert!(parse_period("30").is_err() && parse_period("-1d").is_err());
         for ms in [0, 1, 90_061_001, 400 * 86_400_000] {
             assert_eq!(parse_period(&Period(ms).to_string()), Ok(Period(ms)));

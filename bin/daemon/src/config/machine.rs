@@ -23,7 +23,7 @@ pub fn check_log(log: &Log) -> anyhow::Result<()> {
     crate::logging::filter(log)?;
     let is_clear = |part: &str| part.contains(['=', ':', '[']) || part.trim().parse::<LevelFilter>().is_ok();
     ensure!(
-        !log.level.is_empty() && log.level.split(',').all(is_clear),
+        log.level.split(',').next() != Some("") && log.level.split(',').all(is_clear),
         "log.level {:?} is not a valid filter: use error, warn, info or debug, and MODULE=LEVEL for a module",
         log.level
     );
@@ -137,6 +137,8 @@ pub fn check_authority(key: &str, authority: Option<&str>, tls: &CredentialPaths
 ///
 /// When a file is in the way, or this user lacks the right.
 pub fn check_directory(key: &str, path: &Path) -> anyhow::Result<()> {
+    let is_meant = path.exists() || path.iter().all(|part| part != "~");
+    ensure!(is_meant, "{key} is {}, but only a shell expands ~: write the whole path", path.display());
     let there = path.ancestors().find(|path| path.symlink_metadata().is_ok()).unwrap_or(Path::new("."));
     ensure!(there.is_dir(), "{key} is {}, and {} is not a directory", path.display(), there.display());
     access(there, Access::WRITE_OK | Access::EXEC_OK)
@@ -161,6 +163,8 @@ mod tests {
         for (outcome, part) in [
             (log("warning"), "log.level"),
             (log(""), "log.level"),
+            (log(",s3s=off"), "log.level"),
+            (check_directory("data", Path::new("/etc/~/data")), "only a shell"),
             // An address reserved for documentation by RFC 5737.
             (check_sockets(own, &metrics("192.0.2.7:7190")), "monitor.metrics: cannot listen"),
             (
