@@ -65,7 +65,11 @@ pub(super) fn task(begin: &wire::BeginTask) -> String {
 
 /// The text of an expiry rule below level 3.
 fn short_rule(rule: &wire::ExpiryRule) -> String {
-    let (after, older) = (Period(rule.after_ms), Period(rule.older_after_ms));
+    rule_ages(rule, |ms| Period(ms).to_string())
+}
+
+fn rule_ages(rule: &wire::ExpiryRule, age: fn(u64) -> String) -> String {
+    let (after, older) = (age(rule.after_ms), age(rule.older_after_ms));
     let from = named("from", (rule.from_ms != 0).then(|| Timestamp::from_millis(rule.from_ms)));
     format!(
         "; {} under {}: objects {after}{from}, older versions {older}",
@@ -97,7 +101,7 @@ fn whole_rule(rule: &wire::ExpiryRule) -> String {
         return String::new();
     }
     [
-        short_rule(rule),
+        rule_ages(rule, |ms| if ms == 0 { "not by age".to_owned() } else { Period(ms).to_string() }),
         named("keeping the newest", Some(older_kept).filter(|kept| **kept != 0)),
         named("delete markers", markers.then_some("too")),
         named("uploads", (*uploads_after_ms != 0).then_some(Period(*uploads_after_ms))),

@@ -214,7 +214,7 @@ fn no_rule_is_hidden() {
     assert_eq!(acts, ["set-bucket", "continued", "continued"]);
     assert!(records[0].detail.starts_with(r#""t/b", expiry rules 41, disabled 1; "0"#), "{records:?}");
     assert!(all[1..].iter().all(|rule| records.iter().any(|record| record.detail.contains(&rule.id))));
-    let text = r#"; "last" under "": objects 0s, older versions 1d, keeping the newest 2, delete markers too, uploads 1d, larger than 1, smaller than 9, tag "a" = "b""#;
+    let text = r#"; "last" under "": objects not by age, older versions 1d, keeping the newest 2, delete markers too, uploads 1d, larger than 1, smaller than 9, tag "a" = "b""#;
     assert!(records[2].detail.ends_with(text), "{records:?}");
 
     let (_, records) = Cluster::protected().set_rules(GATEWAY, all.clone());
