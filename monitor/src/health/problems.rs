@@ -572,8 +572,12 @@ mod tests {
         all.cluster_time_ms = 1;
         let time_ms = all.cluster_time_ms;
         let alarm = Some(wire::Alarm { time_ms, text: String::new() });
-        all.protection =
-            Some(wire::ProtectionStatus { alarm, held_back_ms: 1, full_ms: time_ms, ..Default::default() });
+        all.protection = Some(wire::ProtectionStatus {
+            alarm,
+            held_back_ms: 86_400_000,
+            full_ms: time_ms,
+            ..Default::default()
+        });
         all.disks = [(1, 10), (2, 85), (3, 90), (4, 95), (5, 10)].map(|(id, used)| disk(id, used)).to_vec();
         disk_of(&mut all, 0).reason = "silent".into();
         disk_of(&mut all, 4).duty = Duty::Failed.into();

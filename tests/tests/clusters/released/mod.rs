@@ -69,7 +69,22 @@ async fn released_clusters_open() {
             objects.push(object);
         }
         check_objects(&operator, &objects, &version.name()).await;
+        assert!(cluster.run("health").out.contains("FULL_DISKS_UNDECIDED"), "operators are asked to choose");
+        // Backups came with S3.
+        if version.s3_versions().is_some() {
+            restore_released_backup(&cluster, &version);
+        }
     }
+}
+
+/// A backup that the released `clusterctl` makes at the newest level can be restored.
+fn restore_released_backup(cluster: &TestCluster, version: &Released) {
+    let mut released = Command::new(version.programs(cluster.path()).join("clusterctl"));
+    std::fs::create_dir(cluster.path().join("later")).expect("made");
+    cluster.run("meta backup-key later.key").ok();
+    released.args("--config clusterctl.toml meta backup later --key-file later.key".split(' '));
+    program::run(released.current_dir(cluster.path())).ok();
+    cluster.run("meta drill later --key-file later.key --scratch .").ok();
 }
 
 async fn delete_all(bucket: &Bucket<Host>, ledger: &Ledger) {
