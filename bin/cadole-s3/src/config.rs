@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail};
-use daemon::config::{Log, Monitor, machine, parse};
+use daemon::config::{DEFAULT_LOG, Log, Monitor, machine, parse};
 use os::CredentialPaths;
 use proto::{BucketName, ByteSize, ProfileName, check_address};
 use s3::{Limits, Settings};
@@ -74,6 +74,10 @@ impl Config {
         let mut config: Self =
             parse(&text).map_err(|error| anyhow!("{}: {}", file.display(), error.trim_end()))?;
         config.check().with_context(|| file.display().to_string())?;
+        if config.log.level == DEFAULT_LOG {
+            // The default of the other daemons names a library that the gateway does not have.
+            config.log.level = "info".to_owned();
+        }
         if !config.log.level.contains("s3s") {
             // `s3s` logs each refused request as an error, and at lower levels whole requests with their signatures.
             config.log.level += ",s3s=off";
