@@ -28,7 +28,9 @@ const INVITATION: &str = "b+a+node/2,a:7001,000000000000000000000000000000000000
                           00000000000000000000000000000000";
 const TIME: &str = "2026-12-24T17:00:00Z";
 /// Placeholders in messages and pages, each with a valid value.
-const PLACEHOLDERS: [(&str, &str); 11] = [
+const PLACEHOLDERS: [(&str, &str); 13] = [
+    ("HOLDER", "tenant/dijon"),
+    ("{holder}", "tenant/dijon"),
     ("TENANT", "dijon"),
     ("TIME", TIME),
     ("PERCENT", "25"),
@@ -65,7 +67,7 @@ fn commands(text: &str) -> Vec<String> {
                 text[..at].split_whitespace().next_back().is_some_and(|word| word.starts_with("--"));
             if is_word && has_words && !is_argument {
                 let end = rest
-                    .find(['`', '"', ';', ',', '(', ')', '\\', '\n', '#', '|', '>'])
+                    .find(['`', '"', ';', ',', '(', ')', '\\', '\n', '#', '|', '<', '>'])
                     .unwrap_or(rest.len());
                 found.push(format!("{program}{}", rest[..end].trim_end()));
             }

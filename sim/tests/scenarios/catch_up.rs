@@ -29,7 +29,7 @@ fn applied(cluster: &Cluster, meta: &MetaHost) -> u64 {
 }
 
 /// Clients put 30 objects between two breaks, until the server has a snapshot. It must then get the later entries from the log.
-/// Returns the number of calls with pieces of files.
+/// Returns the number of calls with pieces of files until then.
 async fn catch_up(
     cluster: &Arc<Cluster>,
     server: &MetaHost,
@@ -50,6 +50,7 @@ async fn catch_up(
         breaks += 1;
     }
     assert!(breaks >= 2, "{breaks} breaks");
+    let pieces = calls.times("raft-file", leader.process.host().id()).len();
     // The answer to the installation may have been lost, so that the snapshot comes once more.
     world.sleep(20 * SECOND).await;
     let offers = calls.times("raft-offer", leader.process.host().id()).len();
@@ -64,7 +65,7 @@ async fn catch_up(
         snapshots.iter().all(|name| !name.starts_with("outgoing-")),
         "the log is still kept: {snapshots:?}"
     );
-    calls.times("raft-file", leader.process.host().id()).len()
+    pieces
 }
 
 /// A new server receives files, and keeps them when it loses its power.

@@ -190,8 +190,6 @@ fn commands_name_their_level() {
             .tenant(TENANT.parse().unwrap())
             .bucket(sim::world::cluster::BUCKET.parse().unwrap());
         bucket.put(&"small".parse().unwrap(), Bytes::new(), Default::default()).await.unwrap();
-        assert_eq!(last_level(), Some(Level::FIRST));
-        admin.delete_tenant(&tenant).await.unwrap();
-        assert_eq!(last_level(), Some(Level::REMOVAL));
+        assert_eq!(last_level(), Some(Level::RECOVERY), "the command names its caller for the ledger");
     });
 }

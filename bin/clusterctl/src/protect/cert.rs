@@ -48,11 +48,11 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<(
     match command {
         Command::Revoke { certificate, yes } => {
             let serial = if certificate.contains(['.', '/']) {
-                let os::Certificate { identity, serial, .. } =
+                let os::Certificate { identity: holder, serial, .. } =
                     os::Certificate::open(Path::new(&certificate))?;
                 note(&format!(
-                    "this is a certificate of {identity}. Any other one stays valid, also an earlier one that this file \
-                     has replaced; to revoke them all: clusterctl cert revoke-all {identity}"
+                    "this is a certificate of {holder}. Any other one stays valid, also an earlier one that this file \
+                     has replaced; to revoke them all: clusterctl cert revoke-all {holder}"
                 ));
                 serial
             } else {
