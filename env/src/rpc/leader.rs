@@ -79,6 +79,12 @@ impl<E: Env> Leader<E> {
     ///
     /// The refusal of the leader; or, when the time is over, the error of the last attempt.
     pub async fn call(&self, call: Call, timeout: Duration) -> Result<Reply, CallError> {
+        // This future holds several requests and replies. Unboxed, it would be part of the future of every caller, and their
+        // copies overflow the stack in an unoptimised program.
+        Box::pin(self.call_until_answered(call, timeout)).await
+    }
+
+    async fn call_until_answered(&self, call: Call, timeout: Duration) -> Result<Reply, CallError> {
         let clock = self.caller.env().clock();
         let deadline = clock.now().after(timeout);
         if let Some(answer) = self.ask_follower(&call, timeout).await {
