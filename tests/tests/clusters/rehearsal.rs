@@ -26,7 +26,7 @@ struct Rehearsal {
 impl Rehearsal {
     async fn start() -> Self {
         let cluster = TestCluster::make(Shape { disks: 1, ..shape() }).await;
-        cluster.limit_disks("32MiB");
+        cluster.limit_disks("64MiB");
         cluster.start_again("all");
         cluster.found().await;
         let access = Access::open_or_make(cluster.path(), cluster.layout()).await.expect("an access key");
@@ -56,7 +56,8 @@ impl Rehearsal {
 
     /// Puts objects of the other tenant until the disks are 70 % full.
     async fn fill(&self, bucket: &Bucket<Host>) -> Ledger {
-        const OBJECT_BYTES: u64 = 1 << 20;
+        // Four shards of such an object fill a segment of these small disks.
+        const OBJECT_BYTES: u64 = 1_000_000;
         let admin = self.cluster.operator().await.admin();
         let capacity: u64 =
             admin.map().await.expect("a map").disks.iter().map(|disk| disk.capacity_bytes).sum();
