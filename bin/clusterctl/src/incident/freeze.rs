@@ -60,9 +60,9 @@ pub(crate) async fn thaw(session: &Session, tenants: &Tenants) -> anyhow::Result
         );
     }
     for ledger in ledgers.iter().filter(|it| it.frozen.is_some()) {
-        let dangers = dangers(&cluster, ledger).await?;
-        if !dangers.is_empty() {
-            warn(session, false, &dangers.join("\n"))?;
+        if let Some((last, others)) = dangers(&cluster, ledger).await?.split_last() {
+            others.iter().for_each(|danger| note(danger));
+            warn(session, false, last)?;
         }
     }
     admin.thaw(name).await?;
