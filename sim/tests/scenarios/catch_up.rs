@@ -29,7 +29,7 @@ fn applied(cluster: &Cluster, meta: &MetaHost) -> u64 {
 }
 
 /// Clients put 30 objects between two breaks, until the server has a snapshot. It must then get the later entries from the log.
-/// Returns the number of calls with pieces of files until then.
+/// Returns the number of calls with pieces of files before the first installation.
 async fn catch_up(
     cluster: &Arc<Cluster>,
     server: &MetaHost,
@@ -50,7 +50,6 @@ async fn catch_up(
         breaks += 1;
     }
     assert!(breaks >= 2, "{breaks} breaks");
-    let pieces = calls.times("raft-file", leader.process.host().id()).len();
     // The answer to the installation may have been lost, so that the snapshot comes once more.
     world.sleep(20 * SECOND).await;
     let offers = calls.times("raft-offer", leader.process.host().id()).len();
@@ -65,7 +64,10 @@ async fn catch_up(
         snapshots.iter().all(|name| !name.starts_with("outgoing-")),
         "the log is still kept: {snapshots:?}"
     );
-    pieces
+    // A power failure during the installation makes the transfer begin again.
+    let [pieces, installations] =
+        ["raft-file", "raft-snapshot"].map(|name| calls.times(name, leader.process.host().id()));
+    pieces.iter().filter(|sent| **sent <= installations[0]).count()
 }
 
 /// A new server receives files, and keeps them when it loses its power.
