@@ -226,12 +226,12 @@ async fn tools_bring_back_what_they_stored() {
 /// Restic prunes a tenth of its repository each night for a week. The threshold that the manual recommends raises no false alarm,
 /// and still notices the deletion of the repository.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "nightly: it stores 7 GB"]
+#[ignore = "nightly: it stores 9 GB"]
 async fn a_week_of_restic_raises_no_alarm() {
     let s3 = S3::start().await;
     let endpoint = s3.variable("AWS_ENDPOINT_URL");
     let write =
-        |file: u32| s3.run(&format!("dd if=/dev/urandom of=tree/{file} bs=10M count=1 iflag=fullblock"));
+        |file: u32| s3.run(&format!("dd if=/dev/urandom of=tree/{file} bs=12M count=1 iflag=fullblock"));
     let restic = |line: &str| {
         let options = "-q --password-file password --pack-size 4 --compression off";
         s3.run(&format!("restic {options} -r s3:{endpoint}/backup {line}"))
