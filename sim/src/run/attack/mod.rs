@@ -26,7 +26,7 @@ use proto::limits::{DAY_MS, GRANT_MS, UNWITNESSED_MS_MAX};
 use proto::wire::change_request::Change;
 use proto::{ErrorCode, Identity, wire};
 use simhost::kv::KvAct;
-use simhost::{Host, SimEnv, Stream};
+use simhost::{Death, Host, SimEnv, Stream};
 
 use crate::checkers::attack::{LOCKS, RESTORE};
 use crate::run::options::RunOptions;
@@ -237,6 +237,10 @@ impl Attack {
         self.persist(async || self.thaw().await).await?;
         if lock(&cluster.faults.clocks).count == 0 {
             return Ok(());
+        }
+        // A server that has started empty follows its clock at most a day forward, so the manual asks for a restart.
+        if lock(&cluster.faults.restores).count > 0 {
+            cluster.metas().iter().for_each(|meta| meta.process.kill(Death::Process, Duration::ZERO));
         }
         world.sleep(10 * SECOND).await;
         let lead_ms = || lock(&self.model).state.time_ms.saturating_sub(self.now_ms());

@@ -86,6 +86,8 @@ pub(super) struct Model {
     pub(super) destroyed: BTreeSet<String>,
     /// For each deleted version: a cluster time before its deletion, and a right time before its grace period began.
     graces: BTreeMap<(&'static str, Name), (u64, u64)>,
+    /// The same for the first deletion of each version, to which a restore of the metadata may go back.
+    first_graces: BTreeMap<(&'static str, Name), (u64, u64)>,
     /// The latest cluster time at which the victim has changed.
     changed_ms: u64,
     /// Cluster time has gone back behind changes of the victim.
@@ -213,6 +215,7 @@ impl Model {
     fn go_back_to(&mut self, state: State, facts: &Facts) {
         self.is_order_lost |= self.has_future_dates || self.changed_ms > facts.now_ms;
         self.changed_ms = state.time_ms;
+        self.graces.clone_from(&self.first_graces);
         self.points.retain(|(time_ms, _)| *time_ms < state.time_ms && !self.is_order_lost);
         (self.state, self.is_frozen, self.thaws) = (state, false, self.thaws + 1);
         (self.of_tenant, self.of_key) = Default::default();
@@ -249,6 +252,8 @@ impl Model {
         let fresh = (step.before.time_ms.min(step.after.time_ms), step.before.time_ms.min(step.facts.now_ms));
         for name in after.deleted.keys().filter(|name| !before.deleted.contains_key(name)) {
             self.graces.insert((tenant, name.clone()), fresh);
+            let first = self.first_graces.entry((tenant, name.clone())).or_insert(fresh);
+            *first = fresh.min(*first);
         }
         for (name, version) in before.live.iter().chain(&before.deleted).filter(|(name, _)| !after.has(name))
         {
