@@ -53,6 +53,7 @@ pub(super) fn jump_all(fault: &Fault<'_>) -> Outcome {
     let outcome = fault.hits(None, || format!("all wall clocks jump by {by_ms} ms for {lasting:?}"));
     set_error(cluster, by_ms);
     lock(&cluster.faults.clocks).count += 1;
+    lock(&cluster.faults.clocks).were_behind |= by_ms < 0;
     let restarts_ppm = [0, 500_000, 1_000_000, 1_000_000][fault.draws.index(4)];
     for meta in victims::metas(cluster).iter().filter(|_| fault.draws.chance(restarts_ppm)) {
         meta.process.kill(Death::Process, Duration::ZERO);

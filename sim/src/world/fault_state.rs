@@ -64,6 +64,8 @@ pub(crate) struct Membership {
 pub(crate) struct ClockJumps {
     /// The present error of all clocks.
     pub(crate) error_ms: i64,
+    /// Whether a jump has gone back.
+    pub(crate) were_behind: bool,
     /// Number of jumps so far.
     pub(crate) count: u64,
 }

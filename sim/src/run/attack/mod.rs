@@ -238,8 +238,8 @@ impl Attack {
         if lock(&cluster.faults.clocks).count == 0 {
             return Ok(());
         }
-        // A server that has started empty follows its clock at most a day forward, so the manual asks for a restart.
-        if lock(&cluster.faults.restores).count > 0 {
+        // A running server follows its clock at most a day forward, so the manual asks for a restart.
+        if lock(&cluster.faults.clocks).were_behind {
             cluster.metas().iter().for_each(|meta| meta.process.kill(Death::Process, Duration::ZERO));
         }
         world.sleep(10 * SECOND).await;
