@@ -80,7 +80,8 @@ pub(super) struct Model {
     pub(super) purge_until_ms: u64,
     /// Times to which the victim can be restored exactly, each with its data at that time.
     pub(super) points: Vec<(u64, Arc<Contents>)>,
-    /// The victim at the end of the last restore. `None` if a client may have set a lock in the same step.
+    /// The victim at the end of the last restore. `None` if a client may have set a lock in the same step, or the order was
+    /// lost meanwhile.
     pub(super) restored: Option<Arc<Contents>>,
     /// The labels of the destroyed versions. After a restore of the metadata, such a version may be back without its shards.
     pub(super) destroyed: BTreeSet<String>,
@@ -205,7 +206,7 @@ impl Model {
             && (before.is_restoring || step.has(|action| matches!(action, Action::BeginRestore(_))))
         {
             let locks = step.has(|action| matches!(action, Action::SetLock(_)));
-            self.restored = (!locks).then(|| after.victim.clone());
+            self.restored = (!locks && !self.is_order_lost).then(|| after.victim.clone());
         }
         self.state = after;
         checked
