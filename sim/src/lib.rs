@@ -19,10 +19,11 @@
 
 pub mod checkers;
 pub mod faults;
-pub mod history;
 #[cfg(test)]
 mod layers;
 pub mod load;
 pub mod plants;
 pub mod run;
 pub mod world;
+
+pub use history;

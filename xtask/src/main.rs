@@ -1,10 +1,11 @@
-//! Developer commands: `cargo xtask demo`, `dev`, `build`, `deb`, `test`, `sim`, `bench`.
+//! Developer commands: `cargo xtask demo`, `dev`, `build`, `deb`, `test`, `sim`, `chaos`, `bench`.
 
 // A command-line tool: it runs processes and reads files and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod bench;
 mod cache;
+mod chaos;
 mod cluster;
 mod cpu;
 mod deb;
@@ -48,12 +49,20 @@ enum Command {
         #[arg(long)]
         quick: bool,
     },
-    /// Run all checks for a change: format, dependencies, clippy, tests, documentation, simulator.
+    /// Run all checks for a change: format, dependencies, clippy, tests, simulator, chaos.
     Test,
     /// Run all tests with more cases, including the slow ones, and the simulator for an hour.
     Nightly(test::Nightly),
     /// Run whole clusters under faults in the simulator. The default is one minute of fresh seeds.
     Sim(Box<sim::Arguments>),
+    /// Run a cluster of the real programs under a seeded schedule of faults. `--help` has the options.
+    #[command(disable_help_flag = true)]
+    Chaos {
+        #[arg(allow_hyphen_values = true, trailing_var_arg = true)]
+        arguments: Vec<std::ffi::OsString>,
+    },
+    /// Plant bugs in a copy of `os` and of the gateway, and check that the chaos test finds them.
+    ChaosPlants,
     /// Plant small faults in a copy of the production code, and check whether the simulator notices them.
     Mutants(mutants::Arguments),
     /// Generate the Rust code of the messages after a change of `proto/schema`.
@@ -79,6 +88,9 @@ fn main() -> ExitCode {
         Command::Test => test::run(),
         Command::Nightly(arguments) => test::nightly(&arguments),
         Command::Sim(arguments) => sim::run(&arguments),
+        // The parser would swallow a leading `--`.
+        Command::Chaos { .. } => chaos::run(&std::env::args_os().skip(2).collect::<Vec<_>>()),
+        Command::ChaosPlants => chaos::plants().map(|()| ExitCode::SUCCESS),
         Command::Mutants(arguments) => mutants::run(&arguments),
         Command::Messages => {
             run::cargo(&["run", "--package", "cadole-messages"], &[]).map(|()| ExitCode::SUCCESS)

@@ -142,14 +142,23 @@ fn install<'a>(needs: impl IntoIterator<Item = &'a Need>) -> anyhow::Result<()> 
 ///
 /// As [`ensure`].
 pub(crate) fn ensure_for_root() -> anyhow::Result<()> {
-    install(&[Need {
-        what: "mkfs.ext4 and mkfs.xfs, for the tests of power cuts",
+    let need = Need {
+        what: "tools for file systems, networks and clocks, for power cuts and the chaos test",
         present: || {
-            let exists = |program| Path::new("/sbin").join(program).exists();
-            !geteuid().is_root() || (exists("mkfs.ext4") && exists("mkfs.xfs"))
+            let faketime = format!("/usr/lib/{}-linux-gnu/faketime", std::env::consts::ARCH);
+            let paths = [
+                "/sbin/mkfs.ext4",
+                "/sbin/mkfs.xfs",
+                "/sbin/ip",
+                "/usr/sbin/nft",
+                "/usr/bin/zstd",
+                &faketime,
+            ];
+            !geteuid().is_root() || paths.iter().all(|path| Path::new(path).exists())
         },
-        packages: &["e2fsprogs", "xfsprogs"],
-    }])
+        packages: &["e2fsprogs", "xfsprogs", "iproute2", "nftables", "zstd", "libfaketime"],
+    };
+    install([&need])
 }
 
 /// Runs a line of words as root, with sudo if that needs no password.

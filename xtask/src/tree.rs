@@ -159,6 +159,19 @@ pub(crate) fn toolchain() -> anyhow::Result<PathBuf> {
     Ok(run::output(Command::new("rustc").args(["--print", "sysroot"]))?.trim().into())
 }
 
+/// Copies the files that git tracks or would add. They keep their times, so that cargo does not compile them again.
+pub(crate) fn copy_checkout(copy: &Path) -> anyhow::Result<()> {
+    clear(copy)?;
+    let files = run::output(&mut run::words("git ls-files -z --cached --others --exclude-standard"))?;
+    for file in files.split('\0').filter(|file| Path::new(file).is_file()) {
+        let to = copy.join(file);
+        fs::create_dir_all(to.parent().context("a file lies in a directory")?)?;
+        fs::copy(file, &to)?;
+        fs::File::open(to)?.set_modified(fs::metadata(file)?.modified()?)?;
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,8 +9,6 @@
 //! * `choice`: the random choice of the next operation.
 //! * `client`, `worker`: the machines and loops. `put`, `read`, `list`: the operations.
 //! * `source`: the bytes of puts, which may arrive slowly, or never.
-//! * `outcome`: maps an error to the outcome of the operation.
-//! * [`verify`]: compares the bytes of reads with those of puts.
 //! * `running`: the operations in progress, and their time limits. `workload`: the state that all clients share.
 //! * [`gateway`]: the load on an S3 gateway.
 
@@ -18,12 +16,10 @@ mod choice;
 mod client;
 pub mod gateway;
 mod list;
-mod outcome;
 mod put;
 mod read;
 mod running;
 mod source;
-pub mod verify;
 mod worker;
 mod workload;
 
@@ -33,12 +29,13 @@ use std::time::Duration;
 
 use simhost::Death;
 
-use crate::history::Outcome;
+pub use crate::history::verify;
+use crate::history::{Outcome, outcome};
 use crate::world::cluster::Cluster;
 use crate::world::process::lock;
 use crate::world::verdict::Kind;
 pub(crate) use choice::key_name;
-pub(crate) use put::ledger_receipt;
+pub(crate) use outcome::ledger_receipt;
 use running::Running;
 pub use workload::BUCKET;
 use workload::Workload;

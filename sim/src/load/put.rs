@@ -8,11 +8,11 @@ use env::{Clock, Env};
 use simhost::SimEnv;
 
 use super::choice::{SourceBehaviour, key_name};
-use super::outcome;
+use super::outcome::{self, ledger_receipt, precondition};
 use super::source::ValueSource;
 use super::verify::VALUE;
-use super::worker::{Service, Worker, precondition};
-use crate::history::{self, Condition, Op, Outcome, ValueId};
+use super::worker::{Service, Worker};
+use crate::history::{Condition, Op, Outcome, ValueId};
 use crate::world::process::lock;
 
 impl Worker {
@@ -121,15 +121,4 @@ impl Worker {
 
 fn given_up(has_begun: bool) -> &'static str {
     if has_begun { "a put was given up during its commit" } else { "a put was given up before its commit" }
-}
-
-/// Converts a receipt for the ledger.
-pub(crate) fn ledger_receipt(receipt: &Receipt) -> history::Receipt {
-    history::Receipt {
-        version: receipt.version,
-        disks: receipt.tolerates.disks,
-        nodes: receipt.tolerates.nodes,
-        racks: receipt.tolerates.racks,
-        slots_missing: receipt.slots_missing,
-    }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Bucket, ObjectInfo, Precondition};
+use client::{Bucket, ObjectInfo};
 use env::{Clock, Env};
 use futures_util::future::join_all;
 use proto::{ErrorCode, Version};
@@ -11,7 +11,7 @@ use simhost::{SimEnv, Stream};
 
 use super::choice::{Choice, Kind as Do, key_name};
 use super::client::Session;
-use super::outcome::{self, Ended};
+use super::outcome::{self, Ended, precondition};
 use super::running::{Limit, RunningKind, RunningOperation};
 use super::verify::check_info;
 use super::workload::INTEGRITY;
@@ -204,13 +204,5 @@ impl Worker {
 
     pub(super) fn gone(&self, number: u64) {
         lock(&self.workload.seen).remove(&number);
-    }
-}
-
-pub(super) fn precondition(condition: Condition) -> Precondition {
-    match condition {
-        Condition::Any => Precondition::None,
-        Condition::MustNotExist => Precondition::IfAbsent,
-        Condition::IfVersion(version) => Precondition::IfVersion(version),
     }
 }

@@ -210,6 +210,7 @@ async fn write_on(
 /// Each metadata server in turn, the leader first, is killed while clients write. Writes continue with the other two
 /// servers, no acknowledged object is lost, and the killed server returns. The test prints the longest gap.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "nightly: it is slow, and the simulator and the chaos test make the same faults"]
 async fn metadata_servers_are_killed_in_turn() {
     let cluster = TestCluster::start(shape()).await;
     let operator = cluster.operator().await;
@@ -589,6 +590,7 @@ async fn killed_upload(cluster: &TestCluster, name: &str) {
 /// A metadata server falls behind by more than the log keeps, and catches up from a snapshot. Another server loses its
 /// disk: a new member with a new id replaces it, and the old id is refused.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "nightly: it is slow, and the simulator and the chaos test make the same faults"]
 async fn metadata_servers_catch_up_and_are_replaced() {
     let cluster = TestCluster::start(Shape { snapshot_every_entries: 500, ..shape() }).await;
     let operator = cluster.operator().await;

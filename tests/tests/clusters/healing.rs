@@ -187,6 +187,7 @@ async fn a_node_is_drained_and_removed() {
 /// while clients write. Meanwhile the waiting `clusterctl` and the metadata leader are killed. A second rebalance has
 /// nothing to do.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "nightly: it is slow, and the simulator and the chaos test make the same faults"]
 async fn disks_are_rebalanced_after_nodes_join() {
     let cluster = TestCluster::make(shape()).await;
     cluster.limit_disks("256MiB");
@@ -274,6 +275,7 @@ async fn a_dead_disk_is_replaced() {
 /// node of the shard are killed meanwhile. The same command finds its task, which ends after the damage was found and repaired,
 /// and a restarted node still knows which shards it has verified.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "nightly: it is slow, and the simulator and the chaos test make the same faults"]
 async fn a_scrub_finds_what_has_rotted() {
     // A node scrubs at most 20 groups per second, whatever their size.
     let cluster = TestCluster::start(Shape { disks: 1, ..shape() }).await;

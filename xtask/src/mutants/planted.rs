@@ -90,7 +90,7 @@ impl Planted {
         let planter = run::build(run::Profile::Dev, &["cadole-planter"])?.join("cadole-planter");
         let mut refused = BTreeSet::new();
         for _ in 0..ATTEMPTS {
-            copy_checkout(&fresh)?;
+            tree::copy_checkout(&fresh)?;
             fs::write(&without, refused.iter().map(|id: &usize| format!("{id}\n")).collect::<String>())?;
             run::check(Command::new(&planter).args([&fresh, &places, &without]))?;
             mirror(&fresh, &copy)?;
@@ -116,24 +116,6 @@ impl Planted {
         }
         bail!("the planted copy in {} still does not compile", copy.display())
     }
-}
-
-/// Copies the files that git tracks or would add. No hard links: the planter writes to the copies.
-fn copy_checkout(copy: &Path) -> anyhow::Result<()> {
-    tree::clear(copy)?;
-    let files = run::output(Command::new("git").args([
-        "ls-files",
-        "-z",
-        "--cached",
-        "--others",
-        "--exclude-standard",
-    ]))?;
-    for file in files.split('\0').filter(|file| Path::new(file).is_file()) {
-        let to = copy.join(file);
-        fs::create_dir_all(to.parent().context("a file lies in a directory")?)?;
-        fs::copy(file, to)?;
-    }
-    Ok(())
 }
 
 /// Makes the files in `to` those of `from`. Files with the same content keep their times, so that cargo does not compile them

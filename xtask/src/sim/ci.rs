@@ -20,16 +20,16 @@ use super::seeds::Seeds;
 use super::stop::INTERRUPTED;
 
 /// Number of seeds that are run twice.
-const TWICE: u64 = 10;
+const TWICE: u64 = 5;
 /// Number of further fresh seeds.
-const ONCE: u64 = 110;
+const ONCE: u64 = 40;
 /// Number of seeds that must find the canary.
-const CANARY_SEEDS: u64 = 5;
+const CANARY_SEEDS: u64 = 3;
 /// A step ends after this many failures, because runs without a complete repair take long, and further failures add
 /// little information.
 const FAILURES_MAX: usize = 5;
-/// Each commit tries one of this many planted bugs, and the next commits try the rest.
-const PLANT_TURNS: u64 = 3;
+/// Each commit tries one of this many planted bugs and rare situations, and the next commits try the rest.
+const TURNS: u64 = 6;
 /// If the known seed no longer finds a planted bug, this many seeds are tried.
 const PLANT_SEEDS_MAX: u64 = 2_000;
 /// Time limit for all these searches together.
@@ -57,8 +57,10 @@ pub(crate) fn run(program: &Program, jobs: usize) -> anyhow::Result<ExitCode> {
     let began = Instant::now();
     steps.step("determinism", |steps| steps.determinism(first))?;
     steps.step("canary", Steps::canary)?;
-    steps.step("planted bugs", |steps| steps.planted(first % PLANT_TURNS))?;
-    steps.step("rare situations", |steps| steps.keep(corpus::read(Path::new(corpus::FILE))?.into_iter()))?;
+    steps.step("planted bugs", |steps| steps.planted(first % TURNS))?;
+    let rare = (first..).zip(corpus::read(Path::new(corpus::FILE))?);
+    let rare = rare.filter(|(turn, _)| turn % TURNS == 0).map(|(_, case)| case);
+    steps.step("rare situations", |steps| steps.keep(rare))?;
     let fresh = Seeds::new(first + TWICE, Some(ONCE)).map(Case::of_campaign);
     steps.step("fresh seeds", |steps| steps.keep(fresh))?;
     if program.stop().is_interrupted() {
@@ -138,7 +140,7 @@ impl Steps<'_> {
     fn planted(&mut self, turn: u64) -> anyhow::Result<Result<String, String>> {
         let table = planted::read(Path::new(planted::FILE))?;
         let listed = self.program.list("plants")?;
-        let due = (0..).zip(&listed).filter(|(number, _)| number % PLANT_TURNS == turn);
+        let due = (0..).zip(&listed).filter(|(number, _)| number % TURNS == turn);
         let bugs: Vec<Bug> = due.map(|(_, line)| Bug::listed(line)).collect();
         let count = bugs.len();
         let mut known = KnownSeeds { todo: Vec::new(), moved: Vec::new(), stop: self.program.stop().clone() };

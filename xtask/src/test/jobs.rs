@@ -14,6 +14,9 @@ use prerequisites::SKIPPED;
 
 use crate::sim::{cores, pool};
 
+/// The number of jobs that mostly wait, and so need no core of their own.
+const WAITING: usize = 2;
+
 /// A command, and its name in the output.
 #[derive(Debug)]
 pub(super) struct Job {
@@ -44,7 +47,7 @@ impl Job {
     }
 }
 
-/// Starts the jobs in this order, as many at a time as there are cores, and prints the output of each job when it has
+/// Starts the jobs in this order, several at a time, and prints the output of each job when it has
 /// ended. Returns the lines with which tests reported that they were skipped.
 ///
 /// # Errors
@@ -53,7 +56,7 @@ impl Job {
 pub(super) fn run(jobs: Vec<Job>) -> anyhow::Result<Vec<String>> {
     let count = jobs.len();
     let mut work = Work { left: jobs.into_iter(), failed: Vec::new(), skipped: Vec::new() };
-    pool::run(cores().max(2), &mut work, &|job: &Job| job.perform().map(Some))?;
+    pool::run(cores() + WAITING, &mut work, &|job: &Job| job.perform().map(Some))?;
     if !work.failed.is_empty() {
         bail!("failed: {}", work.failed.join(", "));
     }

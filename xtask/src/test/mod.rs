@@ -13,12 +13,12 @@ use std::process::{Command, ExitCode};
 
 use clap::Args;
 
-use crate::{deb, packages, run, sim, tools};
+use crate::{chaos, deb, packages, run, sim, tools};
 use jobs::Job;
 use times::Times;
 
 /// The programs that tests start.
-const STARTED: [&str; 4] = ["cadoled", "clusterctl", "cadole-s3", "cadole-sim"];
+const STARTED: [&str; 5] = ["cadoled", "clusterctl", "cadole-s3", "cadole-sim", chaos::PROGRAM];
 
 /// Runs all steps, and ends after the first one that fails. The last lines name the checks that were skipped.
 ///
@@ -46,28 +46,29 @@ pub(crate) fn run() -> anyhow::Result<ExitCode> {
     tools::link_servers(&bin)?;
     times.step("package the library and build services", || services::build(&bin))?;
     let programs = times.step("build the tests", programs::build)?;
-    let mut jobs = programs::jobs(&programs, &[], &[]);
-    jobs.extend(others(&bin));
-    skipped.extend(times.step("tests, documentation, simulator", || jobs::run(jobs))?);
+    let jobs = others(&bin).into_iter().chain(programs::jobs(&programs, &[], &[])).collect();
+    skipped.extend(times.step("tests, simulator, chaos", || jobs::run(jobs))?);
     eprintln!("{times}");
     skipped.iter().for_each(|line| eprintln!("{line}"));
     Ok(ExitCode::SUCCESS)
 }
 
 /// The jobs that run together with the tests.
-fn others(bin: &Path) -> [Job; 3] {
+fn others(bin: &Path) -> [Job; 4] {
     let mut examples = run::cargo_command();
     examples.args(["test", "--workspace", run::ANY_COMPILER, "--doc"]);
-    let mut documentation = run::cargo_command();
-    documentation
-        .args(["doc", "--workspace", run::ANY_COMPILER, "--no-deps", "--all-features"])
-        .env("RUSTDOCFLAGS", "-D warnings");
+    let chaos = |seed: &[&str]| {
+        let mut command = Command::new(bin.join(chaos::PROGRAM));
+        command.args(["--minutes", "1.5"]).args(seed);
+        command
+    };
     // The simulator gets a low priority, because clusters must respond in time.
     let mut simulator = Command::new("nice");
     simulator.arg(bin.join("xtask")).args(["sim", "ci", "--program"]).arg(bin.join("cadole-sim"));
     [
         Job::new("examples in the documentation", examples),
-        Job::new("documentation", documentation),
+        Job::new("chaos, fixed seed", chaos(&["--seed", "1"])),
+        Job::new("chaos, fresh seed", chaos(&["--from", "current"])),
         Job::new("simulator", simulator),
     ]
 }
@@ -79,7 +80,7 @@ pub(crate) struct Nightly {
     minutes: u32,
 }
 
-/// Runs all tests with more cases than usual, including the slow ones, and then the simulator.
+/// Runs all tests with more cases than usual, including the slow ones, and then the simulator and the chaos test.
 ///
 /// # Errors
 ///
@@ -92,6 +93,8 @@ pub(crate) fn nightly(arguments: &Nightly) -> anyhow::Result<ExitCode> {
     services::build(&bin)?;
     tools::link_servers(&bin)?;
     tools::link_s3_clients(&bin)?;
+    let documentation = ["doc", "--workspace", run::ANY_COMPILER, "--no-deps", "--all-features"];
+    run::cargo(&documentation, &[("RUSTDOCFLAGS", "-D warnings")])?;
     deb::lint(&deb::build(run::Profile::Dev)?)?;
     let programs = programs::build()?;
     // Each night uses another seed, which repeats the run.
@@ -114,6 +117,17 @@ pub(crate) fn nightly(arguments: &Nightly) -> anyhow::Result<ExitCode> {
     let skipped = jobs::run(programs::jobs(&programs, &["--include-ignored"], &more))?;
     let minutes = arguments.minutes.to_string();
     run::check(Command::new(env::current_exe()?).args(["sim", "--keep-going", "--minutes", &minutes]))?;
+    run::check(Command::new(bin.join(chaos::PROGRAM)).args([
+        "--minutes",
+        "15",
+        "--runs",
+        "4",
+        "--jobs",
+        "2",
+    ]))?;
+    if rustix::process::geteuid().is_root() {
+        chaos::plants()?;
+    }
     skipped.iter().for_each(|line| eprintln!("{line}"));
     Ok(ExitCode::SUCCESS)
 }

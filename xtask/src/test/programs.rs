@@ -12,6 +12,9 @@ use crate::run;
 /// The program whose tests start whole clusters. It takes the longest time, so it begins first.
 const CLUSTERS: &str = "tests/clusters";
 
+/// The modules of that program that take about half of its time.
+const FIRST_HALF: [&str; 4] = ["s3::", "released::", "rehearsal::", "monitoring::"];
+
 /// A test program.
 #[derive(Debug)]
 pub(crate) struct Program {
@@ -42,8 +45,8 @@ struct Target {
 }
 
 /// Crates whose unit tests are fast enough without optimisation, which would take most of their compile time.
-const UNOPTIMISED: [&str; 5] =
-    ["cadole-meta", "cadole-node", "cadole-sim", "cadole-sim-daemons", "cadole-sim-host"];
+const UNOPTIMISED: [&str; 6] =
+    ["cadole-cadoled", "cadole-meta", "cadole-node", "cadole-sim", "cadole-sim-daemons", "cadole-sim-host"];
 
 /// Builds all tests of the workspace.
 ///
@@ -106,16 +109,21 @@ fn program(line: &str) -> anyhow::Result<Option<Program>> {
 pub(super) fn jobs(programs: &[Program], arguments: &[&str], variables: &[(&str, &str)]) -> Vec<Job> {
     let (clusters, others): (Vec<&Program>, _) =
         programs.iter().partition(|program| program.starts_clusters());
-    let jobs = clusters.into_iter().chain(others).map(|program| {
+    let job = |program: &Program, name: &str, more: &[&str]| {
         let mut command = program.command();
-        if program.starts_clusters() {
-            // Flushes of other tests would delay the heartbeats of a cluster's nodes too much.
-            command.env("RUST_TEST_THREADS", "1");
-        }
-        command.args(arguments).envs(variables.iter().copied());
-        Job::new(&program.name, command)
+        command.args(arguments).args(more).envs(variables.iter().copied());
+        Job::new(name, command)
+    };
+    // With more than two clusters at a time, flushes would delay the heartbeats of nodes too much.
+    let first: Vec<&str> = ["--test-threads=1"].into_iter().chain(FIRST_HALF).collect();
+    let second: Vec<&str> = ["--test-threads=1"]
+        .into_iter()
+        .chain(FIRST_HALF.iter().flat_map(|module| ["--skip", module]))
+        .collect();
+    let halves = clusters.iter().flat_map(|program| {
+        [job(program, "clusters, first half", &first), job(program, "clusters, second half", &second)]
     });
-    jobs.collect()
+    halves.chain(others.iter().map(|program| job(program, &program.name, &[]))).collect()
 }
 
 impl Program {

@@ -51,7 +51,9 @@ pub(super) fn build(bin: &Path) -> anyhow::Result<()> {
     let (profile, manifest) = (text(&root.join("Cargo.toml")), text(&services.join("Cargo.toml")));
     let where_to = ["--config", &profile, "--manifest-path", &manifest, "--target-dir", &text(target)];
     let what = ["build", "--workspace", "--bins", "--examples", "--features", "cadole/object_store"];
-    run::cargo(&[&what[..], &where_to].concat(), &[])
+    // These programs move few bytes, and optimising the packages would take most of this step's time.
+    let levels = PACKAGES.map(|package| format!("--config=profile.dev.package.{package}.opt-level=0"));
+    run::cargo(&[&what[..], &where_to, &levels.each_ref().map(String::as_str)].concat(), &[])
 }
 
 /// Unpacks a package only if it has changed, because cargo compiles files again if their time has changed.

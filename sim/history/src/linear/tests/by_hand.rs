@@ -1,7 +1,7 @@
 //! Small histories with an obvious result.
 
 use super::*;
-use crate::history::linear::{Limits, Verdict, check};
+use crate::linear::{Limits, Verdict, check};
 
 type Case = (&'static str, Vec<Operation>);
 

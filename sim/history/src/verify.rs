@@ -7,8 +7,8 @@ use std::ops::Range;
 
 use client::ObjectInfo;
 
-use crate::history::content::{Mismatch, Resemblance, Wrong, identify, verify};
-use crate::history::{Key, Ledger, Op, Outcome, ValueId};
+use crate::content::{Mismatch, Resemblance, Wrong, identify, verify};
+use crate::{Key, Ledger, Op, Outcome, ValueId};
 
 /// The name of the user metadata entry with the value's id.
 pub const VALUE: &str = "value";
@@ -128,9 +128,12 @@ mod tests {
     use proto::{Timestamp, Version};
 
     use super::*;
-    use crate::history::content::fill;
-    use crate::history::{Condition, Receipt};
-    use crate::load::choice::key_name;
+    use crate::content::fill;
+    use crate::{Condition, Receipt};
+
+    fn key_name(number: u64) -> Key {
+        Key { bucket: 1, name: format!("k{number}").parse().unwrap() }
+    }
 
     fn info(key: &Key, value: ValueId, size: u64, version: u64) -> ObjectInfo {
         ObjectInfo {

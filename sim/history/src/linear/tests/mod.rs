@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use proto::{ObjectKey, Version};
 
-use crate::history::{Condition, Key, ObjectRead, Op, OpIndex, Operation, Outcome, Receipt, ValueId};
+use crate::{Condition, Key, ObjectRead, Op, OpIndex, Operation, Outcome, Receipt, ValueId};
 
 /// An operation from event `call` to `ret`, each with its own client. If `ret` is 0, the operation does not end.
 fn operation(call: u64, ret: u64, op: Op, outcome: Outcome) -> Operation {

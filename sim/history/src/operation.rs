@@ -194,9 +194,9 @@ pub struct Operation {
     pub call: u64,
     /// The event of its end, if it has ended.
     pub ret: Option<u64>,
-    /// Virtual time of its begin.
+    /// Time of its begin.
     pub began: Duration,
-    /// Virtual time of its end, if it has ended.
+    /// Time of its end, if it has ended.
     pub ended: Option<Duration>,
 }
 

@@ -32,7 +32,7 @@ impl Ledger {
         ValueId(self.values)
     }
 
-    /// Records that `client` begins an operation, at virtual time `now`.
+    /// Records that `client` begins an operation, at the time `now`.
     ///
     /// # Panics
     ///
@@ -52,7 +52,7 @@ impl Ledger {
         index
     }
 
-    /// Records the end of an operation, at virtual time `now`. An operation that never ends stays [`Outcome::Unknown`].
+    /// Records the end of an operation, at the time `now`. An operation that never ends stays [`Outcome::Unknown`].
     ///
     /// # Panics
     ///
@@ -70,7 +70,7 @@ impl Ledger {
         operation.ended = Some(now);
     }
 
-    /// Records that `client` requests a page of a listing, at virtual time `now`.
+    /// Records that `client` requests a page of a listing, at the time `now`.
     pub fn begin_page(&mut self, client: u32, request: PageRequest, now: Duration) -> PageIndex {
         let index = PageIndex(self.pages.len());
         let call = self.event();
@@ -88,7 +88,7 @@ impl Ledger {
         index
     }
 
-    /// Records the answer to a page request, at virtual time `now`. `None` if the request failed.
+    /// Records the answer to a page request, at the time `now`. `None` if the request failed.
     ///
     /// # Panics
     ///

@@ -1,27 +1,27 @@
-//! Maps an error to the outcome of the operation.
+//! Maps a result of the client library to the outcome of the operation.
 //!
 //! The mapping follows the documented promises of the client library, not its present code. For example, if a put
 //! returns an error that promises "nothing of it is visible", but the object is read later, this is a bug that the
 //! checkers find. If the service reports that it does not know the result, the outcome is unknown.
 
-use client::{DeleteError, Error, GetError, PutError};
+use client::{DeleteError, Error, GetError, Precondition, PutError, Receipt};
 use proto::error::{ErrorCode, Remedy};
 
-use crate::history::Outcome;
+use crate::{Condition, Outcome};
 
 /// The result of an unsuccessful operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Ended {
+pub struct Ended {
     /// The outcome for the ledger.
-    pub(super) outcome: Outcome,
+    pub outcome: Outcome,
     /// The name of the rare situation.
-    pub(super) probe: &'static str,
+    pub probe: &'static str,
     /// True if the metadata service was unavailable.
-    pub(super) is_unavailable: bool,
+    pub is_unavailable: bool,
     /// The remedy that the error suggests to the caller.
-    pub(super) remedy: Remedy,
+    pub remedy: Remedy,
     /// The error code of the cluster, if there is one.
-    pub(super) code: Option<ErrorCode>,
+    pub code: Option<ErrorCode>,
 }
 
 const fn ended(outcome: Outcome, probe: &'static str) -> Ended {
@@ -35,7 +35,7 @@ impl Ended {
 
     /// Returns true if the suggested remedy is wrong. The requests are valid, so only a condition that does not hold
     /// may ask the caller to change the request.
-    pub(super) fn misleads(&self) -> bool {
+    pub fn misleads(&self) -> bool {
         let is_for_caller = self.remedy == Remedy::FixRequest;
         is_for_caller && self.is_unavailable || !is_for_caller && self.outcome == Outcome::Refused
     }
@@ -48,7 +48,7 @@ fn is_open(error: &Error) -> bool {
 
 /// The result of a failed put. By its contract, only [`PutError::Unknown`] leaves open whether the object is visible. A
 /// commit that is refused as expired does so, too.
-pub(super) fn of_put(error: &PutError) -> Ended {
+pub fn of_put(error: &PutError) -> Ended {
     let how = match error {
         PutError::PreconditionFailed(_) => ended(Outcome::Refused, "the condition of a put did not hold"),
         PutError::Unknown(_) => {
@@ -67,7 +67,7 @@ pub(super) fn of_put(error: &PutError) -> Ended {
 
 /// The result of a failed delete. A delete is one command that is repeated until it is answered. Its id prevents a
 /// second execution.
-pub(super) fn of_delete(error: &DeleteError) -> Ended {
+pub fn of_delete(error: &DeleteError) -> Ended {
     let how = match error {
         DeleteError::PreconditionFailed(_) => {
             ended(Outcome::Refused, "the condition of a delete did not hold")
@@ -83,7 +83,7 @@ pub(super) fn of_delete(error: &DeleteError) -> Ended {
 
 /// The result of a failed get or head. During faults, any object may be unavailable. After the last fault, another
 /// checker tests whether objects are readable.
-pub(super) fn of_get(error: &GetError) -> Ended {
+pub fn of_get(error: &GetError) -> Ended {
     let how = match error {
         GetError::NoSuchObject(_) => ended(Outcome::Read(None), "a get found nothing"),
         GetError::NoSuchBucket(_) => ended(Outcome::Failed, "a get found no bucket"),
@@ -102,13 +102,33 @@ pub(super) fn of_get(error: &GetError) -> Ended {
 }
 
 /// The result of a failed call without effect.
-pub(super) fn of_service(error: &Error) -> Ended {
+pub fn of_service(error: &Error) -> Ended {
     let is_unavailable = matches!(error, Error::Unavailable(_));
     let probe = match error {
         Error::Unavailable(_) => "an operation failed: the metadata service was not available",
         Error::Invalid(_) | Error::Refused(_) => "an operation was refused",
     };
     Ended { is_unavailable, ..ended(Outcome::Failed, probe) }.with(error.remedy(), error.code())
+}
+
+/// Converts a receipt for the ledger.
+pub fn ledger_receipt(receipt: &Receipt) -> crate::Receipt {
+    crate::Receipt {
+        version: receipt.version,
+        disks: receipt.tolerates.disks,
+        nodes: receipt.tolerates.nodes,
+        racks: receipt.tolerates.racks,
+        slots_missing: receipt.slots_missing,
+    }
+}
+
+/// Converts a condition of the ledger for the client library.
+pub fn precondition(condition: Condition) -> Precondition {
+    match condition {
+        Condition::Any => Precondition::None,
+        Condition::MustNotExist => Precondition::IfAbsent,
+        Condition::IfVersion(version) => Precondition::IfVersion(version),
+    }
 }
 
 #[cfg(test)]

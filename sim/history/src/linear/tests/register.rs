@@ -1,7 +1,7 @@
 //! Histories of a correct register with concurrent clients, delays and lost answers.
 
 use super::*;
-use crate::history::linear::{Limits, Verdict, check};
+use crate::linear::{Limits, Verdict, check};
 
 struct Pending {
     operation: Operation,

@@ -5,7 +5,7 @@
 
 use super::register::Run;
 use super::*;
-use crate::history::linear::{Limits, Verdict, check};
+use crate::linear::{Limits, Verdict, check};
 
 #[derive(Clone, Copy)]
 struct Object {

@@ -1,0 +1,243 @@
+//! Installs and founds the cluster, with the steps of the manual.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use os::ca::Authority;
+use os::{CredentialPaths, Credentials, Host, HostOptions};
+use proto::{Identity, wire};
+use tokio::runtime::Handle;
+
+use super::{Cluster, DEADLINE, Machine, Role, disks, network};
+use crate::journal::Journal;
+use crate::schedule::{DISKS, GATEWAYS, METAS, NODES, RACKS};
+use crate::system::{retry, run, words};
+
+/// The tenant of the load.
+pub(crate) const TENANT: &str = "chaos";
+/// The tenant of the user's command.
+pub(crate) const GUEST: &str = "guest";
+/// The secret of both access keys.
+pub(crate) const SECRET: &str = "only-for-the-cluster-of-a-chaos-test";
+pub(crate) const VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
+/// Deleted objects are purged during the run.
+pub(crate) const GRACE: &str = "protect grace 20s --yes";
+
+/// The id of a tenant's access key.
+pub(crate) fn access_key(tenant: &str) -> String {
+    format!("CADOLETEST{}", tenant.to_uppercase())
+}
+
+impl Cluster {
+    /// Creates the machines in `dir`, with one spare machine for a metadata server.
+    pub(crate) fn create(
+        dir: &Path,
+        programs: PathBuf,
+        is_isolated: bool,
+        journal: Arc<Journal>,
+        runtime: Handle,
+    ) -> anyhow::Result<Self> {
+        let images = is_isolated.then(|| dir.join("images"));
+        // On loopback, each run has its own addresses, so that runs can share a machine.
+        let [low, high, ..] = std::process::id().to_le_bytes();
+        let mut subnet = format!("127.{}.{low}", high.max(1));
+        if let Some(images) = &images {
+            fs::create_dir(images)?;
+            run(words("mount -t tmpfs images").arg(images))?;
+            // libfaketime leaves files there, which are named after process ids.
+            run(&mut words("mount -t tmpfs shared /dev/shm"))?;
+            network::create()?;
+            network::SUBNET.clone_into(&mut subnet);
+        }
+        let mut machines = Vec::new();
+        for (role, count, first) in
+            [(Role::Meta, METAS + 1, 10), (Role::Node, NODES, 20), (Role::Gateway, GATEWAYS, 30)]
+        {
+            for number in 1..=u8::try_from(count)? {
+                let machine = Machine::create(
+                    role,
+                    number,
+                    format!("{subnet}.{}", first + number),
+                    dir,
+                    images.as_deref(),
+                )?;
+                machine.install(&programs);
+                machines.push(machine);
+            }
+        }
+        let authority = Authority::init(&dir.join("ca"))?;
+        let (operator, leader) = Default::default();
+        Ok(Self {
+            dir: dir.to_owned(),
+            programs,
+            machines,
+            is_isolated,
+            journal,
+            runtime,
+            authority,
+            operator,
+            leader,
+        })
+    }
+
+    /// Installs the programs of a released version on all machines. Returns whether the version has gateways.
+    pub(crate) fn install_release(&self, release: &Path) -> anyhow::Result<bool> {
+        let programs = self.dir.join("released");
+        fs::create_dir(&programs)?;
+        let has_gateways = release.join("cadole-s3.zst").exists();
+        for name in ["cadoled"].into_iter().chain(has_gateways.then_some("cadole-s3")) {
+            run(words("zstd --decompress -o")
+                .arg(programs.join(name))
+                .arg(release.join(format!("{name}.zst"))))?;
+            fs::set_permissions(programs.join(name), fs::Permissions::from_mode(0o755))?;
+        }
+        self.machines.iter().for_each(|machine| machine.install(&programs));
+        Ok(has_gateways)
+    }
+
+    /// Starts the metadata servers and the nodes, and creates the profile, the tenants and their buckets.
+    pub(crate) fn found(&self) -> anyhow::Result<()> {
+        let metas: Vec<&Machine> = self.of(Role::Meta).take(METAS).collect();
+        metas.iter().copied().chain(self.of(Role::Node)).try_for_each(|machine| self.commission(machine))?;
+        for (name, identity, rest) in [
+            ("operator", "operator/alice".to_owned(), "[s3]\nsealing_key = \"sealing.key\"\n"),
+            (GUEST, format!("tenant/{GUEST}"), ""),
+        ] {
+            let tenant = if name == GUEST { GUEST } else { TENANT };
+            let tls = tls_section("certs", &self.issue(&identity.parse()?, VALIDITY)?);
+            let text = format!("metas = {:?}\ntenant = {tenant:?}\n{tls}{rest}", self.meta_addresses());
+            fs::write(self.dir.join(format!("{name}.toml")), text)?;
+        }
+        self.clusterctl("s3 sealing-key sealing.key")?;
+        self.clusterctl("meta backup-key backup.key")?;
+        let members: Vec<String> =
+            metas.iter().map(|meta| format!("{}={}", meta.id(), meta.address())).collect();
+        retry(DEADLINE, || {
+            self.machines.iter().try_for_each(Machine::supervise).map_or_else(
+                |error| Ok(Err(error)),
+                |()| self.clusterctl(&format!("meta bootstrap {}", members.join(" "))).map(Ok),
+            )
+        })??;
+        let operator = self.connect("operator/monitor", Duration::from_secs(2))?;
+        let admin = self.operator.get_or_init(|| operator).admin();
+        retry(DEADLINE, || {
+            ensure!(disks(&self.status()?).count() == NODES * DISKS, "not all disks have registered");
+            Ok(())
+        })?;
+        self.wait_until_whole()?;
+        retry(DEADLINE, || Ok(self.runtime.block_on(admin.create_profile(profile()))?))?;
+        for (tenant, buckets) in [(TENANT, &["plain", "versioned", "salvaged"][..]), (GUEST, &["files"])] {
+            self.operate(&format!("tenant create {tenant}"))?;
+            for bucket in buckets {
+                self.operate(&format!("--tenant {tenant} bucket create {bucket} --profile rs-4-2"))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sets up object lock, the access keys and the gateways, all of which need level 2.
+    pub(crate) fn start_gateways(&self) -> anyhow::Result<()> {
+        fs::write(self.dir.join("secret"), SECRET)?;
+        self.operate(GRACE)?;
+        self.operate("lock bucket versioned --yes")?;
+        for tenant in [TENANT, GUEST] {
+            self.operate(&format!(
+                "--tenant {tenant} s3 key add --import {} --secret-file secret",
+                access_key(tenant)
+            ))?;
+        }
+        self.of(Role::Gateway).try_for_each(|gateway| self.commission(gateway))
+    }
+
+    /// Gives a machine its certificate and its configuration, and starts its daemon.
+    pub(crate) fn commission(&self, machine: &Machine) -> anyhow::Result<()> {
+        let tls = tls_section("../certs", &self.issue(&machine.identity()?, VALIDITY)?);
+        let (id, listen, metas) = (machine.id(), machine.address(), self.meta_addresses());
+        let text = match machine.role {
+            // With these values, disks become out and followers need snapshots within the time of a long fault.
+            Role::Meta => format!(
+                "[meta]\nid = {id}\nlisten = {listen:?}\ndata = \"data\"\ndown_after_ms = 6000\nout_after_ms = 15000\n\
+                 snapshot_every_entries = 300\nlog_entries_kept = 100\n"
+            ),
+            Role::Node => {
+                let rack = (id - 1) / (NODES / RACKS) as u64 + 1;
+                let disk = |number| {
+                    format!(
+                        "[[node.disk]]\nname = \"disk-{number}\"\npath = \"disk-{number}\"\ncapacity = \"1GiB\"\n"
+                    )
+                };
+                format!(
+                    "[node]\nid = {id}\nrack = \"rack-{rack}\"\nlisten = {listen:?}\nmetas = {metas:?}\ndata = \"data\"\n\
+                     only_mounted = {}\n{}",
+                    self.is_isolated,
+                    (0..DISKS).map(disk).collect::<String>()
+                )
+            }
+            Role::Gateway => {
+                let names = std::slice::from_ref(&machine.ip);
+                self.authority.issue(&"viewer/https".parse()?, VALIDITY, names)?.write(&machine.home)?;
+                format!(
+                    "listen = {listen:?}\nmetas = {metas:?}\nprofile = \"rs-4-2\"\nsealing_key = \"../sealing.key\"\n\
+                     [https]\ncertificate = \"viewer-https.crt\"\nkey = \"viewer-https.key\"\n"
+                )
+            }
+        };
+        fs::write(machine.home.join("config.toml"), text + &tls)?;
+        machine.set_in_service(true);
+        machine.start()
+    }
+
+    /// Issues a certificate, whose files replace the holder's earlier ones.
+    pub(crate) fn issue(&self, identity: &Identity, validity: Duration) -> anyhow::Result<CredentialPaths> {
+        let certs = self.dir.join("certs");
+        fs::create_dir_all(&certs)?;
+        Ok(self.authority.issue(identity, validity, &[])?.write(&certs)?)
+    }
+
+    /// Connects a new client of the library.
+    pub(crate) fn connect(&self, identity: &str, timeout: Duration) -> anyhow::Result<client::Cluster<Host>> {
+        let credentials = Credentials::load(&self.issue(&identity.parse()?, VALIDITY)?)?;
+        let connect = async || {
+            let options = client::Options { timeout, ..client::Options::new(self.meta_addresses()) };
+            Ok(client::Cluster::connect(Host::start(HostOptions::new(credentials.clone()))?, options).await?)
+        };
+        retry(DEADLINE, || self.runtime.block_on(connect())).context("cannot connect to the cluster")
+    }
+
+    /// Removes the large files. The daemons must have ended.
+    pub(crate) fn remove_data(&self) {
+        let volumes =
+            self.machines.iter().flat_map(|machine| &machine.volumes).filter(|volume| volume.image.is_none());
+        for dir in volumes.map(|volume| volume.path.clone()).chain([self.dir.join("released")]) {
+            // Files that are left only take space.
+            let _ = fs::remove_dir_all(dir);
+        }
+    }
+
+    fn meta_addresses(&self) -> Vec<String> {
+        self.of(Role::Meta).map(Machine::address).collect()
+    }
+}
+
+/// With small shards and few groups, a light load has objects of several stripes, and objects in each slot.
+fn profile() -> wire::CreateProfile {
+    wire::CreateProfile {
+        name: "rs-4-2".to_owned(),
+        k: 4,
+        m: 2,
+        shard_bytes: 64 << 10,
+        failure_domain: wire::Domain::Rack.into(),
+        slots_per_disk: 16,
+        ..Default::default()
+    }
+}
+
+/// The section `[tls]` of a configuration that finds these files in the directory `dir`.
+fn tls_section(dir: &str, paths: &CredentialPaths) -> String {
+    let name = paths.key.file_stem().unwrap_or_default().display();
+    format!("[tls]\nca = \"{dir}/ca.crt\"\ncertificate = \"{dir}/{name}.crt\"\nkey = \"{dir}/{name}.key\"\n")
+}

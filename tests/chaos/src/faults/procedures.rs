@@ -1,0 +1,156 @@
+//! The procedures of operators, with the commands of the manual, and the losses that call for them.
+//!
+//! A procedure never waits for the cluster while it has claimed a machine: another fault may need that machine to end.
+
+use std::fs;
+
+use anyhow::{Context, ensure};
+use history::{ValueId, content};
+use rustix::process::Signal;
+
+use super::Injection;
+use crate::cluster::{DEADLINE, GRACE, Machine, Role, Volume, disks};
+use crate::journal::Promise;
+use crate::schedule::{DISKS, Kind};
+use crate::system::retry;
+
+impl Injection<'_> {
+    pub(super) fn rot(&self) -> anyhow::Result<()> {
+        let (claims, node, number) = (self.claim(), self.victim()?, self.draws.index(DISKS));
+        self.begin(&format!(", disk-{number}"));
+        let places = node.volumes[number].rot(self.draws.between(1, 8), &self.draws)?;
+        self.cluster.journal.note(&format!("inverted bytes: {places:?}"));
+        drop(claims);
+        self.last()?;
+        self.cluster.operate(&format!("scrub start --node {} --yes", node.id()))
+    }
+
+    pub(super) fn replace_disk(&self) -> anyhow::Result<()> {
+        let (cluster, node, number) = (self.cluster, self.victim()?, self.draws.index(DISKS));
+        let (volume, name) = (&node.volumes[number], format!("disk-{number}"));
+        let find = || {
+            let status = cluster.status()?;
+            let mut there =
+                disks(&status).filter(|disk| u64::from(disk.node) == node.id() && disk.name == name);
+            anyhow::Ok(there.next().map(|disk| disk.id))
+        };
+        let id = retry(DEADLINE, find)?.context("the node lacks the disk")?;
+        self.begin(&format!(", {name}"));
+        if self.fault.kind == Kind::ReplaceDisk {
+            cluster.operate(&format!("disk replace {id} --yes --no-wait"))?;
+            retry(DEADLINE, || {
+                ensure!(find()?.is_none(), Promise::PROCEDURES.broken(format!("disk {id} is not retired")));
+                Ok(())
+            })?;
+        }
+        let claims = self.claim();
+        volume.fail()?;
+        node.restart(|| volume.format())?;
+        drop(claims);
+        cluster.operate(&format!("disk replace {id} --yes"))?;
+        cluster.operate("rebalance --yes")
+    }
+
+    pub(super) fn revoke(&self) -> anyhow::Result<()> {
+        let (cluster, machine) = (self.cluster, self.victim()?);
+        self.begin("");
+        machine.set_excused(true);
+        let file = format!("certs/{}.crt", machine.identity()?.to_string().replace('/', "-"));
+        fs::copy(cluster.dir.join(file), cluster.dir.join("revoked.crt"))?;
+        cluster.operate("cert revoke revoked.crt --yes")?;
+        self.last()?;
+        let _claims = self.claim();
+        self.renew(machine)
+    }
+
+    pub(super) fn drain(&self) -> anyhow::Result<()> {
+        let id = self.victim()?.id();
+        self.begin("");
+        self.cluster.operate(&format!("node drain {id} --yes"))?;
+        self.cluster.operate(&format!("node undrain {id}"))?;
+        self.cluster.operate("rebalance --yes")
+    }
+
+    pub(super) fn rebalance(&self) -> anyhow::Result<()> {
+        self.begin("");
+        self.cluster.operate("rebalance --yes")
+    }
+
+    /// Adds a server on the spare machine, and removes the victim, whose machine becomes the spare one.
+    pub(super) fn replace_meta(&self) -> anyhow::Result<()> {
+        let (cluster, old) = (self.cluster, self.victim()?);
+        let new = cluster.of(Role::Meta).find(|meta| !meta.is_in_service()).context("no machine is spare")?;
+        let id = cluster.of(Role::Meta).map(Machine::id).max().unwrap_or(0) + 1;
+        self.begin(&format!(", by server {id} on {}", new.name));
+        let claim = new.claim();
+        new.set_id(id);
+        new.volumes.iter().try_for_each(Volume::format)?;
+        cluster.commission(new)?;
+        drop(claim);
+        cluster.operate(&format!("meta add {id}={}", new.address()))?;
+        old.set_excused(true);
+        cluster.operate(&format!("meta rm {}", old.id()))?;
+        let _claims = self.claim();
+        old.set_in_service(false);
+        Machine::end(&[old], Signal::TERM)
+    }
+
+    /// Destroys the data of all metadata servers, and restores a backup. The load rests meanwhile, since a restore discards
+    /// the changes after its backup. One object is put after the backup, and has to be salvaged.
+    pub(super) fn restore(&self) -> anyhow::Result<()> {
+        let (cluster, first) = (self.cluster, self.victim()?);
+        self.begin("");
+        let rest = self.load.rest();
+        // A purge after the backup would drop shards that the restored metadata needs.
+        cluster.operate("protect grace 7d --yes")?;
+        cluster.wait_until_whole()?;
+        fs::create_dir_all(cluster.dir.join("backups"))?;
+        cluster.operate("meta backup backups --key-file backup.key")?;
+        let (key, mut late) = (self.fault.seed, vec![0; 300_000]);
+        content::fill(ValueId(key), 0, &mut late);
+        fs::write(cluster.dir.join("late"), &late)?;
+        cluster.operate(&format!("object put late salvaged/{key}"))?;
+        fs::remove_file(cluster.dir.join("late"))?;
+
+        Machine::end(&self.victims, Signal::KILL)?;
+        self.each(|meta| meta.volumes.iter().try_for_each(Volume::format))?;
+        self.victims[1..].iter().try_for_each(|meta| meta.start())?;
+        cluster.operate(&format!(
+            "meta restore backups --key-file backup.key --server {}/config.toml --yes",
+            first.name
+        ))?;
+        first.start()?;
+        cluster.of(Role::Node).try_for_each(|node| node.restart(|| Ok(())))?;
+        drop(rest);
+        cluster.operate("scrub start --yes")?;
+        cluster.operate(&format!("salvage --bucket salvaged --prefix {key} --yes"))?;
+        cluster.operate(&format!("object get salvaged/{key} late"))?;
+        ensure!(
+            fs::read(cluster.dir.join("late"))? == late,
+            Promise::BYTES.broken("a salvaged object differs")
+        );
+        cluster.operate(GRACE)
+    }
+
+    pub(super) fn upgrade(&self) -> anyhow::Result<()> {
+        let cluster = self.cluster;
+        self.begin("");
+        for machine in &cluster.machines {
+            // Leaders of the first release cannot answer `can-stop`, so metadata servers wait for a whole cluster instead.
+            match machine.role {
+                Role::Node => cluster.operate(&format!("can-stop node {}", machine.id()))?,
+                Role::Meta | Role::Gateway => cluster.wait_until_whole()?,
+            }
+            let claim = machine.claim();
+            machine.install(&cluster.programs);
+            machine.restart(|| Ok(()))?;
+            drop(claim);
+            self.load.expect_service(&[])?;
+        }
+        cluster.operate("upgrade finalize --yes")?;
+        if !cluster.of(Role::Gateway).any(Machine::is_in_service) {
+            cluster.start_gateways()?;
+        }
+        Ok(())
+    }
+}

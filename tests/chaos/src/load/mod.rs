@@ -1,0 +1,174 @@
+//! The load: clients of the library and of S3, which work on the same few keys at the same time.
+//!
+//! The keys change as the run goes on, so that the history of each key stays short, and old objects live through many
+//! faults. S3 uses the versioned bucket, because its version ids are the versions that the checkers need.
+
+mod book;
+mod http;
+mod library;
+mod s3;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::ensure;
+use history::{Condition, Key, Limits, Report};
+use simhost::Stream;
+
+use crate::cluster::{Cluster, DEADLINE, Machine, Role, TENANT};
+use crate::journal::{Finding, Promise, Sample};
+use crate::system::{lock, retry};
+use book::{Book, PLAIN, VERSIONED};
+use library::Library;
+use s3::{S3, Upload};
+
+/// The number of concurrent clients. Half of them use S3.
+pub(crate) const WORKERS: usize = 8;
+/// The workers begin their operations together, at this interval, so that they race even at a low rate.
+const BEAT_MS: u64 = 400;
+/// The time limit of the library's calls.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The size of the objects that show whether the cluster serves. They need all disks of a group.
+const PROBE_BYTES: u64 = 270_000;
+
+pub(crate) struct Load {
+    cluster: Arc<Cluster>,
+    book: Arc<Book>,
+    libraries: Vec<Library>,
+    /// A client for each gateway.
+    gateways: Vec<S3>,
+    /// Each operation holds this lock for reading.
+    gate: RwLock<()>,
+    is_over: AtomicBool,
+}
+
+impl Load {
+    pub(crate) fn new(cluster: &Arc<Cluster>) -> anyhow::Result<Self> {
+        let book = Arc::new(Book::new(cluster.journal.clone()));
+        let (mut libraries, mut gateways) = (Vec::new(), Vec::new());
+        for (number, gateway) in (1..).zip(cluster.of(Role::Gateway)) {
+            let tenant = cluster.connect(&format!("tenant/{TENANT}"), TIMEOUT)?.tenant(TENANT.parse()?);
+            let (plain, versioned) = (tenant.bucket("plain".parse()?), tenant.bucket("versioned".parse()?));
+            libraries.push(Library { book: book.clone(), number, plain, versioned });
+            let endpoint =
+                http::Endpoint::new(&gateway.address(), &cluster.dir.join("ca/ca.crt"), number == 1)?;
+            gateways.push(S3 { book: book.clone(), number: 10 + number, endpoint });
+        }
+        let (gate, is_over) = Default::default();
+        Ok(Self { cluster: cluster.clone(), book, libraries, gateways, gate, is_over })
+    }
+
+    /// Runs the operations of one client until the load ends.
+    pub(crate) fn work(&self, worker: usize, draws: &Stream) {
+        let journal = &self.cluster.journal;
+        loop {
+            let late_ms = u64::try_from(journal.now().as_millis()).unwrap_or(0) % BEAT_MS;
+            thread::sleep(Duration::from_millis(BEAT_MS - late_ms + draws.skewed(0, 100)));
+            let _working = self.gate.read();
+            if self.is_over.load(Ordering::SeqCst) {
+                return;
+            }
+            let has_s3 = self.cluster.of(Role::Gateway).all(Machine::is_in_service);
+            let (is_s3, index, start) =
+                (has_s3 && worker >= WORKERS / 2, worker % self.gateways.len(), journal.now());
+            let bucket = if is_s3 || has_s3 && draws.chance(400_000) { VERSIONED } else { PLAIN };
+            let result = self.book.current_key(bucket, draws).and_then(|key| match is_s3 {
+                true => self.perform(self.gateways[index].any(&key, draws)),
+                false => self.perform(self.libraries[index].any(&key, draws)),
+            });
+            let sample = Sample { time: start..journal.now(), is_s3, has_succeeded: result.is_ok() };
+            journal.entries().operations.push(sample);
+        }
+    }
+
+    /// Runs an operation, and records its error or finding.
+    fn perform(&self, operation: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+        let limited = async { tokio::time::timeout(DEADLINE, Box::pin(operation)).await };
+        let hangs =
+            |_| Err(Promise::AVAILABLE.broken(format!("an operation has not ended in {DEADLINE:?}")).into());
+        self.cluster.runtime.block_on(limited).unwrap_or_else(hangs).inspect_err(|error| {
+            match error.downcast_ref::<Finding>() {
+                Some(finding) => self.cluster.journal.report(finding.clone()),
+                None => self.cluster.journal.note(&format!("an operation has failed: {error:#}")),
+            }
+        })
+    }
+
+    /// Repeats an operation, which the promise says has to succeed.
+    fn insist(
+        &self,
+        promise: Promise,
+        subject: &str,
+        operation: impl AsyncFn() -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let attempt = || match self.perform(operation()) {
+            Err(error) if !error.is::<Finding>() => Err(error),
+            _ => Ok(()),
+        };
+        retry(DEADLINE / 2, attempt).map_err(|error| promise.broken(format!("{subject}: {error:#}")).into())
+    }
+
+    /// Waits until each client has put and read an object, except those whose gateways are victims.
+    pub(crate) fn expect_service(&self, victims: &[&Machine]) -> anyhow::Result<()> {
+        let probe = |bucket| anyhow::Ok(Key { bucket, name: "probe".parse()? });
+        for library in &self.libraries {
+            self.insist(Promise::AVAILABLE, "the library is not served", async || {
+                library.put(&probe(PLAIN)?, PROBE_BYTES, Condition::Any).await?;
+                library.get(&probe(PLAIN)?, None).await
+            })?;
+        }
+        for (s3, gateway) in self.gateways.iter().zip(self.cluster.of(Role::Gateway)) {
+            if gateway.is_in_service() && victims.iter().all(|victim| victim.name != gateway.name) {
+                self.insist(Promise::AVAILABLE, &format!("{} does not serve", gateway.name), async || {
+                    s3.put(&probe(VERSIONED)?, Upload::plain(PROBE_BYTES)).await?;
+                    s3.get(&probe(VERSIONED)?, None).await
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for the current operations, and holds back further ones until the guard is dropped.
+    pub(crate) fn rest(&self) -> RwLockWriteGuard<'_, ()> {
+        self.gate.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn end(&self) {
+        self.is_over.store(true, Ordering::SeqCst);
+        drop(self.rest());
+    }
+
+    /// Reads every key, and every version that no client has tried to delete.
+    pub(crate) fn read_everything(&self) -> anyhow::Result<()> {
+        let (keys, versions) = (lock(&self.book.ledger).keys(), lock(&self.book.versions).clone());
+        for key in &keys {
+            self.insist(Promise::DURABLE, &key.to_string(), async || match key.bucket {
+                PLAIN => self.libraries[0].get(key, None).await,
+                _ => self.gateways[0].get(key, None).await,
+            })?;
+        }
+        versions.iter().try_for_each(|kept| {
+            self.insist(Promise::DURABLE, &kept.to_string(), async || {
+                self.gateways[1].get_version(kept).await
+            })
+        })
+    }
+
+    /// Gives the history to the simulator's checker, and writes it to a file.
+    pub(crate) fn check_history(&self) -> anyhow::Result<()> {
+        let ledger = lock(&self.book.ledger);
+        let report = Report::of(&ledger, Limits::default());
+        let texts = report
+            .faults
+            .iter()
+            .map(ToString::to_string)
+            .chain(report.page_faults.iter().map(ToString::to_string));
+        texts.for_each(|text| self.cluster.journal.report(Promise::ORDER.broken(text)));
+        let lines = ledger.operations().iter().map(|operation| format!("{}: {operation}\n", operation.key));
+        std::fs::write(self.cluster.dir.join("history.log"), lines.collect::<String>())?;
+        ensure!(report.too_hard.is_empty(), "the checker cannot decide these keys: {:?}", report.too_hard);
+        Ok(())
+    }
+}

@@ -1,0 +1,43 @@
+//! The chaos test: a cluster of the real programs, under a schedule of faults that a seed decides.
+//!
+//! The simulator cannot reach the gateway's HTTP layer, `os`, real timers, the kernel's network and file systems, or the
+//! released programs. This test does, and gives the history of its clients to the simulator's checkers ([`history`]).
+//!
+//! * [`schedule`]: the rounds of faults of a seed.
+//! * [`cluster`]: the machines, their network and their volumes.
+//! * [`load`]: clients of the library and of S3.
+//! * [`faults`]: failures, and the procedures of operators.
+//! * [`journal`]: the events and findings of a run, which [`page`] draws.
+//! * [`run`]: the phases of a run. [`sandbox`] starts each run in its own process and namespaces.
+//!
+//! docs/chaos.md is the manual.
+
+// This program uses real processes, files and clocks.
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
+
+mod arguments;
+mod cluster;
+mod faults;
+mod journal;
+mod load;
+mod page;
+mod run;
+mod sandbox;
+mod schedule;
+mod system;
+
+use std::process::ExitCode;
+
+use clap::Parser;
+
+fn main() -> ExitCode {
+    let arguments = arguments::Arguments::parse();
+    let status = match sandbox::inside() {
+        Some((seed, abilities)) => run::run(&arguments, seed, abilities),
+        None => sandbox::run_all(&arguments),
+    };
+    ExitCode::from(status.unwrap_or_else(|error| {
+        eprintln!("cadole-chaos: {error:#}");
+        journal::NO_VERDICT
+    }))
+}

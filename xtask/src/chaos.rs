@@ -1,0 +1,134 @@
+//! `cargo xtask chaos` builds and starts the chaos test. `cargo xtask chaos-plants` shows that the test finds bugs which
+//! the simulator cannot reach.
+
+use std::ffi::OsString;
+use std::fs;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+
+use anyhow::{Context, ensure};
+
+use crate::{packages, run, tree};
+
+pub(crate) const PROGRAM: &str = "cadole-chaos";
+/// Names the bug that is switched on.
+const SWITCH: &str = "CADOLE_PLANT";
+/// The exit status of a run that has found lost or wrong data, or a cluster that does not recover.
+const FOUND: [i32; 3] = [3, 4, 101];
+
+/// A mistake in production code: the expression `wrong` instead of `right`.
+struct Plant {
+    name: &'static str,
+    file: &'static str,
+    right: &'static str,
+    wrong: &'static str,
+    /// The faults of the run that has to find the bug.
+    faults: &'static str,
+}
+
+const PLANTS: [Plant; 3] = [
+    Plant {
+        name: "store-not-flushed",
+        file: "os/src/kv/store.rs",
+        right: "db.flush_wal(true)",
+        wrong: "db.flush_wal(false)",
+        faults: "power-cut",
+    },
+    Plant {
+        name: "ring-not-flushed",
+        file: "os/src/disk/file.rs",
+        right: "ring.flush(self)",
+        wrong: "return Ok(())",
+        faults: "power-cut",
+    },
+    Plant {
+        name: "completion-without-condition",
+        file: "bin/cadole-s3/src/api/uploads.rs",
+        right: "call.condition()?",
+        wrong: "Default::default()",
+        faults: "kill",
+    },
+];
+
+fn build() -> anyhow::Result<PathBuf> {
+    packages::ensure_compilers()?;
+    packages::ensure_for_root()?;
+    run::build(run::Profile::Dev, &[&run::CLUSTER[..], &[PROGRAM]].concat())
+}
+
+/// Replaces this process with the chaos test.
+///
+/// # Errors
+///
+/// When the programs cannot be built or started.
+pub(crate) fn run(arguments: &[OsString]) -> anyhow::Result<ExitCode> {
+    Err(Command::new(build()?.join(PROGRAM)).args(arguments).exec()).context("cannot start the chaos test")
+}
+
+/// Runs the chaos test with each planted bug.
+///
+/// # Errors
+///
+/// When a bug is not found.
+pub(crate) fn plants() -> anyhow::Result<()> {
+    let target = run::target_directory()?;
+    let dir = target.join("chaos-plants");
+    build_planted(&target, &dir)?;
+    // This also puts the correct programs back into cargo's directory.
+    let chaos = build()?.join(PROGRAM);
+    let mut missed = Vec::new();
+    for Plant { name, faults, .. } in PLANTS {
+        let mut command = Command::new(&chaos);
+        command.args(["--seed", "1", "--minutes", "2", "--only", faults, "--programs"]).arg(&dir);
+        let status = command.arg("--dir").arg(dir.join(name)).env(SWITCH, name).status()?;
+        let is_found = status.code().is_some_and(|code| FOUND.contains(&code));
+        println!("{name}: {}", if is_found { "found" } else { "NOT FOUND" });
+        missed.extend((!is_found).then_some(name));
+    }
+    ensure!(missed.is_empty(), "the chaos test has not found {}", missed.join(", "));
+    Ok(())
+}
+
+/// Builds the programs from a copy of the checkout with all bugs, and puts them into `dir`.
+fn build_planted(target: &Path, dir: &Path) -> anyhow::Result<()> {
+    let copy = dir.join("copy");
+    tree::copy_checkout(&copy)?;
+    for Plant { name, file, right, wrong, .. } in PLANTS {
+        let is_on = format!("std::env::var({SWITCH:?}).is_ok_and(|name| name == {name:?})");
+        let planted = format!("std::convert::identity(if {is_on} {{ {wrong} }} else {{ {right} }})");
+        fs::write(copy.join(file), fs::read_to_string(file)?.replace(right, &planted))?;
+    }
+    let places = [
+        format!("--manifest-path={}/Cargo.toml", copy.display()),
+        format!("--target-dir={}", target.display()),
+    ];
+    let mut build = vec!["build", "--workspace", run::ANY_COMPILER, &places[0], &places[1]];
+    // With other settings, cargo keeps the planted crates and their dependents apart from the correct ones.
+    build.extend([
+        "--config=profile.dev.package.cadole-os.debug=false",
+        "--config=profile.dev.package.cadole-cadoled.opt-level=0",
+    ]);
+    build.extend(run::CLUSTER.iter().flat_map(|program| ["--bin", program]));
+    run::cargo(&build, &[])?;
+    for program in run::CLUSTER {
+        fs::rename(target.join("debug").join(program), dir.join(program))?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_bug_has_one_place() {
+        for Plant { name, file, right, .. } in PLANTS {
+            assert_eq!(
+                fs::read_to_string(Path::new("..").join(file)).unwrap().matches(right).count(),
+                1,
+                "{name}"
+            );
+        }
+    }
+}
