@@ -48,6 +48,8 @@ pub(crate) struct Membership<E: Env> {
     /// The metadata servers of the configuration.
     configured: Vec<String>,
     voters: tokio::sync::Mutex<quorum::KnownVoters>,
+    /// Held by the one task that waits for the servers which answer after a majority.
+    late_calls: Arc<tokio::sync::Mutex<()>>,
     map: Lock<Arc<NodeMap>>,
     refresh: Coalesced,
     refreshed: Lock<Option<Monotonic>>,
@@ -68,6 +70,7 @@ impl<E: Env> Membership<E> {
             grant_key: Lock::default(),
             power: Lock::default(),
             configured: options.metas.clone(),
+            late_calls: Arc::default(),
             voters: tokio::sync::Mutex::default(),
             map: Lock::default(),
             refresh: Coalesced::default(),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use env::rpc::Target;
-use env::{Batch, DaemonEnv, Expect, Kv, KvRead, Kvs, StorageError, Table};
+use env::{Batch, DaemonEnv, Expect, Kv, KvRead, Kvs, Spawn, StorageError, Table};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use proto::limits::WORK_PAGE_MAX;
@@ -99,18 +99,14 @@ impl<E: DaemonEnv> Membership<E> {
             group: group.0,
             extent: extent.to_wire(),
         };
-        let call = &wire::ConfirmDrops { extents: extents.iter().map(name).collect() }.into_call();
+        let call = wire::ConfirmDrops { extents: extents.iter().map(name).collect() }.into_call();
         let known = self.voters(None).await;
         let mut asked = FuturesUnordered::new();
         for address in BTreeSet::from_iter(self.leader.metas()) {
+            let (caller, call) = (self.leader.caller().clone(), call.clone());
             asked.push(async move {
                 let target = Target { address, expect: Expect::Role(Role::Meta) };
-                let reply = self
-                    .leader
-                    .caller()
-                    .call(&target, call.clone(), Vec::new(), ANSWER_TIMEOUT)
-                    .await
-                    .ok()?;
+                let reply = caller.call(&target, call, Vec::new(), ANSWER_TIMEOUT).await.ok()?;
                 let Identity::Meta(id) = reply.peer else { return None };
                 Some((target.address, id.0, reply.of::<wire::ConfirmDrops>().ok()?.0))
             });
@@ -123,7 +119,17 @@ impl<E: DaemonEnv> Membership<E> {
             ids.insert(address, id);
             answers.0.insert(id, reply);
         }
-        drop(asked);
+        // A cancelled call abandons its handshake. If all late calls were cancelled, the node would never connect to a server
+        // that has restarted, and would begin a new handshake with each question.
+        match self.late_calls.clone().try_lock_owned() {
+            Ok(turn) if !asked.is_empty() => {
+                self.env.spawn().spawn("late-calls", async move {
+                    asked.count().await;
+                    drop(turn);
+                });
+            }
+            _ => drop(asked),
+        }
         let configured: Option<Voters> =
             self.configured.iter().map(|address| ids.get(address).copied()).collect();
         let voters = self.voters(answers.next_voters(&known, configured.as_ref())).await;

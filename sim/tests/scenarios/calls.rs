@@ -11,8 +11,8 @@ use simhost::{HostId, World};
 /// A tap in place of the simulator's own.
 pub(crate) struct Calls {
     world: World,
-    /// The name, the caller and the time of each call.
-    seen: Lock<Vec<(&'static str, HostId, Duration)>>,
+    /// The name, the caller, the time and the receiver of each call.
+    seen: Lock<Vec<(&'static str, HostId, Duration, HostId)>>,
     broken: Lock<Option<(&'static str, HostId)>>,
 }
 
@@ -26,6 +26,11 @@ impl Calls {
     /// The times at which the host has made this call.
     pub(crate) fn times(&self, name: &str, from: HostId) -> Vec<Duration> {
         self.seen.lock().iter().filter(|call| (call.0, call.1) == (name, from)).map(|call| call.2).collect()
+    }
+
+    /// The number of these calls that the host was sent.
+    pub(crate) fn received(&self, name: &str, to: HostId) -> usize {
+        self.seen.lock().iter().filter(|call| (call.0, call.3) == (name, to)).count()
     }
 
     /// From now on this call of this host fails, and no other.
@@ -42,7 +47,7 @@ impl Tap for Calls {
         let request = frame::decode::<wire::Request>(sent.bytes.slice(frame::LENGTH_BYTES..));
         let Some(call) = request.ok().and_then(|request| request.call) else { return Verdict::Pass };
         let name = calls::rule(&call).name;
-        self.seen.lock().push((name, sent.from, self.world.now()));
+        self.seen.lock().push((name, sent.from, self.world.now(), sent.to));
         if *self.broken.lock() == Some((name, sent.from)) { Verdict::Reset } else { Verdict::Pass }
     }
 }

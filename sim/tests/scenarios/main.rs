@@ -83,6 +83,28 @@ fn a_put_outlasts_a_restart() {
     });
 }
 
+/// Nodes complete their connections to a follower that has restarted, although the other servers always answer sooner.
+#[test]
+fn nodes_connect_to_a_restarted_follower() {
+    scenario(Plan::bench(5), async |cluster, world| {
+        let replace = async || {
+            for _ in 0..20 {
+                put(cluster).await;
+                world.sleep(Duration::from_secs(2)).await;
+            }
+        };
+        replace().await;
+        let (leader, followers) = leader_and_followers(cluster);
+        followers[0].process.kill(Death::Process, Duration::from_secs(1));
+        replace().await;
+        let calls = calls::Calls::watch(world);
+        replace().await;
+        let [all, restarted] =
+            [&leader, &followers[0]].map(|meta| calls.received("confirm-drops", meta.process.host().id()));
+        assert!(2 * restarted > all, "the follower has got {restarted} of {all} questions");
+    });
+}
+
 /// Founds the cluster of the plan, and plays `story` on it.
 fn scenario(plan: Plan, story: impl AsyncFnOnce(&Arc<Cluster>, &World)) {
     scenario_within(Duration::from_secs(900), plan, story);
