@@ -11,6 +11,7 @@ use crate::schedule::Kind;
 /// The longest time of faults. The disks are in memory, and the load fills them.
 const MINUTES_MAX: f64 = 60.0;
 const MINUTES_USUAL: f64 = 3.0;
+const RATE_USUAL: u64 = 16;
 /// The value of `--from` for a run without an upgrade.
 const CURRENT: &str = "current";
 
@@ -36,6 +37,9 @@ pub(crate) struct Arguments {
     /// The number of runs at a time
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..))]
     pub(crate) jobs: u8,
+    /// The most operations that the clients begin in a second
+    #[arg(long, default_value_t = RATE_USUAL, value_parser = value_parser!(u64).range(1..=200))]
+    pub(crate) rate: u64,
     /// Make only these faults, separated by commas
     #[arg(long, value_name = "FAULTS", value_delimiter = ',')]
     pub(crate) only: Vec<Kind>,
@@ -134,6 +138,9 @@ impl Arguments {
         }
         if let Some(dir) = &self.programs {
             line += &format!(" --programs {}", quoted(&dir.to_string_lossy()));
+        }
+        if self.rate != RATE_USUAL {
+            line += &format!(" --rate {}", self.rate);
         }
         if self.loopback {
             line += " --loopback";

@@ -141,7 +141,8 @@ impl Run<'_> {
             });
             for worker in 0..WORKERS {
                 let draws = Stream::new(self.seed).fork(&format!("worker {worker}"));
-                scope.spawn(move || load.work(worker, &draws));
+                let rate = self.arguments.rate;
+                scope.spawn(move || load.work(worker, rate, &draws));
             }
             let stormed = self.storm(schedule);
             load.end();

@@ -26,6 +26,9 @@ pub(crate) const SECRET: &str = "only-for-the-cluster-of-a-chaos-test";
 pub(crate) const VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Deleted objects are purged during the run.
 pub(crate) const GRACE: &str = "protect grace 20s --yes";
+/// A node cuts a small disk into small segments. With these, the light load often needs new segments, and meets full disks.
+const FIRST_CAPACITY: &str = "32MiB";
+const CAPACITY: &str = "1GiB";
 
 /// The id of a tenant's access key.
 pub(crate) fn access_key(tenant: &str) -> String {
@@ -116,18 +119,19 @@ impl Cluster {
         self.clusterctl("meta backup-key backup.key")?;
         let members: Vec<String> =
             metas.iter().map(|meta| format!("{}={}", meta.id(), meta.address())).collect();
-        retry(DEADLINE, || {
-            self.machines.iter().try_for_each(Machine::supervise).map_or_else(
-                |error| Ok(Err(error)),
-                |()| self.clusterctl(&format!("meta bootstrap {}", members.join(" "))).map(Ok),
-            )
-        })??;
+        self.operate(&format!("meta bootstrap {}", members.join(" ")))?;
         let operator = self.connect("operator/monitor", Duration::from_secs(2))?;
         let admin = self.operator.get_or_init(|| operator).admin();
         retry(DEADLINE, || {
             ensure!(disks(&self.status()?).count() == NODES * DISKS, "not all disks have registered");
             Ok(())
         })?;
+        for node in self.of(Role::Node) {
+            let config = node.home.join("config.toml");
+            node.restart(|| {
+                Ok(fs::write(&config, fs::read_to_string(&config)?.replace(FIRST_CAPACITY, CAPACITY))?)
+            })?;
+        }
         self.wait_until_whole()?;
         retry(DEADLINE, || Ok(self.runtime.block_on(admin.create_profile(profile()))?))?;
         for (tenant, buckets) in [(TENANT, &["plain", "versioned", "salvaged"][..]), (GUEST, &["files"])] {
@@ -167,7 +171,7 @@ impl Cluster {
                 let rack = (id - 1) / (NODES / RACKS) as u64 + 1;
                 let disk = |number| {
                     format!(
-                        "[[node.disk]]\nname = \"disk-{number}\"\npath = \"disk-{number}\"\ncapacity = \"1GiB\"\n"
+                        "[[node.disk]]\nname = \"disk-{number}\"\npath = \"disk-{number}\"\ncapacity = {FIRST_CAPACITY:?}\n"
                     )
                 };
                 format!(

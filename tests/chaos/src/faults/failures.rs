@@ -83,6 +83,9 @@ impl Injection<'_> {
             }
         }
         volumes.iter().try_for_each(|volume| volume.fill())?;
+        if self.fault.kind == Kind::DiskFull {
+            self.load.flood()?;
+        }
         self.last()?;
         volumes.iter().try_for_each(|volume| volume.free())
     }

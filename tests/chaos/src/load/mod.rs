@@ -26,12 +26,11 @@ use s3::{S3, Upload};
 
 /// The number of concurrent clients. Half of them use S3.
 pub(crate) const WORKERS: usize = 8;
-/// The workers begin their operations together, at this interval, so that they race even at a low rate.
-const BEAT_MS: u64 = 400;
 /// The time limit of the library's calls.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The size of the objects that show whether the cluster serves. They need all disks of a group.
 const PROBE_BYTES: u64 = 270_000;
+const FLOOD_PUTS: usize = 24;
 
 pub(crate) struct Load {
     cluster: Arc<Cluster>,
@@ -60,12 +59,14 @@ impl Load {
         Ok(Self { cluster: cluster.clone(), book, libraries, gateways, gate, is_over })
     }
 
-    /// Runs the operations of one client until the load ends.
-    pub(crate) fn work(&self, worker: usize, draws: &Stream) {
+    /// Runs the operations of one client until the load ends. All clients together begin up to `rate` operations a second.
+    /// They begin them at the same moments, so that they race even at a low rate.
+    pub(crate) fn work(&self, worker: usize, rate: u64, draws: &Stream) {
+        let beat_ms = 1000 * WORKERS as u64 / rate;
         let journal = &self.cluster.journal;
         loop {
-            let late_ms = u64::try_from(journal.now().as_millis()).unwrap_or(0) % BEAT_MS;
-            thread::sleep(Duration::from_millis(BEAT_MS - late_ms + draws.skewed(0, 100)));
+            let late_ms = u64::try_from(journal.now().as_millis()).unwrap_or(0) % beat_ms;
+            thread::sleep(Duration::from_millis(beat_ms - late_ms + draws.skewed(0, beat_ms / 4)));
             let _working = self.gate.read();
             if self.is_over.load(Ordering::SeqCst) {
                 return;
@@ -127,6 +128,16 @@ impl Load {
                 })?;
             }
         }
+        Ok(())
+    }
+
+    /// Puts large objects until one fails. The usual load is too light to use up the segments that full disks still have.
+    pub(crate) fn flood(&self) -> anyhow::Result<()> {
+        let (key, journal) = (Key { bucket: PLAIN, name: "flood".parse()? }, &self.cluster.journal);
+        let end = journal.now() + TIMEOUT;
+        let put = || self.perform(self.libraries[0].put(&key, 1 << 20, Condition::Any));
+        let count = (0..FLOOD_PUTS).take_while(|_| journal.now() < end && put().is_ok()).count();
+        journal.note(&format!("{count} large puts have succeeded"));
         Ok(())
     }
 

@@ -100,8 +100,7 @@ impl S3 {
     pub(super) async fn any(&self, key: &Key, draws: &Stream) -> anyhow::Result<()> {
         let (book, choice) = (&self.book, draws.below(20));
         let taken = match choice {
-            // A copy never returns to the key of its original, so the original's ETag stays unique there.
-            0..=1 => book.take(draws, |kept| kept.key < *key && kept.size < PART_BYTES as u64),
+            0..=1 => book.take(draws, |kept| may_be_copied(kept, key)),
             2..=3 => book.take(draws, |_| true),
             // Deleting a version below the newest one does not change the register of its key.
             4..=7 => book
@@ -293,4 +292,13 @@ fn target(kept: &Kept) -> String {
 
 fn version_of(answer: &Answer) -> anyhow::Result<Version> {
     Ok(Version(u64::from_str_radix(answer.header(VERSION_ID)?, 16)?))
+}
+
+/// A copy never returns to the key of its original, so the original's ETag stays unique there. A copy inherits SSE-S3, which
+/// has to fit its key.
+fn may_be_copied(source: &Kept, to: &Key) -> bool {
+    let encryptions = (Encryption::of(&source.key), Encryption::of(to));
+    source.key < *to
+        && source.size < PART_BYTES as u64
+        && encryptions != (Encryption::Gateway, Encryption::None)
 }
