@@ -324,7 +324,7 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Creden
         .map_err(|error| invalid(path, format!("it is not PEM ({error})")))
 }
 
-fn read_roots(path: &Path) -> Result<Arc<RootCertStore>, CredentialsError> {
+pub(crate) fn read_roots(path: &Path) -> Result<Arc<RootCertStore>, CredentialsError> {
     let mut roots = RootCertStore::empty();
     for certificate in read_certificates(path)? {
         roots.add(certificate).map_err(|error| invalid(path, error.to_string()))?;

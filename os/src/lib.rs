@@ -75,3 +75,5 @@ pub use certificate::Certificate;
 pub use credentials::{CredentialPaths, Credentials, CredentialsError};
 #[cfg(feature = "net")]
 pub use host::{Host, HostOptions, StartError};
+#[cfg(feature = "net")]
+pub use signature::verify_signature;

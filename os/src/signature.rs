@@ -1,6 +1,7 @@
 //! Signatures with the keys of certificates, in the schemes of TLS 1.3.
 
 use std::error::Error;
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use rustls::{RootCertStore, SignatureScheme};
 use webpki::{EndEntityCert, KeyUsage};
 
 use crate::certificate::{self, Certificate};
-use crate::credentials::{Credentials, provider};
+use crate::credentials::{Credentials, provider, read_roots};
 
 /// Signs a message.
 pub(crate) fn sign(credentials: &Credentials, message: &[u8]) -> Result<wire::Signature, InvalidInput> {
@@ -67,4 +68,19 @@ pub(crate) fn verify(
         Ok(facts)
     };
     attempt().map_err(|error| InvalidInput::new(format!("a signature is not genuine: {error}")))
+}
+
+/// Checks a signature with nothing but the authority's certificate in the file `ca`, and returns the signer's certificate,
+/// which may have expired or been revoked. Blocks on the disk.
+///
+/// # Errors
+///
+/// When the file cannot be used, or the signature is not genuine.
+pub fn verify_signature(
+    ca: &Path,
+    message: &[u8],
+    signature: &wire::Signature,
+) -> Result<Certificate, InvalidInput> {
+    let roots = read_roots(ca).map_err(|error| InvalidInput::new(error.to_string()))?;
+    verify(&roots, message, signature)
 }

@@ -17,6 +17,7 @@ mod output;
 mod part;
 mod progress;
 mod protect;
+mod prove;
 mod question;
 mod rate_limit;
 mod s3;
@@ -48,7 +49,8 @@ use wire::change_request::Change;
 use crate::health::Verdict;
 use crate::output::Format;
 use crate::protect::approval::{self, Pending};
-use crate::task::{Deletion, Rate, TaskOptions};
+use crate::prove::moved::MoveOptions;
+use crate::task::{Deletion, Rate};
 
 #[derive(Debug, Parser)]
 #[command(name = "clusterctl", version, about = "Shows and changes a Cadole cluster.", after_help = EXIT_CODES)]
@@ -70,8 +72,8 @@ struct Arguments {
 }
 
 const EXIT_CODES: &str = "Exit status: 0 done; 1 failed, or some data is damaged or not saved; 2 wrong usage; \
-                          3 no such tenant, bucket or object; 4 status or health found a problem; 5 can-stop says no; \
-                          6 the change needs a second operator's approval";
+                          3 no such tenant, bucket or object; 4 status, health or prove found a problem; 5 can-stop says no; \
+                          6 the change needs a second operator's approval; 7 prove found unreadable data";
 /// After this time without an answer, the operator is told which servers are asked.
 const SILENT_MAX: Duration = Duration::from_secs(2);
 
@@ -79,6 +81,7 @@ const EXIT_NOT_FOUND: u8 = 3;
 const EXIT_NOT_WHOLE: u8 = 4;
 const EXIT_CANNOT_STOP: u8 = 5;
 const EXIT_WAITS: u8 = 6;
+const EXIT_UNREADABLE: u8 = 7;
 
 #[derive(Debug, Subcommand)]
 enum Command {
@@ -95,6 +98,8 @@ enum Command {
     CanStop(can_stop::Command),
     /// Show what failures or new nodes would do: what is unreadable, how long the repair takes, when the disks are full.
     Whatif(whatif::Arguments),
+    /// Check that the data of all tenants is readable, and which failures it tolerates. Makes a signed report.
+    Prove(prove::Arguments),
     /// Show the power of each storage node, and the energy per TB and month.
     Energy,
     /// Storage nodes.
@@ -109,7 +114,7 @@ enum Command {
         #[command(subcommand)]
         command: Option<RebalanceCommand>,
         #[command(flatten)]
-        options: TaskOptions,
+        options: MoveOptions,
     },
     /// Scrub disks: read and verify all shards, and show the progress.
     #[command(subcommand)]
@@ -202,7 +207,7 @@ enum NodeCommand {
         /// Id of the node.
         node: u32,
         #[command(flatten)]
-        options: TaskOptions,
+        options: MoveOptions,
     },
     /// Return the disks of a drained node to service.
     Undrain {
@@ -228,7 +233,7 @@ enum DiskCommand {
         /// Id of the disk.
         disk: u32,
         #[command(flatten)]
-        options: TaskOptions,
+        options: MoveOptions,
     },
     /// Return a drained disk to service.
     Undrain {
@@ -243,7 +248,7 @@ enum DiskCommand {
         #[arg(long, value_name = "DISK")]
         new: Option<u32>,
         #[command(flatten)]
-        options: TaskOptions,
+        options: MoveOptions,
     },
     /// Mark a disk as failed: the cluster moves its slots to other disks first, and writes no new data to it.
     Fail {
@@ -253,7 +258,7 @@ enum DiskCommand {
         #[arg(long, default_value = "")]
         reason: String,
         #[command(flatten)]
-        options: TaskOptions,
+        options: MoveOptions,
     },
 }
 
@@ -630,6 +635,7 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         Command::Meta(command) => return meta(session, command).await,
         Command::Salvage(arguments) => return backup::salvage::run(session, arguments).await,
         Command::Whatif(arguments) => whatif::run(session, &arguments).await?,
+        Command::Prove(arguments) => return prove::run(session, arguments).await,
         Command::Energy => energy::run(session).await?,
         Command::Upgrade(command) => upgrade::run(session, command).await?,
         Command::Profile(ProfileCommand::Create(new)) => names::create_profile(session, &new).await?,

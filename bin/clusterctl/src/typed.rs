@@ -9,7 +9,7 @@ use clap::error::ErrorKind;
 
 const PROGRAMS: [&str; 2] = ["cadoled", "clusterctl"];
 /// The crates whose messages operators see.
-const CRATES: [&str; 13] = [
+const CRATES: [&str; 14] = [
     "bin/cadole-s3",
     "bin/cadoled",
     "bin/clusterctl",
@@ -18,6 +18,7 @@ const CRATES: [&str; 13] = [
     "env",
     "meta",
     "meta/backup",
+    "meta/proof",
     "monitor",
     "node",
     "os",

@@ -5,6 +5,7 @@
 mod calls;
 mod catch_up;
 mod outlook;
+mod proofs;
 mod repairs;
 mod requests;
 mod restores;

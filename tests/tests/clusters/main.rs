@@ -17,6 +17,7 @@ mod monitoring;
 mod objects;
 mod offline;
 mod protection;
+mod prove;
 mod rehearsal;
 mod released;
 mod rights;

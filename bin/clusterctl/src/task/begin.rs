@@ -12,6 +12,7 @@ use super::{Deletion, TaskOptions, to_json, unit, what};
 use crate::Session;
 use crate::output::{Format, count, duration, note, size};
 use crate::protect::approval;
+use crate::prove::moved::MoveOptions;
 use crate::question::ask;
 
 /// Drains the disks of a node.
@@ -19,7 +20,7 @@ use crate::question::ask;
 /// # Errors
 ///
 /// What the cluster refused: the missing capacity or domain is named.
-pub(crate) async fn drain_node(session: &Session, node: NodeId, options: &TaskOptions) -> anyhow::Result<()> {
+pub(crate) async fn drain_node(session: &Session, node: NodeId, options: &MoveOptions) -> anyhow::Result<()> {
     let begin = wire::BeginTask { node: node.0, ..of_kind(TaskKind::DrainNode) };
     let next = format!(
         "node {node} is empty: stop its daemon, then `clusterctl node rm {node}`, or return it to service with \
@@ -33,7 +34,7 @@ pub(crate) async fn drain_node(session: &Session, node: NodeId, options: &TaskOp
 /// # Errors
 ///
 /// What the cluster refused: the missing capacity or domain is named.
-pub(crate) async fn drain_disk(session: &Session, disk: DiskId, options: &TaskOptions) -> anyhow::Result<()> {
+pub(crate) async fn drain_disk(session: &Session, disk: DiskId, options: &MoveOptions) -> anyhow::Result<()> {
     let begin = wire::BeginTask { disk: disk.0, ..of_kind(TaskKind::DrainDisk) };
     let next = format!("disk {disk} is empty; `clusterctl disk undrain {disk}` returns it to service");
     run(session, begin, options, &next).await
@@ -48,7 +49,7 @@ pub(crate) async fn fail_disk(
     session: &Session,
     disk: DiskId,
     reason: String,
-    options: &TaskOptions,
+    options: &MoveOptions,
 ) -> anyhow::Result<()> {
     let begin = wire::BeginTask { disk: disk.0, reason, ..of_kind(TaskKind::FailDisk) };
     let next = format!("disk {disk} has no data any more; next: clusterctl disk replace {disk}");
@@ -60,7 +61,7 @@ pub(crate) async fn fail_disk(
 /// # Errors
 ///
 /// What the cluster refused.
-pub(crate) async fn rebalance(session: &Session, options: &TaskOptions) -> anyhow::Result<()> {
+pub(crate) async fn rebalance(session: &Session, options: &MoveOptions) -> anyhow::Result<()> {
     run(
         session,
         of_kind(TaskKind::Rebalance),
@@ -85,7 +86,7 @@ pub(crate) async fn scrub(
     let (node, disk) = (node.map_or(0, |node| node.0), disk.map_or(0, |disk| disk.0));
     let begin = wire::BeginTask { node, disk, deep, ..of_kind(TaskKind::Scrub) };
     // A scrub needs no confirmation, since it deletes and moves nothing.
-    let options = TaskOptions { yes: true, ..options.clone() };
+    let options = MoveOptions::without_proof(TaskOptions { yes: true, ..options.clone() });
     run(session, begin, &options, "damaged shards are being reconstructed: clusterctl status").await
 }
 
@@ -104,7 +105,7 @@ pub(crate) async fn delete(
     let bucket = bucket.map(ToString::to_string).unwrap_or_default();
     let begin = wire::BeginTask { tenant: tenant.to_string(), bucket, ..of_kind(kind) };
     let Deletion { dry_run, yes, no_wait, .. } = *deletion;
-    let options = TaskOptions { dry_run, yes, no_wait, limit: None };
+    let options = MoveOptions::without_proof(TaskOptions { dry_run, yes, no_wait, limit: None });
     run(
         session,
         begin,
@@ -121,14 +122,19 @@ fn of_kind(kind: TaskKind) -> wire::BeginTask {
 async fn run(
     session: &Session,
     begin: wire::BeginTask,
-    options: &TaskOptions,
+    options: &MoveOptions,
     next: &str,
 ) -> anyhow::Result<()> {
     let cluster = session.connect().await?;
     let admin = cluster.admin();
+    let (proof, options) = (options.prepare(&admin).await?, &options.task);
     let Some((plan, task)) = begin_or_find(session, &admin, begin, options).await? else { return Ok(()) };
     let ended = if options.no_wait { task } else { watch(session, &admin, task.id).await? };
-    let json = json!({ "plan": plan.as_ref().map(plan_json), "task": to_json(&ended, None) });
+    let mut json = json!({ "plan": plan.as_ref().map(plan_json), "task": to_json(&ended, None) });
+    let proof = match proof {
+        Some(proof) => proof.finish(session, &admin, plan.is_some(), &mut json).await,
+        None => String::new(),
+    };
     session.format.print(&json, || {
         if options.no_wait {
             return format!(
@@ -154,7 +160,7 @@ async fn run(
         }
         let done = format!("{}, {}", count(ended.slots_done, unit(ended.kind())), size(ended.bytes_done));
         let did = if ended.kind().is_deletion() { "deleted" } else { "moved" };
-        format!("task {} ({}) is done: {done} {did}{about}\n{next}", ended.id, what(&ended))
+        format!("task {} ({}) is done: {done} {did}{about}\n{next}{proof}", ended.id, what(&ended))
     });
     Ok(())
 }

@@ -27,7 +27,7 @@ use wire::TaskKind;
 pub(crate) struct TaskOptions {
     /// Only show the plan.
     #[arg(long)]
-    dry_run: bool,
+    pub(crate) dry_run: bool,
     /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
@@ -36,7 +36,7 @@ pub(crate) struct TaskOptions {
     limit: Option<Rate>,
     /// Do not wait until it is done.
     #[arg(long)]
-    no_wait: bool,
+    pub(crate) no_wait: bool,
 }
 
 /// Options to delete a bucket or tenant together with its contents.

@@ -14,10 +14,11 @@ use serde_json::json;
 use wire::{Duty, TaskKind};
 
 use super::begin::{begin_or_find, say};
+use super::to_json;
 use super::watch::watch;
-use super::{TaskOptions, to_json};
 use crate::Session;
 use crate::output::{count, health};
+use crate::prove::moved::MoveOptions;
 
 /// The interval between two checks.
 const POLL: Duration = Duration::from_secs(1);
@@ -31,18 +32,22 @@ pub(crate) async fn replace(
     session: &Session,
     disk: DiskId,
     new: Option<DiskId>,
-    options: &TaskOptions,
+    options: &MoveOptions,
 ) -> anyhow::Result<()> {
     let cluster = session.connect().await?;
     let admin = cluster.admin();
     let old = find(&admin.map().await?, disk)?;
-    let mut task = None;
+    let (proof, options) = (options.prepare(&admin).await?, &options.task);
+    let (mut task, mut is_new) = (None, false);
     if old.duty() != Duty::Retired {
         say(session, &steps(&old, new.is_some()));
         let to_disk = new.map_or(0, |new| new.0);
         let kind = TaskKind::ReplaceDisk.into();
         let begin = wire::BeginTask { kind, disk: disk.0, to_disk, ..Default::default() };
-        let Some((_, begun)) = begin_or_find(session, &admin, begin, options).await? else { return Ok(()) };
+        let Some((plan, begun)) = begin_or_find(session, &admin, begin, options).await? else {
+            return Ok(());
+        };
+        is_new = plan.is_some();
         task = Some(if options.no_wait { begun } else { watch(session, &admin, begun.id).await? });
         if options.no_wait {
             let json = json!({ "task": task.as_ref().map(|task| to_json(task, None)) });
@@ -62,14 +67,18 @@ pub(crate) async fn replace(
     say(session, &state);
     let new = wait_for_new(session, &admin, &old, new).await?;
     wait_for_redundancy(session, &admin).await?;
-    let json =
+    let mut json =
         json!({ "disk": disk.0, "new_disk": new.id, "task": task.as_ref().map(|task| to_json(task, None)) });
+    let proof = match proof {
+        Some(proof) => proof.finish(session, &admin, is_new, &mut json).await,
+        None => String::new(),
+    };
     session.format.print(&json, || {
         format!(
             "disk {disk} is replaced by disk {} ({} of node {}), and no shard is missing\nnext, to move slots to it: clusterctl \
              rebalance",
             new.id, new.name, new.node
-        )
+        ) + &proof
     });
     Ok(())
 }

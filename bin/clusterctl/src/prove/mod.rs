@@ -1,0 +1,167 @@
+//! `clusterctl prove`: checks that all data is readable, and signs the result.
+
+pub(crate) mod moved;
+mod text;
+
+use std::cell::Cell;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use os::{Host, HostOptions};
+use proof::{Options, Progress, Prover, SignedReport, Verdict};
+use proto::Identity;
+use serde_json::json;
+
+use crate::offline::new_file::{Finished, NewFile, parent};
+use crate::task::{Rate, say};
+use crate::{EXIT_NOT_WHOLE, EXIT_UNREADABLE, Session, output, progress};
+
+/// The interval between two lines of progress if there is no terminal.
+const LINE_PAUSE: Duration = Duration::from_secs(60);
+
+#[derive(Debug, clap::Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    after_help = "Exit status: 0 passed; 4 degraded; 7 unreadable; 1 no result, or the report is not genuine\n\n\
+                  Examples:\n  clusterctl prove\n  clusterctl prove --all --limit 500MB/s --report proof.json\n  \
+                  clusterctl prove verify proof.json --ca ca.crt"
+)]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    command: Option<Command>,
+    /// Read every byte of every shard, instead of a sample.
+    #[arg(long, conflicts_with = "sample")]
+    all: bool,
+    /// Read about this many stripes, chosen at random.
+    #[arg(long, value_name = "STRIPES", default_value_t = 5000)]
+    sample: u64,
+    /// The rate at which all disks together may read, for example 200MB/s. Default: no limit.
+    #[arg(long, value_name = "RATE")]
+    limit: Option<Rate>,
+    /// Write the signed report to this new file.
+    #[arg(long, value_name = "FILE")]
+    report: Option<PathBuf>,
+    /// Name the objects of at most this many extents, the unreadable ones first. Further extents are counted.
+    #[arg(long, value_name = "COUNT", default_value_t = Options::default().findings_max)]
+    max_findings: usize,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// Check the signature of a report, and show the report. This needs no cluster.
+    Verify {
+        /// The report.
+        file: PathBuf,
+        /// The certificate of the cluster's authority. Default: tls.ca of the configuration.
+        #[arg(long, value_name = "FILE")]
+        ca: Option<PathBuf>,
+    },
+}
+
+/// Makes or verifies a report, and returns the exit status of its verdict.
+///
+/// # Errors
+///
+/// When there is no result, or the report is not genuine.
+pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Result<ExitCode> {
+    let Arguments { command, all, sample, limit, report, max_findings } = arguments;
+    if let Some(Command::Verify { file, ca }) = command {
+        return verify(session, &file, ca).with_context(|| format!("cannot verify {}", file.display()));
+    }
+    let identity = session.identity()?;
+    ensure!(
+        session.is_operator(),
+        "a proof needs the certificate of an operator, and this one is of {identity}"
+    );
+    report.as_deref().map(check_new).transpose()?;
+    // This explains a cluster that does not answer, as for every other command.
+    session.connect().await?;
+    let (sample, bytes_per_s) = ((!all).then_some(sample), limit.map_or(0, |limit| limit.0));
+    let signed =
+        make(session, Options { sample, bytes_per_s, findings_max: max_findings, ..Options::default() })
+            .await?;
+    let is_saved = save(&signed, report.as_deref());
+    session.format.print(&json!(signed), || text::of(&signed.report));
+    Ok(match signed.report.verdict {
+        Verdict::Passed if !is_saved => ExitCode::FAILURE,
+        verdict => exit_status(verdict),
+    })
+}
+
+fn exit_status(verdict: Verdict) -> ExitCode {
+    match verdict {
+        Verdict::Passed => ExitCode::SUCCESS,
+        Verdict::Degraded => EXIT_NOT_WHOLE.into(),
+        Verdict::Unreadable => EXIT_UNREADABLE.into(),
+    }
+}
+
+async fn make(session: &Session, options: Options) -> anyhow::Result<SignedReport> {
+    let config = session.configuration()?;
+    let host = Host::start(HostOptions::new(config.tls.credentials()?))?;
+    let (bar, last_line) = (progress::counter("checking extents", 0), Cell::new(Instant::now()));
+    let show = |progress| {
+        let line = match progress {
+            Progress::Checking(done, total) => {
+                bar.set_length(total);
+                bar.set_position(done);
+                format!("checked {done} of about {total} extents")
+            }
+            Progress::Naming(rows) => {
+                bar.set_message(format!("searched {rows} rows for the names of objects"));
+                bar.message()
+            }
+        };
+        if bar.is_hidden() && last_line.get().elapsed() >= LINE_PAUSE {
+            say(session, &line);
+            last_line.set(Instant::now());
+        }
+    };
+    let prover = Prover::new(host, config.metas, Options { timeout: session.timeout, ..options });
+    let made = Box::pin(prover.run(&show)).await;
+    bar.finish_and_clear();
+    made.context("the proof has no result")
+}
+
+/// Refuses an unusable path before hours of work.
+fn check_new(path: &Path) -> anyhow::Result<()> {
+    ensure!(
+        path.symlink_metadata().is_err(),
+        "{} exists: give --report the name of a new file",
+        path.display()
+    );
+    NewFile::create(parent(path)).map(drop)
+}
+
+/// Writes the report, if a file is wanted. A failure is printed and returns false, so that the result is still shown.
+fn save(signed: &SignedReport, path: Option<&Path>) -> bool {
+    let write = |path: &Path| {
+        let mut file = NewFile::create(parent(path))?;
+        file.write((serde_json::to_string_pretty(signed)? + "\n").as_bytes())?;
+        ensure!(file.finish(path)? == Finished::Done, "{} exists", path.display());
+        Ok(())
+    };
+    path.is_none_or(|path| {
+        write(path).context("the report is not saved").inspect_err(output::complain).is_ok()
+    })
+}
+
+fn verify(session: &Session, file: &Path, ca: Option<PathBuf>) -> anyhow::Result<ExitCode> {
+    let signed = SignedReport::parse(&os::text::read(file)?)?;
+    let ca = match ca {
+        Some(ca) => ca,
+        None => session.configuration().context("name the authority's certificate with --ca FILE")?.tls.ca,
+    };
+    let os::Certificate { identity, serial, .. } =
+        os::verify_signature(&ca, &signed.report.signed_bytes(), &signed.signature()?).with_context(
+            || format!("it was changed, or {} is not the authority of its cluster", ca.display()),
+        )?;
+    ensure!(matches!(identity, Identity::Operator(_)), "it is signed by {identity}, and not by an operator");
+    session.format.print(&json!(signed), || {
+        let report = text::of(&signed.report);
+        format!("signature   genuine, by {identity} with certificate {serial}; revocations are not checked\n{report}")
+    });
+    Ok(exit_status(signed.report.verdict))
+}

@@ -1,0 +1,268 @@
+//! Walks the extents of placement groups while the cluster changes.
+//!
+//! A node drops a shard only after the metadata has given up its extent or its place. So a fault counts only if the metadata
+//! service, asked after the disk, still has the extent and the same place. Otherwise the extent is skipped or examined again.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use env::rpc::{CallError, Caller, Leader, Local};
+use env::{Clock, Env, Lock, Net, Rng};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use placement::ClusterMap;
+use proto::limits::GRANT_MS;
+use proto::{ClusterId, DiskId, ExtentId, GroupId, Request, wire};
+
+use crate::disks::Disks;
+use crate::judge::{Evidence, Extent, GroupView, Tally};
+use crate::report::{Fault, Report};
+use crate::sample::{Sample, confidence};
+use crate::{Error, SignedReport, owners};
+
+/// Groups that are checked at once.
+const GROUPS_AT_ONCE: usize = 8;
+/// An extent is examined at most this many times. The first half of the rounds also waits for the repair of recent puts.
+const ROUNDS_MAX: u32 = 10;
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
+
+/// The scope and the pace of a proof.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The groups to check; `None` for the whole cluster.
+    pub groups: Option<Vec<u32>>,
+    /// The approximate number of stripes to read; `None` reads all.
+    pub sample: Option<u64>,
+    /// The rate at which all disks together read shards; 0 for no limit.
+    pub bytes_per_s: u64,
+    /// The number of extents that the report lists at most. Further ones are only counted.
+    pub findings_max: usize,
+    /// The number of extents of a group that are in memory at once.
+    pub page_extents: u32,
+    /// The time limit of a call.
+    pub timeout: Duration,
+}
+
+impl Default for Options {
+    /// Reads every byte of the cluster.
+    fn default() -> Self {
+        let timeout = Duration::from_secs(30);
+        // The shards of a page of small objects fit into one listing of a disk.
+        Self { groups: None, sample: None, bytes_per_s: 0, findings_max: 10_000, page_extents: 960, timeout }
+    }
+}
+
+/// The state of a running proof.
+#[derive(Clone, Copy, Debug)]
+pub enum Progress {
+    /// The first number of extents is checked, of about the second number.
+    Checking(u64, u64),
+    /// This many rows of the metadata were searched for the names of objects.
+    Naming(u64),
+}
+
+/// Makes proofs with the certificate of an operator.
+pub struct Prover<E: Env> {
+    leader: Leader<E>,
+    options: Options,
+}
+
+impl<E: Env> Prover<E> {
+    /// A prover for the cluster of these metadata servers. This sends no request.
+    pub fn new(env: E, metas: Vec<String>, options: Options) -> Self {
+        Self { leader: Leader::new(Caller::new(env, Local::new()), metas), options }
+    }
+
+    /// Checks every extent that exists from the beginning to the end of this call. Cancelling it is harmless.
+    ///
+    /// # Errors
+    ///
+    /// See [`Error`]. The failures of storage nodes are findings, and not errors.
+    pub async fn run(&self, progress: &dyn Fn(Progress)) -> Result<SignedReport, Error> {
+        let (caller, options) = (self.leader.caller(), &self.options);
+        let status = self.ask(wire::GetStatus::first_page()).await?;
+        let cluster = ClusterId::from_wire(&status.cluster_id)?;
+        caller.local().join(cluster).map_err(CallError::from)?;
+        let map = self.topology().await?;
+        let groups = options.groups.clone().unwrap_or_else(|| map.groups().keys().map(|id| id.0).collect());
+        let (extents, stripes) = estimate(&status, &map, groups.len());
+        let walk = Walk {
+            prover: self,
+            disks: Disks::new(
+                caller,
+                options,
+                Sample::new(caller.env().rng().u64(), options.sample, stripes),
+            ),
+            map: Lock::new(map),
+            tally: Lock::new(Tally::new(options.findings_max)),
+            progress: &|done| progress(Progress::Checking(done, extents.max(done))),
+        };
+        stream::iter(groups)
+            .map(Ok)
+            .try_for_each_concurrent(GROUPS_AT_ONCE, |group| walk.group(GroupId(group)))
+            .await?;
+        let Tally { counts, tolerance, findings, .. } =
+            std::mem::replace(&mut *walk.tally.lock(), Tally::new(0));
+        let (ids, mut findings): (Vec<_>, Vec<_>) =
+            findings.into_iter().map(|((_, group, id), finding)| ((group.0, id.to_wire()), finding)).unzip();
+        let named = owners::name(self, ids, &mut findings, progress).await;
+        let report = Report {
+            cluster: cluster.to_string(),
+            began_ms: status.cluster_time_ms,
+            ended_ms: self.leader.cluster_now().as_millis(),
+            groups: options.groups.clone(),
+            verdict: counts.verdict(),
+            tolerates: (counts.extents > 0).then(|| tolerance.into()),
+            counts,
+            confidence: confidence(&counts),
+            findings,
+            naming_error: named.err().map(|error| error.to_string()),
+        };
+        let signature = caller.env().net().sign(&report.signed_bytes())?;
+        Ok(SignedReport::new(report, signature))
+    }
+
+    pub(crate) async fn ask<R: Request>(&self, request: R) -> Result<R::Reply, CallError> {
+        self.leader.ask(request, self.options.timeout).await
+    }
+
+    /// The cluster map with all disks up. Health changes during a proof, so it comes from the answers about each stripe.
+    async fn topology(&self) -> Result<Arc<ClusterMap>, Error> {
+        let first = self.ask(wire::GetMap::first_page()).await?;
+        let (mut map, mut page) = (first.map.unwrap_or_default(), first.next);
+        while page.is_some() {
+            let reply = self.ask(wire::GetMap { page }).await?;
+            map.add_page(reply.map.unwrap_or_default());
+            page = reply.next;
+        }
+        map.nodes.iter_mut().for_each(|node| node.set_health(wire::Health::Up));
+        map.disks.iter_mut().for_each(|disk| disk.set_health(wire::Health::Up));
+        Ok(Arc::new(map.try_into()?))
+    }
+}
+
+/// Estimates the extents and the stripes in this many groups. The stripes are underestimated, which enlarges the sample.
+fn estimate(status: &wire::GetStatusReply, map: &ClusterMap, groups: usize) -> (u64, u64) {
+    let bytes = status
+        .bytes_by_disks_tolerated
+        .iter()
+        .fold(status.bytes_unreadable, |sum, bytes| sum.saturating_add(*bytes));
+    let stripe_bytes =
+        map.profiles().values().map(|profile| profile.k() as u64 * u64::from(profile.shard_bytes()));
+    let stripes = status.extents.max(bytes / stripe_bytes.max().unwrap_or(1));
+    let share = |all: u64| all.saturating_mul(groups as u64) / map.groups().len().max(1) as u64;
+    (share(status.extents), share(stripes))
+}
+
+/// The state of one proof.
+struct Walk<'a, E: Env> {
+    prover: &'a Prover<E>,
+    disks: Disks<'a, E>,
+    map: Lock<Arc<ClusterMap>>,
+    tally: Lock<Tally>,
+    progress: &'a dyn Fn(u64),
+}
+
+impl<E: Env> Walk<'_, E> {
+    async fn group(&self, group: GroupId) -> Result<(), Error> {
+        // The end is fixed first, or a slow proof would never catch up with the writers.
+        let (mut after, mut end) = (Bytes::new(), Bytes::new());
+        self.scan(group, Bytes::new(), ExtentId(u128::MAX), |id| end = id).await?;
+        while after < end {
+            let page = self.page(group, after, self.prover.options.page_extents).await?.extents;
+            let Some(last) = page.last() else { break };
+            after = last.id.clone();
+            let view = self.view(group).await?;
+            let parse = |extent: &wire::Extent| {
+                let layout = view.codec.geometry().extent(extent.length)?;
+                Ok(Extent { id: ExtentId::from_wire(&extent.id)?, layout, missing: extent.missing })
+            };
+            let extents = page.iter().map(parse).collect::<Result<_, Error>>()?;
+            self.settle(view, extents).await?;
+            let done = self.tally.lock().counts.extents;
+            (self.progress)(done);
+        }
+        Ok(())
+    }
+
+    /// Examines extents until each of them is judged or deleted.
+    async fn settle(&self, mut view: GroupView, mut extents: Vec<Extent>) -> Result<(), Error> {
+        for round in 0..ROUNDS_MAX {
+            let examined = self.disks.examine(&view, &extents).await;
+            let (whole, faulty): (Vec<_>, Vec<_>) =
+                examined.into_iter().partition(|evidence| evidence.faults.is_empty());
+            self.tally.lock().add(&view, whole);
+            let (Some(first), Some(last)) = (faulty.first(), faulty.last()) else { return Ok(()) };
+            let (before, mut existing) =
+                (ExtentId(first.extent.id.0.saturating_sub(1)).to_wire(), BTreeSet::new());
+            self.scan(view.id, before, last.extent.id, |id| existing.extend([id])).await?;
+            let later = self.view(view.id).await?;
+            let is_doubtful = |evidence: &Evidence| {
+                let mut slots = evidence.faults.iter().filter_map(|fault| fault.slot);
+                slots.any(|slot| view.places.get(slot) != later.places.get(slot))
+                    || (round < ROUNDS_MAX / 2 && self.is_being_completed(evidence))
+            };
+            let faulty =
+                faulty.into_iter().filter(|evidence| existing.contains(&evidence.extent.id.to_wire()));
+            let (doubtful, certain): (Vec<_>, Vec<_>) = faulty.partition(is_doubtful);
+            self.tally.lock().add(&view, certain);
+            if doubtful.is_empty() {
+                return Ok(());
+            }
+            self.prover.leader.caller().env().clock().sleep(ROUND_PAUSE).await;
+            extents = doubtful.iter().map(|evidence| evidence.extent).collect();
+            view = self.view(view.id).await?;
+        }
+        Err(Error::Unstable(view.id))
+    }
+
+    /// A put may commit without a slot that was slow or has moved. The node of the slot adds the shards within seconds.
+    fn is_being_completed(&self, evidence: &Evidence) -> bool {
+        let age = self.prover.leader.cluster_now().since(evidence.extent.id.granted());
+        evidence.extent.missing != 0
+            && age < Duration::from_millis(GRANT_MS)
+            && evidence.faults.iter().all(|fault| fault.kind == Fault::Lost)
+    }
+
+    /// Visits the ids of the extents after `after`, at least up to `last`.
+    async fn scan(
+        &self,
+        group: GroupId,
+        mut after: Bytes,
+        last: ExtentId,
+        mut visit: impl FnMut(Bytes),
+    ) -> Result<(), Error> {
+        loop {
+            let page = self.page(group, after, 0).await?;
+            let next = page.extents.last().map(|extent| extent.id.clone());
+            page.extents.into_iter().for_each(|extent| visit(extent.id));
+            match next {
+                Some(next) if page.more && next < last.to_wire() => after = next,
+                _ => return Ok(()),
+            }
+        }
+    }
+
+    async fn page(
+        &self,
+        group: GroupId,
+        after: Bytes,
+        limit: u32,
+    ) -> Result<wire::ListGroupExtentsReply, CallError> {
+        self.prover.ask(wire::ListGroupExtents { group: group.0, after, limit, not_before_ms: 0 }).await
+    }
+
+    /// The present places of a group. The map is fetched again if they have a new disk.
+    async fn view(&self, group: GroupId) -> Result<GroupView, Error> {
+        let placement =
+            self.prover.ask(wire::GetPlacement { group: group.0 }).await?.placement.unwrap_or_default();
+        let mut map = self.map.lock().clone();
+        let mut disks = placement.places.iter().flat_map(|place| [place.disk, place.source_disk]);
+        if disks.any(|disk| disk != 0 && !map.disks().contains_key(&DiskId(disk))) {
+            map = self.prover.topology().await?;
+            *self.map.lock() = map.clone();
+        }
+        Ok(GroupView::new(map, placement)?)
+    }
+}
