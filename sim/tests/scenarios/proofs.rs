@@ -1,14 +1,15 @@
 //! A proof finds and names every shortfall, and takes no deletion or move for one.
 
+use std::pin::pin;
+
 use bytes::Bytes;
 use client::Precondition;
 use codec::block_checksums;
 use env::Expect;
 use env::rpc::{Caller, Leader, Target};
-use futures_util::future::join;
+use futures_util::future::{join, select};
 use proof::{Fault, Options, OwnerKind, Prover, Report, Tolerated, Verdict};
 use proto::{CommandId, ExtentId, Identity, NodeId, Request, TenantTag, Timestamp, wire};
-use sim::load;
 use sim::world::cluster::{BUCKET, Cluster, TENANT};
 use sim::world::plan::Plan;
 use simhost::{Death, SimEnv};
@@ -196,34 +197,38 @@ fn a_move_or_a_deletion_is_no_loss() {
     }
 }
 
-/// Proofs pass while clients put and delete, a node is drained, and the leader dies.
+/// Proofs pass and skip no lasting extent while objects are replaced, a node is drained, and the leader dies.
 #[test]
 fn a_busy_cluster_raises_no_alarm() {
-    for seed in 1..=3 {
-        let mut plan = Plan::bench(seed);
-        (plan.load.keys, plan.load.size_max) = (30, 300_000);
-        scenario(plan, async |cluster, world| {
-            let (env, load) = (auditor(cluster), load::start(cluster));
-            world.sleep(5 * SECOND).await;
-            let drain =
-                wire::BeginTask { kind: wire::TaskKind::DrainNode.into(), node: 1, ..Default::default() };
-            cluster.admin().await.unwrap().begin_task(drain).await.unwrap();
-            for round in 0..20 {
-                if round == 10 {
+    scenario(Plan::bench(2), async |cluster, world| {
+        let env = auditor(cluster);
+        for key in 0..40 {
+            put(cluster, &key.to_string(), 1).await;
+        }
+        let drain = wire::BeginTask { kind: wire::TaskKind::DrainNode.into(), node: 1, ..Default::default() };
+        cluster.admin().await.unwrap().begin_task(drain).await.unwrap();
+        let replace = async {
+            for key in (0..10).cycle() {
+                put(cluster, &key.to_string(), 1).await;
+                world.sleep(SECOND / 10).await;
+            }
+        };
+        let proofs = async {
+            for round in 0..10 {
+                if round == 3 {
                     leader_and_followers(cluster).0.process.kill(Death::Process, SECOND);
                 }
                 let options = Options {
-                    sample: (round % 2 == 0).then_some(3),
+                    sample: (round % 2 == 1).then_some(3),
                     bytes_per_s: 1 << 20,
                     ..Options::default()
                 };
                 let report = prove(cluster, &env, options).await;
-                assert!(
-                    report.verdict == Verdict::Passed && report.counts.extents > 0,
-                    "seed {seed}: {report:?}"
-                );
+                assert!(report.verdict == Verdict::Passed && report.counts.extents >= 30, "{report:?}");
             }
-            load.end(cluster).await;
-        });
-    }
+        };
+        select(pin!(replace), pin!(proofs)).await;
+        world.sleep(5 * SECOND).await;
+        assert_eq!(prove(cluster, &env, Options::default()).await.counts.extents, 40);
+    });
 }

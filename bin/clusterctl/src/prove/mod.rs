@@ -132,6 +132,10 @@ fn check_new(path: &Path) -> anyhow::Result<()> {
         "{} exists: give --report the name of a new file",
         path.display()
     );
+    ensure!(
+        !path.to_string_lossy().ends_with('/'),
+        "give --report the name of a file, and not of a directory"
+    );
     NewFile::create(parent(path)).map(drop)
 }
 
@@ -154,6 +158,7 @@ fn verify(session: &Session, file: &Path, ca: Option<PathBuf>) -> anyhow::Result
         Some(ca) => ca,
         None => session.configuration().context("name the authority's certificate with --ca FILE")?.tls.ca,
     };
+    os::text::read_pem(&ca).with_context(|| format!("cannot read {}", ca.display()))?;
     let os::Certificate { identity, serial, .. } =
         os::verify_signature(&ca, &signed.report.signed_bytes(), &signed.signature()?).with_context(
             || format!("it was changed, or {} is not the authority of its cluster", ca.display()),

@@ -28,6 +28,7 @@ pub(super) fn of(report: &Report) -> String {
             "read back",
             format!("{} of {stripes}, {} with parity", counts.stripes_sampled, size(counts.bytes_read)),
         ),
+        ("left out", "objects of up to 4 KiB, which lie in the metadata".to_owned()),
         ("confidence", confidence(report)),
     ]);
     if let Some(Tolerated { disks, nodes, racks }) = report.tolerates {
