@@ -43,6 +43,17 @@ pub(crate) fn recovery_commands(ledger: &wire::Ledger, alarm: &wire::MassDeletio
     ]
 }
 
+/// The commands in one line. A label precedes the thaw, so that pasting the line into a shell leaves the tenant frozen.
+fn recovery_line(ledger: &wire::Ledger, alarm: &wire::MassDeletion) -> String {
+    let [steps @ .., thaw] = recovery_commands(ledger, alarm);
+    format!(
+        "{}; afterwards: {}; after a false alarm: clusterctl incident {} --close",
+        Vec::from_iter(steps.into_iter().flatten()).join("; "),
+        thaw.unwrap_or_default(),
+        ledger.tenant
+    )
+}
+
 pub(super) fn mass_deletions(status: &wire::GetStatusReply) -> impl Iterator<Item = Problem> {
     alarms(status).map(|(ledger, alarm)| Problem {
         code: "MASS_DELETION",
@@ -55,11 +66,7 @@ pub(super) fn mass_deletions(status: &wire::GetStatusReply) -> impl Iterator<Ite
             Timestamp::from_millis(alarm.began_ms),
             alarm.actor.clone().unwrap_or_default()
         ),
-        next: format!(
-            "{}; after a false alarm: clusterctl incident {} --close",
-            Vec::from_iter(recovery_commands(ledger, alarm).into_iter().flatten()).join("; "),
-            ledger.tenant
-        ),
+        next: recovery_line(ledger, alarm),
     })
 }
 
@@ -184,7 +191,7 @@ mod tests {
             found[0].next,
             "clusterctl freeze dijon; clusterctl incident dijon --since 2026-12-25T23:39:59.999Z; \
              clusterctl s3 key suspend CKSTOLEN4QX7M2PLW9AB; \
-             clusterctl restore dijon --as-of 2026-12-25T23:39:59.999Z; clusterctl thaw dijon; \
+             clusterctl restore dijon --as-of 2026-12-25T23:39:59.999Z; afterwards: clusterctl thaw dijon; \
              after a false alarm: clusterctl incident dijon --close"
         );
         assert_eq!(
