@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The layers, the lowest first.
-const LAYERS: [&str; 7] = ["history", "world", "load", "faults", "checkers", "plants", "run"];
+const LAYERS: [&str; 8] = ["history", "world", "load", "faults", "model", "checkers", "plants", "run"];
 
 /// All files below a directory.
 fn files(dir: &Path) -> Vec<PathBuf> {

@@ -11,9 +11,10 @@
 //! 2. [`world`]: the plan of a seed, the machines and daemons, and their actual state.
 //! 3. [`load`]: clients, and an S3 gateway.
 //! 4. [`faults`]: failures, operators, and late or invalid requests.
-//! 5. [`checkers`]: the promises.
-//! 6. [`plants`]: bugs that the checkers must find.
-//! 7. [`run`]: the phases of a run, which compose the other layers.
+//! 5. `model`: the rules of the manual for tenants and operators.
+//! 6. [`checkers`]: the promises.
+//! 7. [`plants`]: bugs that the checkers must find.
+//! 8. [`run`]: the phases of a run, which compose the other layers.
 //!
 //! docs/internals/simulator.md describes how to replay a failure, and how to add a fault, a workload and a checker.
 
@@ -22,6 +23,7 @@ pub mod faults;
 #[cfg(test)]
 mod layers;
 pub mod load;
+mod model;
 pub mod plants;
 pub mod run;
 pub mod world;

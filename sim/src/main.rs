@@ -35,6 +35,17 @@ struct Arguments {
 enum Command {
     /// Runs a seed.
     Run(Run),
+    /// Compares the metadata service with the model of its rules, without a network, disks or faults.
+    Journeys {
+        #[command(flatten)]
+        run: Run,
+        /// The number of the first journey.
+        #[arg(long, default_value_t = 0)]
+        first: u64,
+        /// The number of journeys.
+        #[arg(long, default_value_t = 100)]
+        count: u64,
+    },
     /// Prints the plan of a seed without running it.
     Plan(Run),
     /// Measures the speed of a cluster under load, without faults.
@@ -163,7 +174,10 @@ fn variation(text: &str) -> Result<(String, u64), String> {
 
 fn main() -> ExitCode {
     match Arguments::parse().command {
-        Command::Run(arguments) => run_seed(&arguments),
+        Command::Run(arguments) => run_seed(&arguments, run),
+        Command::Journeys { run, first, count } => run_seed(&run, |options, story| {
+            sim::run::journeys(options, first..first.saturating_add(count), story)
+        }),
         Command::Plan(arguments) => {
             say(&format!("{:#?}", sim::run::plan_of(&arguments.options())));
             ExitCode::SUCCESS
@@ -201,7 +215,7 @@ fn say(text: &str) {
     drop(writeln!(std::io::stdout(), "{text}"));
 }
 
-fn run_seed(arguments: &Run) -> ExitCode {
+fn run_seed(arguments: &Run, run: impl FnOnce(&RunOptions, TraceOutput) -> Report) -> ExitCode {
     if let Some(plant) = &arguments.plant
         && !plants::ALL.iter().any(|known| known.name == plant)
     {

@@ -1,7 +1,6 @@
 //! Epochs never fall, and rise with every change of a group's slots.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use meta::state::Invariant;
 use placement::Slot;
@@ -18,8 +17,6 @@ pub(super) const NAME: &str = "epochs";
 struct LastSample {
     epoch: Epoch,
     disks: Vec<DiskId>,
-    /// The time of the first sample with this state.
-    since: Duration,
 }
 
 /// The groups at the last sample.
@@ -49,12 +46,10 @@ impl Epochs {
                 );
                 cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
             }
-            let now = cluster.world.now();
-            let seen = self.groups.entry(group.id).or_insert_with(|| LastSample {
-                epoch: group.epoch,
-                disks: disks.clone(),
-                since: now,
-            });
+            let seen = self
+                .groups
+                .entry(group.id)
+                .or_insert_with(|| LastSample { epoch: group.epoch, disks: disks.clone() });
             if group.epoch < seen.epoch || (group.epoch == seen.epoch && disks != seen.disks) {
                 let text = format!(
                     "{}: group {} was at epoch {} on {:?}, is at {} on {disks:?}",
@@ -67,13 +62,8 @@ impl Epochs {
                 cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
             }
             if group.epoch != seen.epoch {
-                *seen = LastSample { epoch: group.epoch, disks, since: now };
+                *seen = LastSample { epoch: group.epoch, disks };
             }
         }
-    }
-
-    /// The time since which the group has had this epoch.
-    pub(super) fn unchanged_since(&self, group: GroupId, epoch: Epoch) -> Option<Duration> {
-        self.groups.get(&group).filter(|seen| seen.epoch == epoch).map(|seen| seen.since)
     }
 }

@@ -28,6 +28,7 @@ mod raft;
 mod rebalance;
 mod receipts;
 mod refusals;
+pub(crate) mod rules;
 mod scrub;
 mod settings;
 mod space;
@@ -45,7 +46,7 @@ use crate::faults::late;
 use crate::load::gateway;
 use crate::world::cluster::Cluster;
 use crate::world::oracle::{self, Metadata, Rows};
-use crate::world::traffic::rules;
+use crate::world::traffic::rules::{FENCING, QUORUM};
 
 pub use convergence::healing;
 pub use corrupt_disks::serve_corrupt_disks;
@@ -68,6 +69,9 @@ const PLANNERS: usize = 2;
 const COMMANDS: usize = 4;
 /// One of this many samples damages a copy of a disk, and checks what remains.
 const CORRUPT_DISKS: usize = 3;
+
+/// This sample begins a journey. The faults last longer in every run.
+const JOURNEY: usize = 6;
 
 /// A checker.
 #[derive(Clone, Copy, Debug)]
@@ -134,6 +138,12 @@ pub const TABLE: &[Checker] = &[
         "after a restore of the metadata, nothing expires, and only operators purge",
         "the restored state lacks the locks, freezes and undeletes since the backup",
         "run/attack/model.rs",
+    ),
+    checker(
+        rules::NAME,
+        "each command is carried out or refused as the manual says, has its audit record, and has one effect; no version goes before its time",
+        "locks, quotas and approvals are worth nothing if they hold only without failures",
+        "model/, checkers/rules/",
     ),
     checker(
         gateway::NAME,
@@ -250,13 +260,13 @@ pub const TABLE: &[Checker] = &[
         "checkers/scrub.rs",
     ),
     checker(
-        rules::FENCING,
+        FENCING,
         "requests with an outdated epoch have no effect: writes, commits, reports of work, moves, assigned work; and no command is executed twice",
         "a shard in the wrong place is no redundancy, but counts as such",
         "world/traffic/rules.rs, faults/late/",
     ),
     checker(
-        rules::QUORUM,
+        QUORUM,
         "a commit is accepted only with as many durable slots as the profile asks for",
         "the loss of one disk must not make an acknowledged object unreadable",
         "world/traffic/rules.rs",
@@ -281,7 +291,7 @@ pub const TABLE: &[Checker] = &[
     ),
     checker(
         receipts::NAME,
-        "a receipt never promises to tolerate more failures than the places of the shards allow",
+        "a receipt never promises to tolerate more failures than the shards allow that exist at its commit",
         "operators decide by receipts which machines can be switched off",
         "checkers/receipts.rs",
     ),
@@ -400,7 +410,6 @@ pub fn watch(cluster: &Arc<Cluster>) -> Sampling {
 struct Watchers {
     epochs: epochs::Epochs,
     raft: raft::Raft,
-    receipts: receipts::Receipts,
     admin_states: admin_states::AdminStates,
     clocks: clocks::Clocks,
     tasks: tasks::Tasks,
@@ -425,7 +434,9 @@ impl Watchers {
         self.admin_states.check(cluster, latest);
         self.clocks.check(cluster, latest);
         self.tasks.check(cluster, latest);
-        self.receipts.check(cluster, latest, &self.epochs);
+        if self.samples == JOURNEY {
+            rules::journey(cluster, &latest.rows, 0);
+        }
         let disks = oracle::disks(cluster);
         promised::check(cluster, latest, &disks);
         log_alone::check_one(cluster, &disks, self.samples);
@@ -448,6 +459,7 @@ pub async fn audit(cluster: &Arc<Cluster>) {
         promised::check(cluster, latest, &disks);
         log_alone::check_all(cluster, &disks);
         tenancy::check(cluster, latest);
+        rules::journey(cluster, &latest.rows, 1);
         if !cluster.plan.beyond {
             // Extents that cannot be decoded any more prevent the removal of old shards.
             space::check(cluster, latest, &disks);

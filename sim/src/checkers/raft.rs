@@ -100,7 +100,7 @@ fn nothing_is_left(root: &impl KvRead) -> Result<(), String> {
 
 /// Returns true if the log contains the last applied entry. A server that has just adopted a snapshot may still have
 /// older entries that were never committed, until it purges them. Purged entries are not checked.
-fn is_log_of_state(root: &impl KvRead, rows: &Rows) -> bool {
+pub(super) fn is_log_of_state(root: &impl KvRead, rows: &Rows) -> bool {
     let applied = inspect::applied(&rows.kv).ok().flatten();
     applied.is_some_and(|applied| inspect::entry_id(root, applied.index).ok().flatten() == Some(applied))
 }

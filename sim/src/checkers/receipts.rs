@@ -1,98 +1,83 @@
-//! A receipt never promises to tolerate more failures than the places of the shards allow.
+//! A receipt never promises to tolerate more failures than the shards allow that exist at its commit.
+//!
+//! A slot counts if the commit names it, and a node has acknowledged a shard of it. Other checkers compare acknowledgements and
+//! commits with the disks.
 
-use proto::prost::Message;
-use proto::{BucketId, GroupId, wire};
+use std::collections::BTreeMap;
 
-use env::KvRead;
-use meta::state::db::tables;
-use placement::{ClusterMap, Disk, Group, Health, Node, Slot, SlotState, Tolerance};
+use placement::ClusterMap;
+use proto::wire::command::Action;
+use proto::{GroupId, wire};
 
-use super::epochs::Epochs;
-use crate::history::{Key, Op, Outcome, Receipt};
+use crate::history::Outcome;
 use crate::world::cluster::Cluster;
-use crate::world::oracle::Metadata;
 use crate::world::process::lock;
 use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "receipts";
 
-/// The part of the ledger that was checked.
+/// For each version whose receipt was not seen yet, the disks, nodes and racks that each of its extents may lose.
 #[derive(Default)]
-pub(super) struct Receipts {
-    looked_at: usize,
-}
+pub(super) struct Receipts(BTreeMap<u64, Vec<[u32; 3]>>);
 
 impl Receipts {
-    /// Compares receipts with the places of their objects. Skips objects whose groups have changed since the receipt.
-    pub(super) fn check(&mut self, cluster: &Cluster, latest: &Metadata, epochs: &Epochs) {
-        let new: Vec<_> = {
-            let ledger = lock(&cluster.ledger);
-            let all = ledger.operations();
-            // Operations in progress are checked after they have ended, or never, since the check covers only a sample.
-            let from = self.looked_at.min(all.len());
-            self.looked_at = all.len();
-            all[from..].to_vec()
-        };
-        let Some(healthy) = healthy(latest.machine.map()) else { return };
-        for operation in new {
-            let (Op::Put { .. }, Outcome::Acknowledged(receipt)) = (&operation.op, operation.outcome) else {
-                continue;
-            };
-            let Some(groups) = groups_of(latest, &operation.key, &receipt) else { continue };
-            let unchanged = |group: &Group| {
-                let since = epochs.unchanged_since(group.id, group.epoch);
-                since.is_some_and(|since| since < operation.began)
-            };
-            if !groups.iter().all(unchanged) {
-                continue;
-            }
-            let Some(true_tolerance) = tolerance(&healthy, &groups) else { continue };
-            cluster.world.probe("a receipt was compared with the places of its shards");
-            if receipt.disks > true_tolerance.disks
-                || receipt.racks > true_tolerance.racks
-                || receipt.nodes > true_tolerance.nodes
-            {
-                let text = format!(
-                    "{operation}: promised {receipt:?}, the places give {true_tolerance:?}: {groups:?}"
-                );
-                cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
+    /// Counts the shards of a commit. After the faults, some clients get changed acknowledgements.
+    pub(super) fn note(
+        &mut self,
+        cluster: &Cluster,
+        map: &ClusterMap,
+        action: &Action,
+        outcome: &wire::outcome::Outcome,
+    ) {
+        if let (Action::CommitObject(commit), wire::outcome::Outcome::CommitObject(reply)) = (action, outcome)
+            && !reply.repeated
+            && !cluster.faults.is_calm()
+        {
+            self.0.insert(
+                reply.version,
+                commit.extents.iter().filter_map(|it| tolerance(cluster, map, it)).collect(),
+            );
+        }
+    }
+
+    /// Checks the receipts that clients have got since the last call.
+    pub(super) fn check(&mut self, cluster: &Cluster) {
+        for operation in lock(&cluster.ledger).operations() {
+            let Outcome::Acknowledged(receipt) = operation.outcome else { continue };
+            for [disks, nodes, racks] in self.0.remove(&receipt.version.0).unwrap_or_default() {
+                cluster.world.probe("a receipt was compared with the places of its shards");
+                if receipt.disks > disks || receipt.nodes > nodes || receipt.racks > racks {
+                    let text = format!(
+                        "{operation}: promised {receipt:?}, the shards tolerate {disks} disks, {nodes} nodes or {racks} racks"
+                    );
+                    cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
+                }
             }
         }
     }
 }
 
-/// The groups of an object's extents; `None` if the object has been replaced, or is stored in the metadata
-/// record.
-fn groups_of(latest: &Metadata, key: &Key, receipt: &Receipt) -> Option<Vec<Group>> {
-    let row =
-        latest.rows.kv.get(tables::OBJECTS, &tables::object_key(BucketId(1), key.name.as_bytes())).ok()??;
-    let row = wire::ObjectRow::decode(row).ok()?;
-    if row.version != receipt.version.0 || row.extents.is_empty() {
-        return None;
+/// The numbers of disks, nodes and real racks whose loss leaves `k` shards, whichever are lost.
+fn tolerance(cluster: &Cluster, map: &ClusterMap, extent: &wire::Extent) -> Option<[u32; 3]> {
+    let (group, traffic, nodes) =
+        (map.groups().get(&GroupId(extent.group))?, cluster.traffic()?, cluster.nodes());
+    let written = lock(&traffic.state).written.get(&extent.id).copied().unwrap_or_default() & !extent.missing;
+    let mut shards: [BTreeMap<u32, usize>; 3] = Default::default();
+    for (_, slot) in group.indexed_slots().filter(|(index, _)| written & 1 << index.0 != 0) {
+        let node = map.disks().get(&slot.disk)?.node;
+        let rack = nodes.iter().find(|host| host.id == node)?.rack;
+        for (counts, domain) in shards.iter_mut().zip([slot.disk.0, node.0, rack]) {
+            *counts.entry(domain).or_default() += 1;
+        }
     }
-    let groups = latest.machine.map().groups();
-    row.extents.iter().map(|extent| groups.get(&GroupId(extent.group)).cloned()).collect()
-}
-
-/// The map with all nodes and disks up.
-fn healthy(map: &ClusterMap) -> Option<ClusterMap> {
-    let mut healthy = map.clone();
-    for node in map.nodes().values().cloned() {
-        healthy.put_node(Node { health: Health::Up, ..node });
-    }
-    for disk in map.disks().values().cloned() {
-        healthy.put_disk(Disk { health: Health::Up, ..disk }).ok()?;
-    }
-    Some(healthy)
-}
-
-/// The failures that these places tolerate if all shards exist.
-fn tolerance(healthy: &ClusterMap, groups: &[Group]) -> Option<Tolerance> {
-    groups.iter().try_fold(Tolerance::UNLIMITED, |least, group| {
-        let profile = healthy.profiles().get(&group.profile)?;
-        let slots: Vec<Slot> =
-            group.slots.iter().map(|slot| Slot { state: SlotState::Whole, ..*slot }).collect();
-        Some(least.min_of(placement::tolerance(healthy, profile, &slots, 0)))
-    })
+    let needed = map.profiles().get(&group.profile)?.k();
+    Some(shards.map(|counts| {
+        let (mut left, mut lost) = (Vec::from_iter(counts.into_values()), 0);
+        left.sort_unstable();
+        while left.pop().is_some() && left.iter().sum::<usize>() >= needed {
+            lost += 1;
+        }
+        lost
+    }))
 }

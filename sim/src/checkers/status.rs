@@ -13,7 +13,7 @@ use simhost::SimEnv;
 
 use super::metrics::Scrape;
 use crate::faults::ask;
-use crate::world::cluster::{Cluster, TENANT, certificate_end};
+use crate::world::cluster::{Cluster, certificate_end};
 use crate::world::fault_class::FaultClass;
 use crate::world::oracle;
 use crate::world::process::SECOND_PORT;
@@ -120,8 +120,10 @@ async fn lists(cluster: &Arc<Cluster>) -> Result<(), String> {
     let client = cluster.operator().await.map_err(said)?;
     let admin = client.admin();
     let tenants = admin.tenants().await.map_err(said)?;
-    let tenant = TENANT.parse().map_err(|error| format!("{TENANT}: {error}"))?;
-    let buckets = client.tenant(tenant).buckets().await.map_err(said)?;
+    let mut buckets = Vec::new();
+    for tenant in tenants.iter().flat_map(|tenant| tenant.name.parse()) {
+        buckets.extend(client.tenant(tenant).buckets().await.map_err(said)?);
+    }
     let tasks = admin.tasks().await.map_err(said)?.tasks;
     let map = ClusterMap::try_from(admin.map().await.map_err(said)?).map_err(|error| error.to_string())?;
 

@@ -34,7 +34,6 @@ use crate::history::{Outcome, outcome};
 use crate::world::cluster::Cluster;
 use crate::world::process::lock;
 use crate::world::verdict::Kind;
-pub(crate) use choice::key_name;
 pub(crate) use outcome::ledger_receipt;
 use running::Running;
 pub use workload::BUCKET;

@@ -23,6 +23,8 @@ use crate::world::verdict::Kind;
 
 /// After this many consecutive failures, a worker connects again.
 const UNAVAILABLE_MAX: u32 = 4;
+/// How often a worker replaces an object while it reads a range of it, in a million.
+const RACE_PPM: u32 = 200_000;
 /// The pause of a worker if no server answers.
 const REST: Duration = Duration::from_millis(500);
 
@@ -84,7 +86,12 @@ impl Worker {
             Do::Get => self.get(bucket, key, None).await,
             Do::GetRange => {
                 let range = choice.range(stream, size.unwrap_or_else(|| choice.size(stream)));
-                self.get(bucket, key, Some(range)).await
+                let read = self.get(bucket, key, Some(range));
+                if !stream.fork("race").chance(RACE_PPM) || self.workload.take_tickets(1) == 0 {
+                    return read.await;
+                }
+                self.cluster.world.probe("a range was read while its object was replaced");
+                tokio::join!(biased; read, self.put(bucket, key, choice.small_size(stream), Condition::Any)).0
             }
             Do::Head => self.head(bucket, key).await,
             Do::Delete => self.delete(bucket, key, Condition::Any).await,

@@ -70,6 +70,26 @@ pub fn run(options: &RunOptions, story: simhost::TraceOutput) -> Report {
     report
 }
 
+/// Founds the cluster of a seed, and makes only these journeys through the rules from its first state.
+pub fn journeys(options: &RunOptions, numbers: std::ops::Range<u64>, story: simhost::TraceOutput) -> Report {
+    let (plan, seed) = (plan_of(options), options.seed);
+    let world = World::new(WorldOptions { seed, schedule: plan.schedule, story, varied: Default::default() });
+    let cluster = Cluster::build(&world, plan);
+    let own = cluster.clone();
+    let founding = async move {
+        if let Err(error) = own.found().await {
+            own.findings.report(&own.world, Kind::Liveness, "founding", error);
+        }
+    };
+    judge_end(&cluster, world.run(RUN_LIMIT, founding));
+    if let Some(rows) = oracle::rows(&cluster).first() {
+        numbers.for_each(|number| checkers::rules::journey(&cluster, rows, number));
+    }
+    let report = report(&cluster, options);
+    world.end_of_days();
+    report
+}
+
 /// The plan of the seed, changed by the options.
 pub fn plan_of(options: &RunOptions) -> crate::world::plan::Plan {
     let mut plan = crate::world::plan::Plan::draw(options.seed, options.beyond);
@@ -112,6 +132,7 @@ async fn phases(cluster: Arc<Cluster>, options: RunOptions) {
         return;
     }
     let watch = checkers::watch(&cluster);
+    let guests = checkers::rules::start(&cluster);
     let load = load::start(&cluster);
     let gateway = gateway::start(&cluster);
     world.event(None, "phase", &[2], || "storm".to_owned());
@@ -122,6 +143,7 @@ async fn phases(cluster: Arc<Cluster>, options: RunOptions) {
     load.end(&cluster).await;
     late::send_invalid_messages(&cluster).await;
     faults::leap(&cluster);
+    guests.leave().await;
     checkers::stops(&cluster).await;
     world.event(None, "phase", &[4], || "healing".to_owned());
     checkers::healing(&cluster, HEALING_LIMIT).await;
@@ -129,6 +151,7 @@ async fn phases(cluster: Arc<Cluster>, options: RunOptions) {
     checkers::lifetime(&cluster).await;
     checkers::status(&cluster).await;
     checkers::refusals(&cluster).await;
+    guests.check_access().await;
     checkers::serve_corrupt_disks(&cluster).await;
     world.event(None, "phase", &[5], || "audit".to_owned());
     watch.end();

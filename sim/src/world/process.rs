@@ -28,6 +28,7 @@ struct Inner {
     wanted: AtomicBool,
     /// The newest level that the installed version knows.
     version: Mutex<Level>,
+    newest_started: Mutex<Level>,
     not_before: Mutex<Duration>,
 }
 
@@ -45,6 +46,7 @@ impl Process {
             main: Arc::new(main),
             wanted: AtomicBool::new(true),
             version: Mutex::new(version),
+            newest_started: Mutex::new(version),
             not_before: Mutex::new(Duration::ZERO),
         }));
         process.start_if_due(&world);
@@ -69,7 +71,8 @@ impl Process {
             && self.0.wanted.load(Ordering::Relaxed)
             && world.now() >= *lock(&self.0.not_before);
         if due {
-            let env = self.0.host.boot();
+            let (env, newest) = (self.0.host.boot(), self.newest_started().max(self.version()));
+            *lock(&self.0.newest_started) = newest;
             (self.0.main)(env, self.version());
         }
         due
@@ -78,6 +81,11 @@ impl Process {
     /// The newest level that the installed version knows.
     pub fn version(&self) -> Level {
         *lock(&self.0.version)
+    }
+
+    /// The newest level that the process has known at any start.
+    pub fn newest_started(&self) -> Level {
+        *lock(&self.0.newest_started)
     }
 
     /// Installs another version, which takes effect at the next start.

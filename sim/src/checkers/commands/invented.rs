@@ -1,14 +1,9 @@
-//! Invented commands about the existing nodes, disks, groups, tasks and tenants.
+//! Invented commands about the existing nodes, disks, groups and tasks.
 
-use bytes::Bytes;
 use meta::state::MetaState;
-use proto::limits::NULL_VERSION;
 use proto::{CommandId, Timestamp, wire};
 use simhost::Stream;
 use wire::command::Action;
-
-use crate::load::key_name;
-use crate::world::cluster::{BUCKET, TENANT};
 
 /// The number of the last kind of task.
 const KINDS: u64 = 6;
@@ -30,7 +25,7 @@ pub(super) fn command(machine: &MetaState, now: Timestamp, draws: &Stream) -> wi
     let task = || any(machine.tasks().all().map(|task| task.id), draws);
     let command_id = CommandId::new(now, draws.u128()).to_wire();
     let reason = ["", "worn out"][draws.index(2)].to_owned();
-    let action = match draws.below(22) {
+    let action = match draws.below(12) {
         0..=2 => Action::BeginTask(begin(node(), disk(), [0, disk()][draws.index(2)], command_id, draws)),
         3 => Action::SetTask(wire::SetTask {
             id: task(),
@@ -48,88 +43,9 @@ pub(super) fn command(machine: &MetaState, now: Timestamp, draws: &Stream) -> wi
         8 => Action::ForgetLeftovers(wire::ForgetLeftovers { disk: disk() }),
         9 => Action::SetHealth(health(machine, node(), disk(), draws)),
         10 => Action::MoveSlot(movement(machine, disk(), task(), draws)),
-        11 => Action::CreateBucket(wire::CreateBucket {
-            tenant: TENANT.to_owned(),
-            bucket: BUCKET.to_owned(),
-            profile: any(map.profiles().values().map(|profile| profile.name().to_string()), draws),
-            command_id,
-            ..Default::default()
-        }),
-        kind @ 12..=16 => of_tenant(kind, command_id, draws),
-        17..=20 => of_incident(machine, now, command_id, draws),
         _ => Action::RegisterNode(registration(machine, node(), draws)),
     };
     wire::Command { proposed_ms: now.as_millis(), action: Some(action), ..Default::default() }
-}
-
-/// A command about the data of the tenant.
-fn of_tenant(kind: u64, command_id: Bytes, draws: &Stream) -> Action {
-    match kind {
-        12 => Action::SetBucket(wire::SetBucket {
-            tenant: TENANT.to_owned(),
-            bucket: BUCKET.to_owned(),
-            versioning: Some(number(draws.below(4))),
-            command_id,
-            ..Default::default()
-        }),
-        13 => Action::DeleteObject(wire::DeleteObject {
-            tenant: TENANT.to_owned(),
-            bucket: BUCKET.to_owned(),
-            key: key_name(draws.below(5)).name.as_bytes().clone(),
-            version: [0, 1, NULL_VERSION][draws.index(3)],
-            command_id,
-            ..Default::default()
-        }),
-        14 => Action::CreateUpload(wire::CreateUpload {
-            tenant: TENANT.to_owned(),
-            bucket: BUCKET.to_owned(),
-            key: key_name(draws.below(5)).name.as_bytes().clone(),
-            command_id,
-            ..Default::default()
-        }),
-        15 => Action::SetTenant(wire::SetTenant {
-            tenant: TENANT.to_owned(),
-            quota: Some(wire::Quota { bytes: Some(draws.below(1 << 20)), objects: Some(draws.below(20)) }),
-            rate_limit: draws
-                .chance(500_000)
-                .then(|| wire::RateLimit { requests_per_s: Some(draws.below(5)), bytes_per_s: None }),
-            command_id,
-        }),
-        _ => Action::Expire(wire::Expire {
-            bucket: u32::try_from(draws.between(1, 3)).unwrap_or_default(),
-            versions: vec![wire::VersionName {
-                key: key_name(draws.below(5)).name.as_bytes().clone(),
-                version: draws.below(1_000),
-            }],
-            uploads: draws.chance(300_000).then_some(command_id).into_iter().collect(),
-        }),
-    }
-}
-
-/// A command that stops or undoes an attack on a tenant.
-fn of_incident(machine: &MetaState, now: Timestamp, command_id: Bytes, draws: &Stream) -> Action {
-    let tenant = any(machine.ledgers().map(|ledger| ledger.tenant.clone()), draws);
-    let restoring =
-        machine.tasks().all().find(|task| task.restore.is_some() && task.state() == wire::TaskState::Running);
-    match (draws.below(8), restoring) {
-        (0, _) => Action::Freeze(wire::Freeze { tenant, command_id }),
-        (1, _) => Action::Thaw(wire::Thaw { tenant, command_id }),
-        (2, _) => {
-            let limit = Some(wire::LossLimit { versions: Some(draws.below(10)), ..Default::default() });
-            Action::SetLossRules(wire::SetLossRules { tenant, command_id, limit, ..Default::default() })
-        }
-        (_, Some(task)) => Action::ContinueRestore(wire::ContinueRestore {
-            task: task.id,
-            versions_max: [0, 5][draws.index(2)],
-        }),
-        (_, None) => {
-            let as_of_ms = now.as_millis().saturating_sub(draws.skewed(1, 30_000));
-            let (removes_newer, unlocks) = (draws.chance(500_000), draws.chance(500_000));
-            let restore =
-                Some(wire::Restore { tenant, as_of_ms, removes_newer, unlocks, ..Default::default() });
-            Action::BeginRestore(wire::BeginRestore { restore, command_id, ..Default::default() })
-        }
-    }
 }
 
 fn number(value: u64) -> i32 {

@@ -1,4 +1,4 @@
-//! Invalid requests are refused with the correct code, and change nothing. A tenant that is created and removed leaves no data.
+//! Invalid requests are refused with the correct code, and change nothing.
 
 mod proposals;
 
@@ -12,7 +12,7 @@ use proto::limits::{
 };
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
-use proto::{CommandId, ExtentId, Level, Timestamp, wire};
+use proto::{CommandId, ExtentId, Timestamp, wire};
 use simhost::Stream;
 
 use crate::faults::ask;
@@ -39,9 +39,6 @@ pub async fn refusals(cluster: &Arc<Cluster>) {
     let draws = cluster.world.stream(NAME);
     let requests = Requests { cluster, draws, grant };
     let mut wrong = Vec::new();
-    if requests.may_delete() {
-        wrong = come_and_go(&requests).await;
-    }
     for (code, call) in requests.all() {
         let answer = ask(cluster, call.clone()).await;
         let is_answered = !matches!(answer, Err(CallError::Net { .. } | CallError::TimedOut { .. }));
@@ -76,38 +73,6 @@ async fn proposed(requests: &Requests<'_>) -> Vec<String> {
     wrong
 }
 
-/// Creates a tenant with a bucket, and removes both.
-async fn come_and_go(requests: &Requests<'_>) -> Vec<String> {
-    let (tenant, bucket) = ("guest".to_owned(), "short-lived".to_owned());
-    let id = || requests.id();
-    let mut wrong = Vec::new();
-    let known = id();
-    for call in [
-        Call::CreateTenant(wire::CreateTenant { tenant: tenant.clone(), command_id: known.clone() }),
-        Call::CreateTenant(wire::CreateTenant { tenant: tenant.clone(), command_id: id() }),
-        Call::CreateBucket(wire::CreateBucket {
-            tenant: tenant.clone(),
-            bucket: bucket.clone(),
-            profile: PROFILE.to_owned(),
-            command_id: id(),
-            ..Default::default()
-        }),
-        Call::DeleteBucket(wire::DeleteBucket { tenant: tenant.clone(), bucket, command_id: id() }),
-        Call::DeleteTenant(wire::DeleteTenant { tenant, command_id: id() }),
-    ] {
-        if let Err(error) = ask(requests.cluster, call.clone()).await {
-            wrong.push(format!("{error}: {call:?}"));
-        }
-    }
-    // A command with the id of an earlier, different command.
-    let again = Call::DeleteTenant(wire::DeleteTenant { tenant: TENANT.to_owned(), command_id: known });
-    match ask(requests.cluster, again).await {
-        Err(error) if error.code() == Some(InvalidRequest) => {}
-        answer => wrong.push(format!("another command under the same id was answered with {answer:?}")),
-    }
-    wrong
-}
-
 /// The numbers of objects, bytes, extents and profiles. Groups are not counted, since the leader may add some at any time.
 fn totals(cluster: &Cluster) -> Option<[u64; 4]> {
     let machine = &oracle::latest(cluster)?.machine;
@@ -128,11 +93,6 @@ struct Requests<'a> {
 }
 
 impl Requests<'_> {
-    /// Returns true if the cluster has reached the level at which tenants and buckets can be deleted.
-    fn may_delete(&self) -> bool {
-        oracle::latest(self.cluster).is_some_and(|latest| latest.machine.level() >= Level::REMOVAL)
-    }
-
     fn id_of(&self, time_ms: u64) -> Bytes {
         CommandId::new(Timestamp::from_millis(time_ms), self.draws.u128()).to_wire()
     }
@@ -173,7 +133,6 @@ impl Requests<'_> {
     }
 
     fn commits(&self) -> Vec<(ErrorCode, Call)> {
-        let (now, hour) = (self.grant.granted_ms, 3_600_000);
         let metadata = |name: &str, bytes| [(name.to_owned(), "x".repeat(bytes))].into();
         let condition = |condition| Some(wire::Precondition { condition });
         vec![
@@ -183,8 +142,6 @@ impl Requests<'_> {
             (InvalidRequest, self.commit(|commit| commit.key = Bytes::new())),
             (InvalidRequest, self.commit(|commit| commit.key = vec![b'x'; KEY_BYTES_MAX + 1].into())),
             (InvalidRequest, self.commit(|commit| commit.command_id = vec![0; 16].into())),
-            (CommandExpired, self.commit(|commit| commit.command_id = self.id_of(now - 3 * hour))),
-            (InvalidRequest, self.commit(|commit| commit.command_id = self.id_of(now + 3 * hour))),
             (InvalidRequest, self.commit(|commit| commit.content_type = "x".repeat(256))),
             (InvalidRequest, self.commit(|commit| commit.content_type = "a\nb".to_owned())),
             (InvalidRequest, self.commit(|commit| commit.user_metadata = metadata("", 1))),
@@ -200,8 +157,6 @@ impl Requests<'_> {
                     commit.size = INLINE_BYTES_MAX as u64 + 1;
                 }),
             ),
-            (NoSuchTenant, self.commit(|commit| commit.tenant = "nobody".to_owned())),
-            (NoSuchBucket, self.commit(|commit| commit.bucket = "nowhere".to_owned())),
         ]
     }
 
@@ -259,7 +214,7 @@ impl Requests<'_> {
 
     fn of_names(&self) -> Vec<(ErrorCode, Call)> {
         let (tenant, bucket) = (TENANT.to_owned(), BUCKET.to_owned());
-        let list = wire::ListObjects { tenant: tenant.clone(), bucket: bucket.clone(), ..Default::default() };
+        let list = wire::ListObjects { tenant, bucket, ..Default::default() };
         let create = |bucket: &str, profile: &str| {
             Call::CreateBucket(wire::CreateBucket {
                 tenant: TENANT.to_owned(),
@@ -269,7 +224,6 @@ impl Requests<'_> {
                 ..Default::default()
             })
         };
-        let not_empty = if self.may_delete() { NotEmpty } else { UpgradeNeeded };
         vec![
             (InvalidRequest, Call::OpenPut(wire::OpenPut { bytes_hint: u64::MAX, ..open_put() })),
             (InvalidRequest, Call::OpenPut(wire::OpenPut { avoid_groups: vec![1; 10_000], ..open_put() })),
@@ -291,11 +245,6 @@ impl Requests<'_> {
                 InvalidRequest,
                 Call::CreateTenant(wire::CreateTenant { tenant: String::new(), command_id: self.id() }),
             ),
-            (
-                not_empty,
-                Call::DeleteTenant(wire::DeleteTenant { tenant: tenant.clone(), command_id: self.id() }),
-            ),
-            (not_empty, Call::DeleteBucket(wire::DeleteBucket { tenant, bucket, command_id: self.id() })),
         ]
     }
 

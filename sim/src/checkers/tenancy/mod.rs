@@ -98,26 +98,14 @@ impl Tenancy {
     }
 
     fn fill(&mut self) -> Checked {
-        for change in 0..CHANGES {
-            let (key, is_marker) = (self.key(), change == 0 || self.draws.chance(200_000));
+        for _ in 0..CHANGES {
+            let (key, is_marker) = (self.key(), self.draws.chance(200_000));
             self.versions.insert(0, (key.clone(), is_marker));
             self.run(if is_marker {
                 Action::DeleteObjects(of_bucket!(DeleteObjects { keys: vec![key], command_id: self.id() }))
             } else {
                 Action::CommitObject(of_bucket!(CommitObject { key, command_id: self.id() }))
             })?;
-            if change == 0 {
-                let delete = wire::DeleteBucket {
-                    tenant: NAME.to_owned(),
-                    bucket: NAME.to_owned(),
-                    command_id: self.id(),
-                };
-                same(
-                    "deletion of a bucket with a marker",
-                    self.refusal(Action::DeleteBucket(delete))?,
-                    Some(ErrorCode::NotEmpty),
-                )?;
-            }
         }
         self.versions.sort_by_key(|(key, _)| key.clone());
         for _ in 0..UPLOADS {
@@ -194,7 +182,7 @@ impl Tenancy {
         Ok(())
     }
 
-    /// Deletes the tenant with all its data. The task cannot be cancelled.
+    /// Deletes the tenant with all its data.
     fn end(&mut self) -> Checked {
         let list = wire::ListBuckets { tenant: NAME.to_owned(), ..Default::default() };
         let buckets = tenants::list_buckets(&self.machine, &self.rows, &list)?.buckets;
@@ -205,17 +193,6 @@ impl Tenancy {
         let Outcome::Task(wire::Task { id, .. }) = self.run(Action::BeginTask(begin))? else {
             return Err("the deletion of a tenant is no task".into());
         };
-        let cancel = wire::SetTask {
-            id,
-            state: wire::TaskState::Cancelled.into(),
-            command_id: self.id(),
-            limit_bytes_per_s: None,
-        };
-        same(
-            "cancellation of a deletion",
-            self.refusal(Action::SetTask(cancel))?,
-            Some(ErrorCode::InvalidRequest),
-        )?;
         for _ in 0..UPLOADS {
             self.run(Action::Clear(wire::Clear { task: id }))?;
         }

@@ -61,6 +61,8 @@ pub(crate) struct State {
     places: Places,
     pub(crate) out_of_service: Arc<OutOfService>,
     pub(crate) done: ExecutedCommands,
+    /// For each extent, the mask of the slots of which nodes have acknowledged a shard.
+    pub(crate) written: BTreeMap<Bytes, u32>,
     reported: ReportedWork,
     old_work: Option<OldWork>,
     pub(crate) odd_answers: Option<OddAnswers>,
@@ -179,6 +181,12 @@ impl State {
     }
 
     pub(crate) fn note_reply(&mut self, to: HostId, asked: &Call, reply: &Reply) {
+        if let (Call::WriteShard(proto::wire::WriteShard { shard: Some(shard), .. }), Reply::WriteShard(_)) =
+            (asked, reply)
+        {
+            *self.written.entry(Bytes::copy_from_slice(&shard.extent)).or_default() |=
+                1_u32.unbounded_shl(shard.slot);
+        }
         match reply {
             Reply::GetNodeMap(map) => {
                 map.placements.iter().for_each(|placement| self.places.learn(placement));

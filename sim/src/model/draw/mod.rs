@@ -1,0 +1,257 @@
+//! Random commands of tenants and operators. Most values lie at a limit of the present state, or one step beside it.
+
+mod operators;
+mod tenants;
+
+use bytes::Bytes;
+use proto::wire::request::Call;
+use proto::{CommandId, Timestamp, wire};
+use simhost::Stream;
+
+use super::state::Name;
+use super::{DAY_MS, GUESTS, HOUR_MS, State};
+
+/// The holders of certificates. The first operator has two certificates.
+pub(crate) const HOLDERS: [&str; 10] = [
+    "operator/carol",
+    "operator/dave",
+    "operator/carol",
+    "operator/erin",
+    "gateway/guests",
+    "tenant/lille",
+    "tenant/lille-sud",
+    "writer/lille",
+    "writer/lille-sud",
+    "viewer/guests",
+];
+/// Places in [`HOLDERS`]. The operators are in front of the gateway.
+const GATEWAY: usize = 4;
+const TENANTS: usize = 5;
+const WRITERS: usize = 7;
+
+const BUCKETS: [&str; 3] = ["vault", "files", "files-old"];
+const KEYS: [&str; 3] = ["a/1", "a/10", "b"];
+
+/// A kind of command: its weight, whether only operators may send it, and the function that draws it.
+type Kind = (u32, bool, fn(&Draw<'_>, Target) -> Call);
+
+const KINDS: &[Kind] = &[
+    (16, false, tenants::put),
+    (4, false, tenants::copy),
+    (10, false, tenants::delete),
+    (3, false, tenants::delete_many),
+    (3, false, tenants::set_tags),
+    (12, false, tenants::set_lock),
+    (12, false, tenants::upload),
+    (7, false, tenants::set_bucket),
+    (3, false, tenants::set_bucket_lock),
+    (2, false, tenants::create_or_delete_bucket),
+    (3, true, operators::set_tenant),
+    (1, true, operators::delete_all),
+    (5, true, operators::access_key),
+    (5, true, operators::freeze_or_thaw),
+    (2, true, operators::set_loss_rules),
+    (3, true, operators::undelete),
+    (3, true, operators::restore),
+    (9, true, operators::request),
+    (7, true, operators::approve),
+];
+
+/// A call and its sender. The signature of a change is still missing.
+#[derive(Clone, Debug)]
+pub(crate) struct Draft {
+    /// A place in [`HOLDERS`].
+    pub(crate) sender: usize,
+    pub(crate) access_key: &'static str,
+    pub(crate) call: Call,
+}
+
+/// The subject of a command. Its ids may belong to another key, bucket or tenant.
+#[derive(Clone, Debug)]
+pub(crate) struct Target {
+    pub(crate) tenant: String,
+    pub(crate) bucket: String,
+    pub(crate) key: Bytes,
+    pub(crate) version: u64,
+    pub(crate) upload: Bytes,
+    pub(crate) command_id: Bytes,
+}
+
+/// Draws commands for one state.
+pub(crate) struct Draw<'a> {
+    pub(crate) state: &'a State,
+    pub(crate) draws: &'a Stream,
+    /// The certificates of [`HOLDERS`].
+    pub(crate) certificates: &'a [wire::Holder],
+    /// The cluster time that the command will probably have.
+    pub(crate) now_ms: u64,
+    /// On a copy of the metadata: a group and its epoch, for extents without shards. On the running cluster, objects are
+    /// inline, periods are short, and no command affects other tenants than the guests.
+    pub(crate) group: Option<(u32, u64)>,
+}
+
+impl Draw<'_> {
+    /// The kinds of commands of one run, each as often as its weight. Some kinds are left out, so that the others meet more often.
+    pub(crate) fn mixture(draws: &Stream) -> Vec<usize> {
+        let times =
+            |kind: usize| KINDS[kind].0 as usize * [usize::from(kind == 0), 1, 1, 1, 1, 3][draws.index(6)];
+        (0..KINDS.len()).flat_map(|kind| std::iter::repeat_n(kind, times(kind))).collect()
+    }
+
+    /// A command of one of these kinds. Missing tenants and buckets are usually created first.
+    pub(crate) fn command(&self, mixture: &[usize]) -> Draft {
+        let target = self.target();
+        let (_, is_for_operators, make) = KINDS[self.one_of(mixture)];
+        if !self.state.tenants.contains_key(&target.tenant) && self.chance(60) {
+            self.by_operator(call!(CreateTenant { tenant: target.tenant, command_id: target.command_id }))
+        } else if self.state.bucket(&target.tenant, &target.bucket).is_none() && self.chance(50) {
+            self.by_user(tenants::create_bucket(self, target))
+        } else if self.state.is_frozen(&target.tenant) && self.chance(4) {
+            self.by_operator(call!(Thaw { tenant: target.tenant, command_id: target.command_id }))
+        } else if is_for_operators && self.chance(97) {
+            self.by_operator(make(self, target))
+        } else {
+            self.by_user(make(self, target))
+        }
+    }
+
+    /// A command that the lock of this version may forbid.
+    pub(crate) fn against(&self, name: &Name) -> Draft {
+        let target = self.target_at(name);
+        match self.draws.below(8) {
+            0 => self.by_operator(operators::delete_all(self, target)),
+            1..4 => self.by_user(tenants::set_lock(self, target)),
+            4 => self.by_user(tenants::delete_many(self, target)),
+            _ => self.by_user(tenants::delete(self, target)),
+        }
+    }
+
+    pub(crate) fn by_operator(&self, call: Call) -> Draft {
+        Draft { sender: self.draws.index(GATEWAY), access_key: "", call }
+    }
+
+    fn by_user(&self, call: Call) -> Draft {
+        let action = wire::command::Action::from_call(call.clone());
+        let names = action.as_ref().and_then(|(action, _)| super::rights::bucket_of(action));
+        let guest = usize::from(names.is_some_and(|(tenant, _)| tenant == GUESTS[1]));
+        let sender = match self.draws.below(20) {
+            0 => self.draws.index(HOLDERS.len()),
+            1 => WRITERS + guest,
+            2..6 => TENANTS + guest,
+            6..11 => self.draws.index(GATEWAY),
+            _ => GATEWAY,
+        };
+        Draft {
+            sender,
+            access_key: if sender == GATEWAY || self.chance(1) { self.key_id() } else { "" },
+            call,
+        }
+    }
+
+    pub(crate) fn target(&self) -> Target {
+        let (tenant, bucket) =
+            (GUESTS[usize::from(self.chance(25))], BUCKETS[self.one_of(&[0, 0, 0, 1, 1, 2])]);
+        let key = self.key();
+        let id = self.state.bucket(tenant, bucket).map_or(0, |row| row.id);
+        let version = match self.draws.below(12) {
+            0 => self.any(self.state.versions.keys()).map_or(1, |name| name.2),
+            1 => u64::MAX,
+            2..6 => 0,
+            _ => self.any(self.state.versions_of(id, &key)).map_or(0, |(name, version)| version.id(name.2)),
+        };
+        let upload = self.any(self.state.uploads.keys()).cloned().unwrap_or_else(|| self.id());
+        Target {
+            tenant: tenant.to_owned(),
+            bucket: bucket.to_owned(),
+            key,
+            version,
+            upload,
+            command_id: self.id(),
+        }
+    }
+
+    pub(crate) fn target_at(&self, name: &Name) -> Target {
+        let (tenant, bucket, key, number) = self.state.path(name);
+        let version = self.state.versions.get(name).map_or(number, |version| version.id(number));
+        Target { tenant, bucket, key, version, ..self.target() }
+    }
+
+    /// The id of a new command. A few are about an hour early or late.
+    pub(crate) fn id(&self) -> Bytes {
+        let is_odd = !self.is_live() && self.chance(1);
+        let made_ms = if is_odd {
+            self.near(self.one_of(&[self.now_ms - HOUR_MS, self.now_ms + HOUR_MS]))
+        } else {
+            self.now_ms
+        };
+        CommandId::new(Timestamp::from_millis(made_ms), self.draws.u128()).to_wire()
+    }
+
+    fn key(&self) -> Bytes {
+        self.one_of(&KEYS).into()
+    }
+
+    pub(super) fn key_id(&self) -> &'static str {
+        self.one_of(&["KEY1", "KEY1", "KEY2", "KEY3"])
+    }
+
+    /// A size that often just fills a quota, or equals the size of the object that it replaces.
+    pub(super) fn size(&self, target: &Target) -> u64 {
+        let row = self.row(target);
+        let room =
+            |quota: Option<wire::Quota>, used: wire::Quantity| Some(quota?.bytes?.saturating_sub(used.bytes));
+        let room = match self.draws.below(4) {
+            0 => room(row.quota, self.state.usage(|other| other.id == row.id)),
+            1 => room(
+                self.state.tenants.get(&target.tenant).and_then(|it| it.quota),
+                self.state.usage_of(&target.tenant),
+            ),
+            _ => self.maybe(5, || self.one_of(&[0, 0, 1 << 29, 1 << 30])),
+        };
+        let freed = self.state.freed_by_put(&row, &target.key).bytes;
+        let size = room.map_or_else(|| self.draws.below(8), |room| self.near(room + freed));
+        size.min(if self.is_live() { 64 } else { 1 << 30 })
+    }
+
+    /// A recent time, which is often that of a change.
+    pub(crate) fn past_ms(&self) -> u64 {
+        let all = self.state.versions.values().chain(self.state.deleted.values());
+        let times = Vec::from_iter(all.map(|version| version.modified_ms.max(version.deleted_ms)));
+        let latest = (0..self.draws.below(12)).filter_map(|_| self.draws.pick(&times)).max();
+        self.near(latest.copied().unwrap_or(self.now_ms))
+    }
+
+    pub(crate) fn period_ms(&self) -> u64 {
+        let periods = [20, 1_000, 3_000, 10_000, HOUR_MS, HOUR_MS, DAY_MS, 3 * DAY_MS, 30 * DAY_MS];
+        self.one_of(if self.is_live() { &periods[..4] } else { &periods })
+    }
+
+    fn row(&self, target: &Target) -> wire::BucketRow {
+        self.state.bucket(&target.tenant, &target.bucket).cloned().unwrap_or_default()
+    }
+
+    fn is_live(&self) -> bool {
+        self.group.is_none()
+    }
+
+    pub(crate) fn near(&self, value: u64) -> u64 {
+        value.saturating_add(self.draws.below(3)).saturating_sub(1)
+    }
+
+    pub(crate) fn chance(&self, percent: u32) -> bool {
+        self.draws.chance(percent * 10_000)
+    }
+
+    fn maybe<T>(&self, percent: u32, make: impl FnOnce() -> T) -> Option<T> {
+        self.chance(percent).then(make)
+    }
+
+    pub(crate) fn one_of<T: Copy>(&self, values: &[T]) -> T {
+        values[self.draws.index(values.len())]
+    }
+
+    pub(crate) fn any<T>(&self, values: impl Iterator<Item = T>) -> Option<T> {
+        let mut values = Vec::from_iter(values);
+        (!values.is_empty()).then(|| values.swap_remove(self.draws.index(values.len())))
+    }
+}

@@ -1,0 +1,186 @@
+//! The answers to queries, and the work that the leader finds, have to agree with the state of the model.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use meta::state::objects::expiry::Search;
+use meta::state::objects::{get, uploads, versions};
+use meta::state::protect::purge::{NextPurge, plan_purge};
+use meta::state::protect::undelete::find_deleted;
+use meta::state::tenants::{self, access_keys, quota};
+use proto::Timestamp;
+use proto::wire::{self, BucketRow, Quantity};
+
+use super::state::Version;
+use super::{Checked, DAY_MS, Draw, Replica, Target, made_ms, same};
+
+impl Replica {
+    /// Asks some random queries.
+    pub(crate) fn check_queries(&self, draw: &Draw<'_>) -> Checked {
+        let (Self { machine, rows, state, .. }, target) = (self, draw.target());
+        if let Some(row) = state.bucket(&target.tenant, &target.bucket) {
+            self.check_reads(row, &target)
+                .and_then(|()| self.check_usage(row, &target, draw.size(&target).max(1)))
+                .and_then(|()| {
+                    self.check_undelete(row, &target, if draw.chance(30) { 0 } else { draw.past_ms() })
+                })
+                .map_err(|error| format!("{error}; for {target:?} after entry {}", self.index))?;
+        }
+        let id = draw.key_id();
+        let served =
+            access_keys::get(machine, &message!(GetAccessKey { id })).ok().and_then(|reply| reply.key);
+        let rights = |key: &wire::AccessKey| (key.tenant.clone(), key.grants.clone(), key.expires_ms);
+        same(
+            "the key for gateways",
+            served.as_ref().map(rights),
+            state.keys.get(id).filter(|key| key.suspended_ms == 0).map(rights),
+        )?;
+        if let Ok(listed) = access_keys::list(machine, &message!(ListAccessKeys { tenant: &target.tenant })) {
+            same(
+                "listed keys",
+                listed.keys.len(),
+                state.keys.values().filter(|key| key.tenant == target.tenant).count(),
+            )?;
+        }
+        same("waiting requests", Vec::from_iter(machine.waiting_changes()), state.waiting().collect())?;
+        same(
+            "capability tokens",
+            machine.grant_rules().is_some_and(|it| it.is_required),
+            state.safeguards().needs_grants,
+        )?;
+        let until_ms = draw.past_ms();
+        if let Ok(plan) = plan_purge(machine, rows, &message!(PlanPurge { tenant: &target.tenant, until_ms }))
+        {
+            let due = state
+                .deleted
+                .iter()
+                .filter(|(path, it)| path.0 == target.tenant && it.deleted_ms <= until_ms);
+            same(
+                "the plan of a purge",
+                plan.buckets.values().map(|it| it.versions).sum(),
+                due.count() as u64,
+            )?;
+        }
+        let is_due = state
+            .deleted
+            .iter()
+            .any(|(path, it)| state.purge_ms(&path.0, it.deleted_ms) <= state.retention_ms());
+        ensure!(
+            !is_due || machine.next_purge(rows, Timestamp::ZERO)? == NextPurge::Due,
+            "the leader does not purge"
+        );
+        let has_old = state.uploads.keys().any(|id| made_ms(id) + 7 * DAY_MS < state.now_ms);
+        ensure!(
+            !has_old || machine.has_expired_uploads(Timestamp::ZERO),
+            "the leader does not abort old uploads"
+        );
+        Ok(())
+    }
+
+    /// The ids of versions and uploads may be those of other keys and tenants.
+    fn check_reads(&self, row: &BucketRow, target: &Target) -> Checked {
+        let (Self { machine, rows, state, .. }, Target { tenant, bucket, key, version, upload, .. }) =
+            (self, target);
+        let get = message!(GetObject { tenant, bucket, key: key.clone(), version: *version });
+        let found = get::get_object(machine, rows, &get).ok().and_then(|reply| reply.object);
+        let found = found.map(|it| (it.version, Version::new(it.size, &it.content_type, &it.s3)));
+        let expected = state.find(row.id, key, *version).filter(|(_, it)| !it.is_marker);
+        same("a get", found, expected.map(|(name, it)| (name.2, Version { lock: it.lock, ..it.content() })))?;
+        let listed =
+            versions::list_versions(machine, rows, &message!(ListVersions { tenant, bucket }))?.versions;
+        let listed = BTreeSet::from_iter(listed.iter().map(|it| (&it.key, it.version)));
+        same(
+            "listed versions",
+            listed,
+            state.versions_in(row.id).map(|(name, _)| (&name.1, name.2)).collect(),
+        )?;
+        let listed = uploads::list_uploads(machine, rows, &message!(ListUploads { tenant, bucket }))?.uploads;
+        let listed = BTreeSet::from_iter(listed.iter().map(|it| &it.id));
+        same("listed uploads", listed, state.open_uploads(row.id).map(|(id, _)| id).collect())?;
+        let list = message!(ListParts { tenant, bucket, key: key.clone(), upload: upload.clone() });
+        let open = state.upload(row.id, key, upload).filter(|it| it.completed_ms.is_none());
+        let parts = uploads::list_parts(machine, rows, &list).ok().map(|reply| reply.parts.len());
+        same("listed parts", parts, open.map(|_| state.parts_of(upload).count()))
+    }
+
+    /// A put that would exceed a quota is refused before its bytes are sent.
+    fn check_usage(&self, row: &BucketRow, target: &Target, size: u64) -> Checked {
+        let (Self { machine, rows, state, .. }, Target { tenant, bucket, key, .. }) = (self, target);
+        let open = message!(OpenPut { tenant, bucket, key: key.clone(), bytes_hint: size });
+        let is_refused = machine.is_limited(&open) && quota::check_open(machine, rows, &open).is_err();
+        same(
+            "a put is refused early",
+            is_refused,
+            state.exceeds_quota(row, Quantity::version(size), state.freed_by_put(row, key)),
+        )?;
+        let it = tenants::list_buckets(machine, rows, &message!(ListBuckets { tenant, bucket }))?
+            .buckets
+            .pop()
+            .unwrap_or_default();
+        let usage = Quantity {
+            versions: it.objects + it.older_versions,
+            bytes: it.bytes + it.older_bytes + it.upload_bytes,
+        };
+        same("usage and quota", (usage, it.quota), (state.usage(|other| other.id == row.id), row.quota))
+    }
+
+    /// An undelete finds the object that a key had at a time, or without a time the last object of a deleted key.
+    fn check_undelete(&self, row: &BucketRow, target: &Target, as_of_ms: u64) -> Checked {
+        let (Self { machine, rows, state, .. }, Target { tenant, bucket, key, .. }) = (self, target);
+        let find = message!(FindDeleted { tenant, bucket, prefix: key.clone(), is_key: true, as_of_ms });
+        let found = find_deleted(machine, rows, &find);
+        let is_deleting =
+            state.buckets.keys().any(|id| *id != row.id && state.names(*id) == state.names(row.id));
+        same("an undelete waits for the deletion of the bucket", found.is_err(), is_deleting)?;
+        let Ok(found) = found else { return Ok(()) };
+        let deleted =
+            state.deleted.iter().filter(|(path, _)| (&path.0, &path.1, &path.2) == (tenant, bucket, key));
+        let all = deleted
+            .map(|(path, it)| (path.3, it))
+            .chain(state.versions_of(row.id, key).map(|(name, it)| (name.2, it)));
+        let current = state.find(row.id, key, 0);
+        let existed = |it: &Version| match as_of_ms {
+            0 => !it.is_marker && current.is_none(),
+            _ => it.modified_ms <= as_of_ms && (it.deleted_ms == 0 || it.deleted_ms > as_of_ms),
+        };
+        let wanted = all
+            .filter(|(_, it)| existed(it))
+            .max_by_key(|(number, _)| *number)
+            .filter(|(_, it)| !it.is_marker);
+        if found.versions.is_empty()
+            && wanted.map(|(_, it)| it.content()) == current.map(|(_, it)| it.content())
+        {
+            return Ok(());
+        }
+        same(
+            "versions to undelete",
+            Vec::from_iter(found.versions.iter().map(|it| it.version)),
+            wanted.iter().map(|it| it.0).collect(),
+        )
+    }
+
+    /// The commands of the leader's search, which has to find every version that has expired.
+    pub(crate) fn search_expired(&self) -> Checked<Vec<wire::Expire>> {
+        let (mut search, mut found) = (Search::default(), Vec::new());
+        loop {
+            found.extend(search.next(
+                &self.rows,
+                self.machine.retention_time(),
+                Default::default(),
+                Duration::ZERO,
+            )?);
+            if !search.is_under_way() {
+                break;
+            }
+        }
+        for (name, version) in &self.state.versions {
+            let mut named = found.iter().filter(|it| it.bucket == name.0).flat_map(|it| &it.versions);
+            let is_due = self.state.expiry_ms(name, version) <= self.state.retention_ms();
+            ensure!(
+                !is_due || named.any(|it| it.version == name.2),
+                "the leader does not find the expired {name:?}"
+            );
+        }
+        Ok(found)
+    }
+}

@@ -1,0 +1,280 @@
+//! A copy of the metadata, with the model beside it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use env::kv::Change;
+use env::{Batch, Kv, KvRead};
+use meta::state::db::tables as t;
+use meta::state::{MetaState, Pending};
+use proto::ErrorCode::*;
+use proto::prost::Message;
+use proto::wire::command::Action;
+use proto::wire::outcome::Outcome;
+use proto::wire::precondition::Condition;
+use proto::{TaskId, wire};
+use simhost::kv::ScratchKv;
+
+use super::restore::{Past, purged_ms};
+use super::state::Watch;
+use super::step::{Notes, Step, Stop};
+use super::{Checked, DAY_MS, HOUR_MS, State, made_ms, rights, same};
+
+/// Applies commands to the production state machine and to the model, and compares them after each command.
+pub(crate) struct Replica {
+    pub(crate) machine: MetaState,
+    pub(crate) rows: ScratchKv,
+    /// The place of the last command in the log.
+    pub(crate) index: u64,
+    /// The state of the model.
+    pub(crate) state: State,
+    /// The outcome of each command that must not be carried out again.
+    pub(crate) outcomes: BTreeMap<Bytes, Outcome>,
+    /// The restores whose results were compared with the past.
+    pub(crate) restores_compared: u64,
+    /// The state in the rows.
+    stored: State,
+    past: Past,
+}
+
+/// The rows that a command has written.
+#[derive(Default)]
+struct Written {
+    records: Vec<wire::AuditRecord>,
+    /// The buckets whose settings, versions or uploads have changed.
+    buckets: BTreeSet<u32>,
+    /// Rows have changed besides those of the time and of the outcomes.
+    has_changes: bool,
+}
+
+impl Replica {
+    /// Starts from the rows after the entry `index` of the log.
+    pub(crate) fn new(rows: ScratchKv, index: u64) -> Checked<Self> {
+        let mut stored = State::default();
+        for table in t::ALL {
+            rows.rows(table)
+                .into_iter()
+                .try_for_each(|(key, value)| stored.read_row(table, &key, value, true))?;
+        }
+        let (machine, outcomes) = (MetaState::load(&rows)?, outcomes_in(&rows));
+        Ok(Self {
+            machine,
+            rows,
+            index,
+            state: stored.clone(),
+            outcomes,
+            restores_compared: 0,
+            stored,
+            past: Past::default(),
+        })
+    }
+
+    /// Makes the product forget its memory, as after a restart or a snapshot. The model forgets nothing.
+    pub(crate) fn restart(&mut self) -> Checked {
+        self.machine = MetaState::load(&self.rows)?;
+        Ok(())
+    }
+
+    /// Changes rows without a command, to reach a state that would take too many commands.
+    pub(crate) fn arrange(&mut self, batch: Batch) -> Checked {
+        self.write(batch)?;
+        self.state = self.stored.clone();
+        self.restart()
+    }
+
+    /// Applies the next command. An error describes the first difference between the product and the model.
+    pub(crate) fn apply(&mut self, command: &wire::Command) -> Checked<Outcome> {
+        self.index += 1;
+        let (before, mut pending, index) = (self.machine.clone(), Pending::new(), self.index);
+        let subject = || format!("entry {index}: {:.1200}", format!("{command:?}"));
+        let outcome = self.machine.apply(&self.rows, index, command.clone(), &mut pending);
+        let outcome = outcome.map_err(|error| format!("all servers stop: {error}; {}", subject()))?;
+        let outcome = outcome.outcome.ok_or("a command has no outcome")?;
+        self.write(pending.into_batch())
+            .and_then(|written| self.judge(command, &before, &outcome, &written))
+            .map_err(|error| {
+                format!("{error}; the outcome is {:.300} for {}", format!("{outcome:?}"), subject())
+            })?;
+        Ok(outcome)
+    }
+
+    fn write(&mut self, batch: Batch) -> Checked<Written> {
+        let (mut written, mut added, mut dropped_ms) = (Written::default(), Vec::new(), 0);
+        for change in batch.clone().into_changes() {
+            let (table, key, new) = match change {
+                Change::Put(table, key, value) => (table, key, Some(value)),
+                Change::Delete(table, key) => (table, key, None),
+                Change::DeleteRange(..) => {
+                    return Err("the model does not follow the deletion of a range".into());
+                }
+            };
+            let old = self.rows.get(table, &key)?;
+            if old == new {
+                continue;
+            }
+            written.has_changes |= ![t::TOTALS, t::COMMANDS].contains(&table);
+            if [t::BUCKETS, t::BUCKET_SETTINGS, t::OBJECTS, t::VERSIONS, t::OPEN_UPLOADS].contains(&table) {
+                written.buckets.insert(u32::from_be_bytes(key[2..6].try_into()?));
+            } else if table == t::AUDIT {
+                written.records.extend(new.clone().map(wire::AuditRecord::decode).transpose()?);
+                dropped_ms =
+                    dropped_ms.max(wire::AuditRecord::decode(old.clone().unwrap_or_default())?.time_ms);
+            }
+            old.map_or(Ok(()), |old| self.stored.read_row(table, &key, old, false))?;
+            added.extend(new.map(|new| (table, key, new)));
+        }
+        // A version may move between two tables, so all removals come first.
+        added
+            .into_iter()
+            .try_for_each(|(table, key, value)| self.stored.read_row(table, &key, value, true))?;
+        ensure!(
+            dropped_ms == 0 || dropped_ms + 400 * DAY_MS <= self.stored.retention_ms(),
+            "an audit record is dropped early"
+        );
+        self.rows.write(batch)?;
+        Ok(written)
+    }
+
+    fn judge(
+        &mut self,
+        command: &wire::Command,
+        before: &MetaState,
+        outcome: &Outcome,
+        written: &Written,
+    ) -> Checked {
+        let action = command.action.as_ref().ok_or("a command has no action")?;
+        if self.stored.now_ms != self.state.now_ms {
+            self.past.remember(&self.state);
+        }
+        for bucket in &written.buckets {
+            let tenant = self.state.names(*bucket).0.max(self.stored.names(*bucket).0);
+            self.past.note_change(&self.state, tenant, matches!(action, Action::ContinueRestore(_)));
+        }
+        self.state.now_ms = self.state.time_of(command.proposed_ms);
+        let mut step = Step {
+            state: &mut self.state,
+            found: &self.stored,
+            before,
+            after: &self.machine,
+            outcome,
+            command,
+            index: self.index,
+            caller: command.caller.clone(),
+            notes: Notes::default(),
+        };
+        let id = rights::id_of(action);
+        if step.admits(action, id.and_then(|id| self.outcomes.get(id)))? {
+            step.run(action, written)?;
+            if matches!(step.refusal(), None | Some(PreconditionFailed)) {
+                self.outcomes.extend(id.map(|id| (id.clone(), outcome.clone())));
+            }
+        } else {
+            ensure!(!written.has_changes, "a command that is repeated, too old or too new has changed rows");
+        }
+        if written.has_changes
+            || !matches!(outcome, Outcome::Failure(_))
+            || self.stored.now_ms != self.state.now_ms
+        {
+            self.state.watches.retain(|_, watch| *watch != Watch::default());
+            self.stored.compare(&self.state)?;
+        }
+        self.check_chain(before.totals(), &written.records)?;
+        self.follow_past(action, before)
+    }
+
+    fn check_chain(&self, before: &wire::Totals, records: &[wire::AuditRecord]) -> Checked {
+        let mut last = (before.audit_newest, before.audit_hash.clone());
+        for record in records {
+            let expected = (last.0 + 1, &last.1, self.state.now_ms);
+            same(
+                "number, link and time of an audit record",
+                (record.number, &record.previous, record.time_ms),
+                expected,
+            )?;
+            last = (record.number, proto::audit::hash(record));
+        }
+        same(
+            "the end of the audit log",
+            (self.machine.totals().audit_newest, self.machine.totals().audit_hash.clone()),
+            last,
+        )
+    }
+
+    fn follow_past(&mut self, action: &Action, before: &MetaState) -> Checked {
+        if self.machine.cluster_time() < before.cluster_time() {
+            self.outcomes = outcomes_in(&self.rows);
+        }
+        // The last purge of a deleted tenant leaves no trace of it.
+        if self.machine.ledgers().count() < before.ledgers().count() {
+            self.past = Past::default();
+        }
+        if let Action::ContinueRestore(next) = action
+            && before.tasks().get(TaskId(next.task)).is_some_and(wire::Task::is_active)
+            && let Some(task) = self.machine.tasks().get(TaskId(next.task)).filter(|task| !task.is_active())
+            && self.state.tenants.contains_key(&task.tenant)
+            && !self.state.tasks.values().any(|other| other.tenant == task.tenant)
+        {
+            self.restores_compared +=
+                u64::from(self.past.compare(&self.state, task, purged_ms(&self.machine, &task.tenant))?);
+        }
+        Ok(())
+    }
+}
+
+impl Step<'_> {
+    /// Returns whether the command is new, and the cluster knows it. `first` is the earlier outcome under its id.
+    fn admits(&mut self, action: &Action, first: Option<&Outcome>) -> Checked<bool> {
+        self.refuse_if(self.state.level < rights::level_of(action), UpgradeNeeded, "the level is too low");
+        match (rights::id_of(action), first) {
+            (Some(id), Some(first)) if self.notes.reasons.is_empty() => {
+                let is_forgotten =
+                    made_ms(id) + HOUR_MS < self.state.settled_ms() && self.refusal() == Some(CommandExpired);
+                let mut expected = first.clone();
+                if let Outcome::CommitObject(wire::CommitObjectReply { repeated, .. })
+                | Outcome::DeleteObject(wire::DeleteObjectReply { repeated, .. }) = &mut expected
+                {
+                    *repeated = true;
+                }
+                if !is_forgotten && action.can_have(first) {
+                    same("the outcome of a repeated command", self.outcome, &expected)?;
+                } else if !is_forgotten {
+                    same(
+                        "the refusal of another command under the same id",
+                        self.refusal(),
+                        Some(InvalidRequest),
+                    )?;
+                }
+                return Ok(false);
+            }
+            (Some(id), _) => self.check_age(id),
+            (None, _) => {}
+        }
+        if self.notes.reasons.is_empty() { Ok(true) } else { self.verdict().map(|()| false) }
+    }
+
+    fn run(&mut self, action: &Action, written: &Written) -> Checked {
+        if self.caller.iter().any(|caller| caller.identity.starts_with("writer/")) {
+            let condition = rights::condition_of_put(action);
+            ensure!(
+                matches!(condition, None | Some(Some(Condition::IfAbsent(true)))),
+                "a writer may replace an object"
+            );
+        }
+        let needs_approval = self.state.needs_approval(action, self.by_operator() || self.caller.is_none());
+        self.refuse_if(needs_approval, ApprovalNeeded, "the change takes two operators");
+        let payer = self.payer(action);
+        if let Err(Stop::Broken(text)) = self.act(action) {
+            return Err(text.into());
+        }
+        self.verdict()?;
+        self.count_losses();
+        self.check_records(action, payer, &written.records, !written.buckets.is_empty())
+    }
+}
+
+fn outcomes_in(rows: &ScratchKv) -> BTreeMap<Bytes, Outcome> {
+    let read = |(key, value): (Bytes, Bytes)| {
+        Some((key.slice(2..), wire::CommandRow::decode(value).ok()?.outcome?.outcome?))
+    };
+    rows.rows(t::COMMANDS).into_iter().filter_map(read).collect()
+}

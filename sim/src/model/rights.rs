@@ -1,0 +1,144 @@
+//! The roles that may send a call, and the level that a command needs.
+
+use proto::wire::change_request::Change;
+use proto::wire::command::Action;
+use proto::wire::precondition::Condition;
+use proto::wire::request::Call;
+use proto::{calls, wire};
+
+/// A viewer sees status, health, tasks and usage.
+const VIEWS: &str = "get-status get-map list-tasks list-tenants can-stop what-if get-upgrade node-info";
+/// A writer puts under new keys, gets and lists.
+const ADDS: &str = "open-put write-shard commit-object copy-object create-upload complete-upload list-parts get-placement \
+    get-object read-shard list-objects list-versions list-buckets";
+/// A tenant uses its buckets in all other ways, too.
+const USES: &str = "delete-object delete-objects set-object-tags abort-upload list-uploads create-bucket set-bucket \
+    delete-bucket set-lock set-bucket-lock";
+const ONLY_GATEWAYS: &str = "get-access-key get-cors-rules note-key-use";
+const ONLY_NODES: &str =
+    "register-node heartbeat get-node-map take-work report-work confirm-drops doubt-shard";
+const ONLY_SERVERS: &str = "witness witness-disks raft-vote raft-append raft-snapshot raft-hand-over raft-join raft-offer \
+    raft-file raft-read-index";
+const ONLY_DAEMONS: &str = "note-calls";
+const REPAIRS: &str = "read-shard list-shards node-info get-placement list-group-extents";
+/// Backups, drills and monitoring use the certificate of a metadata server.
+const UPKEEP: &str = "begin-backup read-backup note-backup get-object read-shard list-shards node-info list-tenants get-status";
+
+/// Whether the holder of a valid certificate may send the call. A node is taken to speak in its own name.
+pub(crate) fn may_send(identity: &str, call: &Call) -> bool {
+    let ((role, own), name) = (identity.split_once('/').unwrap_or_default(), calls::rule(call).name);
+    let is_in = |lists: &[&str]| lists.iter().any(|list| list.split(' ').any(|listed| listed == name));
+    let action = Action::from_call(call.clone()).map(|(action, _)| action);
+    let tenant = match call {
+        Call::OpenPut(wire::OpenPut { tenant, .. })
+        | Call::GetObject(wire::GetObject { tenant, .. })
+        | Call::ListObjects(wire::ListObjects { tenant, .. })
+        | Call::ListVersions(wire::ListVersions { tenant, .. })
+        | Call::ListBuckets(wire::ListBuckets { tenant, .. })
+        | Call::ListUploads(wire::ListUploads { tenant, .. })
+        | Call::ListParts(wire::ListParts { tenant, .. }) => tenant.as_str(),
+        _ => action.as_ref().and_then(bucket_of).map_or(own, |(tenant, _)| tenant),
+    };
+    let bypasses = matches!(
+        call,
+        Call::DeleteObject(wire::DeleteObject { bypass: true, .. })
+            | Call::DeleteObjects(wire::DeleteObjects { bypass: true, .. })
+            | Call::SetLock(wire::SetLock { bypass: true, .. })
+    );
+    let sets_longest = matches!(call, Call::SetBucketLock(set) if set.longest_retention_ms.is_some());
+    let replaces = matches!(action.as_ref().and_then(condition_of_put), Some(Some(Condition::IfVersion(_))));
+    match role {
+        _ if name == "cluster-info" => true,
+        "viewer" => is_in(&[VIEWS]),
+        "writer" => is_in(&[ADDS]) && tenant == own && !replaces,
+        "tenant" => is_in(&[ADDS, USES]) && tenant == own && !bypasses && !sets_longest,
+        "gateway" => is_in(&[ADDS, USES, ONLY_GATEWAYS]) && !sets_longest,
+        "node" => is_in(&[ONLY_NODES, ONLY_DAEMONS, REPAIRS]),
+        "meta" => is_in(&[ONLY_SERVERS, ONLY_DAEMONS, UPKEEP]),
+        _ => !is_in(&[ONLY_GATEWAYS, ONLY_NODES, ONLY_SERVERS, ONLY_DAEMONS]),
+    }
+}
+
+/// The condition of a command that makes an object. `None` for other commands.
+pub(super) fn condition_of_put(action: &Action) -> Option<Option<Condition>> {
+    match action {
+        Action::CommitObject(wire::CommitObject { precondition, part: None, .. })
+        | Action::CopyObject(wire::CopyObject { precondition, .. })
+        | Action::CompleteUpload(wire::CompleteUpload { precondition, .. }) => {
+            Some(precondition.and_then(|it| it.condition))
+        }
+        _ => None,
+    }
+}
+
+/// The tenant and the bucket of a command that tenants may send.
+pub(crate) fn bucket_of(action: &Action) -> Option<(&str, &str)> {
+    match action {
+        Action::CommitObject(wire::CommitObject { tenant, bucket, .. })
+        | Action::CopyObject(wire::CopyObject { tenant, bucket, .. })
+        | Action::DeleteObject(wire::DeleteObject { tenant, bucket, .. })
+        | Action::DeleteObjects(wire::DeleteObjects { tenant, bucket, .. })
+        | Action::SetObjectTags(wire::SetObjectTags { tenant, bucket, .. })
+        | Action::SetLock(wire::SetLock { tenant, bucket, .. })
+        | Action::CreateUpload(wire::CreateUpload { tenant, bucket, .. })
+        | Action::CompleteUpload(wire::CompleteUpload { tenant, bucket, .. })
+        | Action::AbortUpload(wire::AbortUpload { tenant, bucket, .. })
+        | Action::CreateBucket(wire::CreateBucket { tenant, bucket, .. })
+        | Action::SetBucket(wire::SetBucket { tenant, bucket, .. })
+        | Action::SetBucketLock(wire::SetBucketLock { tenant, bucket, .. })
+        | Action::DeleteBucket(wire::DeleteBucket { tenant, bucket, .. }) => Some((tenant, bucket)),
+        _ => None,
+    }
+}
+
+/// The id that makes the repetition of a command harmless.
+pub(crate) fn id_of(action: &Action) -> Option<&bytes::Bytes> {
+    macro_rules! of {
+        ($($name:ident)*) => {
+            match action {
+                $(Action::$name(command) => Some(&command.command_id),)*
+                _ => None,
+            }
+        };
+    }
+    of!(CommitObject CopyObject DeleteObject DeleteObjects SetObjectTags SetLock CreateUpload CompleteUpload AbortUpload
+        CreateBucket SetBucket SetBucketLock DeleteBucket CreateTenant SetTenant DeleteTenant AddAccessKey SetAccessKey
+        DeleteAccessKey Undelete Freeze Thaw SetLossRules BeginRestore CreateProfile BeginTask SetTask Undrain ForgetNode)
+}
+
+/// The level that the cluster must have reached.
+pub(crate) fn level_of(action: &Action) -> u32 {
+    use Action as A;
+    match action {
+        A::CommitObject(wire::CommitObject { s3: Some(facts), .. })
+        | A::CopyObject(wire::CopyObject { s3: Some(facts), .. })
+        | A::CreateUpload(wire::CreateUpload { s3: Some(facts), .. })
+        | A::CompleteUpload(wire::CompleteUpload { s3: Some(facts), .. })
+            if facts.assumes_plain_bucket =>
+        {
+            3
+        }
+        A::CopyObject(copy) if copy.expected.is_some() => 3,
+        A::SetTenant(set) if set.rate_limit.is_some() => 3,
+        A::BeginProtection(begin) if begin.on_full_disks != 0 => 3,
+        A::Freeze(_) | A::Thaw(_) | A::SetLossRules(_) | A::SetAccessKey(_) | A::NoteKeyUse(_) => 3,
+        A::BeginRestore(_) | A::ContinueRestore(_) => 3,
+        A::CommitObject(put) if put.s3.is_none() && put.part.is_none() => 1,
+        A::DeleteObject(delete) if delete.version == 0 && !delete.bypass => 1,
+        A::CreateBucket(create) if !create.with_lock && !create.must_be_new => 1,
+        A::BeginTask(begin) if !begin.kind().is_deletion() => 1,
+        A::FoundCluster(_) | A::RaiseLevel(_) | A::Tick(_) | A::CreateTenant(_) | A::CreateProfile(_) => 1,
+        A::RegisterNode(_) | A::ReportWork(_) | A::SetHealth(_) | A::FormSubstitutes(_) | A::MoveSlot(_) => 1,
+        A::SetTask(_) | A::EndTask(_) | A::NoteScrub(_) | A::Undrain(_) | A::FailDisk(_) => 1,
+        A::ForgetNode(_) | A::ForgetLeftovers(_) => 1,
+        _ => 2,
+    }
+}
+
+pub(super) fn level_of_change(change: &Change) -> u32 {
+    match change {
+        Change::OnFullDisks(_) | Change::PurgeDeleted(_) | Change::Restore(_) => 3,
+        Change::RevokeHolder(_) | Change::SetTimeBackMs(_) => 3,
+        _ => 2,
+    }
+}
