@@ -175,9 +175,10 @@ impl Books {
         tx.for_each_change(t::BUCKETS, |key, before: Option<wire::BucketRow>, after| {
             let id = BucketId(t::number_of(key)?);
             let rows = self.buckets.remove(&id).unwrap_or_default();
-            let Some(after) = after else { return Ok(()) };
             let before = before.unwrap_or_default();
+            // One step of a restore may abort the uploads of a bucket, and remove it.
             parts_before = parts_before.saturating_add(before.upload_bytes);
+            let Some(after) = after else { return Ok(()) };
             parts_after = parts_after.saturating_add(after.upload_bytes);
             let counters = [
                 ("objects", before.objects, rows.objects, after.objects),

@@ -147,6 +147,13 @@ impl MetaState {
             return Ok(Outcome::CompleteUpload(completed));
         }
         let bucket = BucketId(upload.bucket);
+        // A restore may have switched object lock off since the upload began.
+        let lock = upload.s3.as_ref().and_then(|facts| facts.lock).unwrap_or_default();
+        if lock != wire::Lock::default() && self.bucket(&complete.tenant, &complete.bucket)?.lock.is_none() {
+            let sentence =
+                "the upload asks for a lock, and its bucket has no object lock any more: begin it again";
+            return Err(refuse(ErrorCode::WrongBucketState, sentence));
+        }
         let found = ObjectEntry::read(tx, bucket, &upload.key)?;
         check_precondition(complete.precondition.as_ref(), found.version())?;
         let mut parts = parts_of(tx, id)?;

@@ -96,7 +96,8 @@ impl MetaState {
         if let Some(retention) = set.retention {
             // No restore could remove this lock from an intruder's version, so a freeze prevents it.
             let is_strict = |retention: Retention| retention.mode() == LockMode::Compliance;
-            if is_strict(retention) && !before.retention.is_some_and(is_strict) && !by_operator {
+            let was_strict = before.retention_at(self.retention_time()).is_some_and(is_strict);
+            if is_strict(retention) && !was_strict && !by_operator {
                 self.check_writable(&set.tenant, false)?;
             }
             after.retention = Some(retention).filter(|retention| *retention != Retention::default());

@@ -33,7 +33,14 @@ impl MetaState {
     /// Commands that continue the running deletions of buckets.
     pub(crate) fn deletions(&self) -> Vec<wire::Clear> {
         let is_running = |task: &&wire::Task| task.state() == TaskState::Running && task.kind().is_deletion();
-        self.tasks.active().filter(is_running).map(|task| wire::Clear { task: task.id }).collect()
+        let ready = self.tasks.active().filter(is_running).filter(|task| !self.waits_for_locks(task.id));
+        ready.map(|task| wire::Clear { task: task.id }).collect()
+    }
+
+    /// Retentions that had ended when a deletion began apply again if cluster time goes back.
+    fn waits_for_locks(&self, task: u32) -> bool {
+        let is_meant = |row: &&wire::BucketRow| row.clearing.as_ref().is_some_and(|it| it.task == task);
+        self.buckets.values().filter(is_meant).any(|row| self.check_unlocked(row).is_err())
     }
 
     /// The buckets that a task would delete, and the number and bytes of their versions.
@@ -82,7 +89,8 @@ impl MetaState {
     /// Deletes some rows of a task's buckets. The task ends when no row is left.
     pub(crate) fn continue_deletion(&mut self, tx: &mut Tx<'_>, clear: wire::Clear) -> Result<Outcome> {
         let task = self.tasks.get(TaskId(clear.task)).filter(|task| task.is_active()).cloned();
-        let Some(mut task) = task.filter(|task| task.kind().is_deletion()) else {
+        let Some(mut task) = task.filter(|task| task.kind().is_deletion() && !self.waits_for_locks(task.id))
+        else {
             return Ok(Outcome::Done(true));
         };
         let is_meant = |row: &&wire::BucketRow| row.clearing.as_ref().is_some_and(|it| it.task == task.id);

@@ -153,3 +153,29 @@ fn a_snapshot_needs_proof_of_a_return() {
     cluster.state.protection.returned = None;
     assert!(Comparison::new(&own, &cluster.state, 7).is_err());
 }
+
+/// Wrong clocks have ended a retention, and its bucket is being deleted when cluster time goes back.
+#[test]
+fn a_deletion_waits_for_retentions_that_apply_again() {
+    let mut cluster = Cluster::newest();
+    let id = cluster.command_id();
+    let create =
+        message!(CreateBucket, tenant: "t", bucket: "c", command_id: id, profile: "rs-2-1", with_lock: true);
+    cluster.done(Action::CreateBucket(create));
+    let retention = message!(Retention, mode: wire::LockMode::Compliance, until_ms: START_MS + DAY_MS);
+    let (s3, commit) =
+        (message!(S3Facts, lock: message!(Lock, retention: retention)), cluster.inline("a", b"1"));
+    cluster.commit(wire::CommitObject { bucket: "c".into(), s3: Some(s3), ..commit });
+    cluster.step_clocks(JUMP_MS, JUMP_MS);
+    cluster.ask_for(Change::DeleteBucket(message!(DeleteBucket, tenant: "t", bucket: "c")));
+    let clear = cluster.state.deletions()[0];
+
+    cluster.ask_for(Change::SetTimeBackMs(START_MS));
+    assert_eq!(cluster.set_clocks(START_MS + MINUTE_MS), START_MS + MINUTE_MS);
+    cluster.done(Action::Clear(clear));
+    assert_eq!((cluster.state.totals.objects, cluster.state.deletions().len()), (1, 0));
+
+    cluster.step_clocks(DAY_MS, DAY_MS);
+    cluster.done(Action::Clear(clear));
+    assert_eq!((cluster.state.totals.objects, cluster.state.deletions().len()), (0, 1));
+}

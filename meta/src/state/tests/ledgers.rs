@@ -300,6 +300,12 @@ fn nothing_final_slips_through_a_freeze() {
         let set = message!(SetLock, tenant: "t", bucket: "c", key: "a", command_id: id, retention: retention);
         assert_eq!(cluster.send(sender, Action::SetLock(set)), refusal);
     }
+    // A retention that has ended cannot be renewed.
+    cluster.step_clocks(4 * DAY_MS, 4 * DAY_MS);
+    let retention = message!(Retention, mode: wire::LockMode::Compliance, until_ms: START_MS + 9 * DAY_MS);
+    let id = cluster.command_id();
+    let set = message!(SetLock, tenant: "t", bucket: "c", key: "a", command_id: id, retention: retention);
+    assert_eq!(cluster.send("THIEF", Action::SetLock(set)), Some(ErrorCode::Locked));
     let restore = message!(Restore, tenant: "t", as_of_ms: START_MS, unlocks: true);
     for change in [Change::NeedsTwoPersons(true), Change::Restore(restore)] {
         let request = cluster.request(change);

@@ -278,3 +278,50 @@ fn wrong_clocks_do_not_mislead_a_restore() {
         assert_eq!(&cluster.view(), view, "as of {time_ms}");
     }
 }
+
+/// Begins an upload of the key `x`, sends one part, and returns the completion.
+fn upload_a_part(cluster: &mut Cluster, bucket: &str, s3: wire::S3Facts) -> Action {
+    let (upload, id) = (cluster.command_id(), cluster.command_id());
+    let create = message!(CreateUpload, tenant: "t", bucket: bucket, key: "x", command_id: upload, s3: s3);
+    cluster.done(Action::CreateUpload(create));
+    let part = Some(wire::PartOf { upload: upload.clone(), number: 1 });
+    let commit = cluster.extents("x", &[100_000]).unwrap();
+    cluster.commit(wire::CommitObject { bucket: bucket.into(), part, ..commit });
+    let parts = [message!(NamedPart, number: 1_u32)];
+    Action::CompleteUpload(
+        message!(CompleteUpload, tenant: "t", bucket: bucket, key: "x", upload: upload, command_id: id, parts: parts),
+    )
+}
+
+/// One step aborts the uploads of a newer bucket, and removes the bucket.
+#[test]
+fn a_newer_bucket_goes_with_its_parts() {
+    let mut cluster = Cluster::with_ledgers();
+    let restore = message!(Restore, tenant: "t", as_of_ms: cluster.now_ms, removes_newer: true);
+    cluster.pass(10);
+    let create = cluster.bucket("c", "rs-2-1");
+    cluster.done(create);
+    upload_a_part(&mut cluster, "c", wire::S3Facts::default());
+    cluster.restore_as(&restore, 0);
+    assert!(cluster.state.bucket("t", "c").is_err());
+}
+
+/// An upload brings no lock into a bucket whose object lock a restore has switched off.
+#[test]
+fn an_upload_does_not_bring_object_lock_back() {
+    let mut cluster = Cluster::with_ledgers();
+    let restore = message!(Restore, tenant: "t", as_of_ms: cluster.now_ms, unlocks: true);
+    cluster.pass(10);
+    let (id, enabled) = (cluster.command_id(), i32::from(wire::Versioning::Enabled));
+    cluster.done(Action::SetBucket(
+        message!(SetBucket, tenant: "t", bucket: "b", command_id: id, versioning: enabled),
+    ));
+    let id = cluster.command_id();
+    cluster.done(Action::SetBucketLock(message!(SetBucketLock, tenant: "t", bucket: "b", command_id: id)));
+    let complete =
+        upload_a_part(&mut cluster, "b", message!(S3Facts, lock: message!(Lock, hold: wire::Hold::Set)));
+    cluster.freeze(true);
+    cluster.restore_as(&restore, 0);
+    cluster.freeze(false);
+    assert_eq!(cluster.send("THIEF", complete), Some(ErrorCode::WrongBucketState));
+}
