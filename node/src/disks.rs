@@ -430,8 +430,10 @@ impl<E: DaemonEnv> Slot<E> {
         Ok(store)
     }
 
-    /// The disk's own report, or the last known one when the disk does not answer in time.
+    /// The disk's own report, or the last known one when the disk does not answer in time. The store has no clock, so these
+    /// regular questions also let it confirm the end of its log.
     async fn ask(&self, clock: &E::Clock, store: &StoreOf<E>) -> StoreReport {
+        store.confirm_end();
         let asked = self.question().take();
         let mut question = asked.unwrap_or_else(|| {
             let store = store.clone();

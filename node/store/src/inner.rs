@@ -59,6 +59,10 @@ pub(crate) struct Inner<D: Disk, K: Kv> {
     pub(crate) may_have_changed: AtomicBool,
     /// All records up to this sequence are durable.
     pub(crate) durable_to: AtomicU64,
+    /// The value of `durable_to` at the last call of `confirm_end`.
+    pub(crate) observed_to: AtomicU64,
+    /// The writer was asked to confirm the records up to this sequence in a header.
+    pub(crate) confirmed_to: AtomicU64,
     /// Small shards are packed. It is set once the superblock keeps software away that does not know packs.
     pub(crate) packs: AtomicBool,
 }

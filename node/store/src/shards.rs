@@ -93,6 +93,8 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
             damaged_blocks: AtomicU64::new(tail.damaged_records),
             may_have_changed: AtomicBool::new(tail.is_rebuilt || tail.damaged_records > 0),
             durable_to: AtomicU64::new(tail.last),
+            observed_to: AtomicU64::new(0),
+            confirmed_to: AtomicU64::new(0),
             packs: AtomicBool::new(false),
         });
         inner.note_read_only().await;
@@ -408,6 +410,22 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
     /// might stay unknown until a client reads them.
     pub fn take_damaged(&self) -> Vec<ShardName> {
         std::mem::take(&mut *self.inner.damaged())
+    }
+
+    /// Records on the disk that the last records of the log are durable, if the log has not grown since the previous call. The
+    /// owner calls this at intervals. It does not wait for the write.
+    ///
+    /// Otherwise only the next record says so. Until then, a rebuild of the index takes damage there for a torn write, and cuts
+    /// off the intact records after it.
+    pub fn confirm_end(&self) {
+        let inner = &*self.inner;
+        let end = inner.durable_to.load(Ordering::Acquire);
+        if inner.observed_to.swap(end, Ordering::Relaxed) == end
+            && inner.confirmed_to.swap(end, Ordering::Relaxed) < end
+            && self.send(Request::ConfirmEnd).is_err()
+        {
+            inner.confirmed_to.store(0, Ordering::Relaxed);
+        }
     }
 
     /// Compacts one segment, if one has enough dead space: copies its live records to the end of the log, and frees

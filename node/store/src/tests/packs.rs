@@ -132,3 +132,20 @@ fn a_torn_pack_is_cut_off() {
     disk.flip(last.file.as_str(), usize::try_from(last.shard.end - 1).unwrap());
     with(&disk, &kv(), async |store| assert_eq!(missing(&store, 0..6, BYTES).await, [3, 4, 5]));
 }
+
+/// Once the end of an idle log is confirmed, damage in its last batch costs only the damaged shard, also without an index.
+#[test]
+fn damage_at_a_confirmed_end_costs_no_other_shard() {
+    for level in [Level::FIRST, Level::PACKS] {
+        let disk = disk();
+        let damaged = with(&disk, &kv(), async |store| {
+            store.raise_format(level).await.unwrap();
+            put_at_once(&store, 0..3, BYTES).await;
+            store.confirm_end();
+            store.confirm_end();
+            store.place(numbered(1)).unwrap().unwrap()
+        });
+        disk.flip(damaged.file.as_str(), usize::try_from(damaged.shard.end - 1).unwrap());
+        with(&disk, &kv(), async |store| assert_eq!(missing(&store, 0..3, BYTES).await, [1], "{level}"));
+    }
+}

@@ -60,6 +60,7 @@ pub(super) struct Victim<F> {
 pub(super) enum Request {
     Append(Append),
     Compact(oneshot::Sender<Result<bool, StoreError>>),
+    ConfirmEnd,
 }
 
 /// A record that is to be written.
@@ -256,6 +257,7 @@ impl<D: Disk, K: Kv> Writer<D, K> {
             for request in asked {
                 match request {
                     Request::Append(append) => appends.push_back(append),
+                    Request::ConfirmEnd => self.confirm_end().await,
                     Request::Compact(reply) => {
                         reply.send(self.compact_one(Priority::Repair).await).ok();
                     }
@@ -267,6 +269,22 @@ impl<D: Disk, K: Kv> Writer<D, K> {
                 // which it appears.
                 self.compact_some(bytes).await;
             }
+        }
+    }
+
+    /// Writes the header of the last segment again, with the present `durable_to`. Only its first sector changes, so a power
+    /// loss leaves the old header or the new one.
+    async fn confirm_end(&mut self) {
+        self.settle_all().await;
+        let (inner, Tail { segment, incarnation, .. }) = (&*self.inner, self.tail.clone());
+        let (segment_bytes, durable_to) = (inner.segment_bytes, inner.durable_to.load(Ordering::Acquire));
+        let header = SegmentHeader { segment, incarnation, segment_bytes, durable_to };
+        let write = async { write_header(&inner.identity, &inner.file(segment).await?, &header).await };
+        if inner.check_works().is_ok()
+            && let Err(error) = write.await
+        {
+            inner.confirmed_to.store(0, Ordering::Relaxed);
+            inner.fail(&error);
         }
     }
 
@@ -285,7 +303,7 @@ impl<D: Disk, K: Kv> Writer<D, K> {
     fn gather(&mut self, asked: &mut Vec<Request>) -> u64 {
         let bytes_of = |request: &Request| match request {
             Request::Append(append) => append.bytes(),
-            Request::Compact(_) => 0,
+            Request::Compact(_) | Request::ConfirmEnd => 0,
         };
         let mut bytes: u64 = asked.iter().map(bytes_of).sum();
         while bytes < BATCH_BYTES
