@@ -72,6 +72,8 @@ const CORRUPT_DISKS: usize = 3;
 
 /// This sample begins a journey. The faults last longer in every run.
 const JOURNEY: usize = 6;
+/// The number of journeys from the last state of a run.
+const LAST_JOURNEYS: u64 = 2;
 
 /// A checker.
 #[derive(Clone, Copy, Debug)]
@@ -459,7 +461,7 @@ pub async fn audit(cluster: &Arc<Cluster>) {
         promised::check(cluster, latest, &disks);
         log_alone::check_all(cluster, &disks);
         tenancy::check(cluster, latest);
-        rules::journey(cluster, &latest.rows, 1);
+        (1..=LAST_JOURNEYS).for_each(|number| rules::journey(cluster, &latest.rows, number));
         if !cluster.plan.beyond {
             // Extents that cannot be decoded any more prevent the removal of old shards.
             space::check(cluster, latest, &disks);

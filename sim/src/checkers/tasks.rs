@@ -90,7 +90,11 @@ impl Tasks {
         }
         let leaves = !matches!(
             task.kind(),
-            TaskKind::Rebalance | TaskKind::Scrub | TaskKind::DeleteBucket | TaskKind::DeleteTenant
+            TaskKind::Rebalance
+                | TaskKind::Scrub
+                | TaskKind::DeleteBucket
+                | TaskKind::DeleteTenant
+                | TaskKind::Restore
         );
         if leaves && task.slots_done > seen.slots_max {
             return Err(format!("{} slots were to leave when it began, so many cannot have", seen.slots_max));

@@ -56,6 +56,8 @@ impl State {
 impl Step<'_> {
     pub(super) fn put(&mut self, put: &wire::CommitObject) -> Ruled {
         self.writes(&put.tenant);
+        let is_numbered = put.part.iter().all(|part| (1..=10_000).contains(&part.number));
+        self.refuse_if(!is_numbered, InvalidRequest, "there is no such number of a part");
         let bucket = self.bucket(&put.tenant, &put.bucket)?;
         if let Some(part) = &put.part {
             return self.put_part(&bucket, put, part);

@@ -54,11 +54,6 @@ impl Step<'_> {
         put: &wire::CommitObject,
         part: &wire::PartOf,
     ) -> Ruled {
-        self.refuse_if(
-            !(1..=10_000).contains(&part.number),
-            InvalidRequest,
-            "there is no such number of a part",
-        );
         self.check_open(bucket.id, &put.key, &part.upload);
         let name = (part.upload.clone(), part.number);
         let freed = self.state.parts.get(&name).map_or(0, |part| part.0);

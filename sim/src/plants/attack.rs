@@ -38,6 +38,24 @@ pub(super) fn refusal_forgotten(cluster: &Arc<Cluster>) {
     });
 }
 
+pub(super) fn quota_forgotten(cluster: &Arc<Cluster>) {
+    store_wrongly(cluster, tables::TENANTS, |row: &mut wire::TenantRow| row.quota = None);
+}
+
+pub(super) fn refusals_recorded_as_done(cluster: &Arc<Cluster>) {
+    store_wrongly(cluster, tables::AUDIT, |record: &mut wire::AuditRecord| record.refusal.clear());
+}
+
+pub(super) fn tenants_may_bypass(_: &mut BugState, asked: &Call, reply: &mut Reply) -> bool {
+    let is_forbidden =
+        matches!(reply, Reply::Failure(failure) if failure.code == ErrorCode::Forbidden.number());
+    let is_meant = is_forbidden && matches!(asked, Call::SetLock(set) if set.bypass);
+    if is_meant {
+        *reply = Reply::SetLock(wire::SetLockReply {});
+    }
+    is_meant
+}
+
 pub(super) fn tags_not_remembered(cluster: &Arc<Cluster>) {
     store_wrongly(cluster, tables::HISTORY, |row: &mut wire::HistoryRow| {
         row.tags.values_mut().for_each(|value| *value = "?".repeat(value.len()));

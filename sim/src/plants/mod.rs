@@ -351,6 +351,21 @@ pub const ALL: &[Plant] = &[
         Mechanism::Guard(DisabledGuard::FormerMemberCounts),
     ),
     plant(
+        "quota-forgotten",
+        "a metadata server does not store the quota of a tenant",
+        Mechanism::Hardware(attack::quota_forgotten),
+    ),
+    plant(
+        "refusals-recorded-as-done",
+        "the audit log does not say that an act was refused",
+        Mechanism::Hardware(attack::refusals_recorded_as_done),
+    ),
+    plant(
+        "tenants-may-bypass",
+        "any certificate may weaken a lock",
+        Mechanism::Reply(attack::tenants_may_bypass),
+    ),
+    plant(
         "freeze-forgotten",
         "a metadata server does not store a freeze",
         Mechanism::Hardware(attack::freeze_forgotten),

@@ -21,6 +21,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("a guest's command was carried out", "a random command of a tenant or an operator"),
     ("a revoked certificate was tried", "at a metadata server and at a node"),
     ("a range was read while its object was replaced", "the get and the put began at the same moment"),
+    ("the end of an idle log was damaged", "on a copy, whose index was then rebuilt"),
     ("a pack was torn", "a power failure left only a part of its pages at the end of a log"),
     ("parts became an object", "an upload through the gateway was completed"),
     (

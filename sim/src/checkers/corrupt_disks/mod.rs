@@ -7,6 +7,7 @@
 mod served;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use codec::Crc32c;
 use env::{AlignedBuf, Batch, Disk, DiskFile, FileName, KeyRange, Kv, KvRead, Order, Priority, Read};
@@ -20,7 +21,7 @@ use store::superblock;
 
 use crate::world::cluster::{Cluster, index_of};
 use crate::world::logs::quietly;
-use crate::world::oracle::{Disks, Surveyed};
+use crate::world::oracle::{self, Disks, Surveyed};
 use crate::world::traffic::changed;
 use crate::world::verdict::Kind;
 
@@ -33,6 +34,10 @@ pub(super) const NAME: &str = "wrecks";
 const PAGE: usize = 4096;
 /// The offset of a page's checksum, if it has one, and the offset of its fields.
 const CHECKSUM: std::ops::Range<usize> = 12..16;
+/// The place of a sequence, in the page of a record and in the header of a segment.
+const SEQUENCE: std::ops::Range<usize> = 80..88;
+/// The time limit for the confirmation of an idle log.
+const CONFIRMED_WITHIN_S: u32 = 60;
 /// The bytes of a page that contain fields.
 const FIELDS: usize = 256;
 /// The tables of an index.
@@ -59,7 +64,7 @@ pub(super) fn check(cluster: &Cluster, disks: &Disks, turn: usize) {
         1 => forge(&copy, disk, &draws).and_then(|()| {
             examine(&copy, host.kvs().durable(&index_of(&disk.path)).map(|index| index.scratch()))
         }),
-        _ => lose(&copy, disk, &draws).map(|has_cost| {
+        _ => lose(&copy, || strike(&copy, disk, &draws)).map(|has_cost| {
             if has_cost {
                 cluster.world.probe("damage to the copy of a disk cost a shard");
             }
@@ -92,9 +97,9 @@ fn survey_of(survey: Option<Result<Inventory, OfflineError>>) -> Result<Option<I
 }
 
 /// Damages the log, and opens the disk without an index. At most the shards in the damaged places are lost.
-fn lose(copy: &DiskDevice, disk: &Surveyed, draws: &Stream) -> Result<bool, String> {
+fn lose(copy: &DiskDevice, strike: impl FnOnce() -> Vec<(FileName, u64)>) -> Result<bool, String> {
     let before = survey_of(quietly(inventory(copy.forensic())))?;
-    let struck = strike(copy, disk, draws);
+    let struck = strike();
     let after = survey_of(quietly(inventory(copy.forensic())))?;
     let (Some(before), Some(after)) = (before, after) else { return Ok(false) };
     let whole = |survey: &Inventory| -> BTreeSet<ShardName> {
@@ -114,8 +119,14 @@ fn lose(copy: &DiskDevice, disk: &Surveyed, draws: &Stream) -> Result<bool, Stri
     if lost.is_empty() {
         return Ok(before_whole.len() > after_whole.len());
     }
-    // Without an index, damage near the end of the log looks like an interrupted write after a power loss. Operators are warned.
-    if log_damage(copy)?.iter().any(|damage| damage.is_torn_end) {
+    // The last batches look like a torn write until the node has confirmed them, two heartbeats later.
+    let confirmed = confirmed_to(copy, &struck);
+    let is_recent = |name: &&ShardName| {
+        before.shards.iter().any(|shard| {
+            shard.name == **name && sequence_at(copy, &shard.place.file, shard.place.offset) > confirmed
+        })
+    };
+    if lost.iter().all(is_recent) && log_damage(copy)?.iter().any(|damage| damage.is_torn_end) {
         return Ok(true);
     }
     let named: Vec<String> = lost.iter().take(NAMED).map(ToString::to_string).collect();
@@ -124,6 +135,51 @@ fn lose(copy: &DiskDevice, disk: &Surveyed, draws: &Stream) -> Result<bool, Stri
         lost.len(),
         named.join(", ")
     ))
+}
+
+/// The sequence of a record, or the last durable sequence in the header of a segment. 0 if the page is damaged.
+fn sequence_at(device: &DiskDevice, file: &FileName, offset: u64) -> u64 {
+    let Some(page) = quietly(read(device, file, offset)).flatten() else { return 0 };
+    let mut sealed = page.clone();
+    seal(&mut sealed);
+    page[SEQUENCE].try_into().ok().filter(|_| sealed == page).map_or(0, u64::from_le_bytes)
+}
+
+/// The last record that the header of a segment confirms as durable.
+fn confirmed_to(device: &DiskDevice, struck: &[(FileName, u64)]) -> u64 {
+    let headers = device.files().into_iter().map(|(file, _)| (file, 0));
+    let intact = headers.filter(|header| header.0.as_str().starts_with("seg-") && !struck.contains(header));
+    intact.map(|(file, _)| sequence_at(device, &file, 0)).max().unwrap_or_default()
+}
+
+/// The node of an idle disk confirms the end of its log. From then on, damage there costs no other shard.
+async fn check_idle_end(cluster: &Cluster, draws: &Stream) -> Result<(), String> {
+    let Some(latest) = oracle::latest(cluster).filter(|_| !cluster.plan.beyond) else { return Ok(()) };
+    let used = Vec::from_iter(latest.committed().iter().flat_map(|extent| extent.group.disks()));
+    let Some(uuid) = draws.pick(&used).and_then(|disk| latest.disk_uuid(*disk)) else { return Ok(()) };
+    for _ in 0..CONFIRMED_WITHIN_S {
+        let Some(disk) = oracle::disks(cluster).by_uuid.remove(&uuid) else { return Ok(()) };
+        let Some((_, device)) = device(cluster, &disk).filter(|(_, it)| !it.was_damaged()) else {
+            return Ok(());
+        };
+        let mut records =
+            Vec::from_iter(disk.places.values().map(|it| (sequence_at(&device, &it.file, it.offset), it)));
+        records.sort_by_key(|(sequence, _)| std::cmp::Reverse(*sequence));
+        let Some((_, place)) = draws.pick(&records[..records.len().min(3)]) else { return Ok(()) };
+        if records[0].0 <= confirmed_to(&device, &[]) {
+            cluster.world.probe("the end of an idle log was damaged");
+            let (copy, offset) = (device.copy(), draws.between(place.offset, place.shard.end - 1));
+            let flip = || {
+                Vec::from_iter(
+                    copy.damage(&place.file, Damage::Flip { offset, mask: 1 })
+                        .then(|| (place.file.clone(), offset)),
+                )
+            };
+            return lose(&copy, flip).map(drop);
+        }
+        cluster.world.sleep(Duration::from_secs(1)).await;
+    }
+    Err(format!("no header confirms the end of the idle log of disk {uuid}"))
 }
 
 /// Changes fields, and gives the page a valid checksum, as software with a bug does.

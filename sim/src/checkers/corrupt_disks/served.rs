@@ -5,9 +5,11 @@
 //! compacts. Then the power fails, and the store is opened again.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use env::{Batch, DaemonEnv, Disks, Env, KeyRange, Kv, KvRead, Kvs, Order, Priority, Spawn};
+use futures_util::future::join_all;
 use proto::{Epoch, ExtentId, Identity, Level, NodeId, ShardName};
 use simhost::disk::SimDisk;
 use simhost::kv::{ScratchKv, SimKv};
@@ -35,6 +37,8 @@ const STRUCK_PPM: u32 = 300_000;
 const FILES_PPM: u32 = 300_000;
 /// How often an undamaged index is lost, in a million.
 const LOST_PPM: u32 = 500_000;
+/// How often the power fails during the write of a pack, in a million.
+const TORN_PPM: u32 = 600_000;
 /// The most shards that are read, written or deleted.
 const SHARDS: usize = 40;
 /// The path at which the copy is mounted.
@@ -47,6 +51,7 @@ const ATTEMPTS: usize = 3;
 type Store = ShardStore<SimDisk, SimKv>;
 
 /// The expected shards of the disk.
+#[derive(Default)]
 struct Ledger {
     /// Shards that were intact before the damage, or were put after it.
     right: BTreeMap<ShardName, ShardRead>,
@@ -54,12 +59,19 @@ struct Ledger {
     kept: Vec<ShardName>,
     /// Shards that the store has deleted.
     gone: Vec<ShardName>,
+    /// Shards that were being written when the power failed.
+    unanswered: Vec<ShardName>,
 }
 
 /// Tests some disks.
 pub async fn serve_corrupt_disks(cluster: &Cluster) {
     let draws = cluster.world.stream("served wrecks");
     let host = cluster.world.add_host("workshop", Identity::Node(NOBODY));
+    if cluster.findings.is_empty()
+        && let Err(text) = super::check_idle_end(cluster, &draws.fork("end")).await
+    {
+        cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
+    }
     for turn in 0..TURNS {
         if !cluster.findings.is_empty() {
             return;
@@ -76,7 +88,7 @@ async fn serve(cluster: &Cluster, host: &Host, draws: &Stream) -> Result<(), Str
     let Some(disk) = draws.pick(&all) else { return Ok(()) };
     let Some((owner, device)) = super::device(cluster, disk) else { return Ok(()) };
     let Some(index) = owner.kvs().forensic(&index_of(&disk.path)) else { return Ok(()) };
-    let mut ledger = Ledger { right: read_all(&device, disk), kept: Vec::new(), gone: Vec::new() };
+    let mut ledger = Ledger { right: read_all(&device, disk), ..Ledger::default() };
     // If the deletion and the replacement of such a shard are lost, the store has the bytes that its faulty writer sent.
     ledger.right.retain(|name, _| !lock(&cluster.damage).former_wrong_shards.contains(name));
     let (copy, env, index) = (host.insert_copy(PATH, &device), host.boot(), index.scratch());
@@ -97,7 +109,12 @@ async fn serve(cluster: &Cluster, host: &Host, draws: &Stream) -> Result<(), Str
     let told = format!("disk {} of node {}", disk.path, disk.node);
     if let Some(store) = open_store(&env, superblock).await? {
         work(&store, &mut ledger, draws).await.map_err(|text| format!("{told}: {text}"))?;
-        host.kill(Death::Power);
+        tear(host, &store, &mut ledger, draws).await;
+        if !ledger.unanswered.is_empty()
+            && super::log_damage(&copy)?.iter().any(|it| it.is_torn_end && it.problem.contains(", shard"))
+        {
+            cluster.world.probe("a pack was torn");
+        }
         let store = open_store(&host.boot(), superblock).await?;
         // A store with a damaged index gives no guarantee after a power loss.
         if let Some(store) = store.filter(|_| !is_garbled) {
@@ -197,16 +214,41 @@ async fn work(store: &Store, ledger: &mut Ledger, draws: &Stream) -> Result<(), 
     Ok(())
 }
 
+/// Cuts the power, often while a pack of small shards is written and not yet flushed.
+async fn tear(host: &Host, store: &Store, ledger: &mut Ledger, draws: &Stream) {
+    let like = ledger.right.iter().next().map(|(name, read)| (*name, read.clone()));
+    if let Some((like, mut read)) = like.filter(|_| draws.chance(TORN_PPM))
+        && store.raise_format(Level::NEWEST).await.is_ok()
+    {
+        read.bytes = vec![0xa5; 64 * (40 + draws.index(60))].into();
+        ledger.unanswered =
+            (0..draws.between(2, 4)).map(|_| ShardName { extent: ExtentId(draws.u128()), ..like }).collect();
+        ledger.right.extend(ledger.unanswered.iter().map(|name| (*name, read.clone())));
+        let shards = ledger.unanswered.iter().filter_map(|name| shard_of(*name, &read));
+        host.doom_at("disk.write", 0, Death::Power, true);
+        tokio::select! {
+            biased;
+            _ = join_all(shards.map(|shard| store.put(shard, Priority::Client))) => {}
+            () = host.world().sleep(Duration::from_secs(1)) => {}
+        }
+        // A store that has refused the shards must not die at its next start.
+        host.doom(u64::MAX, Death::Power, true);
+    }
+    host.kill(Death::Power);
+}
+
+fn shard_of(name: ShardName, read: &ShardRead) -> Option<store::CheckedShard> {
+    let mut shard = NewShard::new(name, Epoch(1), read.tenant_tag, read.bytes.len()).ok()?;
+    shard.push(&read.bytes).ok()?;
+    shard.seal().ok()
+}
+
 /// Puts a shard with the content of `like`, under that name or a new one.
 async fn put(store: &Store, ledger: &mut Ledger, like: ShardName, draws: &Stream) {
     let Some(read) = ledger.right.get(&like).cloned() else { return };
     let name =
         if draws.chance(300_000) { like } else { ShardName { extent: ExtentId(draws.u128()), ..like } };
-    let sealed = NewShard::new(name, Epoch(1), read.tenant_tag, read.bytes.len()).and_then(|mut shard| {
-        shard.push(&read.bytes)?;
-        shard.seal()
-    });
-    let Ok(shard) = sealed else { return };
+    let Some(shard) = shard_of(name, &read) else { return };
     if store.put(shard, Priority::Client).await.is_ok() && name != like {
         ledger.kept.push(name);
     }
@@ -226,6 +268,12 @@ async fn look_again(store: &Store, ledger: &Ledger) -> Result<(), String> {
     for name in &ledger.kept {
         if look(store, ledger, *name).await?.is_none() {
             return Err(format!("shard {name} was put after the damage, and is not there"));
+        }
+    }
+    for name in ledger.unanswered.iter().filter(|name| store.place(**name).is_ok_and(|place| place.is_some()))
+    {
+        if look(store, ledger, *name).await?.is_none() {
+            return Err(format!("shard {name} is torn, and counts as stored"));
         }
     }
     for name in &ledger.gone {

@@ -306,10 +306,9 @@ impl Journey<'_> {
     fn some_testimonies(&self, time_ms: u64) -> Vec<wire::Testimony> {
         let (draw, row) = (self.draw(), &self.replica.state.protection);
         let servers = row.voters.iter().chain(&row.former_members).map(|id| format!("meta/{id}"));
-        let all = Vec::from_iter(servers.chain([DAEMONS[0], DAEMONS[1], HOLDERS[0]].map(str::to_owned)));
-        (0..self.draws.between(1, 4))
-            .map(|_| testimony(all[self.draws.index(all.len())].clone(), draw.near(time_ms)))
-            .collect()
+        let signers = servers.chain([DAEMONS[0], DAEMONS[1], HOLDERS[0]].map(str::to_owned));
+        let all = Vec::from_iter(signers.map(|signer| testimony(signer, draw.near(time_ms))));
+        (0..self.draws.between(1, 4)).filter_map(|_| self.draws.pick(&all).cloned()).collect()
     }
 
     /// Proposes the results of the leader's search, or all versions and uploads of the buckets with rules.
