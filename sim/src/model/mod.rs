@@ -11,6 +11,7 @@
 //! | `lifetime` | protection: undelete and full disks; S3: objects that expire |
 //! | `incidents`, `restore` | protection: the alarm, limits, the freeze and the restore |
 //! | `approvals`, `time` | protection: two persons; security: certificates and the guards of time |
+//! | `disks` | routine tasks; clusterctl: tasks |
 //! | `audit` | protection: audit |
 //!
 //! A [`Replica`] applies each command to the model and to the production state machine, and compares them. [`Draw`] makes
@@ -52,6 +53,7 @@ pub(crate) use {call, ensure, message};
 mod approvals;
 mod audit;
 mod buckets;
+mod disks;
 mod draw;
 mod incidents;
 mod lifetime;

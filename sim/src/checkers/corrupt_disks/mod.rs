@@ -12,7 +12,7 @@ use std::time::Duration;
 use codec::Crc32c;
 use env::{AlignedBuf, Batch, Disk, DiskFile, FileName, KeyRange, Kv, KvRead, Order, Priority, Read};
 use proto::ShardName;
-use simhost::disk::{Damage, DiskDevice};
+use simhost::disk::{Damage, DiskDevice, ForensicDisk};
 use simhost::kv::ScratchKv;
 use simhost::{Host, Stream};
 use store::LogDamage;
@@ -139,7 +139,7 @@ fn lose(copy: &DiskDevice, strike: impl FnOnce() -> Vec<(FileName, u64)>) -> Res
 
 /// The sequence of a record, or the last durable sequence in the header of a segment. 0 if the page is damaged.
 fn sequence_at(device: &DiskDevice, file: &FileName, offset: u64) -> u64 {
-    let Some(page) = quietly(read(device, file, offset)).flatten() else { return 0 };
+    let Some(page) = quietly(read(device.forensic(), file, offset)).flatten() else { return 0 };
     let mut sealed = page.clone();
     seal(&mut sealed);
     page[SEQUENCE].try_into().ok().filter(|_| sealed == page).map_or(0, u64::from_le_bytes)
@@ -186,7 +186,7 @@ async fn check_idle_end(cluster: &Cluster, draws: &Stream) -> Result<(), String>
 fn forge(copy: &DiskDevice, disk: &Surveyed, draws: &Stream) -> Result<(), String> {
     for _ in 0..draws.between(1, BLOWS_MAX) {
         let Some((file, page)) = target(copy, disk, draws) else { continue };
-        let Some(before) = quietly(read(copy, &file, page)).flatten() else { continue };
+        let Some(before) = quietly(read(copy.forensic(), &file, page)).flatten() else { continue };
         let mut after = before.clone();
         let at = if draws.chance(200_000) { 8 } else { draws.index(FIELDS) };
         let value = draws.pick(&[0, 1, 2, 0x7f, 0xff]).copied().unwrap_or_default();
@@ -257,9 +257,10 @@ fn target(copy: &DiskDevice, disk: &Surveyed, draws: &Stream) -> Option<(FileNam
     Some((file, page))
 }
 
-async fn read(copy: &DiskDevice, file: &FileName, offset: u64) -> Option<Vec<u8>> {
+/// Reads one page.
+pub(super) async fn read(disk: ForensicDisk, file: &FileName, offset: u64) -> Option<Vec<u8>> {
     let batch = vec![Read { offset, buf: AlignedBuf::zeroed(PAGE) }];
-    let page = copy.forensic().open(file).await.ok()?.read(batch, Priority::Scrub).await.pop()?.ok()?;
+    let page = disk.open(file).await.ok()?.read(batch, Priority::Scrub).await.pop()?.ok()?;
     Some(page.as_slice().to_vec()).filter(|page| page.len() == PAGE)
 }
 

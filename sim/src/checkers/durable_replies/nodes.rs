@@ -13,6 +13,7 @@ use store::StoreError;
 use store::offline::{OfflineReader, RecordPlace, known_to, open, open_with, places, shards_in};
 
 use super::Rule;
+use crate::checkers::corrupt_disks::read;
 use crate::world::cluster::index_of;
 use crate::world::logs::quietly;
 
@@ -98,7 +99,7 @@ pub(super) fn not_ahead(host: &Host, store: &str) -> Rule {
     };
     let Some(index) = host.kvs().forensic(store) else { return Ok(()) };
     let Some((file, end)) = known_to(&index).map_err(unreadable)? else { return Ok(()) };
-    if disk.is_durable_to(&file, end) || !disk.has(&file) {
+    if is_durable_to(&disk, &file, end) || !disk.has(&file) {
         return Ok(());
     }
     Err(format!("has an index that knows {}/{file} up to {end}, which is not durable so far", disk.path()))
@@ -150,10 +151,25 @@ pub(super) fn disk(disk: &DiskDevice) -> Rule {
 /// After a power loss, the segment exists up to the end of the record. A missing file belongs to a disk that was replaced.
 fn survives(disk: &DiskDevice, place: &RecordPlace) -> Rule {
     let RecordPlace { file, offset, bytes, .. } = place;
-    if disk.is_durable_to(file, offset.saturating_add(*bytes)) || !disk.has(file) {
+    if is_durable_to(disk, file, offset.saturating_add(*bytes)) || !disk.has(file) {
         return Ok(());
     }
     Err(format!("{}/{file} is not durable up to the record's end at {}", disk.path(), offset + bytes))
+}
+
+/// Whether a segment is durable before `end`. The node may be writing its header again to confirm the end of the log. That keeps
+/// the incarnation, so the records are valid with either header.
+fn is_durable_to(disk: &DiskDevice, file: &FileName, end: u64) -> bool {
+    if disk.is_durable_to(file, end) {
+        return true;
+    }
+    let pages = |offset| {
+        [disk.durable(), disk.forensic()].map(|it| quietly(read(it, file, offset)).flatten().map(Bytes::from))
+    };
+    let [old, new] = pages(0);
+    let is_same_use = old.as_ref().and_then(incarnation) == new.as_ref().and_then(incarnation);
+    (old != new && is_same_use || disk.was_damaged())
+        && (0..end).step_by(store::HEADER_BYTES).skip(1).map(pages).all(|[old, new]| old == new)
 }
 
 /// The shards of an extent in the present index, with their places.

@@ -91,6 +91,7 @@ impl Journey<'_> {
             38 => self.use_up_allowances(),
             39 if self.draws.chance(100_000) => self.flood(),
             40..48 => self.continue_tasks(),
+            48 => self.maintain_node(),
             _ => {
                 let tasks = self.replica.state.tasks.len();
                 self.send(self.draw().command(&self.mixture))?;
@@ -357,6 +358,33 @@ impl Journey<'_> {
         }
         let Some(task) = self.draw().any(self.replica.machine.tasks().active()) else { return Ok(()) };
         self.propose(Action::EndTask(message!(EndTask { id: task.id, state: wire::TaskState::Done })))
+    }
+
+    /// Drains, fails, returns and removes the disks of one node, in any order.
+    fn maintain_node(&mut self) -> Checked {
+        use wire::TaskKind::{DrainDisk, DrainNode, FailDisk, ReplaceDisk};
+        let Some(node) = self.draw().any(self.replica.machine.map().nodes().keys().copied()) else {
+            return Ok(());
+        };
+        for _ in 0..8 {
+            let (draw, machine) = (self.draw(), &self.replica.machine);
+            let Some(disk) = draw.any(machine.map().disks_of(node)) else { break };
+            let id = machine.tasks().of_disk(disk.id).map_or(0, |task| task.id);
+            let (node, disk, command_id) = (node.0, disk.id.0, draw.id());
+            self.send(draw.by_operator(match self.draws.below(10) {
+                0..3 => call!(BeginTask { kind: DrainNode, node, command_id }),
+                3..5 => call!(BeginTask {
+                    kind: draw.one_of(&[DrainDisk, FailDisk, FailDisk, ReplaceDisk]),
+                    disk,
+                    command_id
+                }),
+                5..7 => call!(SetTask { id, state: wire::TaskState::Cancelled, command_id }),
+                7 => call!(Undrain { node, command_id }),
+                8 => call!(Undrain { disk, command_id }),
+                _ => call!(ForgetNode { node, command_id }),
+            }))?;
+        }
+        Ok(())
     }
 
     /// Names any level, which must never lower that of the cluster, and begins protection.
