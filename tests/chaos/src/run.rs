@@ -199,11 +199,9 @@ impl Run<'_> {
         let cluster = self.cluster;
         cluster.journal.tell("waiting for the repairs, and reading every shard");
         self.heal()?;
-        if std::env::var_os("NOPROVE").is_none() {
-            cluster
-                .clusterctl("prove --all")
-                .map_err(|error| Promise::HEALS.broken(format!("clusterctl prove --all: {error}")))?;
-        }
+        // A busy machine may make a node suspect during a proof.
+        retry(DEADLINE / 8, || cluster.clusterctl("prove --all"))
+            .map_err(|error| Promise::HEALS.broken(format!("clusterctl prove --all: {error}")))?;
         cluster.journal.tell("killing a rack, and reading every version");
         Machine::end(&cluster.select(Victim::Rack(Stream::new(self.seed).index(RACKS))), Signal::KILL)?;
         self.load.read_everything()

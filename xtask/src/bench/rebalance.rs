@@ -74,7 +74,8 @@ pub(super) fn run(arguments: &Arguments, profile: Profile, dir: &Path) -> anyhow
     })?;
     println!("with nothing else to do: {before}");
     let window = Window::open(&cluster);
-    let beside = load.beside(|| run::output(cluster.clusterctl().args(["rebalance", "--yes"])).map(drop))?;
+    let beside = load
+        .beside(|| run::output(cluster.clusterctl().args(["rebalance", "--yes", "--no-proof"])).map(drop))?;
     let spent = window.spent(&cluster);
     println!("while a node of {} is filled: {beside}", arguments.nodes + 1);
     println!(

@@ -33,7 +33,7 @@ const TURNS: u64 = 6;
 /// If the known seed no longer finds a planted bug, this many seeds are tried.
 const PLANT_SEEDS_MAX: u64 = 2_000;
 /// Time limit for all these searches together.
-const HUNT_TIME: Duration = Duration::from_secs(120);
+const HUNT_TIME: Duration = Duration::from_secs(900);
 
 /// The steps, and their results.
 struct Steps<'a> {

@@ -62,8 +62,8 @@ fn others(bin: &Path) -> [Job; 4] {
         command.args(["--minutes", "1.5"]).args(seed);
         command
     };
-    // The simulator gets a low priority, because clusters must respond in time.
-    let mut simulator = Command::new("nice");
+    // The simulator gets a lower priority, because clusters must respond in time.
+    let mut simulator = run::words("nice -n 3");
     simulator.arg(bin.join("xtask")).args(["sim", "ci", "--program"]).arg(bin.join("cadole-sim"));
     [
         Job::new("examples in the documentation", examples),
