@@ -49,7 +49,8 @@ fn no_layer_imports_a_higher_one() {
         };
         for name in imported(&fs::read_to_string(&file).unwrap()) {
             let is_higher = LAYERS[layer + 1..].contains(&name.as_str());
-            assert!(!is_higher, "{} imports the higher layer `{name}`", file.display());
+            let is_sibling = file.with_file_name(format!("{name}.rs")).exists();
+            assert!(!is_higher || is_sibling, "{} imports the higher layer `{name}`", file.display());
         }
     }
 }

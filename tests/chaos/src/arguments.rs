@@ -29,10 +29,10 @@ pub(crate) struct Arguments {
     #[arg(long, value_parser = minutes)]
     minutes: Option<f64>,
     /// Run this many rounds of faults instead
-    #[arg(long, conflicts_with = "minutes")]
-    pub(crate) rounds: Option<usize>,
+    #[arg(long, conflicts_with = "minutes", value_parser = value_parser!(u16).range(1..))]
+    pub(crate) rounds: Option<u16>,
     /// The number of runs. Each has its own cluster and the next seed
-    #[arg(long, default_value_t = 1, value_parser = value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u64).range(1..=100_000))]
     pub(crate) runs: u64,
     /// The number of runs at a time
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..))]
@@ -115,7 +115,9 @@ impl Arguments {
             Some(CURRENT) => Ok(None),
             Some(name) => match folders.iter().find(|folder| folder.ends_with(name)) {
                 Some(folder) => Ok(Some(folder.clone())),
-                None => bail!("--from {name}: --released names no such version, but only {folders:?}"),
+                None => bail!(
+                    "--from {name}: there is no such folder: name the directory of the released versions with --released"
+                ),
             },
             None if self.only.is_empty() && self.command.is_empty() => {
                 Ok(folders.get(usize::try_from(seed)? % (2 * folders.len()).max(1)).cloned())
@@ -128,7 +130,9 @@ impl Arguments {
     pub(crate) fn repeat(&self, seed: u64, rounds: usize, kinds: &[Kind]) -> anyhow::Result<String> {
         let release = self.release(seed)?;
         let from = release.as_ref().and_then(|folder| folder.file_name()?.to_str()).unwrap_or(CURRENT);
-        let mut line = format!("cargo xtask chaos --seed {seed} --rounds {rounds} --from {}", quoted(from));
+        let is_xtask = std::env::var("CARGO_PKG_NAME").is_ok_and(|name| name == "xtask");
+        let (program, rounds) = (if is_xtask { "cargo xtask chaos" } else { "cadole-chaos" }, rounds.max(1));
+        let mut line = format!("{program} --seed {seed} --rounds {rounds} --from {}", quoted(from));
         let (made, omitted): (Vec<Kind>, _) =
             Kind::value_variants().iter().partition(|kind| kinds.contains(kind));
         if !self.only.is_empty() {
@@ -168,8 +172,8 @@ mod tests {
     fn the_command_repeats_the_run() {
         let typed = Arguments::parse_from(["chaos", "--without", "kill", "--", "echo", "it's $HOME", ""]);
         assert_eq!(
-            typed.repeat(7, 2, &typed.kinds()).unwrap(),
-            r"cargo xtask chaos --seed 7 --rounds 2 --from current --without kill,restore -- echo 'it'\''s $HOME' ''"
+            typed.repeat(7, 2, &typed.kinds()).unwrap().split_once("chaos ").unwrap().1,
+            r"--seed 7 --rounds 2 --from current --without kill,restore -- echo 'it'\''s $HOME' ''"
         );
     }
 

@@ -88,6 +88,7 @@ pub(crate) fn run(arguments: &Arguments, seed: u64, abilities: Abilities) -> any
 /// Creates the empty directory of a run, and locks it against another run of the same seed.
 fn directory(parent: &Path, seed: u64) -> anyhow::Result<(PathBuf, File)> {
     let dir = std::path::absolute(parent)?.join(format!("seed-{seed}"));
+    ensure!(!dir.starts_with("/dev/shm"), "a run has its own /dev/shm: choose another directory");
     if let Ok(earlier) = File::open(&dir) {
         ensure!(earlier.try_lock().is_ok(), "another run uses {}", dir.display());
         ensure!(
@@ -154,8 +155,8 @@ impl Run<'_> {
 
     fn storm(&mut self, schedule: Schedule) -> anyhow::Result<()> {
         let (cluster, journal, start) = (self.cluster, &self.cluster.journal, Instant::now());
-        let mut command = self.start_command()?;
-        for round in schedule.take(self.arguments.rounds.unwrap_or(usize::MAX)) {
+        let mut command = None;
+        for round in schedule.take(self.arguments.rounds.map_or(usize::MAX, usize::from)) {
             thread::sleep(CALM);
             if round.needs_whole_cluster() {
                 self.heal()?;
@@ -163,12 +164,16 @@ impl Run<'_> {
             }
             let has_ended = command.as_mut().map(Child::try_wait).transpose()?.flatten().is_some();
             if has_ended
-                || start.elapsed() >= self.arguments.duration()
+                || self.rounds > 0 && start.elapsed() >= self.arguments.duration()
                 || !journal.entries().findings.is_empty()
             {
                 break;
             }
             self.rounds += 1;
+            // The command starts with the first fault, so that even a short one does not pass without any.
+            if self.rounds == 1 {
+                command = self.start_command()?;
+            }
             journal.tell(&format!("round {}", self.rounds));
             faults::run(&round, cluster, self.load)?;
             self.load.expect_service(&[]).context("after the faults")?;

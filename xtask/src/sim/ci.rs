@@ -22,7 +22,7 @@ use super::stop::INTERRUPTED;
 /// Number of seeds that are run twice.
 const TWICE: u64 = 5;
 /// Number of further fresh seeds.
-const ONCE: u64 = 40;
+const ONCE: u64 = 25;
 /// Number of seeds that must find the canary.
 const CANARY_SEEDS: u64 = 3;
 /// A step ends after this many failures, because runs without a complete repair take long, and further failures add

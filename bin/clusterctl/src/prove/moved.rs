@@ -60,6 +60,16 @@ pub(crate) struct MoveProof {
 }
 
 impl MoveProof {
+    /// Says that the requested report is not written, because no task has run.
+    pub(crate) fn skip(self) {
+        if let Some(path) = self.report {
+            output::complain(&anyhow::anyhow!(
+                "{} is not written, since no task has run; `clusterctl prove` checks all data",
+                path.display()
+            ));
+        }
+    }
+
     /// Checks the groups that have changed. Adds the result to the task's `json`, and returns it as lines to append.
     ///
     /// The cluster does not record the moves of a task. So unless this command has begun the task (`is_new`), the proof covers

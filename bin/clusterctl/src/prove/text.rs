@@ -25,13 +25,15 @@ pub(super) fn of(report: &Report) -> String {
         ("cluster", format!("{}, from {began} to {ended}", report.cluster)),
         ("looked up", format!("every shard of {scope}: {extents}, {}", size(counts.bytes))),
         (
-            "read back",
-            format!("{} of {stripes}, {} with parity", counts.stripes_sampled, size(counts.bytes_read)),
+            "sampled",
+            format!("{} of {stripes}, {} read with parity", counts.stripes_sampled, size(counts.bytes_read)),
         ),
         ("left out", "objects of up to 4 KiB, which lie in the metadata".to_owned()),
         ("confidence", confidence(report)),
     ]);
-    if let Some(Tolerated { disks, nodes, racks }) = report.tolerates {
+    if let Some(Tolerated { disks, nodes, racks }) =
+        report.tolerates.filter(|_| counts.extents_unreadable == 0)
+    {
         let [disks, nodes, racks] = [(disks, "disk"), (nodes, "node"), (racks, "rack")]
             .map(|(number, noun)| count(number.into(), noun));
         lines.push(("tolerates", format!("the loss of {disks}, {nodes} or {racks}")));
@@ -48,6 +50,9 @@ pub(super) fn of(report: &Report) -> String {
 fn confidence(report: &Report) -> String {
     match (report.confidence, report.counts.stripes_failed) {
         (Some(Confidence { percent: 100, .. }), _) => "every byte of these shards was read".to_owned(),
+        (Some(Confidence { faulty_ppm_max: 1_000_000.., .. }), _) => {
+            "none: the sample is too small".to_owned()
+        }
         (Some(Confidence { percent, faulty_ppm_max: ppm }), _) => format!(
             "{percent} % that at most {}.{:04} % of the stripes have a damaged or wrong shard",
             ppm / 10_000,

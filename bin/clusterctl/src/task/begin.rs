@@ -12,7 +12,7 @@ use super::{Deletion, TaskOptions, to_json, unit, what};
 use crate::Session;
 use crate::output::{Format, count, duration, note, size};
 use crate::protect::approval;
-use crate::prove::moved::MoveOptions;
+use crate::prove::moved::{MoveOptions, MoveProof};
 use crate::question::ask;
 
 /// Drains the disks of a node.
@@ -128,7 +128,10 @@ async fn run(
     let cluster = session.connect().await?;
     let admin = cluster.admin();
     let (proof, options) = (options.prepare(&admin).await?, &options.task);
-    let Some((plan, task)) = begin_or_find(session, &admin, begin, options).await? else { return Ok(()) };
+    let Some((plan, task)) = begin_or_find(session, &admin, begin, options).await? else {
+        proof.into_iter().for_each(MoveProof::skip);
+        return Ok(());
+    };
     let ended = if options.no_wait { task } else { watch(session, &admin, task.id).await? };
     let mut json = json!({ "plan": plan.as_ref().map(plan_json), "task": to_json(&ended, None) });
     let proof = match proof {

@@ -18,7 +18,7 @@ use super::to_json;
 use super::watch::watch;
 use crate::Session;
 use crate::output::{count, health};
-use crate::prove::moved::MoveOptions;
+use crate::prove::moved::{MoveOptions, MoveProof};
 
 /// The interval between two checks.
 const POLL: Duration = Duration::from_secs(1);
@@ -45,6 +45,7 @@ pub(crate) async fn replace(
         let kind = TaskKind::ReplaceDisk.into();
         let begin = wire::BeginTask { kind, disk: disk.0, to_disk, ..Default::default() };
         let Some((plan, begun)) = begin_or_find(session, &admin, begin, options).await? else {
+            proof.into_iter().for_each(MoveProof::skip);
             return Ok(());
         };
         is_new = plan.is_some();
