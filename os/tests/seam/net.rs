@@ -18,6 +18,9 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 
+/// The system chooses a free UDP port. On 127.0.0.1, a connection of another test may have the TCP port of the same number.
+const ANY_PORT: &str = "127.0.0.4:0";
+
 /// The contract, over IPv4 and IPv6, with a listener that offers TCP and with one that does not.
 #[tokio::test(flavor = "multi_thread")]
 async fn contract() {
@@ -46,7 +49,7 @@ struct Server {
 impl Server {
     async fn start(trust: &Trust) -> Self {
         let host = trust.host("node/3");
-        let listener = host.net().listen("127.0.0.1:0").await.unwrap();
+        let listener = host.net().listen(ANY_PORT).await.unwrap();
         let address = listener.address().parse().unwrap();
         Self { _host: host, listener, address }
     }
@@ -172,7 +175,7 @@ async fn garbage_does_no_harm() {
 async fn listening_ends_with_the_host() {
     let trust = Trust::new();
     let host = trust.host("node/3");
-    let mut listener = host.net().listen("127.0.0.1:0").await.unwrap();
+    let mut listener = host.net().listen(ANY_PORT).await.unwrap();
     let address = listener.address();
     let taken = trust.host("node/4").net().listen(&address).await;
     assert!(matches!(taken, Err(NetError::CannotListen { .. })));
@@ -217,7 +220,7 @@ async fn tcp_needs_both_sides() {
         let (server, client) = (trust.host("node/3"), trust.host("meta/1"));
         server.net().use_tcp(listens);
         client.net().use_tcp(connects);
-        let listener = server.net().listen("127.0.0.1:0").await.unwrap();
+        let listener = server.net().listen(ANY_PORT).await.unwrap();
         // On a busy machine, QUIC may win a race.
         let mut used_tcp = false;
         for _ in 0..10 {

@@ -130,7 +130,7 @@ impl Machine {
         *lock(&self.programs) = programs.to_owned();
     }
 
-    /// Sets the error of the wall clock. A running daemon sees it within a second.
+    /// Sets the error of the wall clock.
     pub(crate) fn set_clock(&self, offset_s: i64) -> anyhow::Result<()> {
         fs::write(self.home.join("clock.new"), format!("{offset_s:+}\n"))?;
         Ok(fs::rename(self.home.join("clock.new"), self.home.join("clock"))?)

@@ -11,6 +11,8 @@ use crate::cluster::{Machine, Role, VALIDITY, Volume};
 use crate::schedule::{DISKS, Kind, Victim};
 
 const DAY_S: u64 = 24 * 3600;
+/// A daemon sees a change of its clock within this time.
+const CLOCK_CACHE: Duration = Duration::from_secs(3);
 /// The validity of a certificate that is about to expire.
 const SHORT_VALIDITY: Duration = Duration::from_secs(3);
 
@@ -115,12 +117,14 @@ impl Injection<'_> {
         self.each(|machine| machine.set_clock(offset_s))?;
         self.last()?;
         self.each(|machine| machine.set_clock(0))?;
+        thread::sleep(CLOCK_CACHE);
+        let _claims = self.claim();
         // The manual asks for this restart after a correction of more than a day.
         if size_s > DAY_S && self.victim()?.role == Role::Meta {
-            let _claims = self.claim();
-            self.victim()?.restart(|| Ok(()))?;
+            return self.victim()?.restart(|| Ok(()));
         }
-        Ok(())
+        // Under a wrong clock, a daemon may have refused a new certificate. It would try again only after an hour.
+        self.each(|machine| machine.signal(Signal::HUP))
     }
 
     pub(super) fn expire(&self) -> anyhow::Result<()> {
