@@ -16,7 +16,7 @@ use crate::tenant::Tenant;
 /// A cluster that has answered. All clones share the connections and the knowledge about slow and failed
 /// places.
 pub struct Cluster<E: Env> {
-    session: Arc<Session<E>>,
+    pub(crate) session: Arc<Session<E>>,
 }
 
 impl<E: Env> Clone for Cluster<E> {

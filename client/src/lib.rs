@@ -64,6 +64,8 @@
 mod admin;
 mod bucket;
 mod cluster;
+#[doc(hidden)]
+pub mod copying;
 mod error;
 mod get;
 mod group;

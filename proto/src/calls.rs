@@ -43,6 +43,8 @@ pub enum Access {
     Operator,
     Node,
     Meta,
+    Reader,
+    Importer,
 }
 
 impl Access {
@@ -56,6 +58,8 @@ impl Access {
             Identity::Operator(_) => Self::Operator,
             Identity::Node(_) => Self::Node,
             Identity::Meta(_) => Self::Meta,
+            Identity::Reader(_) => Self::Reader,
+            Identity::Importer(_) => Self::Importer,
         }
     }
 }
@@ -148,20 +152,20 @@ macro_rules! calls {
 // The columns are: request, reply, name, the service that
 // answers, the field with the tenant or node in whose name the call is made, and the roles that may send the call.
 with_commands!({
-    WriteShard -> WriteShardReply, "write-shard", Shard, nobody, [Writer, Tenant, Gateway, Operator];
+    WriteShard -> WriteShardReply, "write-shard", Shard, nobody, [Writer, Tenant, Gateway, Operator, Importer];
     // The timer of drills reads objects with the certificate of a metadata server.
-    ReadShard -> ReadShardReply, "read-shard", Shard, nobody, [Writer, Tenant, Gateway, Operator, Node, Meta];
+    ReadShard -> ReadShardReply, "read-shard", Shard, nobody, [Writer, Tenant, Gateway, Operator, Node, Meta, Reader];
     ListOrphans -> ListOrphansReply, "list-orphans", Shard, nobody, [Operator];
     ListShards -> ListShardsReply, "list-shards", Shard, nobody, [Meta, Node, Operator];
     NodeInfo -> NodeInfoReply, "node-info", Shard, nobody, [Viewer, Meta, Node, Operator];
     DoubtShard -> DoubtShardReply, "doubt-shard", Shard, nobody, [Node];
 
-    ClusterInfo -> ClusterInfoReply, "cluster-info", Meta, nobody, [Viewer, Writer, Tenant, Gateway, Operator, Node, Meta];
-    OpenPut -> OpenPutReply, "open-put", Meta, tenant, [Writer, Tenant, Gateway, Operator];
-    GetObject -> GetObjectReply, "get-object", Meta, tenant, [Writer, Tenant, Gateway, Operator, Meta];
+    ClusterInfo -> ClusterInfoReply, "cluster-info", Meta, nobody, [Viewer, Writer, Tenant, Gateway, Operator, Node, Meta, Reader, Importer];
+    OpenPut -> OpenPutReply, "open-put", Meta, tenant, [Writer, Tenant, Gateway, Operator, Importer];
+    GetObject -> GetObjectReply, "get-object", Meta, tenant, [Writer, Tenant, Gateway, Operator, Meta, Reader];
     ListObjects -> ListObjectsReply, "list-objects", Meta, tenant, [Writer, Tenant, Gateway, Operator];
     ListBuckets -> ListBucketsReply, "list-buckets", Meta, tenant, [Writer, Tenant, Gateway, Operator];
-    GetPlacement -> GetPlacementReply, "get-placement", Meta, nobody, [Writer, Tenant, Gateway, Operator, Node];
+    GetPlacement -> GetPlacementReply, "get-placement", Meta, nobody, [Writer, Tenant, Gateway, Operator, Node, Importer];
     GetAccessKey -> GetAccessKeyReply, "get-access-key", Meta, nobody, [Gateway];
     GetCorsRules -> GetCorsRulesReply, "get-cors-rules", Meta, nobody, [Gateway];
     ListUploads -> ListUploadsReply, "list-uploads", Meta, tenant, [Tenant, Gateway, Operator];
@@ -200,6 +204,15 @@ with_commands!({
     ReadBackup -> ReadBackupReply, "read-backup", Meta, nobody, [Operator, Meta];
     WhatIf -> WhatIfReply, "what-if", Meta, nobody, [Viewer, Operator];
 
+    ListCollections -> ListCollectionsReply, "list-collections", Meta, nobody, [Reader, Operator];
+    ListRows -> ListRowsReply, "list-rows", Meta, nobody, [Reader, Importer, Operator];
+    ReadChanges -> ReadChangesReply, "read-changes", Meta, nobody, [Reader];
+    LocateRows -> LocateRowsReply, "locate-rows", Meta, nobody, [Reader, Operator];
+    GetVault -> GetVaultReply, "get-vault", Meta, nobody, [Viewer, Reader, Importer, Operator];
+    ListPoints -> ListPointsReply, "list-points", Meta, nobody, [Viewer, Reader, Operator];
+    FindMissing -> FindMissingReply, "find-missing", Meta, nobody, [Importer];
+    GetStaged -> GetStagedReply, "get-staged", Meta, nobody, [Importer, Operator];
+
     RaftVote -> RaftVoteReply, "raft-vote", Meta, nobody, [Meta];
     RaftAppend -> RaftAppendReply, "raft-append", Meta, nobody, [Meta];
     RaftSnapshot -> RaftSnapshotReply, "raft-snapshot", Meta, nobody, [Meta];
@@ -212,7 +225,7 @@ with_commands!({
 
 /// The options of calls that fewer roles may use than the call itself, with these roles.
 fn restriction(call: &Call) -> Option<(&'static str, &'static [Access])> {
-    use Access::{Gateway, Operator, Tenant};
+    use Access::{Gateway, Importer, Operator, Reader, Tenant, Writer};
     use wire::precondition::Condition::IfVersion;
     match call {
         Call::DeleteObject(wire::DeleteObject { bypass: true, .. })
@@ -223,6 +236,21 @@ fn restriction(call: &Call) -> Option<(&'static str, &'static [Access])> {
         Call::SetBucketLock(set) if set.longest_retention_ms.is_some() => {
             Some(("setting the longest retention", &[Operator]))
         }
+        Call::GetObject(get) if get.row.is_some() => {
+            Some(("reading deleted versions and copies", &[Reader, Operator]))
+        }
+        Call::OpenPut(open) if open.is_restore && !open.for_vault => {
+            Some(("restoring from a vault", &[Operator]))
+        }
+        Call::ListRows(list) if list.point == 0 => {
+            Some(("listing the cluster's own rows", &[Reader, Operator]))
+        }
+        Call::OpenPut(wire::OpenPut { for_vault, .. })
+        | Call::StagePiece(wire::StagePiece { for_vault, .. }) => Some(if *for_vault {
+            ("writing a copy", &[Importer])
+        } else {
+            ("writing to a bucket", &[Writer, Tenant, Gateway, Operator])
+        }),
         Call::NoteCalls(note) if !note.alarm.is_empty() => Some(("raising an alarm", &[Access::Meta])),
         Call::CommitObject(wire::CommitObject { precondition: Some(asked), .. })
         | Call::CompleteUpload(wire::CompleteUpload { precondition: Some(asked), .. })

@@ -83,6 +83,10 @@ impl Change {
             | Self::ReleaseTimeMs(_)
             | Self::RevokeHolder(_)
             | Self::SetTimeBackMs(_)
+            | Self::Follow(_)
+            | Self::TakeOver(_)
+            | Self::AcceptChanges(_)
+            | Self::ForgetVault(_)
             | Self::Revoke(_) => return None,
         })
     }
@@ -95,6 +99,9 @@ impl Change {
             | Self::OnFullDisks(_)
             | Self::PurgeDeleted(_)
             | Self::Restore(_) => Level::RECOVERY,
+            Self::Follow(_) | Self::TakeOver(_) | Self::AcceptChanges(_) | Self::ForgetVault(_) => {
+                Level::VAULT
+            }
             _ => Level::PROTECTION,
         }
     }
@@ -180,6 +187,12 @@ impl fmt::Display for Change {
                 Timestamp::from_millis(*until_ms)
             ),
             Self::Restore(restore) => write!(f, "restore {restore}"),
+            Self::Follow(follow) => follow.fmt(f),
+            Self::TakeOver(take_over) => take_over.fmt(f),
+            Self::AcceptChanges(accept) => accept.fmt(f),
+            Self::ForgetVault(name) => {
+                write!(f, "stop watching the recovery points of vault {}", quoted(name))
+            }
         }
     }
 }

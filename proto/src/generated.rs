@@ -1333,6 +1333,395 @@ impl PowerSource {
         }
     }
 }
+/// A set of rows with its own recovery points: a bucket, the settings and access keys of a tenant (`bucket` is empty), or the
+/// audit log (both names are empty).
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Collection {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub bucket: ::prost::alloc::string::String,
+}
+/// Rows are sorted by key, then by falling version, then by falling point.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RowName {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// 0 for a record: settings (under the empty key), an access key, or a record of the audit log.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// In a vault, the point with which the row arrived. 0 for a row of a cluster's own buckets.
+    #[prost(uint64, tag = "3")]
+    pub point: u64,
+}
+/// Describes all rows of a collection.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Summary {
+    /// The sum of the SHA-256 of the rows; empty if there are none.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub digest: ::prost::bytes::Bytes,
+    /// These two count no records.
+    #[prost(uint64, tag = "2")]
+    pub versions: u64,
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+}
+/// Identifies one history of changes. A restore of the metadata begins another one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Lineage {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub cluster_id: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub restoration: ::core::option::Option<Restoration>,
+}
+/// A part of a bucket's row, while a vault follows the cluster.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Feed {
+    /// The number of the bucket's last row in the table `feed`.
+    #[prost(uint64, tag = "1")]
+    pub position: u64,
+    /// The digest of all versions, or of those up to `summed_to` until `is_summed` is set.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub digest: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "3")]
+    pub summed_to: ::core::option::Option<RowName>,
+    #[prost(bool, tag = "4")]
+    pub is_summed: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SourceRow {
+    /// By the name in the vault's certificate.
+    #[prost(btree_map = "string, message", tag = "1")]
+    pub vaults: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        VaultReport,
+    >,
+    /// The feed is written and dropped in periods of twelve hours.
+    #[prost(uint64, tag = "2")]
+    pub period: u64,
+    #[prost(uint64, tag = "3")]
+    pub period_began_ms: u64,
+    /// The rows before this period are dropped, and so are those up to this key.
+    #[prost(uint64, tag = "4")]
+    pub oldest_period: u64,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub dropped_to: ::prost::bytes::Bytes,
+}
+/// The recovery points of a vault, in the cluster time of the source.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VaultReport {
+    /// The recovery point of all buckets that existed at this time, and are not in `behind`.
+    #[prost(uint64, tag = "1")]
+    pub time_ms: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub behind: ::prost::alloc::vec::Vec<BucketPoint>,
+    /// The vault has no room in its list for some buckets of these tenants.
+    #[prost(string, repeated, tag = "3")]
+    pub overflowing: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The time of the vault's first report. The source sets it.
+    #[prost(uint64, tag = "4")]
+    pub since_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BucketPoint {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// Empty for the settings and access keys of the tenant.
+    #[prost(string, tag = "2")]
+    pub bucket: ::prost::alloc::string::String,
+    /// The vault has all changes before this time. 0 if the bucket has no recovery point.
+    #[prost(uint64, tag = "3")]
+    pub point_ms: u64,
+    /// Only in a status: the time since which the bucket should be copied, and the last failure of its copy.
+    #[prost(uint64, tag = "4")]
+    pub since_ms: u64,
+    #[prost(string, tag = "5")]
+    pub trouble: ::prost::alloc::string::String,
+}
+/// Makes a cluster a vault, or changes the settings of a vault.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Follow {
+    #[prost(message, optional, tag = "1")]
+    pub source: ::core::option::Option<Lineage>,
+    /// The profile with which the vault encodes all copies.
+    #[prost(string, tag = "2")]
+    pub profile: ::prost::alloc::string::String,
+    /// A point is kept for this time after the next point of its collection is complete.
+    #[prost(uint64, tag = "3")]
+    pub keep_ms: u64,
+    /// The budgets for one day, in total and for each tenant. 0 means no limit.
+    #[prost(message, optional, tag = "4")]
+    pub budget: ::core::option::Option<Quantity>,
+    #[prost(message, optional, tag = "5")]
+    pub tenant_budget: ::core::option::Option<Quantity>,
+    /// The change is refused if the cluster has tenants or copies. It then needs only one operator.
+    #[prost(bool, tag = "6")]
+    pub if_empty: bool,
+}
+/// Turns recovery points into the cluster's own buckets.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TakeOver {
+    /// Each collection gets the newest point that was complete at this time.
+    #[prost(uint64, tag = "1")]
+    pub as_of_ms: u64,
+    #[prost(bool, tag = "2")]
+    pub without_access_keys: bool,
+}
+/// Ends the alarms of a tenant's copy.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcceptChanges {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// The loss within a week that raises the next alarm; 0 turns the alarm off.
+    #[prost(uint32, optional, tag = "2")]
+    pub alarm_percent: ::core::option::Option<u32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VaultRow {
+    #[prost(enumeration = "SitePhase", tag = "1")]
+    pub phase: i32,
+    #[prost(uint64, tag = "2")]
+    pub since_ms: u64,
+    #[prost(message, optional, tag = "3")]
+    pub follow: ::core::option::Option<Follow>,
+    #[prost(message, optional, tag = "4")]
+    pub take_over: ::core::option::Option<TakeOver>,
+    /// The progress of the last conversion or take-over.
+    #[prost(message, optional, tag = "5")]
+    pub walk: ::core::option::Option<Walk>,
+    #[prost(message, optional, tag = "6")]
+    pub spent: ::core::option::Option<Spending>,
+    #[prost(uint64, tag = "7")]
+    pub highest_version: u64,
+    /// The last report of the puller.
+    #[prost(uint64, tag = "8")]
+    pub pulled_ms: u64,
+    #[prost(message, optional, tag = "9")]
+    pub pull: ::core::option::Option<PullState>,
+    /// The time at which a drill last passed; 0 for never.
+    #[prost(uint64, tag = "10")]
+    pub drill_ms: u64,
+    /// No row of the table `arrivals` is older; 0 if it has no rows.
+    #[prost(uint64, tag = "11")]
+    pub oldest_arrival_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Walk {
+    #[prost(message, optional, tag = "1")]
+    pub collection: ::core::option::Option<Collection>,
+    #[prost(message, optional, tag = "2")]
+    pub after: ::core::option::Option<RowName>,
+    /// The key and the time of the last version that was taken over. It has replaced the next version of this key.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub newer_key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "4")]
+    pub newer_ms: u64,
+    #[prost(uint64, tag = "5")]
+    pub versions_done: u64,
+    #[prost(uint64, tag = "6")]
+    pub versions_total: u64,
+    /// Versions whose number belongs to a deleted version with other content. They stay in their recovery point.
+    #[prost(uint64, tag = "7")]
+    pub versions_skipped: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PullState {
+    /// The reason for which the source cannot be read.
+    #[prost(string, tag = "1")]
+    pub trouble: ::prost::alloc::string::String,
+    /// The source has this lineage instead of the followed one, so the puller pauses.
+    #[prost(message, optional, tag = "2")]
+    pub other_source: ::core::option::Option<Lineage>,
+    /// As in `VaultReport`.
+    #[prost(string, repeated, tag = "3")]
+    pub overflowing: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The recent speed of the copy.
+    #[prost(uint64, tag = "4")]
+    pub bytes_per_s: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Spending {
+    /// Days of cluster time since 1970.
+    #[prost(uint64, tag = "1")]
+    pub day: u64,
+    #[prost(message, optional, tag = "2")]
+    pub quantity: ::core::option::Option<Quantity>,
+}
+/// The budget and the alarms of one tenant. An alarm keeps all its points from being purged.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TenantCopy {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub spent: ::core::option::Option<Spending>,
+    /// One entry for each of the last seven days with a loss.
+    #[prost(message, repeated, tag = "3")]
+    pub losses: ::prost::alloc::vec::Vec<LossDay>,
+    #[prost(uint32, optional, tag = "4")]
+    pub alarm_percent: ::core::option::Option<u32>,
+    /// The times at which the alarms began; 0 for no alarm.
+    #[prost(uint64, tag = "5")]
+    pub mass_change_ms: u64,
+    #[prost(uint64, tag = "6")]
+    pub conflict_ms: u64,
+    /// Describes the first conflict.
+    #[prost(string, tag = "7")]
+    pub conflict: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LossDay {
+    #[prost(uint64, tag = "1")]
+    pub day: u64,
+    /// The losses of this day and all later ones.
+    #[prost(message, optional, tag = "2")]
+    pub lost: ::core::option::Option<Quantity>,
+    /// The size of the tenant's newest points before the day's first loss.
+    #[prost(message, optional, tag = "3")]
+    pub stored: ::core::option::Option<Quantity>,
+}
+/// A recovery point. The points of a collection are numbered from 1.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Point {
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// The point has all changes that the source had made before this time. Both times are those of the vault.
+    #[prost(uint64, tag = "2")]
+    pub time_ms: u64,
+    /// The source has had no influence on the point since this time.
+    #[prost(uint64, tag = "3")]
+    pub completed_ms: u64,
+    #[prost(message, optional, tag = "4")]
+    pub summary: ::core::option::Option<Summary>,
+    /// The point is no state of the source. A take-over keeps an unfinished copy like this, and ends with an empty point.
+    #[prost(bool, tag = "5")]
+    pub is_unproven: bool,
+}
+/// The copy of one collection. Changes go to the open point, which follows the newest one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyHead {
+    #[prost(message, optional, tag = "1")]
+    pub collection: ::core::option::Option<Collection>,
+    #[prost(uint64, tag = "2")]
+    pub since_ms: u64,
+    #[prost(message, optional, tag = "3")]
+    pub newest: ::core::option::Option<Point>,
+    #[prost(message, optional, tag = "4")]
+    pub open: ::core::option::Option<Summary>,
+    /// Absent until the puller has compared rows.
+    #[prost(message, optional, tag = "5")]
+    pub bookmark: ::core::option::Option<Bookmark>,
+    /// Absent if the puller's last look found no change.
+    #[prost(message, optional, tag = "6")]
+    pub lag: ::core::option::Option<Lag>,
+    /// The points up to this number have expired.
+    #[prost(uint64, tag = "7")]
+    pub expired: u64,
+    /// The retention of the oldest point counts from this time.
+    #[prost(uint64, tag = "8")]
+    pub replaced_ms: u64,
+    /// Unless this key of `departures` is empty, the rows behind it are being purged.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub purged_to: ::prost::bytes::Bytes,
+    /// The earliest end of a lock that keeps a row beyond its points; 0 for none.
+    #[prost(uint64, tag = "10")]
+    pub locked_until_ms: u64,
+}
+/// The place at which the puller continues. It is only a hint, since digests decide whether a point is complete.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Bookmark {
+    /// A position in the source's feed.
+    #[prost(uint64, tag = "1")]
+    pub position: u64,
+    /// While this is set, the rows behind it still have to be compared.
+    #[prost(message, optional, tag = "2")]
+    pub compared_to: ::core::option::Option<RowName>,
+}
+/// The puller's last look at a collection that has changed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Lag {
+    #[prost(message, optional, tag = "1")]
+    pub collection: ::core::option::Option<Collection>,
+    #[prost(message, optional, tag = "2")]
+    pub source: ::core::option::Option<Quantity>,
+    /// The position of the source's feed.
+    #[prost(uint64, tag = "3")]
+    pub position: u64,
+    #[prost(string, tag = "4")]
+    pub trouble: ::prost::alloc::string::String,
+}
+/// The points that have a row of the table `copies`: from `arrived` up to, but not including, `left`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Stay {
+    #[prost(uint64, tag = "1")]
+    pub arrived: u64,
+    /// 0 while the open point has the row.
+    #[prost(uint64, tag = "2")]
+    pub left: u64,
+    /// A retention in COMPLIANCE mode keeps the row until this time.
+    #[prost(uint64, tag = "3")]
+    pub locked_until_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SitesStatus {
+    /// Absent unless this cluster is or was a vault.
+    #[prost(message, optional, tag = "1")]
+    pub vault: ::core::option::Option<VaultRow>,
+    /// The first `limits::COPY_NOTICES_MAX` tenants with an alarm.
+    #[prost(message, repeated, tag = "2")]
+    pub alarms: ::prost::alloc::vec::Vec<TenantCopy>,
+    /// The copy in this cluster while it follows a source, or the copies in the vaults that follow this cluster.
+    #[prost(message, repeated, tag = "3")]
+    pub copies: ::prost::alloc::vec::Vec<CopyStatus>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CopyStatus {
+    /// The name in the vault's certificate; empty for this cluster.
+    #[prost(string, tag = "1")]
+    pub vault: ::prost::alloc::string::String,
+    /// The time of the puller's last report; 0 for never.
+    #[prost(uint64, tag = "2")]
+    pub reported_ms: u64,
+    /// The `limits::COPY_NOTICES_MAX` oldest points, the oldest first.
+    #[prost(message, repeated, tag = "3")]
+    pub points: ::prost::alloc::vec::Vec<BucketPoint>,
+    /// The number of all buckets.
+    #[prost(uint64, tag = "4")]
+    pub buckets: u64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SitePhase {
+    /// The cluster serves its own tenants.
+    Serving = 0,
+    /// The cluster turns its own buckets into recovery points, in order to become a vault.
+    Converting = 1,
+    Following = 2,
+    TakingOver = 3,
+}
+impl SitePhase {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Serving => "SITE_PHASE_SERVING",
+            Self::Converting => "SITE_PHASE_CONVERTING",
+            Self::Following => "SITE_PHASE_FOLLOWING",
+            Self::TakingOver => "SITE_PHASE_TAKING_OVER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SITE_PHASE_SERVING" => Some(Self::Serving),
+            "SITE_PHASE_CONVERTING" => Some(Self::Converting),
+            "SITE_PHASE_FOLLOWING" => Some(Self::Following),
+            "SITE_PHASE_TAKING_OVER" => Some(Self::TakingOver),
+            _ => None,
+        }
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterInfo {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1392,6 +1781,12 @@ pub struct OpenPut {
     pub key: ::prost::bytes::Bytes,
     #[prost(message, optional, tag = "8")]
     pub part: ::core::option::Option<PartOf>,
+    /// The bytes are a copy in a vault, which has no buckets of its own.
+    #[prost(bool, tag = "9")]
+    pub for_vault: bool,
+    /// An operator restores the bytes from a vault, so the tenant may be frozen.
+    #[prost(bool, tag = "10")]
+    pub is_restore: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OpenPutReply {
@@ -1638,6 +2033,9 @@ pub struct GetObject {
     /// Set by gateways: delete markers and encrypted objects are returned instead of an error.
     #[prost(bool, tag = "8")]
     pub markers: bool,
+    /// Instead of `version`: exactly this row, even if it is deleted, or is a copy in a vault.
+    #[prost(message, optional, tag = "9")]
+    pub row: ::core::option::Option<RowName>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetObjectReply {
@@ -2863,6 +3261,9 @@ pub struct GetStatusReply {
     /// The gateways that have called this leader within a day.
     #[prost(message, repeated, tag = "35")]
     pub gateways: ::prost::alloc::vec::Vec<GatewayStatus>,
+    /// Absent unless the cluster is, was or has a vault.
+    #[prost(message, optional, tag = "36")]
+    pub sites: ::core::option::Option<SitesStatus>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GatewayStatus {
@@ -3860,7 +4261,7 @@ pub struct ChangeRequest {
     /// Command ids within the change are empty.
     #[prost(
         oneof = "change_request::Change",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31, 32, 33, 34, 35"
     )]
     pub change: ::core::option::Option<change_request::Change>,
 }
@@ -3912,6 +4313,15 @@ pub mod change_request {
         /// Lets cluster time go back to the clocks of the metadata servers, but not further than this time.
         #[prost(uint64, tag = "31")]
         SetTimeBackMs(u64),
+        #[prost(message, tag = "32")]
+        Follow(super::Follow),
+        #[prost(message, tag = "33")]
+        TakeOver(super::TakeOver),
+        #[prost(message, tag = "34")]
+        AcceptChanges(super::AcceptChanges),
+        /// At the source: the name of a vault that no longer follows.
+        #[prost(string, tag = "35")]
+        ForgetVault(::prost::alloc::string::String),
     }
 }
 /// Revokes all certificates that were issued to an identity until a time, and their renewals.
@@ -4416,6 +4826,314 @@ pub struct RaftHandOverReply {}
 pub struct RaftJoin {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaftJoinReply {}
+/// A version or a record, without its placement. Its SHA-256 is taken of this message without `point`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CopyRow {
+    /// A record has only a key and a size here.
+    #[prost(message, optional, tag = "1")]
+    pub object: ::core::option::Option<Object>,
+    /// An encoded `BucketRecord`, `TenantRecord`, `AccessKey` or `AuditRecord`.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub record: ::prost::bytes::Bytes,
+    /// As in `RowName`.
+    #[prost(uint64, tag = "3")]
+    pub point: u64,
+}
+/// Lists the collections of a cluster that serves, by name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListCollections {
+    #[prost(message, optional, tag = "1")]
+    pub after: ::core::option::Option<Collection>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListCollectionsReply {
+    #[prost(message, repeated, tag = "1")]
+    pub collections: ::prost::alloc::vec::Vec<CollectionState>,
+    #[prost(bool, tag = "2")]
+    pub more: bool,
+    #[prost(message, optional, tag = "3")]
+    pub lineage: ::core::option::Option<Lineage>,
+    #[prost(uint32, tag = "4")]
+    pub level: u32,
+    /// The leader's clock.
+    #[prost(uint64, tag = "5")]
+    pub time_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CollectionState {
+    #[prost(message, optional, tag = "1")]
+    pub collection: ::core::option::Option<Collection>,
+    #[prost(message, optional, tag = "2")]
+    pub summary: ::core::option::Option<Summary>,
+    /// False while the digest is being computed. The audit log has no digest.
+    #[prost(bool, tag = "3")]
+    pub has_digest: bool,
+    /// The position of the collection's last change in the feed.
+    #[prost(uint64, tag = "4")]
+    pub position: u64,
+    #[prost(bool, tag = "5")]
+    pub is_frozen: bool,
+}
+/// Lists rows in their order. The pages of a cluster's own rows are no snapshot.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRows {
+    #[prost(message, optional, tag = "1")]
+    pub collection: ::core::option::Option<Collection>,
+    /// 0 for the cluster's own rows, else the number of a point, or `limits::OPEN_POINT`.
+    #[prost(uint64, tag = "2")]
+    pub point: u64,
+    #[prost(message, optional, tag = "3")]
+    pub after: ::core::option::Option<RowName>,
+    /// Instead of a point: the versions that the source has dropped or altered despite a retention in COMPLIANCE mode.
+    #[prost(bool, tag = "4")]
+    pub lost_locks: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListRowsReply {
+    /// May be empty before the last page.
+    #[prost(message, repeated, tag = "1")]
+    pub rows: ::prost::alloc::vec::Vec<CopyRow>,
+    /// Absent on the last page.
+    #[prost(message, optional, tag = "2")]
+    pub next: ::core::option::Option<RowName>,
+}
+/// Returns the present form of the rows that have changed after a position of the feed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadChanges {
+    #[prost(message, optional, tag = "1")]
+    pub collection: ::core::option::Option<Collection>,
+    #[prost(uint64, optional, tag = "2")]
+    pub after: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadChangesReply {
+    /// The feed does not reach back to the position, so the caller has to compare all rows.
+    #[prost(bool, tag = "1")]
+    pub is_gap: bool,
+    #[prost(message, repeated, tag = "2")]
+    pub rows: ::prost::alloc::vec::Vec<CopyRow>,
+    #[prost(message, repeated, tag = "3")]
+    pub removed: ::prost::alloc::vec::Vec<RowName>,
+    /// The position that this page reaches. If that is the position in `state`, the caller now knows the rows that it describes.
+    #[prost(uint64, tag = "4")]
+    pub position: u64,
+    #[prost(message, optional, tag = "5")]
+    pub state: ::core::option::Option<CollectionState>,
+    #[prost(message, optional, tag = "6")]
+    pub lineage: ::core::option::Option<Lineage>,
+}
+/// Like `GetObject` with `row`, for at most `limits::COPY_ROWS_MAX` versions.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LocateRows {
+    #[prost(message, optional, tag = "1")]
+    pub collection: ::core::option::Option<Collection>,
+    #[prost(message, repeated, tag = "2")]
+    pub rows: ::prost::alloc::vec::Vec<RowName>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LocateRowsReply {
+    /// One for each row. It is empty if the row is gone.
+    #[prost(message, repeated, tag = "1")]
+    pub objects: ::prost::alloc::vec::Vec<GetObjectReply>,
+}
+/// Returns the state of a vault, and a page of its copies.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetVault {
+    #[prost(message, optional, tag = "1")]
+    pub after: ::core::option::Option<Collection>,
+    /// Unless this is 0, each copy has the newest proven point that was complete at this time.
+    #[prost(uint64, tag = "2")]
+    pub as_of_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetVaultReply {
+    #[prost(message, optional, tag = "1")]
+    pub vault: ::core::option::Option<VaultRow>,
+    #[prost(message, repeated, tag = "2")]
+    pub copies: ::prost::alloc::vec::Vec<CollectionCopy>,
+    #[prost(bool, tag = "3")]
+    pub more: bool,
+    #[prost(uint32, tag = "4")]
+    pub level: u32,
+    /// The leader's clock.
+    #[prost(uint64, tag = "5")]
+    pub time_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CollectionCopy {
+    #[prost(message, optional, tag = "1")]
+    pub head: ::core::option::Option<CopyHead>,
+    #[prost(message, optional, tag = "2")]
+    pub point: ::core::option::Option<Point>,
+}
+/// Returns a page of the points of a collection, the newest first.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListPoints {
+    #[prost(message, optional, tag = "1")]
+    pub collection: ::core::option::Option<Collection>,
+    /// The number of the first point on the page, or a higher one.
+    #[prost(uint64, tag = "2")]
+    pub from: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListPointsReply {
+    #[prost(message, repeated, tag = "1")]
+    pub points: ::prost::alloc::vec::Vec<Point>,
+}
+/// Asks for which versions the open point lacks the bytes. It is refused as a `CopyRows` would be for a lack of budget or room.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FindMissing {
+    #[prost(message, optional, tag = "1")]
+    pub collection: ::core::option::Option<Collection>,
+    #[prost(message, repeated, tag = "2")]
+    pub rows: ::prost::alloc::vec::Vec<CopyRow>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindMissingReply {
+    #[prost(bool, repeated, tag = "1")]
+    pub lacks_bytes: ::prost::alloc::vec::Vec<bool>,
+}
+/// A row with its bytes, which are inline, in extents, or staged. It has none if only its tags or its lock have changed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Arrival {
+    #[prost(message, optional, tag = "1")]
+    pub row: ::core::option::Option<CopyRow>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub inline: ::prost::bytes::Bytes,
+    #[prost(message, repeated, tag = "3")]
+    pub extents: ::prost::alloc::vec::Vec<Extent>,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub staged: ::prost::bytes::Bytes,
+}
+/// Changes at most `limits::COPY_ROWS_MAX` different rows of an open point.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CopyRows {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub command_id: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub collection: ::core::option::Option<Collection>,
+    #[prost(message, repeated, tag = "3")]
+    pub added: ::prost::alloc::vec::Vec<Arrival>,
+    #[prost(message, repeated, tag = "4")]
+    pub removed: ::prost::alloc::vec::Vec<RowName>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyRowsReply {}
+/// Adds new versions or delete markers of different keys to one of the cluster's own buckets.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportVersions {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub command_id: ::prost::bytes::Bytes,
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "4")]
+    pub added: ::prost::alloc::vec::Vec<Arrival>,
+    /// Restored versions get the present time and the bucket's default retention, and their tenant may be frozen. Imported versions
+    /// keep their time and their lock.
+    #[prost(bool, tag = "5")]
+    pub is_restore: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportVersionsReply {}
+/// Appends to the bytes of a large version, which are kept for a week after their last piece. A piece at offset 0 first drops
+/// all earlier pieces.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StagePiece {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub command_id: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub collection: ::core::option::Option<Collection>,
+    /// 32 bytes that identify the version.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub id: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "4")]
+    pub offset: u64,
+    #[prost(message, repeated, tag = "5")]
+    pub extents: ::prost::alloc::vec::Vec<Extent>,
+    /// The CRC-32C of all bytes up to the end of this piece.
+    #[prost(fixed32, tag = "6")]
+    pub crc32c: u32,
+    /// The bytes are for an open point, and not for one of the cluster's own buckets.
+    #[prost(bool, tag = "7")]
+    pub for_vault: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StagePieceReply {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetStaged {
+    #[prost(message, optional, tag = "1")]
+    pub collection: ::core::option::Option<Collection>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetStagedReply {
+    #[prost(uint64, tag = "1")]
+    pub size: u64,
+    #[prost(fixed32, tag = "2")]
+    pub crc32c: u32,
+}
+/// Stores the puller's bookmark, and may complete the open point.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MarkCopy {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub command_id: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub collection: ::core::option::Option<Collection>,
+    #[prost(message, optional, tag = "3")]
+    pub bookmark: ::core::option::Option<Bookmark>,
+    #[prost(message, optional, tag = "4")]
+    pub completion: ::core::option::Option<Completion>,
+}
+/// It is refused with `PreconditionFailed` unless the rows of the open point have this summary.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Completion {
+    #[prost(message, optional, tag = "1")]
+    pub summary: ::core::option::Option<Summary>,
+    #[prost(message, optional, tag = "2")]
+    pub source: ::core::option::Option<Lineage>,
+    /// The vault's time before the puller asked for the summary.
+    #[prost(uint64, tag = "3")]
+    pub time_ms: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MarkCopyReply {}
+/// The puller reports a look at the source to its vault.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NotePull {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub command_id: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub state: ::core::option::Option<PullState>,
+    /// The vault's time before the look; 0 if the look has failed.
+    #[prost(uint64, tag = "3")]
+    pub time_ms: u64,
+    #[prost(message, repeated, tag = "4")]
+    pub changed: ::prost::alloc::vec::Vec<Lag>,
+    /// The sum of the digests of all other collections. If their newest points have this sum, they hold for `time_ms`, too.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub unchanged_digest: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NotePullReply {}
+/// The puller reports its recovery points to the source. The first report starts the feed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct NoteVault {
+    /// The leader takes this name from the sender's certificate.
+    #[prost(string, tag = "1")]
+    pub vault: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub report: ::core::option::Option<VaultReport>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NoteVaultReply {}
+/// Records that a drill of the vault has passed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NoteVaultDrill {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NoteVaultDrillReply {}
 /// One entry of the Raft log.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Command {
@@ -4439,7 +5157,7 @@ pub struct Command {
     pub lacks_room: bool,
     #[prost(
         oneof = "command::Action",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72"
     )]
     pub action: ::core::option::Option<command::Action>,
 }
@@ -4559,6 +5277,22 @@ pub mod command {
         BeginRestore(super::BeginRestore),
         #[prost(message, tag = "64")]
         ContinueRestore(super::ContinueRestore),
+        #[prost(message, tag = "65")]
+        CopyRows(super::CopyRows),
+        #[prost(message, tag = "66")]
+        ImportVersions(super::ImportVersions),
+        #[prost(message, tag = "67")]
+        StagePiece(super::StagePiece),
+        #[prost(message, tag = "68")]
+        MarkCopy(super::MarkCopy),
+        #[prost(message, tag = "69")]
+        NotePull(super::NotePull),
+        #[prost(message, tag = "70")]
+        NoteVault(super::NoteVault),
+        #[prost(message, tag = "71")]
+        NoteVaultDrill(super::NoteVaultDrill),
+        #[prost(message, tag = "72")]
+        TendSites(super::TendSites),
     }
 }
 /// The fields of a `Command` that every software version can decode.
@@ -4640,6 +5374,13 @@ pub struct MoveSlot {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Tick {}
+/// One step of the background work of a vault or its source: a take-over, a conversion, a digest or a purge.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TendSites {
+    /// Makes the step shorter than usual, unless it is 0.
+    #[prost(uint32, tag = "1")]
+    pub rows_max: u32,
+}
 /// The first command at level 2. Later ones have no effect.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeginProtection {
@@ -4840,6 +5581,39 @@ pub struct BucketRow {
     /// From level 3 on: the tenant has set the quota itself, so it may change it.
     #[prost(bool, tag = "16")]
     pub is_quota_of_tenant: bool,
+    #[prost(message, optional, tag = "17")]
+    pub feed: ::core::option::Option<Feed>,
+}
+/// The settings of a bucket, as a vault copies them.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BucketRecord {
+    #[prost(uint64, tag = "1")]
+    pub created_ms: u64,
+    #[prost(enumeration = "Versioning", tag = "2")]
+    pub versioning: i32,
+    #[prost(message, optional, tag = "3")]
+    pub quota: ::core::option::Option<Quota>,
+    #[prost(bool, tag = "4")]
+    pub is_quota_of_tenant: bool,
+    /// Without the sums over the bucket's versions.
+    #[prost(message, optional, tag = "5")]
+    pub lock: ::core::option::Option<BucketLock>,
+    #[prost(message, optional, tag = "6")]
+    pub settings: ::core::option::Option<BucketSettings>,
+}
+/// The settings of a tenant, as a vault copies them.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TenantRecord {
+    #[prost(uint64, tag = "1")]
+    pub created_ms: u64,
+    #[prost(message, optional, tag = "2")]
+    pub quota: ::core::option::Option<Quota>,
+    #[prost(message, optional, tag = "3")]
+    pub rate_limit: ::core::option::Option<RateLimit>,
+    #[prost(message, optional, tag = "4")]
+    pub limit: ::core::option::Option<LossLimit>,
+    #[prost(uint32, optional, tag = "5")]
+    pub alarm_percent: ::core::option::Option<u32>,
 }
 /// The progress of a bucket deletion. A task is deleting the bucket's contents, and the bucket's name is already free.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4954,6 +5728,9 @@ pub struct ObjectRow {
     /// Only in the table `deleted`: the time at which the version was deleted.
     #[prost(uint64, tag = "14")]
     pub deleted_ms: u64,
+    /// Only in the table `copies`.
+    #[prost(message, optional, tag = "15")]
+    pub stay: ::core::option::Option<Stay>,
 }
 /// The row (content, 0) has the reference count. A row (content, end) has a run of extents that ends at the byte offset `end`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5102,6 +5879,9 @@ pub struct Totals {
     /// From level 3 on: the queue `deletions` has no row before this time.
     #[prost(uint64, tag = "24")]
     pub moved_to_ms: u64,
+    /// A version is the index of its entry in the log, plus this number. A take-over raises it.
+    #[prost(uint64, tag = "25")]
+    pub version_base: u64,
 }
 /// The single row with the protection state, from level 2 on.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5357,7 +6137,7 @@ pub struct Request {
     pub access_key: ::prost::alloc::string::String,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163"
+        tags = "20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -5553,6 +6333,36 @@ pub mod request {
         NoteBackup(super::NoteBackup),
         #[prost(message, tag = "163")]
         WhatIf(super::WhatIf),
+        #[prost(message, tag = "200")]
+        ListCollections(super::ListCollections),
+        #[prost(message, tag = "201")]
+        ListRows(super::ListRows),
+        #[prost(message, tag = "202")]
+        ReadChanges(super::ReadChanges),
+        #[prost(message, tag = "203")]
+        LocateRows(super::LocateRows),
+        #[prost(message, tag = "204")]
+        GetVault(super::GetVault),
+        #[prost(message, tag = "205")]
+        ListPoints(super::ListPoints),
+        #[prost(message, tag = "206")]
+        FindMissing(super::FindMissing),
+        #[prost(message, tag = "207")]
+        GetStaged(super::GetStaged),
+        #[prost(message, tag = "208")]
+        CopyRows(super::CopyRows),
+        #[prost(message, tag = "209")]
+        ImportVersions(super::ImportVersions),
+        #[prost(message, tag = "210")]
+        StagePiece(super::StagePiece),
+        #[prost(message, tag = "211")]
+        MarkCopy(super::MarkCopy),
+        #[prost(message, tag = "212")]
+        NotePull(super::NotePull),
+        #[prost(message, tag = "213")]
+        NoteVault(super::NoteVault),
+        #[prost(message, tag = "214")]
+        NoteVaultDrill(super::NoteVaultDrill),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5568,7 +6378,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163"
+        tags = "10, 20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -5758,6 +6568,36 @@ pub mod response {
         NoteBackup(super::NoteBackupReply),
         #[prost(message, tag = "163")]
         WhatIf(super::WhatIfReply),
+        #[prost(message, tag = "200")]
+        ListCollections(super::ListCollectionsReply),
+        #[prost(message, tag = "201")]
+        ListRows(super::ListRowsReply),
+        #[prost(message, tag = "202")]
+        ReadChanges(super::ReadChangesReply),
+        #[prost(message, tag = "203")]
+        LocateRows(super::LocateRowsReply),
+        #[prost(message, tag = "204")]
+        GetVault(super::GetVaultReply),
+        #[prost(message, tag = "205")]
+        ListPoints(super::ListPointsReply),
+        #[prost(message, tag = "206")]
+        FindMissing(super::FindMissingReply),
+        #[prost(message, tag = "207")]
+        GetStaged(super::GetStagedReply),
+        #[prost(message, tag = "208")]
+        CopyRows(super::CopyRowsReply),
+        #[prost(message, tag = "209")]
+        ImportVersions(super::ImportVersionsReply),
+        #[prost(message, tag = "210")]
+        StagePiece(super::StagePieceReply),
+        #[prost(message, tag = "211")]
+        MarkCopy(super::MarkCopyReply),
+        #[prost(message, tag = "212")]
+        NotePull(super::NotePullReply),
+        #[prost(message, tag = "213")]
+        NoteVault(super::NoteVaultReply),
+        #[prost(message, tag = "214")]
+        NoteVaultDrill(super::NoteVaultDrillReply),
     }
 }
 /// The reason why a request was refused or failed. `code` is a `proto::ErrorCode`.

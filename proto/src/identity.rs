@@ -9,7 +9,7 @@ use crate::name::{GatewayName, OperatorName, TenantName};
 /// The holder of a certificate.
 ///
 /// Text form, as in the certificate's URI: `meta/1`, `node/3`, `tenant/dijon`, `writer/dijon`, `gateway/s3-1`,
-/// `operator/alice`, `viewer/monitoring`.
+/// `operator/alice`, `viewer/monitoring`, `reader/vault-1`, `importer/vault-1`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Identity {
     /// A metadata server.
@@ -26,6 +26,10 @@ pub enum Identity {
     Writer(TenantName),
     /// A person or program that watches the cluster.
     Viewer(OperatorName),
+    /// Another site, which reads the data of all tenants and changes none.
+    Reader(OperatorName),
+    /// The puller of a vault, which only adds recovery points.
+    Importer(OperatorName),
 }
 
 /// The kind of a peer on the network. Rights follow the finer [`Access`](crate::calls::Access).
@@ -35,7 +39,7 @@ pub enum Role {
     Meta,
     /// A storage node.
     Node,
-    /// A service that works for a tenant, or a gateway that works for all.
+    /// A service that works for a tenant, or a gateway or puller that works for all.
     Tenant,
     /// A person who operates the cluster.
     Operator,
@@ -54,7 +58,9 @@ impl Identity {
         match self {
             Self::Meta(_) => Role::Meta,
             Self::Node(_) => Role::Node,
-            Self::Tenant(_) | Self::Gateway(_) | Self::Writer(_) => Role::Tenant,
+            Self::Tenant(_) | Self::Gateway(_) | Self::Writer(_) | Self::Reader(_) | Self::Importer(_) => {
+                Role::Tenant
+            }
             Self::Operator(_) | Self::Viewer(_) => Role::Operator,
         }
     }
@@ -70,6 +76,8 @@ impl fmt::Display for Identity {
             Self::Operator(name) => write!(f, "operator/{name}"),
             Self::Writer(name) => write!(f, "writer/{name}"),
             Self::Viewer(name) => write!(f, "viewer/{name}"),
+            Self::Reader(name) => write!(f, "reader/{name}"),
+            Self::Importer(name) => write!(f, "importer/{name}"),
         }
     }
 }
@@ -86,9 +94,11 @@ impl std::str::FromStr for Identity {
             Some(("operator", name)) => name.parse().map(Self::Operator),
             Some(("writer", name)) => name.parse().map(Self::Writer),
             Some(("viewer", name)) => name.parse().map(Self::Viewer),
+            Some(("reader", name)) => name.parse().map(Self::Reader),
+            Some(("importer", name)) => name.parse().map(Self::Importer),
             _ => Err(InvalidInput::new(format!(
                 "{text:?} names no holder: expected meta/ID, node/ID, tenant/NAME, writer/NAME, gateway/NAME, \
-                 operator/NAME or viewer/NAME"
+                 operator/NAME, viewer/NAME, reader/NAME or importer/NAME"
             ))),
         }
     }

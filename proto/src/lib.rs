@@ -10,6 +10,8 @@ pub mod calls;
 mod change;
 pub mod checksum;
 pub mod commands;
+#[cfg(feature = "crypto")]
+pub mod digest;
 pub mod error;
 mod expiry;
 pub mod frame;
@@ -26,6 +28,7 @@ mod lock;
 pub mod name;
 mod pages;
 pub mod serial;
+mod sites;
 mod statement;
 mod task;
 pub mod text;

@@ -136,6 +136,23 @@ pub const KEY_NOTICES_MAX: usize = 100;
 /// Most access keys in one report of their last use.
 pub const KEY_USES_MAX: usize = 1_000;
 
+/// No cluster commits more entries in a millisecond. So a version that follows from the time is higher than any lost one.
+pub const VERSIONS_PER_MS_MAX: u64 = 256;
+/// In place of the number of a recovery point: the point that is being copied.
+pub const OPEN_POINT: u64 = u64::MAX;
+/// Most rows that one call copies or locates.
+pub const COPY_ROWS_MAX: usize = 128;
+/// Most collections of which a vault has copies. The names of all of them fit into one command.
+pub const COPIES_MAX: usize = 5_000;
+/// Most collections of one tenant of which a vault has copies.
+pub const TENANT_COPIES_MAX: usize = 1_000;
+/// Most recovery points of one vault, or alarms of a vault, in a status.
+pub const COPY_NOTICES_MAX: usize = 2_000;
+/// Longest description of a puller's trouble.
+pub const TROUBLE_BYTES_MAX: usize = 400;
+/// A bucket is behind when its recovery point is older than this.
+pub const VAULT_BEHIND_MS: u64 = 30 * HOUR_MS;
+
 const _: () = assert!(SHARD_BYTES_MAX.is_multiple_of(BLOCK_BYTES));
 const _: () = assert!(BLOCK_BYTES.is_multiple_of(SHARD_ALIGN_BYTES));
 const _: () = assert!(SHARD_BYTES_MIN >= BLOCK_BYTES && SHARD_BYTES_DEFAULT <= SHARD_BYTES_MAX);

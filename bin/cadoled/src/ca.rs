@@ -93,6 +93,8 @@ enum RoleName {
     Operator,
     Writer,
     Viewer,
+    Reader,
+    Importer,
 }
 
 impl Issue {
@@ -104,6 +106,8 @@ impl Issue {
             RoleName::Gateway => Identity::Gateway(self.id.parse()?),
             RoleName::Writer => Identity::Writer(self.id.parse()?),
             RoleName::Viewer => Identity::Viewer(self.id.parse()?),
+            RoleName::Reader => Identity::Reader(self.id.parse()?),
+            RoleName::Importer => Identity::Importer(self.id.parse()?),
             RoleName::Operator => Identity::Operator(self.id.parse()?),
         })
     }

@@ -28,6 +28,7 @@ use proto::{
     TenantTag, Timestamp, Version, wire,
 };
 
+use crate::copying::{Purpose, Stored};
 use crate::error::{Error, PutError, SourceError};
 use crate::group::Group;
 use crate::leases::WriteLease;
@@ -65,6 +66,7 @@ pub(crate) struct Put<'a, E: Env> {
     options: PutOptions,
     part: Option<(CommandId, u32)>,
     encryption: Bytes,
+    purpose: Purpose,
     idle: Idle,
 }
 
@@ -98,7 +100,17 @@ impl<'a, E: Env> Put<'a, E> {
         options: PutOptions,
     ) -> Self {
         let idle = Idle::new(session.limit(options.timeout));
-        Self { session, tenant, bucket, key, options, part: None, encryption: Bytes::new(), idle }
+        Self {
+            session,
+            tenant,
+            bucket,
+            key,
+            options,
+            part: None,
+            encryption: Bytes::new(),
+            purpose: Purpose::Bucket,
+            idle,
+        }
     }
 
     /// Turns the put into the put of a part of an upload.
@@ -121,6 +133,16 @@ impl<'a, E: Env> Put<'a, E> {
         let mut body = self.store(source, true).await?;
         body.facts = self.moving(async { Ok(facts.await?) }).await?;
         self.commit(body).await
+    }
+
+    /// Runs the put up to its commit.
+    pub(crate) async fn without_commit<S: Source>(
+        self,
+        purpose: Purpose,
+        source: S,
+    ) -> Result<Stored, PutError> {
+        let Body { inline, extents, size, crc32c, .. } = Self { purpose, ..self }.store(source, true).await?;
+        Ok(Stored { inline, extents, size, crc32c })
     }
 
     /// Writes all bytes of the source. A short object may use a kept lease if `may_reuse` is set.
@@ -313,6 +335,8 @@ impl<'a, E: Env> Put<'a, E> {
             avoid_disks: self.session.failed_disks(),
             key: self.key.as_bytes().clone(),
             part: self.part_of(),
+            for_vault: self.purpose == Purpose::Vault,
+            is_restore: self.purpose == Purpose::Restore,
         };
         let avoids = !call.avoid_groups.is_empty() || !call.avoid_disks.is_empty();
         let reply = match self.session.ask_within(call.clone(), self.idle.limit).await {

@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use env::{Env, Table};
-use meta::state::db::tables::{self, BUCKETS, CONTENTS, DELETED, OBJECTS, PARTS, TENANTS, UPLOADS, VERSIONS};
+use meta::state::db::tables::{
+    self, BUCKETS, CONTENTS, COPIES, DELETED, OBJECTS, PARTS, TENANTS, UPLOADS, VERSIONS,
+};
 use proto::prost::Message;
 use proto::{InvalidInput, wire};
 
@@ -15,7 +17,7 @@ use crate::report::{Finding, Owner, OwnerKind};
 use crate::{Error, Progress, Prover};
 
 /// The rows of each table are understood with those of the tables before it.
-const SEARCHED: [Table; 8] = [TENANTS, BUCKETS, CONTENTS, PARTS, UPLOADS, OBJECTS, VERSIONS, DELETED];
+const SEARCHED: [Table; 9] = [TENANTS, BUCKETS, CONTENTS, PARTS, UPLOADS, OBJECTS, VERSIONS, DELETED, COPIES];
 /// The search ends when the names outnumber the findings by this much.
 const COPIES_MAX: usize = 100_000;
 /// The end of the key of a version: a zero byte and the version.
@@ -114,11 +116,13 @@ impl Search<'_> {
     fn version(&mut self, table: Table, key: &[u8], object: &wire::ObjectRow) -> Option<()> {
         let mut affected = self.among(&object.extents);
         affected.extend(self.contents.get(&object.content[..]).into_iter().flatten());
+        let key = if table == COPIES { key.split_last_chunk::<8>()?.0 } else { key };
         let key = if table == OBJECTS { key } else { key.get(..key.len().checked_sub(VERSION_BYTES)?)? };
         for finding in affected {
-            let (bucket, key, kind) = if table == DELETED {
+            let (bucket, key, kind) = if table == DELETED || table == COPIES {
+                let kind = if table == DELETED { OwnerKind::Deleted } else { OwnerKind::Copied };
                 let mut parts = key.splitn(3, |byte| *byte == 0);
-                ((text(parts.next()?), text(parts.next()?)), parts.next()?, OwnerKind::Deleted)
+                ((text(parts.next()?), text(parts.next()?)), parts.next()?, kind)
             } else {
                 let (bucket, key) = key.split_first_chunk()?;
                 let kind = if table == OBJECTS { OwnerKind::Current } else { OwnerKind::Noncurrent };

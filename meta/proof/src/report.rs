@@ -177,6 +177,8 @@ pub enum OwnerKind {
     Noncurrent,
     /// A deleted version in its grace period.
     Deleted,
+    /// A version in the recovery points of a vault.
+    Copied,
     /// A part of an incomplete upload.
     Part,
 }

@@ -63,7 +63,9 @@ pub struct Room {
 impl Room {
     /// Looks at the reports.
     pub fn new(state: &MetaState, reports: &Reports, full_percent: u8) -> Self {
-        if state.safeguards().on_full_disks() != wire::OnFullDisks::RefuseWrites {
+        if state.safeguards().on_full_disks() != wire::OnFullDisks::RefuseWrites
+            && state.phase() != wire::SitePhase::Following
+        {
             return Self::default();
         }
         let space = |volume: &wire::Volume| {
@@ -91,6 +93,11 @@ impl Room {
     pub fn is_exceeded(&self, ledger: &wire::Ledger) -> bool {
         let (bytes, rows) = self.allowances(&ledger.tenant);
         bytes.is_some_and(|max| ledger.deleted_bytes > max) || rows.is_some_and(|max| ledger.row_bytes > max)
+    }
+
+    /// Whether the volumes of the metadata servers are past the middle between short and full.
+    pub fn is_short_of_rows(&self) -> bool {
+        self.volumes.is_some_and(|space| space.until_full < -space.until_short)
     }
 
     fn allowances(&self, tenant: &str) -> (Option<u64>, Option<u64>) {

@@ -12,6 +12,7 @@ use std::io;
 
 use env::rpc::Local;
 use env::{Batch, KeyRange, Kv, Kvs, Purpose};
+use proto::limits::VERSIONS_PER_MS_MAX;
 use proto::{ClusterId, Level, MetaId, Timestamp, wire};
 
 use super::handle::{Handle, User, corrupt, io_error};
@@ -23,9 +24,6 @@ use super::types::{CommittedLeaderId, Entry, LogId, Membership, RaftPeer, Stored
 use super::{encoding, inspect};
 use crate::raft::snapshot::transfer::known_table;
 
-/// No cluster commits more entries in a millisecond. So an index that follows from the time is higher than any lost one, and no
-/// version of an object gets the number of a lost version.
-const ENTRIES_PER_MS_MAX: u64 = 256;
 /// Entries of the log that are applied as one batch.
 const APPLY_ENTRIES: usize = 64;
 
@@ -187,7 +185,7 @@ impl<S: Kvs> Restore<S> {
         let voted = inspect::vote(&**self.root.kv())?.map(|vote| vote.leader_id.term);
         let applied = inspect::applied(&*self.kv)?.map(|applied| applied.leader_id.term);
         let term = now.as_millis().max(voted.max(applied).unwrap_or(0) + 1);
-        let index = now.as_millis().saturating_mul(ENTRIES_PER_MS_MAX).max(next_index);
+        let index = now.as_millis().saturating_mul(VERSIONS_PER_MS_MAX).max(next_index);
         let last = LogId { leader_id: CommittedLeaderId::new(term), index };
 
         let peer = |member: &wire::Member| (member.id, RaftPeer { address: member.address.clone() });

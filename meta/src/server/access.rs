@@ -76,17 +76,22 @@ impl<E: DaemonEnv> ServerState<E> {
             let rules = self.raft.replica().live().state().grant_rules();
             rules.filter(|_| holder.role() == Role::Tenant).map(|rules| GrantKey::new(&rules.key))
         };
+        let allow_reading = |reply: &mut wire::GetObjectReply| {
+            if !reply.extents.is_empty()
+                && let Some(key) = key()
+            {
+                let extents = reply.extents.iter().flat_map(|extent| ExtentId::from_wire(&extent.id));
+                reply.grants = extents.map(|extent| key.issue(holder, Scope::Read(extent), now)).collect();
+            }
+        };
         match reply {
             Reply::OpenPut(reply) => {
                 let granted = Timestamp::from_millis(reply.granted_ms);
                 reply.grant =
                     key().map(|key| key.issue(holder, Scope::Write(granted), granted)).unwrap_or_default();
             }
-            Reply::GetObject(reply) if !reply.extents.is_empty() => {
-                let Some(key) = key() else { return };
-                let extents = reply.extents.iter().flat_map(|extent| ExtentId::from_wire(&extent.id));
-                reply.grants = extents.map(|extent| key.issue(holder, Scope::Read(extent), now)).collect();
-            }
+            Reply::GetObject(reply) => allow_reading(reply),
+            Reply::LocateRows(reply) => reply.objects.iter_mut().for_each(allow_reading),
             _ => {}
         }
     }

@@ -68,18 +68,21 @@ async fn turn<E: DaemonEnv>(shared: &ServerState<E>) -> Result<Option<Duration>,
     }))
 }
 
-/// Continues the restores for the length of a round. Returns whether there are any.
+/// Continues the restores and the work for vaults for the length of a round. Returns whether there is more to do.
 ///
 /// A restore has no rate limit, since its tenant waits for it. The commands of other tenants are applied between its steps.
 async fn restore<E: DaemonEnv>(shared: &ServerState<E>) -> Result<bool, Failure> {
     let end = shared.env.clock().now().after(round_pause(&shared.options));
     loop {
-        let steps = shared.read_local(|state| state.restores(shared.options.restore_step_versions));
+        let (rows_max, wall) = (shared.options.restore_step_versions, shared.raft.wall());
+        let steps: Vec<_> = shared.read_local(|state| {
+            let tend = state.has_site_work(wall).then_some(Action::TendSites(wire::TendSites { rows_max }));
+            state.restores(rows_max).into_iter().map(Action::ContinueRestore).chain(tend).collect()
+        });
         if steps.is_empty() || shared.env.clock().now() >= end {
             return Ok(!steps.is_empty());
         }
-        for step in steps {
-            let action = Action::ContinueRestore(step);
+        for action in steps {
             shared.try_out(&action);
             if !propose(shared, action).await? {
                 return Ok(false);

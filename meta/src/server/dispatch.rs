@@ -31,6 +31,7 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::AddMember(add) => self.add_member(add, sender).await.map(Reply::AddMember),
             Call::RemoveMember(remove) => self.remove_member(remove, sender).await.map(Reply::RemoveMember),
             Call::ReportWork(_) => self.command(call, sender).await.inspect(|_| self.work_done.notify_one()),
+            Call::NoteVault(note) => self.note_vault(note, sender).await,
             proto::any_command!() => self.command(call, sender).await,
 
             Call::OpenPut(open) => self.open_put(&open).await.map(Reply::OpenPut),
@@ -92,6 +93,15 @@ impl<E: DaemonEnv> ServerState<E> {
                 confirmed.map(Reply::ConfirmDrops).map_err(failed)
             }
             Call::Witness(_) => self.attest().map(Reply::Witness),
+
+            Call::ListCollections(_)
+            | Call::ListRows(_)
+            | Call::ReadChanges(_)
+            | Call::LocateRows(_)
+            | Call::GetVault(_)
+            | Call::ListPoints(_)
+            | Call::FindMissing(_)
+            | Call::GetStaged(_) => self.read_sites(&call).await,
 
             Call::Bootstrap(bootstrap) => self.bootstrap(bootstrap).await.map(Reply::Bootstrap),
             Call::ClusterInfo(_) => Ok(Reply::ClusterInfo(self.cluster_info())),

@@ -23,6 +23,7 @@ mod observer;
 mod operations;
 mod queries;
 mod service;
+mod sites;
 mod status;
 mod tasks;
 mod upgrade;

@@ -165,9 +165,12 @@ impl<E: DaemonEnv> ServerState<E> {
 
     pub(super) async fn open_put(&self, request: &wire::OpenPut) -> Result<wire::OpenPutReply, Failure> {
         self.raft.linearize().await?;
-        self.read_local(|state| {
-            state.check_writable(&request.tenant, self.lacks_room(state, &request.tenant))
-        })?;
+        // An operator may restore the objects of a frozen tenant from a vault. The commit decides.
+        if !request.for_vault && !request.is_restore {
+            self.read_local(|state| {
+                state.check_writable(&request.tenant, self.lacks_room(state, &request.tenant))
+            })?;
+        }
         if self.read_local(|state| state.is_limited(request)) {
             let checked = self.raft.replica().read(|state, kv| quota::check_open(state, kv, request));
             checked.map_err(failed)?;

@@ -45,7 +45,8 @@ impl MetaState {
         let totals = self.totals.clone();
         let proposed = self.limit_time(Timestamp::from_millis(command.proposed_ms));
         self.totals.cluster_time_ms = self.totals.cluster_time_ms.max(proposed.as_millis());
-        let mut tx = Tx::new(kv, pending, index, self.cluster_time());
+        let version = index.saturating_add(self.totals.version_base);
+        let mut tx = Tx::new(kv, pending, version, self.cluster_time());
         (tx.caller, tx.access_key, tx.lacks_room) = (command.caller, command.access_key, command.lacks_room);
         self.keep_group_bytes(&mut tx);
         let drops = match &command.action {
@@ -58,6 +59,7 @@ impl MetaState {
             Err(Error::Storage(error)) => return Err(error),
         };
         self.drop_expired(&mut tx, drops)?;
+        self.write_feed(&mut tx)?;
         invariants::check(self, &totals, &tx)?;
         if self.totals != totals {
             tx.put(t::TOTALS, t::totals_key(), &self.totals);
@@ -137,6 +139,7 @@ impl MetaState {
     }
 
     pub(super) fn handle(&mut self, tx: &mut Tx<'_>, action: Action) -> Result<Outcome> {
+        self.check_phase(&action)?;
         self.watched(tx, action, |state, tx, action| proto::call_handler!(state, tx, action))
     }
 

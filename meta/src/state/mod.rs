@@ -20,8 +20,8 @@
 //! Queries must see the memory and the store in the same state. So the caller must not let a query run between an `apply` and the
 //! write of its batch.
 //!
-//! Commands and queries are grouped by subject: [`objects`], [`tenants`], [`cluster`], [`work`], [`tasks`], [`protect`] and
-//! [`incident`]. [`db`] has the tables below them.
+//! Commands and queries are grouped by subject: [`objects`], [`tenants`], [`cluster`], [`work`], [`tasks`], [`protect`],
+//! [`incident`] and [`sites`]. [`db`] has the tables below them.
 //!
 //! Left to others: agreeing on the order of commands, waiting, and access rights.
 
@@ -36,6 +36,7 @@ pub mod objects;
 mod parse;
 pub mod protect;
 pub mod restore;
+pub mod sites;
 pub mod tasks;
 pub mod tenants;
 pub mod work;
@@ -92,6 +93,7 @@ pub struct MetaState {
     revoked: CopyOnWrite<BTreeSet<Serial>>,
     upkeep: CopyOnWrite<wire::Upkeep>,
     ledgers: CopyOnWrite<BTreeMap<String, CopyOnWrite<wire::Ledger>>>,
+    sites: sites::Sites,
     /// For each tenant, the sums over its buckets.
     usage: CopyOnWrite<BTreeMap<TenantId, tenants::quota::Usage>>,
     /// No command older than this has a row.
@@ -116,6 +118,7 @@ impl MetaState {
         state.load_names(kv)?;
         state.load_work(kv)?;
         state.load_protection(kv)?;
+        state.sites = sites::Sites::load(kv)?;
         *state.upkeep = row(kv, t::UPKEEP, &t::totals_key())?.unwrap_or_default();
         for_each_row(kv, t::TASKS, t::whole_table(), |_, value| {
             state.tasks.remember(decode(t::TASKS, value)?);

@@ -4,7 +4,7 @@
 //! from the present time, and is higher than any earlier one.
 
 use env::{KvRead, StorageError};
-use proto::limits::ORPHANS_KEPT_MS;
+use proto::limits::{ORPHANS_KEPT_MS, VERSIONS_PER_MS_MAX};
 use proto::{BucketId, Level, Timestamp, wire};
 
 use crate::state::db::tables as t;
@@ -41,6 +41,10 @@ impl MetaState {
             tx.put(t::GROUPS, t::number_key(row.id), &row);
         }
         self.totals.map_version = leap(self.totals.map_version);
+        // The index has leapt with the time. Only the lead that a take-over has given the versions over the time remains.
+        let by_time = self.vault().since_ms.saturating_mul(VERSIONS_PER_MS_MAX);
+        self.totals.version_base =
+            self.totals.version_base.min(self.vault().highest_version.saturating_sub(by_time));
         // From this level on, a disk keeps shards that the map has on another disk until that disk has them, too.
         self.totals.level = self.level().max(Level::PROTECTION).number();
         let restoration = wire::Restoration {

@@ -210,6 +210,42 @@ commands! {
             audit: note.is_drill.then(|| record("pass-drill", "")), approval: Approval::None,
         }
 
+        CopyRows(copy) {
+            call: "copy-rows" -> CopyRowsReply, nobody, [Importer],
+            handler: copy_rows -> Done | Failure, id: Some(&copy.command_id), level: Level::VAULT,
+            audit: None, approval: Approval::None,
+        }
+        StagePiece(stage) {
+            call: "stage-piece" -> StagePieceReply, nobody, [Importer, Operator],
+            handler: stage_piece -> Done | Failure, id: Some(&stage.command_id), level: Level::VAULT,
+            audit: None, approval: Approval::None,
+        }
+        MarkCopy(mark) {
+            call: "mark-copy" -> MarkCopyReply, nobody, [Importer],
+            handler: mark_copy -> Done | Failure, id: Some(&mark.command_id), level: Level::VAULT,
+            audit: None, approval: Approval::None,
+        }
+        NotePull(note) {
+            call: "note-pull" -> NotePullReply, nobody, [Importer],
+            handler: record_pull -> Done, id: Some(&note.command_id), level: Level::VAULT,
+            audit: None, approval: Approval::None,
+        }
+        NoteVault(_) {
+            call: "note-vault" -> NoteVaultReply, nobody, [Reader],
+            handler: record_vault -> Done, id: None, level: Level::VAULT,
+            audit: None, approval: Approval::None,
+        }
+        NoteVaultDrill(_) {
+            call: "note-vault-drill" -> NoteVaultDrillReply, nobody, [Operator],
+            handler: record_vault_drill -> Done, id: None, level: Level::VAULT,
+            audit: Some(record("pass-vault-drill", "")), approval: Approval::None,
+        }
+        ImportVersions(import) {
+            call: "import-versions" -> ImportVersionsReply, tenant, [Operator],
+            handler: import_versions -> Done | Failure, id: Some(&import.command_id), level: Level::VAULT,
+            audit: None, approval: Approval::None,
+        }
+
         RegisterNode(_) {
             call: "register-node" -> RegisterNodeReply, node, [Node],
             handler: register_node -> RegisterNode, id: None, level: Level::FIRST, audit: None, approval: Approval::None,
@@ -296,6 +332,7 @@ commands! {
         EndTask(_) { handler: end_task -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
         Expire(_) { handler: expire -> Done, id: None, level: Level::S3, audit: None, approval: Approval::None, }
         Clear(_) { handler: continue_deletion -> Done, id: None, level: Level::S3, audit: None, approval: Approval::None, }
+        TendSites(_) { handler: tend_sites -> Done, id: None, level: Level::VAULT, audit: None, approval: Approval::None, }
         ContinueRestore(_) { handler: continue_restore -> Done, id: None, level: Level::RECOVERY, audit: None, approval: Approval::None, }
     }
 }

@@ -95,6 +95,7 @@ fn owner(Owner { tenant, bucket, key, kind, number }: &Owner) -> String {
         OwnerKind::Current => "version",
         OwnerKind::Noncurrent => "noncurrent version",
         OwnerKind::Deleted => "deleted version",
+        OwnerKind::Copied => "copy of version",
         OwnerKind::Part => "uploaded part",
     };
     format!("{tenant}/{bucket}/{key} ({kind} {number})")

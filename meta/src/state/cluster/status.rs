@@ -53,6 +53,7 @@ pub fn get_status(state: &MetaState, kv: &dyn KvRead) -> Result<wire::GetStatusR
         bytes_unreadable: left.bytes_unreadable,
         bytes_rebuilding: bytes_rebuilding(state),
         bytes_away: state.slots_and_bytes(&down).1,
+        sites: state.sites_status(),
         upkeep: Some(state.upkeep().clone()),
         ..Default::default()
     })

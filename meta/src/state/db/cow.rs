@@ -1,5 +1,6 @@
 //! Parts of the state that many readers use while one writer changes them.
 
+use std::borrow::Borrow;
 use std::fmt::{self, Debug};
 use std::ops::{Deref, DerefMut, RangeBounds};
 use std::sync::Arc;
@@ -41,7 +42,10 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.0.len()
     }
 
-    pub(in crate::state) fn get(&self, key: &K) -> Option<&V> {
+    pub(in crate::state) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    where
+        K: Borrow<Q>,
+    {
         self.0.get(key)
     }
 

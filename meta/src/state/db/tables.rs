@@ -39,7 +39,15 @@
 //! history     partition u16 | tenant name | 0 | 1 | bucket name | 0 | time u64 | index u64   HistoryRow of a bucket
 //! history     partition u16 | tenant name | 0 | 2 | bucket name | 0 | key | 0 | not(version) u64 | time u64 | index u64   of a version
 //! activity    partition u16 | tenant name | 0 | hour u64 | actor as text   Activity
+//! sites       partition u16 | 0, 1, 2 | tenant name, or 3 | collection   VaultRow, SourceRow, TenantCopy or CopyHead
+//! feed        partition u16 | period u64 | bucket u32 | position u64   RowName
+//! copies      partition u16 | collection | key | 0 | not(version) u64 | not(point of arrival) u64   ObjectRow
+//! points      partition u16 | collection | number u64        Point
+//! departures  partition u16 | collection | 0 | point u64, or 1 | end of the lock u64 | rest of the key in `copies`   nothing
+//! arrivals    partition u16 | collection | id 32 B           ObjectRow with the bytes so far
 //! ```
+//!
+//! A collection is `tenant name | 0 | bucket name | 0`.
 //!
 //! In `garbage`, the extent 0 stands for all shards that a slot has left on a disk from which it moved away. No extent of an
 //! object has that id. `incomplete` repeats the masks of those rows of `extents` that miss a slot, so that they are found without
@@ -118,9 +126,21 @@ pub const PURGES: Table = "purges";
 pub const HISTORY: Table = "history";
 /// The changes of each actor, by the hour.
 pub const ACTIVITY: Table = "activity";
+/// The settings of a vault and the heads of its copies, and the reports that a source has of its vaults.
+pub const SITES: Table = "sites";
+/// The names of the versions that have changed lately, while a vault follows.
+pub const FEED: Table = "feed";
+/// The rows of a vault's recovery points.
+pub const COPIES: Table = "copies";
+/// The recovery points of a vault.
+pub const POINTS: Table = "points";
+/// The rows of `copies` that have left, in the order of their purge.
+pub const DEPARTURES: Table = "departures";
+/// The first bytes of large versions that are being copied or imported.
+pub const ARRIVALS: Table = "arrivals";
 
 /// All tables of the state.
-pub const ALL: [Table; 33] = [
+pub const ALL: [Table; 39] = [
     TOTALS,
     NODES,
     DISKS,
@@ -154,6 +174,12 @@ pub const ALL: [Table; 33] = [
     PURGES,
     HISTORY,
     ACTIVITY,
+    SITES,
+    FEED,
+    COPIES,
+    POINTS,
+    DEPARTURES,
+    ARRIVALS,
 ];
 
 /// The only partition for now.
@@ -166,7 +192,7 @@ const PARTITION_BYTES: usize = size_of::<u16>();
 const NUMBER_BYTES: usize = PARTITION_BYTES + size_of::<u32>();
 const EXTENT_KEY_BYTES: usize = NUMBER_BYTES + size_of::<u128>();
 
-fn key(parts: &[&[u8]]) -> Bytes {
+pub(crate) fn key(parts: &[&[u8]]) -> Bytes {
     let mut key = PARTITION.0.to_be_bytes().to_vec();
     parts.iter().for_each(|part| key.extend_from_slice(part));
     key.into()

@@ -11,12 +11,14 @@ use env::{StorageError, Table};
 use crate::state::db::tables as t;
 
 /// Tables that the invariants are about, and that tenants change.
-pub(crate) const TABLES: [Table; 10] = [
+pub(crate) const TABLES: [Table; 12] = [
     t::BUCKETS,
     t::BUCKET_SETTINGS,
     t::OBJECTS,
     t::VERSIONS,
     t::DELETED,
+    t::COPIES,
+    t::ARRIVALS,
     t::UPLOADS,
     t::PARTS,
     t::CONTENTS,

@@ -18,7 +18,7 @@ pub(crate) struct Tx<'a> {
     kv: &'a dyn KvRead,
     pending: &'a mut Pending,
     touched: TouchedRows,
-    /// The version that the command creates, which is its place in the log.
+    /// The version that the command creates, which is its place in the log plus `Totals::version_base`.
     pub(crate) version: Version,
     /// Cluster time.
     pub(crate) now: Timestamp,

@@ -21,8 +21,10 @@ impl MetaState {
         let by_operator = tx.caller.as_ref().is_some_and(wire::Holder::is_operator);
         match effect {
             // The restore of a frozen tenant may switch object lock off, if it has found no lock.
-            Effect::Locks if self.restore_of(tenant).is_some() => self.check_writable(tenant, false),
-            Effect::Locks | Effect::Administers | Effect::Continues => Ok(()),
+            Effect::Locks | Effect::Restores if self.restore_of(tenant).is_some() => {
+                self.check_writable(tenant, false)
+            }
+            Effect::Locks | Effect::Restores | Effect::Administers | Effect::Continues => Ok(()),
             // A setting deletes nothing while the tenant is frozen, and operators have to correct the settings of an intruder.
             Effect::Configures(_) if by_operator => Ok(()),
             Effect::Writes | Effect::Configures(_) => self.check_writable(tenant, tx.lacks_room),

@@ -43,6 +43,8 @@ enum Effect<'a> {
     Writes,
     /// It deletes or completes, or weakens a lock. It needs no further space.
     Removes,
+    /// An operator brings versions back from a vault.
+    Restores,
     /// It makes a lock stronger.
     Locks,
     /// It creates a bucket, or changes its settings.
@@ -79,6 +81,9 @@ fn requested_effect(action: &Action) -> Option<(&str, Effect<'_>)> {
         | Action::CompleteUpload(wire::CompleteUpload { tenant, .. })
         | Action::AbortUpload(wire::AbortUpload { tenant, .. })
         | Action::SetLock(wire::SetLock { tenant, bypass: true, .. }) => (tenant, Effect::Removes),
+        Action::ImportVersions(import) => {
+            (&import.tenant, if import.is_restore { Effect::Restores } else { Effect::Writes })
+        }
         Action::SetLock(set) => (&set.tenant, Effect::Locks),
         Action::CreateBucket(wire::CreateBucket { tenant, bucket, .. })
         | Action::SetBucket(wire::SetBucket { tenant, bucket, .. })
@@ -116,6 +121,7 @@ impl MetaState {
         };
         let (tenant, actor) = (tenant.to_owned(), self.actor(tx, &action, tenant));
         self.admit(tx, &tenant, effect, &actor)?;
+        let counts_losses = effect != Effect::Restores;
         let buckets = match effect {
             Effect::DeletesBuckets("") => self.bucket_names(&tenant).map(str::to_owned).collect(),
             Effect::Configures(bucket) | Effect::DeletesBuckets(bucket) => vec![bucket.to_owned()],
@@ -145,7 +151,7 @@ impl MetaState {
         if tally != Tally::default() {
             self.record_activity(tx, &tenant, &actor, tally)?;
         }
-        if tally.lost.versions > 0 {
+        if tally.lost.versions > 0 && counts_losses {
             self.count_losses(tx, &tenant, &actor, tally.lost)?;
         }
         Ok(outcome)

@@ -66,7 +66,7 @@ pub(super) fn check(state: &MetaState, before: &wire::Totals, tx: &Tx<'_>) -> Re
 
 impl Books {
     fn enter_objects(&mut self, tx: &Tx<'_>) -> Result<(), StorageError> {
-        for table in [t::OBJECTS, t::VERSIONS, t::DELETED] {
+        for table in [t::OBJECTS, t::VERSIONS, t::DELETED, t::COPIES, t::ARRIVALS] {
             tx.for_each_change(table, |key, before: Option<wire::ObjectRow>, after| {
                 if let Some(row) = &after {
                     rows::check_object(tx, key, row)?;
@@ -80,6 +80,8 @@ impl Books {
                     if table == t::DELETED {
                         self.deleted_versions += sign;
                         self.deleted_bytes += sign * i128::from(row.size);
+                    }
+                    if table != t::OBJECTS && table != t::VERSIONS {
                         continue;
                     }
                     let bucket = self.buckets.entry(BucketId(t::number_of(key)?)).or_default();

@@ -13,7 +13,7 @@ use crate::state::error::corrupt;
 use crate::state::objects::contents::bytes_of;
 use crate::state::objects::extent_id;
 use crate::state::protect::deleted::{deleted_row_bytes, row_bytes};
-use crate::state::{Invariant, MetaState};
+use crate::state::{Invariant, MetaState, sites};
 
 /// Recomputes every counter, follows every reference both ways, and compares memory with the rows. Each discrepancy is a
 /// sentence. An empty result means that the state is consistent.
@@ -29,6 +29,7 @@ pub fn verify(state: &MetaState, kv: &dyn KvRead) -> Result<Vec<String>, Storage
     let mut claims = Claims::new();
     let mut contents = check.contents(kv, &mut claims)?;
     check.deleted(kv, &mut claims, &mut contents)?;
+    check.copies(kv, &mut claims, &mut contents)?;
     check.audit(kv)?;
     let counted = check.uploads(kv, &mut claims)?;
     check.objects(kv, &mut claims, contents, counted)?;
@@ -101,6 +102,7 @@ impl Check<'_> {
         self.expect(|| "protection".into(), &state.protection, &loaded.protection);
         self.expect(|| "signed changes".into(), &state.requests, &loaded.requests);
         self.expect(|| "ledgers".into(), &state.ledgers, &loaded.ledgers);
+        self.expect(|| "sites".into(), &state.sites, &loaded.sites);
         self.expect(|| "upkeep".into(), &state.upkeep, &loaded.upkeep);
         self.expect(|| "revocations".into(), &state.revoked, &loaded.revoked);
         self.expect(|| "tasks".into(), &state.tasks, &loaded.tasks);
@@ -219,6 +221,23 @@ impl Check<'_> {
         );
         self.expect(|| "deletions".into(), listed, found);
         Ok(())
+    }
+
+    /// Copies and staged bytes own their extents, and all digests agree with their rows.
+    fn copies(
+        &mut self,
+        kv: &dyn KvRead,
+        claims: &mut Claims,
+        contents: &mut Contents,
+    ) -> Result<(), StorageError> {
+        self.wrong.extend(sites::verify(self.state, kv)?);
+        [t::COPIES, t::ARRIVALS].into_iter().try_for_each(|table| {
+            for_each_row(kv, table, t::whole_table(), |key, value| {
+                // The number of a copied version says nothing about the age of its extents.
+                let row = wire::ObjectRow { version: u64::MAX, ..decode(table, value)? };
+                self.object(claims, contents, (None, key), row)
+            })
+        })
     }
 
     /// Each ledger counts the rows in the purge queue of its tenant. Returns the deleted versions in these queues.
@@ -352,7 +371,8 @@ impl Check<'_> {
             if !row.named {
                 nulls.insert((bucket, object.clone()), row.version);
             }
-            if latest.insert((bucket, object.clone())) {
+            // A conversion takes the newest version of a key first.
+            if latest.insert((bucket, object.clone())) && self.state.phase() != wire::SitePhase::Converting {
                 self.expect(|| format!("the newest version of {object:?} is a marker"), row.is_marker, true);
             }
             self.object(claims, &mut contents, (Some(bucket), object), row)

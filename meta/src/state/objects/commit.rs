@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use placement::{Group, Profile, Tolerance, slot_bit, tolerance_of_written};
 use proto::limits::{
     CONTENT_TYPE_BYTES_MAX, EXTENT_BYTES_MAX, EXTENTS_MAX, INLINE_BYTES_MAX, OBJECT_BYTES_MAX,
@@ -45,7 +46,7 @@ impl MetaState {
             self.replaced(&tx.view(), bucket_id, key.as_bytes(), found.row.as_ref())
         })?;
 
-        let extents = self.add_extents(tx, bucket_id, &key, &extents)?;
+        let extents = self.add_extents(tx, bucket_id, key.as_bytes(), &extents)?;
         let mut row = wire::ObjectRow {
             version: tx.version.0,
             size: commit.size,
@@ -121,7 +122,7 @@ impl MetaState {
         &mut self,
         tx: &mut Tx<'_>,
         bucket: BucketId,
-        key: &ObjectKey,
+        key: &Bytes,
         extents: &[NewExtent],
     ) -> Result<Vec<wire::ExtentRef>> {
         for extent in extents {
@@ -134,14 +135,14 @@ impl MetaState {
         &mut self,
         tx: &mut Tx<'_>,
         bucket: BucketId,
-        key: &ObjectKey,
+        key: &Bytes,
         extent: &NewExtent,
     ) -> Result<()> {
         let row = wire::ExtentRow {
             length: extent.length,
             missing: 0,
             bucket: bucket.0,
-            key: key.as_bytes().clone(),
+            key: key.clone(),
             version: tx.version.0,
         };
         self.totals.extents = self.totals.extents.saturating_add(1);

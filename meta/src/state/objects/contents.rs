@@ -83,6 +83,29 @@ impl MetaState {
     }
 }
 
+/// Appends extents to the content of a row that does not share it. A row without a content gets one.
+pub(crate) fn append(
+    tx: &mut Tx<'_>,
+    object: &mut wire::ObjectRow,
+    extents: &[wire::ExtentRef],
+) -> Result<(), StorageError> {
+    if object.content.is_empty() {
+        object.content = add_content(tx, extents, 1);
+    } else {
+        let key = t::content_key(&object.content, object.size);
+        let last = tx.row::<wire::ContentRow>(t::CONTENTS, &key)?.unwrap_or_default().extents;
+        tx.delete(t::CONTENTS, key);
+        add_pages(
+            tx,
+            &object.content,
+            object.size.saturating_sub(bytes_of(&last)),
+            &[&last, extents].concat(),
+        );
+    }
+    object.size = object.size.saturating_add(bytes_of(extents));
+    Ok(())
+}
+
 fn head(tx: &Tx<'_>, content: &[u8]) -> Result<wire::ContentRow, StorageError> {
     let head = tx.row(t::CONTENTS, &t::content_key(content, 0))?;
     head.ok_or_else(|| corrupt("the extents of an object are not listed"))
@@ -93,13 +116,17 @@ fn add_content(tx: &mut Tx<'_>, extents: &[wire::ExtentRef], objects: u32) -> By
     let content = Bytes::from([tx.version.0.to_be_bytes(), tx.contents.to_be_bytes()].concat());
     tx.contents += 1;
     tx.put(t::CONTENTS, t::content_key(&content, 0), &wire::ContentRow { objects, extents: Vec::new() });
-    let mut end = 0_u64;
+    add_pages(tx, &content, 0, extents);
+    content
+}
+
+fn add_pages(tx: &mut Tx<'_>, content: &[u8], start: u64, extents: &[wire::ExtentRef]) {
+    let mut end = start;
     for page in extents.chunks(PAGE) {
         end = end.saturating_add(bytes_of(page));
         let row = wire::ContentRow { objects: 0, extents: page.to_vec() };
-        tx.put(t::CONTENTS, t::content_key(&content, end), &row);
+        tx.put(t::CONTENTS, t::content_key(content, end), &row);
     }
-    content
 }
 
 /// The extents of an object from the one with byte `from` on, and their place in the object. Returns at least `max` extents if

@@ -14,6 +14,7 @@ use crate::state::error::{Result, corrupt, invalid, refuse};
 use crate::state::objects::contents::extents_from;
 use crate::state::objects::versions::{find_version, newest_older};
 use crate::state::objects::{describe, no_such_object, page_limit};
+use crate::state::sites::find_row;
 use crate::state::{MetaState, to_placement_with_kept};
 
 /// Extents of one page: 48 bytes each.
@@ -28,13 +29,14 @@ const EXTENTS_PAGE_MAX: usize = 16 * WORK_PAGE_MAX;
 ///
 /// `NoSuchTenant`, `NoSuchBucket`, `NoSuchObject`, `InvalidRequest`; those of the store.
 pub fn get_object(state: &MetaState, kv: &dyn KvRead, get: &wire::GetObject) -> Result<wire::GetObjectReply> {
-    let bucket = BucketId(state.bucket(&get.tenant, &get.bucket)?.id);
+    let (found, versioning) = match &get.row {
+        Some(name) => (
+            find_row(state, kv, &wire::Collection::new(&get.tenant, &get.bucket), name)?,
+            wire::Versioning::Never,
+        ),
+        None => find(state, kv, get)?,
+    };
     let key = ObjectKey::parse(get.key.clone())?;
-    let versioning = state.versioning(bucket);
-    let mut found = find_version(kv, bucket, key.as_bytes(), get.version)?;
-    if found.is_none() && get.version == 0 && get.markers && versioning != wire::Versioning::Never {
-        found = newest_older(kv, bucket, key.as_bytes())?;
-    }
     let found = found.filter(|row| get.markers || !row.is_marker);
     let found = found.ok_or_else(|| no_such_object(&get.bucket, &key))?;
     let mut reply = wire::GetObjectReply {
@@ -66,6 +68,21 @@ pub fn get_object(state: &MetaState, kv: &dyn KvRead, get: &wire::GetObject) -> 
     reply.tolerance = (!extents.is_empty()).then(|| tolerates.into());
     reply.inline = found.inline;
     Ok(reply)
+}
+
+fn find(
+    state: &MetaState,
+    kv: &dyn KvRead,
+    get: &wire::GetObject,
+) -> Result<(Option<wire::ObjectRow>, wire::Versioning)> {
+    state.check_serving()?;
+    let bucket = BucketId(state.bucket(&get.tenant, &get.bucket)?.id);
+    let versioning = state.versioning(bucket);
+    let mut found = find_version(kv, bucket, &get.key, get.version)?;
+    if found.is_none() && get.version == 0 && get.markers && versioning != wire::Versioning::Never {
+        found = newest_older(kv, bucket, &get.key)?;
+    }
+    Ok((found, versioning))
 }
 
 fn locate(

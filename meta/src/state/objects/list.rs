@@ -31,6 +31,7 @@ pub fn list_objects(
     kv: &dyn KvRead,
     list: &wire::ListObjects,
 ) -> Result<wire::ListObjectsReply> {
+    state.check_serving()?;
     let bucket = BucketId(state.bucket(&list.tenant, &list.bucket)?.id);
     for (what, bytes) in [("prefix", &list.prefix), ("token", &list.token), ("delimiter", &list.delimiter)] {
         if bytes.len() > KEY_BYTES_MAX {

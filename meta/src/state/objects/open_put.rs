@@ -57,7 +57,7 @@ pub struct OpenOptions<'a> {
 /// `NoSuchTenant`, `NoSuchBucket`, `InvalidRequest`; `NoLegalPlace` when no group can be written, and `ClusterFull` when the
 /// reason is a lack of room.
 pub fn open_put(state: &MetaState, open: &wire::OpenPut, options: OpenOptions<'_>) -> Result<Opened> {
-    let bucket = state.bucket(&open.tenant, &open.bucket)?;
+    let profile = state.profile_for_writing(&open.tenant, &open.bucket, open.for_vault)?;
     if !open.size_unknown && open.bytes_hint > OBJECT_BYTES_MAX {
         let sentence = format!(
             "the object has {} bytes; at most {OBJECT_BYTES_MAX} are allowed: split it",
@@ -68,7 +68,7 @@ pub fn open_put(state: &MetaState, open: &wire::OpenPut, options: OpenOptions<'_
     if open.avoid_groups.len() > AVOID_MAX || open.avoid_disks.len() > AVOID_MAX {
         return Err(invalid(format!("at most {AVOID_MAX} groups and disks can be avoided: start over")));
     }
-    let profile = state.map().profiles().get(&ProfileId(bucket.profile));
+    let profile = state.map().profiles().get(&profile);
     let profile =
         profile.ok_or_else(|| wrong_map(proto::InvalidInput::new("a bucket's profile is unknown")))?;
     let small = profile.small();

@@ -116,7 +116,7 @@ impl MetaState {
         self.count(tx, bucket, |row| {
             row.upload_bytes = row.upload_bytes.saturating_sub(before.size).saturating_add(commit.size);
         })?;
-        let extents = self.add_extents(tx, bucket, &key, &extents)?;
+        let extents = self.add_extents(tx, bucket, key.as_bytes(), &extents)?;
         let row = wire::PartRow {
             size: commit.size,
             crc32c: commit.crc32c,

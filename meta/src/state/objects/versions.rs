@@ -253,7 +253,7 @@ impl MetaState {
         self.retire(tx, bucket, key, released)
     }
 
-    fn forget_older(
+    pub(crate) fn forget_older(
         &mut self,
         tx: &mut Tx<'_>,
         bucket: BucketId,
@@ -337,6 +337,19 @@ pub(crate) fn newest_older(
     newest.map(|(_, value)| decode(t::VERSIONS, value)).transpose()
 }
 
+/// The version or marker with this number, whether it has a name or not.
+pub(crate) fn numbered_version(
+    kv: &dyn KvRead,
+    bucket: BucketId,
+    key: &[u8],
+    version: u64,
+) -> Result<Option<wire::ObjectRow>, StorageError> {
+    match row::<wire::ObjectRow>(kv, t::OBJECTS, &t::object_key(bucket, key))? {
+        Some(latest) if latest.version == version => Ok(Some(latest)),
+        _ => row(kv, t::VERSIONS, &t::version_key(bucket, key, version)),
+    }
+}
+
 /// The latest object, or the version or marker with this number or without a name.
 pub(crate) fn find_version(
     kv: &dyn KvRead,
@@ -369,6 +382,7 @@ pub fn list_versions(
     kv: &dyn KvRead,
     list: &wire::ListVersions,
 ) -> Result<wire::ListVersionsReply> {
+    state.check_serving()?;
     let bucket = BucketId(state.bucket(&list.tenant, &list.bucket)?.id);
     if [&list.prefix, &list.delimiter, &list.after_key].iter().any(|bytes| bytes.len() > KEY_BYTES_MAX) {
         return Err(invalid(format!("a prefix, delimiter or key has more than {KEY_BYTES_MAX} bytes")));

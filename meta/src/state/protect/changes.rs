@@ -47,6 +47,8 @@ impl Request {
                 | Change::OnFullDisks(_)
                 | Change::PurgeDeleted(_)
                 | Change::AddMember(_)
+                | Change::Follow(_)
+                | Change::TakeOver(_)
                 | Change::RemoveMember(_) => true,
                 Change::LongestRetentionMs(_)
                 | Change::Revoke(_)
@@ -56,6 +58,8 @@ impl Request {
                 | Change::SetBucketLock(_)
                 | Change::SetLock(_)
                 | Change::Restore(_)
+                | Change::AcceptChanges(_)
+                | Change::ForgetVault(_)
                 | Change::AddAccessKey(_) => false,
             }
     }
@@ -68,6 +72,8 @@ pub(super) fn signatures_needed(change: &Change, now: wire::Safeguards) -> usize
         Change::NeedsGrants(false) => now.needs_grants,
         Change::GraceMs(ms) if *ms >= now.grace_ms => false,
         Change::OnFullDisks(choice) if *choice == i32::from(wire::OnFullDisks::RefuseWrites) => false,
+        Change::Follow(follow) if follow.if_empty => false,
+        Change::AcceptChanges(accept) if accept.alarm_percent.is_none() => false,
         _ => now.needs_two_persons,
     };
     1 + usize::from(needs_two)
@@ -154,6 +160,10 @@ impl MetaState {
             | Change::OnFullDisks(_)
             | Change::PurgeDeleted(_)
             | Change::RevokeHolder(_)
+            | Change::Follow(_)
+            | Change::TakeOver(_)
+            | Change::AcceptChanges(_)
+            | Change::ForgetVault(_)
             | Change::Revoke(_) => (self.operators_needed(change, None) > 1, "this setting"),
         };
         if weakens_protection && self.safeguards().needs_two_persons {
@@ -331,6 +341,10 @@ impl MetaState {
             Change::SetTimeBackMs(ms) => self.allow_set_back(tx, *ms)?,
             Change::Revoke(serial) => self.revoke(tx, Serial::new(serial))?,
             Change::RevokeHolder(revoke) => self.revoke_holder(tx, revoke)?,
+            Change::Follow(follow) => self.follow(tx, follow)?,
+            Change::TakeOver(take_over) => self.begin_take_over(tx, *take_over)?,
+            Change::AcceptChanges(accept) => self.accept_changes(tx, accept)?,
+            Change::ForgetVault(name) => self.forget_vault(tx, name)?,
             // The signed request has the id, and is applied only once.
             change => {
                 let command =

@@ -187,7 +187,7 @@ impl MetaState {
     }
 
     /// Removes the ledger and the activity of a deleted tenant when its last row is purged.
-    fn forget_deleted_tenant(&mut self, tx: &mut Tx<'_>, tenant: &str) -> Result<()> {
+    pub(crate) fn forget_deleted_tenant(&mut self, tx: &mut Tx<'_>, tenant: &str) -> Result<()> {
         let is_in_use =
             self.tenants.contains_key(tenant) || self.tasks.active().any(|task| task.tenant == tenant);
         if !is_in_use && self.ledger(tenant).is_some_and(|ledger| ledger.row_bytes == 0) {

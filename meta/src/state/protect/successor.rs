@@ -4,7 +4,7 @@
 //!
 //! 1. Time, settings and voters differ only as far as the snapshot has signatures for that.
 //! 2. Each version of the own state is in the snapshot, unless there was time to delete and purge it. No retention in
-//!    COMPLIANCE mode is shorter, and no record of the audit has changed.
+//!    COMPLIANCE mode is shorter, and no record of the audit has changed. The same holds for the recovery points of a vault.
 //! 3. Each extent of the snapshot has exactly one owner. Otherwise deleting an invented object could free a locked extent.
 //!
 //! The rows are read page by page, and memory does not grow with their number.
@@ -28,6 +28,7 @@ use crate::state::db::tx::{CHUNK, decode, row};
 use crate::state::error::{Result, refuse};
 use crate::state::objects::contents::extents_from;
 use crate::state::objects::extent_id;
+use crate::state::sites::CopyComparison;
 
 /// The state whose table a pass reads.
 #[derive(Clone, Copy)]
@@ -41,6 +42,11 @@ const PASSES: &[(Side, Table)] = &[
     (Side::Own, t::VERSIONS),
     (Side::Own, t::DELETED),
     (Side::Own, t::AUDIT),
+    (Side::Own, t::COPIES),
+    (Side::Own, t::POINTS),
+    (Side::Snapshot, t::POINTS),
+    (Side::Snapshot, t::COPIES),
+    (Side::Snapshot, t::ARRIVALS),
     (Side::Snapshot, t::OBJECTS),
     (Side::Snapshot, t::VERSIONS),
     (Side::Snapshot, t::DELETED),
@@ -65,6 +71,7 @@ pub struct Comparison<'a> {
     earliest_ms: u64,
     /// The snapshot's state, with the latest retention time between the two states.
     at_latest: MetaState,
+    copies: CopyComparison<'a>,
     passes: &'static [(Side, Table)],
     range: KeyRange,
     /// The sum of the hashes of all references, less those of the rows that they refer to.
@@ -112,7 +119,7 @@ fn is_signed(own: &MetaState, time: &wire::Witnessed) -> bool {
     own.seconded_time(&time.testimonies) >= Some(time.time_ms)
 }
 
-fn require(holds: bool, problem: impl Into<String>) -> Result<()> {
+pub(crate) fn require(holds: bool, problem: impl Into<String>) -> Result<()> {
     if holds { Ok(()) } else { Err(refuse(ErrorCode::Forbidden, problem)) }
 }
 
@@ -163,7 +170,10 @@ impl<'a> Comparison<'a> {
         let is_same = |id: &BucketId| !new.buckets.contains_key(id) || own.names_of(*id) == new.names_of(*id);
         require(own.buckets.keys().all(is_same), "it renames a bucket")?;
         require(new.totals.audit_newest >= own.totals.audit_newest, "it shortens the audit")?;
+        let signed = changed_requests(own, new).filter(|(_, request)| request.is_proof());
+        let signed: Vec<_> = signed.map(|(_, request)| &request.change).collect();
         Ok(Self {
+            copies: CopyComparison::new(own, new, &signed, back.earliest..at_latest.retention_time())?,
             own,
             new,
             grace_ms: weakest.grace_ms,
@@ -223,6 +233,19 @@ impl<'a> Comparison<'a> {
         for (key, value) in rows {
             match (side, table) {
                 (Side::Own, t::AUDIT) => self.check_record(new, &key, value)?,
+                (Side::Own, t::COPIES) => {
+                    self.copies.check_kept_row(own, new, &key, &decode(table, value)?)?
+                }
+                (Side::Own, t::POINTS) => {
+                    self.copies.check_kept_point(own, new, &key, &decode(table, value)?)?
+                }
+                (Side::Snapshot, t::POINTS) => {
+                    self.copies.check_new_point(own, &key, &decode(table, value)?)?
+                }
+                (Side::Snapshot, t::COPIES) => {
+                    self.copies.check_new_row(own, &key, &decode(table, value.clone())?)?;
+                    self.enter(table, &key, value)?;
+                }
                 (Side::Own, _) => self.check_version(own, new, table, &key, &decode(table, value)?)?,
                 (Side::Snapshot, _) => self.enter(table, &key, value)?,
             }
@@ -272,7 +295,7 @@ impl<'a> Comparison<'a> {
                     })
             }
         };
-        if is_possible {
+        if is_possible || self.copies.has_converted(own, new, &place, old, until_ms)? {
             return Ok(());
         }
         require(
@@ -350,7 +373,7 @@ impl<'a> Comparison<'a> {
 }
 
 /// The fields of a version that no command changes, with all its extents.
-fn constant(kv: &dyn KvRead, row: &ObjectRow) -> Result<ObjectRow> {
+pub(crate) fn constant(kv: &dyn KvRead, row: &ObjectRow) -> Result<ObjectRow> {
     let (_, extents) = extents_from(kv, row, 0, usize::MAX)?;
     let s3 = wire::S3Facts { tags: Default::default(), lock: None, ..row.s3.clone().unwrap_or_default() };
     Ok(ObjectRow {
@@ -359,6 +382,7 @@ fn constant(kv: &dyn KvRead, row: &ObjectRow) -> Result<ObjectRow> {
         s3: Some(s3),
         replaced_ms: 0,
         deleted_ms: 0,
+        stay: None,
         ..row.clone()
     })
 }

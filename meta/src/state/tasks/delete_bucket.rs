@@ -157,7 +157,7 @@ impl MetaState {
         Ok(())
     }
 
-    fn clear_uploads(&mut self, tx: &mut Tx<'_>, bucket: BucketId) -> Result<usize> {
+    pub(crate) fn clear_uploads(&mut self, tx: &mut Tx<'_>, bucket: BucketId) -> Result<usize> {
         let rows = tx.scan(t::OPEN_UPLOADS, &t::rows_of(bucket.0), UPLOADS_PER_COMMAND)?;
         for (key, _) in &rows {
             let (_, id) = t::open_upload_of(key)?;

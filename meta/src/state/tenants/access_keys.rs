@@ -103,7 +103,7 @@ pub(crate) fn check_not_suspended(key: &wire::AccessKey) -> Result<(), Failure> 
     ))
 }
 
-fn check(key: &wire::AccessKey) -> Result<(), InvalidInput> {
+pub(crate) fn check(key: &wire::AccessKey) -> Result<(), InvalidInput> {
     let wrong = |problem: &str| Err(InvalidInput::new(format!("access key {:?}: {problem}", key.id)));
     let allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     if key.id.is_empty() || key.id.len() > ACCESS_KEY_BYTES_MAX || !key.id.chars().all(allowed) {

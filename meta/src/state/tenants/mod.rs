@@ -69,8 +69,13 @@ impl MetaState {
     /// Stores a new bucket, with its id, its tenant and its time.
     pub(super) fn add_bucket(&mut self, tx: &mut Tx<'_>, tenant: &str, row: wire::BucketRow) -> Result<()> {
         let (id, next) = next_id(self.totals.next_bucket, "buckets")?;
-        let row =
-            wire::BucketRow { id, tenant: self.tenant(tenant)?.id, created_ms: tx.now.as_millis(), ..row };
+        let row = wire::BucketRow {
+            id,
+            tenant: self.tenant(tenant)?.id,
+            created_ms: tx.now.as_millis(),
+            feed: self.new_feed(),
+            ..row
+        };
         self.totals.next_bucket = next;
         tx.put(t::BUCKETS, t::number_key(id), &row);
         self.remember_bucket(row);
@@ -198,7 +203,7 @@ impl MetaState {
         Ok(())
     }
 
-    fn profile_for_bucket(&self, name: &str) -> Result<ProfileId> {
+    pub(super) fn profile_for_bucket(&self, name: &str) -> Result<ProfileId> {
         let name: ProfileName = name.parse()?;
         if name.as_str().ends_with(SMALL_SUFFIX) {
             let sentence =
@@ -277,7 +282,10 @@ impl MetaState {
 }
 
 /// Applies the limits that a request changes.
-fn changed_rate_limit(old: wire::RateLimit, changes: wire::RateLimit) -> Result<Option<wire::RateLimit>> {
+pub(super) fn changed_rate_limit(
+    old: wire::RateLimit,
+    changes: wire::RateLimit,
+) -> Result<Option<wire::RateLimit>> {
     if [changes.requests_per_s, changes.bytes_per_s].contains(&Some(0)) {
         return Err(invalid(
             "a rate limit of 0 would refuse everything: to stop a tenant, remove its access keys",

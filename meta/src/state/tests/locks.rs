@@ -195,6 +195,14 @@ message!($kind, tenant: "t", bucket: "b", command_id: id $(, $field: $value)*)
             NoteKeyUse => wire::NoteKeyUse::default(),
             BeginRestore => message!(BeginRestore, command_id: id, restore: message!(Restore, tenant: "t", as_of_ms: START_MS, removes_newer: true)),
             ContinueRestore => message!(ContinueRestore, task: task),
+            CopyRows => message!(CopyRows, command_id: id, collection: wire::Collection::new("t", "b"), removed: [message!(RowName, key: key, version: version)]),
+            ImportVersions => aimed!(ImportVersions, added: [message!(Arrival, row: wire::CopyRow::from(message!(Object, key: key, is_marker: true)))]),
+            StagePiece => message!(StagePiece, command_id: id, collection: wire::Collection::new("t", "b"), id: vec![1; 32]),
+            MarkCopy => message!(MarkCopy, command_id: id, collection: wire::Collection::new("t", "b")),
+            NotePull => message!(NotePull, command_id: id),
+            NoteVault => message!(NoteVault, vault: "vault-1"),
+            NoteVaultDrill => wire::NoteVaultDrill {},
+            TendSites => wire::TendSites { rows_max: 2 },
             ForgetLeftovers => wire::ForgetLeftovers { disk },
         }
     }

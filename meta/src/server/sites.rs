@@ -1,0 +1,45 @@
+//! The calls with which versions are copied between clusters.
+
+use env::DaemonEnv;
+use proto::wire::request::Call;
+use proto::wire::response::Result as Reply;
+use proto::{ErrorCode, Failure, Identity, InvalidInput, wire};
+
+use super::changes::Sender;
+use super::service::{Rows, ServerState};
+use crate::state::{MetaState, sites};
+
+impl<E: DaemonEnv> ServerState<E> {
+    pub(super) async fn read_sites(&self, call: &Call) -> Result<Reply, Failure> {
+        // The time is read first, so that the answer has all changes before it.
+        let wall = self.raft.wall();
+        let query = |state: &MetaState, kv: &Rows<'_, E>| match call {
+            Call::ListCollections(list) => {
+                sites::list_collections(state, kv, list, wall).map(Reply::ListCollections)
+            }
+            Call::ListRows(list) => sites::list_rows(state, kv, list).map(Reply::ListRows),
+            Call::ReadChanges(read) => sites::read_changes(state, kv, read).map(Reply::ReadChanges),
+            Call::LocateRows(locate) => sites::locate_rows(state, kv, locate).map(Reply::LocateRows),
+            Call::GetVault(get) => sites::get_vault(state, kv, get, wall).map(Reply::GetVault),
+            Call::ListPoints(list) => sites::list_points(state, kv, list).map(Reply::ListPoints),
+            Call::FindMissing(find) => sites::find_missing(state, kv, find).map(Reply::FindMissing),
+            Call::GetStaged(get) => sites::get_staged(kv, get).map(Reply::GetStaged),
+            _ => Err(InvalidInput::new("this call is not about vaults").into()),
+        };
+        let reply = self.scan(query).await?;
+        // Full disks refuse shards by themselves, but rows would fill the volumes that the Raft log needs.
+        if matches!(call, Call::FindMissing(_))
+            && self.leader_state(self.raft.leadership().term).room.is_short_of_rows()
+        {
+            let sentence = "the volumes of the vault's metadata servers are nearly full: enlarge them";
+            return Err(Failure::new(ErrorCode::ClusterFull, sentence));
+        }
+        Ok(reply)
+    }
+
+    pub(super) async fn note_vault(&self, note: wire::NoteVault, sender: &Sender) -> Result<Reply, Failure> {
+        let vault =
+            if let Identity::Reader(name) = &sender.identity { name.to_string() } else { String::new() };
+        self.command(Call::NoteVault(wire::NoteVault { vault, ..note }), sender).await
+    }
+}

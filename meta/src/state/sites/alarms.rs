@@ -1,0 +1,157 @@
+//! The vault's defences against its source: daily budgets against a flood, and alarms that stop the purge of old points.
+
+use bytes::Bytes;
+use proto::limits::{ALARM_PERCENT, DAY_MS, HOUR_MS};
+use proto::text::quoted;
+use proto::wire::{Collection, ObjectRow, Quantity, Spending, TenantCopy};
+use proto::{ErrorCode, Timestamp, wire};
+
+use super::keys;
+use super::open_point::compliance_ms;
+use super::points::cut;
+use super::rows::has_same_content;
+use crate::state::db::tables as t;
+use crate::state::error::{Result, invalid, refuse};
+use crate::state::{MetaState, Tx};
+
+/// The days whose losses count towards the alarm.
+const LOSS_DAYS: u64 = 7;
+/// The clocks of the two sites may differ by this much, so a retention that ends sooner raises no conflict.
+const CLOCKS_APART_MS: u64 = HOUR_MS;
+
+impl MetaState {
+    fn today(&self) -> u64 {
+        self.totals.cluster_time_ms / DAY_MS
+    }
+
+    /// The command that reaches a budget may exceed it, so that no version is too large for a budget.
+    pub(super) fn check_budget(&self, tenant: &str) -> Result<()> {
+        let follow = self.following()?;
+        let of_tenant = self.sites.tenants.get(tenant).and_then(|tenant| tenant.spent);
+        for (whose, spent, budget) in [
+            ("its tenant", of_tenant, follow.tenant_budget),
+            ("the vault", self.vault().spent, follow.budget),
+        ] {
+            let (spent, budget) = (spent_on(self.today(), spent), budget.unwrap_or_default());
+            if (1..=spent.bytes).contains(&budget.bytes) || (1..=spent.versions).contains(&budget.versions) {
+                let sentence = format!(
+                    "the daily budget of {whose} is used up: wait until midnight UTC, or raise the budget"
+                );
+                return Err(refuse(ErrorCode::QuotaExceeded, sentence));
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn spend(&mut self, tx: &mut Tx<'_>, tenant: &str, cost: Quantity) {
+        let day = self.today();
+        let add = |spent: &mut Option<Spending>| {
+            let mut quantity = spent_on(day, *spent);
+            quantity.add(cost);
+            *spent = Some(Spending { day, quantity: Some(quantity) });
+        };
+        self.change_vault(tx, |vault| add(&mut vault.spent));
+        self.change_tenant_copy(tx, tenant, |tenant| add(&mut tenant.spent));
+    }
+
+    /// Raises the alarms for a version that the source has dropped, or has replaced by `new`.
+    pub(super) fn watch_departure(
+        &mut self,
+        tx: &mut Tx<'_>,
+        of: &Collection,
+        key: &Bytes,
+        old: &ObjectRow,
+        new: Option<&ObjectRow>,
+    ) {
+        if old.version == 0 {
+            return;
+        }
+        let (now_ms, until_ms) = (tx.now.as_millis(), compliance_ms(old));
+        let is_locked = until_ms > now_ms.saturating_add(CLOCKS_APART_MS);
+        let lock = || format!("its retention in COMPLIANCE mode until {}", Timestamp::from_millis(until_ms));
+        let conflict = match new {
+            Some(new) if !has_same_content(old, new) => Some("has other content than before".to_owned()),
+            Some(new) => (is_locked && compliance_ms(new) < until_ms).then(|| format!("has lost {}", lock())),
+            None => is_locked.then(|| format!("is gone despite {}", lock())),
+        };
+        if let Some(conflict) = conflict {
+            self.change_tenant_copy(tx, &of.tenant, |tenant| {
+                if tenant.conflict_ms == 0 {
+                    tenant.conflict = cut(&format!(
+                        "a version in {of} {conflict}: {:016x} of {}",
+                        old.version,
+                        quoted(key)
+                    ));
+                    tenant.conflict_ms = now_ms;
+                }
+            });
+        }
+        if new.is_none() && !old.is_marker {
+            self.count_loss(tx, &of.tenant, old.size);
+        }
+    }
+
+    /// Compares the losses since each of the last days with the size on that day.
+    fn count_loss(&mut self, tx: &mut Tx<'_>, name: &str, bytes: u64) {
+        let (day, now_ms) = (self.today(), tx.now.as_millis());
+        let last = self.sites.tenants.get(name).and_then(|tenant| tenant.losses.last());
+        let mut stored = Quantity::default();
+        if last.is_none_or(|last| last.day != day) {
+            self.heads_of(name)
+                .flat_map(|head| &head.newest)
+                .for_each(|point| stored.add(point.summary().quantity()));
+            if stored.versions == 0 {
+                return;
+            }
+        }
+        self.change_tenant_copy(tx, name, |tenant| {
+            tenant.losses.retain(|loss| loss.day.abs_diff(day) < LOSS_DAYS);
+            tenant.losses.extend((stored.versions > 0).then_some(wire::LossDay {
+                day,
+                lost: None,
+                stored: Some(stored),
+            }));
+            let percent = u128::from(tenant.alarm_percent.unwrap_or(ALARM_PERCENT));
+            let is_mass = |lost: u64, stored: u64| {
+                percent > 0 && lost > 0 && u128::from(lost) * 100 >= u128::from(stored) * percent
+            };
+            for loss in &mut tenant.losses {
+                let (lost, stored) = (loss.lost.get_or_insert_default(), loss.stored.unwrap_or_default());
+                lost.add(Quantity::version(bytes));
+                if tenant.mass_change_ms == 0
+                    && (is_mass(lost.versions, stored.versions) || is_mass(lost.bytes, stored.bytes))
+                {
+                    tenant.mass_change_ms = now_ms;
+                }
+            }
+        });
+    }
+
+    pub(crate) fn accept_changes(&mut self, tx: &mut Tx<'_>, accept: &wire::AcceptChanges) -> Result<()> {
+        if self.heads_of(&accept.tenant).next().is_none() {
+            return Err(invalid(format!("the vault has no copy of tenant {}", quoted(&accept.tenant))));
+        }
+        self.change_tenant_copy(tx, &accept.tenant, |tenant| {
+            let alarm_percent = accept.alarm_percent.or(tenant.alarm_percent);
+            *tenant = TenantCopy {
+                tenant: accept.tenant.clone(),
+                spent: tenant.spent,
+                alarm_percent,
+                ..Default::default()
+            };
+        });
+        Ok(())
+    }
+
+    fn change_tenant_copy(&mut self, tx: &mut Tx<'_>, name: &str, change: impl FnOnce(&mut TenantCopy)) {
+        let mut row = self.sites.tenants.get(name).cloned().unwrap_or_default();
+        name.clone_into(&mut row.tenant);
+        change(&mut row);
+        tx.put(t::SITES, keys::tenant(name), &row);
+        self.sites.tenants.insert(name.to_owned(), row);
+    }
+}
+
+fn spent_on(day: u64, spent: Option<Spending>) -> Quantity {
+    spent.filter(|spent| spent.day == day).and_then(|spent| spent.quantity).unwrap_or_default()
+}
