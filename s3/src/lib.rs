@@ -39,7 +39,7 @@ mod rate;
 pub mod seal;
 mod semaphore;
 pub mod uploads;
-mod verify;
+pub mod verify;
 pub mod versions;
 
 pub use access::{Caller, Gateway, RequestContext, Settings};

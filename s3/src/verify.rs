@@ -1,11 +1,13 @@
-//! Checks the decrypted parts of an object against their checksums.
+//! Checks the decrypted parts of an object against their checksums, or the whole object against its ETag.
 //!
 //! Version 0.2.0 could complete an encrypted upload with the wrong salt for a part. The stored bytes of such a part have valid
 //! checksums, and decrypt to garbage. Only the checksum of the plain part shows that.
 
+use bytes::Bytes;
+use md5::{Digest, Md5};
 use proto::wire::S3Facts;
 
-use crate::cipher::part_at;
+use crate::cipher::{Cipher, part_at};
 use crate::digest::{Checksum, of_part};
 use crate::error::{Code, Error};
 
@@ -38,6 +40,55 @@ impl PartCheck {
             }
         }
         Ok(())
+    }
+}
+
+/// Decrypts a whole object, and computes the MD5 of its ETag.
+pub struct EtagCheck {
+    cipher: Cipher,
+    facts: S3Facts,
+    offset: u64,
+    part: Md5,
+    /// The digests of the parts that have ended, and their number.
+    parts: (Md5, usize),
+}
+
+impl EtagCheck {
+    /// `facts` are those of a get, since listings have no salts and no sizes of parts.
+    pub fn new(cipher: Cipher, facts: S3Facts) -> Self {
+        Self { cipher, facts, offset: 0, part: Md5::new(), parts: (Md5::new(), 0) }
+    }
+
+    /// Takes the next stored bytes.
+    ///
+    /// # Errors
+    ///
+    /// When the object is longer than its parts.
+    pub fn update(&mut self, stored: Bytes) -> Result<(), Error> {
+        let mut plain = self.cipher.decrypt(&self.facts, self.offset, stored)?;
+        while !plain.is_empty() {
+            let found = part_at(&self.facts.part_sizes, self.offset).filter(|_| self.facts.parts > 0);
+            let (part, _, left) = found.unwrap_or((0, 0, u64::MAX));
+            self.end_parts(part);
+            let piece = plain.split_to(plain.len().min(usize::try_from(left).unwrap_or(usize::MAX)));
+            self.part.update(&piece);
+            self.offset += piece.len() as u64;
+        }
+        Ok(())
+    }
+
+    /// Whether the bytes so far are those from which the ETag was made.
+    pub fn matches(mut self) -> bool {
+        self.end_parts(self.facts.parts as usize);
+        let md5 = if self.facts.parts == 0 { self.part } else { self.parts.0 };
+        md5.finalize()[..] == self.facts.md5[..]
+    }
+
+    fn end_parts(&mut self, parts: usize) {
+        while self.parts.1 < parts.min(proto::limits::PARTS_MAX as usize) {
+            self.parts.0.update(std::mem::take(&mut self.part).finalize());
+            self.parts.1 += 1;
+        }
     }
 }
 

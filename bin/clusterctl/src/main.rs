@@ -30,8 +30,10 @@ mod topology;
 mod typed;
 mod upgrade;
 mod usage;
+mod vault;
 mod whatif;
 
+use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::process::ExitCode;
@@ -43,6 +45,7 @@ use client::{Cluster, Tenant};
 use monitor::health::{Problem, certificate_problem, problems};
 use os::{Host, HostOptions};
 use proto::{BucketName, DiskId, ErrorCode, Identity, MetaId, NodeId, ProfileName, TenantName, wire};
+use tracing_subscriber::filter::{EnvFilter, LevelFilter};
 use wire::TaskState;
 use wire::change_request::Change;
 
@@ -177,6 +180,9 @@ enum Command {
     /// The audit log of administrative actions.
     #[command(subcommand)]
     Audit(protect::audit::Command),
+    /// The copy at a second site: recovery points, restores, take-over and failback.
+    #[command(subcommand)]
+    Vault(vault::Command),
     /// Revoke certificates.
     #[command(subcommand)]
     Cert(protect::cert::Command),
@@ -556,8 +562,16 @@ fn main() -> ExitCode {
         timeout: Duration::from_secs(arguments.timeout),
         format,
     };
+    let is_service = matches!(&arguments.command, Command::Vault(command) if command.is_service());
+    let level = if is_service { LevelFilter::INFO } else { LevelFilter::ERROR };
     tracing_subscriber::fmt()
-        .with_env_filter(tracing_subscriber::EnvFilter::from_env("CADOLE_LOG"))
+        .with_env_filter(
+            EnvFilter::builder()
+                .with_default_directive(level.into())
+                .with_env_var("CADOLE_LOG")
+                .from_env_lossy(),
+        )
+        .with_ansi(std::io::stderr().is_terminal())
         .with_writer(std::io::stderr)
         .init();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
@@ -594,6 +608,7 @@ pub(crate) fn code_of(error: &anyhow::Error) -> Option<ErrorCode> {
             .downcast_ref::<proto::Failure>()
             .map(|failure| failure.code)
             .or_else(|| cause.downcast_ref::<client::Error>().and_then(client::Error::code))
+            .or_else(|| cause.downcast_ref::<::vault::Error>().and_then(::vault::Error::code))
             .or_else(|| cause.downcast_ref::<client::PutError>().and_then(client::PutError::code))
             .or_else(|| cause.downcast_ref::<client::GetError>().and_then(client::GetError::code))
             .or_else(|| cause.downcast_ref::<client::DeleteError>().and_then(client::DeleteError::code))
@@ -680,6 +695,7 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         Command::Protect(arguments) => protect::run(session, &arguments).await?,
         Command::Approve(arguments) => protect::approval::run(session, &arguments).await?,
         Command::Audit(command) => protect::audit::run(session, command).await?,
+        Command::Vault(command) => return vault::run(session, command).await,
         Command::Cert(command) => protect::cert::run(session, command).await?,
         Command::Bench(arguments) => return bench::run(session, &arguments).await,
         Command::Offline(command) => return offline::run(session, &command).await,

@@ -124,6 +124,7 @@ impl Request {
                     format!("the deletion has begun: {show}")
                 }
                 Change::Restore(_) => format!("the restore has begun: {show}"),
+                Change::TakeOver(_) => "the take-over has begun: clusterctl vault status".to_owned(),
                 Change::PurgeDeleted(_) => {
                     "the purge has begun; to see the deleted bytes fall: clusterctl usage".to_owned()
                 }

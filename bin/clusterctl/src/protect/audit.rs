@@ -56,7 +56,7 @@ pub(crate) enum Command {
 /// A line of an export.
 #[derive(Debug, Deserialize, PartialEq, Serialize)]
 #[serde(deny_unknown_fields)]
-struct Line {
+pub(crate) struct Line {
     number: u64,
     time: String,
     time_ms: u64,
@@ -70,7 +70,7 @@ struct Line {
 }
 
 impl Line {
-    fn of(record: wire::AuditRecord) -> Self {
+    pub(crate) fn of(record: wire::AuditRecord) -> Self {
         let hash = hex(&hash(&record));
         let wire::AuditRecord { number, time_ms, actor, act, detail, refusal, previous } = record;
         let wire::Holder { identity: actor, serial } = actor.unwrap_or_default();

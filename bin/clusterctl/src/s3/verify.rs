@@ -7,10 +7,10 @@ use std::process::ExitCode;
 
 use ::s3::SealingKey;
 use ::s3::cipher::Cipher;
-use anyhow::{Context, bail, ensure};
+use ::s3::verify::EtagCheck;
+use anyhow::Context;
 use client::{Bucket, GetOptions, S3Object};
 use indicatif::ProgressBar;
-use md5::{Digest, Md5};
 use os::Host;
 use proto::limits::NULL_VERSION;
 use proto::text::with_causes;
@@ -133,28 +133,15 @@ impl Verifier {
         if facts.md5.is_empty() {
             return Ok(Verdict::WithoutMd5);
         }
-        let encryption = facts.encryption.unwrap_or_default();
+        let encryption = facts.encryption.clone().unwrap_or_default();
         let cipher = Cipher::open(&self.sealing, &encryption)
             .context("it was encrypted with a different sealing key from the configured one")?;
-        let sizes =
-            facts.part_sizes.iter().flat_map(|alike| std::iter::repeat_n(alike.size, alike.parts as usize));
-        let (mut md5s, mut unread) = (Md5::new(), bytes::Bytes::new());
-        for (part_bytes, salt) in sizes.zip(encryption.salts) {
-            let (mut md5, mut offset) = (Md5::new(), 0);
-            while offset < part_bytes {
-                if unread.is_empty() {
-                    let Some(piece) = stream.next().await? else { bail!("it is shorter than its parts") };
-                    self.bar.inc(piece.len() as u64);
-                    unread = piece;
-                }
-                let piece = unread.split_to(unread.len().min(usize::try_from(part_bytes - offset)?));
-                md5.update(cipher.apply(salt, offset, &piece)?);
-                offset += piece.len() as u64;
-            }
-            md5s.update(md5.finalize());
+        let mut etag = EtagCheck::new(cipher, facts);
+        while let Some(piece) = stream.next().await? {
+            self.bar.inc(piece.len() as u64);
+            etag.update(piece)?;
         }
-        ensure!(unread.is_empty() && stream.next().await?.is_none(), "it is longer than its parts");
-        Ok(if md5s.finalize()[..] == facts.md5[..] { Verdict::Intact } else { Verdict::Spoilt })
+        Ok(if etag.matches() { Verdict::Intact } else { Verdict::Spoilt })
     }
 
     fn to_json(&self, buckets: usize) -> Value {

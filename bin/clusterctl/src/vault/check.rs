@@ -1,0 +1,197 @@
+//! `vault verify` and `vault drill`.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ::vault::{Check, CheckState, VaultState};
+use anyhow::{Context, ensure};
+use proto::wire::{self, Collection, SitePhase};
+use proto::{Timestamp, printable};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::Bandwidth;
+use crate::output::{complain, count, size};
+use crate::protect::parse_time;
+use crate::{Session, progress};
+
+/// The version of the file of `--resume`.
+const FORMAT: u32 = 1;
+const SAVE_EVERY: Duration = Duration::from_secs(2);
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// Read every byte.
+    #[arg(long)]
+    all: bool,
+    /// Read about this many versions of each bucket.
+    #[arg(long, value_name = "VERSIONS", default_value_t = 100, conflicts_with = "all", value_parser = clap::value_parser!(u64).range(1..))]
+    sample: u64,
+    /// Check the points that were the newest at this time, with its zone. Default: now.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    as_of: Option<Timestamp>,
+    /// Keep the progress in this file, and continue from it if it exists. It is removed at the end.
+    #[arg(long, value_name = "FILE")]
+    resume: Option<PathBuf>,
+    #[command(flatten)]
+    bandwidth: Bandwidth,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Drill {
+    /// The copy of the source's sealing key that is kept at this site.
+    #[arg(long, value_name = "FILE")]
+    pub(super) sealing_key: PathBuf,
+    #[command(flatten)]
+    pub(super) check: Arguments,
+}
+
+/// The file of `--resume`.
+#[derive(Deserialize, Serialize)]
+struct Saved {
+    format: u32,
+    /// The cluster and the flags of the check.
+    subject: serde_json::Value,
+    as_of_ms: u64,
+    state: CheckState,
+}
+
+impl Saved {
+    fn or_stored(self, file: &Path) -> anyhow::Result<Self> {
+        let stored: Self = match std::fs::read(file) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return self.store(file).map(|()| self),
+            read => serde_json::from_slice(&read?)
+                .context("the file has no progress of a check: name a new file")?,
+        };
+        ensure!(
+            (stored.format, &stored.subject) == (FORMAT, &self.subject),
+            "the file belongs to another check: give the same flags, or name a new file"
+        );
+        Ok(stored)
+    }
+
+    fn store(&self, file: &Path) -> anyhow::Result<()> {
+        let new = tempfile::NamedTempFile::new_in(std::path::absolute(file)?.parent().unwrap_or(file))?;
+        std::fs::write(&new, serde_json::to_vec(self)?)?;
+        new.as_file().sync_data()?;
+        Ok(new.persist(file).map(drop)?)
+    }
+}
+
+pub(super) async fn run(
+    session: &Session,
+    arguments: &Arguments,
+    sealing_key: Option<&Path>,
+) -> anyhow::Result<ExitCode> {
+    let (sealing, cluster) = (sealing_key.map(crate::s3::sealing_key).transpose()?, session.connect().await?);
+    let (sample, asked_ms) =
+        ((!arguments.all).then_some(arguments.sample), arguments.as_of.map(|it| it.as_millis().max(1)));
+    let (tenant, is_drill) = (session.tenant.as_ref().map(ToString::to_string), sealing.is_some());
+    let mut vault = super::read_vault(&cluster, asked_ms.unwrap_or(u64::MAX)).await?;
+    let subject = json!([cluster.id().map(|id| id.to_string()), tenant, sample, asked_ms, is_drill]);
+    let as_of_ms = vault.points.values().map(|point| point.completed_ms).max().unwrap_or(1);
+    let mut saved = Saved { format: FORMAT, subject, as_of_ms, state: CheckState::default() };
+    if let Some(file) = &arguments.resume {
+        saved = saved.or_stored(file).with_context(|| file.display().to_string())?;
+        vault = super::read_vault(&cluster, saved.as_of_ms).await?;
+    }
+    let is_meant = |name: &Collection| tenant.as_ref().is_none_or(|tenant| *tenant == name.tenant);
+    vault.heads.retain(|name, head| {
+        is_meant(name)
+            && !vault.points.contains_key(name)
+            && head.since_ms <= asked_ms.unwrap_or(u64::MAX)
+            && !head.is_gone()
+    });
+    vault.points.retain(|name, point| is_meant(name) && !point.is_empty());
+    ensure!(
+        vault.points.keys().any(Collection::is_bucket),
+        "no bucket has such a recovery point: `clusterctl vault status --all` lists the copies"
+    );
+
+    let check = Arc::new(Check { vault: cluster.clone(), sample, sealing, link: arguments.bandwidth.link() });
+    let state = check_all(&check, &vault, saved, arguments.resume.as_deref()).await?;
+    let has_passed = state.faults == 0 && vault.heads.is_empty();
+    if has_passed && is_drill && tenant.is_none() && vault.row.phase() == SitePhase::Following {
+        cluster.ask(wire::NoteVaultDrill {}).await.context("the drill has passed, but cannot be recorded")?;
+    }
+    report(session, &vault, &state, is_drill);
+    arguments.resume.iter().try_for_each(std::fs::remove_file)?;
+    Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+async fn check_all(
+    check: &Arc<Check<os::Host>>,
+    vault: &VaultState,
+    mut saved: Saved,
+    file: Option<&Path>,
+) -> anyhow::Result<CheckState> {
+    let (summaries, reads_all) = (vault.points.values().map(wire::Point::summary), check.sample.is_none());
+    let bar = if reads_all {
+        progress::bar("reading", summaries.map(|it| it.bytes).sum())
+    } else {
+        progress::counter("versions", summaries.map(|it| it.versions).sum())
+    };
+    let (mut state, mut last_save) = (saved.state.clone(), Instant::now());
+    let mut show = |state: &CheckState| {
+        bar.set_position(if reads_all { state.bytes } else { state.versions });
+        if let Some(file) = file.filter(|_| last_save.elapsed() >= SAVE_EVERY) {
+            (saved.state, last_save) = (state.clone(), Instant::now());
+            saved
+                .store(file)
+                .context("the progress cannot be saved")
+                .unwrap_or_else(|error| complain(&error));
+        }
+    };
+    for (name, point) in &vault.points {
+        while let Err(error) = check.point(name, point, &mut state, &mut show).await {
+            super::wait_out(error).await?;
+        }
+    }
+    bar.finish_and_clear();
+    Ok(state)
+}
+
+/// `vault` has the points that were checked, and the heads that have no point.
+fn report(session: &Session, vault: &VaultState, state: &CheckState, is_drill: bool) {
+    let buckets = vault.points.keys().filter(|name| name.is_bucket()).count() as u64;
+    let oldest_ms = vault.points.values().map(|point| point.time_ms).min().unwrap_or(0);
+    let missing: Vec<_> = vault.heads.keys().map(ToString::to_string).collect();
+    let value = json!({
+        "buckets": buckets, "oldest_point_ms": oldest_ms, "versions": state.versions, "bytes": state.bytes,
+        "versions_read": state.versions_read, "bytes_read": state.bytes_read, "decrypted": state.decrypted,
+        "access_keys": state.access_keys, "with_customer_keys": state.with_customer_keys, "faults": state.faults,
+        "findings": state.findings, "without_point": missing,
+    });
+    session.format.print(&value, || {
+        let mut lines = vec![
+            format!(
+                "points   of {}, the oldest of {}",
+                count(buckets, "bucket"),
+                Timestamp::from_millis(oldest_ms)
+            ),
+            format!("rows     {}, {}", count(state.versions, "version"), size(state.bytes)),
+            format!("read     {}, {}", count(state.versions_read, "version"), size(state.bytes_read)),
+        ];
+        if is_drill {
+            let (keys, decrypted) =
+                (count(state.access_keys, "access key"), count(state.decrypted, "version"));
+            lines.push(format!(
+                "keys     {keys} opened, {decrypted} decrypted; {} with keys of their owners (SSE-C)",
+                state.with_customer_keys
+            ));
+        }
+        lines.extend(missing.iter().map(|name| format!("fault    {name}: there is no recovery point")));
+        lines.extend(state.findings.iter().map(|finding| format!("fault    {}", printable(finding))));
+        lines.push(match state.faults + missing.len() as u64 {
+            0 => "passed: all digests agree, and all bytes that were read are right".to_owned(),
+            faults => format!(
+                "failed with {}; for the state of the disks and of the copy: clusterctl health",
+                count(faults, "fault")
+            ),
+        });
+        lines.join("\n")
+    });
+}

@@ -1,0 +1,169 @@
+//! `clusterctl vault`: the copy at a second site.
+
+mod check;
+mod follow;
+mod pull;
+mod restore;
+mod status;
+mod take_over;
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::vault::{Limit, Link, VaultState};
+use anyhow::{Context, ensure};
+use client::Cluster;
+use os::{Host, HostOptions};
+use proto::text::with_causes;
+use proto::wire::change_request::Change;
+use proto::wire::{SitePhase, VaultRow};
+use proto::{BucketName, Identity, OperatorName, printable};
+
+use crate::output::note;
+use crate::protect::approval;
+use crate::{Session, progress};
+
+/// The pause before work continues after a site has not answered.
+const RETRY: Duration = Duration::from_secs(10);
+/// The time between two looks at work that goes on.
+const WATCH: Duration = Duration::from_millis(250);
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Make this cluster the vault of another one, or change the settings of a vault.
+    Follow(follow::Arguments),
+    /// Copy from the source, with the certificate of an importer. The service cadole-vault runs this command.
+    Pull(pull::Arguments),
+    /// Show the recovery points, at either site. Exit status 4 if a bucket is behind or has no point, or there is an alarm.
+    Status {
+        /// List all buckets.
+        #[arg(long)]
+        all: bool,
+    },
+    /// List the recovery points of a bucket, the newest first.
+    Points {
+        /// The bucket.
+        bucket: BucketName,
+    },
+    /// Compute the digests of the recovery points again, and read a sample of their bytes. Needs no source.
+    Verify(check::Arguments),
+    /// Like verify, and also open all keys and decrypt the sample. Needs no source.
+    Drill(check::Drill),
+    /// At the source: bring the objects of a bucket back from the vault, as new versions. Shows the plan, and asks.
+    Restore(restore::Arguments),
+    /// End the alarms of a tenant, so that its old points expire again; or follow a source that was restored or replaced.
+    Accept(follow::Accept),
+    /// Serve the tenants from this site. Shows the loss of each bucket, and asks.
+    TakeOver(take_over::Arguments),
+    /// Print the copied audit log of the source, like `audit export`.
+    Audit,
+    /// At the source: stop watching a vault that no longer follows.
+    Forget {
+        /// The name in the vault's reader certificate.
+        name: OperatorName,
+    },
+}
+
+/// The flag that limits long work.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Bandwidth {
+    /// Limit the bandwidth: 50MB/s, or 06:00-18:00=10MB/s for these hours in UTC. May be given several times.
+    #[arg(long, value_name = "[FROM-TO=]RATE")]
+    limit: Vec<Limit>,
+}
+
+impl Bandwidth {
+    pub(crate) fn link(&self) -> Arc<Link> {
+        Link::new(self.limit.clone())
+    }
+}
+
+pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
+    match command {
+        Command::Status { all } => return status::run(session, all).await,
+        Command::Pull(arguments) => return pull::run(session, &arguments).await,
+        Command::Verify(arguments) => return check::run(session, &arguments, None).await,
+        Command::Drill(drill) => return check::run(session, &drill.check, Some(&drill.sealing_key)).await,
+        Command::Restore(arguments) => return restore::run(session, &arguments).await,
+        Command::Follow(arguments) => follow::run(session, &arguments).await?,
+        Command::Accept(arguments) => follow::accept(session, &arguments).await?,
+        Command::TakeOver(arguments) => take_over::run(session, &arguments).await?,
+        Command::Points { bucket } => status::points(session, &bucket).await?,
+        Command::Audit => status::audit(session).await?,
+        Command::Forget { name } => {
+            drop(approval::request(session, Change::ForgetVault(name.to_string()), false).await?)
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Starts a host with the certificate of the other site. No other role than a reader may leave its site.
+fn reader(session: &Session, file: &Path) -> anyhow::Result<(Host, client::Options)> {
+    let config = cadole::Config::open(file)?;
+    let credentials = config.tls.credentials()?;
+    ensure!(
+        matches!(credentials.identity(), Identity::Reader(_)),
+        "{} has the certificate of {}, but this command needs a reader of the other site: issue one there with \
+         `cadoled ca issue --role reader --id vault-1`",
+        file.display(),
+        credentials.identity()
+    );
+    Ok((
+        Host::start(HostOptions::new(credentials))?,
+        client::Options { timeout: session.timeout, ..client::Options::new(config.metas) },
+    ))
+}
+
+async fn connect_reader(session: &Session, file: &Path) -> anyhow::Result<Cluster<Host>> {
+    let (host, options) = reader(session, file)?;
+    let asked = options.metas.join(", ");
+    let spinner = progress::spinner(&format!("asking {asked}"));
+    let connected = Cluster::connect(host, options).await;
+    spinner.finish_and_clear();
+    connected.with_context(|| {
+        format!(
+            "nothing was changed, since the site of {} cannot be read at {asked} (its servers need version 0.3.0 or later)",
+            file.display()
+        )
+    })
+}
+
+/// Reads a cluster that is or was a vault.
+async fn read_vault(cluster: &Cluster<Host>, as_of_ms: u64) -> anyhow::Result<VaultState> {
+    let state = VaultState::read(cluster, as_of_ms).await?;
+    ensure!(
+        state.row.follow.is_some(),
+        "the cluster is no vault: use the configuration of the second site, or set it up with `clusterctl vault follow FILE`"
+    );
+    Ok(state)
+}
+
+/// Shows the progress of a conversion or a take-over, until it has ended.
+async fn watch(cluster: &Cluster<Host>) -> anyhow::Result<VaultRow> {
+    let bar = progress::counter("versions", 0);
+    loop {
+        let read = VaultState::read(cluster, 0).await;
+        let row =
+            read.context("the cluster goes on by itself: `clusterctl vault status` shows the progress")?.row;
+        if matches!(row.phase(), SitePhase::Serving | SitePhase::Following) {
+            bar.finish_and_clear();
+            return Ok(row);
+        }
+        let walk = row.walk.unwrap_or_default();
+        bar.set_length(walk.versions_total);
+        bar.set_position(walk.versions_done);
+        tokio::time::sleep(WATCH).await;
+    }
+}
+
+/// Waits before another attempt, unless the error needs an operator.
+async fn wait_out(error: ::vault::Error) -> anyhow::Result<()> {
+    if !error.is_transient() {
+        return Err(error.into());
+    }
+    note(&format!("{}; continuing in {} s", printable(&with_causes(&error)), RETRY.as_secs()));
+    tokio::time::sleep(RETRY).await;
+    Ok(())
+}

@@ -1,0 +1,79 @@
+//! `vault pull`: the puller, as a service or for one round.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use ::vault::Puller;
+use anyhow::ensure;
+use proto::Identity;
+use serde_json::json;
+
+use super::Bandwidth;
+use crate::output::{count, duration, size};
+use crate::{Session, progress};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// A configuration with the addresses of the source and the certificate of a reader.
+    #[arg(long, value_name = "FILE")]
+    from: PathBuf,
+    /// Give each bucket a new recovery point, and end. Exit status 1 if that fails for a bucket.
+    #[arg(long)]
+    once: bool,
+    /// The seconds between two looks for changes.
+    #[arg(long, value_name = "SECONDS", default_value_t = 10, conflicts_with = "once", value_parser = clap::value_parser!(u64).range(1..=3600))]
+    every: u64,
+    #[command(flatten)]
+    bandwidth: Bandwidth,
+}
+
+impl super::Command {
+    /// Whether the command runs as a service, which needs a log.
+    pub(crate) fn is_service(&self) -> bool {
+        matches!(self, Self::Pull(arguments) if !arguments.once)
+    }
+}
+
+pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let identity = session.identity()?;
+    ensure!(
+        matches!(identity, Identity::Importer(_)),
+        "the configuration has the certificate of {identity}, but the puller needs an importer of the vault: issue one with \
+         `cadoled ca issue --role importer --id vault-1`"
+    );
+    let ((host, source), link) = (super::reader(session, &arguments.from)?, arguments.bandwidth.link());
+    let mut puller = Puller::new(session.connect().await?, host, source, link.clone());
+    if !arguments.once {
+        match puller.run(Duration::from_secs(arguments.every)).await {}
+    }
+    let (began, bar, mut buckets) = (Instant::now(), progress::bar("copying", 0), 0);
+    let round = puller
+        .round(&mut |backlog| {
+            buckets = backlog.buckets as u64;
+            bar.set_length(bar.length().unwrap_or(0).max(backlog.bytes()).max(link.bytes()));
+            bar.set_position(link.bytes());
+        })
+        .await;
+    bar.finish_and_clear();
+    let failed = round?;
+    let list: Vec<_> = failed
+        .iter()
+        .map(|(name, reason)| json!({ "tenant": name.tenant, "bucket": name.bucket, "reason": reason }))
+        .collect();
+    session.format.print(
+        &json!({ "buckets": buckets, "bytes_copied": link.bytes(), "failed": list }),
+        || {
+            let done = buckets.saturating_sub(failed.keys().filter(|name| name.is_bucket()).count() as u64);
+            let (bytes, time) = (size(link.bytes()), duration(began.elapsed().as_secs()));
+            let result = format!(
+                "new recovery points for {done} of {}; {bytes} copied in {time}",
+                count(buckets, "bucket")
+            );
+            failed
+                .iter()
+                .fold(result, |text, (name, reason)| format!("{text}\nno new point for {name}: {reason}"))
+        },
+    );
+    Ok(if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}

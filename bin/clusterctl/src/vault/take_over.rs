@@ -1,0 +1,168 @@
+//! `vault take-over`.
+
+use std::path::{Path, PathBuf};
+
+use ::vault::{SourceState, VaultState, differences, versions_behind};
+use anyhow::{Context, bail, ensure};
+use proto::Timestamp;
+use proto::wire::change_request::Change;
+use proto::wire::{self, CopyHead, Point, SitePhase};
+use serde_json::{Value, json};
+
+use crate::Session;
+use crate::incident::exact_time;
+use crate::output::{count, note, size, table};
+use crate::protect::approval::Request;
+use crate::protect::parse_time;
+use crate::question::ask;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// After an attack: use the points that were the newest at this time, with its zone. Default: the newest points.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    as_of: Option<Timestamp>,
+    /// After an attack: leave out the access keys of the source.
+    #[arg(long)]
+    without_access_keys: bool,
+    /// For a failback: refuse unless all tenants of the source are frozen, and all digests agree.
+    #[arg(long = "final", requires = "from", conflicts_with = "as_of")]
+    is_final: bool,
+    /// With --final: a configuration with the addresses of the source and the certificate of a reader.
+    #[arg(long, value_name = "FILE", requires = "is_final")]
+    from: Option<PathBuf>,
+    /// Only show the plan.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
+    let cluster = session.connect().await?;
+    let vault = super::read_vault(&cluster, arguments.as_of.map_or(u64::MAX, Timestamp::as_millis)).await?;
+    ensure!(
+        vault.row.phase() == SitePhase::Following,
+        "this cluster does not follow a source now: `clusterctl vault status` shows its state"
+    );
+    if let Some(file) = &arguments.from {
+        check_final(session, &vault, file).await?;
+    }
+    // The signed time names exactly the points of the plan, whatever arrives before the approval.
+    let as_of_ms =
+        vault.points.iter().filter(|(name, _)| !name.is_audit()).map(|(_, point)| point.completed_ms).max();
+    let as_of_ms = as_of_ms.context("the vault has no recovery point of that time: `clusterctl vault points BUCKET` lists those of a bucket")?;
+    let (mut value, mut text) = plan(&vault, arguments.is_final);
+    for alarm in cluster.admin().status().await?.sites.unwrap_or_default().alarms {
+        let began = [alarm.mass_change_ms, alarm.conflict_ms]
+            .into_iter()
+            .filter(|ms| (1..=as_of_ms).contains(ms))
+            .min();
+        let warn = |ms| {
+            format!(
+                "\nwarning: the points of {} are later than its alarm of {}; consider --as-of",
+                alarm.tenant,
+                exact_time(ms)
+            )
+        };
+        text.extend(began.map(warn));
+    }
+    if arguments.dry_run {
+        session.format.print(&value, || text);
+        return Ok(());
+    }
+    note(&text);
+    ask(session, arguments.yes, "take over?", "add --yes")?;
+    let change =
+        Change::TakeOver(wire::TakeOver { as_of_ms, without_access_keys: arguments.without_access_keys });
+    let request = Request::sign(session, &cluster.admin(), change, true).await?;
+    value["request"] = request.to_json();
+    let mut text = request.to_text();
+    if request.outcome().is_ok() {
+        let walk = super::watch(&cluster).await?.walk.unwrap_or_default();
+        (value["versions"], value["skipped"]) = (walk.versions_done.into(), walk.versions_skipped.into());
+        text = format!(
+            "this site serves now, with {}\nnext: start its gateways with the source's sealing key, change DNS, and issue new certificates to services",
+            count(walk.versions_done, "version")
+        );
+        if walk.versions_skipped > 0 {
+            text += &format!(
+                "\nleft out, because deleted versions of this cluster have their numbers: {}",
+                count(walk.versions_skipped, "version")
+            );
+        }
+    }
+    session.format.print(&value, || text);
+    request.outcome()
+}
+
+async fn check_final(session: &Session, vault: &VaultState, file: &Path) -> anyhow::Result<()> {
+    let source = SourceState::read(&super::connect_reader(session, file).await?, vault).await?;
+    ensure!(
+        vault.source() == Some(&source.lineage),
+        "{} leads to {}, which this vault does not follow",
+        file.display(),
+        source.lineage
+    );
+    if let Some((name, _)) =
+        source.collections.iter().find(|(name, state)| !name.is_audit() && !state.is_frozen)
+    {
+        bail!(
+            "tenant {} can still change its data: type `clusterctl freeze --all` at the other site",
+            name.tenant
+        );
+    }
+    let differing =
+        differences(vault, &source).into_iter().filter(|name| !name.is_audit()).map(|name| name.to_string());
+    let differing: Vec<_> = differing.chain(source.overflowing).take(10).collect();
+    ensure!(
+        differing.is_empty(),
+        "the copy differs from the source in {}: wait for the puller, and repeat the command",
+        differing.join(", ")
+    );
+    Ok(())
+}
+
+fn plan(vault: &VaultState, is_final: bool) -> (Value, String) {
+    let (mut values, mut rows) = (Vec::new(), Vec::new());
+    for (name, head) in vault.heads.iter().filter(|(name, _)| !name.is_audit()) {
+        let point = vault.points.get(name);
+        let (summary, loss) = (point.map(Point::summary).unwrap_or_default(), loss(head, point, is_final));
+        if name.is_bucket() || point.is_none() {
+            let number = point.map_or("none".to_owned(), |point| point.number.to_string());
+            rows.push(vec![
+                name.to_string(),
+                number,
+                summary.versions.to_string(),
+                size(summary.bytes),
+                loss.clone(),
+            ]);
+        }
+        values.push(json!({ "tenant": name.tenant, "bucket": name.bucket, "point": point.map(super::status::point_json), "loss": loss }));
+    }
+    let mut text = table(&["bucket", "point", "versions", "size", "lost"], &[1, 2, 3], rows)
+        + "\nAll open uploads are lost.";
+    if !is_final {
+        text += " So are the buckets that the vault has never copied.\nThe vault cannot stop the source: disconnect it first.";
+    }
+    (json!({ "buckets": values }), text)
+}
+
+fn loss(head: &CopyHead, point: Option<&Point>, is_final: bool) -> String {
+    let Some(point) = point else {
+        return if head.expired > 0 { "everything: its point has expired" } else { "everything" }.to_owned();
+    };
+    let mut parts = vec![if is_final {
+        "nothing".to_owned()
+    } else {
+        format!("changes since {}", exact_time(point.time_ms))
+    }];
+    let (later, behind) = (head.open_point() - 1 - point.number, versions_behind(head));
+    parts.extend(point.is_empty().then(|| "the source had deleted the bucket".to_owned()));
+    parts.extend((later > 0).then(|| format!("the history keeps {}", count(later, "later point"))));
+    parts.extend(
+        (behind.versions > 0 && !is_final)
+            .then(|| format!("{} seen, and not copied", count(behind.versions, "change"))),
+    );
+    parts.join("; ")
+}

@@ -1,0 +1,57 @@
+//! Collects the changes that one command makes.
+
+use proto::limits::{COPY_ROWS_MAX, INLINE_BYTES_MAX};
+use proto::prost::Message;
+use proto::wire::{CopyRow, RowName};
+
+/// The batches of one collection that are on their way at once.
+pub(crate) const BATCHES_AT_ONCE: usize = 8;
+/// A command may have 1 MiB.
+const COMMAND_BYTES_MAX: u64 = 640 << 10;
+/// The versions of a batch wait for each other, so a larger version has a batch of its own.
+const OBJECT_BYTES_MAX: u64 = 16 << 20;
+
+#[derive(Debug, Default)]
+pub(crate) struct Batch {
+    pub(crate) added: Vec<CopyRow>,
+    pub(crate) removed: Vec<RowName>,
+    command_bytes: u64,
+    object_bytes: u64,
+}
+
+/// The bytes of a row in a command, with its inline content or its extents.
+fn command_bytes(row: &CopyRow) -> u64 {
+    row.encoded_len() as u64 + row.object().size.min(INLINE_BYTES_MAX as u64)
+}
+
+impl Batch {
+    /// Splits changes into batches.
+    pub(crate) fn split(added: Vec<CopyRow>, removed: &[RowName]) -> Vec<Self> {
+        let (mut full, mut last) = (Vec::new(), Self::default());
+        for row in added {
+            full.extend((!last.has_room(Some(&row))).then(|| std::mem::take(&mut last)));
+            last.add(row);
+        }
+        full.push(last);
+        full.extend(
+            removed.chunks(COPY_ROWS_MAX).map(|names| Self { removed: names.to_vec(), ..Self::default() }),
+        );
+        full
+    }
+
+    /// Whether the batch has room for this row, or for a removal.
+    pub(crate) fn has_room(&self, row: Option<&CopyRow>) -> bool {
+        let fits = |row: &CopyRow| {
+            self.command_bytes + command_bytes(row) <= COMMAND_BYTES_MAX
+                && self.object_bytes.saturating_add(row.object().size) <= OBJECT_BYTES_MAX
+        };
+        let rows = self.added.len() + self.removed.len();
+        rows == 0 || rows < COPY_ROWS_MAX && row.is_none_or(fits)
+    }
+
+    pub(crate) fn add(&mut self, row: CopyRow) {
+        self.command_bytes += command_bytes(&row);
+        self.object_bytes = self.object_bytes.saturating_add(row.object().size);
+        self.added.push(row);
+    }
+}

@@ -1,0 +1,32 @@
+//! Copies versions between stores. `docs/vault.md` is the manual, and `meta::state::sites` has the rules.
+//!
+//! The [`Puller`] keeps a vault up to date. It has no state of its own: its progress is in the vault's metadata, so it may die at
+//! any time. It is not trusted either: the vault accepts a recovery point only if its own rows have the digest that the source has
+//! stated. [`Check`] reads a vault without its source, and [`Restore`] brings objects back. All bytes pass a [`Transfer`].
+//!
+//! Dropping any future of this crate stops its work, and loses at most the bytes that were not committed yet.
+
+mod batch;
+mod check;
+mod compare;
+mod error;
+mod job;
+mod link;
+mod look;
+mod pieces;
+mod puller;
+mod restore;
+mod route;
+mod site;
+mod task;
+mod transfer;
+
+pub use check::{Check, CheckState};
+pub use client::copying::Purpose;
+pub use error::Error;
+pub use link::{Limit, Link};
+pub use look::{Backlog, differences, versions_behind};
+pub use puller::Puller;
+pub use restore::{Restore, RestoreCounts};
+pub use site::{Rows, SourceState, VaultState};
+pub use transfer::{Origin, Transfer};
