@@ -1585,6 +1585,7 @@ pub struct Point {
     #[prost(uint64, tag = "1")]
     pub number: u64,
     /// The point has all changes that the source had made before this time. Both times are those of the vault.
+    /// It is 0 for a point that was made from the cluster's own bucket, until the source is found to have the same rows.
     #[prost(uint64, tag = "2")]
     pub time_ms: u64,
     /// The source has had no influence on the point since this time.
@@ -1681,7 +1682,7 @@ pub struct CopyStatus {
     /// The time of the puller's last report; 0 for never.
     #[prost(uint64, tag = "2")]
     pub reported_ms: u64,
-    /// The `limits::COPY_NOTICES_MAX` oldest points, the oldest first.
+    /// The `limits::COPIES_MAX` oldest points, the oldest first.
     #[prost(message, repeated, tag = "3")]
     pub points: ::prost::alloc::vec::Vec<BucketPoint>,
     /// The number of all buckets.
@@ -4958,6 +4959,12 @@ pub struct GetVaultReply {
     /// The leader's clock.
     #[prost(uint64, tag = "5")]
     pub time_ms: u64,
+    /// The tenants that have an alarm, with the time at which it began.
+    #[prost(btree_map = "string, uint64", tag = "6")]
+    pub alarms_ms: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CollectionCopy {
@@ -5004,6 +5011,9 @@ pub struct Arrival {
     pub extents: ::prost::alloc::vec::Vec<Extent>,
     #[prost(bytes = "bytes", tag = "4")]
     pub staged: ::prost::bytes::Bytes,
+    /// Only in `ImportVersions`.
+    #[prost(message, optional, tag = "5")]
+    pub precondition: ::core::option::Option<Precondition>,
 }
 /// Changes at most `limits::COPY_ROWS_MAX` different rows of an open point.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -146,8 +146,8 @@ pub const COPY_ROWS_MAX: usize = 128;
 pub const COPIES_MAX: usize = 5_000;
 /// Most collections of one tenant of which a vault has copies.
 pub const TENANT_COPIES_MAX: usize = 1_000;
-/// Most recovery points of one vault, or alarms of a vault, in a status.
-pub const COPY_NOTICES_MAX: usize = 2_000;
+/// Most alarms of a vault in a status.
+pub const COPY_NOTICES_MAX: usize = 500;
 /// Longest description of a puller's trouble.
 pub const TROUBLE_BYTES_MAX: usize = 400;
 /// A bucket is behind when its recovery point is older than this.

@@ -32,7 +32,7 @@ pub(crate) enum Outcome {
     Complete,
     /// The turn is over.
     Unfinished,
-    /// The source is still computing its digest.
+    /// The source is still computing its digest, or the comparison has outlasted the feed.
     Waiting,
 }
 
@@ -88,7 +88,9 @@ impl<E: Env> Job<E> {
                 }
             }
             self.bookmark = Some(Bookmark { position, compared_to: Some(before("")) });
-            if has_compared {
+            if has_compared && is_gap {
+                return self.mark(None).await.map(|()| Outcome::Waiting);
+            } else if has_compared {
                 self.mark(None).await?;
                 return Err(Error::invalid(
                     "the rows that the source lists do not have the digest that it states",

@@ -88,7 +88,8 @@ impl Backlog {
     /// The report for the source. `now_ms` is the vault's time after the source was read, so no point looks newer than it is.
     pub(crate) fn report(&self, vault: &VaultState, source: &SourceState, now_ms: u64) -> VaultReport {
         let behind = self.changed.keys().filter(|name| !name.is_audit()).map(|name| {
-            let point = vault.heads.get(name).and_then(CopyHead::recovery_point);
+            let point =
+                vault.heads.get(name).and_then(CopyHead::recovery_point).filter(|point| point.time_ms != 0);
             let point_ms =
                 point.map_or(0, |point| source.time_ms.saturating_sub(now_ms.abs_diff(point.time_ms)));
             BucketPoint {

@@ -215,6 +215,7 @@ impl<E: Env> Puller<E> {
             };
             SourceState::read(&cluster, vault).await.map(|source| (cluster, source))
         };
+        let last = vault.row.pull.clone().unwrap_or_default();
         let (error, other_source) = match read.await {
             Ok((cluster, source)) if vault.source() == Some(&source.lineage) => {
                 if !was_connected {
@@ -231,13 +232,9 @@ impl<E: Env> Puller<E> {
                 );
                 (Error::invalid(text), Some(lineage))
             }
-            Err(error) => (error, None),
+            Err(error) => (error, last.other_source),
         };
-        self.note(
-            PullState { trouble: describe(&error), other_source, ..Default::default() },
-            NotePull::default(),
-        )
-        .await?;
+        self.note(PullState { trouble: describe(&error), other_source, ..last }, NotePull::default()).await?;
         Err(error)
     }
 

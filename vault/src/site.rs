@@ -24,6 +24,8 @@ pub struct VaultState {
     pub heads: BTreeMap<Collection, CopyHead>,
     /// The newest proven points that were complete at the time that was asked for.
     pub points: BTreeMap<Collection, Point>,
+    /// The tenants that have an alarm, with the time at which it began.
+    pub alarms_ms: BTreeMap<String, u64>,
     /// The level of the cluster.
     pub level: u32,
     /// The vault's time before the copies were read.
@@ -46,6 +48,7 @@ impl VaultState {
                 (state.row, state.level, state.time_ms) =
                     (page.vault.unwrap_or_default(), page.level, page.time_ms);
             }
+            state.alarms_ms.extend(page.alarms_ms);
             for (head, point) in page.copies.into_iter().filter_map(|copy| Some((copy.head?, copy.point))) {
                 state.points.extend(point.map(|point| (head.collection().clone(), point)));
                 state.heads.insert(head.collection().clone(), head);

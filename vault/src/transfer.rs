@@ -23,6 +23,8 @@ use crate::task::spawned;
 
 /// The pieces of one version that are on their way at once.
 const PIECES_AT_ONCE: usize = 6;
+/// One piece reaches this rate. Under a limit, further pieces would only delay the first commit.
+const PIECE_BYTES_PER_S: u64 = 50_000_000;
 /// A piece takes this much of the link's memory: its bytes, and their shards, but only a few stripes at a time.
 const PIECE_MIB: Range<u64> = 4..32;
 /// Under a limit, bytes pass in such steps, so that each of many transfers makes progress often.
@@ -118,7 +120,11 @@ impl<E: Env> Transfer<E> {
                 self.clone().store(key.clone(), piece, origin.clone()).boxed(),
             )
         };
-        let mut stored = stream::iter(pieces).map(store).buffered(PIECES_AT_ONCE).boxed();
+        let limit = self.link.bytes_per_s(self.cluster.env().clock().wall());
+        let at_once = limit
+            .and_then(|rate| usize::try_from(rate.div_ceil(PIECE_BYTES_PER_S)).ok())
+            .unwrap_or(PIECES_AT_ONCE);
+        let mut stored = stream::iter(pieces).map(store).buffered(at_once.min(PIECES_AT_ONCE)).boxed();
         while let Some(Stored { extents, size, crc32c, .. }) = stored.try_next().await? {
             staged.crc32c =
                 crc32c::crc32c_combine(staged.crc32c, crc32c, usize::try_from(size).unwrap_or(usize::MAX));

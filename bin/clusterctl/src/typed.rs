@@ -9,7 +9,7 @@ use clap::error::ErrorKind;
 
 const PROGRAMS: [&str; 2] = ["cadoled", "clusterctl"];
 /// The crates whose messages operators see.
-const CRATES: [&str; 14] = [
+const CRATES: [&str; 15] = [
     "bin/cadole-s3",
     "bin/cadoled",
     "bin/clusterctl",
@@ -24,6 +24,7 @@ const CRATES: [&str; 14] = [
     "os",
     "proto",
     "s3",
+    "vault",
 ];
 const INVITATION: &str = "b+a+node/2,a:7001,0000000000000000000000000000000000000000000000000000000000000000,\
                           00000000000000000000000000000000";

@@ -190,6 +190,7 @@ impl<E: DaemonEnv> ServerState<E> {
     /// Adds the grants and the fields that every answer has.
     fn complete(&self, mut result: Reply, sender: &Sender, cluster_time_ms: u64) -> Answer {
         self.add_grants(&sender.identity, &mut result, Timestamp::from_millis(cluster_time_ms));
+        super::sites::hide_keys(&sender.identity, &mut result);
         Answer { cluster_time_ms, members_version: self.info_version(), ..Answer::new(result) }
     }
 

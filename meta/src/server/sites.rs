@@ -43,3 +43,58 @@ impl<E: DaemonEnv> ServerState<E> {
         self.command(Call::NoteVault(wire::NoteVault { vault, ..note }), sender).await
     }
 }
+
+/// Removes the keys of objects from a reply to a viewer, who may not list objects. Texts have them in quotes.
+pub(super) fn hide_keys(holder: &Identity, reply: &mut Reply) {
+    let cut = |text: &mut String| {
+        if let Some(quote) = text.find('"') {
+            text.replace_range(quote.., "(only operators see the rest)");
+        }
+    };
+    let vault = match (holder, reply) {
+        (Identity::Viewer(_), Reply::GetStatus(wire::GetStatusReply { sites: Some(sites), .. })) => {
+            sites.alarms.iter_mut().for_each(|alarm| cut(&mut alarm.conflict));
+            sites
+                .copies
+                .iter_mut()
+                .flat_map(|copy| &mut copy.points)
+                .for_each(|point| cut(&mut point.trouble));
+            &mut sites.vault
+        }
+        (Identity::Viewer(_), Reply::GetVault(page)) => {
+            for head in page.copies.iter_mut().flat_map(|copy| &mut copy.head) {
+                head.lag.iter_mut().for_each(|lag| cut(&mut lag.trouble));
+                (head.bookmark, head.purged_to) = Default::default();
+            }
+            &mut page.vault
+        }
+        _ => return,
+    };
+    vault
+        .iter_mut()
+        .flat_map(|vault| &mut vault.walk)
+        .for_each(|walk| (walk.after, walk.newer_key) = Default::default());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_operators_see_keys() {
+        let alarms =
+            vec![wire::TenantCopy { conflict: "a version of \"secret\"".into(), ..Default::default() }];
+        let walk = Some(wire::Walk { newer_key: "secret".into(), ..Default::default() });
+        let sites = Some(wire::SitesStatus {
+            alarms,
+            vault: Some(wire::VaultRow { walk, ..Default::default() }),
+            copies: Vec::new(),
+        });
+        for (holder, expected) in [("viewer/pager", 0), ("operator/alice", 2)] {
+            let mut reply =
+                Reply::GetStatus(wire::GetStatusReply { sites: sites.clone(), ..Default::default() });
+            hide_keys(&holder.parse().unwrap(), &mut reply);
+            assert_eq!(format!("{reply:?}").matches("secret").count(), expected);
+        }
+    }
+}

@@ -89,6 +89,16 @@ enum Command {
         #[arg(allow_hyphen_values = true)]
         options: Vec<String>,
     },
+    /// Copy a cluster to a vault, beside `rclone sync`, with and without a round trip of 20 ms. Needs root.
+    ///
+    /// Goals, as multiples of rclone's speed: 1.5 for large objects, 5 for 4 KiB, and 10 for a round without changes. The delay
+    /// costs at most a fifth, the puller needs under 512 MiB for 1e7 objects, and the lag is under a minute.
+    #[command(disable_help_flag = true)]
+    Vault {
+        /// The options that `cargo xtask bench vault --help` lists.
+        #[arg(allow_hyphen_values = true)]
+        options: Vec<String>,
+    },
     /// Simulate the reference cluster of 290 disks on a busy evening: a disk, a node and a rack die, and a node is added.
     Rehearsal,
     /// Compare one shard store with fio in the same directory: bandwidth, rates, flushes, latency, starts.
@@ -110,6 +120,16 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
             let mut bench = Process::new(programs.join("bench-meta"));
             run::check(
                 bench.arg("--dir").arg(&dir).arg("--server").arg(programs.join("cadoled")).args(options),
+            )?;
+        }
+        Command::Vault { options } => {
+            println!("{}", machine());
+            run::check(
+                run::words("python3 -u benches/vault.py --bin")
+                    .arg(programs()?)
+                    .arg("--dir")
+                    .arg(&dir)
+                    .args(options),
             )?;
         }
         Command::Rehearsal => {

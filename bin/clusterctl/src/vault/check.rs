@@ -157,7 +157,12 @@ async fn check_all(
 /// `vault` has the points that were checked, and the heads that have no point.
 fn report(session: &Session, vault: &VaultState, state: &CheckState, is_drill: bool) {
     let buckets = vault.points.keys().filter(|name| name.is_bucket()).count() as u64;
-    let oldest_ms = vault.points.values().map(|point| point.time_ms).min().unwrap_or(0);
+    let oldest_ms = vault
+        .points
+        .values()
+        .map(|point| if point.time_ms == 0 { point.completed_ms } else { point.time_ms })
+        .min()
+        .unwrap_or(0);
     let missing: Vec<_> = vault.heads.keys().map(ToString::to_string).collect();
     let value = json!({
         "buckets": buckets, "oldest_point_ms": oldest_ms, "versions": state.versions, "bytes": state.bytes,
@@ -194,4 +199,27 @@ fn report(session: &Session, vault: &VaultState, state: &CheckState, is_drill: b
         });
         lines.join("\n")
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The file has frozen bytes, and continues only the check that has written it.
+    #[test]
+    fn progress_is_kept_for_one_check() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("progress");
+        let open = |subject: &str, as_of_ms| {
+            Saved { format: FORMAT, subject: subject.into(), as_of_ms, state: CheckState::default() }
+                .or_stored(&file)
+        };
+        assert_eq!([5, 6].map(|as_of_ms| open("a", as_of_ms).unwrap().as_of_ms), [5, 5]);
+        assert!(open("b", 5).is_err());
+        let golden = concat!(
+            r#"{"format":1,"subject":"a","as_of_ms":5,"state":{"versions":0,"bytes":0,"versions_read":0,"bytes_read":0,"#,
+            r#""decrypted":0,"access_keys":0,"with_customer_keys":0,"faults":0,"findings":[],"finished":null,"partial":null}}"#
+        );
+        assert_eq!(std::fs::read_to_string(&file).unwrap(), golden);
+    }
 }

@@ -120,7 +120,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
             .is_some_and(|it| it.needs_two_persons)
         {
             note(
-                "one operator alone can shorten its retention or take over, until the two-person rule is on: see `clusterctl protect`",
+                "one operator alone can shorten its retention or take over, until you type: clusterctl protect two-persons",
             );
         }
     }
@@ -178,10 +178,14 @@ pub(crate) async fn only_profile(cluster: &Cluster<Host>) -> anyhow::Result<Stri
 }
 
 pub(super) async fn accept(session: &Session, accept: &Accept) -> anyhow::Result<()> {
-    let vault = super::read_vault(&session.connect().await?, 0).await?.row;
+    let VaultState { row: vault, heads, .. } = super::read_vault(&session.connect().await?, 0).await?;
     let follow = vault.follow.unwrap_or_default();
     let keep = Period(follow.keep_ms).in_words();
     let change = if let Some(tenant) = &accept.name {
+        ensure!(
+            heads.keys().any(|name| name.tenant == tenant.as_str()),
+            "the vault has no copy of tenant {tenant}"
+        );
         note(&format!(
             "the points of {tenant} that were replaced more than {keep} ago will be destroyed at once"
         ));

@@ -14,13 +14,15 @@ use std::time::Duration;
 
 use ::vault::{Limit, Link, VaultState};
 use anyhow::{Context, ensure};
-use client::Cluster;
+use client::{CallError, Cluster};
+use env::NetError;
 use os::{Host, HostOptions};
 use proto::text::with_causes;
 use proto::wire::change_request::Change;
 use proto::wire::{SitePhase, VaultRow};
 use proto::{BucketName, Identity, OperatorName, printable};
 
+use crate::incident::exact_time;
 use crate::output::note;
 use crate::protect::approval;
 use crate::{Session, progress};
@@ -29,6 +31,8 @@ use crate::{Session, progress};
 const RETRY: Duration = Duration::from_secs(10);
 /// The time between two looks at work that goes on.
 const WATCH: Duration = Duration::from_millis(250);
+/// The operator's clock may be ahead of the vault's by this much.
+const CLOCKS_APART_MS: u64 = 60_000;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {
@@ -36,7 +40,7 @@ pub(crate) enum Command {
     Follow(follow::Arguments),
     /// Copy from the source, with the certificate of an importer. The service cadole-vault runs this command.
     Pull(pull::Arguments),
-    /// Show the recovery points, at either site. Exit status 4 if a bucket is behind or has no point, or there is an alarm.
+    /// Show the recovery points, at either site. Exit status 4 if a bucket is behind or has no point, or, at the vault, for an alarm.
     Status {
         /// List all buckets.
         #[arg(long)]
@@ -122,22 +126,37 @@ async fn connect_reader(session: &Session, file: &Path) -> anyhow::Result<Cluste
     let spinner = progress::spinner(&format!("asking {asked}"));
     let connected = Cluster::connect(host, options).await;
     spinner.finish_and_clear();
-    connected.with_context(|| {
-        format!(
-            "nothing was changed, since the site of {} cannot be read at {asked} (its servers need version 0.3.0 or later)",
-            file.display()
-        )
+    connected.map_err(|error| {
+        let advice = match &error {
+            client::Error::Unavailable(CallError::Net { error: NetError::Untrusted { .. }, .. }) => {
+                "These must be metadata servers of version 0.3.0 or later, under the authority of the file's certificates"
+            }
+            client::Error::Unavailable(_) => "Check the addresses and the firewall",
+            _ => "It refuses",
+        };
+        anyhow::Error::new(error).context(format!("nothing was changed, since the site of {} cannot be read at {asked}. {advice}", file.display()))
     })
 }
 
 /// Reads a cluster that is or was a vault.
 async fn read_vault(cluster: &Cluster<Host>, as_of_ms: u64) -> anyhow::Result<VaultState> {
     let state = VaultState::read(cluster, as_of_ms).await?;
+    ensure!(state.row.follow.is_some(), "the cluster is no vault: use the configuration of the second site");
     ensure!(
-        state.row.follow.is_some(),
-        "the cluster is no vault: use the configuration of the second site, or set it up with `clusterctl vault follow FILE`"
+        as_of_ms == u64::MAX || as_of_ms <= state.time_ms.saturating_add(CLOCKS_APART_MS),
+        "{} is in the future: the vault's time is {}",
+        exact_time(as_of_ms),
+        exact_time(state.time_ms)
     );
     Ok(state)
+}
+
+/// A warning if a point of this time may have the work of an intruder.
+fn alarm_warning(vault: &VaultState, tenant: &str, completed_ms: u64) -> Option<String> {
+    let began = exact_time(*vault.alarms_ms.get(tenant).filter(|alarm_ms| **alarm_ms <= completed_ms)?);
+    Some(format!(
+        "warning: tenant {tenant} has had an alarm since {began}, and this is a later state: choose an earlier one with --as-of"
+    ))
 }
 
 /// Shows the progress of a conversion or a take-over, until it has ended.

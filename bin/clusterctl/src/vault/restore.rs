@@ -14,7 +14,6 @@ use serde_json::json;
 
 use super::Bandwidth;
 use super::follow::only_profile;
-use crate::incident::exact_time;
 use crate::output::{count, note, size};
 use crate::protect::parse_time;
 use crate::question::ask;
@@ -110,7 +109,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         session.format.print(&to_json(&plan), || text);
         return Ok(ExitCode::SUCCESS);
     }
-    note(&text);
+    text.lines().for_each(note);
     ask(session, arguments.yes, "restore?", "add --yes")?;
     if bucket.is_none() {
         create_bucket(&restore, profile).await?;
@@ -132,7 +131,9 @@ async fn choose_point(
     from: &Collection,
     arguments: &Arguments,
 ) -> anyhow::Result<Point> {
-    let mut state = super::read_vault(vault, arguments.as_of.map_or(u64::MAX, Timestamp::as_millis)).await?;
+    let mut state = super::read_vault(vault, arguments.as_of.map_or(u64::MAX, Timestamp::as_millis))
+        .await
+        .with_context(|| arguments.from.display().to_string())?;
     let listed = vault
         .ask(wire::ListPoints { collection: Some(from.clone()), from: arguments.point.unwrap_or(0) })
         .await?
@@ -157,6 +158,9 @@ async fn choose_point(
         point.number,
         list()
     );
+    if let Some(warning) = super::alarm_warning(&state, &from.tenant, point.completed_ms) {
+        note(&format!("{warning}; to list the points: {}", list()));
+    }
     Ok(point)
 }
 
@@ -168,15 +172,9 @@ fn plan_text(
 ) -> String {
     let from = match point {
         None => format!("the locked versions that {} has lost", restore.from),
-        Some(point) if point.is_unproven => {
-            format!("point {} of {}, which is an unfinished copy", point.number, restore.from)
+        Some(point) => {
+            format!("point {} of {}: {}", point.number, restore.from, super::status::content(point))
         }
-        Some(point) => format!(
-            "point {} of {}, with all changes before {}",
-            point.number,
-            restore.from,
-            exact_time(point.time_ms)
-        ),
     };
     let mut lines = vec![
         format!("from      {from}"),

@@ -200,29 +200,38 @@ impl Report<'_> {
                 &format!("{}, noticed at {}", alarm.conflict, self.time(alarm.conflict_ms)),
             );
         }
+        self.say(
+            "",
+            &format!("to choose a point for a restore: clusterctl --tenant {tenant} vault points BUCKET"),
+        );
         self.say("", &format!("all points of {tenant} are kept until: clusterctl vault accept {tenant}"));
     }
 }
 
 fn to_json(sites: &SitesStatus, vault: &VaultState) -> Value {
     let time = |time_ms: u64| Some(time_ms).filter(|time_ms| *time_ms != 0);
+    let text = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
     let point = |point: &BucketPoint| {
         let behind = vault.heads.get(&Collection::new(&point.tenant, &point.bucket)).map(versions_behind);
         json!({
-            "tenant": point.tenant, "bucket": point.bucket, "point_ms": time(point.point_ms), "trouble": point.trouble,
+            "tenant": point.tenant, "bucket": text(&point.bucket), "point_ms": time(point.point_ms), "trouble": text(&point.trouble),
             "bytes_to_copy": behind.map(|behind| behind.bytes),
         })
     };
     let copy = |copy: &CopyStatus| {
-        let points = Vec::from_iter(copy.points.iter().map(point));
-        json!({ "vault": copy.vault, "reported_ms": time(copy.reported_ms), "buckets": copy.buckets, "points": points })
+        let (tenants, points): (Vec<_>, Vec<_>) =
+            copy.points.iter().map(point).partition(|it| it["bucket"].is_null());
+        json!({
+            "vault": text(&copy.vault), "reported_ms": time(copy.reported_ms), "buckets": copy.buckets, "points": points,
+            "tenant_settings": tenants,
+        })
     };
-    let alarm = |it: &wire::TenantCopy| json!({ "tenant": it.tenant, "mass_change_ms": time(it.mass_change_ms), "conflict_ms": time(it.conflict_ms), "conflict": it.conflict });
+    let alarm = |it: &wire::TenantCopy| json!({ "tenant": it.tenant, "mass_change_ms": time(it.mass_change_ms), "conflict_ms": time(it.conflict_ms), "conflict": text(&it.conflict) });
     let (row, pull) = (&vault.row, vault.row.pull.clone().unwrap_or_default());
     json!({
         "phase": row.phase().as_str_name().trim_start_matches("SITE_PHASE_").to_ascii_lowercase(), "time_ms": vault.time_ms,
         "source": vault.source().map(|source| hex(&source.cluster_id)), "keep_ms": row.follow.as_ref().map(|it| it.keep_ms),
-        "paused": pull.other_source.is_some(), "trouble": pull.trouble, "overflowing": pull.overflowing,
+        "paused": pull.other_source.is_some(), "trouble": text(&pull.trouble), "overflowing": pull.overflowing,
         "bytes_per_s": pull.bytes_per_s, "drill_ms": time(row.drill_ms),
         "copies": Vec::from_iter(sites.copies.iter().map(copy)), "alarms": Vec::from_iter(sites.alarms.iter().map(alarm)),
     })
@@ -232,23 +241,15 @@ pub(super) async fn points(session: &Session, bucket: &BucketName) -> anyhow::Re
     let collection = Some(Collection::new(session.tenant().await?.name().as_str(), bucket.as_str()));
     let (cluster, mut from, mut all) = (session.connect().await?, u64::MAX, Vec::new());
     super::read_vault(&cluster, 0).await?;
-    let mut table = PagedTable::new(
-        &["point", "completed", "has all changes before", "versions", "size"],
-        &[0, 3, 4],
-        &[],
-    );
+    let mut table =
+        PagedTable::new(&["point", "completed", "content", "versions", "size"], &[0, 3, 4], &[0; 5]);
     let row = |point: &wire::Point| {
-        let time = if point.is_unproven {
-            "(unproven, from a take-over)".to_owned()
-        } else {
-            exact_time(point.time_ms)
-        };
         let versions =
             if point.is_empty() { "no bucket".to_owned() } else { point.summary().versions.to_string() };
         vec![
             point.number.to_string(),
             exact_time(point.completed_ms),
-            time,
+            content(point),
             versions,
             size(point.summary().bytes),
         ]
@@ -267,6 +268,15 @@ pub(super) async fn points(session: &Session, bucket: &BucketName) -> anyhow::Re
         session.format.print(&all.into(), || "the bucket has no recovery point yet".to_owned());
     }
     Ok(())
+}
+
+/// Says which state a point has.
+pub(super) fn content(point: &wire::Point) -> String {
+    match point.time_ms {
+        _ if point.is_unproven => "unproven, left by a take-over".to_owned(),
+        0 => "the vault's own state before it followed".to_owned(),
+        time_ms => format!("all changes before {}", exact_time(time_ms)),
+    }
 }
 
 pub(super) fn point_json(point: &wire::Point) -> Value {

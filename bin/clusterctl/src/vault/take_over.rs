@@ -53,25 +53,13 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         vault.points.iter().filter(|(name, _)| !name.is_audit()).map(|(_, point)| point.completed_ms).max();
     let as_of_ms = as_of_ms.context("the vault has no recovery point of that time: `clusterctl vault points BUCKET` lists those of a bucket")?;
     let (mut value, mut text) = plan(&vault, arguments.is_final);
-    for alarm in cluster.admin().status().await?.sites.unwrap_or_default().alarms {
-        let began = [alarm.mass_change_ms, alarm.conflict_ms]
-            .into_iter()
-            .filter(|ms| (1..=as_of_ms).contains(ms))
-            .min();
-        let warn = |ms| {
-            format!(
-                "\nwarning: the points of {} are later than its alarm of {}; consider --as-of",
-                alarm.tenant,
-                exact_time(ms)
-            )
-        };
-        text.extend(began.map(warn));
-    }
+    let warnings = vault.alarms_ms.keys().filter_map(|tenant| super::alarm_warning(&vault, tenant, as_of_ms));
+    text.extend(warnings.map(|warning| format!("\n{warning}")));
     if arguments.dry_run {
         session.format.print(&value, || text);
         return Ok(());
     }
-    note(&text);
+    text.lines().for_each(note);
     ask(session, arguments.yes, "take over?", "add --yes")?;
     let change =
         Change::TakeOver(wire::TakeOver { as_of_ms, without_access_keys: arguments.without_access_keys });
@@ -154,6 +142,8 @@ fn loss(head: &CopyHead, point: Option<&Point>, is_final: bool) -> String {
     };
     let mut parts = vec![if is_final {
         "nothing".to_owned()
+    } else if point.time_ms == 0 {
+        "all changes of the source: the point is this site's own state".to_owned()
     } else {
         format!("changes since {}", exact_time(point.time_ms))
     }];

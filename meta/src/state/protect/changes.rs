@@ -73,7 +73,6 @@ pub(super) fn signatures_needed(change: &Change, now: wire::Safeguards) -> usize
         Change::GraceMs(ms) if *ms >= now.grace_ms => false,
         Change::OnFullDisks(choice) if *choice == i32::from(wire::OnFullDisks::RefuseWrites) => false,
         Change::Follow(follow) if follow.if_empty => false,
-        Change::AcceptChanges(accept) if accept.alarm_percent.is_none() => false,
         _ => now.needs_two_persons,
     };
     1 + usize::from(needs_two)

@@ -277,7 +277,16 @@ impl<'a> Comparison<'a> {
         // The version cannot have been deleted earlier.
         let earliest_ms = if table == t::DELETED { old.deleted_ms } else { until_ms.max(self.earliest_ms) };
         let place = self.place_in_deleted(table, key, old.version)?;
-        let is_possible = match self.find(new, &place, old.version)? {
+        // A take-over may have brought a purged version back, with other extents.
+        let found = match self.find(new, &place, old.version)? {
+            Some((_, found))
+                if self.copies.may_take_over && constant(own, old)? != constant(new, &found)? =>
+            {
+                None
+            }
+            found => found,
+        };
+        let is_possible = match found {
             None => {
                 let purged_ms =
                     self.purged_ms.get(t::tenant_of(&place).as_str()).copied().unwrap_or_default();

@@ -21,8 +21,8 @@ use crate::state::error::{Result, invalid, refuse};
 use crate::state::objects::commit::{NewExtent, check_attributes, check_content};
 use crate::state::objects::contents::append;
 use crate::state::objects::versions::{numbered_version, rewrite_version};
-use crate::state::objects::{ObjectEntry, s3_metadata};
-use crate::state::parse::TIME_MS_MAX;
+use crate::state::objects::{ObjectEntry, rechecks, s3_metadata};
+use crate::state::parse::{TIME_MS_MAX, check_precondition};
 use crate::state::tenants::quota::Usage;
 use crate::state::{MetaState, Tx};
 
@@ -209,6 +209,9 @@ impl MetaState {
                 ));
             }
             let found = ObjectEntry::read(tx, id, &key)?;
+            check_precondition(arrival.precondition.as_ref(), found.version())?;
+            rechecks::check_plain_bucket(tx, bucket, row.s3.as_ref())?;
+            row.s3 = rechecks::stored(row.s3);
             comes = comes.plus(Usage::object(row.size));
             goes = goes.plus(self.replaced(&tx.view(), id, &key, found.row.as_ref())?);
             checked.push((

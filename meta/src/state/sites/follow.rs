@@ -88,7 +88,8 @@ impl MetaState {
         for record in self.records(&tx.view(), &of)? {
             enter(tx, &mut head, &record.object().key, 0, from_copy(&record));
         }
-        complete(tx, &mut head, Some(self.vault().since_ms));
+        // The point is a true state of this cluster, but says nothing about the source, so it has no time.
+        complete(tx, &mut head, Some(0));
         self.put_head(tx, head);
         if of.is_bucket() {
             let Collection { tenant, bucket } = of;

@@ -22,7 +22,7 @@ pub(super) fn cut(text: &str) -> String {
     text[..text.floor_char_boundary(TROUBLE_BYTES_MAX)].to_owned()
 }
 
-/// Turns the open point into the newest one. A point without a time is unproven.
+/// Turns the open point into the newest one. With `None`, it is unproven.
 pub(super) fn complete(tx: &mut Tx<'_>, head: &mut CopyHead, time_ms: Option<u64>) {
     let (number, completed_ms, summary) = (head.open_point(), tx.now.as_millis(), head.open.clone());
     if number == head.expired + 2 {
@@ -160,7 +160,15 @@ pub fn get_vault(
         copies.push(wire::CollectionCopy { head: Some(head.clone()), point });
     }
     let (more, level, time_ms) = (heads.next().is_some(), state.level().number(), wall.as_millis());
-    Ok(wire::GetVaultReply { vault: Some(state.vault().clone()), copies, more, level, time_ms })
+    let began =
+        |it: &wire::TenantCopy| [it.mass_change_ms, it.conflict_ms].into_iter().filter(|ms| *ms != 0).min();
+    let alarms_ms = state
+        .sites
+        .tenants
+        .iter()
+        .filter_map(|(name, tenant)| Some((name.clone(), began(tenant)?)))
+        .collect();
+    Ok(wire::GetVaultReply { vault: Some(state.vault().clone()), alarms_ms, copies, more, level, time_ms })
 }
 
 /// A page of the points of a collection.

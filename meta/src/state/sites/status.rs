@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::limits::COPY_NOTICES_MAX;
+use proto::limits::{COPIES_MAX, COPY_NOTICES_MAX};
 use proto::wire::{BucketPoint, Collection, CopyStatus, SitePhase, SitesStatus, VaultReport};
 
 use crate::state::MetaState;
@@ -61,6 +61,6 @@ impl MetaState {
 fn oldest(vault: &str, reported_ms: u64, mut points: Vec<BucketPoint>) -> CopyStatus {
     let buckets = points.iter().filter(|point| !point.bucket.is_empty()).count() as u64;
     points.sort_by_key(|point| (point.point_ms, point.since_ms));
-    points.truncate(COPY_NOTICES_MAX);
+    points.truncate(COPIES_MAX);
     CopyStatus { vault: vault.to_owned(), reported_ms, points, buckets }
 }

@@ -26,6 +26,8 @@ pub(crate) struct CopyComparison<'a> {
     keep_ms: u64,
     /// The cluster may have turned its own versions into copies.
     may_convert: bool,
+    /// The cluster may have turned copies into its own versions.
+    pub(crate) may_take_over: bool,
 }
 
 impl<'a> CopyComparison<'a> {
@@ -43,8 +45,16 @@ impl<'a> CopyComparison<'a> {
         let of_two = || follows().filter(|follow| !follow.if_empty);
         let keep_ms = of_two().chain(&before.follow).map(|follow| follow.keep_ms).min().unwrap_or(u64::MAX);
         let may_convert = own.phase() == SitePhase::Converting || of_two().next().is_some();
-        let comparison =
-            Self { own, new, time_ms: time.start.as_millis()..time.end.as_millis(), keep_ms, may_convert };
+        let may_take_over = own.phase() == SitePhase::TakingOver
+            || signed.iter().any(|change| matches!(change, Change::TakeOver(_)));
+        let comparison = Self {
+            own,
+            new,
+            time_ms: time.start.as_millis()..time.end.as_millis(),
+            keep_ms,
+            may_convert,
+            may_take_over,
+        };
 
         let is_vault =
             |state: &MetaState| matches!(state.phase(), SitePhase::Converting | SitePhase::Following);
@@ -57,6 +67,7 @@ impl<'a> CopyComparison<'a> {
             (!follows || is_signed(after.follow.clone().map(Change::Follow)))
                 && (!takes_over || is_signed(after.take_over.map(Change::TakeOver)))
                 && (new.phase() != SitePhase::Converting || may_convert)
+                && (new.phase() != SitePhase::TakingOver || may_take_over)
                 && (new.keep_ms() >= keep_ms || may_be_empty),
             "it changes the vault without signatures",
         )?;

@@ -173,6 +173,11 @@ impl MetaState {
         walk: &mut Walk,
     ) -> Result<()> {
         let (bucket, mut row) = (self.install_bucket(tx, of)?, from_copy(&to_copy(key, copy)));
+        let is_older = walk.newer_key == *key;
+        if is_older {
+            row.named |= find_version(&tx.view(), bucket, key, NULL_VERSION)?.is_some();
+            row.replaced_ms = if row.is_marker { 0 } else { walk.newer_ms };
+        }
         // This cluster may have deleted the same version while it served, and a version is never both present and deleted.
         let place = t::deleted_key(&of.tenant, &of.bucket, key, row.version);
         match tx.row::<ObjectRow>(t::DELETED, &place)? {
@@ -189,11 +194,6 @@ impl MetaState {
                 Self::share(tx, copy, &mut row)?;
                 tx.put(t::COPIES, keys::copy(of, &name_of(key, copy)), copy);
             }
-        }
-        let is_older = walk.newer_key == *key;
-        if is_older {
-            row.named |= find_version(&tx.view(), bucket, key, NULL_VERSION)?.is_some();
-            row.replaced_ms = if row.is_marker { 0 } else { walk.newer_ms };
         }
         let needed = match self.versioning(bucket) {
             _ if row.lock() != wire::Lock::default() => Versioning::Enabled,

@@ -26,6 +26,7 @@ mod rechecks;
 mod repair;
 mod restores;
 mod revocations;
+mod sites;
 mod tasks;
 mod uploads;
 mod versions;
