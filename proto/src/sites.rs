@@ -238,7 +238,7 @@ impl fmt::Display for TakeOver {
         let keys = if self.without_access_keys { "without" } else { "with" };
         write!(
             f,
-            "stop following, and serve the recovery points as of {time}, {keys} the source's access keys"
+            "stop following, and serve the newest points that were complete at {time}, {keys} the source's access keys"
         )
     }
 }

@@ -124,7 +124,10 @@ impl Request {
                     format!("the deletion has begun: {show}")
                 }
                 Change::Restore(_) => format!("the restore has begun: {show}"),
-                Change::TakeOver(_) => "the take-over has begun: clusterctl vault status".to_owned(),
+                Change::TakeOver(_) => {
+                    "the take-over has begun; start the gateways when it has ended: clusterctl vault status"
+                        .to_owned()
+                }
                 Change::PurgeDeleted(_) => {
                     "the purge has begun; to see the deleted bytes fall: clusterctl usage".to_owned()
                 }
@@ -223,6 +226,10 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         bail!("you have signed request {id} already: another operator has to approve it");
     }
     note(&format!("{} has signed, and you sign: {change}", signed.signers().join(" and ")));
+    if let Change::TakeOver(take_over) = &change {
+        let time = Timestamp::from_millis(take_over.as_of_ms).to_exact_string();
+        note(&format!("to see the loss of each bucket: clusterctl vault take-over --dry-run --as-of {time}"));
+    }
     ask(session, arguments.yes, "sign it?", &format!("clusterctl approve {id} --yes"))?;
     Request::complete(&admin, admin.sign_change(signed.request).await?).await?.report(session)
 }

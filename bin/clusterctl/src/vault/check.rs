@@ -192,6 +192,10 @@ fn report(session: &Session, vault: &VaultState, state: &CheckState, is_drill: b
         lines.extend(state.findings.iter().map(|finding| format!("fault    {}", printable(finding))));
         lines.push(match state.faults + missing.len() as u64 {
             0 => "passed: all digests agree, and all bytes that were read are right".to_owned(),
+            faults if state.findings.iter().any(|finding| finding.contains("sealing key")) => format!(
+                "failed with {}: is this the sealing key of the source's gateways?",
+                count(faults, "fault")
+            ),
             faults => format!(
                 "failed with {}; for the state of the disks and of the copy: clusterctl health",
                 count(faults, "fault")

@@ -21,7 +21,7 @@ const KEEP: Period = Period(30 * DAY_MS);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// A configuration with the addresses of the source and the certificate of a reader. Without it, only settings change.
+    /// A configuration with the addresses of the source and the certificate of a reader. Default: the source so far.
     source: Option<PathBuf>,
     /// Keep each recovery point for this time after the next one is complete. Default: 30d.
     #[arg(long, value_name = "PERIOD", value_parser = parse_period)]
@@ -135,7 +135,8 @@ async fn source(
 ) -> anyhow::Result<Lineage> {
     let followed = vault.source().filter(|_| vault.row.phase() == SitePhase::Following);
     let Some(file) = &arguments.source else {
-        return followed
+        return vault
+            .source()
             .cloned()
             .context("this cluster follows no source yet: give the source's configuration file");
     };

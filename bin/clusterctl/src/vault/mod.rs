@@ -42,7 +42,7 @@ pub(crate) enum Command {
     Pull(pull::Arguments),
     /// Show the recovery points, at either site. Exit status 4 if a bucket is behind or has no point, or, at the vault, for an alarm.
     Status {
-        /// List all buckets.
+        /// List all buckets, also the deleted ones.
         #[arg(long)]
         all: bool,
     },

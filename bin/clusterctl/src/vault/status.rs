@@ -35,9 +35,15 @@ pub(super) async fn run(session: &Session, all: bool) -> anyhow::Result<ExitCode
     let mut report = Report { now_ms: vault.time_ms, vault: &vault, lines: Vec::new(), has_problem: false };
     sites.vault.iter().for_each(|row| report.role(row));
     sites.copies.iter().for_each(|copy| report.copy(copy, all));
+    former_buckets(&vault).filter(|_| all).for_each(|name| report.say("only history", &name.to_string()));
     sites.alarms.iter().for_each(|alarm| report.alarm(alarm));
     session.format.print(&to_json(&sites, &vault), || report.lines.join("\n"));
     Ok(if report.has_problem { ExitCode::from(EXIT_NOT_WHOLE) } else { ExitCode::SUCCESS })
+}
+
+/// The buckets that were deleted or taken over, and still have points.
+fn former_buckets(vault: &VaultState) -> impl Iterator<Item = &Collection> {
+    vault.heads.iter().filter(|(name, head)| name.is_bucket() && head.is_gone()).map(|(name, _)| name)
 }
 
 impl Report<'_> {
@@ -233,6 +239,7 @@ fn to_json(sites: &SitesStatus, vault: &VaultState) -> Value {
         "source": vault.source().map(|source| hex(&source.cluster_id)), "keep_ms": row.follow.as_ref().map(|it| it.keep_ms),
         "paused": pull.other_source.is_some(), "trouble": text(&pull.trouble), "overflowing": pull.overflowing,
         "bytes_per_s": pull.bytes_per_s, "drill_ms": time(row.drill_ms),
+        "only_history": Vec::from_iter(former_buckets(vault).map(ToString::to_string)),
         "copies": Vec::from_iter(sites.copies.iter().map(copy)), "alarms": Vec::from_iter(sites.alarms.iter().map(alarm)),
     })
 }

@@ -54,7 +54,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     let as_of_ms = as_of_ms.context("the vault has no recovery point of that time: `clusterctl vault points BUCKET` lists those of a bucket")?;
     let (mut value, mut text) = plan(&vault, arguments.is_final);
     let warnings = vault.alarms_ms.keys().filter_map(|tenant| super::alarm_warning(&vault, tenant, as_of_ms));
-    text.extend(warnings.map(|warning| format!("\n{warning}")));
+    text.extend(warnings.filter(|_| !arguments.is_final).map(|warning| format!("\n{warning}")));
     if arguments.dry_run {
         session.format.print(&value, || text);
         return Ok(());

@@ -1,7 +1,7 @@
 //! The vault's defences against its source: daily budgets against a flood, and alarms that stop the purge of old points.
 
 use bytes::Bytes;
-use proto::limits::{ALARM_PERCENT, DAY_MS, HOUR_MS};
+use proto::limits::{ALARM_BYTES_MIN, ALARM_PERCENT, ALARM_VERSIONS_MIN, DAY_MS, HOUR_MS};
 use proto::text::quoted;
 use proto::wire::{Collection, ObjectRow, Quantity, Spending, TenantCopy};
 use proto::{ErrorCode, Timestamp, wire};
@@ -111,16 +111,11 @@ impl MetaState {
                 lost: None,
                 stored: Some(stored),
             }));
-            let percent = u128::from(tenant.alarm_percent.unwrap_or(ALARM_PERCENT));
-            let is_mass = |lost: u64, stored: u64| {
-                percent > 0 && lost > 0 && u128::from(lost) * 100 >= u128::from(stored) * percent
-            };
+            let percent = tenant.alarm_percent.unwrap_or(ALARM_PERCENT);
             for loss in &mut tenant.losses {
                 let (lost, stored) = (loss.lost.get_or_insert_default(), loss.stored.unwrap_or_default());
                 lost.add(Quantity::version(bytes));
-                if tenant.mass_change_ms == 0
-                    && (is_mass(lost.versions, stored.versions) || is_mass(lost.bytes, stored.bytes))
-                {
+                if tenant.mass_change_ms == 0 && is_mass_change(*lost, stored, percent) {
                     tenant.mass_change_ms = now_ms;
                 }
             }
@@ -154,4 +149,27 @@ impl MetaState {
 
 fn spent_on(day: u64, spent: Option<Spending>) -> Quantity {
     spent.filter(|spent| spent.day == day).and_then(|spent| spent.quantity).unwrap_or_default()
+}
+
+/// A few small files are a large share of a small tenant, so they have to be at least half of it.
+fn is_mass_change(lost: Quantity, stored: Quantity, percent: u32) -> bool {
+    let is_few = lost.versions < ALARM_VERSIONS_MIN && lost.bytes < ALARM_BYTES_MIN;
+    let needed = u128::from(if is_few { percent.max(50) } else { percent });
+    let reaches = |lost: u64, stored: u64| lost > 0 && u128::from(lost) * 100 >= u128::from(stored) * needed;
+    percent > 0 && (reaches(lost.versions, stored.versions) || reaches(lost.bytes, stored.bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_loss_needs_a_larger_share() {
+        let of = |versions| Quantity { versions, bytes: versions };
+        let cases = [(2, 12, 10), (6, 12, 10), (100, 1001, 10), (100, 1000, 10), (1000, 1000, 0)];
+        assert_eq!(
+            cases.map(|(lost, stored, percent)| is_mass_change(of(lost), of(stored), percent)),
+            [false, true, false, true, false]
+        );
+    }
 }
