@@ -308,6 +308,42 @@ groups:
           summary: "{{ $labels.place }}: An access key has to be replaced."
           command: "clusterctl health"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#key_ends"
+      - alert: CadoleVaultBehind
+        expr: "max by (code, id, place) (cadole_problem{code=\"VAULT_BEHIND\"})"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: The copy at the second site is incomplete, or more than a day old."
+          command: "clusterctl vault status"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#vault_behind"
+      - alert: CadoleVaultMassChange
+        expr: "max by (code, id, place) (cadole_problem{code=\"VAULT_MASS_CHANGE\"})"
+        for: 0s
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.place }}: Many files of an organisation were deleted or replaced at the main site. This may be an attack. Their earlier copies are kept."
+          command: "clusterctl vault status"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#vault_mass_change"
+      - alert: CadoleVaultConflict
+        expr: "max by (code, id, place) (cadole_problem{code=\"VAULT_CONFLICT\"})"
+        for: 0s
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.place }}: The main site has changed or lost a file that must not change. This may be an attack. Its earlier copy is kept."
+          command: "clusterctl vault status"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#vault_conflict"
+      - alert: CadoleVaultPaused
+        expr: "max by (code, id, place) (cadole_problem{code=\"VAULT_PAUSED\"})"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: The main site was restored or replaced. Nothing is copied until an operator agrees."
+          command: "clusterctl vault status"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#vault_paused"
       - alert: CadoleFullDisksUndecided
         expr: "max by (code, id, place) (cadole_problem{code=\"FULL_DISKS_UNDECIDED\"})"
         for: 1h

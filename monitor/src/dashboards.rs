@@ -25,7 +25,10 @@ fn graph(title: &'static str, unit: &'static str, queries: &[(&str, &'static str
 
 /// The names of the files, and their contents.
 pub fn dashboards() -> [(&'static str, String); 2] {
-    [("cluster.json", dashboard("cluster", cluster())), ("daemons.json", dashboard("daemons", daemons()))]
+    [
+        ("cluster.json", dashboard("cluster", cluster().into_iter().chain(vault()).collect())),
+        ("daemons.json", dashboard("daemons", daemons())),
+    ]
 }
 
 fn cluster() -> Vec<Panel> {
@@ -105,6 +108,27 @@ fn cluster() -> Vec<Panel> {
                 "node {{node}} ({{source}})",
             )],
         ),
+    ]
+}
+
+fn vault() -> [Panel; 3] {
+    [
+        graph(
+            "Vault: oldest recovery points",
+            "s",
+            &[
+                (
+                    "topk(10, max by (vault, tenant, bucket) (cadole_vault_point_age_seconds))",
+                    "{{vault}} {{tenant}}/{{bucket}}",
+                ),
+                (
+                    "topk(10, max by (vault, tenant, bucket) (cadole_vault_first_point_wait_seconds))",
+                    "{{vault}} {{tenant}}/{{bucket}}: no point yet",
+                ),
+            ],
+        ),
+        stat("Vault: age of the last report", "s", "max(cadole_vault_report_age_seconds)"),
+        stat("Vault: age of the last drill", "s", "max(cadole_vault_drill_age_seconds)"),
     ]
 }
 

@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | [`health`] | which problems there are, and what to type |
 //! | [`summary`], [`space`], [`energy`] | how many disks are up, how long a repair takes, when the disks are full, what a terabyte draws |
+//! | [`sites`] | how old the copy at a second site is |
 //! | [`metrics`] | the same in OpenMetrics |
 //! | [`alerts`], [`dashboards`] | the files for Prometheus and Grafana in `deploy/` |
 //! | [`page`] | the same for readers without technical knowledge |
@@ -20,6 +21,7 @@ pub mod energy;
 pub mod health;
 pub mod metrics;
 pub mod page;
+pub mod sites;
 pub mod space;
 pub mod summary;
 #[cfg(test)]

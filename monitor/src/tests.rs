@@ -179,6 +179,57 @@ pub(crate) fn troubled() -> wire::GetStatusReply {
     status
 }
 
+/// The recovery point of a bucket that the vault has followed for an hour.
+pub(crate) fn point(bucket: &str, point_ms: u64) -> wire::BucketPoint {
+    wire::BucketPoint {
+        tenant: "dijon".into(),
+        bucket: bucket.into(),
+        point_ms,
+        since_ms: NOW_MS - 3_600_000,
+        trouble: String::new(),
+    }
+}
+
+/// The healthy cluster as the source of this vault, or as a vault if the name is empty.
+pub(crate) fn with_copy(vault: &str, points: Vec<wire::BucketPoint>) -> wire::GetStatusReply {
+    let row = wire::VaultRow {
+        phase: wire::SitePhase::Following.into(),
+        drill_ms: NOW_MS - DAY_MS,
+        ..Default::default()
+    };
+    let copy = wire::CopyStatus {
+        vault: vault.into(),
+        reported_ms: NOW_MS - 5_000,
+        buckets: points.len() as u64,
+        points,
+    };
+    let sites =
+        wire::SitesStatus { vault: vault.is_empty().then_some(row), alarms: Vec::new(), copies: vec![copy] };
+    wire::GetStatusReply { sites: Some(sites), ..healthy() }
+}
+
+/// A vault with all its problems. Two reasons name an object.
+pub(crate) fn alarmed_vault() -> wire::GetStatusReply {
+    let reason = format!("salaries.ods {MARKUP}");
+    let late = wire::BucketPoint { trouble: reason.clone(), ..point("share", NOW_MS - 3 * DAY_MS) };
+    let mut status = with_copy("", vec![point("new", 0), late, point(MARKUP, NOW_MS)]);
+    let sites = status.sites.get_or_insert_default();
+    sites.alarms = vec![wire::TenantCopy {
+        tenant: "dijon".into(),
+        mass_change_ms: NOW_MS,
+        conflict_ms: NOW_MS,
+        conflict: reason,
+        ..Default::default()
+    }];
+    sites.vault.get_or_insert_default().pull = Some(wire::PullState {
+        trouble: MARKUP.into(),
+        other_source: Some(wire::Lineage::default()),
+        overflowing: vec!["beaune".into()],
+        ..Default::default()
+    });
+    status
+}
+
 /// Three tenants. The last is at 97 % of its quota.
 pub(crate) fn towns() -> Vec<wire::Tenant> {
     let town = |(name, bytes, quota): (&str, u64, Option<u64>)| wire::Tenant {
@@ -259,6 +310,24 @@ fn metrics_describe_an_attack() {
     ] {
         assert!(text.lines().any(|found| found == line), "{line} is not in\n{text}");
     }
+}
+
+/// A bucket without a recovery point has no age, and no label has a reason.
+#[test]
+fn metrics_have_the_recovery_points() {
+    let mut metrics = Metrics::default();
+    metrics.add_cluster(&alarmed_vault(), &[]);
+    let text = metrics.encode().unwrap();
+    for line in [
+        r#"cadole_problem{code="VAULT_BEHIND",id="",place="this vault"} 1.0"#,
+        r#"cadole_vault_point_age_seconds{vault="",tenant="dijon",bucket="share"} 259200.0"#,
+        r#"cadole_vault_first_point_wait_seconds{vault="",tenant="dijon",bucket="new"} 3600.0"#,
+        r#"cadole_vault_report_age_seconds{vault=""} 5.0"#,
+        "cadole_vault_drill_age_seconds 86400.0",
+    ] {
+        assert_eq!(text.lines().filter(|found| *found == line).count(), 1, "{line} in\n{text}");
+    }
+    assert_eq!((text.matches(r#""new""#).count(), text.contains("salaries")), (1, false));
 }
 
 /// The manual lists exactly the metrics that exist, and alerts and dashboards ask for no others.

@@ -4,11 +4,12 @@
 //! not known.
 
 use monitor::health::{Problem, Subject, not_known, notices};
-use proto::{printable, wire};
+use monitor::sites::{common_point_ms, copies, is_behind, vault_name};
+use proto::{Timestamp, printable, wire};
 use serde_json::{Value, json};
 
 use crate::Session;
-use crate::output::table;
+use crate::output::{count, duration, table};
 
 /// The result of the check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +35,7 @@ pub(crate) async fn run(session: &Session) -> anyhow::Result<Verdict> {
         "healthy": problems.is_empty() && not_known.is_empty(),
         "problems": problems.iter().map(Problem::to_json).collect::<Value>(), "not_known": not_known,
         "notices": notices.iter().map(Problem::to_json).collect::<Value>(),
+        "vaults": vaults_json(&status),
     });
     session.format.print(&json, || text(&status, &problems, &not_known) + &advice(&notices));
     Ok(if problems.is_empty() { Verdict::Good } else { Verdict::Problems })
@@ -54,6 +56,7 @@ fn text(status: &wire::GetStatusReply, problems: &[Problem], not_known: &[String
     let mut lines =
         vec![format!("as metadata server {} sees it, the leader of term {}", status.leader_id, status.term)];
     lines.push(verdict(problems, not_known));
+    lines.extend(recovery_points(status));
     lines.join("\n")
 }
 
@@ -79,6 +82,46 @@ pub(crate) fn verdict(problems: &[Problem], not_known: &[String]) -> String {
     lines.join("\n")
 }
 
+/// One line for each vault, with its oldest recovery point.
+pub(crate) fn recovery_points(status: &wire::GetStatusReply) -> impl Iterator<Item = String> {
+    copies(status).map(|copy| {
+        let state =
+            match (common_point_ms(status, copy), copy.points.iter().find(|point| point.point_ms == 0)) {
+                (Some(point_ms), _) => format!(
+                    "all changes of {} before {}, {} ago",
+                    count(copy.buckets, "bucket"),
+                    Timestamp::from_millis(point_ms),
+                    duration(status.cluster_time_ms.saturating_sub(point_ms) / 1000)
+                ),
+                (None, Some(first)) => format!(
+                    "no complete copy: it lacks a recovery point of {}",
+                    wire::Collection::new(&first.tenant, &first.bucket)
+                ),
+                (None, None) => "no complete copy".to_owned(),
+            };
+        let verb = if copy.vault.is_empty() { "has" } else { "reports that it has" };
+        printable(&format!("{} {verb} {state}", vault_name(&copy.vault))).into_owned()
+    })
+}
+
+/// The recovery point of each bucket in each vault. A missing time is `null`.
+pub(crate) fn vaults_json(status: &wire::GetStatusReply) -> Value {
+    let time = |time_ms: u64| Some(time_ms).filter(|time_ms| *time_ms > 0);
+    let point = |point: &wire::BucketPoint| {
+        json!({
+            "tenant": point.tenant, "bucket": point.bucket, "point_ms": time(point.point_ms),
+            "behind": is_behind(point, status.cluster_time_ms), "trouble": point.trouble,
+        })
+    };
+    let copy = |copy: &wire::CopyStatus| {
+        json!({
+            "vault": copy.vault, "reported_ms": time(copy.reported_ms), "point_ms": common_point_ms(status, copy),
+            "buckets": copy.buckets, "points": copy.points.iter().map(point).collect::<Value>(),
+        })
+    };
+    copies(status).map(copy).collect()
+}
+
 /// The lines of the notices, each after a line break.
 pub(crate) fn advice(notices: &[Problem]) -> String {
     let line = |notice: &Problem| {
@@ -90,6 +133,28 @@ pub(crate) fn advice(notices: &[Problem]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The copy has a time only if its buckets have points.
+    #[test]
+    fn a_missing_point_is_named() {
+        for (point_ms, end, time) in [
+            (0, "lacks a recovery point of dijon/share", Value::Null),
+            (1000, "1970-01-01T00:00:01Z, 8 s ago", json!(1000)),
+        ] {
+            let point = wire::BucketPoint {
+                tenant: "dijon".into(),
+                bucket: "share".into(),
+                point_ms,
+                ..Default::default()
+            };
+            let mut status = wire::GetStatusReply { cluster_time_ms: 9000, ..Default::default() };
+            status.sites.get_or_insert_default().copies =
+                vec![wire::CopyStatus { points: vec![point], ..Default::default() }];
+            let (said, vault) = (text(&status, &[], &[]), &vaults_json(&status)[0]);
+            assert!(said.ends_with(end), "{said}");
+            assert_eq!([&vault["point_ms"], &vault["points"][0]["point_ms"]], [&time; 2]);
+        }
+    }
 
     /// The command prints "healthy" only if there is no problem and everything is known.
     #[test]

@@ -11,7 +11,7 @@ use proto::{Timestamp, wire};
 use serde_json::{Value, json};
 
 use crate::Session;
-use crate::health::{Verdict, advice, problems, verdict};
+use crate::health::{Verdict, advice, problems, recovery_points, vaults_json, verdict};
 use crate::output::{count, duration, size, volumes};
 use crate::task;
 
@@ -96,6 +96,7 @@ fn to_text(status: &wire::GetStatusReply, tasks: &wire::ListTasksReply, problems
     }));
     rows.push(("to drop", count(status.garbage_extents, "deleted extent")));
     rows.extend(upkeep(status));
+    rows.extend(recovery_points(status).map(|line| ("copy", line)));
     let mut text: Vec<String> = rows.iter().map(|(key, value)| format!("{key:<9}{value}")).collect();
     text.push(String::new());
     text.push(verdict(problems, &not_known(status)));
@@ -204,6 +205,7 @@ fn to_json(status: &wire::GetStatusReply, tasks: &wire::ListTasksReply, problems
         "growth_bytes_per_day": growth_bytes_per_day(status),
         "backup_ms": status.upkeep.as_ref().map(|row| row.backup_ms).filter(|ms| *ms > 0),
         "drill_ms": status.upkeep.as_ref().map(|row| row.drill_ms).filter(|ms| *ms > 0),
+        "vaults": vaults_json(status),
         "tasks": tasks.tasks.iter().map(|t| task::to_json(t, task::pace(tasks, t.id))).collect::<Value>(),
     })
 }
@@ -305,7 +307,9 @@ healthy";
     /// A problem of a tenant makes the cluster unhealthy, but its storage stays whole.
     #[test]
     fn tenants_do_not_delay_maintenance() {
-        for (code, is_whole) in [("MASS_DELETION", true), ("KEY_ENDS", true), ("NODE_SILENT", false)] {
+        for (code, is_whole) in
+            [("MASS_DELETION", true), ("KEY_ENDS", true), ("VAULT_BEHIND", true), ("NODE_SILENT", false)]
+        {
             let subject = monitor::health::Subject::Cluster;
             let problem = Problem { code, subject, text: String::new(), next: String::new() };
             let json = to_json(&status(), &wire::ListTasksReply::default(), &[problem]);

@@ -16,7 +16,7 @@ pub enum Severity {
 pub enum Kind {
     /// A problem of the daemons, the disks or the stored shards. `clusterctl status --wait` waits until it ends.
     Storage,
-    /// A problem of a tenant or of a client's credentials. It is no reason to delay maintenance.
+    /// A problem of a tenant, of a client's credentials or of the copy in a vault. It is no reason to delay maintenance.
     Tenant,
     /// Advice for a cluster that works. It leaves the exit status 0.
     Notice,
@@ -163,6 +163,18 @@ codes! {
     KEY_ENDS, Tenant, Warning, "1h", "clusterctl health",
         "An access key has to be replaced.",
         "Une clé d’accès doit être remplacée.";
+    VAULT_BEHIND, Tenant, Warning, "15m", "clusterctl vault status",
+        "The copy at the second site is incomplete, or more than a day old.",
+        "La copie sur le second site est incomplète, ou date de plus d’un jour.";
+    VAULT_MASS_CHANGE, Tenant, Critical, "0s", "clusterctl vault status",
+        "Many files of an organisation were deleted or replaced at the main site. This may be an attack. Their earlier copies are kept.",
+        "De nombreux fichiers d’un organisme ont été supprimés ou remplacés sur le site principal. Il peut s’agir d’une attaque. Leurs copies antérieures sont conservées.";
+    VAULT_CONFLICT, Tenant, Critical, "0s", "clusterctl vault status",
+        "The main site has changed or lost a file that must not change. This may be an attack. Its earlier copy is kept.",
+        "Le site principal a modifié ou perdu un fichier qui ne doit pas changer. Il peut s’agir d’une attaque. Sa copie antérieure est conservée.";
+    VAULT_PAUSED, Tenant, Warning, "5m", "clusterctl vault status",
+        "The main site was restored or replaced. Nothing is copied until an operator agrees.",
+        "Le site principal a été restauré ou remplacé. Rien n’est copié sans l’accord d’un exploitant.";
     FULL_DISKS_UNDECIDED, Notice, Warning, "1h", "clusterctl protect full-disks refuse-writes",
         "When the disks fill up, deleted files are erased early. The operators have to confirm or change this.",
         "Si les disques se remplissent, les fichiers supprimés sont effacés plus tôt. Les exploitants doivent confirmer ou changer ce réglage.";

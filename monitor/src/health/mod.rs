@@ -7,6 +7,7 @@ mod notices;
 mod problems;
 mod protection;
 mod tenants;
+mod vault;
 
 use proto::wire;
 use serde_json::{Value, json};
@@ -68,6 +69,8 @@ pub enum Subject {
     Gateway(String),
     /// The tenant with this name.
     Tenant(String),
+    /// The vault with this name. The name is empty for this cluster.
+    Vault(String),
     /// An access key.
     Key {
         /// The name of the key's tenant.
@@ -91,6 +94,7 @@ impl Subject {
             | Self::Client(_)
             | Self::Gateway(_)
             | Self::Tenant(_)
+            | Self::Vault(_)
             | Self::Key { .. } => (None, None),
             Self::Node(id) => (node(id), None),
             Self::Disk(id) => {

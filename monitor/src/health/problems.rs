@@ -26,6 +26,7 @@ pub fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {
     let mut list = List(Vec::new());
     redundancy(status, &mut list);
     list.0.extend(super::tenants::mass_deletions(status));
+    list.0.extend(super::vault::alarms(status));
     list.0.extend(super::protection::protection(status));
     members(status, &mut list);
     nodes(status, &mut list);
@@ -40,6 +41,7 @@ pub fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {
     }
     room(status, &mut list);
     list.0.extend(super::tenants::restrictions(status));
+    list.0.extend(super::vault::delays(status));
     healing(status, &mut list);
     list.0
 }
@@ -624,6 +626,7 @@ mod tests {
         }));
         let troubled = crate::tests::troubled();
         codes.extend(self::codes(&troubled));
+        codes.extend(self::codes(&crate::tests::alarmed_vault()));
         for status in [troubled, status()] {
             let notices = crate::health::notices(&status, &crate::tests::towns());
             codes.extend(notices.iter().map(|notice| notice.code));

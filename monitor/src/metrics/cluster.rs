@@ -7,6 +7,7 @@ use proto::wire;
 use super::{Labels, Metrics, label, seconds};
 use crate::energy::Energy;
 use crate::health::{CODES, Subject, alarms, before, notices, problems};
+use crate::sites::{copies, following, lag_ms, vault_name};
 use crate::space::{Space, deleted_bytes, growth_bytes_per_day, tenant_bytes};
 use crate::summary::{
     counted_nodes, is_gateway_up, is_up, made_bytes_per_s, repair_bytes, repair_seconds, served_disks,
@@ -21,6 +22,7 @@ impl Metrics {
         self.add_losses(tenants);
         self.add_disks(status);
         self.add_nodes(status);
+        self.add_vaults(status);
         let upkeep = status.upkeep.clone().unwrap_or_default();
         self.gauge(
             "backup_age_seconds",
@@ -51,6 +53,32 @@ impl Metrics {
             (labels, 1.0)
         });
         self.gauges("problem", "1 for each problem, with the id and the place of its subject.", placed);
+    }
+
+    fn add_vaults(&mut self, status: &wire::GetStatusReply) {
+        let lags = |has_point: bool| {
+            copies(status).flat_map(move |copy| {
+                copy.points.iter().filter(move |point| (point.point_ms > 0) == has_point).map(move |point| {
+                    let labels = vec![
+                        label("vault", &copy.vault),
+                        label("tenant", &point.tenant),
+                        label("bucket", &point.bucket),
+                    ];
+                    (labels, seconds(lag_ms(point, status.cluster_time_ms)))
+                })
+            })
+        };
+        self.gauges("vault_point_age_seconds", "The age of the bucket's recovery point.", lags(true));
+        self.gauges(
+            "vault_first_point_wait_seconds",
+            "The time for which the bucket has waited for its first recovery point.",
+            lags(false),
+        );
+        let reports = copies(status)
+            .filter_map(|copy| Some((vec![label("vault", &copy.vault)], age(status, copy.reported_ms)?)));
+        self.gauges("vault_report_age_seconds", "The time since the puller's last report.", reports);
+        let drill = following(status).and_then(|row| age(status, row.drill_ms));
+        self.gauge("vault_drill_age_seconds", "The time since a drill of this vault last passed.", drill);
     }
 
     fn add_redundancy(&mut self, status: &wire::GetStatusReply) {
@@ -237,6 +265,7 @@ fn place_of(status: &wire::GetStatusReply, subject: &Subject) -> (String, String
         (Subject::Meta(id), _) => (id.to_string(), format!("metadata server {id}")),
         (Subject::Client(holder), _) => (holder.clone(), holder.replace('/', " ")),
         (Subject::Gateway(name), _) => (name.clone(), format!("gateway {name}")),
+        (Subject::Vault(name), _) => (name.clone(), vault_name(name)),
         (Subject::Tenant(name), _) => (name.clone(), format!("tenant {name}")),
         (Subject::Key { tenant, id }, _) => (id.clone(), format!("access key {id} of tenant {tenant}")),
         (_, (Some(node), None)) => (node.id.to_string(), format!("node {} in rack {}", node.id, node.rack)),

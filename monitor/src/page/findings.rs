@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use maud::{Markup, html};
 use proto::{printable, wire};
 
-use super::{Language, Page, class, for_operators};
+use super::{ATTACK, Language, Page, class, for_operators};
 use crate::health::{Code, Problem, Severity, Subject, alarms, keys, ledgers, recovery_commands};
 use crate::space::quota_percent;
 use crate::summary::{is_rack_down, racks};
@@ -49,7 +49,7 @@ impl Page<'_> {
             findings.push(Finding { severity, sentence, places, problems });
         }
         // A rack is the cause of most other entries, but an attack goes on while the reader reads.
-        let attacks = findings.iter().position(|finding| finding.problems[0].code == "MASS_DELETION");
+        let attacks = findings.iter().rposition(|finding| ATTACK.contains(&finding.problems[0].code));
         let after = attacks.map_or(0, |index| index + 1);
         findings.splice(after..after, of_racks);
         findings.sort_by_key(|finding| Reverse(finding.severity));
@@ -123,6 +123,7 @@ impl Page<'_> {
             }
             (Subject::Gateway(name), _) => format!("{} {name}", language.pick("Gateway", "Passerelle")),
             (Subject::Tenant(name) | Subject::Client(name), _) => name.clone(),
+            (Subject::Vault(name), _) if !name.is_empty() => name.clone(),
             (Subject::Key { tenant, id }, _) => format!("{tenant}, {} {id}", language.pick("key", "clé")),
             (_, (Some(wire::Node { id, site, rack, .. }), disk)) => {
                 let bay = disk.map(|disk| format!(", {} {}", language.pick("bay", "emplacement"), disk.name));

@@ -5,6 +5,7 @@
 mod findings;
 mod language;
 mod racks;
+mod sites;
 #[cfg(test)]
 mod tests;
 mod usage;
@@ -25,15 +26,18 @@ use crate::summary::{
 pub const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'";
 /// The codes that mean that some files cannot be read.
 const DAMAGE: &[&str] = &["UNREADABLE", "SET_ASIDE", "CONTRADICTION"];
+/// The codes that may mean an attack.
+const ATTACK: &[&str] = &["MASS_DELETION", "VAULT_MASS_CHANGE", "VAULT_CONFLICT"];
 
 /// The page of a cluster.
 pub fn render(language: Language, status: &wire::GetStatusReply, tenants: &[wire::Tenant]) -> String {
+    let status = &sites::without_object_names(status.clone());
     let page =
         Page { language, status, tenants, problems: [problems(status), notices(status, tenants)].concat() };
     let findings = page.findings();
     let (time, leader) = (Language::time(status.cluster_time_ms), status.leader_id);
     let body = html! {
-        (page.verdict(&findings)) (page.broken(&findings)) (page.repair()) (page.racks())
+        (page.verdict(&findings)) (page.broken(&findings)) (page.repair()) (page.sites()) (page.racks())
         (page.space()) (page.history()) (page.tenants()) (page.upkeep())
         footer {
             (language.pick(
@@ -110,13 +114,22 @@ impl Page<'_> {
         self.problems.iter().any(|problem| codes.contains(&problem.code))
     }
 
+    /// `3 hours ago`, or `never` for 0.
+    fn ago(&self, time_ms: u64) -> String {
+        let language = self.language;
+        match language.duration(self.status.cluster_time_ms.saturating_sub(time_ms) / 1000) {
+            _ if time_ms == 0 => language.pick("never", "jamais").to_owned(),
+            time => language.pick(format!("{time} ago"), format!("il y a {time}")),
+        }
+    }
+
     /// The class and the text of the banner's title.
     fn headline(&self, worst: Option<Severity>) -> (&'static str, &'static str) {
         let (class, english, french) = match worst {
             _ if self.has(DAMAGE) => {
                 ("bad", "Some data may be unreadable", "Certaines données peuvent être illisibles")
             }
-            _ if self.has(&["MASS_DELETION"]) => (
+            _ if self.has(ATTACK) => (
                 "bad",
                 "Possible attack: an operator has to act now",
                 "Attaque possible\u{a0}: un exploitant doit intervenir sans attendre",
@@ -146,8 +159,7 @@ impl Page<'_> {
         let (language, status) = (self.language, self.status);
         let (class, headline) = self.headline(findings.first().map(|finding| finding.severity));
         // Spare disks are no comfort when files are damaged or being deleted.
-        let tolerated =
-            disks_tolerated(status).filter(|_| !self.has(DAMAGE) && !self.has(&["MASS_DELETION"]));
+        let tolerated = disks_tolerated(status).filter(|_| !self.has(DAMAGE) && !self.has(ATTACK));
         let margin = tolerated.map(|disks| match disks {
             0 => language
                 .pick(
@@ -226,15 +238,10 @@ impl Page<'_> {
     fn upkeep(&self) -> Markup {
         let (language, status) = (self.language, self.status);
         let upkeep = status.upkeep.clone().unwrap_or_default();
-        let ago =
-            |time_ms: u64| match language.duration(status.cluster_time_ms.saturating_sub(time_ms) / 1000) {
-                _ if time_ms == 0 => language.pick("never", "jamais").to_owned(),
-                time => language.pick(format!("{time} ago"), format!("il y a {time}")),
-            };
         html! {
             h2 { (language.pick("Precautions and energy", "Précautions et énergie")) }
-            p { (language.pick("Last backup of the list of files: ", "Dernière sauvegarde de la liste des fichiers : ")) (ago(upkeep.backup_ms)) "." }
-            p { (language.pick("Last test of a restore: ", "Dernier essai de restauration : ")) (ago(upkeep.drill_ms)) "." }
+            p { (language.pick("Last backup of the list of files: ", "Dernière sauvegarde de la liste des fichiers : ")) (self.ago(upkeep.backup_ms)) "." }
+            p { (language.pick("Last test of a restore: ", "Dernier essai de restauration : ")) (self.ago(upkeep.drill_ms)) "." }
             p { @if not_known(status).is_empty() {
                 (language.pick("All disks were read and verified recently.", "Tous les disques ont été relus et vérifiés récemment."))
             } @else {

@@ -7,7 +7,7 @@ use proto::wire;
 
 use super::{Language, render};
 use crate::health::problems;
-use crate::tests::{NOW_MS, TB, attacked, healthy, towns, troubled};
+use crate::tests::{NOW_MS, TB, alarmed_vault, attacked, healthy, point, towns, troubled, with_copy};
 
 /// The healthy cluster just after these nodes were found to be down.
 fn without(nodes: &[u32]) -> wire::GetStatusReply {
@@ -74,6 +74,39 @@ fn an_attack_comes_first() {
     }
 }
 
+/// The page states a time for the whole copy only if each bucket has a point.
+#[test]
+fn a_copy_is_as_old_as_its_oldest_point() {
+    let (whole, partial) = ("all changes before", "no complete copy");
+    says(&english(&healthy(), &[]), &[], &["second site"]);
+    for vault in ["", "vault-1"] {
+        let page = |points| english(&with_copy(vault, points), &[]);
+        let parts = [whole, "2026-12-25 02:00 UTC</strong> (24 hours ago)", "dijon/mail", vault];
+        says(
+            &page(vec![point("share", NOW_MS - DAY_MS), point("mail", NOW_MS)]),
+            &parts,
+            &[partial, "behind"],
+        );
+        says(&page(vec![point("share", 0), point("mail", NOW_MS)]), &[partial, "none yet"], &[whole]);
+        says(&page(Vec::new()), &[partial], &[whole]);
+    }
+    let mut overflowing = alarmed_vault();
+    overflowing.sites.get_or_insert_default().copies[0].points = vec![point("mail", NOW_MS)];
+    says(&english(&overflowing, &[]), &[partial], &[whole]);
+}
+
+/// The page of a vault names no object, and no text of the source becomes markup.
+#[test]
+fn a_vault_names_no_object() {
+    for (language, headline, late) in [
+        (Language::English, "Possible attack", ">behind<"),
+        (Language::French, "Attaque possible", ">en retard<"),
+    ] {
+        let page = render(language, &alarmed_vault(), &[]);
+        says(&page, &[headline, late, "dijon/&lt;script&gt;"], &["<script", "salaries"]);
+    }
+}
+
 /// Disks are never more than full, and deleted bytes have an owner. Many problems of one kind are one entry.
 #[test]
 fn space_adds_up() {
@@ -130,6 +163,7 @@ fn pages_stand_alone() {
         ("rack", without(&[3, 4]), 2),
         ("attack", attacked(), 2),
         ("all", troubled(), 3),
+        ("vault", alarmed_vault(), 0),
     ];
     for (name, status, tenants) in situations {
         for language in [Language::English, Language::French] {

@@ -7,6 +7,7 @@ use proto::limits::DAY_MS;
 use proto::wire;
 
 use super::{Language, Page};
+use crate::sites::following;
 use crate::space::{
     Space, days_until_full, deleted_bytes, growth_bytes_per_day, percent, quota_percent, tenant_bytes,
 };
@@ -131,6 +132,10 @@ impl Page<'_> {
     }
 
     pub(super) fn tenants(&self) -> Markup {
+        // A vault has copies instead of tenants.
+        if following(self.status).is_some() {
+            return html! {};
+        }
         let (language, mut tenants) = (self.language, Vec::from_iter(self.tenants));
         tenants.sort_by_key(|tenant| {
             Reverse(tenant_bytes(tenant).saturating_add(deleted_bytes(tenant).unwrap_or(0)))
