@@ -27,6 +27,7 @@ fn the_units_are_valid() {
         "cadole-meta.service",
         "cadole-node.service",
         "cadole-s3.service",
+        "cadole-vault.service",
     ];
     let timers = ["cadole-backup.timer", "cadole-drill.timer"];
     fs::create_dir(copy.path().join("cadole-.service.d")).expect("made");
@@ -159,6 +160,7 @@ fn programs_write_their_manuals() {
     for (name, argument, page) in [
         ("cadoled", "manual", "cadoled-node.1"),
         ("clusterctl", "manual", "clusterctl-meta-backup.1"),
+        ("clusterctl", "manual", "clusterctl-vault-pull.1"),
         ("cadole-s3", "--manual", "cadole-s3.1"),
     ] {
         program::run(Command::new(program::path(name)).arg(argument).arg(pages.path())).ok();
