@@ -36,7 +36,11 @@ enum Command {
     /// Start a cluster, store a real directory tree, kill a rack, read everything back, repair, compare.
     Demo(demo::Arguments),
     /// Run a development cluster in the foreground until Ctrl-C.
-    Dev,
+    Dev {
+        /// Also run a second site, which is the vault of the first.
+        #[arg(long)]
+        vault: bool,
+    },
     /// Build the daemon, the operators' tool and the S3 gateway.
     Build {
         /// Compile the programs as operators install them. They are faster, but building takes much longer.
@@ -81,7 +85,7 @@ fn main() -> ExitCode {
     }
     let done = match Arguments::parse().command {
         Command::Demo(arguments) => demo::run(&arguments).map(|()| ExitCode::SUCCESS),
-        Command::Dev => dev().map(|()| ExitCode::SUCCESS),
+        Command::Dev { vault } => dev(vault).map(|()| ExitCode::SUCCESS),
         Command::Build { release } => build(release).map(|()| ExitCode::SUCCESS),
         Command::Deb { quick } => deb::build(if quick { run::Profile::Dev } else { run::Profile::Release })
             .map(|_| ExitCode::SUCCESS),
@@ -115,9 +119,9 @@ fn build(release: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn dev() -> anyhow::Result<()> {
+fn dev(vault: bool) -> anyhow::Result<()> {
     packages::ensure_compilers()?;
     let bin = run::build(run::Profile::Dev, &run::CLUSTER)?;
     // The terminal sends Ctrl-C to the supervisor, which stops the daemons and exits.
-    run::check(std::process::Command::new(bin.join("cadoled")).arg("dev"))
+    run::check(std::process::Command::new(bin.join("cadoled")).arg("dev").args(vault.then_some("--vault")))
 }

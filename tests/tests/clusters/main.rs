@@ -9,6 +9,7 @@ mod catch_up;
 mod certificates;
 mod chaos;
 mod compliance;
+mod dev;
 mod healing;
 mod hostile;
 mod init;

@@ -33,6 +33,16 @@ pub async fn connect(dir: &Path, layout: &Layout) -> anyhow::Result<Cluster<Host
 ///
 /// When the cluster does not start in time, or the profile, tenant or bucket cannot be created.
 pub async fn bootstrap(dir: &Path, layout: &Layout) -> anyhow::Result<()> {
+    let cluster = without_tenant(dir, layout).await?;
+    // A cluster that is or was a vault gets its tenants from the other site.
+    if cluster.admin().status().await?.sites.is_some_and(|sites| sites.vault.is_some()) {
+        return Ok(());
+    }
+    create_bucket(&cluster).await
+}
+
+/// Like [`bootstrap`], but creates only the profile.
+pub(super) async fn without_tenant(dir: &Path, layout: &Layout) -> anyhow::Result<Cluster<Host>> {
     let start = Instant::now();
     let cluster = connect(dir, layout).await?;
     let admin = cluster.admin();
@@ -50,7 +60,8 @@ pub async fn bootstrap(dir: &Path, layout: &Layout) -> anyhow::Result<()> {
                     && all_up(&status)
                     && status.disks.len() >= disks =>
             {
-                return provision(&cluster).await;
+                create_profile(&cluster).await?;
+                return Ok(cluster);
             }
             Ok(status) => {
                 let (up, nodes, known) = (count_up(&status), layout.nodes.len(), status.disks.len());
@@ -76,7 +87,7 @@ fn all_up(status: &wire::GetStatusReply) -> bool {
     count_up(status) == status.nodes.len()
 }
 
-async fn provision(cluster: &Cluster<Host>) -> anyhow::Result<()> {
+async fn create_profile(cluster: &Cluster<Host>) -> anyhow::Result<()> {
     let admin = cluster.admin();
     let profile = wire::CreateProfile {
         name: super::PROFILE.into(),
@@ -86,10 +97,15 @@ async fn provision(cluster: &Cluster<Host>) -> anyhow::Result<()> {
         failure_domain: wire::Domain::Rack.into(),
         ..Default::default()
     };
-    // These calls succeed without effect if the item exists already.
+    // This call succeeds without effect if the profile exists already.
     admin.create_profile(profile).await.context("cannot create the profile")?;
+    Ok(())
+}
+
+/// Creates the tenant and its bucket, unless they exist.
+async fn create_bucket(cluster: &Cluster<Host>) -> anyhow::Result<()> {
     let tenant = super::TENANT.parse()?;
-    admin.create_tenant(&tenant).await.context("cannot create the tenant")?;
+    cluster.admin().create_tenant(&tenant).await.context("cannot create the tenant")?;
     let bucket = super::BUCKET.parse()?;
     let profile = super::PROFILE.parse()?;
     cluster.tenant(tenant).create_bucket(&bucket, &profile).await.context("cannot create the bucket")?;

@@ -65,6 +65,25 @@ impl Access {
         Ok(Self { gateway: NAME.to_owned(), address, variables })
     }
 
+    /// Creates the files of a vault's gateway, unless they exist. It has the sealing key and the access key of the source.
+    pub(super) fn of_vault(dir: &Path, layout: &Layout, source: &Path) -> anyhow::Result<Self> {
+        let variables = dir.join(NAME).join("env");
+        let address = if let Some(gateway) = layout.gateways.first().filter(|_| variables.exists()) {
+            gateway.address.clone()
+        } else {
+            let original =
+                Layout::open(source)?.gateways.into_iter().next().context("the source has no S3 gateway")?;
+            let read = |name: &str| {
+                let file = source.join(NAME).join(name);
+                fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))
+            };
+            let address = configure(dir, layout, &read("sealing.key")?)?;
+            fs::write(&variables, read("env")?.replace(&original.address, &address))?;
+            address
+        };
+        Ok(Self { gateway: NAME.to_owned(), address, variables })
+    }
+
     /// Returns true if the gateway accepts connections.
     pub fn is_served(&self) -> bool {
         TcpStream::connect(&self.address).is_ok()
@@ -84,8 +103,8 @@ impl Access {
     }
 }
 
-/// Writes all files, creates an access key and returns the address.
-async fn make(dir: &Path, layout: &Layout, variables: &Path) -> anyhow::Result<String> {
+/// Writes the files of the gateway itself, and returns its address.
+fn configure(dir: &Path, layout: &Layout, sealing: &str) -> anyhow::Result<String> {
     let home = dir.join(NAME);
     fs::create_dir_all(&home)?;
     let address = format!("127.0.0.1:{}", ports::free(0, 1)?.first().context("no port is free")?);
@@ -95,11 +114,7 @@ async fn make(dir: &Path, layout: &Layout, variables: &Path) -> anyhow::Result<S
         CERTIFICATE_DAYS,
         &dir.join("certs"),
     )?;
-    let rng = OsRng::new();
-    let mut random = [0; 32];
-    env::Rng::fill(&rng, &mut random);
-    let sealing = SealingKey::text(random);
-    fs::write(home.join("sealing.key"), &sealing)?;
+    fs::write(home.join("sealing.key"), sealing)?;
     let config = Config {
         listen: &address,
         metas: layout.meta_addresses(),
@@ -114,15 +129,24 @@ async fn make(dir: &Path, layout: &Layout, variables: &Path) -> anyhow::Result<S
     if !text.contains("[s3]") {
         fs::write(&operators, format!("{text}\n[s3]\nsealing_key = \"{NAME}/sealing.key\"\n"))?;
     }
+    let mut layout = layout.clone();
+    layout.gateways = vec![S3Gateway { name: NAME.to_owned(), address: address.clone() }];
+    layout.save(dir)?;
+    Ok(address)
+}
 
+/// Writes all files, creates an access key and returns the address.
+async fn make(dir: &Path, layout: &Layout, variables: &Path) -> anyhow::Result<String> {
+    let rng = OsRng::new();
+    let mut random = [0; 32];
+    env::Rng::fill(&rng, &mut random);
+    let sealing = SealingKey::text(random);
+    let address = configure(dir, layout, &sealing)?;
     let (id, secret) = keys::random(&rng);
     let tenant: TenantName = TENANT.parse()?;
     let grants = vec![Preset::Full.grant(None, "")];
     let key = keys::sealed(&SealingKey::parse(&sealing)?, &rng, &tenant, (&id, &secret), grants)?;
     bootstrap::connect(dir, layout).await?.admin().add_access_key(key).await?;
-    let mut layout = layout.clone();
-    layout.gateways = vec![S3Gateway { name: NAME.to_owned(), address: address.clone() }];
-    layout.save(dir)?;
     // This file is written last. If it is missing, the next start repeats all steps.
     let remote = "RCLONE_CONFIG_CADOLE";
     let text = format!(

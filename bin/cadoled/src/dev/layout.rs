@@ -204,13 +204,14 @@ impl Layout {
             }
             write_toml(&home.join("node.toml"), &config)?;
         }
-        let tls = Self::operator(Path::new(""));
-        write_toml(
-            &Self::clusterctl_config(dir),
-            &Clusterctl { metas: self.meta_addresses(), tenant: super::TENANT.into(), tls },
-        )?;
+        self.write_client(&Self::clusterctl_config(dir), Self::operator(Path::new("")))?;
         // The layout is saved last, because it marks the directory as a complete cluster.
         self.save(dir)
+    }
+
+    /// Writes a configuration of `clusterctl` with this certificate.
+    pub(super) fn write_client(&self, file: &Path, tls: CredentialPaths) -> anyhow::Result<()> {
+        write_toml(file, &Clusterctl { metas: self.meta_addresses(), tenant: super::TENANT.into(), tls })
     }
 
     pub(super) fn save(&self, dir: &Path) -> anyhow::Result<()> {

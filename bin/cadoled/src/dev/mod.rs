@@ -6,6 +6,7 @@ mod layout;
 pub mod ports;
 mod process;
 mod restarts;
+mod vault;
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -30,6 +31,8 @@ pub const TENANT: &str = "demo";
 pub const BUCKET: &str = "files";
 /// The profile of a new development cluster.
 pub const PROFILE: &str = "rs-4-2";
+/// The time between two looks for daemons that have ended.
+const POLL: Duration = Duration::from_millis(500);
 
 /// The arguments of `cadoled dev`.
 #[derive(Debug, Args)]
@@ -37,6 +40,9 @@ pub struct Arguments {
     /// Directory of the cluster.
     #[arg(long, default_value = ".cadole/dev", global = true)]
     dir: PathBuf,
+    /// Also run a second site in DIR/vault, which is the vault of the first.
+    #[arg(long)]
+    vault: bool,
     #[command(subcommand)]
     command: Option<Command>,
     #[command(flatten)]
@@ -69,7 +75,7 @@ struct ShapeArguments {
 enum Command {
     /// Run the cluster until Ctrl-C. This is the default.
     Up,
-    /// Kill daemons with SIGKILL: meta-1, node-3, s3-1, rack-2, metas, nodes, gateways, all.
+    /// Kill daemons with SIGKILL: meta-1, node-3, s3-1, rack-2, metas, nodes, gateways, puller, all.
     Kill {
         /// Names of the daemons.
         #[arg(required = true)]
@@ -93,7 +99,7 @@ enum Command {
 pub fn run(arguments: &Arguments) -> anyhow::Result<String> {
     let dir = std::path::absolute(&arguments.dir)?;
     match &arguments.command {
-        None | Some(Command::Up) => up(&dir, &arguments.shape.shape()),
+        None | Some(Command::Up) => up(&dir, &arguments.shape.shape(), arguments.vault),
         Some(Command::Kill { names }) => {
             let daemons = select(&dir, names)?;
             daemons.iter().try_for_each(Daemon::kill)?;
@@ -137,6 +143,12 @@ fn select(dir: &Path, names: &[String]) -> anyhow::Result<Vec<Daemon>> {
     let layout = Layout::open(dir)?;
     let mut daemons = Vec::new();
     for name in names {
+        if [vault::PULLER, "all"].contains(&name.as_str()) && dir.join(vault::PULLER).exists() {
+            daemons.push(Daemon::new(dir, vault::PULLER));
+            if name == vault::PULLER {
+                continue;
+            }
+        }
         daemons.extend(layout.select(name)?.iter().map(|name| Daemon::new(dir, name)));
     }
     Ok(daemons)
@@ -146,7 +158,8 @@ fn listed(what: &str, daemons: &[Daemon]) -> String {
     format!("{what}: {}", daemons.iter().map(Daemon::name).collect::<Vec<_>>().join(" "))
 }
 
-fn up(dir: &Path, shape: &Shape) -> anyhow::Result<String> {
+/// Keeps other supervisors out of `dir` while the file is open.
+fn lock(dir: &Path) -> anyhow::Result<File> {
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let lock = File::options().create(true).truncate(false).write(true).open(dir.join("lock"))?;
     if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
@@ -155,22 +168,37 @@ fn up(dir: &Path, shape: &Shape) -> anyhow::Result<String> {
             dir.display()
         );
     }
-    let layout = Layout::open_or_make(dir, shape)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    runtime.block_on(supervise(dir, &layout))?;
-    drop(lock);
-    Ok(String::new())
+    Ok(lock)
 }
 
-async fn supervise(dir: &Path, layout: &Layout) -> anyhow::Result<()> {
-    let mut supervisor = Supervisor::start(dir, layout)?;
-    let outcome = tokio::select! {
-        biased;
-        () = stop_signal() => Ok(()),
-        outcome = supervisor.run(dir, layout) => outcome,
+fn up(dir: &Path, shape: &Shape, has_vault: bool) -> anyhow::Result<String> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let (mut main, mut second) = (Supervisor::open(dir, shape)?, None);
+    let run = async {
+        let mut paragraphs = main.start().await?;
+        if has_vault {
+            // The ports are chosen now, while the first site holds its own.
+            let site = Supervisor::open(&vault::directory(dir), &Shape { base_port: 0, ..shape.clone() })?;
+            let started = second.insert(site).start_as_vault(dir).await;
+            paragraphs +=
+                &started.context("cannot start the vault; without --vault, the first site runs alone")?;
+        }
+        // The parent process may have closed its end of the pipe.
+        let _ = writeln!(std::io::stdout(), "{}", commands(dir, &paragraphs));
+        loop {
+            tokio::time::sleep(POLL).await;
+            second.iter_mut().chain([&mut main]).for_each(Supervisor::restart_failed);
+        }
     };
+    let outcome = runtime.block_on(async {
+        tokio::select! {
+            biased;
+            () = stop_signal() => Ok(String::new()),
+            outcome = run => outcome,
+        }
+    });
     eprintln!("stopping the cluster; its data stays under {}", dir.display());
-    drop(supervisor);
+    drop((second, main));
     outcome
 }
 
@@ -192,6 +220,9 @@ async fn stop_signal() {
 
 /// The daemons of a cluster under one supervisor. Dropping it stops them.
 struct Supervisor {
+    dir: PathBuf,
+    layout: Layout,
+    _lock: File,
     program: PathBuf,
     daemons: Vec<Daemon>,
     children: Vec<(String, Child)>,
@@ -199,70 +230,89 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    fn start(dir: &Path, layout: &Layout) -> anyhow::Result<Self> {
-        let program = std::env::current_exe().context("cannot find the path of this program")?;
-        let names = layout.select("all")?;
-        let mut supervisor = Self {
-            program,
-            daemons: names.iter().map(|name| Daemon::new(dir, name)).collect(),
+    /// Opens or creates the cluster in `dir`, and starts nothing.
+    fn open(dir: &Path, shape: &Shape) -> anyhow::Result<Self> {
+        let (lock, layout) = (lock(dir)?, Layout::open_or_make(dir, shape)?);
+        Ok(Self {
+            dir: dir.to_owned(),
+            layout,
+            _lock: lock,
+            program: std::env::current_exe().context("cannot find the path of this program")?,
+            daemons: select(dir, &["all".to_owned()])?,
             children: Vec::new(),
             restarts: Restarts::default(),
-        };
-        // Gateways start when the cluster serves.
-        for name in [layout.select("metas")?, layout.select("nodes")?].concat() {
-            supervisor.start_one(&Daemon::new(dir, &name))?;
+        })
+    }
+
+    /// Starts the cluster, and bootstraps it if necessary. Returns a paragraph about its gateway.
+    async fn start(&mut self) -> anyhow::Result<String> {
+        self.start_servers(bootstrap(&self.dir.clone(), &self.layout.clone())).await?;
+        self.start_gateways().await
+    }
+
+    /// Starts the cluster as the vault of the one in `source`. Returns the commands to try.
+    async fn start_as_vault(&mut self, source: &Path) -> anyhow::Result<String> {
+        self.start_servers(bootstrap::without_tenant(&self.dir.clone(), &self.layout.clone())).await?;
+        let follows = vault::follow(&self.program, source).await?;
+        if follows {
+            self.start_one(vault::PULLER)?;
         }
-        Ok(supervisor)
+        let access = Access::of_vault(&self.dir, &self.layout, source)?;
+        self.serve(&access).await?;
+        Ok(vault::commands(source, &access, follows))
     }
 
     /// Starts a daemon unless it is running.
-    fn start_one(&mut self, daemon: &Daemon) -> anyhow::Result<()> {
+    fn start_one(&mut self, name: &str) -> anyhow::Result<()> {
+        let daemon = Daemon::new(&self.dir, name);
         if let Some(child) = daemon.start(&self.program)? {
-            self.children.push((daemon.name().to_owned(), child));
+            self.children.push((name.to_owned(), child));
+        }
+        if !self.daemons.iter().any(|known| known.name() == name) {
+            self.daemons.push(daemon);
         }
         Ok(())
     }
 
-    /// Bootstraps the cluster if necessary and prints how to use it. Then reports daemons that end and restarts those
-    /// that failed.
-    async fn run(&mut self, dir: &Path, layout: &Layout) -> anyhow::Result<()> {
-        {
-            let bootstrapping = bootstrap::bootstrap(dir, layout);
-            tokio::pin!(bootstrapping);
-            loop {
-                tokio::select! {
-                    biased;
-                    outcome = &mut bootstrapping => break outcome?,
-                    () = tokio::time::sleep(Duration::from_millis(500)) => self.fail_when_one_ended(dir)?,
-                }
+    /// Starts the metadata servers and the storage nodes, and waits for `ready`.
+    async fn start_servers<T>(
+        &mut self,
+        ready: impl Future<Output = anyhow::Result<T>>,
+    ) -> anyhow::Result<()> {
+        for name in [self.layout.select("metas")?, self.layout.select("nodes")?].concat() {
+            self.start_one(&name)?;
+        }
+        tokio::pin!(ready);
+        loop {
+            tokio::select! {
+                biased;
+                outcome = &mut ready => return outcome.map(drop),
+                () = tokio::time::sleep(POLL) => self.fail_when_one_ended()?,
             }
         }
-        let s3 = self.start_gateways(dir, layout).await?;
-        // The parent process may have closed its end of the pipe.
-        let _ = writeln!(std::io::stdout(), "{}", commands(dir, &s3));
-        loop {
-            tokio::time::sleep(Duration::from_millis(500)).await;
-            for (name, status) in self.ended() {
-                let log = Daemon::new(dir, &name).log();
-                let then = match self.restarts.ended(&name, status, Instant::now()) {
-                    Some(pause) => {
-                        format!("it failed ({status}), and restarts in {} s", pause.as_secs())
-                    }
-                    None => format!("start it again: cadoled dev --dir {} start {name}", dir.display()),
-                };
-                eprintln!("{name} has ended; its log: {}; {then}", log.display());
-            }
-            for name in self.restarts.due(Instant::now()) {
-                if let Err(error) = self.start_one(&Daemon::new(dir, &name)) {
-                    eprintln!("{error:#}");
-                }
+    }
+
+    /// Reports the daemons that have ended, and restarts those that failed.
+    fn restart_failed(&mut self) {
+        for (name, status) in self.ended() {
+            let log = Daemon::new(&self.dir, &name).log();
+            let then = match self.restarts.ended(&name, status, Instant::now()) {
+                Some(pause) => format!("it failed ({status}), and restarts in {} s", pause.as_secs()),
+                None => format!("start it again: cadoled dev --dir {} start {name}", self.dir.display()),
+            };
+            eprintln!("{name} has ended; its log: {}; {then}", log.display());
+        }
+        for name in self.restarts.due(Instant::now()) {
+            if let Err(error) = self.start_one(&name) {
+                eprintln!("{error:#}");
             }
         }
     }
 
     /// Starts the S3 gateways if their program is installed and the cluster's level has S3. Returns a paragraph that says how
     /// to reach them, or why none runs.
-    async fn start_gateways(&mut self, dir: &Path, layout: &Layout) -> anyhow::Result<String> {
+    async fn start_gateways(&mut self) -> anyhow::Result<String> {
+        let (dir, layout) = (&self.dir, &self.layout);
         let level = Level::from_wire(connect(dir, layout).await?.admin().upgrade().await?.level);
         if level < Level::S3 {
             return Ok(format!(
@@ -277,26 +327,28 @@ impl Supervisor {
             return Ok(format!("no S3 gateway runs: {} is not installed.\n\n", program.display()));
         }
         let access = Access::open_or_make(dir, layout).await?;
-        for gateway in &layout.gateways {
-            self.start_one(&Daemon::new(dir, &gateway.name))?;
-        }
-        let daemon = Daemon::new(dir, &access.gateway);
-        self.start_one(&daemon)?;
-        if !self.daemons.iter().any(|known| known.name() == daemon.name()) {
-            self.daemons.push(daemon);
-        }
-        while !access.is_served() {
-            self.fail_when_one_ended(dir)?;
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        self.serve(&access).await?;
         Ok(access.commands())
     }
 
-    fn fail_when_one_ended(&mut self, dir: &Path) -> anyhow::Result<()> {
+    /// Starts all gateways, and waits until that of `access` accepts connections.
+    async fn serve(&mut self, access: &Access) -> anyhow::Result<()> {
+        for gateway in self.layout.gateways.clone() {
+            self.start_one(&gateway.name)?;
+        }
+        self.start_one(&access.gateway)?;
+        while !access.is_served() {
+            self.fail_when_one_ended()?;
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        Ok(())
+    }
+
+    fn fail_when_one_ended(&mut self) -> anyhow::Result<()> {
         match self.ended().first() {
             None => Ok(()),
             Some((name, _)) => {
-                let log = Daemon::new(dir, name).log();
+                let log = Daemon::new(&self.dir, name).log();
                 let text = fs::read_to_string(&log).unwrap_or_default();
                 let last = text.lines().last().unwrap_or("(its log is empty)");
                 bail!("{name} ended while the cluster was starting: {last}\nits log: {}", log.display())
@@ -336,7 +388,7 @@ impl Drop for Supervisor {
     }
 }
 
-fn commands(dir: &Path, s3: &str) -> String {
+fn commands(dir: &Path, paragraphs: &str) -> String {
     let programs = std::env::current_exe().ok().and_then(|cadoled| cadoled.parent().map(Path::to_path_buf));
     let path = programs.map(|programs| format!(" PATH=\"{}:$PATH\"", programs.display())).unwrap_or_default();
     format!(
@@ -349,7 +401,7 @@ fn commands(dir: &Path, s3: &str) -> String {
          \x20 cadoled dev --dir {dir} kill rack-2\n\
          \x20 clusterctl object get {BUCKET}/README.md -\n\
          \x20 cadoled dev --dir {dir} start rack-2\n\n\
-         {s3}Ctrl-C stops it.",
+         {paragraphs}Ctrl-C stops it.",
         dir = dir.display(),
         config = Layout::clusterctl_config(dir).display(),
     )

@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::vault;
+
 /// Longest time that a daemon may take for a clean stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -71,35 +73,39 @@ impl Daemon {
         if self.pid().is_some() {
             return Ok(None);
         }
-        let role = self.name.split('-').next().unwrap_or_default();
-        let (program, role_argument) = if role == GATEWAY {
-            (&gateway_beside(program), None)
-        } else {
-            (&program.to_owned(), Some(role))
-        };
+        let mut command = self.command(program);
         let log = File::options().append(true).create(true).open(self.log());
         let log = log.with_context(|| format!("cannot write {}", self.log().display()))?;
         let threads = env::var(THREADS).unwrap_or_else(|_| {
             available_parallelism().map_or(1, |processors| processors.get().div_ceil(DAEMONS)).to_string()
         });
-        let child = Command::new(program)
+        let child = command
             .env(THREADS, threads)
-            .args(role_argument)
-            .arg("--config")
-            .arg(self.home.join(role).with_extension("toml"))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
             // Ctrl-C in the terminal must reach only the supervisor.
             .process_group(0)
             .spawn()
-            .with_context(|| format!("cannot start {}", program.display()))?;
+            .with_context(|| format!("cannot start {}", command.get_program().display()))?;
         let pid = child.id();
         let Some(started) = started_at(pid) else {
             bail!("{} exited immediately: see {}", self.name, self.log().display());
         };
         fs::write(self.home.join("pid"), format!("{pid} {started}\n"))?;
         Ok(Some(child))
+    }
+
+    fn command(&self, cadoled: &Path) -> Command {
+        let role = self.name.split('-').next().unwrap_or_default();
+        let (program, role_argument) = match role {
+            vault::PULLER => return vault::puller(cadoled, &self.home),
+            GATEWAY => (gateway_beside(cadoled), None),
+            _ => (cadoled.to_owned(), Some(role)),
+        };
+        let mut command = Command::new(program);
+        command.args(role_argument).arg("--config").arg(self.home.join(role).with_extension("toml"));
+        command
     }
 
     /// Kills the daemon with SIGKILL.

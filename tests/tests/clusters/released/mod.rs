@@ -1,6 +1,5 @@
 //! Data of released versions remains readable, and released daemons work together with current ones.
 
-mod dev;
 mod gateways;
 
 use std::collections::BTreeSet;
@@ -16,7 +15,7 @@ use proto::{Level, MetaId, wire};
 use tests::released::{Released, ReleasedObject};
 use tests::{Content, Ledger, Load, TestCluster, eventually, get, key, program, put};
 
-use dev::Dev;
+use crate::dev::Dev;
 use gateways::Gateways;
 
 /// Longest time until the shards of a slot are repaired.

@@ -1,0 +1,97 @@
+//! `cadoled dev`, as a user starts it.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use cadoled::dev::Daemon;
+use rustix::process::Signal;
+use tests::program::{self, Running};
+use tests::{TestCluster, eventually};
+
+/// A running `cadoled dev`. Dropping it stops the cluster as Ctrl-C does.
+pub(super) struct Dev {
+    supervisor: Running,
+    output: PathBuf,
+}
+
+impl Dev {
+    /// Starts the cluster, and waits until `cadoled dev` says that it is ready.
+    pub(super) async fn start(cluster: &TestCluster) -> Self {
+        Self::start_in(cluster.path(), &[]).await
+    }
+
+    async fn start_in(dir: &Path, flags: &[&str]) -> Self {
+        let output = dir.join("dev.out");
+        let file = File::create(&output).expect("a file");
+        let mut command = Command::new(program::path("cadoled"));
+        command.args(["dev", "--dir"]).arg(dir.file_name().expect("a name")).args(flags);
+        command.current_dir(dir.parent().expect("a parent"));
+        command.stdin(Stdio::null()).stdout(file.try_clone().expect("a handle")).stderr(file);
+        let mut dev = Self { supervisor: Running::start(&mut command), output };
+        let is_ready = async || {
+            assert!(dev.supervisor.ended().is_none(), "`cadoled dev` has ended: {}", dev.said());
+            dev.said().contains("Ctrl-C stops it").then_some(())
+        };
+        eventually("`cadoled dev` is ready", is_ready).await;
+        dev
+    }
+
+    /// Its output so far.
+    pub(super) fn said(&self) -> String {
+        fs::read_to_string(&self.output).expect("its output")
+    }
+}
+
+impl Drop for Dev {
+    fn drop(&mut self) {
+        if self.supervisor.ended().is_none() {
+            self.supervisor.signal(Signal::INT);
+        }
+        // The supervisor kills daemons that do not stop in time.
+        while self.supervisor.ended().is_none() {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+}
+
+/// The printed commands for the vault work. A restart continues the copy, and does not undo a take-over.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "nightly: starts two sites three times"]
+async fn the_commands_for_two_sites_work() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (dir, flags) = (directory.path(), ["--vault", "--base-port=0", "--metas=1", "--nodes-per-rack=1"]);
+    fs::write(dir.join("README.md"), "the content").expect("written");
+    let shell = |dev: &Dev, script: &str| {
+        let said = dev.said();
+        let export = said.lines().find(|line| line.starts_with("  export")).expect("the variables");
+        program::run(Command::new("sh").arg("-exc").arg(format!("{export}\n{script}")).current_dir(dir))
+    };
+    let try_commands = |dev: &Dev| {
+        let said = dev.said();
+        let paragraph =
+            said.split("\n\n").find(|text| text.starts_with("a second site")).expect("a paragraph");
+        let out = shell(dev, paragraph.split_once('\n').expect("commands").1).ok().out;
+        assert!(out.ends_with("the content"), "{out}");
+    };
+    let running = || {
+        let names = ["meta-1", "node-1", "node-2", "node-3", "s3-1", "puller"];
+        [dir, &dir.join("vault")]
+            .map(|site| names.iter().filter_map(|name| Daemon::new(site, name).pid()).count())
+    };
+
+    let dev = Dev::start_in(dir, &flags).await;
+    for site in [".", "vault"] {
+        let health = format!("clusterctl --config {site}/clusterctl.toml --json health");
+        let point = async || shell(&dev, &health).json()["vaults"][0]["point_ms"].as_u64();
+        eventually("the site shows a recovery point", point).await;
+    }
+    drop(dev);
+    for daemons in [[5, 6], [5, 5]] {
+        assert_eq!(running(), [0, 0]);
+        let dev = Dev::start_in(dir, &flags).await;
+        assert_eq!(running(), daemons);
+        try_commands(&dev);
+    }
+}
