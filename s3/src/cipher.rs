@@ -70,6 +70,14 @@ impl Cipher {
         EncryptingKey::ctr(key).ok().map(Self)
     }
 
+    /// Makes a random key for an object that no gateway writes, and returns it sealed. [`open`](Self::open) gives its cipher.
+    pub fn new_sealed_key(sealing: &SealingKey, rng: &impl Rng) -> Option<Bytes> {
+        let (mut key, mut random) = ([0; KEY_BYTES], [0; NONCE_LEN]);
+        rng.fill(&mut key);
+        rng.fill(&mut random);
+        sealing.seal_bytes(OBJECT, &key, random)
+    }
+
     /// Unseals the key of an object. Returns `None` if it was sealed with a different key.
     pub fn open(sealing: &SealingKey, encryption: &Encryption) -> Option<Self> {
         Self::new(&sealing.open_bytes(OBJECT, &encryption.sealed_key)?)
