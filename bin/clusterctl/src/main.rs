@@ -9,6 +9,7 @@ mod can_stop;
 mod catch_up;
 mod energy;
 mod health;
+mod import;
 mod incident;
 mod names;
 mod object;
@@ -183,6 +184,9 @@ enum Command {
     /// The copy at a second site: recovery points, restores, take-over and failback.
     #[command(subcommand)]
     Vault(vault::Command),
+    /// Copy a bucket from another store, such as MinIO or Ceph.
+    #[command(subcommand)]
+    Import(import::Command),
     /// Revoke certificates.
     #[command(subcommand)]
     Cert(protect::cert::Command),
@@ -696,6 +700,7 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         Command::Approve(arguments) => protect::approval::run(session, &arguments).await?,
         Command::Audit(command) => protect::audit::run(session, command).await?,
         Command::Vault(command) => return vault::run(session, command).await,
+        Command::Import(command) => return import::run(session, command).await,
         Command::Cert(command) => protect::cert::run(session, command).await?,
         Command::Bench(arguments) => return bench::run(session, &arguments).await,
         Command::Offline(command) => return offline::run(session, &command).await,

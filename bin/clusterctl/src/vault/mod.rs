@@ -22,6 +22,7 @@ use proto::wire::change_request::Change;
 use proto::wire::{SitePhase, VaultRow};
 use proto::{BucketName, Identity, OperatorName, printable};
 
+pub(crate) use self::follow::only_profile;
 use crate::incident::exact_time;
 use crate::output::note;
 use crate::protect::approval;

@@ -1,0 +1,199 @@
+//! Writes the bytes of one version to the storage nodes, and computes their MD5 on the way.
+//!
+//! An MD5 needs the bytes in order, so the pieces of a version follow each other, unlike those of a [`vault::Transfer`].
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use client::copying::{Piece, Purpose, Stored};
+use client::{PutError, Source, SourceError};
+use env::Env;
+use proto::digest::Digest;
+use proto::prost::Message;
+use proto::wire::{self, Arrival, Encryption};
+use proto::{CommandId, ObjectKey, Timestamp};
+use s3::cipher::Cipher;
+
+use super::Import;
+use super::checkpoint::Checkpoint;
+use super::error::{Error, Result};
+use super::original::Original;
+
+/// An interrupted transfer repeats one piece.
+const PIECE_BYTES: u64 = 64 << 20;
+/// The pieces of a huge version are longer, so that it does not get too many extents.
+const PIECES_MAX: u64 = 4096;
+/// Bytes pass in such steps, so that each of many transfers makes progress often under a limit.
+const STEP_BYTES: usize = 64 << 10;
+
+/// The ranges in which a version is read. An empty version has none.
+pub(super) fn pieces(size: u64) -> Vec<Range<u64>> {
+    let bytes = size.div_ceil(PIECES_MAX).max(1).next_multiple_of(PIECE_BYTES);
+    (0..size.div_ceil(bytes)).map(|index| index * bytes..size.min((index + 1) * bytes)).collect()
+}
+
+pub(super) struct Download<'a> {
+    import: &'a Import,
+    original: &'a Original,
+    pub(super) part_ends: Vec<u64>,
+    encrypts: bool,
+    /// Names the staged pieces and the checkpoint.
+    pub(super) id: Bytes,
+}
+
+impl<'a> Download<'a> {
+    pub(super) fn new(
+        import: &'a Import,
+        original: &'a Original,
+        part_sizes: &[u64],
+        encrypts: bool,
+    ) -> Self {
+        let (listed, mut part_ends) = (&original.listed, Vec::new());
+        part_sizes.iter().for_each(|size| part_ends.push(part_ends.last().unwrap_or(&0) + size));
+        let name =
+            (&import.to, &listed.key, &listed.id, listed.modified_ms, &listed.etag, part_sizes, encrypts);
+        let id = Digest::of_bytes(format!("{name:?}").as_bytes()).to_wire();
+        Self { import, original, part_ends, encrypts, id }
+    }
+
+    /// The caller has half an hour to commit the bytes.
+    pub(super) async fn run(&self) -> Result<(Arrival, Checkpoint)> {
+        let (pieces, mut arrival) = (pieces(self.original.listed.size), Arrival::default());
+        let (is_staged, random) =
+            (pieces.len() > 1, self.id.first_chunk().copied().map_or(0, u128::from_be_bytes));
+        let upload = CommandId::new(Timestamp::from_millis(self.original.listed.modified_ms), random);
+        let mut done = self.begin(is_staged).await?;
+        for (range, number) in pieces.into_iter().zip(1..) {
+            if range.end <= done.offset {
+                continue;
+            }
+            let piece =
+                Piece { range, part: is_staged.then_some((upload, number)), encryption: Bytes::new() };
+            let (stored, next) = self.import.remote.retry(|| self.store(piece.clone(), done.clone())).await?;
+            if is_staged {
+                self.stage(done.offset, stored.extents, next.crc32c).await?;
+                next.save(&self.id);
+            } else {
+                (arrival.inline, arrival.extents) = (stored.inline, stored.extents);
+            }
+            done = next;
+        }
+        Ok((Arrival { staged: if is_staged { self.id.clone() } else { Bytes::new() }, ..arrival }, done))
+    }
+
+    async fn begin(&self, is_staged: bool) -> Result<Checkpoint> {
+        let (import, mut new) = (self.import, Checkpoint::default());
+        if is_staged && let Some(saved) = Checkpoint::load(&self.id) {
+            let staged = import
+                .ask(wire::GetStaged { collection: Some(import.to.clone()), id: self.id.clone() })
+                .await?;
+            if (staged.size, staged.crc32c) == (saved.offset, saved.crc32c)
+                && import.cipher(&saved.sealed_key).is_ok()
+            {
+                return Ok(saved);
+            }
+        }
+        if self.encrypts {
+            let key = Cipher::new_sealed_key(import.sealing()?, &os::rng::OsRng::new());
+            new.sealed_key = key.ok_or_else(|| Error::key("its key cannot be sealed"))?;
+        }
+        Ok(new)
+    }
+
+    /// A piece at offset 0 drops all earlier ones.
+    pub(super) async fn stage(&self, offset: u64, extents: Vec<wire::Extent>, crc32c: u32) -> Result<()> {
+        let (command_id, collection, id) =
+            (self.import.cluster.command_id(), Some(self.import.to.clone()), self.id.clone());
+        self.import
+            .ask(wire::StagePiece { command_id, collection, id, offset, extents, crc32c, for_vault: false })
+            .await
+            .map(drop)
+    }
+
+    async fn store(&self, mut piece: Piece, done: Checkpoint) -> Result<(Stored, Checkpoint)> {
+        let (import, cipher) = (self.import, self.import.cipher(&done.sealed_key)?);
+        if cipher.is_some() {
+            let hint = Encryption {
+                sealed_key: done.sealed_key.clone(),
+                is_customers: false,
+                salts: vec![0],
+                from: done.offset,
+            };
+            piece.encryption = hint.encode_to_vec().into();
+        }
+        let key = ObjectKey::parse(self.original.listed.key.clone()).map_err(Error::key)?;
+        let _memory = import.memory_for(&piece.range).await;
+        let body = Body::open(import, self.original, &piece.range).await?;
+        let mut reader = Reader { body, part_ends: &self.part_ends, cipher, done, failure: None };
+        let stored = import.bucket.store(Purpose::Bucket, &key, piece, &mut reader).await;
+        let stored = stored.map_err(|error| match (error, reader.failure) {
+            (PutError::Source(_) | PutError::DeadlineExceeded(_), Some(failure)) => failure,
+            (error, _) => error.into(),
+        })?;
+        let size = usize::try_from(stored.size).map_err(Error::key)?;
+        reader.done.crc32c = crc32c::crc32c_combine(reader.done.crc32c, stored.crc32c, size);
+        Ok((stored, reader.done))
+    }
+}
+
+/// Exactly the bytes of a range, at the speed of the link.
+pub(super) struct Body<'a> {
+    import: &'a Import,
+    response: reqwest::Response,
+    unread: Bytes,
+    left: u64,
+}
+
+impl<'a> Body<'a> {
+    pub(super) async fn open(import: &'a Import, of: &Original, range: &Range<u64>) -> Result<Self> {
+        Ok(Self {
+            import,
+            response: import.remote.read(of, range).await?,
+            unread: Bytes::new(),
+            left: range.end - range.start,
+        })
+    }
+
+    /// Returns no bytes only at the end. Cancelling it loses none.
+    pub(super) async fn read(&mut self, max: usize) -> Result<Bytes> {
+        while self.unread.is_empty()
+            && let Some(bytes) = self.response.chunk().await?
+        {
+            self.unread = bytes;
+        }
+        if self.unread.len() as u64 > self.left || self.unread.is_empty() && self.left > 0 {
+            return Err(Error::SourceDown("the source does not send the stated number of bytes".to_owned()));
+        }
+        let step = self.unread.len().min(max).min(STEP_BYTES);
+        self.import.link.pass(self.import.cluster.env().clock(), step).await;
+        self.left -= step as u64;
+        Ok(self.unread.split_to(step))
+    }
+}
+
+struct Reader<'a> {
+    body: Body<'a>,
+    part_ends: &'a [u64],
+    cipher: Option<Cipher>,
+    done: Checkpoint,
+    /// The error to report if the put gives up now.
+    failure: Option<Error>,
+}
+
+impl Source for &mut Reader<'_> {
+    async fn read(&mut self, max: usize) -> std::result::Result<Option<Bytes>, SourceError> {
+        self.failure = Some(Error::SourceDown("the bytes of the source do not arrive".to_owned()));
+        let bytes = self.body.read(max).await.map_err(|error| {
+            self.failure = Some(error);
+            SourceError::new("the source has failed")
+        })?;
+        self.failure = None;
+        let offset = self.done.offset;
+        self.done.update(self.part_ends, &bytes);
+        match &self.cipher {
+            _ if bytes.is_empty() => Ok(None),
+            Some(cipher) => cipher.apply(0, offset, &bytes).map(Some).map_err(SourceError::new),
+            None => Ok(Some(bytes)),
+        }
+    }
+}
