@@ -171,7 +171,7 @@ pub(crate) fn as_root(line: &str) -> anyhow::Result<()> {
     run::check(run::words(&format!("{prefix}{line}")).env("DEBIAN_FRONTEND", "noninteractive"))
 }
 
-fn runs(program: &str) -> bool {
+pub(crate) fn runs(program: &str) -> bool {
     succeeds(Command::new(program).arg("--version"))
 }
 

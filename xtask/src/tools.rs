@@ -49,6 +49,24 @@ pub(crate) fn link_servers(bin: &Path) -> anyhow::Result<()> {
     link(&unpacked("nginx")?.join("usr/sbin"), &["nginx"], bin)
 }
 
+/// Links `minio`, from which a test imports, into `bin`. Without `micromamba`, that test reports its missing prerequisite.
+///
+/// # Errors
+///
+/// When the package cannot be downloaded.
+pub(crate) fn link_minio(bin: &Path) -> anyhow::Result<()> {
+    if !directory("minio")?.exists() && !packages::runs("micromamba") {
+        return Ok(());
+    }
+    let root = installed("minio", |root| {
+        let line =
+            "micromamba create --quiet --yes --override-channels --channel conda-forge minio-server --prefix";
+        let create = || run::check(run::words(line).arg(root.join("conda")));
+        create().or_else(|_| create())
+    })?;
+    link(&root.join("conda/bin"), &["minio"], bin)
+}
+
 /// Links the S3 clients that Debian does not have into `bin`: `mc`, `s5cmd` and the `node_modules` of the SDK for JavaScript.
 ///
 /// # Errors

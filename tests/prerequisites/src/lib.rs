@@ -27,6 +27,8 @@ pub enum Prerequisite {
     Simd,
     /// `advisories`: a downloaded database of security advisories.
     Advisories,
+    /// `minio`: the program `minio`, which `cargo xtask test` installs with `micromamba`.
+    Minio,
 }
 
 impl Prerequisite {
@@ -39,6 +41,7 @@ impl Prerequisite {
             Self::SharedMemory => "shm",
             Self::Simd => "simd",
             Self::Advisories => "advisories",
+            Self::Minio => "minio",
         }
     }
 

@@ -129,6 +129,26 @@ async fn more_programs_work() {
     unit_tests(&S3::start().await, &["clients.Nightly", "proxies.HaProxy"]);
 }
 
+/// `clusterctl import s3` copies from a real MinIO, and the gateway then gives the same answers.
+#[tokio::test(flavor = "multi_thread")]
+async fn buckets_are_imported_from_minio() {
+    import_tests("imports.Usual").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "nightly: it copies thousands of versions, and waits for a long outage"]
+async fn long_imports_end() {
+    import_tests("imports.Nightly").await;
+}
+
+async fn import_tests(class: &str) {
+    if !program::path("cadole-s3").with_file_name("minio").exists() {
+        return prerequisites::Prerequisite::Minio
+            .skip("MinIO is missing: install micromamba, and type `cargo xtask test`");
+    }
+    unit_tests(&S3::start().await, &[class]);
+}
+
 /// A lock that was set through S3 holds against S3 clients and operators.
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_hold() {

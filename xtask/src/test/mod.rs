@@ -44,6 +44,7 @@ pub(crate) fn run() -> anyhow::Result<ExitCode> {
     times.step("clippy", || run::cargo(&clippy, &[]))?;
     let bin = times.step("build the programs", || run::build(run::Profile::Dev, &STARTED))?;
     tools::link_servers(&bin)?;
+    tools::link_minio(&bin)?;
     times.step("package the library and build services", || services::build(&bin))?;
     let programs = times.step("build the tests", programs::build)?;
     let jobs = others(&bin).into_iter().chain(programs::jobs(&programs, &[], &[])).collect();
@@ -92,6 +93,7 @@ pub(crate) fn nightly(arguments: &Nightly) -> anyhow::Result<ExitCode> {
     let bin = run::build(run::Profile::Dev, &STARTED)?;
     services::build(&bin)?;
     tools::link_servers(&bin)?;
+    tools::link_minio(&bin)?;
     tools::link_s3_clients(&bin)?;
     let documentation = ["doc", "--workspace", run::ANY_COMPILER, "--no-deps", "--all-features"];
     run::cargo(&documentation, &[("RUSTDOCFLAGS", "-D warnings")])?;
