@@ -27,3 +27,4 @@ mod stores;
 mod systemd;
 mod tables;
 mod tenants;
+mod vault;

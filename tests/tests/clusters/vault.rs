@@ -1,0 +1,77 @@
+//! A second site survives a fire and an intruder. The scripts in `tests/vault` start both sites, and act as their operators.
+
+use std::path::Path;
+use std::process::Command;
+
+use prerequisites::Prerequisite;
+use tests::program;
+use tests::released::Released;
+
+/// Runs a program in a network without a way out. All its processes end with it, or with the calling thread.
+const ISOLATE: &str = "--pdeathsig KILL unshare --mount --net --pid --fork --kill-child --mount-proc";
+
+fn isolated(name: &str) -> Command {
+    let built = program::path("clusterctl").parent().expect("a directory").to_owned();
+    let mut command = Command::new("setpriv");
+    command.args(ISOLATE.split(' ')).arg(name).env_clear().env("LC_ALL", "C.UTF-8");
+    command.env("PATH", format!("{}:/usr/bin:/bin:/usr/sbin", built.display()));
+    command
+}
+
+/// Runs a class of `tests/vault/cases.py`. A failure prints each command with its output.
+fn run(class: &str, variables: &[(&str, &Path)]) {
+    let probe = program::run(&mut isolated("true"));
+    if probe.code != Some(0) {
+        return Prerequisite::Root.skip(probe.err.trim());
+    }
+    let mut python = isolated("python3");
+    python.args(["-B", "-W", "ignore::ResourceWarning", "-m", "unittest", &format!("cases.{class}")]);
+    python.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("vault"));
+    python.env("TMPDIR", std::env::temp_dir()).envs(variables.iter().copied());
+    program::run(&mut python).ok();
+}
+
+/// The main site's directories are deleted. Restic and the AWS CLI go on at the second site with their keys and version ids,
+/// and each version returns to an empty main site.
+#[test]
+fn the_second_site_takes_over_after_a_fire() {
+    run("Fire", &[]);
+}
+
+/// An intruder has the main site's authority and directories. A restore and a take-over both bring back the earlier state.
+#[test]
+fn an_intruder_cannot_reach_the_copy() {
+    run("Intruder", &[]);
+}
+
+/// A wrong address, certificate or cluster id gets a message with its cause.
+#[test]
+fn mistakes_change_nothing() {
+    run("Mistakes", &[]);
+}
+
+/// A cluster of 0.2.0 can be neither a source nor a vault before its upgrade is finalized.
+#[test]
+fn both_sites_need_level_3() {
+    for version in Released::versions() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let programs = version.programs(dir.path());
+        if program::run(Command::new(programs.join("cadoled")).arg("--version")).ok().out.contains(" 0.2.") {
+            run("Levels", &[("RELEASED", &programs)]);
+        }
+    }
+}
+
+/// The source is restored from a backup, or returns after a take-over with puts that were never copied.
+#[test]
+#[ignore = "nightly: it starts four clusters"]
+fn puts_that_only_one_site_has_come_back() {
+    run("Outages", &[]);
+}
+
+/// The puller is killed within a large object, or the vault's disks become full.
+#[test]
+#[ignore = "nightly: it copies 300 MB"]
+fn an_unfinished_copy_is_no_recovery_point() {
+    run("LargeObjects", &[]);
+}

@@ -1,0 +1,224 @@
+"""Sites of real processes, each with its own network namespace, certificate authority and directory.
+
+The tests run as root in new namespaces for mounts, processes and the network, which have no way out. S3 clients run in that network,
+and reach the sites through a bridge. Cadole's programs are found on PATH.
+"""
+
+import json
+import os
+import pathlib
+import shutil
+import socket
+import subprocess
+import tempfile
+import time
+import unittest
+
+META, NODE, GATEWAY = 7101, 7102, 7103
+TENANT = "dijon"
+# Only a test that fails waits this long.
+DEADLINE_S = 180
+# Exit statuses of clusterctl.
+FAILED, PROBLEM, NEEDS_APPROVAL = 1, 4, 6
+
+
+def run(line, status=0, **options):
+    """Runs a command whose words have no spaces. Checks its exit status, unless `status` is None."""
+    done = subprocess.run(line.split(), stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=DEADLINE_S, **options)
+    print(f"{time.strftime('%T')} $ {line}\n{done.stdout}{done.stderr}", end="")
+    assert status in [None, done.returncode], f"`{line}` ended with {done.returncode}, not {status}: {done.stdout}{done.stderr}"
+    return done
+
+
+def eventually(what, attempt):
+    """Waits until `attempt` returns a true value."""
+    end = time.monotonic() + DEADLINE_S
+    while not (result := attempt()):
+        assert time.monotonic() < end, f"waited in vain until {what}"
+        time.sleep(0.1)
+    return result
+
+
+def create_network():
+    assert os.getpid() == 1, "run the tests under `unshare --mount --net --pid --fork --mount-proc`"
+    run("mount -t tmpfs run /run")
+    run("ip link set lo up")
+    # Without a fixed hardware address, a bridge takes the lowest one of its ports.
+    run("ip link add name switch address 02:00:00:00:00:01 up type bridge")
+    run("ip address add 10.78.0.1/24 dev switch")
+    for name, host in Site.HOSTS.items():
+        run(f"ip netns add {name}")
+        run(f"ip link add name {name} up master switch type veth peer name eth0 netns {name}")
+        run(f"ip -netns {name} address add {host}/24 dev eth0")
+        run(f"ip -netns {name} link set eth0 up")
+        run(f"ip -netns {name} link set lo up")
+
+
+class Site:
+    """One metadata server, one storage node, and on request a gateway and a puller. Commands run in the site's network and directory."""
+
+    HOSTS = {"main": "10.78.0.2", "second": "10.78.0.3"}
+
+    def __init__(self, name, home, data_shards):
+        self.name, self.host, self.dir, self.data_shards = name, self.HOSTS[name], home / name, data_shards
+        self.endpoint = f"https://{self.host}:{GATEWAY}"
+        self.profile = f"rs-{data_shards}-1"
+        self.path = os.environ["PATH"]
+        self.processes = {}
+
+    def within(self, line):
+        return f"nsenter --net=/run/netns/{self.name} {line}"
+
+    def run(self, line, status=0):
+        return run(self.within(line), status, cwd=self.dir, env={"PATH": self.path})
+
+    def ctl(self, line, status=0, user="alice"):
+        """Runs clusterctl with the configuration of `user`, and returns both of its outputs."""
+        done = self.run(f"clusterctl --config {user}.toml {line}", status)
+        return done.stdout + done.stderr
+
+    def json(self, line, status=0):
+        return json.loads(self.run(f"clusterctl --config alice.toml --json {line}", status).stdout)
+
+    def with_approval(self, line):
+        """Makes a change that must wait for the second operator."""
+        self.ctl(f"{line} --yes", NEEDS_APPROVAL)
+        self.approve()
+
+    def approve(self):
+        [pending] = self.json("approve")
+        self.ctl(f"approve {pending['request']} --yes", user="bob")
+
+    def start(self, name, line):
+        with open(self.dir / f"{name}.log", "a") as log:
+            streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
+            self.processes[name] = subprocess.Popen(self.within(line).split(), cwd=self.dir, env={"PATH": self.path}, **streams)
+
+    def kill(self, *names):
+        """Kills these processes, or all of them."""
+        for name in names or list(self.processes):
+            process = self.processes.pop(name)
+            process.kill()
+            process.wait()
+
+    def destroy(self):
+        self.kill()
+        for log in self.dir.glob("*.log"):
+            print(f"--- the end of {log}", *log.read_text().splitlines()[-15:], sep="\n")
+        if self.dir.exists():
+            shutil.rmtree(self.dir)
+
+    def issue(self, role, name, out):
+        """Issues a certificate, and returns the section of a configuration that names it."""
+        self.run(f"cadoled ca issue --role {role} --id {name} --out {out}")
+        return f'[tls]\nca = "{out}/ca.crt"\ncertificate = "{out}/{role}-{name}.crt"\nkey = "{out}/{role}-{name}.key"\n'
+
+    def grant(self, role, name, file, to=None, address=None):
+        """Gives the site `to` a certificate of this site, and the configuration `file`.toml for it."""
+        out = (to or self).dir / file
+        shutil.rmtree(out, ignore_errors=True)
+        address = address or f"{self.host}:{META}"
+        out.with_suffix(".toml").write_text(f'metas = ["{address}"]\ntenant = "{TENANT}"\n{self.issue(role, name, out)}')
+
+    def install(self, capacity="1GiB"):
+        """Creates a cluster with a new authority, two operators and a profile, but without tenants."""
+        self.dir.mkdir()
+        self.run("cadoled ca init")
+        self.grant("operator", "alice", "alice")
+        self.grant("operator", "bob", "bob")
+        meta = f"{self.host}:{META}"
+        node = f'[node]\nid = 1\nsite = "{self.name}"\nrack = "a"\nlisten = "{self.host}:{NODE}"\nmetas = ["{meta}"]\n'
+        node += 'data = "node"\nonly_mounted = false\n'
+        for disk in [f"disk-{number}" for number in range(self.data_shards + 1)]:
+            (self.dir / disk).mkdir()
+            node += f'[[node.disk]]\nname = "{disk}"\npath = "{disk}"\ncapacity = "{capacity}"\n'
+        (self.dir / "node.toml").write_text(node + self.issue("node", 1, "certs"))
+        (self.dir / "meta.toml").write_text(f'[meta]\nid = 1\nlisten = "{meta}"\ndata = "meta"\n{self.issue("meta", 1, "certs")}')
+        self.start("meta", "cadoled meta --config meta.toml")
+        self.ctl(f"meta bootstrap 1={meta}")
+        self.start("node", "cadoled node --config node.toml")
+        self.retry(f"profile create {self.profile} --k {self.data_shards} --m 1 --shard 256KiB --failure-domain disk")
+
+    def retry(self, line):
+        eventually(f"`{line}` succeeds", lambda: self.run(f"clusterctl --config alice.toml {line}", None).returncode == 0)
+
+    def restart(self):
+        self.kill()
+        for daemon in ["meta", "node"]:
+            self.start(daemon, f"cadoled {daemon} --config {daemon}.toml")
+        self.retry("tenant ls")
+
+    def start_gateway(self, sealing_key):
+        config = self.dir / "s3.toml"
+        if not config.exists():
+            shutil.copy(sealing_key, self.dir / "s3.key")
+            settings = f'listen = "{self.host}:{GATEWAY}"\nmetas = ["{self.host}:{META}"]\nprofile = "{self.profile}"\n'
+            settings += 'sealing_key = "s3.key"\n[https]\ncertificate = "../https.crt"\nkey = "../https.key"\n'
+            config.write_text(settings + self.issue("gateway", "s3", "certs"))
+            with open(self.dir / "alice.toml", "a") as operator:
+                operator.write('[s3]\nsealing_key = "s3.key"\n')
+        self.start("gateway", "cadole-s3 --config s3.toml")
+        eventually("the gateway listens", self.gateway_listens)
+
+    def gateway_listens(self):
+        assert self.processes["gateway"].poll() is None, "the gateway has ended"
+        with socket.socket() as probe:
+            return probe.connect_ex((self.host, GATEWAY)) == 0
+
+    def new_key(self, options=""):
+        made = self.json(f"s3 key add {options}")
+        return made["id"], made["secret"]
+
+    def close_firewall(self, other):
+        """Drops all packets from the other site, except answers."""
+        rule = f"ip saddr {other.host} ct state != established drop;"
+        self.run(f"nft table inet firewall {{ chain in {{ type filter hook input priority 0; {rule} }}; }}")
+
+    def open_firewall(self):
+        run(self.within("nft flush ruleset"))
+
+    def prepare_to_follow(self, source):
+        """Issues the puller's two certificates, and lets connections pass only from this site to the source."""
+        source.grant("reader", f"vault-{self.name}", "source", to=self)
+        self.grant("importer", "puller", "importer")
+        source.open_firewall()
+        self.close_firewall(source)
+
+    def pull(self, status=0):
+        return self.ctl("vault pull --from source.toml --once", status, user="importer")
+
+    def start_puller(self, options=""):
+        self.start("puller", f"clusterctl --config importer.toml vault pull --from source.toml --every 1 {options}")
+
+    def vault_status(self):
+        return self.json("vault status", None)
+
+    def wait_until(self, phase):
+        eventually(f"the site is {phase}", lambda: self.vault_status()["phase"] == phase)
+
+
+class TwoSites(unittest.TestCase):
+    maxDiff = None
+
+    def setUp(self):
+        self.home = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        # The profiles differ, so each copy has to be encoded anew.
+        self.main, self.second = Site("main", self.home, 2), Site("second", self.home, 3)
+        for site in [self.main, self.second]:
+            site.open_firewall()
+            self.addCleanup(site.destroy)
+        request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=s3 -out https.crt -keyout https.key"
+        run(f"{request} -addext subjectAltName=IP:{self.main.host},IP:{self.second.host}", cwd=self.home)
+        # This is the copy in the safe.
+        self.sealing_key = self.home / "s3.key"
+        self.sealing_key.touch(0o600)
+        self.sealing_key.write_text(os.urandom(32).hex())
+
+    def set_up_vault(self, **options):
+        """Follows the section "Set up" of the manual."""
+        self.main.install()
+        self.main.ctl(f"tenant create {TENANT}")
+        self.second.install(**options)
+        self.second.ctl("protect two-persons --yes")
+        self.second.prepare_to_follow(self.main)
+        self.second.ctl("vault follow source.toml --keep 30d --daily-budget 20TB --yes")
