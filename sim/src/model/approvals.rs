@@ -97,6 +97,7 @@ impl State {
         let weakens = match change {
             Change::NeedsGrants(is_on) => return !is_on && safeguards.needs_grants,
             Change::NeedsTwoPersons(is_on) => !is_on,
+            Change::Follow(follow) => !follow.if_empty,
             Change::GraceMs(ms) => *ms < safeguards.grace_ms,
             Change::OnFullDisks(choice) => *choice == i32::from(OnFullDisks::PurgeEarly),
             Change::Revoke(serial) => self.level >= 3 && !serial.starts_with(&[0x3c, 1]),

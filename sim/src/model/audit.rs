@@ -40,6 +40,7 @@ impl Step<'_> {
             Action::SignChange(_) if self.refusal().is_some() => "sign-change",
             Action::NoteCalls(_) if self.refusal().is_some() => "note-calls",
             Action::NoteBackup(note) if note.is_drill => "pass-drill",
+            Action::NoteVaultDrill(_) => "pass-vault-drill",
             Action::CreateTenant(_) => "create-tenant",
             Action::SetTenant(_) => "set-tenant",
             Action::DeleteTenant(_) => "delete-tenant",

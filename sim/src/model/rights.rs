@@ -7,7 +7,8 @@ use proto::wire::request::Call;
 use proto::{calls, wire};
 
 /// A viewer sees status, health, tasks and usage.
-const VIEWS: &str = "get-status get-map list-tasks list-tenants can-stop what-if get-upgrade node-info";
+const VIEWS: &str =
+    "get-status get-map list-tasks list-tenants can-stop what-if get-upgrade node-info get-vault list-points";
 /// A writer puts under new keys, gets and lists.
 const ADDS: &str = "open-put write-shard commit-object copy-object create-upload complete-upload list-parts get-placement \
     get-object read-shard list-objects list-versions list-buckets";
@@ -23,6 +24,12 @@ const ONLY_DAEMONS: &str = "note-calls";
 const REPAIRS: &str = "read-shard list-shards node-info get-placement list-group-extents";
 /// Backups, drills and monitoring use the certificate of a metadata server.
 const UPKEEP: &str = "begin-backup read-backup note-backup get-object read-shard list-shards node-info list-tenants get-status";
+/// Another site reads all rows and bytes.
+const READS: &str = "list-collections list-rows locate-rows get-object read-shard get-vault list-points";
+const ONLY_READERS: &str = "read-changes note-vault";
+/// A puller writes copies, and reads no bytes of its vault.
+const IMPORTS: &str = "open-put write-shard get-placement stage-piece get-staged list-rows get-vault";
+const ONLY_IMPORTERS: &str = "find-missing copy-rows mark-copy note-pull";
 
 /// Whether the holder of a valid certificate may send the call. A node is taken to speak in its own name.
 pub(crate) fn may_send(identity: &str, call: &Call) -> bool {
@@ -49,13 +56,28 @@ pub(crate) fn may_send(identity: &str, call: &Call) -> bool {
     let replaces = matches!(action.as_ref().and_then(condition_of_put), Some(Some(Condition::IfVersion(_))));
     match role {
         _ if name == "cluster-info" => true,
+        _ if !may_use_options(role, call) => false,
+        "reader" => is_in(&[READS, ONLY_READERS]),
+        "importer" => is_in(&[IMPORTS, ONLY_IMPORTERS]),
         "viewer" => is_in(&[VIEWS]),
         "writer" => is_in(&[ADDS]) && tenant == own && !replaces,
         "tenant" => is_in(&[ADDS, USES]) && tenant == own && !bypasses && !sets_longest,
         "gateway" => is_in(&[ADDS, USES, ONLY_GATEWAYS]) && !sets_longest,
         "node" => is_in(&[ONLY_NODES, ONLY_DAEMONS, REPAIRS]),
         "meta" => is_in(&[ONLY_SERVERS, ONLY_DAEMONS, UPKEEP]),
-        _ => !is_in(&[ONLY_GATEWAYS, ONLY_NODES, ONLY_SERVERS, ONLY_DAEMONS]),
+        _ => !is_in(&[ONLY_GATEWAYS, ONLY_NODES, ONLY_SERVERS, ONLY_DAEMONS, ONLY_READERS, ONLY_IMPORTERS]),
+    }
+}
+
+/// Only an importer writes copies, and it has no access to the cluster's own buckets.
+fn may_use_options(role: &str, call: &Call) -> bool {
+    match call {
+        Call::GetObject(get) if get.row.is_some() => ["reader", "operator"].contains(&role),
+        Call::OpenPut(open) if open.is_restore && !open.for_vault => role == "operator",
+        Call::OpenPut(wire::OpenPut { for_vault, .. })
+        | Call::StagePiece(wire::StagePiece { for_vault, .. }) => *for_vault == (role == "importer"),
+        Call::ListRows(list) => list.point != 0 || role != "importer",
+        _ => true,
     }
 }
 
@@ -103,7 +125,8 @@ pub(crate) fn id_of(action: &Action) -> Option<&bytes::Bytes> {
     }
     of!(CommitObject CopyObject DeleteObject DeleteObjects SetObjectTags SetLock CreateUpload CompleteUpload AbortUpload
         CreateBucket SetBucket SetBucketLock DeleteBucket CreateTenant SetTenant DeleteTenant AddAccessKey SetAccessKey
-        DeleteAccessKey Undelete Freeze Thaw SetLossRules BeginRestore CreateProfile BeginTask SetTask Undrain ForgetNode)
+        DeleteAccessKey Undelete Freeze Thaw SetLossRules BeginRestore CreateProfile BeginTask SetTask Undrain ForgetNode
+        CopyRows StagePiece MarkCopy NotePull ImportVersions)
 }
 
 /// The level that the cluster must have reached.
@@ -123,6 +146,8 @@ pub(crate) fn level_of(action: &Action) -> u32 {
         A::BeginProtection(begin) if begin.on_full_disks != 0 => 3,
         A::Freeze(_) | A::Thaw(_) | A::SetLossRules(_) | A::SetAccessKey(_) | A::NoteKeyUse(_) => 3,
         A::BeginRestore(_) | A::ContinueRestore(_) => 3,
+        A::CopyRows(_) | A::StagePiece(_) | A::MarkCopy(_) | A::NotePull(_) | A::ImportVersions(_) => 3,
+        A::NoteVault(_) | A::NoteVaultDrill(_) | A::TendSites(_) => 3,
         A::CommitObject(put) if put.s3.is_none() && put.part.is_none() => 1,
         A::DeleteObject(delete) if delete.version == 0 && !delete.bypass => 1,
         A::CreateBucket(create) if !create.with_lock && !create.must_be_new => 1,
@@ -139,6 +164,7 @@ pub(super) fn level_of_change(change: &Change) -> u32 {
     match change {
         Change::OnFullDisks(_) | Change::PurgeDeleted(_) | Change::Restore(_) => 3,
         Change::RevokeHolder(_) | Change::SetTimeBackMs(_) => 3,
+        Change::Follow(_) | Change::TakeOver(_) | Change::AcceptChanges(_) | Change::ForgetVault(_) => 3,
         _ => 2,
     }
 }

@@ -64,10 +64,8 @@ impl Journey<'_> {
         }
         for identity in HOLDERS.into_iter().chain(DAEMONS) {
             self.certificates.push(self.issue(identity)?);
-            for call in calls::all(GUESTS[0], 77) {
-                authorize(identity, &call)?;
-            }
         }
+        check_rights()?;
         for _ in 0..TURNS {
             self.turn()?;
         }
@@ -452,6 +450,24 @@ impl Journey<'_> {
         same("a certificate is that of a client", (identity, serial.is_of_client()), (identity, is_client))?;
         Ok(wire::Holder::new(&holder, &serial))
     }
+}
+
+/// Tries each call with each role, also with the options for copies between sites.
+fn check_rights() -> Checked {
+    let tenant = GUESTS[0];
+    let copying = [
+        call!(GetObject { tenant, row: wire::RowName::default() }),
+        call!(OpenPut { tenant, for_vault: true }),
+        call!(OpenPut { tenant, is_restore: true }),
+        call!(StagePiece { for_vault: true }),
+        call!(ListRows { point: 1_u64 }),
+    ];
+    for call in calls::all(tenant, 77).into_iter().chain(copying) {
+        for identity in HOLDERS.into_iter().chain(DAEMONS).chain(["reader/vault", "importer/vault"]) {
+            authorize(identity, &call)?;
+        }
+    }
+    Ok(())
 }
 
 /// Compares the rights of a role with the model. Returns whether the call is allowed.
