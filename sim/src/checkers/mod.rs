@@ -37,6 +37,7 @@ mod stops;
 pub mod tap;
 mod tasks;
 mod tenancy;
+pub(crate) mod vault;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -140,6 +141,42 @@ pub const TABLE: &[Checker] = &[
         "after a restore of the metadata, nothing expires, and only operators purge",
         "the restored state lacks the locks, freezes and undeletes since the backup",
         "run/attack/model.rs",
+    ),
+    checker(
+        vault::EXACT,
+        "each recovery point of an honest source has the rows and bytes of one state of that source, and a restore brings its objects back",
+        "a mixture of two states may be useless",
+        "run/vault/model.rs, run/vault/reads.rs",
+    ),
+    checker(
+        vault::IMMUTABLE,
+        "no act of the source changes or ends a recovery point during its retention, or destroys a copy in COMPLIANCE mode",
+        "an intruder may control the whole main site",
+        "run/vault/model.rs, run/vault/hostile.rs",
+    ),
+    checker(
+        vault::HONEST,
+        "no status names a later recovery point than the vault has, and the vault can read its points without the source",
+        "operators learn of a bad copy only when they need it",
+        "run/vault/model.rs, run/vault/reads.rs",
+    ),
+    checker(
+        vault::LIVE,
+        "after the faults, each bucket within its budget is current within two rounds, and no honest snapshot is refused",
+        "a copy that is stuck gets older every day",
+        "run/vault/mod.rs, run/vault/model.rs",
+    ),
+    checker(
+        vault::HARMLESS,
+        "the work for a vault changes no version and no setting of the source",
+        "a copy must not endanger the original",
+        "run/vault/model.rs",
+    ),
+    checker(
+        vault::REVERSIBLE,
+        "a take-over serves exactly the chosen points, a failback loses nothing, and no version number is used again",
+        "clients keep their version ids and locks at both sites",
+        "run/vault/mod.rs, run/vault/model.rs",
     ),
     checker(
         rules::NAME,

@@ -67,7 +67,7 @@ fn perform(fault: &Fault<'_>) -> Outcome {
         FaultClass::OldWork => requests::old_work(fault),
         FaultClass::OddAnswers => requests::odd_answers(fault),
         // These runs have their own attackers.
-        FaultClass::LyingMeta | FaultClass::Ransomware => Outcome::Nobody,
+        FaultClass::LyingMeta | FaultClass::Ransomware | FaultClass::Vault => Outcome::Nobody,
         FaultClass::AllClocksJump => clocks::jump_all(fault),
         FaultClass::MetaRestore => restores::restore(fault),
         FaultClass::Ambush => power::ambush(fault),

@@ -28,6 +28,7 @@ pub async fn storm(cluster: &Arc<Cluster>, is_skipped: impl Fn(u64) -> bool) {
     active::apply_normal_delays(cluster);
     let began = world.now();
     let root = world.stream("nemesis");
+    let root = if cluster.prefix.is_empty() { root } else { root.fork(cluster.prefix) };
     for (number, planned) in (1..).zip(schedule(&root, &cluster.plan.faults, cluster.plan.storm)) {
         world.sleep_until(began + planned.at).await;
         if is_skipped(number) {

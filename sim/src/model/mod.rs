@@ -71,7 +71,7 @@ use std::fmt::Debug;
 
 pub(crate) use draw::{Draft, Draw, HOLDERS, Target};
 pub(crate) use replica::Replica;
-pub(crate) use state::{State, made_ms};
+pub(crate) use state::{State, made_ms, same_entries};
 
 /// The tenants for which commands are drawn. Other tenants also send malformed commands, which the model does not recognise.
 pub(crate) const GUESTS: [&str; 2] = ["lille", "lille-sud"];

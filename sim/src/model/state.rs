@@ -318,7 +318,7 @@ pub(super) fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: V, adds: b
     }
 }
 
-pub(super) fn same_entries<K: Ord + Debug, V: PartialEq + Debug>(
+pub(crate) fn same_entries<K: Ord + Debug, V: PartialEq + Debug>(
     subject: &str,
     found: &BTreeMap<K, V>,
     expected: &BTreeMap<K, V>,

@@ -17,7 +17,11 @@ use super::hardware::rewrite;
 use crate::world::cluster::Cluster;
 
 /// Changes the rows that metadata servers store in a table. A server that restarts goes on from the changed rows.
-fn store_wrongly<M: Message + Default + 'static>(cluster: &Arc<Cluster>, of: Table, spoil: fn(&mut M)) {
+pub(super) fn store_wrongly<M: Message + Default + 'static>(
+    cluster: &Arc<Cluster>,
+    of: Table,
+    spoil: fn(&mut M),
+) {
     rewrite(cluster, move |store, change| match change {
         Change::Put(table, key, value) if table == of && store.starts_with("state-") => {
             let mut row = M::decode(value).unwrap_or_default();

@@ -8,6 +8,7 @@ mod attack;
 mod hardware;
 mod log;
 mod tasks;
+mod vault;
 mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +21,7 @@ use proto::wire::response::Result as Reply;
 use simhost::Stream;
 
 use crate::world::cluster::Cluster;
-use crate::world::fault_class::FaultClass::{self, AllClocksJump, MetaRestore, PowerAll, Ransomware};
+use crate::world::fault_class::FaultClass::{self, AllClocksJump, MetaRestore, PowerAll, Ransomware, Vault};
 use crate::world::process::lock;
 use crate::world::traffic::Mutation;
 
@@ -425,6 +426,42 @@ pub const ALL: &[Plant] = &[
         Mechanism::Hardware(attack::salvage_unprotected),
     )
     .needing(&[Ransomware, MetaRestore]),
+    plant(
+        "salts-not-copied",
+        "a vault does not store the salts of encrypted parts",
+        Mechanism::Hardware(vault::salts_not_copied),
+    )
+    .needing(&[Vault]),
+    plant(
+        "rows-leave-early",
+        "a deletion at the source also takes the row out of the newest point",
+        Mechanism::Hardware(vault::rows_leave_early),
+    )
+    .needing(&[Vault]),
+    plant(
+        "lag-unreported",
+        "the puller tells the source that all buckets are current",
+        Mechanism::Request(vault::lag_unreported),
+    )
+    .needing(&[Vault]),
+    plant(
+        "removals-not-copied",
+        "the puller does not pass deletions on",
+        Mechanism::Request(vault::removals_not_copied),
+    )
+    .needing(&[Vault]),
+    plant(
+        "report-hits-object",
+        "the source loses an object when it stores a report of its vault",
+        Mechanism::Hardware(vault::report_hits_object),
+    )
+    .needing(&[Vault]),
+    plant(
+        "version-base-forgotten",
+        "a metadata server does not store the leap of the versions at a take-over",
+        Mechanism::Hardware(vault::version_base_forgotten),
+    )
+    .needing(&[Vault]),
 ];
 
 const fn plant(name: &'static str, meaning: &'static str, mechanism: Mechanism) -> Plant {

@@ -15,13 +15,15 @@
 //!    acknowledged since the damage.
 //! 8. Audit: every object and every disk is read, and everything is checked.
 //!
-//! A run with a lying metadata server has other phases: see `byzantine`. So has an attack on a tenant: see `attack`.
+//! A run with a lying metadata server has other phases: see `byzantine`. So has an attack on a tenant: see `attack`. A run with
+//! two sites is in `vault`.
 
 mod attack;
 mod byzantine;
 mod options;
 pub mod rehearsal;
 pub mod speed;
+mod vault;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,7 +57,9 @@ pub fn run(options: &RunOptions, story: simhost::TraceOutput) -> Report {
     let _logs = logs::into_world(&world);
     world.set_until(options.until.clone());
     let cluster = Cluster::build(&world, plan);
-    let ended = if cluster.plan.is_byzantine() {
+    let ended = if cluster.plan.has_vault() {
+        world.run(RUN_LIMIT, vault::run(cluster.clone(), options.clone()))
+    } else if cluster.plan.is_byzantine() {
         world.run(RUN_LIMIT, byzantine::run(cluster.clone(), options.clone()))
     } else if cluster.plan.is_attack() {
         world.run(RUN_LIMIT, attack::run(cluster.clone(), options.clone()))
@@ -110,7 +114,9 @@ pub fn plan_of(options: &RunOptions) -> crate::world::plan::Plan {
     } else if options.plant.is_some() || options.beyond && !options.with.contains(&FaultClass::LyingMeta) {
         plan.faults.remove(&FaultClass::LyingMeta);
     }
-    if plan.is_byzantine() {
+    if plan.has_vault() {
+        vault::adapt(&mut plan);
+    } else if plan.is_byzantine() {
         byzantine::adapt(&mut plan);
     } else if plan.is_attack() {
         attack::adapt(&mut plan);
@@ -188,8 +194,11 @@ fn report(cluster: &Cluster, options: &RunOptions) -> Report {
     let world = &cluster.world;
     let (hash, events) = world.trace_hash();
     let findings = cluster.findings.all();
-    let (operations, acknowledged) =
-        if cluster.plan.is_attack() { *lock(&cluster.attack_operations) } else { load::counts(cluster) };
+    let (operations, acknowledged) = if cluster.plan.is_attack() || cluster.plan.has_vault() {
+        *lock(&cluster.attack_operations)
+    } else {
+        load::counts(cluster)
+    };
     Report {
         seed: options.seed,
         planted: options.plant.clone(),

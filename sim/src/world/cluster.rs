@@ -81,11 +81,13 @@ pub struct Cluster {
     pub world: World,
     /// The parameters derived from the seed.
     pub plan: Plan,
+    /// The beginning of the names of its machines. It is empty for the first cluster of a world.
+    pub(crate) prefix: &'static str,
     /// The violations found so far.
     pub findings: Findings,
     /// The operations of all clients.
     pub ledger: Mutex<Ledger>,
-    /// Number of all operations of an attack, and of the acknowledged ones. The ledger does not record them.
+    /// Number of all operations of an attack or a vault run, and of the acknowledged ones. The ledger does not record them.
     pub(crate) attack_operations: Mutex<(u64, u64)>,
     metas: Mutex<Vec<Arc<MetaHost>>>,
     nodes: Mutex<Vec<Arc<NodeHost>>>,
@@ -125,12 +127,18 @@ fn identity(text: &str) -> Identity {
 impl Cluster {
     /// Creates the machines and processes of the plan. The cluster is not bootstrapped yet.
     pub fn build(world: &World, plan: Plan) -> Arc<Self> {
+        Self::build_with_prefix(world, plan, "")
+    }
+
+    /// Creates a further cluster. The name of a machine determines its random numbers, so each cluster needs another prefix.
+    pub(crate) fn build_with_prefix(world: &World, plan: Plan, prefix: &'static str) -> Arc<Self> {
         world.network().set_tcp(plan.has_tcp);
-        let operator = world.add_host("operator", identity("operator/alice"));
+        let operator = world.add_host(&format!("{prefix}operator"), identity("operator/alice"));
         let late = LateState::new(world, &plan);
         let cluster = Arc::new(Self {
             world: world.clone(),
             plan,
+            prefix,
             findings: Findings::default(),
             ledger: Mutex::default(),
             attack_operations: Mutex::default(),
@@ -212,7 +220,7 @@ impl Cluster {
     /// cluster.
     pub fn add_meta(&self) -> Arc<MetaHost> {
         let id = MetaId(self.next_meta.fetch_add(1, Ordering::Relaxed));
-        let host = self.world.add_host(&format!("meta-{id}"), identity(&format!("meta/{id}")));
+        let host = self.world.add_host(&format!("{}meta-{id}", self.prefix), identity(&format!("meta/{id}")));
         host.set_certificate_end(certificate_end(&host));
         let running: Arc<Mutex<RunningMeta>> = Arc::default();
         let options = self.meta_options(id, &host);
@@ -257,7 +265,7 @@ impl Cluster {
     /// Adds a machine with a storage node and empty disks.
     pub fn add_node(&self, rack: u32, plan: &NodePlan) -> Arc<NodeHost> {
         let id = NodeId(u32::try_from(lock(&self.nodes).len()).unwrap_or(u32::MAX) + 1);
-        let host = self.world.add_host(&format!("node-{id}"), identity(&format!("node/{id}")));
+        let host = self.world.add_host(&format!("{}node-{id}", self.prefix), identity(&format!("node/{id}")));
         host.set_certificate_end(certificate_end(&host));
         let mut disks = Vec::new();
         for (number, capacity) in plan.disks.iter().enumerate() {

@@ -143,6 +143,8 @@ classes! {
     AllClocksJump = "all-clocks-jump",
     /// The metadata servers lose their disks, and an operator restores an earlier state. Only in runs with `ransomware`.
     MetaRestore = "meta-restore",
+    /// A second cluster is the vault of the first. The run then has the phases of `run/vault`. No seed draws this class.
+    Vault = "vault",
 }
 
 impl FaultClass {
@@ -158,7 +160,7 @@ impl FaultClass {
 
     /// Returns true if the class selects a kind of run, and has no faults of its own.
     pub(crate) fn is_kind_of_run(self) -> bool {
-        matches!(self, Self::LyingMeta | Self::Ransomware)
+        matches!(self, Self::LyingMeta | Self::Ransomware | Self::Vault)
     }
 
     /// Returns true if operators do this to the disks of a cluster that may be healthy.

@@ -14,7 +14,7 @@ use tracing::{Event, Level, Metadata, Subscriber};
 use crate::world::probes;
 
 /// The crates whose log messages are forwarded.
-const TARGETS: [&str; 7] = ["meta", "node", "store", "client", "env", "placement", "s3"];
+const TARGETS: [&str; 8] = ["meta", "node", "store", "client", "env", "placement", "s3", "vault"];
 
 thread_local! {
     /// True while a checker runs production code. Its log messages are then ignored.

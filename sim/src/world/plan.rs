@@ -308,6 +308,11 @@ impl Plan {
         self.faults.contains_key(&FaultClass::Ransomware)
     }
 
+    /// Whether the cluster has a vault in this run.
+    pub fn has_vault(&self) -> bool {
+        self.faults.contains_key(&FaultClass::Vault)
+    }
+
     /// Number of nodes at the beginning.
     pub fn nodes(&self) -> usize {
         self.racks.iter().map(Vec::len).sum()
@@ -508,6 +513,7 @@ fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
         let share = if class.is_by_operator() { share.max(OPERATOR_SHARE_PPM) } else { share };
         let share = match class {
             FaultClass::LyingMeta => BYZANTINE_PPM,
+            FaultClass::Vault => 0,
             FaultClass::Ransomware if faults.contains_key(&FaultClass::LyingMeta) => 0,
             FaultClass::Ransomware => ATTACK_PPM,
             _ if class.is_of_attack() && !faults.contains_key(&FaultClass::Ransomware) => 0,

@@ -27,12 +27,22 @@ pub(crate) struct Case {
 
 /// In a campaign, faults may exceed the promises in all seeds with this last digit.
 const BEYOND_DIGIT: u64 = 9;
+/// The fresh seeds with this last digit have a vault.
+const VAULT_DIGIT: u64 = 8;
 
 impl Case {
     /// The case for a seed of a campaign. In one of ten seeds, faults may exceed the promises, depending only on the
     /// seed.
     pub(crate) fn of_campaign(seed: u64) -> Self {
         Self { seed, beyond: seed % 10 == BEYOND_DIGIT, ..Self::default() }
+    }
+
+    /// Gives one of ten seeds a vault, unless the case asks for certain faults.
+    pub(crate) fn sometimes_with_vault(mut self) -> Self {
+        if self.seed % 10 == VAULT_DIGIT && self.with.is_empty() && self.plant.is_none() && !self.beyond {
+            self.with.push("vault".to_owned());
+        }
+        self
     }
 
     /// The case for a seed of a campaign with a planted bug.

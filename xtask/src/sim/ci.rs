@@ -61,7 +61,7 @@ pub(crate) fn run(program: &Program, jobs: usize) -> anyhow::Result<ExitCode> {
     let rare = (first..).zip(corpus::read(Path::new(corpus::FILE))?);
     let rare = rare.filter(|(turn, _)| turn % TURNS == 0).map(|(_, case)| case);
     steps.step("rare situations", |steps| steps.keep(rare))?;
-    let fresh = Seeds::new(first + TWICE, Some(ONCE)).map(Case::of_campaign);
+    let fresh = Seeds::new(first + TWICE, Some(ONCE)).map(Case::of_campaign).map(Case::sometimes_with_vault);
     steps.step("fresh seeds", |steps| steps.keep(fresh))?;
     if program.stop().is_interrupted() {
         return Ok(ExitCode::from(INTERRUPTED));
@@ -102,7 +102,7 @@ impl Steps<'_> {
     /// Running a seed twice gives the same report, including the trace hash and the number of events, and keeps all
     /// promises.
     fn determinism(&mut self, first: u64) -> anyhow::Result<Result<String, String>> {
-        let cases = Seeds::new(first, Some(TWICE)).map(Case::of_campaign);
+        let cases = Seeds::new(first, Some(TWICE)).map(Case::of_campaign).map(Case::sometimes_with_vault);
         let campaign = Campaign::new("determinism", cases, None, FAILURES_MAX, self.program.stop())?;
         let mut twice = Twice { campaign, differing: Vec::new() };
         let program = self.program;

@@ -281,7 +281,7 @@ fn campaign(arguments: &Arguments, program: &Program, jobs: usize) -> anyhow::Re
     let change = arguments.change.clone();
     let cases = seeds.map(move |seed| {
         let beyond = change.beyond || Case::of_campaign(seed).beyond;
-        Case { beyond, ..change.case(seed) }
+        Case { beyond, ..change.case(seed) }.sometimes_with_vault()
     });
     let failures_max = if arguments.keep_going { usize::MAX } else { 1 };
     let campaign = Campaign::new("seeds", cases, time, failures_max, program.stop())?;

@@ -30,13 +30,13 @@ const RANSOM: &str = "ransom";
 const ROOM_PERCENT: u64 = 72;
 
 /// The bytes of the version with this label.
-pub(super) fn bytes_of(label: &str, size: u64) -> Bytes {
+pub(crate) fn bytes_of(label: &str, size: u64) -> Bytes {
     let mut bytes = vec![0; usize::try_from(size).unwrap_or_default()];
     Stream::new(0).fork(label).fill(&mut bytes);
     bytes.into()
 }
 
-fn tags(draws: &Stream) -> BTreeMap<String, String> {
+pub(crate) fn tags(draws: &Stream) -> BTreeMap<String, String> {
     (0..draws.below(3)).map(|number| (format!("tag-{number}"), draws.below(100).to_string())).collect()
 }
 

@@ -52,7 +52,7 @@ pub(super) struct Contents {
 }
 
 /// The rows of a table in a range. Invalid rows are left out, since `verify` reports them at the end of the run.
-pub(super) fn rows<M: Message + Default>(
+pub(crate) fn rows<M: Message + Default>(
     kv: &impl KvRead,
     table: Table,
     range: &KeyRange,

@@ -9,11 +9,11 @@
 //! 3. The faults end, and the clocks return. The cluster must work by the right time again.
 //! 4. Operators restore the victim once more, and read every version of both tenants.
 
-mod clients;
-mod contents;
+pub(super) mod clients;
+pub(super) mod contents;
 mod model;
 mod operators;
-mod tap;
+pub(super) mod tap;
 
 use std::error::Error;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -17,7 +17,7 @@ struct MutatingTap {
     asked: Mutex<BTreeMap<(u64, u64), Call>>,
 }
 
-pub(super) fn install(cluster: &Cluster) {
+pub(crate) fn install(cluster: &Cluster) {
     let traffic = Arc::<Traffic>::default();
     lock(&cluster.traffic).replace(traffic.clone());
     cluster.world.network().set_tap(Some(Arc::new(MutatingTap { traffic, asked: Mutex::default() })));

@@ -1,0 +1,114 @@
+//! The buckets and the recovery points of a site, as the rows of a metadata server have them. No digest is used.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use env::{KeyRange, KvRead, Order, Table};
+use meta::state::db::tables as t;
+use proto::prost::Message;
+use proto::wire::{self, Collection, ObjectRow};
+
+use crate::model::message;
+use crate::run::attack::contents::rows;
+
+/// The versions of a collection without their placement, by key and number. Settings and access keys have the number 0.
+pub(super) type Rows = BTreeMap<(Bytes, u64), Arc<ObjectRow>>;
+/// The collections that have rows.
+pub(super) type Contents = BTreeMap<Collection, Rows>;
+
+/// The copy of one collection.
+#[derive(Clone, Default)]
+pub(super) struct Copied {
+    /// Its part of the table `copies`.
+    pub(super) stored: Vec<(Bytes, Bytes)>,
+    pub(super) points: BTreeMap<u64, (wire::Point, Arc<Rows>)>,
+}
+
+fn all<M: Message + Default>(kv: &impl KvRead, table: Table) -> Vec<(Bytes, M)> {
+    rows(kv, table, &t::whole_table())
+}
+
+/// The rows of one kind in the table `sites`.
+pub(super) fn sites<M: Message + Default>(kv: &impl KvRead, kind: u8) -> impl Iterator<Item = M> {
+    rows(kv, t::SITES, &KeyRange::prefix(&[0, 0, kind])).into_iter().map(|(_, row)| row)
+}
+
+fn entry(key: Bytes, mut row: ObjectRow) -> ((Bytes, u64), Arc<ObjectRow>) {
+    (row.extents, row.content, row.replaced_ms, row.stay) = Default::default();
+    if row.version != 0 {
+        row.inline.clear();
+    }
+    ((key, row.version), Arc::new(row))
+}
+
+fn record(key: &str, record: &impl Message) -> ((Bytes, u64), Arc<ObjectRow>) {
+    entry(
+        key.to_owned().into(),
+        message!(ObjectRow { size: record.encoded_len() as u64, inline: record.encode_to_vec() }),
+    )
+}
+
+/// The site's own tenants and buckets.
+pub(super) fn own(kv: &impl KvRead) -> Contents {
+    let (mut contents, mut tenants) = (Contents::new(), BTreeMap::new());
+    for (_, wire::TenantRow { id, name, created_ms, quota, rate_limit, .. }) in all(kv, t::TENANTS) {
+        let settings = record("", &message!(TenantRecord { created_ms, quota, rate_limit }));
+        contents.insert(Collection::new(&name, ""), [settings].into());
+        tenants.insert(id, name);
+    }
+    for (_, key) in all::<wire::AccessKey>(kv, t::ACCESS_KEYS) {
+        contents.entry(Collection::new(&key.tenant, "")).or_default().extend([record(&key.id, &key)]);
+    }
+    for (base, bucket) in all::<wire::BucketRow>(kv, t::BUCKETS) {
+        let Some(tenant) = tenants.get(&bucket.tenant).filter(|_| bucket.clearing.is_none()) else {
+            continue;
+        };
+        let (range, wire::BucketRow { created_ms, versioning, quota, .. }) =
+            (KeyRange::prefix(&base), &bucket);
+        let settings = message!(BucketRecord {
+            created_ms: *created_ms,
+            versioning: *versioning,
+            quota: *quota,
+            lock: bucket.lock.map(|lock| wire::BucketLock { retained_until_ms: 0, holds: 0, ..lock }),
+            settings: rows::<wire::BucketSettings>(kv, t::BUCKET_SETTINGS, &range).pop().map(|(_, row)| row),
+        });
+        let mut versions = Rows::from([record("", &settings)]);
+        for (table, tail) in [(t::OBJECTS, 0), (t::VERSIONS, 9)] {
+            let found = rows(kv, table, &range).into_iter();
+            versions.extend(found.map(|(key, row)| entry(key.slice(base.len()..key.len() - tail), row)));
+        }
+        contents.insert(Collection::new(tenant, &bucket.name), versions);
+    }
+    contents
+}
+
+impl Copied {
+    /// Reads the present state of this copy. Rows are decoded only if something has changed.
+    pub(super) fn read_again(&self, kv: &impl KvRead, of: &Collection) -> Self {
+        let base = format!("\0\0{}\0{}\0", of.tenant, of.bucket);
+        let range = KeyRange::prefix(base.as_bytes());
+        let stored = kv.scan(t::COPIES, &range, Order::Ascending, usize::MAX).unwrap_or_default();
+        let decoded = std::cell::LazyCell::new(|| {
+            let decode = |(key, row): (Bytes, ObjectRow)| {
+                (row.stay.unwrap_or_default(), entry(key.slice(base.len()..key.len() - 17), row))
+            };
+            Vec::from_iter(rows(kv, t::COPIES, &range).into_iter().map(decode))
+        });
+        let (is_same, mut points) = (stored == self.stored, BTreeMap::new());
+        for (_, point @ wire::Point { number, .. }) in rows(kv, t::POINTS, &range) {
+            let has = |stay: &wire::Stay| stay.arrived <= number && !(1..=number).contains(&stay.left);
+            let rows = match self.points.get(&number) {
+                Some((_, rows)) if is_same => rows.clone(),
+                _ => Arc::new(decoded.iter().filter(|it| has(&it.0)).map(|it| it.1.clone()).collect()),
+            };
+            points.insert(number, (point, rows));
+        }
+        Self { stored, points }
+    }
+
+    /// The newest proven point that was complete at a time.
+    pub(super) fn as_of(&self, time_ms: u64) -> Option<&(wire::Point, Arc<Rows>)> {
+        self.points.values().rfind(|(point, _)| !point.is_unproven && point.completed_ms <= time_ms)
+    }
+}

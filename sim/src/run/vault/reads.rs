@@ -1,0 +1,109 @@
+//! Reads the bytes of recovery points and buckets, and restores a point.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto::wire::{self, Collection, RowName};
+use vault::{Check, CheckState, Link, Restore, RestoreCounts};
+
+use super::contents::Rows;
+use super::model::rows_of;
+use super::{MAIN, SECOND_SITE, Sites};
+use crate::model::{Checked, ensure, same, same_entries};
+use crate::run::attack::clients::bytes_of;
+use crate::world::cluster::TENANT;
+use crate::world::process::lock;
+
+impl Sites {
+    /// The points of a vault that do not expire soon: the newest of each collection, and with a long retention one more.
+    fn lasting_points(&self, site: usize) -> Vec<(Collection, wire::Point, Arc<Rows>)> {
+        let mut points = Vec::new();
+        for (of, copy) in &lock(&self.model).sites[site].copies {
+            let all = Vec::from_iter(copy.points.values());
+            let chosen = all.last().into_iter().chain(self.draws.pick(&all).filter(|_| self.keeps_long));
+            points.extend(
+                chosen.filter(|it| !it.1.is_empty()).map(|it| (of.clone(), it.0.clone(), it.1.clone())),
+            );
+        }
+        points
+    }
+
+    /// Lists a point, or with the point 0 one of the site's own buckets, and reads each version.
+    pub(super) async fn read(&self, site: usize, of: &Collection, point: u64, expected: &Rows) -> Checked {
+        let client = &self.operators[site];
+        let (mut rows, mut count) = (vault::Rows::new(client, of, point, None), 0);
+        while let Some(name) = rows.next().await?.map(|row| row.name()) {
+            let RowName { key, version, .. } = name.clone();
+            let row = expected.get(&(key, version)).ok_or_else(|| format!("{of} lists {name:?}"))?;
+            if version != 0 && !row.is_marker {
+                let (mut stream, mut bytes) =
+                    (client.open_row(of, &name, None, 0..row.size).await?, Vec::new());
+                while let Some(piece) = stream.next().await? {
+                    bytes.extend_from_slice(&piece);
+                }
+                ensure!(bytes == bytes_of(&row.content_type, row.size), "{name:?} of {of} has wrong bytes");
+            }
+            count += 1;
+        }
+        same("the number of listed rows", (of, count), (of, expected.len()))
+    }
+
+    /// Reads points, and lets the product check them, too.
+    pub(super) async fn read_points(&self, site: usize) -> Checked {
+        let (vault, link) = (self.operators[site].clone(), Link::new(Vec::new()));
+        let check = Arc::new(Check { vault, link, sample: Some(2), sealing: None });
+        for (of, point, rows) in self.lasting_points(site) {
+            self.read(site, &of, point.number, &rows).await?;
+            let mut state = CheckState::default();
+            check.point(&of, &point, &mut state, &mut |_| {}).await?;
+            same("the findings of a check", state.findings, Vec::new())?;
+        }
+        Ok(())
+    }
+
+    /// Restores a point into a new bucket of the main site. A repetition has nothing to do.
+    pub(super) async fn restore(&self) -> Checked {
+        let mut points = self.lasting_points(SECOND_SITE);
+        points.retain(|(of, _, rows)| of.is_bucket() && rows.len() > 1);
+        let Some((from, point, rows)) = self.draws.pick(&points) else { return Ok(()) };
+        self.create(MAIN, (TENANT, "restored")).await?;
+        let reader = self.world.add_host("restorer", "reader/restore".parse()?).boot();
+        let restore = Restore {
+            vault: client::Cluster::connect(reader, self.options(SECOND_SITE)).await?,
+            from: from.clone(),
+            point: Some(point.number),
+            prefix: String::new(),
+            target: self.operators[MAIN].clone(),
+            into: Collection::new(TENANT, "restored"),
+            keeps_newer: false,
+            replaces_equal: false,
+            link: Link::new(Vec::new()),
+        };
+        let run = async || {
+            restore.run(&mut RestoreCounts::default()).await?;
+            same(
+                "the objects that are left to restore",
+                restore.plan(&mut |_| {}).await?.restored.versions,
+                0,
+            )
+        };
+        self.with_a_crash(MAIN, self.persist(run)).await?;
+        let found = rows_of(lock(&self.model).sites[MAIN].own(), &restore.into).clone();
+        same_entries("restored object", &objects(&found), &objects(rows))?;
+        self.persist(async || self.read(MAIN, &restore.into, 0, &found).await).await
+    }
+}
+
+/// The latest version of each key, with the attributes that a restore into a bucket without locks keeps.
+fn objects(rows: &Rows) -> BTreeMap<&[u8], wire::ObjectRow> {
+    let mut objects = BTreeMap::new();
+    for ((key, _), row) in rows.iter().filter(|(name, _)| name.1 != 0) {
+        let s3 = row.s3.clone().map(|facts| wire::S3Facts { lock: None, ..facts });
+        objects.insert(
+            &key[..],
+            wire::ObjectRow { version: 0, modified_ms: 0, named: false, s3, ..(**row).clone() },
+        );
+    }
+    objects.retain(|_, row| !row.is_marker);
+    objects
+}
