@@ -104,18 +104,19 @@ pub(crate) fn recovery_points(status: &wire::GetStatusReply) -> impl Iterator<It
     })
 }
 
-/// The recovery point of each bucket in each vault. A missing time is `null`.
+/// The recovery point of each bucket in each vault. A missing value is `null`.
 pub(crate) fn vaults_json(status: &wire::GetStatusReply) -> Value {
     let time = |time_ms: u64| Some(time_ms).filter(|time_ms| *time_ms > 0);
+    let text = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
     let point = |point: &wire::BucketPoint| {
         json!({
-            "tenant": point.tenant, "bucket": point.bucket, "point_ms": time(point.point_ms),
-            "behind": is_behind(point, status.cluster_time_ms), "trouble": point.trouble,
+            "tenant": point.tenant, "bucket": text(&point.bucket), "point_ms": time(point.point_ms),
+            "behind": is_behind(point, status.cluster_time_ms), "trouble": text(&point.trouble),
         })
     };
     let copy = |copy: &wire::CopyStatus| {
         json!({
-            "vault": copy.vault, "reported_ms": time(copy.reported_ms), "point_ms": common_point_ms(status, copy),
+            "vault": text(&copy.vault), "reported_ms": time(copy.reported_ms), "point_ms": common_point_ms(status, copy),
             "buckets": copy.buckets, "points": copy.points.iter().map(point).collect::<Value>(),
         })
     };

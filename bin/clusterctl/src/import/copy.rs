@@ -7,6 +7,7 @@ use bytes::Bytes;
 use proto::limits::OBJECT_BYTES_MAX;
 use proto::text::hex;
 use proto::time::Period;
+use proto::wire::precondition::Condition;
 use proto::wire::{self, Arrival, Encryption, Object, PartSizes, S3Facts};
 use proto::{ErrorCode, Timestamp};
 
@@ -135,10 +136,10 @@ impl Import {
     }
 
     /// A download may take hours, so this looks at the bucket and the key again.
-    async fn commit(&self, object: Object, arrival: Arrival, previous: &Previous<'_>) -> Result<()> {
-        let (key, (tenant, bucket, command_id)) = (object.key.clone(), self.command());
-        let added = vec![Arrival { row: Some(object.into()), ..arrival }];
-        let import = wire::ImportVersions { command_id, tenant, bucket, added, is_restore: false };
+    async fn commit(&self, mut object: Object, arrival: Arrival, previous: &Previous<'_>) -> Result<()> {
+        object.s3.iter_mut().for_each(|facts| facts.assumes_plain_bucket = facts.encryption.is_none());
+        let (tenant, bucket, command_id) = self.command();
+        let import = wire::ImportVersions { command_id, tenant, bucket, ..Default::default() };
         let attempt = || async {
             let (now, then) = (self.bucket.settings().await?, &self.settings);
             if (now.id, now.encrypts, now.versioning) != (then.id, then.encrypts, then.versioning) {
@@ -147,7 +148,11 @@ impl Import {
                     self.to
                 )));
             }
-            let is_unchanged = match (previous, self.latest(&key).await?) {
+            let latest = self.latest(&object.key).await?;
+            let condition = Some(
+                latest.as_ref().map_or(Condition::IfAbsent(true), |it| Condition::IfVersion(it.version)),
+            );
+            let is_unchanged = match (previous, latest) {
                 (Previous::Listed(version), latest) => *version == latest.map(|it| it.version),
                 (Previous::Copied(listed), None) => listed.is_marker,
                 (Previous::Copied(listed), Some(latest)) => {
@@ -157,10 +162,14 @@ impl Import {
             if !is_unchanged {
                 return Err(Error::Changed);
             }
-            self.cluster
-                .ask(import.clone())
-                .await
-                .map_err(|error| Error::of_write(vault::Error::Local(error)))
+            let (row, precondition) = (Some(object.clone().into()), Some(wire::Precondition { condition }));
+            let added = vec![Arrival { row, precondition, ..arrival.clone() }];
+            self.cluster.ask(wire::ImportVersions { added, ..import.clone() }).await.map_err(|error| {
+                match error.code() {
+                    Some(ErrorCode::PreconditionFailed) => Error::Changed,
+                    _ => Error::of_write(vault::Error::Local(error)),
+                }
+            })
         };
         self.remote.retry(attempt).await.map(drop)
     }

@@ -50,7 +50,7 @@ impl MetaState {
                 Some(point) => {
                     versions = Some(versions.unwrap_or(0).saturating_add(point.summary().versions))
                 }
-                None if head.expired == 0 || head.is_gone() && head.expired + 2 == head.open_point() => {}
+                None if head.expired == 0 || point_as_of(kv, head, u64::MAX)?.is_none() => {}
                 None => {
                     let sentence = format!(
                         "the point of {} as of {time} has expired: choose a later time",
