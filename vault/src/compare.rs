@@ -73,7 +73,7 @@ impl<E: Env> Comparison<E> {
                 (None, None) => break,
             }
         }
-        self.route.transfer.link.wait(self.route.remote.env().clock(), read_bytes).await;
+        self.route.transfer.link.wait(self.route.transfer.cluster.env().clock(), read_bytes).await;
         Ok(Some((batch, self.after.clone())))
     }
 }

@@ -45,7 +45,7 @@ pub(crate) struct Job<E: Env> {
 
 impl<E: Env> Job<E> {
     pub(crate) fn new(route: Route<E>, source: wire::Lineage, bookmark: Option<Bookmark>) -> Self {
-        let end = route.remote.env().clock().now().after(TURN);
+        let end = route.transfer.cluster.env().clock().now().after(TURN);
         Self { route: Arc::new(route), source, bookmark, end }
     }
 

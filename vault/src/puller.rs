@@ -13,7 +13,7 @@ use futures_util::{FutureExt, StreamExt};
 use proto::limits::TROUBLE_BYTES_MAX;
 use proto::text::with_causes;
 use proto::wire::{Bookmark, Collection, Lineage, NotePull, PullState, SitePhase};
-use proto::{printable, wire};
+use proto::{ErrorCode, printable, wire};
 use tracing::{info, warn};
 
 use crate::job::{Job, Outcome};
@@ -320,6 +320,10 @@ impl<E: Env> Puller<E> {
 
 /// The text may come from a hostile source.
 fn describe(error: &Error) -> String {
+    if matches!(error, Error::Write(_)) && error.code() == Some(ErrorCode::ClusterFull) {
+        // The cluster's own advice is about deletes, which a vault does not have.
+        return "the cluster is full: add disks, or let old points expire with a shorter --keep and by ending alarms".to_owned();
+    }
     let mut text = printable(&with_causes(error)).into_owned();
     text.truncate(text.floor_char_boundary(TROUBLE_BYTES_MAX));
     text.shrink_to_fit();

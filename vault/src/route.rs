@@ -53,7 +53,7 @@ impl<E: Env> Route<E> {
             return Err(Error::invalid("the other site has located other versions than it was asked for"));
         }
         let inline_bytes = located.iter().map(|object| object.inline.len()).sum();
-        self.transfer.link.pass(self.remote.env().clock(), inline_bytes).await;
+        self.transfer.link.pass(self.transfer.cluster.env().clock(), inline_bytes).await;
         Ok(join_all(rows.into_iter().zip(located).map(|(row, located)| self.fetch_one(row, located))).await)
     }
 
