@@ -105,7 +105,7 @@ class Fire(WithTenant):
     def follow_again(self):
         second = self.second
         second.kill("gateway")
-        second.ctl(f"cert revoke {self.main.dir}/source/reader-vault-main.crt --yes")
+        second.with_approval(f"cert revoke {self.main.dir}/source/reader-vault-main.crt")
         second.prepare_to_follow(self.main)
         second.with_approval("vault follow source.toml")
         second.wait_until("following")
