@@ -45,7 +45,7 @@ const SECOND_SITE: usize = 1;
 const NEIGHBOUR: &str = "rennes";
 const SECOND: Duration = Duration::from_secs(1);
 /// Without faults, each step succeeds within this time.
-const STEP_LIMIT: Duration = Duration::from_secs(120);
+const STEP_LIMIT: Duration = Duration::from_secs(90);
 
 /// The error has the name of a checker, and its finding.
 type Outcome = Result<(), (&'static str, String)>;
@@ -138,7 +138,7 @@ impl Sites {
         let (draws, load) = (world.stream("nemesis").fork("sites"), world.stream("load"));
         let (keeps_long, (model, pullers)) = (draws.chance(400_000), Default::default());
         let mut sites = Self { world, clusters, operators, pullers, model, keeps_long, draws, load };
-        lock(&sites.model).keep_ms = if keeps_long { DAY_MS } else { sites.draws.between(1_000, 15_000) };
+        lock(&sites.model).keep_ms = if keeps_long { DAY_MS } else { sites.draws.between(1_000, 10_000) };
         for site in [MAIN, SECOND_SITE] {
             sites.watch(site);
             sites.operators[site].admin().create_tenant(&NEIGHBOUR.parse()?).await?;
@@ -188,6 +188,7 @@ impl Sites {
 
     async fn storm(&self, options: &RunOptions) {
         self.phase(2, "storm");
+        self.accept(SECOND_SITE).await;
         self.pull(SECOND_SITE, true);
         let [main, second] = self.clusters.each_ref().map(async |cluster| {
             faults::storm(cluster, |number| options.skips(number)).await;
@@ -195,9 +196,11 @@ impl Sites {
         });
         tokio::join!(biased; main, second, self.work(MAIN, self.clusters[MAIN].plan.storm), self.disturb_puller());
         self.phase(3, "calm");
+        // Broken connections take some seconds to end.
+        self.world.sleep(5 * SECOND).await;
     }
 
-    /// Kills and pauses the puller, and cuts its link. Operators end the alarms now and then, so that points expire.
+    /// Kills and pauses the puller, and cuts its link.
     async fn disturb_puller(&self) {
         let ((puller, reader), draws) = (&self.pullers[SECOND_SITE], self.draws.fork("puller"));
         while !self.clusters[MAIN].faults.is_calm() {
@@ -207,13 +210,7 @@ impl Sites {
                 0 => puller.host().doom(draws.below(60), Death::Process, true),
                 1 => puller.host().pause(),
                 2 => cut.extend(self.servers(MAIN).into_iter().filter(|_| draws.chance(800_000))),
-                _ => {
-                    let (tenant, alarm_percent) =
-                        ([TENANT, NEIGHBOUR][draws.index(2)], draws.chance(700_000).then_some(0));
-                    let accept =
-                        Change::AcceptChanges(wire::AcceptChanges { tenant: tenant.into(), alarm_percent });
-                    drop(self.operators[SECOND_SITE].admin().request_change(accept).await);
-                }
+                _ => self.accept(SECOND_SITE).await,
             }
             let set = |link| {
                 cut.iter().for_each(|it| self.world.network().set_link(it.host().id(), reader.id(), link))
@@ -226,8 +223,18 @@ impl Sites {
         puller.host().doom(u64::MAX, Death::Process, false);
     }
 
+    /// Operators try to end the alarms, so that points expire. Often they turn the alarm for losses off.
+    async fn accept(&self, vault: usize) {
+        for tenant in [TENANT, NEIGHBOUR] {
+            let alarm_percent = self.draws.chance(500_000).then_some(0_u32);
+            let accept = Change::AcceptChanges(message!(AcceptChanges { tenant, alarm_percent }));
+            drop(self.operators[vault].admin().request_change(accept).await);
+        }
+    }
+
     /// The vault gets the present state of its source, from the running puller or in two rounds.
     async fn catch_up(&self, vault: usize) -> Checked {
+        self.accept(vault).await;
         let is_current = async || {
             let sites = &lock(&self.model).sites;
             same_contents(&sites[vault].points_as_of(u64::MAX), sites[1 - vault].own())
@@ -245,8 +252,12 @@ impl Sites {
         let ((process, reader), link) = (&self.pullers[vault], Link::new(Vec::new()));
         let client = client::Cluster::connect(reboot(process.host()), self.options(vault)).await?;
         let mut puller = Puller::new(client, reboot(reader), self.options(1 - vault), link.clone());
-        drop(puller.round(&mut |_| {}).await);
-        let failed = puller.round(&mut |_| {}).await?;
+        let rounds = async {
+            drop(puller.round(&mut |_| {}).await);
+            puller.round(&mut |_| {}).await
+        };
+        let clock = self.operators[vault].env().clock();
+        let failed = clock.timeout(STEP_LIMIT, rounds).await.map_err(|_| "a round does not end")??;
         Ok((failed.iter().map(|(of, reason)| format!("{of}: {reason}")).collect(), link.bytes()))
     }
 
@@ -277,8 +288,8 @@ impl Sites {
         if !lock(&self.model).has_lies {
             same_contents(&found, &expected)?;
         }
-        if self.draws.chance(300_000) {
-            self.switch(site, true);
+        if self.draws.chance(500_000) {
+            self.clusters[site].metas().iter().for_each(|it| it.process.kill(Death::Process, Duration::ZERO));
         }
         for (of, rows) in &found {
             self.persist(async || self.read(site, of, 0, rows).await).await?;
