@@ -120,7 +120,7 @@ impl MetaState {
     fn following(&self) -> Result<&wire::Follow> {
         let sentence = "this cluster does not follow a source now: `clusterctl vault status` shows its state";
         let follow = self.vault().follow.as_ref().filter(|_| self.phase() == SitePhase::Following);
-        follow.ok_or_else(|| refuse(ErrorCode::PreconditionFailed, sentence))
+        follow.ok_or_else(|| refuse(ErrorCode::Locked, sentence))
     }
 
     fn keep_ms(&self) -> u64 {
