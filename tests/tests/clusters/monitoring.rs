@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use cadoled::dev::Shape;
+use proto::{Request, Role, wire};
 use serde_json::{Value, json};
 use tests::program::{self, Running, Said};
 use tests::{Content, TestCluster, eventually, free_address, get, peer, put, shape};
@@ -127,11 +128,15 @@ async fn a_failure_reaches_the_pager_and_the_page() {
         cluster.run(line).ok();
     }
 
+    let mut of_vaults = Vec::new();
     for file in ["grafana/cluster.json", "grafana/daemons.json"] {
         let dashboard: Value = serde_json::from_slice(&fs::read(deployed(file)).expect(file)).expect("JSON");
         for panel in dashboard["panels"].as_array().expect("panels") {
             for target in panel["targets"].as_array().expect("queries") {
-                prometheus.has_data(target["expr"].as_str().expect("a query")).await;
+                match target["expr"].as_str().expect("a query") {
+                    query if query.contains("cadole_vault_") => of_vaults.push(query.to_owned()),
+                    query => prometheus.has_data(query).await,
+                }
             }
         }
     }
@@ -150,6 +155,19 @@ async fn a_failure_reaches_the_pager_and_the_page() {
     curl(&["--header", "Host: example.org", &url]).failed_with(&["403"]);
     curl(&["--data", "a", &url]).failed_with(&["405"]);
     only_viewers_read(&cluster, &secure_page).await;
+
+    // Only the report of a vault brings its series, which name buckets.
+    let reader = peer::Peer::of(&cluster.ca(), "reader/vault-1");
+    let report = Some(wire::VaultReport { time_ms: u64::MAX, ..Default::default() });
+    let (note, operator) =
+        (wire::NoteVault { vault: String::new(), report }.into_call(), cluster.operator().await);
+    eventually("the leader takes the report", async || {
+        reader.call(&cluster.address(&cluster.leader(&operator).await), Role::Meta, note.clone()).await.ok()
+    })
+    .await;
+    for query in &of_vaults {
+        prometheus.has_data(query).await;
+    }
 
     let forecast = cluster.run("--json whatif --fail node=3 --rate 1kB/s").ok().json();
     assert_eq!([&forecast["unreadable"]["bytes"], &forecast["degraded"]["bytes"]], [0, 1_000_000]);
