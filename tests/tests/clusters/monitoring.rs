@@ -158,14 +158,16 @@ async fn a_failure_reaches_the_pager_and_the_page() {
 
     // Only the report of a vault brings its series, which name buckets.
     let reader = peer::Peer::of(&cluster.ca(), "reader/vault-1");
-    let report = Some(wire::VaultReport { time_ms: u64::MAX, ..Default::default() });
+    let behind = vec![wire::BucketPoint { tenant: "demo".into(), ..Default::default() }];
+    let report = Some(wire::VaultReport { time_ms: u64::MAX, behind, ..Default::default() });
     let (note, operator) =
         (wire::NoteVault { vault: String::new(), report }.into_call(), cluster.operator().await);
     eventually("the leader takes the report", async || {
         reader.call(&cluster.address(&cluster.leader(&operator).await), Role::Meta, note.clone()).await.ok()
     })
     .await;
-    for query in &of_vaults {
+    // Drills are known only at the vault itself.
+    for query in of_vaults.iter().filter(|query| !query.contains("drill")) {
         prometheus.has_data(query).await;
     }
 
