@@ -70,22 +70,15 @@ pub(crate) fn cargo(arguments: &[&str], environment: &[(&str, &str)]) -> anyhow:
 pub(crate) enum Profile {
     /// For tests: fast to compile, with overflow checks.
     Dev,
-    /// Like `Dev`, with an optimised daemon and benches. This takes minutes, and shares all libraries with `Dev`.
+    /// Like `Dev`, with optimised daemons and benches. This takes minutes, and shares RocksDB and most libraries with `Dev`.
     Optimized,
     /// As operators install the programs.
     Release,
 }
 
-/// Generic code is compiled in the crate that uses it, so these three decide the speed of a metadata server and of its bench.
-const OPTIMIZED: [&str; 7] = [
-    "--config=profile.dev.package.cadole-meta.opt-level=2",
-    "--config=profile.dev.package.cadole-cadoled.opt-level=2",
-    "--config=profile.dev.package.cadole-cadoled.debug=false",
-    "--config=profile.dev.package.cadole-cadoled.codegen-units=8",
-    "--config=profile.dev.package.cadole-benches.opt-level=2",
-    "--config=profile.dev.package.cadole-benches.debug=false",
-    "--config=profile.dev.package.cadole-benches.codegen-units=8",
-];
+/// The crates on the path of a request that `Dev` optimises less. Generic code is compiled in the crate that uses it.
+const OPTIMIZED: &str = "cadole-benches cadole-cadoled cadole-client cadole-daemon cadole-gateway cadole-meta cadole-node cadole-os \
+                         cadole-placement cadole-s3 cadole-store nu-ansi-term s3s tracing-log tracing-subscriber";
 
 /// The programs of a cluster: the daemon, the operators' tool and the S3 gateway.
 pub(crate) const CLUSTER: [&str; 3] = ["cadoled", "clusterctl", "cadole-s3"];
@@ -102,9 +95,14 @@ pub(crate) const ANY_COMPILER: &str = "--ignore-rust-version";
 ///
 /// When the build fails.
 pub(crate) fn build(profile: Profile, programs: &[&str]) -> anyhow::Result<PathBuf> {
+    let optimize = |name| {
+        ["opt-level=3", "debug=false"].map(|setting| format!("--config=profile.dev.package.{name}.{setting}"))
+    };
+    let optimized: Vec<String> = OPTIMIZED.split(' ').flat_map(optimize).collect();
+    let optimized: Vec<&str> = optimized.iter().map(String::as_str).collect();
     let (options, folder) = match profile {
         Profile::Dev => (&[][..], "debug"),
-        Profile::Optimized => (&OPTIMIZED[..], "debug"),
+        Profile::Optimized => (&optimized[..], "debug"),
         Profile::Release => (&["--release"][..], "release"),
     };
     let dir = target_directory()?.join(folder);

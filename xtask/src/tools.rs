@@ -58,13 +58,33 @@ pub(crate) fn link_minio(bin: &Path) -> anyhow::Result<()> {
     if !directory("minio")?.exists() && !packages::runs("micromamba") {
         return Ok(());
     }
-    let root = installed("minio", |root| {
-        let line =
-            "micromamba create --quiet --yes --override-channels --channel conda-forge minio-server --prefix";
-        let create = || run::check(run::words(line).arg(root.join("conda")));
-        create().or_else(|_| create())
+    link(&of_conda("minio", "minio-server")?, &["minio"], bin)
+}
+
+/// Links `minio`, `weed` and `garage`, with which a benchmark compares, into `bin`.
+///
+/// # Errors
+///
+/// When a package cannot be downloaded.
+pub(crate) fn link_s3_peers(bin: &Path) -> anyhow::Result<()> {
+    link(&of_conda("s3-peers", "seaweedfs garage")?, &["weed", "garage"], bin)?;
+    link_minio(bin)
+}
+
+/// Links a directory `usr` with Debian's Ceph, and the libraries that this machine lacks for it, into `dir`. The packages are
+/// only unpacked, because installing them starts servers.
+///
+/// # Errors
+///
+/// When a package cannot be downloaded.
+pub(crate) fn link_ceph(dir: &Path) -> anyhow::Result<()> {
+    let root = installed("ceph", |root| {
+        fs::create_dir(root.join("partial"))?;
+        let mut apt = run::words("apt-get install --download-only --reinstall --no-install-recommends -qq");
+        apt.args(["-oDebug::NoLocking=1", &format!("-oDir::Cache::archives={}", root.display())]);
+        unpack(apt.args(["ceph-base", "ceph-common", "ceph-mon", "ceph-osd", "radosgw"]), root)
     })?;
-    link(&root.join("conda/bin"), &["minio"], bin)
+    link(&root, &["usr"], dir)
 }
 
 /// Links the S3 clients that Debian does not have into `bin`: `mc`, `s5cmd` and the `node_modules` of the SDK for JavaScript.
@@ -89,13 +109,27 @@ pub(crate) fn link_s3_clients(bin: &Path) -> anyhow::Result<()> {
 
 /// The directory with the files of a Debian package.
 fn unpacked(package: &str) -> anyhow::Result<PathBuf> {
-    installed(package, |root| {
-        let download = || run::check(run::words("apt-get download").arg(package).current_dir(root));
-        download().or_else(|_| packages::as_root("apt-get update").and_then(|()| download()))?;
-        run::check(
-            Command::new("sh").args(["-c", "dpkg-deb --extract *.deb . && rm *.deb"]).current_dir(root),
-        )
-    })
+    installed(package, |root| unpack(run::words("apt-get download").arg(package), root))
+}
+
+/// Unpacks the Debian packages that `apt` downloads into `root`.
+fn unpack(apt: &mut Command, root: &Path) -> anyhow::Result<()> {
+    run::check(apt.current_dir(root))
+        .or_else(|_| packages::as_root("apt-get update").and_then(|()| run::check(apt)))?;
+    let extract = "for file in *.deb; do dpkg-deb --extract $file .; rm $file; done";
+    run::check(Command::new("sh").args(["-ec", extract]).current_dir(root))
+}
+
+/// The directory with the programs of packages from conda-forge.
+fn of_conda(name: &str, packages: &str) -> anyhow::Result<PathBuf> {
+    let line = format!(
+        "micromamba create --quiet --yes --override-channels --channel conda-forge {packages} --prefix"
+    );
+    let root = installed(name, |root| {
+        let create = || run::check(run::words(&line).arg(root.join("conda")));
+        create().or_else(|_| create())
+    })?;
+    Ok(root.join("conda/bin"))
 }
 
 /// The directory of a tool, which `install` fills once. It gets its name only when it is complete.

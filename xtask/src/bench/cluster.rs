@@ -6,13 +6,15 @@ use std::{fs, thread};
 
 use serde_json::Value;
 
-use super::ceph::Ceph;
+use super::ceph::{CODED, COPIES, Ceph};
 use super::load::{Load, Workload, cases, compare, memory_bytes, number, table, title};
 use super::{is_installed, machine};
 use crate::cluster::Cluster;
-use crate::run;
+use crate::{run, tools};
 
 pub(super) const SIZES: [u32; 3] = [4 << 10, 64 << 10, 4 << 20];
+/// Cadole replicates objects up to this size, so they are compared with Ceph's pool of three copies, too.
+const SMALL_BYTES_MAX: u32 = 64 << 10;
 /// Six nodes with one disk each, as Ceph has six OSDs.
 pub(super) const SHAPE: [&str; 2] = ["--disks", "1"];
 /// How long a cluster stays idle after its start before its memory is read.
@@ -32,14 +34,19 @@ pub(super) fn run(load: Load, bin: &Path, dir: &Path) -> anyhow::Result<()> {
     println!("{}", table(&header, cases.iter().zip(&reports).map(|(case, report)| details(*case, report))));
     println!("sent, written, read: bytes on the network and on the disks for each byte of objects");
 
-    let mut theirs = Vec::new();
-    if let Some(ceph) = Ceph::start(&dir.join("ceph"))? {
-        print_idle("Ceph", &ceph.pids());
-        for (workload, bytes) in &cases {
-            theirs.push(ceph.measure(load, *workload, *bytes)?);
+    if let Err(error) = tools::link_ceph(dir) {
+        eprintln!("no comparison with Ceph: {error:#}");
+        println!("{}", compare(&cases, ["Cadole", "Ceph"], &ours, &[]));
+    } else {
+        let ceph = Ceph::start(dir)?;
+        print_idle("Ceph", &ceph.pids);
+        let small = &cases[..cases.partition_point(|(_, bytes)| *bytes <= SMALL_BYTES_MAX)];
+        for (name, pool, cases) in [("Ceph, 3 copies", COPIES, small), ("Ceph, 4 + 2", CODED, &cases)] {
+            let theirs: anyhow::Result<Vec<_>> =
+                cases.iter().map(|case| ceph.measure(load, pool, *case)).collect();
+            println!("{}\n", compare(cases, ["Cadole", name], &ours, &theirs?));
         }
     }
-    println!("{}", compare(&cases, ["Cadole", "Ceph"], &ours, &theirs));
     print_disk(load, dir)
 }
 

@@ -18,7 +18,7 @@ use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::path::Path;
 use std::process::Command as Process;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
@@ -27,9 +27,6 @@ use crate::cluster::Cluster;
 use crate::run::Profile;
 use crate::{cpu, packages, run, tree};
 use load::Load;
-
-/// The longest wait for a daemon that starts.
-const START_WITHIN: Duration = Duration::from_mins(2);
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
@@ -52,10 +49,17 @@ enum Command {
     Costs,
     /// Compare TCP and QUIC between two network namespaces, with packets of 1500 and 9000 bytes. Needs root.
     Network(Load),
-    /// Put and get objects through the S3 gateway over HTTPS, beside Ceph's gateway. Needs curl and openssl.
+    /// Compare Cadole with four other stores through S3: puts, gets, listing, deleting, restic and the AWS CLI. Needs root,
+    /// micromamba and fio.
     ///
-    /// Goal: twice the rate of Ceph's gateway.
-    S3,
+    /// Goals, as multiples of the best peer's rate: 4 at 4 KiB, 2 at 64 KiB, 1.4 for large puts with 0.7 of its CPU time, and 1.2
+    /// for large gets.
+    #[command(disable_help_flag = true)]
+    S3 {
+        /// The options that `cargo xtask bench s3 --help` lists.
+        #[arg(allow_hyphen_values = true)]
+        options: Vec<String>,
+    },
     /// Kill the storage nodes of a rack under load, and measure the longest operations.
     ///
     /// Goal: no operation fails, or stalls for more than 500 ms.
@@ -111,11 +115,11 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     tree::clear(&dir)?;
     fs::create_dir_all(&dir)?;
     let profile = if arguments.release { Profile::Release } else { Profile::Dev };
+    let optimized = if arguments.release { profile } else { Profile::Optimized };
     let programs = || run::build(profile, &run::CLUSTER);
     match &arguments.command {
         Command::Meta { options } => {
-            let profile = if arguments.release { profile } else { Profile::Optimized };
-            let programs = run::build(profile, &["bench-meta", "cadoled"])?;
+            let programs = run::build(optimized, &["bench-meta", "cadoled"])?;
             println!("{}", machine());
             let mut bench = Process::new(programs.join("bench-meta"));
             run::check(
@@ -145,7 +149,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         Command::Cluster(load) => cluster::run(*load, &programs()?, &dir)?,
         Command::Network(load) => network::run(*load, &programs()?, &dir)?,
         Command::Costs => costs::run(&programs()?, &dir)?,
-        Command::S3 => s3::run(&programs()?, &dir)?,
+        Command::S3 { options } => s3::run(options, || run::build(optimized, &run::CLUSTER), &dir)?,
         Command::Rack => rack::run(&programs()?, &dir)?,
         Command::Codec(arguments) => codec::run(arguments)?,
         Command::Heal(arguments) => heal::run(arguments, profile, &dir)?,
@@ -230,18 +234,6 @@ fn random_file(path: &Path, bytes: u64) -> anyhow::Result<()> {
 fn is_installed(program: &str) -> bool {
     std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
         .any(|folder| folder.join(program).is_file())
-}
-
-/// Waits until `holds` returns true. `condition` describes it for the error.
-fn wait_until(condition: &str, holds: impl Fn() -> anyhow::Result<bool>) -> anyhow::Result<()> {
-    let began = Instant::now();
-    while !holds()? {
-        if began.elapsed() > START_WITHIN {
-            bail!("waited {} s in vain until {condition}", START_WITHIN.as_secs());
-        }
-        std::thread::sleep(Duration::from_millis(500));
-    }
-    Ok(())
 }
 
 /// Describes processor, cores, memory and kernel.

@@ -1,0 +1,95 @@
+"""Turns the rounds into medians, tables and the chart. `python3 report.py s3.json` does so again for an earlier run."""
+
+import json
+import statistics
+import sys
+from pathlib import Path
+
+import chart
+from cases import CASES
+from chart import OURS, number
+
+
+def speed(case, result):
+    return result["operations"] / result["seconds"] * (CASES[case].size / 1e6 if CASES[case].unit == "MB/s" else 1)
+
+
+def cpu_s_per_gb(case, result):
+    return result["server_cpu_s"] / (result["operations"] * CASES[case].size / 1e9)
+
+
+def summary(case, result):
+    servers, client = (number(result[f"{side}_cpu_s"] * 1e6 / result["operations"]) for side in ("server", "client"))
+    rate = f"{number(speed(case, result))} {CASES[case].unit} for {result['seconds']:.1f} s"
+    return f"{rate}, {result['errors']} errors; CPU-µs for each operation: servers {servers}, client {client}"
+
+
+class Row:
+    """One figure of all systems. `samples` has a pair of a system and a value for each turn."""
+
+    def __init__(self, title, unit, samples, best=max):
+        self.title, self.unit, self.values = title, unit, {}
+        for system, value in samples:
+            self.values.setdefault(system, []).append(value)
+        self.medians = {system: statistics.median(values) for system, values in self.values.items()}
+        self.best = best((system for system in self.medians if system != OURS), key=self.medians.get, default=None)
+        self.ratio = self.medians[OURS] / self.medians[self.best] if OURS in self.medians and self.medians.get(self.best) else None
+
+
+def turns(results):
+    return [turn for each in results["rounds"] for turn in each["systems"].items()]
+
+
+def rows(results, figure, cases, best=max):
+    for case in cases:
+        samples = [(system, figure(case, turn[case])) for system, turn in turns(results) if case in turn]
+        yield Row(CASES[case].title, CASES[case].unit if figure is speed else "", samples, best)
+
+
+def memory(results):
+    main = [(system, turn) for system, turn in turns(results) if "start" in turn]
+    yield Row("after the start", "", [(system, turn["start"]["memory_mib"]) for system, turn in main], min)
+    yield Row("most after a case", "", [(system, max(each["memory_mib"] for each in turn.values())) for system, turn in main], min)
+
+
+def table(title, figures):
+    figures = list(figures)
+    systems = chart.systems_of(figures)
+    lines = [[title, *systems, f"{OURS} / best peer"], ["---"] + ["---:"] * (len(systems) + 1)]
+    for row in figures:
+        cells = [number(row.medians[system]) if system in row.medians else "–" for system in systems]
+        lines.append([row.title + (row.unit and f", {row.unit}"), *cells, f"{row.ratio:.2f}" if row.ratio else "–"])
+    return "\n".join(f"| {' | '.join(line)} |" for line in lines)
+
+
+def conditions(results):
+    rounds = len(results["rounds"])
+    return f"{f'Medians of {rounds} rounds' if rounds > 1 else 'One round'} on {results['machine']}."
+
+
+def markdown(results):
+    cases = results["cases"]
+    notes = [f"{system}: {version}" for system, version in results["versions"].items()]
+    disk = Row("", "", [rate for each in results["rounds"] for rate in each["disk_mb_per_s"].items()])
+    notes += [f"fio {direction}s {rate:.0f} MB/s." for direction, rate in disk.medians.items()]
+    for system, turn in turns(results):
+        notes += [f"{system}, {case}: {each['errors']} failed requests are not counted." for case, each in turn.items() if each.get("errors")]
+    notes += [f"No result for {gap}" for gap in results["gaps"]]
+    parts = [
+        conditions(results),
+        table("speed", rows(results, speed, cases)),
+        table("servers' CPU-s/GB", rows(results, cpu_s_per_gb, [case for case in cases if CASES[case].size], min)),
+        table("servers' anonymous memory, MiB", memory(results)),
+        "\n".join(f"- {note}" for note in notes),
+    ]
+    return "\n\n".join(parts)
+
+
+def write(results, out):
+    (out / "s3.json").write_text(json.dumps(results, indent=1) + "\n")
+    (out / "s3.md").write_text(markdown(results) + "\n")
+    (out / "s3.svg").write_text(chart.draw(list(rows(results, speed, results["cases"])), conditions(results)))
+
+
+if __name__ == "__main__":
+    write(json.loads(Path(sys.argv[1]).read_text()), Path(sys.argv[1]).parent)

@@ -1,0 +1,136 @@
+"""The stores. Each one keeps its objects when two disks fail, and flushes their bytes before it acknowledges a put."""
+
+import itertools
+import json
+import re
+import signal
+import uuid
+
+from ceph import Ceph
+from client import REGION, Bucket, Failure
+from processes import KEY, SECRET, System
+
+# MinIO refuses loopback addresses in a container, so the loopback interface of the namespace has this one, too.
+HOST = "192.0.2.1"
+
+
+class Cadole(System):
+    """Three metadata servers, six nodes with the code 4 + 2, and a gateway. No other system here has TLS between its daemons."""
+
+    title, version = "Cadole", "cadoled --version"
+    stop_signal = signal.SIGTERM  # The supervisor has to stop its daemons.
+
+    def create(self):
+        self.spawn("cadoled dev --dir cluster --disks 1")
+        self.retry(self.check_ready)
+
+    def check_ready(self):
+        if "the cluster is ready" not in (self.home / "log").read_text():
+            raise Failure("the cluster is not ready")
+
+    def buckets(self):
+        variables = dict(re.findall(r"\bAWS_(\w+)=(?:http://)?(\S+)", (self.home / "cluster/s3-1/env").read_text()))
+        return {self.title: Bucket(variables["ENDPOINT_URL"], variables["ACCESS_KEY_ID"], variables["SECRET_ACCESS_KEY"])}
+
+    def pids(self):
+        return [int(path.read_text().split()[0]) for path in sorted(self.home.glob("cluster/*/pid"))]
+
+
+class Minio(System):
+    """Six servers with one drive each, and the code 4 + 2."""
+
+    title, version = "MinIO", "minio --version"
+    variables = {
+        "MINIO_ROOT_USER": KEY,
+        "MINIO_ROOT_PASSWORD": SECRET,
+        "MINIO_STORAGE_CLASS_STANDARD": "EC:2",
+        "MINIO_CI_CD": "on",  # This allows drives on the root file system.
+        "MINIO_BROWSER": "off",
+        "MINIO_UPDATE": "off",
+    }
+
+    def start(self):
+        ports = range(9100, 9106)
+        drives = " ".join(f"http://{HOST}:{port}{self.home}/drive-{port}" for port in ports)
+        for port in ports:
+            self.spawn(f"minio server --address {HOST}:{port} {drives}")
+        candidates = itertools.cycle(ports)
+        self.address = self.retry(lambda: self.with_all_drives(f"{HOST}:{next(candidates)}"))
+
+    create = start
+
+    def with_all_drives(self, address):
+        """A server may begin to serve with only four drives. It then writes less, until it finds the others after 15 s."""
+        probe = Bucket(address, KEY, SECRET, "probe")
+        if not any(self.home.glob("drive-*/probe")):
+            probe.call("PUT")
+        probe.call("PUT", key := uuid.uuid4().hex, body=b"probe")
+        drives = len(list(self.home.glob(f"drive-*/probe/{key}")))
+        probe.call("DELETE", key)
+        if drives < 6:
+            raise Failure(f"only {drives} drives are in use")
+        return address
+
+
+class Seaweed(System):
+    """A master, three volume servers with three copies, and a filer, whose database is neither replicated nor flushed."""
+
+    title, version, address = "SeaweedFS", "weed version", "127.0.0.1:8333"
+
+    def create(self):
+        user = {"name": "bench", "actions": ["Admin"], "credentials": [{"accessKey": KEY, "secretKey": SECRET}]}
+        (self.home / "users.json").write_text(json.dumps({"identities": [user]}))
+        self.spawn("weed master -ip 127.0.0.1 -peers none -mdir master -defaultReplication 002 -volumeSizeLimitMB 4096")
+        self.await_port(19333)
+        member = "-ip 127.0.0.1 -master 127.0.0.1:9333"
+        for port in range(8100, 8103):
+            (self.home / f"volumes-{port}").mkdir(exist_ok=True)
+            self.spawn(f"weed volume {member} -port {port} -dir volumes-{port} -max 32")
+        self.spawn(f"weed filer {member} -localSocket filer.sock -s3 -s3.localSocket s3.sock -s3.config users.json -s3.port.iceberg 0")
+        self.await_port(8333)
+        if '"fsync"' not in self.run("weed shell -master 127.0.0.1:9333", "fs.configure -locationPrefix /buckets/ -fsync -apply\n"):
+            raise Failure("the filer did not turn fsync on")
+
+
+class Garage(System):
+    """Three nodes with three copies."""
+
+    title, version, address = "Garage", "garage --version", "127.0.0.1:3900"
+    variables = {"RUST_LOG": "warn"}
+
+    def create(self):
+        self.configure(peers=[])
+        self.start()
+        peers = [self.retry(lambda: self.run(f"garage -c {node}.toml node id --quiet")) for node in range(3)]
+        self.configure(peers)
+        lines = [f"node connect {peer}" for peer in peers[1:]]
+        lines += [f"layout assign --zone zone-{node} --capacity 100G {peer[:16]}" for node, peer in enumerate(peers)]
+        for line in *lines, "layout apply --version 1", f"key import --yes {KEY} {SECRET}", f"key allow --create-bucket {KEY}":
+            self.retry(lambda: self.run(f"garage -c 0.toml {line}"))
+
+    def configure(self, peers):
+        for node in range(3):
+            settings = {
+                "replication_factor": 3,
+                "compression_level": "none",
+                "data_dir": f"data-{node}",
+                "data_fsync": True,
+                "metadata_dir": f"metadata-{node}",
+                "metadata_fsync": True,
+                "bootstrap_peers": peers,
+                "rpc_secret": SECRET,
+                "rpc_bind_addr": f"127.0.0.1:{3800 + node}",
+                "rpc_public_addr": f"127.0.0.1:{3800 + node}",
+                "s3_api.api_bind_addr": f"127.0.0.1:{3900 + node}",
+                "s3_api.s3_region": REGION,
+            }
+            (self.home / f"{node}.toml").write_text("".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
+
+    def start(self):
+        # The node that serves S3 comes last, so its first attempt to reach the others succeeds.
+        for node in 2, 1, 0:
+            self.spawn(f"garage -c {node}.toml server")
+            self.await_port(3800 + node)
+
+
+SYSTEMS = {"cadole": Cadole, "minio": Minio, "seaweedfs": Seaweed, "garage": Garage, "ceph": Ceph}
