@@ -33,6 +33,7 @@ pub(super) fn client(credentials: &Credentials) -> Result<Arc<rustls::ClientConf
         .with_client_auth_cert(credentials.chain(), credentials.key())
         .map_err(|error| error.to_string())?;
     config.alpn_protocols = vec![ALPN.to_vec()];
+    config.enable_secret_extraction = true;
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
 }
@@ -54,6 +55,7 @@ pub(super) fn server(credentials: &Credentials) -> Result<Arc<rustls::ServerConf
         .with_single_cert(credentials.chain(), credentials.key())
         .map_err(|error| error.to_string())?;
     config.alpn_protocols = vec![ALPN.to_vec()];
+    config.enable_secret_extraction = true;
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
     Ok(Arc::new(config))

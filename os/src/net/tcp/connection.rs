@@ -32,7 +32,7 @@ impl Connection {
         // Streams fail instead of waiting for ever, also when the task is dropped with its runtime.
         let task = CloseOnDrop(driver);
         tokio::spawn(async move {
-            let Secured { stream, descriptor: _descriptor } = socket;
+            let Secured { stream, descriptor: _descriptor, .. } = socket;
             task.0.run(stream, stopping).await;
         });
         connection

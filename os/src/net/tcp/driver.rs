@@ -85,6 +85,9 @@ impl Driver {
     async fn send(&self, mut output: impl AsyncWrite + Unpin) -> io::Result<()> {
         let mut batch = Vec::new();
         loop {
+            poll_fn(|context| self.streams.lock().has_outgoing(context.waker())).await;
+            // Tasks that are ready add their frames, which then share one system call. The reader gets its turn, too.
+            tokio::task::yield_now().await;
             poll_fn(|context| self.streams.lock().outgoing(&mut batch, context.waker())).await;
             if batch.is_empty() {
                 timeout(WRITE_TIMEOUT, output.shutdown()).await??;
@@ -103,8 +106,6 @@ impl Driver {
             }
             timeout(WRITE_TIMEOUT, output.flush()).await??;
             batch.clear();
-            // Other tasks add frames meanwhile, which then share one system call. The reader gets its turn, too.
-            tokio::task::yield_now().await;
         }
     }
 

@@ -7,7 +7,7 @@ use super::frame::{Frame, Kind};
 /// Frames with longer payloads are bulk data.
 const SHORT_BYTES_MAX: usize = 16 << 10;
 /// A batch takes no more bulk data once it has this many bytes.
-const BATCH_BYTES: usize = 256 << 10;
+const BATCH_BYTES: usize = 1 << 20;
 
 /// Short frames overtake the bulk data of other streams, so that a request does not wait for megabytes of shards. The frames of
 /// one stream stay in order.
@@ -22,6 +22,10 @@ impl Outbox {
         let follows_bulk = matches!(frame.kind, Kind::Data | Kind::Finish)
             && self.bulk.iter().rev().any(|earlier| earlier.stream == frame.stream);
         if follows_bulk || is_bulk(&frame) { self.bulk.push_back(frame) } else { self.short.push(frame) }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.short.is_empty() && self.bulk.is_empty()
     }
 
     /// Removes the bulk data of a stream that was given up, and returns its frames.

@@ -4,21 +4,19 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 
+use rustls::client::UnbufferedClientConnection;
 use rustls::pki_types::ServerName;
+use rustls::server::UnbufferedServerConnection;
 use rustls::{ClientConfig, ServerConfig};
-use tokio::io::{AsyncReadExt, BufReader};
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::frame::{Frame, HEADER_BYTES, Kind};
+use super::handshake::handshake;
+use super::records::Records;
 use crate::certificate::Certificate;
-use crate::net::tls;
 
-/// The most bytes of one read from the socket. rustls by itself would read one record of 16 KiB at a time.
-const READ_BYTES: usize = 128 << 10;
-/// The most bytes that are encrypted for one write to the socket.
-const WRITE_BYTES: usize = 256 << 10;
 /// The most TCP connections of a process.
 const SOCKETS_MAX: usize = 8192;
 /// The assumed limit of open files where the actual one is unknown: the default of macOS.
@@ -47,13 +45,14 @@ fn descriptor() -> io::Result<SemaphorePermit<'static>> {
 
 /// A connected socket before its handshake.
 pub(in crate::net) struct Socket {
-    stream: BufReader<TcpStream>,
+    stream: TcpStream,
     descriptor: SemaphorePermit<'static>,
 }
 
 /// A socket after its handshake.
 pub(in crate::net) struct Secured {
-    pub(super) stream: Box<TlsStream<BufReader<TcpStream>>>,
+    pub(super) stream: Records<TcpStream>,
+    peer: Result<Certificate, String>,
     pub(super) descriptor: SemaphorePermit<'static>,
 }
 
@@ -69,7 +68,7 @@ impl Socket {
 
     fn new(stream: TcpStream, descriptor: SemaphorePermit<'static>) -> io::Result<Self> {
         stream.set_nodelay(true)?;
-        Ok(Self { stream: BufReader::with_capacity(READ_BYTES, stream), descriptor })
+        Ok(Self { stream, descriptor })
     }
 
     /// The handshake of the side that connects. Returns when the listener has accepted this side.
@@ -79,32 +78,28 @@ impl Socket {
         name: &'static str,
     ) -> io::Result<Secured> {
         let name = ServerName::try_from(name).map_err(io::Error::other)?;
-        let mut stream = TlsConnector::from(config).connect(name, self.stream).await?;
-        stream.get_mut().1.set_buffer_limit(Some(WRITE_BYTES));
+        let session = UnbufferedClientConnection::new(config, name).map_err(io::Error::other)?;
+        let (mut stream, peer) = Box::pin(handshake(self.stream, session)).await?;
         let mut welcome = [0; HEADER_BYTES];
         stream.read_exact(&mut welcome).await?;
         if welcome != Frame::new(Kind::Ping, 0, 0).header() {
             return Err(io::Error::other("the peer speaks another protocol"));
         }
-        Ok(Secured { stream: Box::new(stream.into()), descriptor: self.descriptor })
+        Ok(Secured { stream, peer, descriptor: self.descriptor })
     }
 
     /// The handshake of the side that listens.
     pub(in crate::net) async fn secure_server(self, config: Arc<ServerConfig>) -> io::Result<Secured> {
-        let mut stream = TlsAcceptor::from(config).accept(self.stream).await?;
-        stream.get_mut().1.set_buffer_limit(Some(WRITE_BYTES));
-        Ok(Secured { stream: Box::new(stream.into()), descriptor: self.descriptor })
+        let session = UnbufferedServerConnection::new(config).map_err(io::Error::other)?;
+        let (stream, peer) = Box::pin(handshake(self.stream, session)).await?;
+        Ok(Secured { stream, peer, descriptor: self.descriptor })
     }
 }
 
 impl Secured {
     /// The identity in the peer's certificate, which the handshake has verified.
     pub(in crate::net) fn peer(&self) -> Result<Certificate, String> {
-        let (_, session) = self.stream.get_ref();
-        if session.alpn_protocol().is_none() {
-            return Err("the peer names no protocol".to_owned());
-        }
-        tls::identify(session.peer_certificates().unwrap_or_default())
+        self.peer.clone()
     }
 }
 

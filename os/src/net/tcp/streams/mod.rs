@@ -259,6 +259,16 @@ impl Streams {
         self.fail(reason);
     }
 
+    /// Is ready when [`outgoing`](Self::outgoing) would be.
+    pub(super) fn has_outgoing(&mut self, waker: &Waker) -> Poll<()> {
+        let is_credit_due = self.peer_bytes.is_due() || self.peer_streams.is_due();
+        if !self.outbox.is_empty() || is_credit_due || self.is_ping_due || self.lost.is_some() {
+            return Poll::Ready(());
+        }
+        self.driver = Some(waker.clone());
+        Poll::Pending
+    }
+
     /// Fills the empty `batch` with the next frames for the socket. The batch stays empty when the connection has ended.
     pub(super) fn outgoing(&mut self, batch: &mut Vec<Frame>, waker: &Waker) -> Poll<()> {
         batch.extend(take(&mut self.is_ping_due).then(|| Frame::new(Kind::Ping, 0, 0)));
