@@ -349,6 +349,6 @@ impl<E: Env> Bucket<E> {
             markers: version.is_some(),
             ..Default::default()
         };
-        session.ask(call).await
+        session.look_up(call, session.limit(None)).await
     }
 }

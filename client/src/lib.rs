@@ -73,6 +73,7 @@ mod incident;
 mod latency;
 mod leases;
 mod listing;
+mod lookups;
 mod object;
 mod options;
 mod protect;

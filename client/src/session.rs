@@ -12,7 +12,9 @@ use crate::error::Error;
 use crate::group::{Group, SlotPlace};
 use crate::latency::Latencies;
 use crate::leases::WriteLeases;
+use crate::lookups::Lookups;
 use crate::options::Options;
+use crate::put::shard::ShardRounds;
 use crate::suspects::Suspects;
 
 /// The state that all operations on a cluster share.
@@ -21,6 +23,10 @@ pub(crate) struct Session<E: Env> {
     pub(crate) local: Local,
     pub(crate) leader: Leader<E>,
     pub(crate) options: Arc<Options>,
+    pub(crate) shard_rounds: Arc<ShardRounds>,
+    lookups: Arc<Lookups<E>>,
+    /// Whether the calls name an access key, which only those of a gateway may.
+    is_gateway: bool,
     /// Maximum number of stripes of an extent, if that is less than the format allows.
     pub(crate) extent_stripes_max: Arc<AtomicU64>,
     /// Counts the extents, so that the ids under one lease are in the order of their puts. A salvage relies on that.
@@ -36,7 +42,20 @@ impl<E: Env> Session<E> {
         let leader = Leader::new(Caller::new(env.clone(), local.clone()), options.metas.clone());
         let (options, extent_stripes_max) = (Arc::new(options), Arc::new(AtomicU64::new(u64::MAX)));
         let (extents_begun, suspects, latencies, leases) = Default::default();
-        Self { env, local, leader, options, extent_stripes_max, extents_begun, suspects, latencies, leases }
+        Self {
+            lookups: Lookups::new(leader.clone()),
+            shard_rounds: Arc::default(),
+            is_gateway: false,
+            env,
+            local,
+            leader,
+            options,
+            extent_stripes_max,
+            extents_begun,
+            suspects,
+            latencies,
+            leases,
+        }
     }
 
     /// A session that shares all state with this one, and whose calls name this access key.
@@ -46,6 +65,9 @@ impl<E: Env> Session<E> {
             local: self.local.clone(),
             leader: self.leader.acting_for(access_key),
             options: self.options.clone(),
+            lookups: self.lookups.clone(),
+            shard_rounds: self.shard_rounds.clone(),
+            is_gateway: true,
             extent_stripes_max: self.extent_stripes_max.clone(),
             extents_begun: self.extents_begun.clone(),
             suspects: self.suspects.clone(),
@@ -66,6 +88,18 @@ impl<E: Env> Session<E> {
         timeout: Duration,
     ) -> Result<R::Reply, Error> {
         self.leader.ask(request, timeout).await.map_err(|error| Error::of_call(R::NAME, error))
+    }
+
+    /// Asks the metadata service for an object.
+    pub(crate) async fn look_up(
+        &self,
+        get: wire::GetObject,
+        timeout: Duration,
+    ) -> Result<wire::GetObjectReply, Error> {
+        if !self.is_gateway {
+            return self.ask_within(get, timeout).await;
+        }
+        self.lookups.ask(get, timeout).await.map_err(|error| Error::of_call(wire::GetObject::NAME, error))
     }
 
     /// Asks the metadata servers for their cluster. From then on, this process belongs to that cluster.

@@ -92,6 +92,8 @@ pub(crate) struct Feed<S> {
     held_bytes: usize,
     /// Bytes that the first read asks for.
     first_bytes: usize,
+    /// The announced size of the source, or 0.
+    size_hint: u64,
     ended: bool,
     size: u64,
     crc32c: Crc32c,
@@ -101,12 +103,22 @@ impl<S: Source> Feed<S> {
     /// Creates a feed that reports the progress of the source to `idle`.
     pub(crate) fn new(source: S, idle: Idle) -> Self {
         let (held, crc32c) = (VecDeque::new(), Crc32c::new());
-        Self { source, idle, held, held_bytes: 0, first_bytes: 0, ended: false, size: 0, crc32c }
+        Self {
+            source,
+            idle,
+            held,
+            held_bytes: 0,
+            first_bytes: 0,
+            size_hint: 0,
+            ended: false,
+            size: 0,
+            crc32c,
+        }
     }
 
     /// The first read asks for `bytes` bytes. A stripe that a source gives in one piece need not be copied.
-    pub(crate) fn begin_with(&mut self, bytes: usize) {
-        self.first_bytes = bytes;
+    pub(crate) fn begin_with(&mut self, bytes: usize, size_hint: u64) {
+        (self.first_bytes, self.size_hint) = (bytes, size_hint);
     }
 
     /// Reads until more than `bytes` bytes are held or the source has ended. Returns true if the source has at
@@ -133,8 +145,30 @@ impl<S: Source> Feed<S> {
             // The whole stripe is requested at once, because a source may have it in one piece.
             let asked = if self.held_bytes == 0 { missing } else { missing.min(READ_BYTES) };
             self.read(asked).await?;
+            let announced = usize::try_from(self.size_hint.saturating_sub(self.size)).unwrap_or(usize::MAX);
+            let expected = self.held_bytes.saturating_add(announced).min(stripe_bytes);
+            if !self.ended && self.held_bytes < expected {
+                self.join(expected).await?;
+            }
         }
         Ok(self.take(stripe_bytes))
+    }
+
+    /// Makes one piece of the next `bytes` bytes, or of all that the source has. Each piece is copied when it arrives, while its
+    /// checksums have left it in the cache.
+    async fn join(&mut self, bytes: usize) -> Result<(), PutError> {
+        let (mut joined, mut filled) = (AlignedBuf::uncleared(bytes), 0);
+        loop {
+            filled += self.move_to(&mut joined.as_mut_slice()[filled..]);
+            if filled == bytes || self.ended {
+                break;
+            }
+            self.read(READ_BYTES.min(bytes - filled)).await?;
+        }
+        joined.set_len(filled);
+        self.held_bytes += filled;
+        self.held.push_front(joined.freeze());
+        Ok(())
     }
 
     /// Number of bytes read so far, and their checksum.
@@ -162,32 +196,35 @@ impl<S: Source> Feed<S> {
 
     fn take(&mut self, max: usize) -> Option<Bytes> {
         let bytes = max.min(self.held_bytes);
-        let mut first = self.held.pop_front()?;
-        self.held_bytes -= bytes;
-        if first.len() >= bytes {
-            let stripe = first.split_to(bytes);
-            if !first.is_empty() {
-                self.held.push_front(first);
-            }
-            return Some(stripe);
+        if self.held.front()?.len() >= bytes {
+            return self.take_piece(bytes);
         }
         // Memory that is used again, since fresh memory costs more than the copy. All of it is written.
         let mut stripe = AlignedBuf::uncleared(bytes);
-        let mut rest = stripe.as_mut_slice();
-        let mut piece = first;
-        loop {
-            let (part, left) = rest.split_at_mut(piece.len().min(rest.len()));
-            part.copy_from_slice(&piece.split_to(part.len()));
-            rest = left;
-            if !piece.is_empty() {
-                self.held.push_front(piece);
-            }
-            if rest.is_empty() {
-                return Some(stripe.freeze());
-            }
-            // `held_bytes` counts the pieces, so there is another one.
-            piece = self.held.pop_front()?;
+        self.move_to(stripe.as_mut_slice());
+        Some(stripe.freeze())
+    }
+
+    /// Moves as many held bytes to `buffer` as fit, and returns their number.
+    fn move_to(&mut self, buffer: &mut [u8]) -> usize {
+        let mut filled = 0;
+        while filled < buffer.len()
+            && let Some(piece) = self.take_piece(buffer.len() - filled)
+        {
+            buffer[filled..][..piece.len()].copy_from_slice(&piece);
+            filled += piece.len();
         }
+        filled
+    }
+
+    /// Takes at most `max` bytes from the first piece.
+    fn take_piece(&mut self, max: usize) -> Option<Bytes> {
+        let mut piece = self.held.pop_front()?;
+        if piece.len() > max {
+            self.held.push_front(piece.split_off(max));
+        }
+        self.held_bytes -= piece.len();
+        Some(piece)
     }
 }
 
@@ -199,16 +236,18 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// With pieces of any lengths, all stripes except the last are full, and the stripes together are the
+        /// With any pieces and any size hint, all stripes except the last are full, and the stripes together are the
         /// object.
         #[test]
         fn stripes_are_the_object(
             pieces in prop::collection::vec(0..300_usize, 0..12), stripe_bytes in 1..400_usize, head in 0..500_usize,
+            size_hint in 0..3000_u64,
         ) {
             let all: Vec<u8> = (0..pieces.iter().sum()).map(|i: usize| u8::try_from(i % 251).unwrap()).collect();
             let mut rest = Bytes::from(all.clone());
             let source: VecDeque<Bytes> = pieces.iter().map(|len| rest.split_to(*len)).collect();
             let mut feed = Feed::new(source, Idle::new(Duration::ZERO));
+            feed.begin_with(0, size_hint);
             let small = feed.ends_within(head).now_or_never().unwrap().unwrap();
             prop_assert_eq!(small, all.len() <= head);
             let mut back = Vec::new();

@@ -119,6 +119,13 @@ impl Crc32c {
         self.0 = crc::append(self.0, bytes);
     }
 
+    /// As [`update`](Self::update), without reading the first whole blocks again, whose checksums have been verified.
+    pub fn update_verified(&mut self, bytes: &[u8], block_checksums: &[u32]) {
+        let known = &block_checksums[..block_checksums.len().min(bytes.len() / BLOCK_BYTES)];
+        self.0 = known.iter().copied().fold(self.0, crc::append_block);
+        self.update(&bytes[known.len() * BLOCK_BYTES..]);
+    }
+
     /// The checksum of all bytes so far; 0 without bytes.
     pub const fn finish(self) -> u32 {
         self.0
@@ -220,6 +227,20 @@ mod tests {
             let mut crc = Crc32c::new();
             data.chunks(piece).for_each(|piece| crc.update(piece));
             prop_assert_eq!(crc.finish(), crc32c::crc32c(&data));
+        }
+    }
+
+    /// The checksums of any number of blocks can stand for their bytes.
+    #[test]
+    fn verified_blocks_need_no_second_pass() {
+        let bytes: Vec<u8> = (0..251).cycle().take(3 * BLOCK_BYTES + 64).collect();
+        let (mut read, mut combined) = (Crc32c::new(), Crc32c::new());
+        for (length, known) in
+            [(5, 4), (BLOCK_BYTES, 4), (2 * BLOCK_BYTES - 1, 2), (bytes.len(), 1), (bytes.len(), 4)]
+        {
+            read.update(&bytes[..length]);
+            combined.update_verified(&bytes[..length], &block_checksums(&bytes)[..known]);
+            assert_eq!(combined, read, "{length} bytes, {known} checksums");
         }
     }
 }

@@ -8,6 +8,7 @@ use proto::{Remedy, SlotIndex};
 
 use crate::checksum::block_checksums;
 use crate::crc;
+use crate::digest::{Digester, StripeDigests};
 use crate::geometry::Geometry;
 use crate::kernel::{Combination, Kernel};
 use crate::layout::slot_index;
@@ -207,8 +208,8 @@ impl Codec {
         self.encode_by_range(stripe, buffer, usize::MAX, |_| ())
     }
 
-    /// As [`Self::encode_into`], but also returns the [`block_checksums`](crate::block_checksums) of each shard. They are
-    /// computed block by block, while the block is in the cache.
+    /// As [`Self::encode_into`], but also returns the [`block_checksums`](crate::block_checksums) of each shard, and the digests.
+    /// All are computed block by block, while the block is in the cache.
     ///
     /// # Errors
     ///
@@ -217,17 +218,24 @@ impl Codec {
         &self,
         stripe: Bytes,
         buffer: impl FnOnce(usize) -> B,
-    ) -> Result<(EncodedStripe, Vec<Vec<u32>>), CodecError> {
+    ) -> Result<(EncodedStripe, Vec<Vec<u32>>, StripeDigests), CodecError> {
         let blocks = self.geometry.shard_bytes().div_ceil(BLOCK_BYTES);
         let mut checksums: Vec<Vec<u32>> =
             (0..self.geometry.slots()).map(|_| Vec::with_capacity(blocks)).collect();
+        let data = self.data_shards(&stripe)?;
+        let mut digesters: Vec<_> = data.iter().map(|shard| Digester::new(shard)).collect();
+        // The digests are one block ahead, so that they reveal every later fault.
+        let mut digest_block = || digesters.iter_mut().for_each(|digester| digester.advance(BLOCK_BYTES));
+        digest_block();
         let encoded = self.encode_by_range(stripe, buffer, BLOCK_BYTES, |shards| {
             checksums.iter_mut().zip(shards).for_each(|(sums, block)| sums.push(crc::append(0, block)));
+            digest_block();
         })?;
+        let digests = StripeDigests::of_data(self, digesters.into_iter().map(Digester::finish))?;
         if self.geometry.k() == 1 {
             checksums = vec![block_checksums(&encoded.shards[0]); self.geometry.slots()];
         }
-        Ok((encoded, checksums))
+        Ok((encoded, checksums, digests))
     }
 
     /// A stripe's data, not encoded yet.

@@ -1,6 +1,7 @@
 //! The CRC-32C of contiguous bytes. `docs/internals/decisions/0009-crc-32c.md` has the reasons for the choice of the library.
 
 use crc_fast::{CrcAlgorithm, Digest};
+use proto::limits::BLOCK_BYTES;
 
 /// Continues a checksum: the CRC-32C of the bytes whose checksum is `crc`, followed by `bytes`.
 #[allow(clippy::cast_possible_truncation, reason = "the digest returns its 32 bits in a u64")]
@@ -9,6 +10,30 @@ pub(crate) fn append(crc: u32, bytes: &[u8]) -> u32 {
     let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(!crc));
     digest.update(bytes);
     digest.finalize() as u32
+}
+
+/// Like [`append`], for a whole block of which only the checksum is given.
+pub(crate) fn append_block(crc: u32, block_crc: u32) -> u32 {
+    /// x to the power of a block's bits, by repeated squaring of x.
+    const BLOCK_SHIFT: u32 = {
+        let (mut power, mut exponent) = (1 << 30, 1);
+        while exponent < 8 * BLOCK_BYTES {
+            (power, exponent) = (multiply(power, power), 2 * exponent);
+        }
+        power
+    };
+    multiply(crc, BLOCK_SHIFT) ^ block_crc
+}
+
+/// The product of two polynomials modulo that of Castagnoli. As in checksums, the highest bit is the coefficient of 1.
+const fn multiply(mut left: u32, mut right: u32) -> u32 {
+    let mut product = 0;
+    while right != 0 {
+        product ^= left * (right >> 31);
+        left = (left >> 1) ^ (0x82f6_3b78 * (left & 1));
+        right <<= 1;
+    }
+    product
 }
 
 #[cfg(test)]

@@ -36,16 +36,37 @@ static REMAINDERS: [[u64; 256]; 8] = remainders();
 /// assert_ne!(codec::digest(b"a"), codec::digest(b"b"));
 /// ```
 pub fn digest(shard: &[u8]) -> u64 {
-    let (first, rows) = shard.as_rchunks::<ROW_BYTES>();
-    if rows.is_empty() {
-        return remainder(first);
+    Digester::new(shard).finish()
+}
+
+/// Computes the digest of a shard in steps.
+pub(crate) struct Digester<'a> {
+    /// The rows that were not added yet.
+    rows: &'a [[u8; ROW_BYTES]],
+    sum: Vec<u8>,
+}
+
+impl<'a> Digester<'a> {
+    pub(crate) fn new(shard: &'a [u8]) -> Self {
+        let (first, rows) = shard.as_rchunks::<ROW_BYTES>();
+        let mut sum = vec![0; shard.len().min(ROW_BYTES)];
+        sum[..first.len()].copy_from_slice(first);
+        Self { rows, sum }
     }
-    let mut sum = [0; ROW_BYTES];
-    sum[..first.len()].copy_from_slice(first);
-    for row in rows {
-        sum.iter_mut().zip(row).for_each(|(sum, byte)| *sum = twice(*sum) ^ byte);
+
+    /// Reads at least `bytes` further bytes, if the shard has them.
+    pub(crate) fn advance(&mut self, bytes: usize) {
+        let next;
+        (next, self.rows) = self.rows.split_at(self.rows.len().min(bytes.div_ceil(ROW_BYTES)));
+        for row in next {
+            self.sum.iter_mut().zip(row).for_each(|(sum, byte)| *sum = twice(*sum) ^ byte);
+        }
     }
-    remainder(&sum)
+
+    pub(crate) fn finish(mut self) -> u64 {
+        self.advance(usize::MAX);
+        remainder(&self.sum)
+    }
 }
 
 /// An element of the field, times 2.
@@ -111,10 +132,13 @@ impl StripeDigests {
     ///
     /// As [`Codec::encode`].
     pub fn of(codec: &Codec, stripe: &Bytes) -> Result<Self, CodecError> {
+        Self::of_data(codec, codec.data_shards(stripe)?.iter().map(|shard| digest(shard)))
+    }
+
+    /// Adds the digests of the parity to those of the data shards.
+    pub(crate) fn of_data(codec: &Codec, data: impl Iterator<Item = u64>) -> Result<Self, CodecError> {
         let (k, slots) = (codec.geometry().k(), codec.geometry().slots());
-        let data = codec.data_shards(stripe)?;
-        let mut known: Vec<Option<[u8; 8]>> =
-            data.iter().map(|shard| Some(digest(shard).to_be_bytes())).collect();
+        let mut known: Vec<_> = data.map(|digest| Some(digest.to_be_bytes())).collect();
         known.resize(slots, None);
         let mut parity = vec![[0; 8]; slots - k];
         codec.reconstruct_slices(

@@ -2,7 +2,8 @@
 
 use std::fmt;
 use std::future::Future;
-use std::pin::pin;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use proto::Timestamp;
@@ -89,13 +90,28 @@ pub trait Clock: Clone + Send + Sync + 'static {
         F: Future + Send,
         F::Output: Send,
     {
-        async move {
-            let mut work = pin!(work);
-            tokio::select! {
-                biased;
-                output = &mut work => Ok(output),
-                () = self.sleep(duration) => Err(Elapsed),
-            }
+        Timeout { work, sleep: self.sleep(duration) }
+    }
+}
+
+pin_project_lite::pin_project! {
+    /// An `async` block would hold `work` twice, so each nested time limit would double the size of a request's future.
+    struct Timeout<F, S> {
+        #[pin]
+        work: F,
+        #[pin]
+        sleep: S,
+    }
+}
+
+impl<F: Future, S: Future<Output = ()>> Future for Timeout<F, S> {
+    type Output = Result<F::Output, Elapsed>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let timeout = self.project();
+        match timeout.work.poll(context) {
+            Poll::Ready(output) => Poll::Ready(Ok(output)),
+            Poll::Pending => timeout.sleep.poll(context).map(|()| Err(Elapsed)),
         }
     }
 }

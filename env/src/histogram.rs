@@ -22,6 +22,12 @@ impl Histogram {
         self.sum = self.sum.saturating_add(duration);
     }
 
+    /// Adds the durations of another histogram.
+    pub(crate) fn merge(&mut self, other: &Self) {
+        self.counts.iter_mut().zip(other.counts).for_each(|(count, more)| *count += more);
+        self.sum = self.sum.saturating_add(other.sum);
+    }
+
     /// The sum of all durations.
     pub fn sum(&self) -> Duration {
         self.sum

@@ -10,7 +10,7 @@
 //! buffers, batches, an explicit flush) and above RocksDB (get, ordered scan, atomic batch, sync, checkpoint).
 //! These are narrow contracts, which a simulator can keep exactly.
 //!
-//! Only [`rpc`] has behaviour of its own: requests and replies over a [`Net`], for all three crates.
+//! Only [`rpc`] and [`rounds`] have behaviour of their own: requests and replies over a [`Net`], and their batching.
 
 use std::future::Future;
 
@@ -25,6 +25,7 @@ pub mod kv;
 pub mod lock;
 pub mod net;
 pub mod rng;
+pub mod rounds;
 pub mod rpc;
 pub mod spawn;
 pub mod storage;
@@ -38,10 +39,11 @@ pub use histogram::Histogram;
 pub use kv::{
     Batch, FilePiece, KeyRange, Kv, KvRead, Kvs, MemoryKv, Order, Purpose, Row, Snapshots, StoreFile, Table,
 };
-pub use lock::Lock;
+pub use lock::{Lock, SharedLock};
 pub use net::{Connection, Expect, Listener, Net, NetError, RecvStream, SendStream};
 pub use rng::Rng;
-pub use spawn::{Spawn, Task};
+pub use rounds::Rounds;
+pub use spawn::{Spawn, Task, yield_now};
 pub use storage::{StorageError, StorageErrorKind};
 pub use volume::Volume;
 

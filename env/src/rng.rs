@@ -17,6 +17,11 @@ pub trait Rng: Clone + Send + Sync + 'static {
         u64::from_le_bytes(bytes)
     }
 
+    /// 64 bits that cost less, but may be guessed. They serve as labels in logs, and as seeds of jitter.
+    fn guessable_u64(&self) -> u64 {
+        self.u64()
+    }
+
     /// 128 random bits.
     fn u128(&self) -> u128 {
         let mut bytes = [0; 16];

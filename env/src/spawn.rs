@@ -1,6 +1,7 @@
 //! Tasks.
 
-use std::future::Future;
+use std::future::{Future, poll_fn};
+use std::task::Poll;
 
 /// Starts tasks that belong to this host and die with it.
 ///
@@ -37,4 +38,17 @@ pub trait Task: Send + Sync + 'static {
 
     /// Waits until the task has ended or was aborted. Dropping the future leaves the task running.
     fn join(self) -> impl Future<Output = ()> + Send;
+}
+
+/// Puts the calling task behind the tasks that are ready to run, so that their work can join its batch.
+pub async fn yield_now() {
+    let mut has_yielded = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }

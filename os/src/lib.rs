@@ -49,7 +49,7 @@ pub mod kv;
 mod limits;
 #[cfg(any(feature = "disks", feature = "kv"))]
 mod locked;
-#[cfg(feature = "disks")]
+#[cfg(any(feature = "disks", all(feature = "http", target_os = "linux")))]
 mod memory;
 #[cfg(feature = "net")]
 pub mod net;

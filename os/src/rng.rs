@@ -1,5 +1,7 @@
 //! Randomness, from the kernel.
 
+use std::hash::{BuildHasher, RandomState};
+
 use env::Rng;
 
 use crate::fatal;
@@ -22,5 +24,10 @@ impl Rng for OsRng {
         if let Err(error) = getrandom::fill(bytes) {
             fatal::end(&format!("the kernel gives no randomness: {error}"));
         }
+    }
+
+    /// Each `RandomState` has other keys, and only the first one of a thread asks the kernel.
+    fn guessable_u64(&self) -> u64 {
+        RandomState::new().hash_one(0)
     }
 }

@@ -2,7 +2,6 @@
 
 use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::pin::pin;
 use std::task::Poll;
 use std::thread;
 
@@ -83,9 +82,14 @@ fn at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> T {
 }
 
 /// Runs `work`, and `on_panic` if it panics.
-async fn guarded<F: Future<Output = ()>>(name: &'static str, work: F, on_panic: OnPanic) {
-    let mut work = pin!(work);
-    poll_fn(|context| {
+fn guarded<F: Future<Output = ()>>(
+    name: &'static str,
+    work: F,
+    on_panic: OnPanic,
+) -> impl Future<Output = ()> {
+    // On the heap, a large future is moved once, and not at each step to its task.
+    let mut work = Box::pin(work);
+    poll_fn(move |context| {
         // `work` is not used after a panic.
         let polled = catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(context)));
         polled.unwrap_or_else(|panic| {
@@ -93,7 +97,6 @@ async fn guarded<F: Future<Output = ()>>(name: &'static str, work: F, on_panic: 
             Poll::Ready(())
         })
     })
-    .await;
 }
 
 /// Receives the name of the task and the message of the panic.

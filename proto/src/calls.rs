@@ -163,6 +163,7 @@ with_commands!({
     ClusterInfo -> ClusterInfoReply, "cluster-info", Meta, nobody, [Viewer, Writer, Tenant, Gateway, Operator, Node, Meta, Reader, Importer];
     OpenPut -> OpenPutReply, "open-put", Meta, tenant, [Writer, Tenant, Gateway, Operator, Importer];
     GetObject -> GetObjectReply, "get-object", Meta, tenant, [Writer, Tenant, Gateway, Operator, Meta, Reader];
+    GetObjects -> GetObjectsReply, "get-objects", Meta, nobody, [Gateway];
     ListObjects -> ListObjectsReply, "list-objects", Meta, tenant, [Writer, Tenant, Gateway, Operator];
     ListBuckets -> ListBucketsReply, "list-buckets", Meta, tenant, [Writer, Tenant, Gateway, Operator];
     GetPlacement -> GetPlacementReply, "get-placement", Meta, nobody, [Writer, Tenant, Gateway, Operator, Node, Importer];
@@ -239,6 +240,9 @@ fn restriction(call: &Call) -> Option<(&'static str, &'static [Access])> {
         Call::GetObject(get) if get.row.is_some() => {
             Some(("reading deleted versions and copies", &[Reader, Operator]))
         }
+        Call::GetObjects(all) if all.gets.iter().any(|get| get.row.is_some()) => {
+            Some(("reading deleted versions and copies", &[]))
+        }
         Call::OpenPut(open) if open.is_restore && !open.for_vault => {
             Some(("restoring from a vault", &[Operator]))
         }
@@ -281,7 +285,7 @@ pub fn forbid_overwrite(holder: &Identity, call: &mut Call) -> bool {
 
 /// Whether a follower may answer the call, in a cluster that allows reads from followers.
 pub fn is_follower_read(call: &Call) -> bool {
-    matches!(call, Call::GetObject(_) | Call::ListObjects(_) | Call::ListVersions(_))
+    matches!(call, Call::GetObject(_) | Call::GetObjects(_) | Call::ListObjects(_) | Call::ListVersions(_))
 }
 
 /// The longest time that a caller may wait for the answer, in milliseconds.

@@ -2061,6 +2061,27 @@ pub struct GetObjectReply {
     #[prost(bytes = "bytes", repeated, tag = "8")]
     pub grants: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
+/// Concurrent lookups of a gateway, in one call. Servers before 0.3.0 do not know it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetObjects {
+    #[prost(message, repeated, tag = "1")]
+    pub gets: ::prost::alloc::vec::Vec<GetObject>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetObjectsReply {
+    /// In the order of the request. The list ends early when it is too long, and the caller then asks for each other object alone.
+    #[prost(message, repeated, tag = "1")]
+    pub lookups: ::prost::alloc::vec::Vec<Lookup>,
+}
+/// The result of one `GetObject`. If both fields are absent, the lookup has failed, and a `GetObject` tells the reason.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Lookup {
+    #[prost(message, optional, tag = "1")]
+    pub found: ::core::option::Option<GetObjectReply>,
+    /// The message of the failure `NoSuchObject`.
+    #[prost(string, optional, tag = "2")]
+    pub missing: ::core::option::Option<::prost::alloc::string::String>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteObject {
     #[prost(string, tag = "1")]
@@ -6147,7 +6168,7 @@ pub struct Request {
     pub access_key: ::prost::alloc::string::String,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214"
+        tags = "20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -6271,6 +6292,8 @@ pub mod request {
         SetTenant(super::SetTenant),
         #[prost(message, tag = "123")]
         GetCorsRules(super::GetCorsRules),
+        #[prost(message, tag = "124")]
+        GetObjects(super::GetObjects),
         /// Raft, between metadata servers.
         #[prost(message, tag = "100")]
         RaftVote(super::RaftVote),
@@ -6388,7 +6411,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214"
+        tags = "10, 20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -6510,6 +6533,8 @@ pub mod response {
         SetTenant(super::SetTenantReply),
         #[prost(message, tag = "123")]
         GetCorsRules(super::GetCorsRulesReply),
+        #[prost(message, tag = "124")]
+        GetObjects(super::GetObjectsReply),
         #[prost(message, tag = "100")]
         RaftVote(super::RaftVoteReply),
         #[prost(message, tag = "101")]

@@ -88,6 +88,8 @@ pub const SNAPSHOT_TIMEOUT_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 
 /// Entries of one page of a listing.
 pub const LIST_PAGE_MAX: usize = 1000;
+/// Most lookups that one call carries.
+pub const LOOKUPS_MAX: usize = 32;
 /// Keys or versions that one entry of the log deletes.
 pub const DELETE_KEYS_MAX: usize = 2048;
 /// Items of one `TakeWork`.

@@ -106,6 +106,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
         let local = cluster.local().clone();
         monitoring.serve(&host, &local, ());
         let settings = config.settings()?;
+        env::buf::allow_growth(usize::try_from(settings.limits.memory_bytes / 8).unwrap_or(usize::MAX));
         let server = server.with_limits(connection_limits(&settings.limits, local.clone()));
         let gateway = Gateway::new(host.clone(), cluster, sealing, settings);
         let service = Front::new(gateway.clone(), &config, local);

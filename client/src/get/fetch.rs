@@ -28,15 +28,18 @@ pub(crate) struct Fetch<E: Env> {
 
 /// The result of a [`Fetch`].
 pub(crate) struct Fetched {
-    pub(crate) result: Result<Vec<Bytes>, GetError>,
+    pub(crate) result: Result<Vec<Verified>, GetError>,
     /// A place answered that it does not have the slot, so the plan is outdated.
     pub(crate) is_stale: bool,
     /// The stripe may be readable a moment later, because enough of the failures are temporary.
     pub(crate) may_pass: bool,
 }
 
+/// Bytes, with the verified checksums of the blocks with which they begin. Reconstructed bytes have none.
+pub(crate) type Verified = (Bytes, Vec<u32>);
+
 /// An answer for one slot.
-type Answer = (SlotIndex, Blocks, Result<Bytes, CallError>);
+type Answer = (SlotIndex, Blocks, Result<Verified, CallError>);
 
 /// The event that ended a wait.
 enum Event {
@@ -54,7 +57,7 @@ impl<E: Env> Fetch<E> {
         let slots = SlotMask::first(group.slots()).iter();
         let qualities: Vec<PlaceQuality> = slots.map(|slot| self.quality(slot)).collect();
         let mut read = StripeRead::new(&group.codec, &self.part, &qualities);
-        let mut reasons = Vec::new();
+        let (mut reasons, mut answers) = (Vec::new(), Vec::new());
         let (mut is_stale, mut passing) = (false, SlotMask::EMPTY);
         let mut calls = FuturesUnordered::new();
         let mut hedge_at = deadline;
@@ -68,7 +71,11 @@ impl<E: Env> Fetch<E> {
                 Step::Done => {
                     read.slow().iter().for_each(|slot| self.session.note_slow(group.place(slot)));
                     let made = read.assemble().map_err(|error| GetError::Damaged(error.to_string()));
-                    return Fetched { result: made, is_stale, may_pass: false };
+                    return Fetched {
+                        result: made.map(|pieces| with_checksums(pieces, &answers)),
+                        is_stale,
+                        may_pass: false,
+                    };
                 }
                 Step::Lost => {
                     let may_pass = read.would_do_with(passing);
@@ -77,7 +84,10 @@ impl<E: Env> Fetch<E> {
                 }
             }
             match next_event(clock, &mut calls, hedge_at, deadline).await {
-                Event::Answer((slot, blocks, Ok(bytes))) => read.received(slot, blocks, bytes),
+                Event::Answer((slot, blocks, Ok(verified))) => {
+                    read.received(slot, blocks, verified.0.clone());
+                    answers.push(verified);
+                }
                 Event::Answer((slot, _, Err(error))) => {
                     is_stale |= is_stale_answer(&error, group.place(slot));
                     if may_pass(&error) {
@@ -136,7 +146,7 @@ impl<E: Env> Fetch<E> {
         disk: DiskId,
         target: &Target,
         deadline: Monotonic,
-    ) -> Result<Bytes, CallError> {
+    ) -> Result<Verified, CallError> {
         let extent = &self.extent;
         let name = ShardName { group: extent.group.id, extent: extent.id, stripe: self.part.stripe, slot };
         let request = wire::ReadShard {
@@ -154,7 +164,7 @@ impl<E: Env> Fetch<E> {
         }
         let reply = self.session.leader.caller().call(target, request.into_call(), Vec::new(), left).await?;
         let (head, payload) = reply.of::<wire::ReadShard>()?;
-        check(&head, payload, blocks, self.part.shard_bytes, self.tag).map_err(CallError::Failed)
+        Ok((check(&head, payload, blocks, self.part.shard_bytes, self.tag)?, head.block_crc32c))
     }
 
     fn quality(&self, slot: SlotIndex) -> PlaceQuality {
@@ -179,6 +189,17 @@ impl<E: Env> Fetch<E> {
             reasons: reasons.into_iter().collect(),
         }
     }
+}
+
+/// Gives each piece the checksums of the answer in whose memory it begins. So the checksum of the object is about the bytes that
+/// are returned, even if the wrong ones were chosen.
+fn with_checksums(pieces: Vec<Bytes>, answers: &[Verified]) -> Vec<Verified> {
+    let verified = |piece: Bytes| {
+        let answer =
+            answers.iter().find(|(bytes, _)| bytes.as_ptr() == piece.as_ptr() && bytes.len() >= piece.len());
+        (piece, answer.map(|(_, checksums)| checksums.clone()).unwrap_or_default())
+    };
+    pieces.into_iter().map(verified).collect()
 }
 
 /// Waits for the next event.

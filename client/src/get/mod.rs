@@ -26,7 +26,7 @@ use crate::error::{Error, GetError};
 use crate::object::{ObjectInfo, S3Object, Tolerance};
 use crate::options::GetOptions;
 use crate::session::Session;
-use fetch::{Fetch, Fetched};
+use fetch::{Fetch, Fetched, Verified};
 use plan::{EXTENTS_ASKED, Piece, Plan};
 
 /// Stripes in memory: the one that the reader receives, and those that are being fetched.
@@ -304,15 +304,17 @@ impl<E: Env> ObjectStream<E> {
     }
 
     /// Takes the bytes of the front part, which has arrived.
-    fn arrived(&mut self, pieces: Vec<Bytes>) -> Result<(), GetError> {
+    fn arrived(&mut self, pieces: Vec<Verified>) -> Result<(), GetError> {
         let Some(part) = self.under_way.pop_front() else { return Ok(()) };
-        let length: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
+        let length: u64 = pieces.iter().map(|(piece, _)| piece.len() as u64).sum();
         if length != part.length {
             return Err(GetError::Damaged(format!("{length} bytes came for {}", part.length)));
         }
         self.arrived_to = part.start + part.length;
-        pieces.iter().for_each(|piece| self.crc32c.update(piece));
-        self.ready.extend(pieces);
+        for (piece, block_checksums) in pieces {
+            self.crc32c.update_verified(&piece, &block_checksums);
+            self.ready.push_back(piece);
+        }
         Ok(())
     }
 
@@ -394,7 +396,7 @@ async fn ask_plan<E: Env>(
     call: wire::GetObject,
     timeout: Duration,
 ) -> Result<Plan, GetError> {
-    let reply = session.ask_within(call, timeout).await?;
+    let reply = session.look_up(call, timeout).await?;
     Ok(Plan::parse(reply).map_err(Error::from)?)
 }
 
@@ -403,7 +405,7 @@ impl<E: Env> UnderWay<E> {
     async fn wait(&mut self) -> Fetched {
         match &mut self.source {
             Source::Here(bytes) => {
-                Fetched { result: Ok(vec![bytes.clone()]), is_stale: false, may_pass: false }
+                Fetched { result: Ok(vec![(bytes.clone(), Vec::new())]), is_stale: false, may_pass: false }
             }
             Source::Task(fetching) => (&mut fetching.result).await.unwrap_or_else(|_| Fetched {
                 result: Err(GetError::Damaged("the host is stopping".to_owned())),

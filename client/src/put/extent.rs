@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use codec::{SlotMask, StripeDigests};
+use codec::SlotMask;
 use env::rpc::CallError;
 use env::{AlignedBuf, Clock, Env, NetError};
 use futures_util::stream::{FusedStream, FuturesUnordered, Stream, StreamExt};
@@ -17,7 +17,7 @@ use proto::{
 use super::back_references::BackReferences;
 use super::choice::Choice;
 use super::progress::Progress;
-use super::shard::{ShardDone, ShardWrite, Unsent};
+use super::shard::{SMALL_SHARD_BYTES, ShardDone, ShardWrite, Unsent};
 use crate::error::{PutError, Reasons};
 use crate::group::Group;
 use crate::session::Session;
@@ -182,14 +182,8 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
 
     /// Encodes a stripe, and returns the shards to send.
     fn begin(&mut self, bytes: Bytes) -> Result<Vec<ShardWrite>, PutError> {
-        let codec = &self.group.codec;
-        // The digests come first, so that they reveal every later fault.
-        let digests = StripeDigests::of(codec, &bytes);
-        let encoded = digests.and_then(|digests| {
-            let (encoded, checksums) = codec.encode_checked(bytes.clone(), AlignedBuf::uncleared)?;
-            Ok((digests, encoded, checksums))
-        });
-        let (digests, encoded, mut checksums) = encoded.map_err(|error| {
+        let encoded = self.group.codec.encode_checked(bytes.clone(), AlignedBuf::uncleared);
+        let (encoded, mut checksums, digests) = encoded.map_err(|error| {
             PutError::Invalid(proto::InvalidInput::new(format!("a stripe cannot be encoded: {error}")))
         })?;
         let hint = self.back_references.of_stripe(bytes.len(), &digests);
@@ -217,7 +211,11 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
             block_crc32c,
             hint,
         };
-        ShardWrite { stripe, slot, target: place.target(), call, payload }
+        // The full stripes of a large object must not wait for each other.
+        let geometry = self.group.geometry();
+        let is_full = payload.len() == geometry.shard_bytes() && (geometry.k() > 1 || stripe.0 > 0);
+        let is_small = payload.len() <= SMALL_SHARD_BYTES && !is_full;
+        ShardWrite { stripe, slot, target: place.target(), call, is_small, payload }
     }
 
     /// Releases the stripes that every slot has stored.

@@ -10,7 +10,7 @@ mod back_references;
 mod choice;
 mod extent;
 mod progress;
-mod shard;
+pub(crate) mod shard;
 
 use std::collections::VecDeque;
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -158,7 +158,7 @@ impl<'a, E: Env> Put<'a, E> {
                 first_bytes = first_bytes.min(lease.stripe_bytes_max());
                 early = Some(lease);
             }
-            feed.begin_with(first_bytes);
+            feed.begin_with(first_bytes, bytes);
         }
         // Parts are never inline, because an upload joins the extents of its parts.
         if self.part.is_none() && self.moving(feed.ends_within(INLINE_BYTES_MAX)).await? {

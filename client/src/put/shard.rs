@@ -1,16 +1,58 @@
 //! One shard on its way to its disk.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use env::rpc::{CallError, Reply, Target};
-use env::{BackOff, Clock, Env, NetError};
-use proto::{Epoch, ErrorCode, Request, SlotIndex, StripeIndex, wire};
+use env::rpc::{CallError, Caller, Reply, Target};
+use env::{BackOff, Clock, Env, Lock, NetError, Rounds};
+use futures_util::future::join_all;
+use proto::{Epoch, ErrorCode, Failure, Request, SlotIndex, StripeIndex, wire};
 
 use crate::session::Session;
 
 /// The pauses after a node has answered that it is overloaded.
 const BACK_OFF: BackOff = BackOff::new(Duration::from_millis(20), Duration::from_secs(3));
+
+/// For a shard of at most this length, the request and the flush cost more than the bytes.
+pub(super) const SMALL_SHARD_BYTES: usize = 64 << 10;
+/// The most small shards that wait for one write.
+const ROUND_SHARDS_MAX: usize = 15;
+
+/// One attempt to write a shard, with its time limit.
+type Attempt = (Target, wire::WriteShard, Bytes, Duration);
+
+/// The rounds of each disk. The small shards of concurrent puts arrive together, so they share a write to the socket, a write to
+/// the disk and a flush. Their puts then go on together, and their commits share an append.
+#[derive(Default)]
+pub(crate) struct ShardRounds(Lock<BTreeMap<u32, Rounds<Attempt, Result<(), CallError>>>>);
+
+impl ShardRounds {
+    async fn send<E: Env>(&self, caller: &Caller<E>, attempt: Attempt) -> Result<(), CallError> {
+        let rounds = self
+            .0
+            .lock()
+            .entry(attempt.1.disk)
+            .or_insert_with(|| Rounds::new("write", ROUND_SHARDS_MAX))
+            .clone();
+        let round = |caller: Caller<E>, attempts: Vec<Attempt>| async move {
+            join_all(attempts.into_iter().map(|attempt| send(&caller, attempt))).await
+        };
+        let sent = rounds.join(caller.env(), attempt, caller, round).await;
+        sent.unwrap_or_else(|| Err(Failure::new(ErrorCode::Unavailable, "the host is stopping").into()))
+    }
+}
+
+async fn send<E: Env>(
+    caller: &Caller<E>,
+    (target, call, payload, timeout): Attempt,
+) -> Result<(), CallError> {
+    caller
+        .call(&target, call.into_call(), vec![payload], timeout)
+        .await
+        .and_then(Reply::of::<wire::WriteShard>)
+        .map(drop)
+}
 
 /// A shard to write.
 pub(super) struct ShardWrite {
@@ -18,6 +60,8 @@ pub(super) struct ShardWrite {
     pub(super) slot: SlotIndex,
     pub(super) target: Target,
     pub(super) call: wire::WriteShard,
+    /// Whether the shard travels in [`ShardRounds`].
+    pub(super) is_small: bool,
     pub(super) payload: Bytes,
 }
 
@@ -43,16 +87,21 @@ impl ShardWrite {
     /// Sends the shard until the disk has stored it, the node refuses it, or `timeout` is over. Repeating is
     /// safe: a shard that the disk already has is a success.
     pub(super) async fn run<E: Env>(self, session: &Session<E>, timeout: Duration) -> ShardDone {
-        let Self { stripe, slot, target, call, payload } = self;
+        let Self { stripe, slot, target, call, is_small, payload } = self;
         let epoch = Epoch(call.epoch);
         let clock = session.env.clock();
         let deadline = clock.now().after(timeout);
         let mut tries = 0;
         let error = loop {
             let left = deadline.since(clock.now());
-            let request = call.clone().into_call();
-            let sent = session.leader.caller().call(&target, request, vec![payload.clone()], left).await;
-            let Err(error) = sent.and_then(Reply::of::<wire::WriteShard>) else {
+            let (caller, attempt) =
+                (session.leader.caller(), (target.clone(), call.clone(), payload.clone(), left));
+            let sent = if is_small {
+                session.shard_rounds.send(caller, attempt).await
+            } else {
+                send(caller, attempt).await
+            };
+            let Err(error) = sent else {
                 return ShardDone { stripe, slot, epoch, result: Ok(()) };
             };
             match pause_before_retry(&error, tries) {
@@ -84,8 +133,6 @@ fn pause_before_retry(error: &CallError, tries: u32) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use proto::Failure;
-
     use super::*;
 
     /// A temporary error is retried a few times, a permanent error never.

@@ -131,10 +131,11 @@ proptest! {
         let reused = codec.encode_into(object(bytes), buffer).unwrap();
         let fresh = codec.encode(object(bytes)).unwrap();
         prop_assert_eq!(reused.shards(), fresh.shards());
-        let (checked, checksums) = codec.encode_checked(object(bytes), buffer).unwrap();
+        let (checked, checksums, digests) = codec.encode_checked(object(bytes), buffer).unwrap();
         prop_assert_eq!(checked.shards(), fresh.shards());
         let expected: Vec<_> = fresh.shards().iter().map(|shard| block_checksums(shard)).collect();
         prop_assert_eq!(checksums, expected);
+        prop_assert!(fresh.shards().iter().map(|shard| codec::digest(shard)).eq(digests.as_slice().iter().copied()));
         prop_assert_eq!(fresh.stripe_bytes(), bytes);
         prop_assert_eq!(Some(fresh.shard_bytes()), fresh.shards().first().map(Bytes::len));
     }

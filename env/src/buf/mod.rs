@@ -5,7 +5,7 @@ mod pool;
 use bytes::Bytes;
 
 use pool::Memory;
-pub use pool::advise;
+pub use pool::{advise, allow_growth};
 
 /// Alignment of addresses and lengths that direct I/O accepts on every known disk.
 pub const ALIGN_BYTES: usize = 4096;

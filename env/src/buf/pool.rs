@@ -4,12 +4,13 @@
 //! as long as copying the bytes or computing their checksum. Moreover, 1 MiB of fresh memory is spread over
 //! hundreds of physical places, and the kernel and the device must be told of each place in every transfer.
 //!
-//! So buffers are pieces of slabs. Each class of sizes has one slab. The slab is taken from the system as a
+//! So buffers are pieces of slabs. Each class of sizes has one slab, or [more](allow_growth). A slab is taken from the system as a
 //! whole when its first piece is needed, and is then kept. A slab is virtual memory until its pieces are used.
 //! The system may be asked to back large slabs with huge pages ([`advise`]). A buffer has memory of its own
-//! when its slab has no free piece, or when the buffer is larger than any class. This memory goes back to the
+//! when its class has no free piece, or when the buffer is larger than any class. This memory goes back to the
 //! system.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{LazyLock, OnceLock};
 
 use bytes::BytesMut;
@@ -29,6 +30,13 @@ const SLAB_ALIGN_BYTES: usize = 2 << 20;
 
 static POOL: LazyLock<Vec<Class>> = LazyLock::new(|| (0..CLASSES).map(Class::new).collect());
 static ADVICE: OnceLock<fn(&mut [u8])> = OnceLock::new();
+/// The bytes that further slabs may still take.
+static GROWTH_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// Lets classes that run out of pieces take further slabs, of this many bytes in all.
+pub fn allow_growth(bytes: usize) {
+    GROWTH_BYTES.store(bytes, Ordering::Relaxed);
+}
 
 /// Passes every large slab that is created from now on to `advice`, before the slab is used. Only the first
 /// call counts.
@@ -65,7 +73,13 @@ impl Class {
     }
 
     fn take(&self) -> Option<BytesMut> {
-        self.free.lock().get_or_insert_with(|| self.make()).pop()
+        let mut free = self.free.lock();
+        let free = free.get_or_insert_with(|| self.make());
+        let spend = |left: usize| left.checked_sub(self.slab_bytes);
+        if free.is_empty() && GROWTH_BYTES.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend).is_ok() {
+            *free = self.make();
+        }
+        free.pop()
     }
 
     /// A new slab, in pieces.

@@ -15,7 +15,7 @@ use proto::{ErrorCode, Failure, Identity, Remedy, Request, calls, frame, wire};
 use super::hello::{Local, Software};
 use super::stream::{Payload, StreamError, read_header};
 use crate::net::{Connection, Expect, NetError, SendStream};
-use crate::{Clock, Elapsed, Env, Lock, Monotonic, Net, Rng};
+use crate::{Clock, Elapsed, Env, Monotonic, Net, Rng, SharedLock};
 
 /// Time limit for a connection and its greeting.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -136,19 +136,16 @@ impl From<Failure> for CallError {
 pub struct Caller<E: Env> {
     env: E,
     local: Local,
-    connections: Arc<Lock<BTreeMap<Target, Slot<E>>>>,
+    connections: Arc<SharedLock<BTreeMap<Target, Arc<Peer<E>>>>>,
     /// The access key for which a gateway makes these calls.
     access_key: Option<Arc<str>>,
 }
 
-/// One peer. The lock is held while a connection is established, so that there is only one attempt at a time.
-type Slot<E> = Arc<tokio::sync::Mutex<Peer<E>>>;
-
 struct Peer<E: Env> {
-    connection: Option<Connected<E>>,
-    /// The last attempt to connect, if it failed, and its time. Callers that waited during this attempt get the
-    /// same error. Otherwise each of them would try again, one after the other.
-    failed: Option<(Monotonic, CallError)>,
+    connection: SharedLock<Option<Connected<E>>>,
+    /// The last attempt to connect, if it failed, and its time. The lock is held during an attempt, and callers that waited
+    /// for it get the same error. Otherwise each of them would try again, one after the other.
+    failed: tokio::sync::Mutex<Option<(Monotonic, CallError)>>,
 }
 
 /// A connection, and the software at its other end.
@@ -165,7 +162,15 @@ impl<E: Env> Clone for Connected<E> {
 
 impl<E: Env> Default for Peer<E> {
     fn default() -> Self {
-        Self { connection: None, failed: None }
+        Self { connection: SharedLock::default(), failed: tokio::sync::Mutex::default() }
+    }
+}
+
+impl<E: Env> Peer<E> {
+    /// An outdated connection is not closed here. It ends with the last request that uses it.
+    fn usable_connection(&self) -> Option<Connected<E>> {
+        let known = self.connection.read().clone();
+        known.filter(|known| !known.connection.is_closed() && !known.connection.is_outdated())
     }
 }
 
@@ -313,7 +318,8 @@ impl<E: Env> Caller<E> {
         let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
         let timeout_ms = timeout_ms.clamp(1, calls::timeout_ms_max(&call));
         let access_key = self.access_key.as_deref().filter(|_| calls::rule(&call).service == Service::Meta);
-        let (access_key, trace_id) = (access_key.unwrap_or_default().to_owned(), self.env.rng().u64());
+        let (access_key, trace_id) =
+            (access_key.unwrap_or_default().to_owned(), self.env.rng().guessable_u64());
         let request = wire::Request { timeout_ms, trace_id, payload_bytes, access_key, call: Some(call) };
         Ok(frame::encode(&request)?)
     }
@@ -368,18 +374,24 @@ impl<E: Env> Caller<E> {
     }
 
     async fn connection(&self, target: &Target) -> Result<Connected<E>, CallError> {
+        let peer = self.peer(target);
+        let connected = match peer.usable_connection() {
+            Some(known) => known,
+            // The future of a handshake is large, and would be part of every call.
+            None => Box::pin(self.reconnect(target, &peer)).await?,
+        };
+        // The cluster may have reached another level since the greeting.
+        self.local.accept(&connected.software, target.expect.role())?;
+        Ok(connected)
+    }
+
+    async fn reconnect(&self, target: &Target, peer: &Peer<E>) -> Result<Connected<E>, CallError> {
         let since = self.env.clock().now();
-        let slot = self.slot(target);
-        let mut peer = slot.lock().await;
-        // An outdated connection is not closed here. It ends with the last request that uses it.
-        let is_usable =
-            |known: &&Connected<E>| !known.connection.is_closed() && !known.connection.is_outdated();
-        if let Some(known) = peer.connection.as_ref().filter(is_usable) {
-            // The cluster may have reached another level since the greeting.
-            self.local.accept(&known.software, target.expect.role())?;
-            return Ok(known.clone());
+        let mut failed = peer.failed.lock().await;
+        if let Some(known) = peer.usable_connection() {
+            return Ok(known);
         }
-        if let Some((_, error)) = peer.failed.as_ref().filter(|(at, _)| *at > since) {
+        if let Some((_, error)) = failed.as_ref().filter(|(at, _)| *at > since) {
             return Err(error.clone());
         }
         let connected = match self.env.clock().timeout(CONNECT_TIMEOUT, self.connect(target)).await {
@@ -392,18 +404,19 @@ impl<E: Env> Caller<E> {
                 },
             }),
         };
-        *peer = match &connected {
-            Ok(connected) => Peer { connection: Some(connected.clone()), failed: None },
-            Err(error) => Peer { connection: None, failed: Some((self.env.clock().now(), error.clone())) },
-        };
+        *peer.connection.write() = connected.as_ref().ok().cloned();
+        *failed = connected.as_ref().err().map(|error| (self.env.clock().now(), error.clone()));
         connected
     }
 
-    fn slot(&self, target: &Target) -> Slot<E> {
-        let mut connections = self.connections.lock();
+    fn peer(&self, target: &Target) -> Arc<Peer<E>> {
+        if let Some(peer) = self.connections.read().get(target) {
+            return peer.clone();
+        }
+        let mut connections = self.connections.write();
         if connections.len() >= CONNECTIONS_MAX && !connections.contains_key(target) {
             // Connections that no call currently uses are dropped. They are established again when needed.
-            connections.retain(|_, slot| Arc::strong_count(slot) > 1);
+            connections.retain(|_, peer| Arc::strong_count(peer) > 1);
         }
         connections.entry(target.clone()).or_default().clone()
     }

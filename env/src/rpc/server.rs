@@ -10,7 +10,7 @@ use proto::calls::{self, Service};
 use proto::limits::{ACCESS_KEY_BYTES_MAX, PAYLOAD_BYTES_MAX};
 use proto::wire::request::Call;
 use proto::wire::response;
-use proto::{ClusterId, ErrorCode, Failure, Identity, Serial, frame, wire};
+use proto::{ClusterId, ErrorCode, Failure, Identity, Request, Serial, frame, wire};
 use tokio::sync::watch;
 use tracing::{Instrument, debug, info_span, warn};
 
@@ -174,11 +174,9 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
             let (serving, greeted) = (self.clone(), greeted.clone());
             let mut gone = gone.clone();
             let task = async move {
-                // This future is the largest one. On the heap it is moved once, and not at each step to a task.
-                let answer = Box::pin(async move { serving.answer(send, recv, greeted).await });
                 tokio::select! {
                     biased;
-                    () = answer => {}
+                    () = serving.answer(send, recv, greeted) => {}
                     _ = gone.changed() => debug!("connection lost before the answer"),
                 }
             };
@@ -236,9 +234,25 @@ impl<E: Env, H: Handler<E>> Serving<E, H> {
             }
             Err(failure) => Err(failure),
         };
-        let failure = result.as_ref().err().map(|failure| failure.code.name());
-        self.local.requests().record(name, clock.now().since(began), failure);
+        self.record(name, clock.now().since(began), &result);
         result.map_err(StreamError::Invalid)
+    }
+
+    /// Counts a request for the metrics. Lookups that share a call count as if each had come alone.
+    fn record(&self, name: &'static str, took: Duration, result: &Result<Answer, Failure>) {
+        let requests = self.local.requests();
+        let Ok(Answer { result: response::Result::GetObjects(reply), .. }) = result else {
+            return requests.record(name, took, result.as_ref().err().map(|failure| failure.code.name()));
+        };
+        for wire::Lookup { found, missing } in &reply.lookups {
+            if found.is_some() || missing.is_some() {
+                requests.record(
+                    wire::GetObject::NAME,
+                    took,
+                    missing.as_ref().map(|_| ErrorCode::NoSuchObject.name()),
+                );
+            }
+        }
     }
 
     fn parse(

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use proto::limits::REVOKED_MAX;
 use proto::{ErrorCode, Failure, Identity, Serial, Timestamp, wire};
 
-use crate::Lock;
 use crate::net::Connection;
+use crate::{Lock, SharedLock};
 
 /// Most clients whose certificates are remembered.
 const CLIENTS_MAX: usize = 10_000;
@@ -14,10 +14,10 @@ const CLIENTS_MAX: usize = 10_000;
 /// The revoked certificates and the removed metadata servers, as far as this process knows them.
 #[derive(Debug, Default)]
 pub struct Trust {
-    revoked: Lock<BTreeSet<Serial>>,
+    revoked: SharedLock<BTreeSet<Serial>>,
     /// For each holder, the time until which the certificates that were issued to it are revoked.
-    revoked_holders: Lock<BTreeMap<Identity, Timestamp>>,
-    former_members: Lock<Vec<u64>>,
+    revoked_holders: SharedLock<BTreeMap<Identity, Timestamp>>,
+    former_members: SharedLock<Vec<u64>>,
     /// The longest-lived certificate that each client or operator has shown, and its end.
     shown: Lock<BTreeMap<Identity, (Serial, Timestamp)>>,
 }
@@ -25,28 +25,28 @@ pub struct Trust {
 impl Trust {
     /// Learns from a metadata server's answer. An older answer takes no revocation back.
     pub fn learn(&self, info: &wire::ClusterInfoReply) {
-        self.former_members.lock().clone_from(&info.former_members);
+        self.former_members.write().clone_from(&info.former_members);
         for (holder, until_ms) in info.revoked_holders.iter().take(REVOKED_MAX) {
             let Ok(holder) = holder.parse::<Identity>() else { continue };
-            let mut holders = self.revoked_holders.lock();
+            let mut holders = self.revoked_holders.write();
             if holders.len() < REVOKED_MAX || holders.contains_key(&holder) {
                 let until = holders.entry(holder).or_default();
                 *until = Timestamp::from_millis(*until_ms).max(*until);
             }
         }
-        let mut revoked = self.revoked.lock();
+        let mut revoked = self.revoked.write();
         if revoked.len() < REVOKED_MAX {
             revoked.extend(info.revoked.iter().take(REVOKED_MAX).map(|serial| Serial::new(serial)));
         }
     }
 
     pub(super) fn is_revoked(&self, serial: &Serial) -> bool {
-        self.revoked.lock().contains(serial)
+        self.revoked.read().contains(serial)
     }
 
     /// The time of a revocation of the holder's certificates, if it covers this one.
     fn revoked_until(&self, holder: &Identity, serial: &Serial) -> Option<Timestamp> {
-        self.revoked_holders.lock().get(holder).copied().filter(|until| serial.issued() <= *until)
+        self.revoked_holders.read().get(holder).copied().filter(|until| serial.issued() <= *until)
     }
 
     fn has_revoked(&self, holder: &Identity, serial: &Serial) -> bool {
@@ -99,7 +99,7 @@ impl Trust {
             _ if self.is_revoked(serial) => {
                 format!("certificate {serial} of {peer} is revoked: ask an operator for a new one")
             }
-            (Identity::Meta(id), _) if self.former_members.lock().contains(&id.0) => {
+            (Identity::Meta(id), _) if self.former_members.read().contains(&id.0) => {
                 format!("{peer} was removed from the cluster: stop it")
             }
             _ => return Ok(()),

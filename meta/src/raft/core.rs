@@ -52,7 +52,7 @@ impl<E: DaemonEnv> Core<E> {
     /// Asks openraft, in the scope of this host. The effect of dropping the future depends on the question.
     pub(crate) async fn ask<'a, F: Future>(&'a self, question: impl FnOnce(&'a RaftOf<E>) -> F) -> F::Output {
         let asking = async move { question(&self.raft).await };
-        scope(self.host.clone(), self.env.rng().u64(), asking).await
+        scope(self.host.clone(), self.env.rng().guessable_u64(), asking).await
     }
 
     /// The metrics that openraft publishes.

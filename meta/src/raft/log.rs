@@ -21,6 +21,7 @@ use super::encoding;
 use super::flusher::Flusher;
 use super::handle::{Handle, corrupt, io_error};
 use super::level;
+use super::recent::RecentEntries;
 use super::root::{LOG, META, RaftStore};
 use super::types::{Entry, LogId, TypeConfig, Vote};
 use crate::raft::peers::flush_times::FlushTimes;
@@ -43,6 +44,7 @@ pub struct LogStore<K> {
     root: RaftStore<K>,
     flusher: Flusher,
     ends: Arc<Lock<Ends>>,
+    recent: Arc<Lock<RecentEntries>>,
 }
 
 /// The ends of the log: the last entry that was purged, and the last entry.
@@ -61,7 +63,7 @@ impl<K: Kv> LogStore<K> {
         let last = last.map(|(_, value)| parse(value)).transpose()?.map(|entry| entry.log_id);
         let ends = Ends { last: last.or(purged), purged };
         let flusher = Flusher::start(spawn, kv.clone(), times);
-        Ok(Self { kv, root: root.clone(), flusher, ends: Arc::new(Lock::new(ends)) })
+        Ok(Self { kv, root: root.clone(), flusher, ends: Arc::new(Lock::new(ends)), recent: Arc::default() })
     }
 
     /// Returns when all earlier writes are durable.
@@ -80,6 +82,9 @@ impl<K: Kv> LogStore<K> {
 
     /// Up to [`PAGE_ENTRIES`] entries from `start` on, with their sizes.
     fn page(&self, start: u64, end: u64) -> io::Result<Vec<(Entry, usize)>> {
+        if let Some(page) = self.recent.lock().page(start, end, PAGE_ENTRIES) {
+            return Ok(page);
+        }
         let range = KeyRange { start: key(start).to_vec(), end: Some(key(end).to_vec()) };
         let rows = self.kv.scan(LOG, &range, Order::Ascending, PAGE_ENTRIES).map_err(io_error)?;
         let mut entries = Vec::with_capacity(rows.len());
@@ -248,7 +253,7 @@ impl<K: Kv> RaftLogStorage<TypeConfig> for LogStore<K> {
         I::IntoIter: OptionalSend,
     {
         let mut batch = Batch::new();
-        let mut last = None;
+        let mut added = Vec::new();
         let mut bytes = 0;
         let mut needed = Level::FIRST;
         for entry in entries {
@@ -257,12 +262,15 @@ impl<K: Kv> RaftLogStorage<TypeConfig> for LogStore<K> {
                 needed = needed.max(level.map_err(io_error)?);
             }
             let value = encoding::entry(&entry).encode_to_vec();
-            bytes += value.len();
+            let size = value.len();
+            bytes += size;
             batch.put(LOG, key(entry.log_id.index).to_vec(), value);
-            last = Some(entry.log_id);
+            added.push((entry, size));
         }
         let room = self.flusher.room(bytes).await?;
         self.root.write_at(needed, batch).map_err(io_error)?;
+        let last = added.last().map(|(entry, _)| entry.log_id);
+        self.recent.lock().extend(added);
         if last.is_some() {
             self.ends().last = last;
         }
@@ -270,6 +278,7 @@ impl<K: Kv> RaftLogStorage<TypeConfig> for LogStore<K> {
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
+        self.recent.lock().clear();
         let first_gone = last_log_id.as_ref().map_or(0, |last| last.index.saturating_add(1));
         let mut batch = Batch::new();
         batch.delete_range(LOG, KeyRange { start: key(first_gone).to_vec(), end: None });
@@ -282,6 +291,7 @@ impl<K: Kv> RaftLogStorage<TypeConfig> for LogStore<K> {
     }
 
     async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
+        self.recent.lock().clear();
         let mut batch = Batch::new();
         batch.put(META, PURGED, encoding::bytes(&encoding::log_id(&log_id)));
         let end = log_id.index.checked_add(1).map(|next| key(next).to_vec());

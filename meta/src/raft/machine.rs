@@ -22,8 +22,8 @@ use crate::raft::snapshot::spares::{Spare, Spares};
 const APPLY_ENTRIES_MAX: usize = 64;
 /// Bytes of entries applied as one batch, unless one entry alone is larger.
 const APPLY_BYTES_MAX: usize = 1024 * 1024;
-/// This many puts and deletes of single objects take about a millisecond.
-const QUICK_ENTRIES_MAX: usize = 6;
+/// This many puts and deletes of single objects take about two milliseconds.
+const QUICK_ENTRIES_MAX: usize = 24;
 
 type SnapshotOf<S> =
     Snapshot<openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>, u64, RaftPeer, SnapshotData<S>>;

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use env::rpc::{CallError, Caller, Target};
 use env::{Clock, DaemonEnv, Expect};
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
-use openraft::network::RPCOption;
+use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::storage::Snapshot;
@@ -22,6 +24,9 @@ use super::peers::Peers;
 use super::snapshot::SnapshotData;
 use super::types::{RaftPeer, TypeConfig, Vote};
 use crate::raft::snapshot::send::Outbox;
+
+/// How long the news of a commit waits for entries with which it can travel.
+const COMMIT_NEWS_WAIT: Duration = Duration::from_millis(2);
 
 /// Makes a client for each member.
 #[derive(Clone)]
@@ -109,6 +114,24 @@ impl<E: DaemonEnv> Peer<E> {
     }
 }
 
+/// openraft announces each commit in an append without entries. Under load that would be every second message, and the next
+/// entries would wait for its answer. Such an append is left out if another one follows at once, which says all that it says.
+/// A heartbeat is the only append of its stream, and so never waits.
+fn without_commit_news(
+    clock: impl Clock,
+    appends: impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
+) -> BoxStream<'static, AppendEntriesRequest<TypeConfig>> {
+    stream::unfold((clock, Box::pin(appends.peekable())), |(clock, mut appends)| async move {
+        let mut append = appends.next().await?;
+        if append.entries.is_empty() {
+            let next = appends.as_mut().next_if(|next| next.prev_log_id == append.prev_log_id);
+            append = clock.timeout(COMMIT_NEWS_WAIT, next).await.ok().flatten().unwrap_or(append);
+        }
+        Some((append, (clock, appends)))
+    })
+    .boxed()
+}
+
 fn broken(error: InvalidInput) -> RPCError<TypeConfig> {
     Unreachable::new(&error).into()
 }
@@ -139,6 +162,24 @@ impl<E: DaemonEnv> RaftNetworkV2<TypeConfig> for Peer<E> {
         }
         reports.heard(self.id, &reply);
         encoding::parse_append_reply(reply).map_err(broken)
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        appends: S,
+        option: RPCOption,
+    ) -> BoxFuture<
+        's,
+        Result<
+            BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
+            RPCError<TypeConfig>,
+        >,
+    >
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        let appends = without_commit_news(self.network.env.clock().clone(), appends);
+        stream_append_sequential(self, appends, option)
     }
 
     async fn vote(

@@ -91,6 +91,9 @@ impl<E: DaemonEnv> ServerState<E> {
                     key().map(|key| key.issue(holder, Scope::Write(granted), granted)).unwrap_or_default();
             }
             Reply::GetObject(reply) => allow_reading(reply),
+            Reply::GetObjects(reply) => {
+                reply.lookups.iter_mut().flat_map(|lookup| &mut lookup.found).for_each(allow_reading)
+            }
             Reply::LocateRows(reply) => reply.objects.iter_mut().for_each(allow_reading),
             _ => {}
         }

@@ -50,6 +50,9 @@ impl<E: DaemonEnv> ServerState<E> {
                 self.read_long(|state, kv| uploads::correct(state, kv, complete)).map_err(failed)?;
                 self.raft.propose_after(settled, &command).await
             }
+            Some(Action::CommitObject(_) | Action::DeleteObject(_)) => {
+                self.raft.propose_shared(&command).await
+            }
             _ => self.raft.propose(&command).await,
         }
     }

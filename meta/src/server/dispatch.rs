@@ -35,7 +35,7 @@ impl<E: DaemonEnv> ServerState<E> {
             proto::any_command!() => self.command(call, sender).await,
 
             Call::OpenPut(open) => self.open_put(&open).await.map(Reply::OpenPut),
-            Call::GetObject(_) | Call::ListObjects(_) | Call::ListVersions(_) => {
+            Call::GetObject(_) | Call::GetObjects(_) | Call::ListObjects(_) | Call::ListVersions(_) => {
                 self.read_as_leader(&call).await
             }
             Call::ListUploads(list) => {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use env::rpc::Target;
+use env::rpc::{Caller, Target};
 use env::{Clock, DaemonEnv, Expect};
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
@@ -37,11 +37,11 @@ impl<E: DaemonEnv> ServerState<E> {
 
     /// Waits for the entries that were committed before the call, and returns the cluster time.
     async fn reach_leader(&self) -> Option<u64> {
-        let round = || {
-            let (caller, leader) = (self.caller.clone(), self.leader());
-            async move { caller.ask(&leader?, wire::RaftReadIndex {}, TIMEOUT).await.ok() }
+        let round = |(caller, leader): (Caller<E>, Target), reads: Vec<()>| async move {
+            vec![caller.ask(&leader, wire::RaftReadIndex {}, TIMEOUT).await.ok(); reads.len()]
         };
-        let committed = self.read_indexes.join(round).await?;
+        let committed =
+            self.read_indexes.join(&self.env, (), &(self.caller.clone(), self.leader()?), round).await??;
         self.raft.applied(committed.index).await.ok().map(|()| committed.cluster_time_ms)
     }
 

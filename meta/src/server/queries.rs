@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use env::rpc::Software;
 use env::{Clock, DaemonEnv, Rng};
+use proto::limits::LOOKUPS_MAX;
+use proto::prost::Message;
 use proto::wire::command::Action;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
@@ -58,8 +60,11 @@ impl<E: DaemonEnv> ServerState<E> {
     /// Answers from the rows as they are now. A client may list a whole bucket page after page, across all its deleted keys, so
     /// listings have a low priority.
     pub(super) fn read_objects(&self, query: &Call) -> Result<Reply, Failure> {
-        let listed = match query {
-            Call::GetObject(get) => return self.look_up(get),
+        let read = match query {
+            Call::GetObject(get) => {
+                self.raft.replica().read(|state, kv| self.look_up(state, kv, get)).map(Reply::GetObject)
+            }
+            Call::GetObjects(all) => Ok(Reply::GetObjects(self.look_up_all(&all.gets))),
             Call::ListObjects(list) => self
                 .read_at_low_priority(|state, kv| list::list_objects(state, kv, list))
                 .map(Reply::ListObjects),
@@ -68,7 +73,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 .map(Reply::ListVersions),
             _ => return Err(Failure::new(ErrorCode::InvalidRequest, "this call does not read objects")),
         };
-        listed.map_err(failed)
+        read.map_err(failed)
     }
 
     pub(super) async fn get_map(&self, get: &wire::GetMap) -> Result<wire::GetMapReply, Failure> {
@@ -82,13 +87,36 @@ impl<E: DaemonEnv> ServerState<E> {
         self.scan(|state, _| maps::get_node_map(state, get, self.map_source, self.options.page_bytes)).await
     }
 
-    fn look_up(&self, get: &wire::GetObject) -> Result<Reply, Failure> {
-        let mut reply =
-            self.raft.replica().read(|state, kv| get::get_object(state, kv, get)).map_err(failed)?;
+    fn look_up(
+        &self,
+        state: &MetaState,
+        kv: &Rows<'_, E>,
+        get: &wire::GetObject,
+    ) -> Result<wire::GetObjectReply, Error> {
+        let mut reply = get::get_object(state, kv, get)?;
         if !get.head {
             reply.tolerance.get_or_insert_with(|| self.raft.tolerance());
         }
-        Ok(Reply::GetObject(reply))
+        Ok(reply)
+    }
+
+    /// Answers as many lookups as fit a reply, from one snapshot.
+    fn look_up_all(&self, gets: &[wire::GetObject]) -> wire::GetObjectsReply {
+        self.raft.replica().read(|state, kv| {
+            let lookups = gets.iter().take(LOOKUPS_MAX).map(|get| match self.look_up(state, kv, get) {
+                Ok(found) => wire::Lookup { found: Some(found), missing: None },
+                Err(Error::Refused(Failure { code: ErrorCode::NoSuchObject, message, .. })) => {
+                    wire::Lookup { found: None, missing: Some(message) }
+                }
+                Err(_) => wire::Lookup::default(),
+            });
+            let mut bytes = 0;
+            let fits = |lookup: &wire::Lookup| {
+                bytes += lookup.encoded_len();
+                bytes <= self.options.page_bytes
+            };
+            wire::GetObjectsReply { lookups: lookups.take_while(fits).collect() }
+        })
     }
 
     /// Answers from the memory of the state, after all changes that were committed before. No snapshot of the store is taken.

@@ -6,7 +6,7 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use env::rpc::{Answer, CallError, Caller, Handler, Incoming, Local, Software, Target};
-use env::{Clock, DaemonEnv, Expect, Kvs, Lock, Monotonic, Rng, Snapshots, Spawn};
+use env::{Clock, DaemonEnv, Expect, Kvs, Lock, Monotonic, Rng, Rounds, SharedLock, Snapshots, Spawn};
 use proto::calls::{Service as ServiceKind, forbid_overwrite};
 use proto::wire::response::Result as Reply;
 use proto::{ClusterId, ErrorCode, Failure, Identity, MetaId, NodeId, Timestamp, wire};
@@ -22,7 +22,6 @@ use crate::planning::pace::Pace;
 use crate::planning::room::Room;
 use crate::raft::RaftNode;
 use crate::raft::root::RaftStore;
-use crate::raft::rounds::Rounds;
 use crate::server::attestations::Timekeeping;
 use crate::state::MetaState;
 use crate::state::work::assign::Cursors;
@@ -35,7 +34,7 @@ pub(super) type Rows<'a, E> = <<<E as DaemonEnv>::Kvs as Kvs>::Kv as Snapshots>:
 
 /// The service, which can be stopped while connections still hold it. Clones are the same service.
 pub(super) struct Service<E: DaemonEnv> {
-    shared: Arc<Lock<Option<Arc<ServerState<E>>>>>,
+    shared: Arc<SharedLock<Option<Arc<ServerState<E>>>>>,
     stopping: Arc<AtomicBool>,
 }
 
@@ -67,7 +66,7 @@ pub(super) struct ServerState<E: DaemonEnv> {
     /// Notified when nodes report finished work.
     pub(super) work_done: Arc<Notify>,
     /// The rounds in which this server, as a follower, asks its leader for the read index.
-    pub(super) read_indexes: Rounds<Option<wire::RaftReadIndexReply>>,
+    pub(super) read_indexes: Rounds<(), Option<wire::RaftReadIndexReply>>,
     /// Tells the node maps of this process from those of others.
     pub(super) map_source: u64,
     leader_state: Lock<LeaderState>,
@@ -98,17 +97,17 @@ pub(super) struct LeaderState {
 
 impl<E: DaemonEnv> Service<E> {
     pub(super) fn new(shared: Arc<ServerState<E>>) -> Self {
-        Self { shared: Arc::new(Lock::new(Some(shared))), stopping: Arc::default() }
+        Self { shared: Arc::new(SharedLock::new(Some(shared))), stopping: Arc::default() }
     }
 
     pub(super) fn shared(&self) -> Option<Arc<ServerState<E>>> {
-        self.shared.lock().clone()
+        self.shared.read().clone()
     }
 
     /// Refuses all requests from now on.
     pub(super) fn stop(&self) {
         self.stopping.store(true, Ordering::SeqCst);
-        self.shared.lock().take();
+        self.shared.write().take();
     }
 
     pub(super) fn is_stopping(&self) -> bool {
@@ -127,8 +126,11 @@ impl<E: DaemonEnv> Handler<E> for Service<E> {
         let access_key = std::mem::take(&mut incoming.access_key);
         let sender =
             Sender { identity: incoming.peer.clone(), serial: incoming.peer_serial.clone(), access_key };
-        if matches!(sender.identity, Identity::Gateway(_)) {
-            shared.leader_state.lock().gateways.insert(sender.identity.clone(), shared.env.clock().now());
+        // Planners may hold this lock for long, and the gateway's next call is as good a sign of life.
+        if matches!(sender.identity, Identity::Gateway(_))
+            && let Some(mut leader_state) = shared.leader_state.try_lock()
+        {
+            leader_state.gateways.insert(sender.identity.clone(), shared.env.clock().now());
         }
         if shared.reads_as_follower(&incoming.call) {
             let (result, cluster_time_ms) = shared.read_as_follower(&incoming.call).await?;
@@ -175,7 +177,7 @@ impl<E: DaemonEnv> ServerState<E> {
             changing_members: Arc::default(),
             gates: Gates::new(),
             timekeeping: Timekeeping::default(),
-            read_indexes: Rounds::new(),
+            read_indexes: Rounds::new("read-index", usize::MAX),
             map_source: env.rng().u64(),
             leader_state,
             env,
@@ -215,7 +217,7 @@ impl<E: DaemonEnv> ServerState<E> {
 
     /// Cluster time now. It never falls on one server, and is never behind the entries that the server has applied.
     pub(super) fn cluster_time_ms(&self) -> u64 {
-        let applied = self.read_local(|state| state.cluster_time());
+        let applied = self.raft.replica().live().state().cluster_time();
         self.raft.wall().max(applied).as_millis()
     }
 

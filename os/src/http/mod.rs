@@ -114,6 +114,9 @@ impl Server {
     /// The server with other limits than the default ones.
     #[must_use]
     pub fn with_limits(self, limits: Limits) -> Self {
+        // A server with limits of its own moves objects.
+        #[cfg(target_os = "linux")]
+        env::buf::advise(crate::memory::prefer_huge_pages);
         Self { limits, ..self }
     }
 

@@ -22,8 +22,11 @@ const LATE: Duration = Duration::from_millis(50);
 /// Adds a machine with a client that works until the load ends.
 pub(super) fn start(cluster: &Arc<Cluster>, workload: &Arc<Workload>, number: u32) {
     let name = format!("client-{number}");
-    // The tenant's name is valid.
-    let identity = format!("tenant/{TENANT}").parse().unwrap_or_else(|error| unreachable!("{error}"));
+    // The workers of a gateway share their lookups.
+    let is_gateway = number % 3 == 2;
+    let identity = if is_gateway { format!("gateway/{name}") } else { format!("tenant/{TENANT}") };
+    // These names are valid.
+    let identity = identity.parse().unwrap_or_else(|error| unreachable!("{error}"));
     let host = cluster.world.add_host(&name, identity);
     let stream = cluster.world.stream("load").fork(&name);
     let workers: Vec<Stream> =
@@ -34,8 +37,12 @@ pub(super) fn start(cluster: &Arc<Cluster>, workload: &Arc<Workload>, number: u3
         let Some(cluster) = weak.upgrade() else { return };
         let spawn = env.spawn().clone();
         spawn.spawn("beat", beat(env.clone(), workload.clone()));
-        let session =
-            Arc::new(Session { cluster: cluster.clone(), env: env.clone(), current: Default::default() });
+        let session = Arc::new(Session {
+            cluster: cluster.clone(),
+            env: env.clone(),
+            is_gateway,
+            current: Default::default(),
+        });
         for stream in &workers {
             let worker = Worker {
                 choice: Choice::new(&cluster.plan),
@@ -81,6 +88,7 @@ impl Drop for Beat<'_> {
 pub(super) struct Session {
     cluster: Arc<Cluster>,
     env: SimEnv,
+    is_gateway: bool,
     current: tokio::sync::Mutex<CurrentConnection>,
 }
 
@@ -102,6 +110,7 @@ impl Session {
             options.timeout = tunables.timeout;
             options.shard_timeout = tunables.shard_timeout;
             let client = Client::connect(self.env.clone(), options).await.ok()?;
+            let client = if self.is_gateway { client.acting_for("") } else { client };
             client.set_extent_stripes_max(tunables.extent_stripes_max);
             let (tenant, bucket) = (TENANT.parse().ok()?, BUCKET.parse().ok()?);
             current.number += 1;

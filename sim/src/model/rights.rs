@@ -15,7 +15,7 @@ const ADDS: &str = "open-put write-shard commit-object copy-object create-upload
 /// A tenant uses its buckets in all other ways, too.
 const USES: &str = "delete-object delete-objects set-object-tags abort-upload list-uploads create-bucket set-bucket \
     delete-bucket set-lock set-bucket-lock";
-const ONLY_GATEWAYS: &str = "get-access-key get-cors-rules note-key-use";
+const ONLY_GATEWAYS: &str = "get-objects get-access-key get-cors-rules note-key-use";
 const ONLY_NODES: &str =
     "register-node heartbeat get-node-map take-work report-work confirm-drops doubt-shard";
 const ONLY_SERVERS: &str = "witness witness-disks raft-vote raft-append raft-snapshot raft-hand-over raft-join raft-offer \
@@ -73,6 +73,7 @@ pub(crate) fn may_send(identity: &str, call: &Call) -> bool {
 fn may_use_options(role: &str, call: &Call) -> bool {
     match call {
         Call::GetObject(get) if get.row.is_some() => ["reader", "operator"].contains(&role),
+        Call::GetObjects(all) => all.gets.iter().all(|get| get.row.is_none()),
         Call::OpenPut(open) if open.is_restore && !open.for_vault => role == "operator",
         Call::OpenPut(wire::OpenPut { for_vault, .. })
         | Call::StagePiece(wire::StagePiece { for_vault, .. }) => *for_vault == (role == "importer"),

@@ -9,6 +9,7 @@ mod proofs;
 mod repairs;
 mod requests;
 mod restores;
+mod rounds;
 mod scale;
 mod scrubs;
 mod seeds;

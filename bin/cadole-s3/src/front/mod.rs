@@ -117,7 +117,7 @@ impl Service {
 
     /// Answers a request, and logs and counts it. If the future is dropped, the request is logged all the same.
     async fn serve(&self, request: Request<Incoming>) -> Response<Body> {
-        let (began, id) = (Instant::now(), format!("{:016X}", self.gateway.env().rng().u64()));
+        let (began, id) = (Instant::now(), format!("{:016X}", self.gateway.env().rng().guessable_u64()));
         let (mut parts, incoming) = request.into_parts();
         let record = Record::begin(&id, &parts, &self.proxies);
         let _line = record.log_on_drop();

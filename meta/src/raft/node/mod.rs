@@ -12,10 +12,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use env::rpc::Caller;
-use env::{Clock, DaemonEnv, Net};
+use env::{Clock, DaemonEnv, Net, Rounds};
+use futures_util::StreamExt;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, ForwardToLeader, LinearizableReadError, RaftError};
 use openraft::metrics::RaftServerMetrics;
+use openraft::raft::WriteResult;
 use openraft::raft::linearizable_read::Linearizer;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Config, Instant, RaftMetrics, ReadPolicy, SnapshotPolicy};
@@ -31,7 +33,6 @@ use super::network::Network;
 use super::peers::Peers;
 use super::replica::Replica;
 use super::root::RaftStore;
-use super::rounds::Rounds;
 use super::types::{Proposal, TypeConfig};
 use crate::options::RaftTimings;
 use crate::raft::peers::clocks::SteadyClock;
@@ -45,6 +46,8 @@ const PAYLOAD_ENTRIES_MAX: u64 = 512;
 /// a message to the other servers would be sent to them for ever, and block all later entries.
 const COMMAND_BYTES_MAX: usize = 1024 * 1024;
 const _: () = assert!(COMMAND_BYTES_MAX * 2 <= proto::limits::HEADER_BYTES_MAX);
+/// Most commands that wait for a shared append.
+const SHARED_COMMANDS_MAX: usize = 64;
 /// Requests that may wait in openraft's queue. Further requests wait before they enter it.
 const CORE_QUEUE: u64 = 4096;
 /// A new member becomes a voter when it has at most this many entries left to apply. From then on, commits may have to wait for
@@ -67,7 +70,9 @@ pub struct RaftNode<E: DaemonEnv> {
     silence_max: Duration,
     /// [`LAG_ENTRIES_MAX`], or less where snapshots are frequent.
     lag_max: u64,
-    confirmations: Rounds<Confirmed>,
+    /// The leader asks all followers for each confirmation, so concurrent reads share one.
+    confirmations: Rounds<(), Confirmed>,
+    appends: Rounds<Proposal, Result<WriteResult<TypeConfig>, Fatal<TypeConfig>>>,
     /// Held during both steps of a change of membership.
     changing: Arc<tokio::sync::Mutex<()>>,
     inbox: Arc<Inbox<E>>,
@@ -89,6 +94,7 @@ impl<E: DaemonEnv> Clone for RaftNode<E> {
             silence_max: self.silence_max,
             lag_max: self.lag_max,
             confirmations: self.confirmations.clone(),
+            appends: self.appends.clone(),
             changing: self.changing.clone(),
             inbox: self.inbox.clone(),
             guard: self.guard.clone(),
@@ -168,7 +174,8 @@ impl<E: DaemonEnv> RaftNode<E> {
             flush_times,
             silence_max,
             lag_max: timings.snapshot_every_entries.saturating_mul(2).min(LAG_ENTRIES_MAX),
-            confirmations: Rounds::new(),
+            confirmations: Rounds::new("confirm", usize::MAX),
+            appends: Rounds::new("propose", SHARED_COMMANDS_MAX),
             changing: Arc::default(),
             inbox,
             guard,
@@ -263,6 +270,22 @@ impl<E: DaemonEnv> RaftNode<E> {
         }
     }
 
+    /// Like [`propose`](Self::propose), but concurrent commands share one append, one flush and one message to each follower.
+    /// Later proposals may overtake the command, and [`settle`](Self::settle) does not wait for it.
+    pub(crate) async fn propose_shared(&self, command: &wire::Command) -> Result<wire::Outcome, Failure> {
+        let append = |core: Core<E>, proposals| async move {
+            match core.ask(|raft| raft.client_write_many(proposals)).await {
+                Ok(results) => results.collect().await,
+                Err(fatal) => vec![Err(fatal)],
+            }
+        };
+        let written = self.appends.join(&self.env, proposal(command)?, &self.core, append).await;
+        let written = written.unwrap_or(Err(Fatal::Stopped)).map_err(|fatal| stopped(&fatal))?;
+        written
+            .map(|written| written.response.0)
+            .map_err(|error| self.write_failed(RaftError::APIError(error)))
+    }
+
     /// Returns when the state here has all entries that were committed before the call. A majority has to confirm this.
     ///
     /// # Errors
@@ -304,11 +327,11 @@ impl<E: DaemonEnv> RaftNode<E> {
     }
 
     async fn confirm(&self) -> Result<Linearizer<TypeConfig>, Failure> {
-        let round = || {
-            let core = self.core.clone();
-            async move { core.ask(|raft| raft.get_read_linearizer(ReadPolicy::ReadIndex)).await }
+        let round = |core: Core<E>, reads: Vec<()>| async move {
+            vec![core.ask(|raft| raft.get_read_linearizer(ReadPolicy::ReadIndex)).await; reads.len()]
         };
-        match self.confirmations.join(round).await {
+        let confirmed = self.confirmations.join(&self.env, (), &self.core, round).await;
+        match confirmed.unwrap_or(Err(RaftError::Fatal(Fatal::Stopped))) {
             Ok(confirmed) => Ok(confirmed),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => Err(self.not_leader(&to)),
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Err(Failure::new(

@@ -34,7 +34,7 @@ const PAGE: u64 = PAGE_BYTES as u64;
 const BATCH_BYTES: u64 = 8 << 20;
 const BATCH_RECORDS: usize = 256;
 /// Records of at most `SMALL_BYTES` are combined into writes of at most `COMBINED_BYTES_MAX`.
-const SMALL_BYTES: usize = 64 << 10;
+const SMALL_BYTES: usize = (64 << 10) + PAGE_BYTES;
 const COMBINED_BYTES_MAX: usize = 512 << 10;
 /// A batch with fewer bytes begins only when no other batch is under way.
 const ALONE_BYTES_MAX: u64 = 512 << 10;
@@ -241,7 +241,11 @@ impl<D: Disk, K: Kv> Writer<D, K> {
                 Ok(request) => asked.push(request),
                 Err(mpsc::error::TryRecvError::Empty) if self.is_compaction_due() => {}
                 Err(_) => match self.next_request().await {
-                    Some(request) => asked.push(request),
+                    Some(request) => {
+                        asked.push(request);
+                        // Shards that have arrived together share one write.
+                        env::yield_now().await;
+                    }
                     None => return self.settle_all().await,
                 },
             }
@@ -639,7 +643,7 @@ fn join_run(mut run: Vec<Write>) -> Option<Write> {
         return run.pop();
     }
     let offset = run.first().map(|write| write.offset)?;
-    let mut buf = AlignedBuf::zeroed(run.iter().map(|write| write.buf.capacity()).sum());
+    let mut buf = AlignedBuf::uncleared(run.iter().map(|write| write.buf.capacity()).sum());
     let mut room = buf.as_mut_slice();
     for write in run {
         let bytes = write.buf.as_capacity_slice();
