@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{Bucket, Cluster, Tenant};
-use env::{Clock, Env, Lock, Monotonic};
+use env::{Clock, Env, Lock, Monotonic, SharedLock};
 use proto::limits::ACCESS_KEY_BYTES_MAX;
 use proto::text::quoted;
 use proto::wire::{AccessKey, Grant, RateLimit, Right};
@@ -38,7 +38,7 @@ struct GatewayState<E: Env> {
     cluster: Cluster<E>,
     sealing: SealingKey,
     settings: Settings,
-    keys: Lock<BTreeMap<String, CachedKey>>,
+    keys: SharedLock<BTreeMap<String, CachedKey>>,
     key_uses: Lock<KeyUses>,
     lookups: Semaphore,
     buckets: Lock<BucketCache>,
@@ -139,7 +139,7 @@ impl<E: Env> Gateway<E> {
         let signer = match self.cached_key(id) {
             Some(signer) => signer,
             // A key that is in use does not wait behind a flood of unknown ids.
-            None if self.0.keys.lock().get(id).is_some_and(|cached| cached.signer.is_ok()) => {
+            None if self.0.keys.read().get(id).is_some_and(|cached| cached.signer.is_ok()) => {
                 Box::pin(self.fetch_key(id)).await
             }
             None => Box::pin(self.look_up(self.fetch_key(id))).await,
@@ -188,7 +188,7 @@ impl<E: Env> Gateway<E> {
 
     fn cached_key(&self, id: &str) -> Option<Result<Arc<Signer>, Error>> {
         let now = self.0.env.clock().now();
-        let cached = self.0.keys.lock().get(id).cloned();
+        let cached = self.0.keys.read().get(id).cloned();
         cached.filter(|cached| now.since(cached.since) < CACHE_TTL).map(|cached| cached.signer)
     }
 
@@ -205,7 +205,7 @@ impl<E: Env> Gateway<E> {
         // An unavailable cluster is not cached.
         let is_refusal = |error: &Error| matches!(error.code, Code::InvalidAccessKeyId | Code::AccessDenied);
         if signer.as_ref().err().is_none_or(is_refusal) {
-            let mut keys = self.0.keys.lock();
+            let mut keys = self.0.keys.write();
             if keys.len() >= KEYS_MAX {
                 // A flood of unknown ids must not push out the real keys.
                 keys.retain(|_, cached| cached.signer.is_ok());

@@ -1,22 +1,24 @@
 //! Checksums of uploaded objects and parts.
 //!
-//! They are computed in a task of their own, while the bytes are on their way to the disks, and compared with what the client
+//! They are computed while the bytes are on their way to the disks, and compared with what the client
 //! declared before the object becomes visible.
 
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use bytes::Bytes;
 use client::{Source, SourceError};
 use crc_fast::CrcAlgorithm;
-use env::{Env, Spawn};
+use env::Env;
 use md5::{Digest as _, Md5};
 use proto::checksum::Joined;
 use proto::wire::{ChecksumKind, S3Facts};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
+use crate::access::Gateway;
 use crate::error::{Code, Error};
+use crate::md5_lanes::Md5Stream;
 
-/// Pieces on their way to the task.
-const PIECES: usize = 4;
+/// For a body of at most this length, a hasher would cost more than it saves.
+const SHORT_BYTES_MAX: u64 = 8 << 10;
 
 /// Size and checksums that a client declares for a body.
 #[derive(Default)]
@@ -44,19 +46,40 @@ pub enum ExpectedChecksum {
 /// A source whose bytes are digested as they pass.
 pub(crate) struct Digested<S> {
     source: S,
-    pieces: Option<mpsc::Sender<Bytes>>,
+    /// `None` after the end of the source.
+    digests: Option<Box<Digests>>,
+}
+
+struct Digests {
+    md5: Md5Work,
+    checksum: Checksum,
+    size: u64,
+    /// Receives the size and the checksum.
+    done: oneshot::Sender<(u64, Bytes)>,
+}
+
+enum Md5Work {
+    Here(Md5, oneshot::Sender<[u8; 16]>),
+    InLane(Md5Stream),
 }
 
 impl<S: Source> Source for Digested<S> {
     async fn read(&mut self, max: usize) -> Result<Option<Bytes>, SourceError> {
         let piece = self.source.read(max).await?;
-        match (&piece, &self.pieces) {
-            (Some(piece), Some(pieces)) => {
-                // The task is gone only when the host stops.
-                let _ = pieces.send(piece.clone()).await;
+        if let (Some(piece), Some(digests)) = (&piece, &mut self.digests) {
+            // The piece has just arrived, so it is in the cache.
+            digests.size += piece.len() as u64;
+            digests.checksum.update(piece);
+            match &mut digests.md5 {
+                Md5Work::Here(md5, _) => md5.update(piece),
+                Md5Work::InLane(stream) => stream.update(piece.clone()).await,
             }
-            // Closing the channel tells the task that the body has ended.
-            _ => self.pieces = None,
+        } else if let Some(digests) = self.digests.take() {
+            // The receivers are gone when the put has failed.
+            let _ = digests.done.send((digests.size, digests.checksum.finish()));
+            if let Md5Work::Here(md5, result) = digests.md5 {
+                let _ = result.send(md5.finalize().into());
+            }
         }
         Ok(piece)
     }
@@ -72,28 +95,24 @@ struct Sums {
 /// Wraps the source to compute its checksums. The future returns them once the source has ended, or an error if the bytes
 /// differ from what the client declared.
 pub(crate) fn digested<E: Env, S: Source>(
-    env: &E,
+    gateway: &Gateway<E>,
     source: S,
     expected: ExpectedBody,
 ) -> (Digested<S>, impl Future<Output = Result<S3Facts, SourceError>> + Send) {
     let kind = expected.checksum.as_ref().map_or(ChecksumKind::Crc64nvme, |(kind, _)| *kind);
-    let (pieces, mut arriving) = mpsc::channel::<Bytes>(PIECES);
-    let (done, sums) = oneshot::channel();
-    env.spawn().spawn("digest", async move {
-        let (mut size, mut md5, mut checksum) = (0, Md5::new(), Checksum::new(kind));
-        while let Some(piece) = arriving.recv().await {
-            size += piece.len() as u64;
-            md5.update(&piece);
-            checksum.update(&piece);
-        }
-        // The receiver is gone when the put has failed.
-        let _ = done.send(Sums { size, md5: md5.finalize().to_vec().into(), checksum: checksum.finish() });
-    });
-    let facts = async move {
-        let sums = sums.await.map_err(SourceError::new)?;
-        compare(sums, kind, expected).map_err(SourceError::new)
+    let ((done, ended), (result, hashed)) = (oneshot::channel(), oneshot::channel());
+    let md5 = if expected.size.is_some_and(|size| size <= SHORT_BYTES_MAX) {
+        Md5Work::Here(Md5::new(), result)
+    } else {
+        Md5Work::InLane(gateway.resources().hashers.begin(gateway.env(), result))
     };
-    (Digested { source, pieces: Some(pieces) }, facts)
+    let digests = Digests { md5, checksum: Checksum::new(kind), size: 0, done };
+    let facts = async move {
+        let (size, checksum) = ended.await.map_err(SourceError::new)?;
+        let md5 = hashed.await.map_err(SourceError::new)?.to_vec().into();
+        compare(Sums { size, md5, checksum }, kind, expected).map_err(SourceError::new)
+    };
+    (Digested { source, digests: Some(Box::new(digests)) }, facts)
 }
 
 fn compare(sums: Sums, kind: ChecksumKind, expected: ExpectedBody) -> Result<S3Facts, Error> {

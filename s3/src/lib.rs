@@ -34,6 +34,7 @@ mod limits;
 pub mod list;
 mod locks;
 mod long;
+mod md5_lanes;
 pub mod put;
 mod rate;
 pub mod seal;

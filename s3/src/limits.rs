@@ -13,6 +13,7 @@ use proto::TenantName;
 
 use crate::access::{Gateway, RequestContext};
 use crate::error::{Code, Error};
+use crate::md5_lanes::Hashers;
 use crate::rate::Rate;
 use crate::semaphore::{FairSemaphore, Party, Permit};
 
@@ -70,6 +71,7 @@ pub(crate) struct Resources {
     requests: FairSemaphore,
     small: FairSemaphore,
     large: FairSemaphore,
+    pub(crate) hashers: Hashers,
     /// The use of requests and of bytes, for parties with a limit.
     rates: Lock<BTreeMap<RateOwner, (Rate, Rate)>>,
 }
@@ -81,6 +83,7 @@ impl Resources {
             requests: FairSemaphore::new(limits.connections_max() / 4 * 3),
             small: FairSemaphore::new(quarter),
             large: FairSemaphore::new(quarter * 3),
+            hashers: Hashers::default(),
             rates: Lock::default(),
         }
     }

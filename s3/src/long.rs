@@ -78,7 +78,7 @@ impl<E: Env> RequestContext<E> {
         let mut open =
             Open { env: self.env().clone(), bucket: bucket.clone(), key: key.clone(), id: Some(id) };
         let mut size_hint = expected.size;
-        let (source, sums) = digested(self.env(), source, expected);
+        let (source, sums) = digested(self.gateway(), source, expected);
         let mut source = Encrypted {
             source,
             cipher: data_key.as_ref().map(|data_key| &data_key.cipher),

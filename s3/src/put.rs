@@ -196,7 +196,7 @@ impl<E: Env> RequestContext<E> {
             size_hint: expected.size.or(expected.size_max),
             timeout: None,
         };
-        let (source, sums) = digested(self.env(), source, expected);
+        let (source, sums) = digested(self.gateway(), source, expected);
         let source = Encrypted {
             source,
             cipher: data_key.as_ref().map(|data_key| &data_key.cipher),

@@ -104,7 +104,7 @@ impl<E: Env> RequestContext<E> {
         let data_key = data_key.map(|(cipher, encryption)| DataKey { cipher, encryption });
         let salt = if data_key.is_some() { self.env().rng().u64() } else { 0 };
         let size = expected.size;
-        let (source, sums) = digested(self.env(), source, expected);
+        let (source, sums) = digested(self.gateway(), source, expected);
         let source =
             Encrypted { source, cipher: data_key.as_ref().map(|data_key| &data_key.cipher), salt, offset: 0 };
         let hint_encryption =

@@ -77,7 +77,9 @@ impl Daemon {
         let log = File::options().append(true).create(true).open(self.log());
         let log = log.with_context(|| format!("cannot write {}", self.log().display()))?;
         let threads = env::var(THREADS).unwrap_or_else(|_| {
-            available_parallelism().map_or(1, |processors| processors.get().div_ceil(DAEMONS)).to_string()
+            // All bytes pass the gateway, which hashes a stream on one thread while it sends it on another.
+            let sharers = if self.name.starts_with(GATEWAY) { 1 } else { DAEMONS };
+            available_parallelism().map_or(1, |processors| processors.get().div_ceil(sharers)).to_string()
         });
         let child = command
             .env(THREADS, threads)
