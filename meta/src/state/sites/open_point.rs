@@ -13,7 +13,7 @@ use wire::outcome::Outcome;
 
 use super::arrivals::{Content, check_batch, check_version};
 use super::keys::{self, Queue};
-use super::rows::{from_copy, has_same_content, name_of, open_row, to_copy};
+use super::rows::{from_copy, has_same_content, is_open, latest_row, name_of, to_copy};
 use crate::state::db::tables as t;
 use crate::state::error::{Result, invalid};
 use crate::state::objects::{expiry, s3_metadata};
@@ -23,6 +23,7 @@ use crate::state::{MetaState, Tx};
 /// A checked change of one row. A version without `content` keeps the bytes of the old row.
 struct Replacement {
     key: Bytes,
+    /// If a version returns, this row has left the open point already.
     old: Option<ObjectRow>,
     new: Option<ObjectRow>,
     content: Option<Content>,
@@ -51,7 +52,12 @@ impl MetaState {
             }
             if let Some(old) = old {
                 self.watch_departure(tx, &of, &key, &old, new.as_ref());
-                self.leave(tx, &mut head, &key, old)?;
+                if is_open(&old) {
+                    self.leave(tx, &mut head, &key, old)?;
+                } else {
+                    // The row may share its extents now.
+                    tx.put(t::COPIES, keys::copy(&of, &name_of(&key, &old)), &old);
+                }
             }
             if let Some(new) = new {
                 highest = highest.max(new.version);
@@ -80,7 +86,7 @@ impl MetaState {
         let (mut changes, mut cost) = (Vec::new(), wire::Quantity::default());
         for name in copy.removed.into_iter().filter(|_| !of.is_audit()) {
             changes.push(Replacement {
-                old: open_row(&tx.view(), of, &name)?,
+                old: latest_row(&tx.view(), of, &name)?.filter(is_open),
                 key: name.key,
                 new: None,
                 content: None,
@@ -90,8 +96,9 @@ impl MetaState {
             let given = arrival.row.take().unwrap_or_default();
             self.check_row(of, &given)?;
             let (name, new) = (given.name(), from_copy(&given));
-            let old = open_row(&tx.view(), of, &name)?;
-            if old.as_ref().is_some_and(|old| of.is_audit() || from_copy(&to_copy(&name.key, old)) == new) {
+            let old = latest_row(&tx.view(), of, &name)?;
+            let open = old.as_ref().filter(|old| is_open(old));
+            if open.is_some_and(|open| of.is_audit() || from_copy(&to_copy(&name.key, open)) == new) {
                 continue;
             }
             let lacks_bytes = lacks_bytes(old.as_ref(), &new);
@@ -205,7 +212,7 @@ pub fn find_missing(
     let mut reply = wire::FindMissingReply::default();
     for row in &find.rows {
         state.check_row(of, row)?;
-        reply.lacks_bytes.push(lacks_bytes(open_row(kv, of, &row.name())?.as_ref(), &from_copy(row)));
+        reply.lacks_bytes.push(lacks_bytes(latest_row(kv, of, &row.name())?.as_ref(), &from_copy(row)));
     }
     if reply.lacks_bytes.contains(&true) {
         state.check_budget(&of.tenant)?;

@@ -1,7 +1,7 @@
 //! Lists and locates the rows of a cluster's own collections, and of a vault's points.
 
 use bytes::Bytes;
-use env::{KvRead, Order, StorageError};
+use env::{KeyRange, KvRead, Order, StorageError};
 use proto::limits::{COPY_ROWS_MAX, OPEN_POINT};
 use proto::prost::Message;
 use proto::wire::{Collection, CopyRow, ObjectRow, RowName};
@@ -117,15 +117,22 @@ pub(super) fn copies(
     })
 }
 
-/// The row of a version or a record in the open point.
-pub(super) fn open_row(
+fn first_copy(kv: &dyn KvRead, range: &KeyRange, order: Order) -> Result<Option<ObjectRow>, StorageError> {
+    kv.scan(t::COPIES, range, order, 1)?.pop().map(|(_, value)| decode(t::COPIES, value)).transpose()
+}
+
+/// The latest row of a version or a record, in any point.
+pub(super) fn latest_row(
     kv: &dyn KvRead,
     of: &Collection,
     name: &RowName,
 ) -> Result<Option<ObjectRow>, StorageError> {
-    let latest = kv.scan(t::COPIES, &keys::copies_of(of, name), Order::Ascending, 1)?.pop();
-    let latest: Option<ObjectRow> = latest.map(|(_, value)| decode(t::COPIES, value)).transpose()?;
-    Ok(latest.filter(|row| row.stay.unwrap_or_default().left == 0))
+    first_copy(kv, &keys::copies_of(of, name), Order::Ascending)
+}
+
+/// Whether the open point has the row.
+pub(super) fn is_open(row: &ObjectRow) -> bool {
+    row.stay.unwrap_or_default().left == 0
 }
 
 /// Whether two rows differ in nothing but their tags, their locks and their placement.
@@ -175,7 +182,9 @@ pub fn list_rows(state: &MetaState, kv: &dyn KvRead, list: &wire::ListRows) -> R
         let is_wanted = if list.lost_locks {
             stay.left != 0
                 && stay.locked_until_ms > state.retention_time().as_millis()
-                && open_row(kv, of, &name_of(&key, &row))?.is_none_or(|open| !has_same_content(&open, &row))
+                && latest_row(kv, of, &name_of(&key, &row))?
+                    .filter(is_open)
+                    .is_none_or(|open| !has_same_content(&open, &row))
         } else {
             stay.includes(list.point)
         };

@@ -220,6 +220,23 @@ fn alarms_and_locks_hold_the_purge() {
     assert!(cluster.point_rows(3).is_some());
 }
 
+/// A version that returns gets its bytes from the history, and keeps them when that expires. Other content is a conflict.
+#[test]
+fn a_version_cannot_return_with_other_bytes() {
+    let (mut cluster, versions) = (Cluster::as_vault(), [version("a", 1)]);
+    cluster.ask_for(Change::AcceptChanges(message!(AcceptChanges, tenant: "t", alarm_percent: 0_u32)));
+    cluster.next_point(&versions, &[]);
+    cluster.next_point(&[], &versions);
+    cluster.next_point(&versions, &[]);
+    assert_eq!(cluster.state.totals().extents, 1);
+    cluster.tend(2 * KEEP_MS);
+    assert_eq!((cluster.point_rows(2), cluster.state.totals().extents), (None, 1));
+    cluster.next_point(&[], &versions);
+    cluster.next_point(&[wire::Object { crc32c: 1, ..version("a", 1) }], &[]);
+    let alarms = cluster.state.sites_status().unwrap().alarms;
+    assert!(alarms.iter().any(|alarm| alarm.conflict.contains("other content")), "{alarms:?}");
+}
+
 #[test]
 fn a_budget_lasts_a_day_and_staged_bytes_a_week() {
     let mut cluster = Cluster::as_vault();
