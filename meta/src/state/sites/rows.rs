@@ -178,19 +178,34 @@ pub fn list_rows(state: &MetaState, kv: &dyn KvRead, list: &wire::ListRows) -> R
     let (found, next) = copies(kv, of, after, CHUNK)?;
     let mut rows = Vec::new();
     for (key, row) in found {
-        let stay = row.stay.unwrap_or_default();
         let is_wanted = if list.lost_locks {
-            stay.left != 0
-                && stay.locked_until_ms > state.retention_time().as_millis()
-                && latest_row(kv, of, &name_of(&key, &row))?
-                    .filter(is_open)
-                    .is_none_or(|open| !has_same_content(&open, &row))
+            is_lost_lock(state, kv, of, &name_of(&key, &row), &row)?
         } else {
-            stay.includes(list.point)
+            row.stay.unwrap_or_default().includes(list.point)
         };
         rows.extend(is_wanted.then(|| to_copy(&key, &row)));
     }
     Ok(wire::ListRowsReply { rows, next })
+}
+
+/// Whether the source has dropped this content despite its lock. A version has a row for each change of its tags or its lock, and
+/// only the last locked one counts.
+fn is_lost_lock(
+    state: &MetaState,
+    kv: &dyn KvRead,
+    of: &Collection,
+    name: &RowName,
+    row: &ObjectRow,
+) -> Result<bool> {
+    let now_ms = state.retention_time().as_millis();
+    let is_locked = |row: &ObjectRow| row.stay.unwrap_or_default().locked_until_ms > now_ms;
+    if is_open(row) || !is_locked(row) {
+        return Ok(false);
+    }
+    let later = keys::between(&keys::copies_of(of, name).start, &keys::copy(of, name));
+    let next = first_copy(kv, &later, Order::Descending)?.filter(is_locked);
+    let open = latest_row(kv, of, name)?.filter(is_open);
+    Ok(!next.iter().chain(&open).any(|other| has_same_content(other, row)))
 }
 
 fn list_own(

@@ -93,6 +93,12 @@ impl Cluster {
         Some(sites::list_rows(&self.state, &self.pending.over(&self.kv), &list).ok()?.rows)
     }
 
+    fn lost_locks(&self) -> Vec<wire::Object> {
+        let list = message!(ListRows, collection: bucket(), point: OPEN_POINT, lost_locks: true);
+        let rows = sites::list_rows(&self.state, &self.pending.over(&self.kv), &list).unwrap().rows;
+        rows.into_iter().filter_map(|row| row.object).collect()
+    }
+
     fn changes_after(&self, after: u64) -> wire::ReadChangesReply {
         let read = message!(ReadChanges, collection: bucket(), after: after);
         sites::read_changes(&self.state, &self.pending.over(&self.kv), &read).unwrap()
@@ -212,12 +218,23 @@ fn alarms_and_locks_hold_the_purge() {
     cluster.ask_for(Change::AcceptChanges(message!(AcceptChanges, tenant: "t")));
     cluster.tend(0);
     assert_eq!((cluster.point_rows(2), cluster.state.totals().extents), (None, 1));
-    let list = message!(ListRows, collection: bucket(), point: OPEN_POINT, lost_locks: true);
-    let lost = sites::list_rows(&cluster.state, &cluster.pending.over(&cluster.kv), &list).unwrap().rows;
-    assert!(lost.iter().map(CopyRow::object).eq(&versions[1..]));
+    assert_eq!(cluster.lost_locks(), versions[1..]);
     cluster.tend(400 * DAY_MS);
     assert_eq!(cluster.state.totals().extents, 0);
     assert!(cluster.point_rows(3).is_some());
+}
+
+/// A lock is extended and then dropped. The version is lost only when it is gone, and it is listed once.
+#[test]
+fn a_lost_version_is_listed_once() {
+    let mut cluster = Cluster::as_vault();
+    let [short, long] = [20, 30].map(|days| [locked(version("a", 1), cluster.now_ms + days * DAY_MS)]);
+    for form in [&short, &long, &[version("a", 1)]] {
+        cluster.next_point(form, &[]);
+        assert_eq!(cluster.lost_locks(), []);
+    }
+    cluster.next_point(&[], &long);
+    assert_eq!(cluster.lost_locks(), long);
 }
 
 /// A version that returns gets its bytes from the history, and keeps them when that expires. Other content is a conflict.
