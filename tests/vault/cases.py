@@ -4,8 +4,9 @@ import datetime
 import os
 import re
 import shutil
+import signal
 
-from sites import FAILED, META, NEEDS_APPROVAL, NODE, PROBLEM, TENANT, TwoSites, create_network, eventually, run
+from sites import DEADLINE_S, FAILED, META, NEEDS_APPROVAL, NODE, PROBLEM, TENANT, TwoSites, create_network, eventually, run
 from tenant import BUCKETS, FILES, Tenant, error_of
 
 
@@ -329,6 +330,25 @@ class LargeObjects(TwoSites):
         second.pull()
         self.assertEqual(self.point_sizes(), [200_000_000, 0])
         self.assert_served(self.main.dir / "large")
+
+    def test_a_restore_keeps_a_put_that_overtakes_it(self):
+        main, second = self.main, self.second
+        self.set_up_vault()
+        main.ctl("object put meta.toml share/first")
+        self.put(17_000_000)
+        second.pull()
+        main.ctl("object rm --recursive share/ --yes")
+        second.open_firewall()
+        second.grant("reader", "restore", "vault", to=main)
+        # The small object needs no storage node.
+        second.processes["node"].send_signal(signal.SIGSTOP)
+        main.start("restore", "clusterctl --config alice.toml vault restore share --from vault.toml --keep-newer --yes")
+        main.retry("object get share/first first")
+        main.ctl("object put node.toml share/large")
+        second.processes["node"].send_signal(signal.SIGCONT)
+        self.assertEqual(main.processes["restore"].wait(DEADLINE_S), 0)
+        main.ctl("object get share/large newer")
+        main.run("cmp newer node.toml")
 
     def test_a_full_vault_keeps_its_points(self):
         self.set_up_vault(capacity="32MiB")

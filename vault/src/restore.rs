@@ -9,8 +9,10 @@ use client::Cluster;
 use env::Env;
 use futures_util::stream::try_unfold;
 use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
+use proto::ErrorCode;
 use proto::limits::{KEY_BYTES_MAX, OPEN_POINT};
 use proto::text::quoted;
+use proto::wire::precondition::Condition;
 use proto::wire::{self, BucketLock, Collection, CopyRow, Hold, Object, Quantity, RowName};
 
 use crate::batch::{BATCHES_AT_ONCE, Batch};
@@ -78,6 +80,15 @@ impl RestoreCounts {
     }
 }
 
+/// The work of one command.
+#[derive(Default)]
+struct Step {
+    batch: Batch,
+    /// For each row, the state that its key must still have.
+    conditions: Vec<Option<Condition>>,
+    counts: RestoreCounts,
+}
+
 /// A walk through the point and the target's bucket.
 struct Walk<'a, E: Env> {
     restore: &'a Restore<E>,
@@ -97,7 +108,7 @@ impl<E: Env> Restore<E> {
         progress: &mut (dyn FnMut(&RestoreCounts) + Send),
     ) -> Result<RestoreCounts, Error> {
         let (mut walk, mut counts) = (self.walk(None), RestoreCounts::default());
-        while let Some((batch, more)) = walk.next().await? {
+        while let Some(Step { batch, counts: more, .. }) = walk.next().await? {
             counts.add(more);
             batch.added.iter().for_each(|row| counts.restored.add(Quantity::version(row.object().size)));
             progress(&counts);
@@ -111,6 +122,17 @@ impl<E: Env> Restore<E> {
     ///
     /// As [`plan`](Self::plan), and when the target takes no more bytes. Unreadable objects are in `counts`.
     pub async fn run(&self, counts: &mut RestoreCounts) -> Result<(), Error> {
+        loop {
+            match self.attempt(counts).await {
+                // A client has written a key since it was compared.
+                Err(Error::Local(error))
+                    if self.keeps_newer && error.code() == Some(ErrorCode::PreconditionFailed) => {}
+                done => return done,
+            }
+        }
+    }
+
+    async fn attempt(&self, counts: &mut RestoreCounts) -> Result<(), Error> {
         let Collection { tenant, bucket } = self.into.clone();
         let listed = self.target.ask(wire::ListBuckets { tenant, bucket }).await.map_err(Error::Local)?;
         let (lock, renames) = (listed.buckets.first().and_then(|bucket| bucket.lock), self.point.is_none());
@@ -120,11 +142,11 @@ impl<E: Env> Restore<E> {
         let batches = try_unfold(self.walk(counts.after.clone()), |mut walk| async {
             Ok(walk.next().await?.map(|next| (next, walk)))
         });
-        let start = |(batch, more): (Batch, RestoreCounts)| {
+        let start = |step| {
             spawned(
                 self.target.env(),
                 "restore objects",
-                put_back(route.clone(), batch.added, lock, renames, more).boxed(),
+                put_back(route.clone(), step, lock, renames).boxed(),
             )
         };
         let mut done = batches.map_ok(start).try_buffered(BATCHES_AT_ONCE).boxed();
@@ -153,8 +175,8 @@ impl<E: Env> Restore<E> {
 }
 
 impl<E: Env> Walk<'_, E> {
-    async fn next(&mut self) -> Result<Option<(Batch, RestoreCounts)>, Error> {
-        let (restore, mut batch, mut counts) = (self.restore, Batch::default(), RestoreCounts::default());
+    async fn next(&mut self) -> Result<Option<Step>, Error> {
+        let (restore, Step { mut batch, mut conditions, mut counts }) = (self.restore, Step::default());
         for _ in 0..EXAMINED_MAX {
             let next = self.wanted.peek().await.map_err(Error::Remote)?;
             let fits = next.is_some_and(|row| {
@@ -174,7 +196,10 @@ impl<E: Env> Walk<'_, E> {
                 Some(present) if restore.keeps_newer && present.modified_ms > wanted.modified_ms => {
                     counts.newer += 1
                 }
-                _ => {
+                present => {
+                    let replaced = present.filter(|it| !it.is_marker).map(|it| it.version);
+                    let condition = replaced.map_or(Condition::IfAbsent(true), Condition::IfVersion);
+                    conditions.push(restore.keeps_newer.then_some(condition));
                     let lock = wanted.s3.as_ref().and_then(|facts| facts.lock).unwrap_or_default();
                     counts.locked +=
                         u64::from(lock.is_held() || lock.retention_at(restore.target.now()).is_some());
@@ -182,7 +207,7 @@ impl<E: Env> Walk<'_, E> {
                 }
             }
         }
-        Ok(counts.after.is_some().then_some((batch, counts)))
+        Ok(counts.after.is_some().then_some(Step { batch, conditions, counts }))
     }
 
     /// The latest version or marker under the key to which a row is restored.
@@ -235,14 +260,14 @@ fn allowed(lock: wire::Lock, bucket: BucketLock, now: proto::Timestamp) -> wire:
 
 async fn put_back<E: Env>(
     route: Arc<Route<E>>,
-    rows: Vec<CopyRow>,
+    Step { batch, conditions, mut counts }: Step,
     lock: Option<BucketLock>,
     renames: bool,
-    mut counts: RestoreCounts,
 ) -> Result<RestoreCounts, Error> {
     let (target, names, mut added) =
-        (&route.transfer.cluster, Vec::from_iter(rows.iter().map(CopyRow::name)), Vec::new());
-    for (name, fetched) in names.into_iter().zip(route.fetch(rows).await?) {
+        (&route.transfer.cluster, Vec::from_iter(batch.added.iter().map(CopyRow::name)), Vec::new());
+    for ((name, condition), fetched) in names.into_iter().zip(conditions).zip(route.fetch(batch.added).await?)
+    {
         match fetched {
             Ok(mut arrival) => {
                 let object = arrival.row.get_or_insert_default().object.get_or_insert_default();
@@ -252,6 +277,7 @@ async fn put_back<E: Env>(
                         facts.lock.zip(lock).map(|(lock, bucket)| allowed(lock, bucket, target.now()));
                 }
                 counts.restored.add(Quantity::version(object.size));
+                arrival.precondition = condition.map(|it| wire::Precondition { condition: Some(it) });
                 added.push(arrival);
             }
             Err(Error::Unreadable(reason)) => counts.failures.push(reason),
