@@ -268,6 +268,9 @@ class Outages(WithTenant):
 
         second.open_firewall()
         second.grant("reader", "restore", "vault", to=main)
+        self.assertIn("2 present objects", main.ctl("vault restore share --from vault.toml --dry-run"))
+        main.ctl("protect longest-retention 30d --yes")
+        self.assertIn("cut to 30 days", main.ctl("vault restore archive --from vault.toml --into other --dry-run"))
         main.ctl("vault restore share --from vault.toml --keep-newer --yes")
         self.assertEqual([self.read(key) for key in ["lost", "plan", "copy"]], [lost, lost, b"newer"])
         second.with_approval("vault accept --source")

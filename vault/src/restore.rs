@@ -57,6 +57,10 @@ pub struct RestoreCounts {
     pub restored: Quantity,
     /// The objects among them that have a lock which has not ended.
     pub locked: u64,
+    /// The latest end of their retentions.
+    pub retained_until_ms: u64,
+    /// The present objects in whose place a restored one comes.
+    pub replaced: u64,
     /// The keys that have the point's content already.
     pub equal: u64,
     /// The keys that are skipped because they are newer.
@@ -72,6 +76,8 @@ pub struct RestoreCounts {
 impl RestoreCounts {
     fn add(&mut self, more: Self) {
         self.restored.add(more.restored);
+        self.replaced += more.replaced;
+        self.retained_until_ms = self.retained_until_ms.max(more.retained_until_ms);
         (self.locked, self.equal) = (self.locked + more.locked, self.equal + more.equal);
         (self.newer, self.failed, self.after) =
             (self.newer + more.newer, self.failed + more.failed, more.after);
@@ -203,6 +209,9 @@ impl<E: Env> Walk<'_, E> {
                     let lock = wanted.s3.as_ref().and_then(|facts| facts.lock).unwrap_or_default();
                     counts.locked +=
                         u64::from(lock.is_held() || lock.retention_at(restore.target.now()).is_some());
+                    counts.retained_until_ms =
+                        counts.retained_until_ms.max(lock.retention.unwrap_or_default().until_ms);
+                    counts.replaced += u64::from(replaced.is_some());
                     batch.add(row);
                 }
             }

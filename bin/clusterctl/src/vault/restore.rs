@@ -8,6 +8,7 @@ use anyhow::{Context, ensure};
 use client::Cluster;
 use os::Host;
 use proto::prost::Message;
+use proto::time::Period;
 use proto::wire::{self, Collection, Point};
 use proto::{BucketName, ProfileName, Timestamp, printable};
 use serde_json::json;
@@ -96,7 +97,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         restore.into
     );
     let (text, to_json) = (
-        plan_text(&restore, point.as_ref(), bucket.as_ref(), &plan),
+        plan_text(&restore, point.as_ref(), bucket.as_ref(), &plan).await?,
         |counts: &RestoreCounts| {
             json!({
                 "point": point.as_ref().map(super::status::point_json), "dry_run": arguments.dry_run,
@@ -164,12 +165,12 @@ async fn choose_point(
     Ok(point)
 }
 
-fn plan_text(
+async fn plan_text(
     restore: &Restore<Host>,
     point: Option<&Point>,
     bucket: Option<&wire::Bucket>,
     plan: &RestoreCounts,
-) -> String {
+) -> anyhow::Result<String> {
     let from = match point {
         None => format!("the locked versions that {} has lost", restore.from),
         Some(point) => {
@@ -189,13 +190,46 @@ fn plan_text(
             plan.equal, plan.newer
         ),
     ];
-    if plan.locked > 0 && bucket.map_or(point.is_none(), |bucket| bucket.lock.is_none()) {
+    lines.extend(losses(restore, bucket, plan).await?);
+    Ok(lines.join("\n"))
+}
+
+/// The lines of the plan about the objects and the locks that the bucket cannot keep.
+async fn losses(
+    restore: &Restore<Host>,
+    bucket: Option<&wire::Bucket>,
+    plan: &RestoreCounts,
+) -> anyhow::Result<Vec<String>> {
+    let mut lines = Vec::new();
+    if plan.replaced > 0 && bucket.is_some_and(|bucket| bucket.versioning() != wire::Versioning::Enabled) {
         lines.push(format!(
-            "locks     {} will be missing, since the bucket has no object lock",
-            count(plan.locked, "lock")
+            "replace   {}, since the bucket's versioning is off: see --into and --keep-newer",
+            count(plan.replaced, "present object")
         ));
     }
-    lines.join("\n")
+    let longest_ms = match bucket {
+        _ if plan.locked == 0 => return Ok(lines),
+        Some(bucket) => bucket.lock.map(|lock| lock.longest_retention_ms),
+        None if restore.point.is_none() => None,
+        None => {
+            let protection = restore.target.admin().status().await?.protection;
+            protection.and_then(|it| it.safeguards).map(|it| it.longest_retention_ms)
+        }
+    };
+    let left_ms = plan.retained_until_ms.saturating_sub(restore.target.now().as_millis());
+    match longest_ms {
+        None => lines.push(format!(
+            "locks     {} will be missing, since the bucket has no object lock",
+            count(plan.locked, "lock")
+        )),
+        Some(longest_ms) if left_ms > longest_ms => lines.push(format!(
+            "locks     retentions until {} will be cut to {}, unless you raise the longest retention first",
+            Timestamp::from_millis(plan.retained_until_ms),
+            Period(longest_ms).in_words()
+        )),
+        Some(_) => {}
+    }
+    Ok(lines)
 }
 
 /// Creates the bucket with the settings of the point. Its expiry rules and its quota could undo or stop the restore.
