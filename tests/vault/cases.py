@@ -353,6 +353,20 @@ class LargeObjects(TwoSites):
         main.ctl("object get share/large newer")
         main.run("cmp newer node.toml")
 
+    def test_an_interrupted_check_passes_despite_a_new_bucket(self):
+        second, verify = self.second, "vault verify --all --resume progress"
+        self.set_up_vault()
+        self.put(100_000)
+        second.pull()
+        second.processes["node"].send_signal(signal.SIGSTOP)
+        second.start("verify", f"clusterctl --config alice.toml {verify}")
+        eventually("the check has begun", (second.dir / "progress").exists)
+        second.kill("verify")
+        second.processes["node"].send_signal(signal.SIGCONT)
+        self.main.ctl(f"bucket create later --profile {self.main.profile}")
+        second.pull()
+        self.assertEqual(second.json(verify)["bytes_read"], 100_000)
+
     def test_a_full_vault_keeps_its_points(self):
         self.set_up_vault(capacity="32MiB")
         for size in [10_000_000, 11_000_000]:

@@ -100,9 +100,11 @@ pub(super) async fn run(
     }
     let is_meant = |name: &Collection| tenant.as_ref().is_none_or(|tenant| *tenant == name.tenant);
     vault.heads.retain(|name, head| {
+        // A bucket may have got its first point while the check was interrupted.
+        let is_new = head.since_ms > saved.as_of_ms && head.recovery_point().is_some();
         is_meant(name)
             && !vault.points.contains_key(name)
-            && head.since_ms <= asked_ms.unwrap_or(u64::MAX)
+            && asked_ms.map_or(!is_new, |asked_ms| head.since_ms <= asked_ms)
             && !head.is_gone()
     });
     vault.points.retain(|name, point| is_meant(name) && !point.is_empty());
