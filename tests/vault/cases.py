@@ -74,7 +74,7 @@ class Fire(WithTenant):
         wrong = self.home / "wrong.key"
         wrong.touch(0o600)
         wrong.write_text("0a" * 32)
-        self.assertIn("sealing key", self.second.ctl(f"vault drill --sealing-key {wrong}", FAILED))
+        self.assertIn("is this the sealing key", self.second.ctl(f"vault drill --sealing-key {wrong}", FAILED))
         self.assertIsNone(self.second.vault_status()["drill_ms"])
         self.second.ctl(f"vault drill --all --sealing-key {self.sealing_key}")
         self.assertIsNotNone(self.second.vault_status()["drill_ms"])

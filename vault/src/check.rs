@@ -58,6 +58,8 @@ pub struct CheckState {
     pub with_customer_keys: u64,
     /// The number of all faults.
     pub faults: u64,
+    /// The faults that are keys which the sealing key does not open.
+    pub unopened: u64,
     /// The first faults.
     pub findings: Vec<String>,
     /// The last collection that was checked to its end.
@@ -77,7 +79,12 @@ impl CheckState {
 enum Seen {
     Row,
     AccessKey,
-    Bytes { bytes: u64, is_decrypted: bool },
+    /// The sealing key does not open the key of this subject.
+    Unopened(String),
+    Bytes {
+        bytes: u64,
+        is_decrypted: bool,
+    },
 }
 
 fn encryption(row: &CopyRow) -> Option<&wire::Encryption> {
@@ -126,6 +133,10 @@ impl<E: Env> Check<E> {
             match seen {
                 Ok(Seen::Row) => {}
                 Ok(Seen::AccessKey) => state.access_keys += 1,
+                Ok(Seen::Unopened(subject)) => {
+                    state.unopened += 1;
+                    state.fault(of, &format!("the sealing key does not open {subject}"));
+                }
                 Ok(Seen::Bytes { bytes, is_decrypted }) => {
                     (state.versions_read, state.bytes_read) =
                         (state.versions_read + 1, state.bytes_read + bytes);
@@ -160,16 +171,16 @@ impl<E: Env> Check<E> {
                 return Ok(Seen::Row);
             };
             let key = wire::AccessKey::decode(row.record.clone()).unwrap_or_default();
-            let opened = sealing.open(&key.id, &key.sealed_secret).map(|_| Seen::AccessKey);
-            return opened.map_err(|_| {
-                Error::invalid(format!("the sealing key does not open access key {}", quoted(&object.key)))
+            return Ok(match sealing.open(&key.id, &key.sealed_secret) {
+                Ok(_) => Seen::AccessKey,
+                Err(_) => Seen::Unopened(format!("access key {}", quoted(&object.key))),
             });
         }
         let sealed = self.sealing.as_ref().zip(encryption(row).filter(|it| !it.is_customers));
-        let wrong_key = || Error::Unreadable("it was encrypted under another sealing key".to_owned());
-        let cipher = sealed
-            .map(|(sealing, encryption)| Cipher::open(sealing, encryption).ok_or_else(wrong_key))
-            .transpose()?;
+        let cipher = sealed.and_then(|(sealing, encryption)| Cipher::open(sealing, encryption));
+        if sealed.is_some() && cipher.is_none() {
+            return Ok(Seen::Unopened(format!("version {:016x} of {}", object.version, quoted(&object.key))));
+        }
         if !reads || object.is_marker {
             return Ok(Seen::Row);
         }

@@ -194,7 +194,7 @@ fn report(session: &Session, vault: &VaultState, state: &CheckState, is_drill: b
         lines.extend(state.findings.iter().map(|finding| format!("fault    {}", printable(finding))));
         lines.push(match state.faults + missing.len() as u64 {
             0 => "passed: all digests agree, and all bytes that were read are right".to_owned(),
-            faults if state.findings.iter().any(|finding| finding.contains("sealing key")) => format!(
+            faults if state.unopened > 0 => format!(
                 "failed with {}: is this the sealing key of the source's gateways?",
                 count(faults, "fault")
             ),
@@ -224,7 +224,8 @@ mod tests {
         assert!(open("b", 5).is_err());
         let golden = concat!(
             r#"{"format":1,"subject":"a","as_of_ms":5,"state":{"versions":0,"bytes":0,"versions_read":0,"bytes_read":0,"#,
-            r#""decrypted":0,"access_keys":0,"with_customer_keys":0,"faults":0,"findings":[],"finished":null,"partial":null}}"#
+            r#""decrypted":0,"access_keys":0,"with_customer_keys":0,"faults":0,"unopened":0,"#,
+            r#""findings":[],"finished":null,"partial":null}}"#
         );
         assert_eq!(std::fs::read_to_string(&file).unwrap(), golden);
     }
