@@ -394,13 +394,7 @@ pub fn list_versions(
     if let Some(folded) = fold.of(&list.after_key) {
         rows.skip(&folded);
     } else if !list.after_key.is_empty() {
-        rows.go_behind(&list.after_key, list.after_version);
-        // If the versions of the previous page were deleted since, an older version has become the latest.
-        let table_key = t::object_key(bucket, &list.after_key);
-        let latest: Option<wire::ObjectRow> = row(kv, t::OBJECTS, &table_key)?;
-        if latest.is_some_and(|latest| latest.version < list.after_version) {
-            rows.latest.range = KeyRange::prefix(&t::object_key(bucket, &list.prefix)).from(&table_key);
-        }
+        rows.go_behind_page(&list.after_key, list.after_version)?;
     }
     let mut reply = wire::ListVersionsReply::default();
     let mut last = (Bytes::new(), 0);
@@ -449,6 +443,18 @@ impl<'a> Versions<'a> {
         let behind = |range: &mut KeyRange, key: &[u8]| *range = std::mem::take(range).after(key);
         behind(&mut self.latest.range, &t::object_key(self.bucket, key));
         behind(&mut self.older.range, &t::version_key(self.bucket, key, version));
+    }
+
+    /// Continues behind the last version of a page. If the versions of that page were deleted since, an older version has become
+    /// the latest, and comes next.
+    pub(in crate::state) fn go_behind_page(&mut self, key: &[u8], version: u64) -> Result<(), StorageError> {
+        let (range, table_key) = (self.latest.range.clone(), t::object_key(self.bucket, key));
+        self.go_behind(key, version);
+        let latest: Option<wire::ObjectRow> = row(self.latest.kv, t::OBJECTS, &table_key)?;
+        if latest.is_some_and(|latest| latest.version < version) {
+            self.latest.range = range.from(&table_key);
+        }
+        Ok(())
     }
 
     /// Skips the keys that begin with `prefix`.

@@ -89,16 +89,13 @@ pub(super) fn own_versions(
     after: Option<&RowName>,
     limit: usize,
 ) -> Result<Page> {
-    let (mut versions, mut promoted) = (Versions::new(kv, bucket, &[], limit.min(READ_ROWS)), None);
+    let mut versions = Versions::new(kv, bucket, &[], limit.min(READ_ROWS));
     if let Some(after) = after {
-        versions.go_behind(&after.key, after.version);
-        // If the versions of the previous page were deleted since, an older version has become the latest.
-        let latest: Option<ObjectRow> = row(kv, t::OBJECTS, &t::object_key(bucket, &after.key))?;
-        promoted = latest.filter(|row| row.version < after.version).map(|row| (after.key.clone(), row));
+        versions.go_behind_page(&after.key, after.version)?;
     }
-    page(limit, || match versions.peek()? {
-        Some((key, is_latest)) if promoted.is_none() => Ok(versions.next(is_latest)?.map(|row| (key, row))),
-        _ => Ok(promoted.take()),
+    page(limit, || {
+        let Some((key, is_latest)) = versions.peek()? else { return Ok(None) };
+        Ok(versions.next(is_latest)?.map(|row| (key, row)))
     })
 }
 
