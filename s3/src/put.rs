@@ -19,6 +19,16 @@ use crate::etag::{self, Matches};
 use crate::get::{missing, read_head};
 use crate::versions;
 
+/// The headers that are stored with an object, besides its content type.
+pub const STORED_HEADERS: [&str; 6] = [
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "expires",
+    "x-amz-website-redirect-location",
+];
+
 /// A condition on the object that a put replaces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Condition {

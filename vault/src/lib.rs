@@ -26,6 +26,7 @@ pub use client::copying::Purpose;
 pub use error::Error;
 pub use link::{Limit, Link};
 pub use look::{Backlog, differences, versions_behind};
+pub use pieces::piece_ranges;
 pub use puller::Puller;
 pub use restore::{Restore, RestoreCounts};
 pub use site::{Rows, SourceState, VaultState};

@@ -1,5 +1,7 @@
 //! Cuts a version into the pieces that are written and committed one by one.
 
+use std::ops::Range;
+
 use client::copying::Piece;
 use proto::CommandId;
 use proto::prost::Message;
@@ -36,6 +38,11 @@ pub(crate) fn pieces(object: &Object, id: CommandId) -> Vec<Piece> {
         pieces.iter_mut().zip(1..).for_each(|(piece, number)| piece.part = Some((id, number)));
     }
     pieces
+}
+
+/// The ranges of the pieces of a version without salts. An empty version has none.
+pub fn piece_ranges(size: u64) -> Vec<Range<u64>> {
+    pieces(&Object { size, ..Object::default() }, CommandId(0)).into_iter().map(|piece| piece.range).collect()
 }
 
 /// The sizes of the ranges that have their own salts, with these salts.

@@ -12,7 +12,7 @@ use percent_encoding::percent_decode_str;
 use s3::digest::ExpectedBody;
 use s3::etag::Matches;
 use s3::get::{Conditions, GetRequest, Validator};
-use s3::put::{Attributes, Condition};
+use s3::put::{Attributes, Condition, STORED_HEADERS};
 use s3::{Code, Error, RequestContext};
 use s3s::dto::StreamingBlob;
 use s3s::{Body, TrailingHeaders};
@@ -20,16 +20,6 @@ use s3s::{Body, TrailingHeaders};
 use super::requests;
 use crate::checksums::{self, Checksums};
 use crate::{front, text};
-
-/// The headers that are stored with an object, besides its content type.
-pub(super) const STORED_HEADERS: [&str; 6] = [
-    "cache-control",
-    "content-disposition",
-    "content-encoding",
-    "content-language",
-    "expires",
-    "x-amz-website-redirect-location",
-];
 
 /// An admitted request.
 pub(crate) struct Call {

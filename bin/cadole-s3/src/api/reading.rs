@@ -162,7 +162,7 @@ fn stored_headers(call: &Call, Head { object, .. }: &Head) -> HeaderMap {
     let content_type = ("content-type", content_type.unwrap_or("binary/octet-stream"));
     let stored = object.facts.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     // The client library can store any name, also one that would change the meaning of the response.
-    let stored = stored.filter(|(name, _)| super::call::STORED_HEADERS.contains(name));
+    let stored = stored.filter(|(name, _)| s3::put::STORED_HEADERS.contains(name));
     let chosen =
         call.overrides.iter().map(|(name, value)| (name.trim_start_matches("response-"), value.as_str()));
     let mut headers = HeaderMap::<HeaderValue>::new();

@@ -7,7 +7,7 @@ use proto::text::quoted;
 use proto::wire::{self, Lock, Object};
 
 use super::Import;
-use super::download::{Body, pieces};
+use super::download::Body;
 use super::error::{Error, Result};
 use super::listing::Listed;
 use super::original::Original;
@@ -37,7 +37,7 @@ impl Import {
             return Err(Error::Key(format!("its copy has other headers or metadata: {COPY_AGAIN}")));
         }
         if pass.depth == Depth::Bytes {
-            for range in pieces(copy.size) {
+            for range in vault::piece_ranges(copy.size) {
                 self.remote.retry(|| self.compare_bytes(&original, copy, range.clone())).await?;
             }
         }

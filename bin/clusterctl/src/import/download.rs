@@ -19,18 +19,8 @@ use super::checkpoint::Checkpoint;
 use super::error::{Error, Result};
 use super::original::Original;
 
-/// An interrupted transfer repeats one piece.
-const PIECE_BYTES: u64 = 64 << 20;
-/// The pieces of a huge version are longer, so that it does not get too many extents.
-const PIECES_MAX: u64 = 4096;
 /// Bytes pass in such steps, so that each of many transfers makes progress often under a limit.
 const STEP_BYTES: usize = 64 << 10;
-
-/// The ranges in which a version is read. An empty version has none.
-pub(super) fn pieces(size: u64) -> Vec<Range<u64>> {
-    let bytes = size.div_ceil(PIECES_MAX).max(1).next_multiple_of(PIECE_BYTES);
-    (0..size.div_ceil(bytes)).map(|index| index * bytes..size.min((index + 1) * bytes)).collect()
-}
 
 pub(super) struct Download<'a> {
     import: &'a Import,
@@ -58,7 +48,7 @@ impl<'a> Download<'a> {
 
     /// The caller has half an hour to commit the bytes.
     pub(super) async fn run(&self) -> Result<(Arrival, Checkpoint)> {
-        let (pieces, mut arrival) = (pieces(self.original.listed.size), Arrival::default());
+        let (pieces, mut arrival) = (vault::piece_ranges(self.original.listed.size), Arrival::default());
         let (is_staged, random) =
             (pieces.len() > 1, self.id.first_chunk().copied().map_or(0, u128::from_be_bytes));
         let upload = CommandId::new(Timestamp::from_millis(self.original.listed.modified_ms), random);

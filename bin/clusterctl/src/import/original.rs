@@ -9,20 +9,12 @@ use proto::limits::PARTS_MAX;
 use proto::text::from_hex;
 use proto::wire::{Hold, Lock, LockMode, Retention};
 use reqwest::{Method, Response};
+use s3::put::STORED_HEADERS;
 
 use super::error::{Error, Result};
 use super::listing::Listed;
 use super::remote::{Pairs, Remote, accepted, time_ms, xml};
 
-/// The headers that gateways store, besides the content type.
-const STORED_HEADERS: [&str; 6] = [
-    "cache-control",
-    "content-disposition",
-    "content-encoding",
-    "content-language",
-    "expires",
-    "x-amz-website-redirect-location",
-];
 const PARTS_AT_ONCE: usize = 8;
 
 pub(super) type Texts = BTreeMap<String, String>;
