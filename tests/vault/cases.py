@@ -278,6 +278,27 @@ class Outages(WithTenant):
         self.take_over()
         self.assertEqual(self.at_second.state(), self.at_main.state())
 
+    def test_the_locked_versions_of_a_replaced_source_come_back(self):
+        main, second, restore = self.main, self.second, "vault restore archive --from vault.toml --lost-locks --yes"
+        self.at_main.s3.put_object_tagging(Bucket="archive", Key="manual", Tagging={"TagSet": [{"Key": "added", "Value": "later"}]})
+        second.pull()
+        main.destroy()
+        main.install()
+        main.ctl(f"tenant create {TENANT}")
+        main.start_gateway(self.sealing_key)
+        second.prepare_to_follow(main)
+        second.pull(FAILED)
+        second.with_approval("vault accept --source")
+        second.pull()
+        self.assertIn("is gone despite", second.ctl("vault status", PROBLEM))
+
+        second.open_firewall()
+        second.grant("reader", "restore", "vault", to=main)
+        self.assertEqual([main.json(restore)["objects"] for _ in range(2)], [2, 0])
+        tenant = Tenant(main, main.new_key())
+        found = [tenant.s3.get_object(Bucket="archive", Key=key)["Body"].read() for key in tenant.keys("archive")]
+        self.assertEqual(found, [(FILES / name).read_bytes() for name in ["vault.md", "s3.md"]])
+
     def test_the_old_site_keeps_its_uncopied_puts_after_a_failback(self):
         main, second, uncopied = self.main, self.second, os.urandom(50_000)
         self.at_main.put("share", "uncopied", uncopied)

@@ -62,14 +62,15 @@ fn both_sites_need_level_3() {
     }
 }
 
-/// The source is restored from a backup, or returns after a take-over with puts that were never copied.
+/// The source is restored from a backup, is replaced, or returns after a take-over with puts that were never copied.
 #[test]
-#[ignore = "nightly: it starts four clusters"]
+#[ignore = "nightly: it starts seven clusters"]
 fn puts_that_only_one_site_has_come_back() {
     run("Outages", &[]);
 }
 
-/// The puller is killed within a large object, or the vault's disks become full.
+/// The puller is killed within a large object, a check is interrupted, a put overtakes a restore, or the vault's disks become
+/// full.
 #[test]
 #[ignore = "nightly: it copies 300 MB"]
 fn an_unfinished_copy_is_no_recovery_point() {
