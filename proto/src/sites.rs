@@ -151,7 +151,7 @@ impl Point {
 
     /// Whether the collection did not exist at this point.
     pub fn is_empty(&self) -> bool {
-        self.summary.as_ref().is_none_or(|summary| summary.digest.is_empty())
+        self.summary.as_ref().is_none_or(|summary| summary.digest.is_empty() && summary.versions == 0)
     }
 }
 
