@@ -143,7 +143,7 @@ impl<D: Disk, K: Kv> Writer<D, K> {
             SegmentState::Leaving => u64::MAX,
         };
         let rows = self.inner.index.segments();
-        let others = rows.into_iter().filter(|(id, _)| *id != self.tail.segment);
+        let others = rows.iter().map(|(id, row)| (*id, *row)).filter(|(id, _)| *id != self.tail.segment);
         let most = others.max_by_key(|(id, row)| (dead(id, row), std::cmp::Reverse(*id)))?;
         (dead(&most.0, &most.1) >= usable / PARTS * DEAD_PARTS_MIN).then_some(most)
     }

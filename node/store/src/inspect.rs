@@ -53,7 +53,7 @@ impl<D: Disk, K: Kv> OfflineReader<D, K> {
     pub async fn log_damage(&self, mut walked: impl FnMut()) -> Result<Vec<LogDamage>, StoreError> {
         let position = self.inner.index.position();
         let mut all = Vec::new();
-        for (segment, row) in self.inner.index.segments() {
+        for (&segment, &row) in self.inner.index.segments().iter() {
             if row.state == SegmentState::Free {
                 continue;
             }

@@ -112,7 +112,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
 
     /// Whether the disk returns any data.
     async fn gives_anything(&self, priority: Priority) -> bool {
-        let segments: Vec<SegmentId> = self.index.segments().into_keys().collect();
+        let segments: Vec<SegmentId> = self.index.segments().keys().copied().collect();
         let step = segments.len().div_ceil(SEGMENTS_TRIED_MAX).max(1);
         for segment in segments.into_iter().step_by(step) {
             if let Ok(file) = self.file(segment).await

@@ -4,6 +4,7 @@
 //! are never set, but follow from the shards that are added and removed.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use env::{KeyRange, KvRead};
 use proto::ShardName;
@@ -17,7 +18,7 @@ use crate::record::SegmentId;
 /// The index without the shards.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Memory {
-    pub(super) segments: BTreeMap<SegmentId, SegmentRow>,
+    pub(super) segments: Arc<BTreeMap<SegmentId, SegmentRow>>,
     pub(super) position: Option<Position>,
     pub(super) totals: Totals,
 }
@@ -70,7 +71,7 @@ impl Memory {
             let (key, value) = row?;
             let row = SegmentRow::decode(&value, segment_bytes)?;
             memory.totals = memory.totals.add(&row)?;
-            memory.segments.insert(rows::parse_segment_key(&key)?, row);
+            Arc::make_mut(&mut memory.segments).insert(rows::parse_segment_key(&key)?, row);
         }
         position.check(memory.segments.get(&position.segment), segment_bytes)?;
         Ok(memory)
@@ -106,10 +107,11 @@ impl Memory {
 
     /// Applies a step whose batch was written.
     pub(super) fn take(&mut self, step: Step) {
+        let segments = Arc::make_mut(&mut self.segments);
         for (segment, row) in step.segments {
             match row {
-                Some(row) => self.segments.insert(segment, row),
-                None => self.segments.remove(&segment),
+                Some(row) => segments.insert(segment, row),
+                None => segments.remove(&segment),
             };
         }
         self.position = step.position;

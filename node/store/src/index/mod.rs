@@ -23,6 +23,7 @@ mod rows;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use env::{Batch, KeyRange, Kv, Lock, Table};
 use proto::ShardName;
@@ -224,8 +225,8 @@ impl<K: Kv> Index<K> {
         self.memory.lock().segments.get(&segment).copied()
     }
 
-    /// All segments, as they are now.
-    pub(crate) fn segments(&self) -> BTreeMap<SegmentId, SegmentRow> {
+    /// All segments, as they are now. The rows are copied only if they change while the caller holds them.
+    pub(crate) fn segments(&self) -> Arc<BTreeMap<SegmentId, SegmentRow>> {
         self.memory.lock().segments.clone()
     }
 }

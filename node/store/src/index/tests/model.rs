@@ -169,7 +169,7 @@ impl Model {
 /// Asserts that the index and the model give the same answers.
 fn compare(index: &Index<ScratchKv>, model: &Model) -> Result<(), TestCaseError> {
     prop_assert_eq!(index.position(), model.position);
-    prop_assert_eq!(index.segments(), model.rows());
+    prop_assert_eq!(&*index.segments(), &model.rows());
     prop_assert_eq!(index.used_bytes(), model.shards.values().map(|location| location.bytes).sum::<u64>());
     prop_assert_eq!(index.shards(), model.shards.len() as u64);
     let groups: std::collections::BTreeSet<GroupId> = model.shards.keys().map(|name| name.group).collect();
