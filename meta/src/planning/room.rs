@@ -106,33 +106,52 @@ impl Room {
     }
 }
 
-/// The space of the disks in service, without parity. Reports lag behind, so the committed bytes count if they are more.
-fn disk_space(state: &MetaState, reports: &Reports, full_percent: u8) -> Option<Space> {
-    let (groups, mut objects) = (state.map().groups().values(), 0);
-    let mut loads = BTreeMap::<DiskId, (i128, i128)>::new();
-    for group in groups.clone() {
-        objects += i128::from(state.group_bytes(group.id));
-        let slot_bytes = i128::from(state.slot_bytes(group.id));
+/// A value for each disk of the map. A walk over all slots looks up each disk hundreds of times, so this is no tree.
+struct ByDisk<T>(Vec<(DiskId, T)>);
+
+impl<T> ByDisk<T> {
+    fn get_mut(&mut self, disk: DiskId) -> Option<&mut T> {
+        // Disks are numbered from 1, and none is ever removed.
+        let mut place = (disk.0 as usize).wrapping_sub(1);
+        if self.0.get(place).is_none_or(|(id, _)| *id != disk) {
+            place = self.0.binary_search_by_key(&disk, |(id, _)| *id).ok()?;
+        }
+        self.0.get_mut(place).map(|(_, value)| value)
+    }
+}
+
+/// The committed bytes on each disk, and the share of them that is not parity, in 1024ths.
+fn committed_bytes(state: &MetaState) -> (ByDisk<i128>, i128) {
+    let (mut disks, mut objects) = (ByDisk(state.map().disks().keys().map(|id| (*id, 0)).collect()), 0);
+    for (group, bytes) in state.filled_groups() {
+        objects += i128::from(bytes);
+        let slot_bytes = i128::from(state.bytes_per_slot(group, bytes));
         for slot in &group.slots {
-            let (slots, committed) = loads.entry(slot.disk).or_default();
-            (*slots, *committed) = (*slots + 1, *committed + slot_bytes);
+            if let Some(committed) = disks.get_mut(slot.disk) {
+                *committed += slot_bytes;
+            }
         }
     }
-    // The share of the stored bytes that is not parity, in 1024ths.
-    let share =
-        (objects * 1024).checked_div(loads.values().map(|(_, committed)| committed).sum()).unwrap_or(1024);
-    let of_slot = |(id, (slots, committed)): (DiskId, (i128, i128))| {
-        let disk = state.map().disks().get(&id).filter(|disk| disk.duty == AdminState::InService)?;
+    let share = (objects * 1024).checked_div(disks.0.iter().map(|(_, committed)| committed).sum());
+    (disks, share.unwrap_or(1024))
+}
+
+/// The space of the disks in service, without parity. Reports lag behind, so the committed bytes count if they are more.
+fn disk_space(state: &MetaState, reports: &Reports, full_percent: u8) -> Option<Space> {
+    let (map, (committed, share)) = (state.map(), committed_bytes(state));
+    let of_slot = |id: DiskId, committed: i128| {
+        let slots = i128::from(map.slots_on(id));
+        let disk = map.disks().get(&id).filter(|disk| disk.duty == AdminState::InService && slots > 0)?;
         let used = committed.max(reports.used.get(&id).copied().unwrap_or_default().into());
         let (capacity, usable) =
             (i128::from(disk.capacity_bytes), reports.usable.get(&id).unwrap_or(&u64::MAX));
         let usable = (capacity * i128::from(full_percent) / 100).min((*usable).into());
-        Some((id, Space::new(used, capacity, usable).map(|bytes| bytes * share / 1024 / slots)))
+        Some(Space::new(used, capacity, usable).map(|bytes| bytes * share / 1024 / slots))
     };
-    let of_slots: BTreeMap<_, _> = loads.into_iter().filter_map(of_slot).collect();
+    let mut of_slots = ByDisk(committed.0.into_iter().map(|(id, bytes)| (id, of_slot(id, bytes))).collect());
     // All slots of a group grow alike, so the group is full with its fullest disk.
-    let of_groups = groups.filter_map(|group| {
-        let spaces = group.slots.iter().filter_map(|slot| of_slots.get(&slot.disk));
+    let of_groups = map.groups().values().filter_map(|group| {
+        let spaces = group.slots.iter().filter_map(|slot| *of_slots.get_mut(slot.disk)?);
         Some(spaces.min_by_key(|space| space.until_full)?.map(|bytes| bytes * group.slots.len() as i128))
     });
     of_groups.reduce(|sum, space| Space {
@@ -144,6 +163,13 @@ fn disk_space(state: &MetaState, reports: &Reports, full_percent: u8) -> Option<
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Disks are found behind a gap in their ids, too.
+    #[test]
+    fn disks_are_found_by_id() {
+        let mut disks = ByDisk([1, 3, 4].map(|id| (DiskId(id), id)).to_vec());
+        assert!((0..6).filter_map(|id| disks.get_mut(DiskId(id)).copied()).eq([1, 3, 4]));
+    }
 
     /// A tenant that overwrites for ever is stopped at the same point, however often the leader looks, and leaves room.
     #[test]

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use env::{KvRead, StorageError};
+use placement::Group;
 use proto::{GroupId, wire};
 
 use crate::state::db::cow::SharedMap;
@@ -25,9 +26,21 @@ impl MetaState {
 
     /// The bytes of objects in each slot of the group, without the padding of the last stripes.
     pub fn slot_bytes(&self, group: GroupId) -> u64 {
-        let profile = self.map.groups().get(&group).and_then(|row| self.map.profiles().get(&row.profile));
-        let k = profile.and_then(|profile| u64::try_from(profile.k()).ok());
-        self.group_bytes(group).div_ceil(k.unwrap_or(1).max(1))
+        self.map.groups().get(&group).map_or(0, |row| self.bytes_per_slot(row, self.group_bytes(group)))
+    }
+
+    /// The part of these bytes of objects that each slot of the group has.
+    pub(crate) fn bytes_per_slot(&self, group: &Group, bytes: u64) -> u64 {
+        let k = self.map.profiles().get(&group.profile).and_then(|profile| u64::try_from(profile.k()).ok());
+        bytes.div_ceil(k.unwrap_or(1).max(1))
+    }
+
+    /// The groups that have objects, with their bytes. Both tables are walked in step, so no group is looked up.
+    pub(crate) fn filled_groups(&self) -> impl Iterator<Item = (&Group, u64)> {
+        let mut groups = self.map.groups().values();
+        self.group_bytes
+            .iter()
+            .filter_map(move |(id, bytes)| Some((groups.find(|group| group.id == *id)?, *bytes)))
     }
 
     /// Counts an extent that is added or removed.
