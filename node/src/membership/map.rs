@@ -203,6 +203,8 @@ pub(crate) struct NodeMap {
     pub(crate) groups: BTreeMap<GroupId, Arc<Placement>>,
     /// The groups with a slot on each disk of the node, in order.
     by_disk: BTreeMap<DiskId, Vec<GroupId>>,
+    /// The groups that each disk of the node [compares](Placement::compares), in order.
+    compared: BTreeMap<DiskId, Vec<GroupId>>,
 }
 
 impl NodeMap {
@@ -234,9 +236,13 @@ impl NodeMap {
     /// Sorts the groups by the disks of `node`, after the last page.
     pub(crate) fn index(&mut self, node: NodeId) {
         self.by_disk.clear();
+        self.compared.clear();
         for placement in self.groups.values() {
             for place in placement.places.iter().filter(|place| place.at.node == node) {
                 self.by_disk.entry(place.at.disk).or_default().push(placement.group);
+                if placement.compares(place.at.disk) {
+                    self.compared.entry(place.at.disk).or_default().push(placement.group);
+                }
             }
         }
     }
@@ -244,6 +250,11 @@ impl NodeMap {
     /// Groups with a slot on the disk, in order.
     pub(crate) fn groups_on(&self, disk: DiskId) -> Vec<GroupId> {
         self.by_disk.get(&disk).cloned().unwrap_or_default()
+    }
+
+    /// Groups whose stripes the disk compares, in order.
+    pub(crate) fn compared_by(&self, disk: DiskId) -> Vec<GroupId> {
+        self.compared.get(&disk).cloned().unwrap_or_default()
     }
 
     /// May a shard be written to `disk` under `epoch`?

@@ -105,8 +105,25 @@ impl<K: Kv> ScrubMemory<K> {
 
     /// The progress of a group on this level.
     pub(crate) fn progress(&self, disk: DiskUuid, group: GroupId, level: Level) -> wire::ScrubProgress {
-        let mut row = self.rows().get(&(disk, group)).cloned().unwrap_or_default();
-        part(&mut row, level).take().unwrap_or_default()
+        let mut rows = self.rows();
+        rows.get_mut(&(disk, group)).and_then(|row| part(row, level).clone()).unwrap_or_default()
+    }
+
+    /// The progress of several groups, which must be in order. Each heartbeat asks for all groups, so none is looked up.
+    pub(crate) fn progress_of_all(
+        &self,
+        disk: DiskUuid,
+        groups: &[GroupId],
+        level: Level,
+    ) -> Vec<wire::ScrubProgress> {
+        let mut rows = self.rows();
+        let mut rows = rows.range_mut((disk, GroupId(0))..).peekable();
+        let progress = |group: &GroupId| {
+            while rows.next_if(|(key, _)| **key < (disk, *group)).is_some() {}
+            let row = rows.next_if(|(key, _)| **key == (disk, *group));
+            row.and_then(|(_, row)| part(row, level).clone()).unwrap_or_default()
+        };
+        groups.iter().map(progress).collect()
     }
 
     /// Records the progress of a group on this level.
@@ -244,6 +261,19 @@ mod tests {
         memory.set(DISK, GroupId(1), Level::Shards, read_at(5_000));
         memory.open(store.clone(), Timestamp::from_millis(6_000), WORTH).unwrap();
         assert_eq!(open(&store, 6_000).progress(DISK, GroupId(1), Level::Shards).read_ms, 5_000);
+    }
+
+    /// Each group gets its own progress, whichever other groups and disks have rows.
+    #[test]
+    fn many_groups_are_read_at_once() {
+        let memory = open(&MemoryKv::new(TABLES), 0);
+        for (disk, group) in [(DISK, 1), (DISK, 2), (DISK, 4), (DiskUuid(8), 5)] {
+            memory.set(disk, GroupId(group), Level::Shards, read_at(group.into()));
+        }
+        assert_eq!(
+            memory.progress_of_all(DISK, &[2, 3, 4, 5].map(GroupId), Level::Shards),
+            [2, 0, 4, 0].map(read_at)
+        );
     }
 
     /// Groups that a disk does not have any more are forgotten, for that disk alone.

@@ -16,11 +16,7 @@ use crate::node::Node;
 /// this disk alone covers all of its groups.
 pub(crate) fn parity_groups(map: &NodeMap, disk: DiskId, order: Option<&Order>) -> Vec<GroupId> {
     let all = order.is_some_and(|order| order.deep && order.alone);
-    let mut groups = map.groups_on(disk);
-    if !all {
-        groups.retain(|group| map.groups.get(group).is_some_and(|placement| placement.compares(disk)));
-    }
-    groups
+    if all { map.groups_on(disk) } else { map.compared_by(disk) }
 }
 
 /// The readings of all groups of a disk on one level, summed up.
@@ -67,9 +63,9 @@ pub(crate) fn complete<E: DaemonEnv>(node: &Node<E>, report: &mut wire::DiskRepo
     let (disk, now, map) = (DiskId(report.disk), node.membership.leader.cluster_now(), node.membership.map());
     let order = node.scrub.orders.of(disk);
     let known = |groups: &[GroupId], level| {
-        let rows = groups.iter().map(|group| node.scrub.memory.progress(uuid, *group, level));
+        let rows = node.scrub.memory.progress_of_all(uuid, groups, level);
         let asked = order.map_or_else(|| before(now, period_of(&node.options, level)), |order| order.since);
-        ScrubSummary::of(&rows.collect::<Vec<_>>(), asked, now)
+        ScrubSummary::of(&rows, asked, now)
     };
     let all = map.groups_on(disk);
     let shards = known(&all, Level::Shards);
