@@ -17,10 +17,19 @@ use crate::repair::damage::{Loss, too_many_lost};
 use crate::repair::reconcile::Pass;
 use store::{Presence, StoreError};
 
+/// The bytes that a hard disk reads in about the time of a seek.
+const SEEK_BYTES: u64 = 1 << 20;
+
+/// The work of reading shards, in bytes. At a pace by their bytes alone, small shards would take all seeks of a hard disk.
+fn effort_bytes(bytes: u64, shards: u64) -> u64 {
+    bytes.saturating_add(shards.saturating_mul(SEEK_BYTES))
+}
+
 /// The size and time of the last read. The next read waits as long as these bytes take at the present rate.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct LastRead {
     bytes: u64,
+    shards: u64,
     at: Monotonic,
 }
 
@@ -135,9 +144,11 @@ impl<E: DaemonEnv> Reader<'_, E> {
         }
         // A disk compares the parity of its share of the groups, and reads all disks of these groups. That is about as
         // much as it holds.
-        let (bytes, hours) = (self.store.used_bytes(), options.scrub_hours.count());
+        let (bytes, hours) =
+            (effort_bytes(self.store.used_bytes(), self.store.shards()), options.scrub_hours.count());
         let evenly = even_bytes_per_s(bytes, period_of(&self.node.options, self.level), hours);
-        pause.max(self.stride.pause(evenly, now))
+        let last = LastRead { bytes: effort_bytes(self.stride.bytes, self.stride.shards), ..*self.stride };
+        pause.max(last.pause(evenly, now))
     }
 
     async fn look_at(
@@ -156,7 +167,7 @@ impl<E: DaemonEnv> Reader<'_, E> {
         let now = self.node.env.clock().now();
         let bytes = u64::try_from(shard_bytes).unwrap_or(u64::MAX).saturating_mul(shards);
         cursor.bytes = cursor.bytes.saturating_add(bytes);
-        *self.stride = LastRead { bytes, at: now };
+        *self.stride = LastRead { bytes, shards, at: now };
         self.node.scrub.read_again.note(self.disk, bytes, now);
         Ok(())
     }
@@ -209,12 +220,12 @@ mod tests {
     #[test]
     fn strides() {
         let at = |millis| Monotonic::new(Duration::from_millis(millis));
-        let stride = LastRead { bytes: 1000, at: at(100) };
+        let stride = LastRead { bytes: 1000, shards: 1, at: at(100) };
         assert_eq!(stride.pause(1000, at(100)), Duration::from_secs(1));
         assert_eq!(stride.pause(1000, at(600)), Duration::from_millis(500));
         assert_eq!(stride.pause(2000, at(600)), Duration::ZERO);
         assert_eq!(stride.pause(0, at(100)), Duration::ZERO);
         assert_eq!(LastRead::default().pause(1, at(0)), Duration::ZERO);
-        assert!(LastRead { bytes: u64::MAX, at: at(0) }.pause(1, at(0)) > Duration::from_hours(1));
+        assert!(LastRead { bytes: u64::MAX, shards: 1, at: at(0) }.pause(1, at(0)) > Duration::from_hours(1));
     }
 }

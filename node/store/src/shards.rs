@@ -328,6 +328,11 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
         self.inner.index.used_bytes()
     }
 
+    /// The number of shards.
+    pub fn shards(&self) -> u64 {
+        self.inner.index.shards()
+    }
+
     /// Whether the disk's file system is read-only now.
     ///
     /// # Errors
