@@ -8,8 +8,8 @@
 //! A segment is freed only after all copies from it are durable and the index has been flushed. So no row of the
 //! index, however old the index is that a crash leaves, points into a segment that was freed since.
 //!
-//! A request to the writer waits for the compaction step that is under way. So steps are short, and while a request
-//! waits, their reads and writes are as urgent as a client's.
+//! A request to the writer waits for the compaction step that is under way. So while a request waits, steps are short,
+//! and their reads and writes are as urgent as a client's.
 //!
 //! Damaged shards are reported, so that they are repaired. Their readable bytes are copied all the same. The index
 //! forgets a shard that cannot be read.
@@ -35,8 +35,15 @@ use crate::StoreError;
 use crate::inner::Inner;
 
 const PAGE: u64 = PAGE_BYTES as u64;
-/// The bytes that one step copies, about.
+/// The bytes that one step copies, about, while small requests wait.
 const STEP_BYTES: u64 = 1 << 20;
+/// The bytes that one step copies at most, apart from its last record. They share a write and a flush.
+const STEP_BYTES_MAX: u64 = 4 << 20;
+/// A record counts for a quarter of its bytes, up to this limit, even if nothing of it is copied. So a step through dead
+/// records takes at most 16 seeks for each MiB that it may copy.
+const PASSED_BYTES_MAX: u64 = 64 << 10;
+/// After a record of this size, the next header is read alone, so that the bytes of large dead records are not read.
+const SKIPPED_BYTES_MIN: u64 = 512 << 10;
 /// Compaction is due when fewer than one in `FREE_SHARE` segments are free, or fewer than `FREE_MIN`.
 const FREE_SHARE: u64 = 32;
 const FREE_MIN: u64 = 4;
@@ -100,18 +107,18 @@ impl<D: Disk, K: Kv> Writer<D, K> {
     pub(super) async fn compact_some(&mut self, bytes: u64) {
         let mut left = bytes.max(STEP_BYTES);
         while left > 0 && self.is_compaction_due() {
-            if let Err(error) = self.step(Priority::Repair).await {
+            if let Err(error) = self.step(Priority::Repair, left).await {
                 debug!(disk = %self.inner.identity.disk, %error, "compaction waits for the next request");
                 self.is_stalled = true;
             }
-            left = left.saturating_sub(STEP_BYTES);
+            left = left.saturating_sub(STEP_BYTES_MAX);
         }
     }
 
     /// Compacts one segment completely, with this priority, if one is worth it.
     pub(super) async fn compact_one(&mut self, priority: Priority) -> Result<bool, StoreError> {
         loop {
-            match self.step(priority).await? {
+            match self.step(priority, STEP_BYTES_MAX).await? {
                 Step::Nothing => return Ok(false),
                 Step::Moved => {}
                 Step::Freed => return Ok(true),
@@ -195,7 +202,8 @@ impl<D: Disk, K: Kv> Writer<D, K> {
         if self.requests.is_empty() { asked } else { Priority::Client }
     }
 
-    async fn step(&mut self, priority: Priority) -> Result<Step, StoreError> {
+    /// Copies the next records. The step ends after `bytes` if a request waits.
+    async fn step(&mut self, priority: Priority, bytes: u64) -> Result<Step, StoreError> {
         self.settle_all().await;
         self.inner.check_works()?;
         let mut victim = match self.victim.take() {
@@ -206,8 +214,14 @@ impl<D: Disk, K: Kv> Writer<D, K> {
             },
         };
         // If this step fails, the segment is begun anew. Shards that were already copied do not live there any more.
-        victim.scan.set_priority(self.urgency(priority));
-        let mut records = self.inner.look(&mut victim).await?;
+        let mut records = StepRecords::default();
+        while !records.is_end
+            && records.bytes < STEP_BYTES_MAX
+            && (records.bytes < bytes || self.requests.is_empty())
+        {
+            victim.scan.set_priority(self.urgency(priority));
+            self.inner.look(&mut victim, &mut records).await?;
+        }
         let (lost, is_end) = (std::mem::take(&mut records.lost), records.is_end);
         let priority = self.urgency(priority);
         let mut answers = Vec::new();
@@ -241,55 +255,45 @@ impl<D: Disk, K: Kv> Inner<D, K> {
         let file = self.file(segment).await.map_err(|error| StoreError::failed(&error))?;
         let scan =
             Scan::new(file, self.identity, (segment, incarnation), self.segment_bytes, Priority::Repair);
-        Ok(Victim { segment, incarnation, scan, offset: PAGE })
+        Ok(Victim { segment, incarnation, scan, offset: PAGE, follows_large: false })
     }
 
-    /// Finds the next records that have to be copied.
-    async fn look(&self, victim: &mut Victim<D::File>) -> Result<StepRecords, StoreError> {
-        let mut records = StepRecords::default();
-        while records.bytes < STEP_BYTES {
-            let record = match victim.scan.record_at(victim.offset).await? {
-                PageContent::Record(record) => record,
-                PageContent::Newer(problem) => return Err(newer(victim.segment, &problem)),
-                PageContent::Nothing => {
-                    let next = victim.scan.find(victim.offset + PAGE, u64::MAX, |_| true).await?;
-                    match next {
-                        Some(record) => record,
-                        None => {
-                            records.is_end = true;
-                            return Ok(records);
-                        }
-                    }
-                }
-            };
-            victim.offset = record.end();
-            records.bytes = records.bytes.saturating_add(PAGE);
-            match &record.body {
-                Body::Shard(_) | Body::Pack(_) => {
-                    let shards: Vec<_> = Location::all_in(&record).collect();
-                    for shard in shards {
-                        self.look_at_shard(victim, &record, shard, &mut records).await?;
-                    }
-                }
-                Body::Tombstones { count, payload_crc } => {
-                    let dead = tombstones(&victim.scan, &record, *count, *payload_crc).await?;
-                    let dead = dead.unwrap_or_default().into_iter();
-                    let needed: Vec<Tombstone> =
-                        dead.filter(|dead| self.is_needed(dead, victim.segment)).collect();
-                    records.keep(needed);
-                }
-                Body::Seal { .. } => {
-                    records.is_end = true;
-                    return Ok(records);
+    /// Adds the parts of the next record that have to be copied.
+    async fn look(&self, victim: &mut Victim<D::File>, records: &mut StepRecords) -> Result<(), StoreError> {
+        if !victim.follows_large {
+            victim.scan.load(victim.offset..victim.offset + PAGE).await;
+        }
+        let next = match victim.scan.record_at(victim.offset).await? {
+            PageContent::Record(record) => Some(record),
+            PageContent::Newer(problem) => return Err(newer(victim.segment, &problem)),
+            PageContent::Nothing => victim.scan.find(victim.offset + PAGE, u64::MAX, |_| true).await?,
+        };
+        let Some(record) = next else {
+            records.is_end = true;
+            return Ok(());
+        };
+        (victim.offset, victim.follows_large) = (record.end(), record.bytes() >= SKIPPED_BYTES_MIN);
+        records.bytes = records.bytes.saturating_add((record.bytes() / 4).min(PASSED_BYTES_MAX));
+        match &record.body {
+            Body::Shard(_) | Body::Pack(_) => {
+                let shards: Vec<_> = Location::all_in(&record).collect();
+                for shard in shards {
+                    self.look_at_shard(victim, &record, shard, records).await?;
                 }
             }
+            Body::Tombstones { count, payload_crc } => {
+                let dead = tombstones(&victim.scan, &record, *count, *payload_crc).await?;
+                let dead = dead.unwrap_or_default().into_iter();
+                records.keep(dead.filter(|dead| self.is_needed(dead, victim.segment)).collect());
+            }
+            Body::Seal { .. } => records.is_end = true,
         }
-        Ok(records)
+        Ok(())
     }
 
     async fn look_at_shard(
         &self,
-        victim: &Victim<D::File>,
+        victim: &mut Victim<D::File>,
         record: &Record,
         (meta, at): (&ShardMeta, Location),
         records: &mut StepRecords,
@@ -300,6 +304,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
         }
         // After a start, compaction may run before the node has learned the level. Unpacked copies might not fit.
         self.packs.fetch_or(at.in_pack.is_some(), Ordering::Relaxed);
+        victim.scan.load(at.offset..record.end()).await;
         let buf = victim.scan.shard(record, &at).await?;
         let is_readable = buf.is_some();
         if !buf.as_ref().is_some_and(|buf| is_whole(buf, PAGE_BYTES, meta)) {

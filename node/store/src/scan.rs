@@ -19,6 +19,8 @@ const CHUNK_BYTES: u64 = 512 << 10;
 const CHUNKS_AHEAD: usize = 3;
 /// The payload of a record that is larger than this is not read.
 const LARGE_BYTES: u64 = 64 << 10;
+/// The least bytes of a read for a compaction. A hard disk reads them in about the time of a seek.
+const LOAD_BYTES: u64 = 1 << 20;
 /// Failed reads of the same bytes before they count as damaged.
 const ATTEMPTS: u32 = 6;
 /// Pages of a file that are tried to see whether the file can be read at all.
@@ -37,6 +39,8 @@ pub(super) struct Scan<F> {
     chunk_bytes: u64,
     /// The chunks after it, which are read while this chunk is processed. The lock is never contended.
     ahead: Lock<VecDeque<Prefetch>>,
+    /// The end of the last [`load`](Self::load), which may have failed; 0 before the first one.
+    loaded_to: u64,
 }
 
 /// A read that is under way, and its range.
@@ -78,12 +82,26 @@ impl<F: DiskFile> Scan<F> {
             chunk: None,
             chunk_bytes,
             ahead,
+            loaded_to: 0,
         }
     }
 
     /// Sets the priority of all later reads.
     pub(super) fn set_priority(&mut self, priority: Priority) {
         self.priority = priority;
+    }
+
+    /// Reads these bytes and the following ones at once, so that the next records and shards take no reads of their own. If
+    /// that fails, they are read one by one. A scan that uses this does not read ahead otherwise.
+    pub(super) async fn load(&mut self, bytes: Range<u64>) {
+        let end = (bytes.end + PAGE).max(bytes.start + LOAD_BYTES).min(self.segment_bytes);
+        if bytes.end <= self.loaded_to || end <= bytes.start {
+            return;
+        }
+        self.loaded_to = end;
+        let length = usize::try_from(end - bytes.start).unwrap_or(PAGE_BYTES);
+        let read = read_once(&self.file, bytes.start, length, self.priority).await;
+        self.chunk = read.ok().map(|chunk| (bytes.start, chunk));
     }
 
     /// The record at this offset.
@@ -239,7 +257,7 @@ impl<F: DiskFile> Scan<F> {
     async fn read_ahead(&mut self) {
         let ahead = self.ahead.get_mut();
         let Some((start, chunk)) = &self.chunk else { return };
-        if chunk.len() as u64 != CHUNK_BYTES || self.chunk_bytes != CHUNK_BYTES {
+        if chunk.len() as u64 != CHUNK_BYTES || self.chunk_bytes != CHUNK_BYTES || self.loaded_to > 0 {
             return;
         }
         while ahead.len() < CHUNKS_AHEAD {
@@ -265,8 +283,15 @@ impl<F: DiskFile> Scan<F> {
         }
     }
 
+    /// Reads whole pages, or copies them from the chunk.
     async fn read(&self, offset: u64, bytes: usize) -> Result<Result<AlignedBuf, String>, StoreError> {
-        read_surely(&self.file, offset, bytes, self.priority).await
+        let loaded = self.chunk.as_ref().and_then(|(start, chunk)| {
+            chunk.as_slice().get(usize::try_from(offset.checked_sub(*start)?).ok()?..)?.get(..bytes)
+        });
+        let Some(loaded) = loaded else { return read_surely(&self.file, offset, bytes, self.priority).await };
+        let mut buf = AlignedBuf::uncleared(bytes);
+        buf.as_mut_slice().copy_from_slice(loaded);
+        Ok(Ok(buf))
     }
 }
 

@@ -54,6 +54,8 @@ pub(super) struct Victim<F> {
     pub(super) scan: Scan<F>,
     /// All live records before this offset have been copied.
     pub(super) offset: u64,
+    /// Whether the record before this offset is large.
+    pub(super) follows_large: bool,
 }
 
 /// A request to the writer.
