@@ -13,6 +13,7 @@ mod rounds;
 mod scale;
 mod scrubs;
 mod seeds;
+mod seeks;
 mod small;
 mod uploads;
 

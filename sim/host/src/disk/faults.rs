@@ -75,6 +75,9 @@ pub struct DiskBugs {
 /// Counters of the operations since the disk was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskCounters {
+    /// Number of seeks: one for each batch of transfers, and one for each file flush. This is a busy disk, whose head other
+    /// requests move between two batches.
+    pub seeks: u64,
     /// Number of read transfers.
     pub reads: u64,
     /// Number of write transfers.

@@ -88,8 +88,9 @@ impl Session {
         }
     }
 
-    /// Waits for the earlier requests and for the time of this one, if the speed of the disk is limited.
+    /// Counts a seek. Waits for the earlier requests and for the time of this one, if the speed of the disk is limited.
     pub(super) async fn queue(&self, bytes: u64) {
+        self.device.with(|state| state.counters.seeks += 1);
         let Some(life) = &self.life else { return };
         let now = life.world().now();
         let done = self.device.with(|state| {
