@@ -6,6 +6,7 @@ mod codec;
 mod costs;
 mod heal;
 mod home;
+mod idle;
 mod load;
 mod network;
 mod rack;
@@ -64,6 +65,10 @@ enum Command {
     ///
     /// Goal: no operation fails, or stalls for more than 500 ms.
     Rack,
+    /// Measure the CPU time of an idle cluster with 300 disks and 15 000 groups, during its first scrub and afterwards. Needs 9 GB.
+    ///
+    /// Goal: the leader takes 2 % of a core.
+    Idle,
     /// Put and get one large object on a development cluster: MB/s, CPU seconds, client memory.
     Object {
         /// Size in MiB.
@@ -151,6 +156,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         Command::Costs => costs::run(&programs()?, &dir)?,
         Command::S3 { options } => s3::run(options, || run::build(optimized, &run::CLUSTER), &dir)?,
         Command::Rack => rack::run(&programs()?, &dir)?,
+        Command::Idle => idle::run(&programs()?, &dir)?,
         Command::Codec(arguments) => codec::run(arguments)?,
         Command::Heal(arguments) => heal::run(arguments, profile, &dir)?,
         Command::Rebalance(arguments) => rebalance::run(arguments, profile, &dir)?,
