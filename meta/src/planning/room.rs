@@ -41,7 +41,7 @@ impl Space {
 }
 
 /// The space that nodes and metadata servers have reported.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 pub struct Reports {
     /// The bytes on each disk.
     pub used: BTreeMap<DiskId, u64>,

@@ -9,15 +9,19 @@ use crate::state::incident::{history, restore};
 use crate::state::{MetaState, tenants};
 
 impl<E: DaemonEnv> ServerState<E> {
-    /// Looks at the free space again.
+    /// Looks at the free space again, if anything has changed. This visits all slots.
     pub(super) fn measure_room(&self, term: u64) {
         let volumes =
             self.raft.member_status().into_iter().filter_map(|it| it.volumes.into_iter().next()).collect();
         let used = self.leader_state(term).liveness.used_bytes().collect();
         let usable = self.leader_state(term).liveness.usable_bytes().collect();
-        let reports = Reports { used, usable, volumes };
-        let room = self.read_local(|state| Room::new(state, &reports, self.options.fullness.full_percent));
-        self.leader_state(term).room = room;
+        let basis = (self.raft.applied_index(), Reports { used, usable, volumes });
+        if self.leader_state(term).room_basis == basis {
+            return;
+        }
+        let room = self.read_local(|state| Room::new(state, &basis.1, self.options.fullness.full_percent));
+        let mut leader_state = self.leader_state(term);
+        (leader_state.room, leader_state.room_basis) = (room, basis);
     }
 
     /// Whether the tenant has so many deleted versions that its writes are refused.

@@ -19,7 +19,7 @@ use crate::health::duplicate_nodes::DuplicateNodes;
 use crate::health::liveness::Liveness;
 use crate::options::Options;
 use crate::planning::pace::Pace;
-use crate::planning::room::Room;
+use crate::planning::room::{Reports, Room};
 use crate::raft::RaftNode;
 use crate::raft::root::RaftStore;
 use crate::server::attestations::Timekeeping;
@@ -93,6 +93,8 @@ pub(super) struct LeaderState {
     /// The time of the last call of each gateway.
     pub(super) gateways: BTreeMap<Identity, Monotonic>,
     pub(super) room: Room,
+    /// The applied index and the reports from which `room` follows.
+    pub(super) room_basis: (u64, Reports),
 }
 
 impl<E: DaemonEnv> Service<E> {
@@ -312,6 +314,7 @@ impl LeaderState {
             power: BTreeMap::new(),
             gateways: BTreeMap::new(),
             room: Room::default(),
+            room_basis: Default::default(),
         }
     }
 }
