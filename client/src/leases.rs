@@ -102,6 +102,11 @@ impl WriteLeases {
         Some(kept.lease.clone())
     }
 
+    /// Forgets the leases of all buckets, after a node has turned out to be unresponsive.
+    pub(crate) fn clear(&mut self) {
+        self.0.clear();
+    }
+
     /// Forgets the lease of the bucket, after a put that used it has failed.
     pub(crate) fn forget(&mut self, tenant: &TenantName, bucket: &BucketName) {
         self.0.remove(&(tenant.clone(), bucket.clone()));

@@ -16,7 +16,8 @@ pub struct Options {
     /// [`TIMEOUT_MS_MAX`](proto::limits::TIMEOUT_MS_MAX); higher values are reduced to it.
     pub timeout: Duration,
     /// How long a put waits for the last disks of a stripe once `k` disks have stored their shards. After that,
-    /// the put moves to another group, or continues without the slow disks.
+    /// the put moves to another group, or continues without the slow disks. A put leaves an unresponsive node
+    /// sooner, and a slow disk too if that does not weaken its receipt.
     pub shard_timeout: Duration,
 }
 

@@ -186,7 +186,7 @@ impl<E: Env> Session<E> {
         self.leases.lock()
     }
 
-    fn suspects(&self) -> MutexGuard<'_, Suspects> {
+    pub(crate) fn suspects(&self) -> MutexGuard<'_, Suspects> {
         self.suspects.lock()
     }
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use env::Monotonic;
-use proto::DiskId;
+use proto::wire::Health;
+use proto::{DiskId, NodeId};
 
 use crate::group::SlotPlace;
 
@@ -13,6 +14,8 @@ use crate::group::SlotPlace;
 const FAILED_FOR: Duration = Duration::from_secs(10);
 /// How long a place that was only slow is avoided.
 const SLOW_FOR: Duration = Duration::from_secs(3);
+/// A shard is overdue after this time, unless its disk has stored another shard meanwhile.
+pub(crate) const OVERDUE_AFTER: Duration = Duration::from_millis(200);
 /// Maximum number of entries. Places beyond this limit are not remembered, so each of them may cost another
 /// wait.
 const SUSPECTS_MAX: usize = 4096;
@@ -23,6 +26,12 @@ pub(crate) struct Suspects {
     failed: BTreeMap<DiskId, Monotonic>,
     slow: BTreeMap<DiskId, Monotonic>,
     addresses: BTreeMap<String, Monotonic>,
+    /// The nodes that were not up when the leader was last asked about overdue shards.
+    unresponsive: BTreeMap<NodeId, Monotonic>,
+    /// Disks that have just stored a shard.
+    storing: BTreeMap<DiskId, Monotonic>,
+    /// Disks about which a put has just asked the leader, and whether that put was ready to leave a slow disk.
+    asked: BTreeMap<(DiskId, bool), Monotonic>,
 }
 
 impl Suspects {
@@ -41,14 +50,44 @@ impl Suspects {
         note(&mut self.addresses, address.to_owned(), now, FAILED_FOR);
     }
 
+    /// The disk has stored a shard. So it is only busy, however long other shards wait for it.
+    pub(crate) fn disk_stored(&mut self, disk: DiskId, now: Monotonic) {
+        note(&mut self.storing, disk, now, OVERDUE_AFTER);
+    }
+
+    /// Returns true if the caller should ask the leader about the late places. For each disk, one put asks at a time. Puts
+    /// that are ready to leave a slow disk have their own turns, so that younger puts cannot starve them.
+    pub(crate) fn take_turn_to_ask(&mut self, late: &[&SlotPlace], leaves: bool, now: Monotonic) -> bool {
+        let is_due = late.iter().any(|place| {
+            !noted(self.storing.get(&place.disk), now) && !noted(self.asked.get(&(place.disk, leaves)), now)
+        });
+        if is_due {
+            late.iter().for_each(|place| note(&mut self.asked, (place.disk, leaves), now, OVERDUE_AFTER));
+        }
+        is_due
+    }
+
+    /// The leader says that exactly these nodes are unresponsive.
+    pub(crate) fn set_unresponsive(&mut self, nodes: &[u32], now: Monotonic) {
+        self.unresponsive =
+            nodes.iter().take(SUSPECTS_MAX).map(|node| (NodeId(*node), now.after(FAILED_FOR))).collect();
+    }
+
+    /// Returns true if the leader has said a moment ago that the node of the place is unresponsive.
+    pub(crate) fn is_unresponsive(&self, place: &SlotPlace, now: Monotonic) -> bool {
+        noted(self.unresponsive.get(&place.node), now)
+    }
+
     /// Returns true if the place has failed or was slow a moment ago.
     pub(crate) fn suspect(&self, place: &SlotPlace, now: Monotonic) -> bool {
         self.failed(place, now) || noted(self.slow.get(&place.disk), now)
     }
 
-    /// Returns true if the place has failed a moment ago.
+    /// Returns true if the place has failed a moment ago. An unresponsive node counts only until it is offered as up again.
     pub(crate) fn failed(&self, place: &SlotPlace, now: Monotonic) -> bool {
-        noted(self.failed.get(&place.disk), now) || noted(self.addresses.get(&place.address), now)
+        noted(self.failed.get(&place.disk), now)
+            || noted(self.addresses.get(&place.address), now)
+            || (place.health != Health::Up && self.is_unresponsive(place, now))
     }
 
     /// The disks that failed.

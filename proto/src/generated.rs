@@ -1788,6 +1788,9 @@ pub struct OpenPut {
     /// An operator restores the bytes from a vault, so the tenant may be frozen.
     #[prost(bool, tag = "10")]
     pub is_restore: bool,
+    /// Disks for whose shards the caller still waits. The leader avoids them, and first probes their nodes, which may become suspect.
+    #[prost(uint32, repeated, tag = "11")]
+    pub late_disks: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct OpenPutReply {
@@ -1810,6 +1813,9 @@ pub struct OpenPutReply {
     /// A capability token for writing extents whose ids contain `granted_ms`.
     #[prost(bytes = "bytes", tag = "7")]
     pub grant: ::prost::bytes::Bytes,
+    /// All nodes that are not up, if the request names `late_disks`.
+    #[prost(uint32, repeated, tag = "8")]
+    pub unresponsive_nodes: ::prost::alloc::vec::Vec<u32>,
 }
 /// A contiguous range of an object's bytes, stored in one group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -32,14 +32,17 @@ pub(super) fn choose(
     bad_places: BadPlaces,
     has_failed: impl Fn(&SlotPlace) -> bool,
 ) -> Option<Choice> {
-    let bad_of = |group: &Group| -> SlotMask {
-        let bad = |place: &&SlotPlace| place.health == Health::Down || has_failed(place);
-        group.places.iter().filter(bad).map(|place| place.slot).collect()
-    };
+    let bad_of = |group: &Group| bad_slots(group, &has_failed);
     let best = groups.into_iter().min_by_key(|group| (bad_of(group).len(), avoid.contains(&group.id)))?;
     let bad = bad_of(&best);
     let leaves_out = bad_places == BadPlaces::LeaveOut && best.slots() - bad.len() >= best.min_durable;
     Some(Choice { group: best, missing: if leaves_out { bad } else { SlotMask::EMPTY } })
+}
+
+/// The slots whose places are bad; see [`choose`].
+pub(super) fn bad_slots(group: &Group, has_failed: impl Fn(&SlotPlace) -> bool) -> SlotMask {
+    let bad = |place: &&SlotPlace| place.health == Health::Down || has_failed(place);
+    group.places.iter().filter(bad).map(|place| place.slot).collect()
 }
 
 #[cfg(test)]

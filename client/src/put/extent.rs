@@ -16,10 +16,12 @@ use proto::{
 
 use super::back_references::BackReferences;
 use super::choice::Choice;
+use super::detour::Detour;
 use super::progress::Progress;
 use super::shard::{SMALL_SHARD_BYTES, ShardDone, ShardWrite, Unsent};
 use crate::error::{PutError, Reasons};
 use crate::group::Group;
+use crate::leases::WriteLease;
 use crate::session::Session;
 use crate::source::Idle;
 
@@ -52,6 +54,8 @@ pub(super) enum End {
     Source,
     /// The extent has its maximum length.
     Full,
+    /// Shards are overdue in this group. The stripes in memory must be written under this lease.
+    Overdue(GroupId, WriteLease),
     /// Too few disks stored the shards. The stripes in memory must be written to another group.
     Broken {
         /// The group that failed.
@@ -92,6 +96,7 @@ enum Event {
     Stripe(Option<Result<Bytes, PutError>>),
     Shard(ShardDone),
     Laggards,
+    Detour(WriteLease),
 }
 
 impl<'a, E: Env> ExtentWriter<'a, E> {
@@ -129,6 +134,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
         mut self,
         stripes: &mut S,
         backlog: &mut VecDeque<Bytes>,
+        detour: Detour<'_, E>,
     ) -> Result<Written, PutError>
     where
         S: Stream<Item = Result<Bytes, PutError>> + FusedStream + Unpin + Send,
@@ -154,7 +160,8 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
                 return self.finish(if is_full { End::Full } else { End::Source });
             }
             let laggards_due = self.progress.laggards_due(self.limits.timeout);
-            let event = next_event(clock, stripes, read, &mut writes, laggards_due);
+            let lease = detour.find(&self.group, self.progress.awaited().filter(|_| self.limits.may_restart));
+            let event = next_event(clock, stripes, read, &mut writes, laggards_due, lease);
             let broken = match idle.wait(clock, event).await? {
                 Event::Stripe(None) => false,
                 Event::Stripe(Some(bytes)) => {
@@ -170,13 +177,23 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
                     ShardOutcome::Broken => true,
                 },
                 Event::Laggards => self.give_up_laggards(),
+                Event::Detour(lease) => {
+                    self.give_back(backlog);
+                    let end = End::Overdue(self.group.id, lease);
+                    return self.finish(end);
+                }
             };
             if broken {
-                while let Some(bytes) = self.window.pop_back() {
-                    backlog.push_front(bytes);
-                }
+                self.give_back(backlog);
                 return self.finish_broken();
             }
+        }
+    }
+
+    /// Returns the stripes in memory to the backlog.
+    fn give_back(&mut self, backlog: &mut VecDeque<Bytes>) {
+        while let Some(bytes) = self.window.pop_back() {
+            backlog.push_front(bytes);
         }
     }
 
@@ -188,7 +205,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
         })?;
         let hint = self.back_references.of_stripe(bytes.len(), &digests);
         self.window.push_back(bytes);
-        let (stripe, slots) = self.progress.begin();
+        let (stripe, slots) = self.progress.begin(self.session.env.clock().now());
         let mut shards = encoded.into_shards();
         let taken = slots.iter().map(|slot| {
             let payload = std::mem::take(&mut shards[usize::from(slot.0)]);
@@ -229,7 +246,9 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
         let ShardDone { stripe, slot, epoch, result } = done;
         let (error, shard) = match result {
             Ok(()) => {
-                self.progress.acknowledged(stripe, slot, self.session.env.clock().now());
+                let now = self.session.env.clock().now();
+                self.progress.acknowledged(stripe, slot, now);
+                self.session.suspects().disk_stored(self.group.place(slot).disk, now);
                 return ShardOutcome::Going;
             }
             Err(failed) => failed,
@@ -358,6 +377,7 @@ async fn next_event<C, S, F>(
     read: bool,
     writes: &mut FuturesUnordered<F>,
     laggards_due: Option<env::Monotonic>,
+    detour: impl Future<Output = WriteLease>,
 ) -> Event
 where
     C: Clock,
@@ -369,8 +389,7 @@ where
         Some(done) = writes.next(), if !writes.is_empty() => Event::Shard(done),
         stripe = stripes.next(), if read => Event::Stripe(stripe),
         () = clock.sleep_until(laggards_due.unwrap_or_default()), if laggards_due.is_some() => Event::Laggards,
-        // There is nothing to read or to write. The idle limit ends the wait.
-        else => std::future::pending().await,
+        lease = detour => Event::Detour(lease),
     }
 }
 

@@ -4,21 +4,23 @@
 //! replicates, or in erasure-coded groups, extent after extent. An [`ExtentWriter`] sends the stripes of one
 //! extent. When too few disks store their shards, the stripes that are still in memory begin another extent in
 //! another group. One commit at the end makes the whole object visible. The commit names the slots that miss
-//! shards, including the slots that moved during the put.
+//! shards, including the slots that moved during the put. While shards are overdue, a [`Detour`] looks for a better group.
 
 mod back_references;
 mod choice;
+mod detour;
 mod extent;
 mod progress;
 pub(crate) mod shard;
 
 use std::collections::VecDeque;
 use std::collections::btree_map::{BTreeMap, Entry};
+use std::fmt::Display;
 use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use codec::SlotMask;
+use codec::{Geometry, SlotMask};
 use env::rpc::CallError;
 use env::{BackOff, Clock, Env};
 use futures_util::stream::{FusedStream, Stream, StreamExt, unfold};
@@ -37,7 +39,8 @@ use crate::options::PutOptions;
 use crate::session::Session;
 use crate::source::{Feed, Idle, Source};
 use back_references::{BackReferences, ObjectFacts};
-use choice::{BadPlaces, choose};
+use choice::{BadPlaces, Choice, choose};
+use detour::Detour;
 use extent::{End, ExtentWriter, Limits, Written, slots_missing};
 
 /// Number of consecutive extents without any written stripe, before the put fails.
@@ -239,20 +242,16 @@ impl<'a, E: Env> Put<'a, E> {
     where
         S: Stream<Item = Result<Bytes, PutError>> + FusedStream + Unpin + Send,
     {
-        let size_hint = lease.size_of_kind(is_small);
-        let mut begun = 0;
-        let mut put_id = None;
+        let size = Size::Known(lease.size_of_kind(is_small));
+        let (mut begun, mut put_id) = (0, None);
         let mut backlog = VecDeque::new();
         let mut avoid: Vec<GroupId> = Vec::new();
         let clock = self.session.env.clock();
         let (mut fruitless, mut awaits_node_until) = (0, None);
         loop {
             let offered = if is_small { lease.small_groups } else { lease.groups };
-            let alike = offered.into_iter().filter(|group| group.geometry() == facts.geometry).collect();
             let may_restart = fruitless < RESTARTS_MAX;
-            let bad_places = if may_restart { BadPlaces::LeaveOut } else { BadPlaces::Try };
-            let choice = choose(alike, &avoid, bad_places, |place| self.session.has_failed(place))
-                .ok_or_else(no_group)?;
+            let choice = self.choose(offered, facts.geometry, &avoid, may_restart).ok_or_else(no_group)?;
             let limits =
                 Limits { idle: self.idle.clone(), timeout: self.session.options.shard_timeout, may_restart };
             let id = self.session.extent_id(lease.granted);
@@ -260,16 +259,11 @@ impl<'a, E: Env> Put<'a, E> {
             let back_references = BackReferences::new(facts, *put_id.get_or_insert(id), begun, before);
             begun += 1;
             let tag = TenantTag::of(self.tenant);
-            let writer = ExtentWriter::new(
-                self.session,
-                tag,
-                lease.token.clone(),
-                id,
-                choice,
-                back_references,
-                limits,
-            );
-            let Written { extent, below_policy, end } = writer.run(&mut stripes, &mut backlog).await?;
+            let writer =
+                ExtentWriter::new(self.session, tag, lease.token, id, choice, back_references, limits);
+            let detour = Detour { put: self, is_small, size, has_moved: !avoid.is_empty() };
+            let Written { extent, below_policy, end } =
+                writer.run(&mut stripes, &mut backlog, detour).await?;
             (fruitless, awaits_node_until) =
                 if extent.is_some() { (0, None) } else { (fruitless + 1, awaits_node_until) };
             if matches!(end, End::Broken { misses_node: true, .. }) {
@@ -285,21 +279,51 @@ impl<'a, E: Env> Put<'a, E> {
                     Some(stripe) => backlog.extend(stripe),
                     None => return Ok(()),
                 },
+                End::Overdue(group, better) => {
+                    self.leave(group, &"shards are overdue", &mut avoid);
+                    lease = better;
+                    continue;
+                }
                 End::Broken { durable, needed, reasons, .. } if gives_up => {
                     return Err(PutError::NotDurable { durable, needed, reasons });
                 }
                 End::Broken { group, reasons, .. } => {
-                    tracing::debug!(%group, %reasons, "put goes on in another group");
-                    self.session.leases().forget(self.tenant, self.bucket);
-                    if avoid.len() < AVOID_MAX {
-                        avoid.push(group);
-                    }
+                    self.leave(group, &reasons, &mut avoid);
                     if let Some(pauses) = fruitless.checked_sub(RESTARTS_MAX) {
                         clock.sleep(BACK_OFF.pause(pauses)).await;
                     }
                 }
             }
-            lease = self.open(Size::Known(size_hint), &avoid).await?;
+            lease = self.open(size, &avoid).await?;
+        }
+    }
+
+    /// Chooses the group of the next extent. Among groups that are as safe, those with a slow disk come last.
+    fn choose(
+        &self,
+        mut groups: Vec<Group>,
+        geometry: Geometry,
+        avoid: &[GroupId],
+        may_restart: bool,
+    ) -> Option<Choice> {
+        let bad_places = if may_restart { BadPlaces::LeaveOut } else { BadPlaces::Try };
+        groups.retain(|group| group.geometry() == geometry);
+        let (now, suspects) = (self.session.env.clock().now(), self.session.suspects());
+        // The service orders unhealthy groups by their damage, which matters more.
+        if groups.iter().flat_map(|group| &group.places).all(|place| place.health == wire::Health::Up) {
+            groups.sort_by_key(|group| {
+                (group.below_policy, group.places.iter().any(|place| suspects.suspect(place, now)))
+            });
+        }
+        choose(groups, avoid, bad_places, |place| suspects.failed(place, now))
+    }
+
+    /// Notes that the put leaves a group before the end of its extent.
+    fn leave(&self, group: GroupId, reasons: &impl Display, avoid: &mut Vec<GroupId>) {
+        tracing::debug!(%group, %reasons, "put goes on in another group");
+        self.session.leases().forget(self.tenant, self.bucket);
+        if avoid.len() < AVOID_MAX {
+            avoid.push(group);
         }
     }
 
@@ -325,6 +349,17 @@ impl<'a, E: Env> Put<'a, E> {
 
     /// Requests a lease for an object. Groups and disks that failed are avoided, unless no group would be left.
     async fn open(&self, size: Size, avoid: &[GroupId]) -> Result<WriteLease, PutError> {
+        self.open_despite(size, avoid, Vec::new()).await
+    }
+
+    /// Requests a lease as [`open`](Self::open) does. If any disks are late, the session learns which nodes are unresponsive.
+    async fn open_despite(
+        &self,
+        size: Size,
+        avoid: &[GroupId],
+        late_disks: Vec<u32>,
+    ) -> Result<WriteLease, PutError> {
+        let is_late = !late_disks.is_empty();
         let (Size::Known(bytes_hint) | Size::AtLeast(bytes_hint)) = size;
         let call = wire::OpenPut {
             tenant: self.tenant.to_string(),
@@ -337,6 +372,7 @@ impl<'a, E: Env> Put<'a, E> {
             part: self.part_of(),
             for_vault: self.purpose == Purpose::Vault,
             is_restore: self.purpose == Purpose::Restore,
+            late_disks,
         };
         let avoids = !call.avoid_groups.is_empty() || !call.avoid_disks.is_empty();
         let reply = match self.session.ask_within(call.clone(), self.idle.limit).await {
@@ -346,6 +382,11 @@ impl<'a, E: Env> Put<'a, E> {
             }
             other => other?,
         };
+        if is_late {
+            self.session
+                .suspects()
+                .set_unresponsive(&reply.unresponsive_nodes, self.session.env.clock().now());
+        }
         let parse = |placements: Vec<wire::Placement>| {
             placements.into_iter().map(Group::parse).collect::<Result<Vec<_>, InvalidInput>>()
         };

@@ -31,9 +31,21 @@ pub(super) struct Progress {
 
 #[derive(Debug, Default)]
 struct Pending {
+    sent_at: Monotonic,
     acknowledged: SlotMask,
     /// The time at which enough slots had the stripe.
     enough_at: Option<Monotonic>,
+}
+
+/// The shards that keep the oldest stripe in memory.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Awaited {
+    pub(super) slots: SlotMask,
+    pub(super) sent_at: Monotonic,
+    /// The time in which enough other slots have stored the stripe, if they have.
+    pub(super) usual: Option<Duration>,
+    /// The stripe is the first of its extent.
+    pub(super) is_first: bool,
 }
 
 impl Progress {
@@ -47,9 +59,9 @@ impl Progress {
     }
 
     /// Adds a stripe. Returns its index, and the slots that receive its shards.
-    pub(super) fn begin(&mut self) -> (StripeIndex, SlotMask) {
+    pub(super) fn begin(&mut self, now: Monotonic) -> (StripeIndex, SlotMask) {
         let stripe = self.begun();
-        self.window.push_back(Pending::default());
+        self.window.push_back(Pending { sent_at: now, ..Pending::default() });
         (StripeIndex(stripe), self.complete(stripe + 1))
     }
 
@@ -89,6 +101,16 @@ impl Progress {
             self.done += 1;
         }
         whole
+    }
+
+    /// The shards that keep the oldest stripe in memory; `None` if no stripe is on its way.
+    pub(super) fn awaited(&self) -> Option<Awaited> {
+        self.window.front().map(|front| Awaited {
+            slots: self.laggards_of(self.done, front),
+            sent_at: front.sent_at,
+            usual: front.enough_at.map(|at| at.since(front.sent_at)),
+            is_first: self.done == 0,
+        })
     }
 
     /// The time at which the next laggards are to be given up. Each slot has the time `timeout` after enough
@@ -166,7 +188,7 @@ mod tests {
     fn a_cut_before_the_failure_misses_nothing() {
         let mut progress = Progress::new(4, 6, SlotMask::EMPTY);
         for stripe in 0..2 {
-            assert_eq!(progress.begin(), (StripeIndex(stripe), SlotMask::first(6)));
+            assert_eq!(progress.begin(NOW), (StripeIndex(stripe), SlotMask::first(6)));
         }
         for slot in 0..6 {
             progress.acknowledged(StripeIndex(0), SlotIndex(slot), NOW);
@@ -176,14 +198,14 @@ mod tests {
         assert!(progress.pop() && !progress.pop());
         assert_eq!((progress.missing(1), progress.missing(2)), (SlotMask::EMPTY, mask(&[2])));
         assert_eq!(progress.durable(), 5);
-        assert_eq!(progress.begin(), (StripeIndex(2), mask(&[0, 1, 3, 4, 5])));
+        assert_eq!(progress.begin(NOW), (StripeIndex(2), mask(&[0, 1, 3, 4, 5])));
     }
 
     /// A slot that moved also misses the stripes that it had stored before.
     #[test]
     fn a_moved_slot_misses_all() {
         let mut progress = Progress::new(1, 3, mask(&[1]));
-        assert_eq!(progress.begin().1, mask(&[0, 2]));
+        assert_eq!(progress.begin(NOW).1, mask(&[0, 2]));
         progress.acknowledged(StripeIndex(0), SlotIndex(0), NOW);
         progress.acknowledged(StripeIndex(0), SlotIndex(2), NOW);
         assert!(progress.pop());
@@ -197,7 +219,7 @@ mod tests {
     fn laggards_have_their_time() {
         let mut progress = Progress::new(2, 4, SlotMask::EMPTY);
         let timeout = Duration::from_secs(4);
-        progress.begin();
+        progress.begin(NOW);
         progress.acknowledged(StripeIndex(0), SlotIndex(0), NOW);
         assert_eq!(progress.laggards_due(timeout), None);
         progress.acknowledged(StripeIndex(0), SlotIndex(3), NOW);
@@ -222,7 +244,7 @@ mod tests {
             for (event, stripe, slot) in events {
                 let begun = progress.begun();
                 match event {
-                    0 if begun < 8 => drop(progress.begin()),
+                    0 if begun < 8 => drop(progress.begin(NOW)),
                     1 if stripe < begun && progress.awaits(StripeIndex(stripe), SlotIndex(slot)) => {
                         progress.acknowledged(StripeIndex(stripe), SlotIndex(slot), NOW);
                         has.insert((stripe, slot));

@@ -8,7 +8,7 @@
 //! find a node down.
 //!
 //! A node is suspect without any silence when there are two signs that its process has ended: the leader has lost its connection,
-//! and a client reports a failure.
+//! and a client reports a failure. It is also suspect when a put waits for it, and it ignores a probe of the leader.
 //!
 //! A node that flaps counts as up later each time ([`Flapping`]), so that clients and the healer need not follow each change.
 //! This rule is off while so many nodes are unresponsive that every node is needed. A disk that answers far later than its peers
@@ -88,7 +88,7 @@ enum Contact {
     Connected,
     /// The leader has lost a connection of the node.
     Disconnected,
-    /// A client has reported a failure, too.
+    /// A client has reported a failure, too. Or the node has ignored a probe.
     Gone,
 }
 
@@ -186,6 +186,14 @@ impl Liveness {
                 .for_each(|heard| heard.contact = Contact::Gone);
         }
         is_news
+    }
+
+    /// Notes that the node has ignored a probe. It is suspect until its next heartbeat, unless one has arrived after `since`.
+    pub(crate) fn ignored_probe(&mut self, node: &Node, since: Monotonic) {
+        let heard = self.nodes.entry(node.id).or_insert_with(|| NodeReport::unheard(node.incarnation, since));
+        if heard.incarnation == node.incarnation && (heard.disks.is_none() || heard.at <= since) {
+            heard.contact = Contact::Gone;
+        }
     }
 
     /// Takes over how full the file systems are that the daemon of a node needs, from the latest heartbeat.

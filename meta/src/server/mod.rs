@@ -7,6 +7,7 @@
 //! tokens and reports of calls. [`backups`] serves backups, and [`observer`] the metrics and the status page. [`status`] joins
 //! the state with the reports of nodes, [`deleting`] empties deleted buckets, and [`follower`] answers reads on followers.
 //! [`completions`] corrects the salts of encrypted uploads below level 3, and [`ledgers`] adds the free space to ledgers.
+//! [`probes`] checks the nodes for which a put waits.
 
 mod access;
 mod attestations;
@@ -21,6 +22,7 @@ mod ledgers;
 mod moved;
 mod observer;
 mod operations;
+mod probes;
 mod queries;
 mod service;
 mod sites;

@@ -209,6 +209,10 @@ impl<E: DaemonEnv> ServerState<E> {
         {
             update_health(self, term).await?;
         }
+        let unresponsive_nodes = match request.late_disks.as_slice() {
+            [] => Vec::new(),
+            late => Box::pin(self.probe_late(term, late)).await?,
+        };
         let full_percent = self.options.fullness.full_percent;
         let full_disks: BTreeSet<DiskId> =
             self.leader_state(term).liveness.full_disks(full_percent).collect();
@@ -219,7 +223,7 @@ impl<E: DaemonEnv> ServerState<E> {
             let options = OpenOptions { spread, now, tried: &tried, full_disks: &full_disks };
             let opened = self.read_local(|state| open_put(state, request, options));
             let profile = match opened.map_err(failed)? {
-                Opened::Granted(reply) => return Ok(*reply),
+                Opened::Granted(reply) => return Ok(wire::OpenPutReply { unresponsive_nodes, ..*reply }),
                 Opened::NeedSubstitutes { profile } => profile,
             };
             let form = wire::FormSubstitutes { profile: profile.0, groups: SUBSTITUTES };

@@ -59,6 +59,8 @@ pub(super) struct ServerState<E: DaemonEnv> {
     pub(super) forecasting: tokio::sync::Mutex<()>,
     /// Held while changes of health are proposed, so that each is proposed once.
     pub(super) updating_health: tokio::sync::Mutex<()>,
+    /// Held while all nodes are probed. The value is the end of the last such probe.
+    pub(super) probing: tokio::sync::Mutex<Monotonic>,
     /// Held for reading by each change of membership.
     pub(super) changing_members: Arc<tokio::sync::RwLock<()>>,
     pub(super) gates: Gates,
@@ -174,6 +176,7 @@ impl<E: DaemonEnv> ServerState<E> {
             joining: tokio::sync::Mutex::default(),
             forecasting: tokio::sync::Mutex::default(),
             updating_health: tokio::sync::Mutex::default(),
+            probing: tokio::sync::Mutex::default(),
             warned_of_lost_data: AtomicBool::new(false),
             work_done: Arc::default(),
             changing_members: Arc::default(),

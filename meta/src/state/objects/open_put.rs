@@ -65,7 +65,7 @@ pub fn open_put(state: &MetaState, open: &wire::OpenPut, options: OpenOptions<'_
         );
         return Err(invalid(sentence));
     }
-    if open.avoid_groups.len() > AVOID_MAX || open.avoid_disks.len() > AVOID_MAX {
+    if [&open.avoid_groups, &open.avoid_disks, &open.late_disks].iter().any(|ids| ids.len() > AVOID_MAX) {
         return Err(invalid(format!("at most {AVOID_MAX} groups and disks can be avoided: start over")));
     }
     let profile = state.map().profiles().get(&profile);
@@ -96,6 +96,7 @@ pub fn open_put(state: &MetaState, open: &wire::OpenPut, options: OpenOptions<'_
         disks: open
             .avoid_disks
             .iter()
+            .chain(&open.late_disks)
             .copied()
             .map(DiskId)
             .chain(options.full_disks.iter().copied())

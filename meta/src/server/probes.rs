@@ -1,0 +1,103 @@
+//! The leader probes nodes for which a put waits, so that the put need not wait for missed heartbeats.
+//!
+//! The word of a client changes no health. A node becomes suspect only if it ignores the leader's probe while at least half of
+//! all nodes answer theirs. The leader probes all nodes together, so it finds a whole rack in one step.
+
+use std::collections::BTreeSet;
+use std::pin::pin;
+use std::time::Duration;
+
+use env::rpc::{CallError, Target};
+use env::{Clock, DaemonEnv, Expect, NetError};
+use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use placement::{Health, Node};
+use proto::limits::SLOTS_MAX;
+use proto::{DiskId, Failure, Identity, NodeId, wire};
+
+use super::leading::update_health;
+use super::service::ServerState;
+
+/// Time for the late nodes to answer, before all nodes are probed.
+const FIRST_PROBE: Duration = Duration::from_millis(100);
+/// The wait for all nodes is counted in steps of this length, so that a pause of the leader counts as one step.
+const STEP: Duration = Duration::from_millis(50);
+/// Number of steps that every node has for its answer.
+const STEPS: u32 = 8;
+/// The additional steps for each step in which fewer than half of the nodes have answered.
+const STEPS_PER_DELAY: u32 = 4;
+/// Time limit of the probe of all nodes. Beyond this time, heartbeats decide.
+const PROBE_MAX: Duration = Duration::from_secs(2);
+
+impl<E: DaemonEnv> ServerState<E> {
+    /// Probes the nodes of the disks, and marks the unresponsive nodes of their racks as suspect. Returns all nodes that are not up.
+    pub(super) async fn probe_late(&self, term: u64, disks: &[u32]) -> Result<Vec<u32>, Failure> {
+        let (clock, asked_at) = (self.env.clock(), self.env.clock().now());
+        let named: BTreeSet<NodeId> = self.read_local(|state| {
+            disks
+                .iter()
+                .take(SLOTS_MAX)
+                .filter_map(|disk| Some(state.map().disks().get(&DiskId(*disk))?.node))
+                .collect()
+        });
+        let late = self.nodes_where(|node| node.health == Health::Up && named.contains(&node.id));
+        if join_all(late.iter().map(|node| self.probe(node, FIRST_PROBE))).await.contains(&None) {
+            // Requests that wait during a probe share its result.
+            let mut ended_at = self.probing.lock().await;
+            if *ended_at <= asked_at {
+                let found = clock.timeout(PROBE_MAX, self.find_unresponsive(&late)).await.unwrap_or_default();
+                for node in &found {
+                    self.leader_state(term).liveness.ignored_probe(node, asked_at);
+                }
+                update_health(self, term).await?;
+                *ended_at = clock.now();
+            }
+        }
+        Ok(self.nodes_where(|node| node.health != Health::Up).iter().map(|node| node.id.0).collect())
+    }
+
+    /// Probes all nodes that are up. Returns the unresponsive ones in each rack in which one of `late` is unresponsive.
+    async fn find_unresponsive(&self, late: &[Node]) -> Vec<Node> {
+        let nodes = self.nodes_where(|node| node.health == Health::Up);
+        let mut probes: FuturesUnordered<_> =
+            nodes.iter().map(|node| self.probe(node, PROBE_MAX * 2)).collect();
+        let mut awaited: BTreeSet<NodeId> = nodes.iter().map(|node| node.id).collect();
+        let mut steps = STEPS;
+        while steps > 0 && late.iter().any(|node| awaited.contains(&node.id)) {
+            let mut step = pin!(self.env.clock().sleep(STEP));
+            loop {
+                tokio::select! {
+                    biased;
+                    Some(answered) = probes.next() => answered.map(|node| awaited.remove(&node)),
+                    () = &mut step => break,
+                };
+            }
+            steps = if 2 * awaited.len() > nodes.len() { steps + STEPS_PER_DELAY } else { steps - 1 };
+        }
+        let is_awaited = |node: &&Node| awaited.contains(&node.id);
+        let racks: BTreeSet<_> =
+            late.iter().filter(is_awaited).map(|node| (&node.site, &node.rack)).collect();
+        nodes
+            .iter()
+            .filter(is_awaited)
+            .filter(|node| racks.contains(&(&node.site, &node.rack)))
+            .cloned()
+            .collect()
+    }
+
+    /// Returns the id of the node if it answers. Nodes of all versions refuse the listing of disk 0 without waiting for any disk.
+    async fn probe(&self, node: &Node, timeout: Duration) -> Option<NodeId> {
+        let target =
+            Target { address: node.address.clone(), expect: Expect::Exactly(Identity::Node(node.id)) };
+        match self.caller.ask(&target, wire::ListShards::default(), timeout).await {
+            Err(CallError::TimedOut { .. } | CallError::Net { error: NetError::Unreachable { .. }, .. }) => {
+                None
+            }
+            _ => Some(node.id),
+        }
+    }
+
+    fn nodes_where(&self, holds: impl Fn(&Node) -> bool) -> Vec<Node> {
+        self.read_local(|state| state.map().nodes().values().filter(|node| holds(node)).cloned().collect())
+    }
+}
