@@ -105,6 +105,19 @@ impl Cluster {
         run::check(command.arg("dev").arg("--dir").arg(&self.dir).args(arguments).stdout(Stdio::null()))
     }
 
+    /// Sends a signal to the daemons with these names.
+    ///
+    /// # Errors
+    ///
+    /// When one of them does not run.
+    pub(crate) fn signal(&self, names: &[String], signal: Signal) -> anyhow::Result<()> {
+        let daemons = BTreeMap::from_iter(self.daemons());
+        names.iter().try_for_each(|name| {
+            let pid = daemons.get(name).and_then(|pid| Pid::from_raw(i32::try_from(*pid).ok()?));
+            Ok(kill_process(pid.with_context(|| format!("{name} does not run"))?, signal)?)
+        })
+    }
+
     /// The output of `clusterctl status --json`.
     ///
     /// # Errors

@@ -61,9 +61,9 @@ enum Command {
         #[arg(allow_hyphen_values = true)]
         options: Vec<String>,
     },
-    /// Kill the storage nodes of a rack under load, and measure the longest operations.
+    /// Kill or pause the storage nodes of a rack under load, and measure the longest operations.
     ///
-    /// Goal: no operation fails, or stalls for more than 500 ms.
+    /// Goal: no operation fails. A killed rack stalls none for more than 500 ms, and a paused rack none for more than 1 s.
     Rack,
     /// Measure the CPU time of an idle cluster with 300 disks and 15 000 groups, during its first scrub and afterwards. Needs 9 GB.
     ///
