@@ -5,6 +5,7 @@
 mod calls;
 mod catch_up;
 mod outlook;
+mod overdue;
 mod proofs;
 mod repairs;
 mod requests;
