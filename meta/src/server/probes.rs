@@ -22,10 +22,10 @@ use super::service::ServerState;
 const FIRST_PROBE: Duration = Duration::from_millis(100);
 /// The wait for all nodes is counted in steps of this length, so that a pause of the leader counts as one step.
 const STEP: Duration = Duration::from_millis(50);
-/// Number of steps that every node has for its answer.
+/// Number of steps that the other nodes have at least, once half of all nodes have answered.
 const STEPS: u32 = 8;
-/// The additional steps for each step in which fewer than half of the nodes have answered.
-const STEPS_PER_DELAY: u32 = 4;
+/// They also have this many times as long as that half took.
+const TIMES_USUAL: u32 = 2;
 /// Time limit of the probe of all nodes. Beyond this time, heartbeats decide.
 const PROBE_MAX: Duration = Duration::from_secs(2);
 
@@ -62,8 +62,8 @@ impl<E: DaemonEnv> ServerState<E> {
         let mut probes: FuturesUnordered<_> =
             nodes.iter().map(|node| self.probe(node, PROBE_MAX * 2)).collect();
         let mut awaited: BTreeSet<NodeId> = nodes.iter().map(|node| node.id).collect();
-        let mut steps = STEPS;
-        while steps > 0 && late.iter().any(|node| awaited.contains(&node.id)) {
+        let (mut usual, mut waited) = (0, 0);
+        while waited < STEPS.max(usual * TIMES_USUAL) && late.iter().any(|node| awaited.contains(&node.id)) {
             let mut step = pin!(self.env.clock().sleep(STEP));
             loop {
                 tokio::select! {
@@ -72,7 +72,11 @@ impl<E: DaemonEnv> ServerState<E> {
                     () = &mut step => break,
                 };
             }
-            steps = if 2 * awaited.len() > nodes.len() { steps + STEPS_PER_DELAY } else { steps - 1 };
+            if 2 * awaited.len() > nodes.len() {
+                usual += 1;
+            } else {
+                waited += 1;
+            }
         }
         let is_awaited = |node: &&Node| awaited.contains(&node.id);
         let racks: BTreeSet<_> =
