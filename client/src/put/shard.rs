@@ -21,14 +21,15 @@ const ROUND_SHARDS_MAX: usize = 15;
 
 /// One attempt to write a shard, with its time limit.
 type Attempt = (Target, wire::WriteShard, Bytes, Duration);
+type Sent = Result<(), CallError>;
 
 /// The rounds of each disk. The small shards of concurrent puts arrive together, so they share a write to the socket, a write to
 /// the disk and a flush. Their puts then go on together, and their commits share an append.
 #[derive(Default)]
-pub(crate) struct ShardRounds(Lock<BTreeMap<u32, Rounds<Attempt, Result<(), CallError>>>>);
+pub(crate) struct ShardRounds(Lock<BTreeMap<u32, Rounds<Attempt, Sent>>>);
 
 impl ShardRounds {
-    async fn send<E: Env>(&self, caller: &Caller<E>, attempt: Attempt) -> Result<(), CallError> {
+    async fn send<E: Env>(&self, caller: &Caller<E>, attempt: Attempt) -> Sent {
         let rounds = self
             .0
             .lock()
@@ -43,10 +44,7 @@ impl ShardRounds {
     }
 }
 
-async fn send<E: Env>(
-    caller: &Caller<E>,
-    (target, call, payload, timeout): Attempt,
-) -> Result<(), CallError> {
+async fn send<E: Env>(caller: &Caller<E>, (target, call, payload, timeout): Attempt) -> Sent {
     caller
         .call(&target, call.into_call(), vec![payload], timeout)
         .await
