@@ -92,6 +92,9 @@ fn failing_disk_acknowledges_nothing() {
     on_servers(async |server| {
         let mut log = open(&server).await;
         log.blocking_append([entry(0, 1)]).await.expect("append");
+        // After a restart, the entry is only on the disk.
+        let server = crashed(&server);
+        let mut log = open(&server).await;
         let stores = server.life().host().kvs().clone();
         stores.configure(KvFaults { write_error_ppm: 1_000_000, ..KvFaults::default() });
         stores.damage("raft", KvDamage::Rows);
@@ -113,7 +116,9 @@ fn hole_is_an_error() {
         let mut batch = Batch::new();
         batch.delete(LOG, 2u64.to_be_bytes().to_vec());
         root.kv().write(batch).expect("write");
-        assert!(log.try_get_log_entries(..).await.is_err());
+        assert_eq!(log.try_get_log_entries(..).await.expect("the entries are in memory").len(), 4);
+        let mut reopened = LogStore::open(server.spawn(), &root, untimed()).expect("log");
+        assert!(reopened.try_get_log_entries(..).await.is_err());
     });
 }
 
