@@ -102,6 +102,7 @@ pub(crate) fn nightly(arguments: &Nightly) -> anyhow::Result<ExitCode> {
     // Each night uses another seed, which repeats the run.
     let seed = sim::fresh_seed()?.to_string();
     let more = [
+        ("PROPTEST_RNG_SEED", seed.as_str()),
         ("CADOLE_LOG_HISTORIES", "5000"),
         ("CADOLE_LOG_STEPS", "3"),
         ("CADOLE_LOG_SEED", &seed),

@@ -83,6 +83,10 @@ fn change() -> impl Strategy<Value = Change> {
 }
 
 impl Change {
+    fn forges_later_version(&self) -> bool {
+        matches!(self, Self::Forge(.., new) if new.len() == 39)
+    }
+
     fn apply(&self, bytes: &mut Vec<u8>) {
         let pages = bytes.len() / PAGE_BYTES;
         if pages == 0 {
@@ -110,7 +114,7 @@ impl Change {
                 fields[*field..*field + new.len()].copy_from_slice(new);
                 let kept = <[u8; 8]>::try_from(&fields[..8]).unwrap();
                 let magic = MAGICS.get(usize::from(*magic)).map_or(kept, |magic| **magic);
-                let mut block = BlockWriter::new(page, magic, 1 + u32::from(new.len() == 39));
+                let mut block = BlockWriter::new(page, magic, 1 + u32::from(self.forges_later_version()));
                 block.bytes(&fields[FIELDS_AT..]);
                 block.seal();
             }
@@ -213,7 +217,8 @@ proptest! {
             Ok(stored)
         };
         let stored: Result<bool, TestCaseError> = block_on(join(work, writer)).0;
-        if stored? {
+        // A page of a later version is refused only when it is read, which may be at the next start.
+        if stored? && !changes.iter().any(|(_, change)| change.forges_later_version()) {
             with(&disk, &index, async |store| {
                 prop_assert_eq!(get(&store, numbered(500)).await.ok(), Some(late));
                 hands_out_only_what_was_put(&store).await
