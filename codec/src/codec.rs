@@ -208,13 +208,26 @@ impl Codec {
         self.encode_by_range(stripe, buffer, usize::MAX, |_| ())
     }
 
-    /// As [`Self::encode_into`], but also returns the [`block_checksums`](crate::block_checksums) of each shard, and the digests.
-    /// All are computed block by block, while the block is in the cache.
+    /// As [`Self::encode_into`], but also returns the [`block_checksums`](crate::block_checksums) of each shard.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::encode_into`].
+    pub fn encode_checked<B: AsMut<[u8]> + Into<Bytes>>(
+        &self,
+        stripe: Bytes,
+        buffer: impl FnOnce(usize) -> B,
+    ) -> Result<(EncodedStripe, Vec<Vec<u32>>), CodecError> {
+        self.encode_with_digests(stripe, buffer).map(|(encoded, checksums, _)| (encoded, checksums))
+    }
+
+    /// As [`Self::encode_checked`], but also returns the digests. All results are computed block by block, while the block is in
+    /// the cache.
     ///
     /// # Errors
     ///
     /// As [`Self::encode`].
-    pub fn encode_checked<B: AsMut<[u8]> + Into<Bytes>>(
+    pub fn encode_with_digests<B: AsMut<[u8]> + Into<Bytes>>(
         &self,
         stripe: Bytes,
         buffer: impl FnOnce(usize) -> B,

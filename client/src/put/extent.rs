@@ -199,7 +199,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
 
     /// Encodes a stripe, and returns the shards to send.
     fn begin(&mut self, bytes: Bytes) -> Result<Vec<ShardWrite>, PutError> {
-        let encoded = self.group.codec.encode_checked(bytes.clone(), AlignedBuf::uncleared);
+        let encoded = self.group.codec.encode_with_digests(bytes.clone(), AlignedBuf::uncleared);
         let (encoded, mut checksums, digests) = encoded.map_err(|error| {
             PutError::Invalid(proto::InvalidInput::new(format!("a stripe cannot be encoded: {error}")))
         })?;

@@ -131,7 +131,8 @@ proptest! {
         let reused = codec.encode_into(object(bytes), buffer).unwrap();
         let fresh = codec.encode(object(bytes)).unwrap();
         prop_assert_eq!(reused.shards(), fresh.shards());
-        let (checked, checksums, digests) = codec.encode_checked(object(bytes), buffer).unwrap();
+        let (checked, checksums) = codec.encode_checked(object(bytes), buffer).unwrap();
+        let (_, _, digests) = codec.encode_with_digests(object(bytes), buffer).unwrap();
         prop_assert_eq!(checked.shards(), fresh.shards());
         let expected: Vec<_> = fresh.shards().iter().map(|shard| block_checksums(shard)).collect();
         prop_assert_eq!(checksums, expected);
