@@ -8,6 +8,7 @@ use env::rpc::{CallError, Caller, Reply, Target};
 use env::{BackOff, Clock, Env, Lock, NetError, Rounds};
 use futures_util::future::join_all;
 use proto::{Epoch, ErrorCode, Failure, Request, SlotIndex, StripeIndex, wire};
+use tokio::sync::oneshot;
 
 use crate::session::Session;
 
@@ -22,11 +23,13 @@ const ROUND_SHARDS_MAX: usize = 15;
 /// One attempt to write a shard, with its time limit.
 type Attempt = (Target, wire::WriteShard, Bytes, Duration);
 type Sent = Result<(), CallError>;
+/// An attempt in a round. It gets its result at once, because another write of the round may wait for seconds.
+type Joined = (Attempt, oneshot::Sender<Sent>);
 
 /// The rounds of each disk. The small shards of concurrent puts arrive together, so they share a write to the socket, a write to
 /// the disk and a flush. Their puts then go on together, and their commits share an append.
 #[derive(Default)]
-pub(crate) struct ShardRounds(Lock<BTreeMap<u32, Rounds<Attempt, Sent>>>);
+pub(crate) struct ShardRounds(Lock<BTreeMap<u32, Rounds<Joined, ()>>>);
 
 impl ShardRounds {
     async fn send<E: Env>(&self, caller: &Caller<E>, attempt: Attempt) -> Sent {
@@ -36,11 +39,20 @@ impl ShardRounds {
             .entry(attempt.1.disk)
             .or_insert_with(|| Rounds::new("write", ROUND_SHARDS_MAX))
             .clone();
-        let round = |caller: Caller<E>, attempts: Vec<Attempt>| async move {
-            join_all(attempts.into_iter().map(|attempt| send(&caller, attempt))).await
+        let round = |caller: Caller<E>, attempts: Vec<Joined>| async move {
+            let caller = &caller;
+            // The put may be gone.
+            let write =
+                |(attempt, result): Joined| async move { drop(result.send(send(caller, attempt).await)) };
+            join_all(attempts.into_iter().map(write)).await
         };
-        let sent = rounds.join(caller.env(), attempt, caller, round).await;
-        sent.unwrap_or_else(|| Err(Failure::new(ErrorCode::Unavailable, "the host is stopping").into()))
+        let (sender, mut result) = oneshot::channel();
+        let sent = tokio::select! {
+            biased;
+            sent = &mut result => sent,
+            _ = rounds.join(caller.env(), (attempt, sender), caller, round) => result.await,
+        };
+        sent.unwrap_or_else(|_| Err(Failure::new(ErrorCode::Unavailable, "the host is stopping").into()))
     }
 }
 
