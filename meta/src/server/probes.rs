@@ -20,6 +20,8 @@ use super::service::ServerState;
 
 /// Time for the late nodes to answer, before all nodes are probed.
 const FIRST_PROBE: Duration = Duration::from_millis(100);
+/// A node that has answered is not late for this time. So clients cannot multiply their requests into probes.
+const ANSWER_VALID: Duration = Duration::from_millis(100);
 /// The wait for all nodes is counted in steps of this length, so that a pause of the leader counts as one step.
 const STEP: Duration = Duration::from_millis(50);
 /// Number of steps that the other nodes have at least, once half of all nodes have answered.
@@ -40,7 +42,10 @@ impl<E: DaemonEnv> ServerState<E> {
                 .filter_map(|disk| Some(state.map().disks().get(&DiskId(*disk))?.node))
                 .collect()
         });
-        let late = self.nodes_where(|node| node.health == Health::Up && named.contains(&node.id));
+        let mut late = self.nodes_where(|node| node.health == Health::Up && named.contains(&node.id));
+        late.retain(|node| {
+            self.answered_probes.lock().get(&node.id).is_none_or(|at| asked_at.since(*at) >= ANSWER_VALID)
+        });
         if join_all(late.iter().map(|node| self.probe(node, FIRST_PROBE))).await.contains(&None) {
             // Requests that wait during a probe share its result.
             let mut ended_at = self.probing.lock().await;
@@ -97,7 +102,10 @@ impl<E: DaemonEnv> ServerState<E> {
             Err(CallError::TimedOut { .. } | CallError::Net { error: NetError::Unreachable { .. }, .. }) => {
                 None
             }
-            _ => Some(node.id),
+            _ => {
+                self.answered_probes.lock().insert(node.id, self.env.clock().now());
+                Some(node.id)
+            }
         }
     }
 

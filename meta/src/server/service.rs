@@ -61,6 +61,8 @@ pub(super) struct ServerState<E: DaemonEnv> {
     pub(super) updating_health: tokio::sync::Mutex<()>,
     /// Held while all nodes are probed. The value is the end of the last such probe.
     pub(super) probing: tokio::sync::Mutex<Monotonic>,
+    /// The time at which each node last answered a probe.
+    pub(super) answered_probes: Lock<BTreeMap<NodeId, Monotonic>>,
     /// Held for reading by each change of membership.
     pub(super) changing_members: Arc<tokio::sync::RwLock<()>>,
     pub(super) gates: Gates,
@@ -177,6 +179,7 @@ impl<E: DaemonEnv> ServerState<E> {
             forecasting: tokio::sync::Mutex::default(),
             updating_health: tokio::sync::Mutex::default(),
             probing: tokio::sync::Mutex::default(),
+            answered_probes: Lock::default(),
             warned_of_lost_data: AtomicBool::new(false),
             work_done: Arc::default(),
             changing_members: Arc::default(),

@@ -5,7 +5,7 @@ use env::rpc::{Caller, Leader, Local, Target};
 use env::{Expect, KeyRange, KvRead, Order};
 use proto::prost::Message;
 use proto::{ErrorCode, Identity, Level, Request, ShardName, StripeIndex, TenantTag, wire};
-use sim::world::cluster::{Cluster, TENANT};
+use sim::world::cluster::{BUCKET, Cluster, TENANT};
 use sim::world::plan::Plan;
 use simhost::{Death, SimEnv};
 
@@ -191,5 +191,22 @@ fn commands_name_their_level() {
             .bucket(sim::world::cluster::BUCKET.parse().unwrap());
         bucket.put(&"small".parse().unwrap(), Bytes::new(), Default::default()).await.unwrap();
         assert_eq!(last_level(), Some(Level::RECOVERY), "the command names its caller for the ledger");
+    });
+}
+
+/// A client that calls all disks late again and again causes few probes.
+#[test]
+fn false_complaints_cause_few_probes() {
+    scenario(plan(3), async |cluster, world| {
+        let leader = Leader::new(caller(cluster, &format!("tenant/{TENANT}")), cluster.meta_addresses());
+        let (tenant, bucket, late_disks) = (TENANT.to_owned(), BUCKET.to_owned(), (1..=6).collect());
+        let open = wire::OpenPut { tenant, bucket, late_disks, ..Default::default() };
+        let (calls, began) = (Calls::watch(world), world.now());
+        for _ in 0..100 {
+            assert!(leader.ask(open.clone(), SECOND).await.unwrap().unresponsive_nodes.is_empty());
+        }
+        let probes = calls.received("list-shards", cluster.nodes()[0].process.host().id());
+        let allowed = 1 + (world.now() - began).as_millis() / 100;
+        assert!((1..=allowed).contains(&(probes as u128)) && allowed < 50, "{probes} of {allowed} probes");
     });
 }
