@@ -4,7 +4,7 @@
 //! as stays free. So one party gets two thirds at most, the next one two thirds of the rest, and so on. When
 //! requests wait, the next permit goes to the party that holds the least.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,6 +35,8 @@ pub(crate) struct FairSemaphore(Arc<Lock<State>>);
 struct State {
     free: u64,
     parties: BTreeMap<Party, Queue>,
+    /// The parties with waiting requests. Only they are compared, so the lock is held briefly however many tenants are active.
+    waiting: BTreeSet<Party>,
 }
 
 /// The requests of a party. A party without requests has no queue.
@@ -57,7 +59,11 @@ pub struct Permit {
 
 impl FairSemaphore {
     pub(crate) fn new(capacity: u64) -> Self {
-        Self(Arc::new(Lock::new(State { free: capacity, parties: BTreeMap::new() })))
+        Self(Arc::new(Lock::new(State {
+            free: capacity,
+            parties: BTreeMap::new(),
+            waiting: BTreeSet::new(),
+        })))
     }
 
     /// Whether a party that holds nothing would get this amount now.
@@ -65,19 +71,27 @@ impl FairSemaphore {
         self.0.lock().free >= amount
     }
 
-    /// Takes the amount if the party's share allows it now.
+    /// Takes the amount if the party's share allows it now, and no request waits.
     pub(crate) fn try_take(&self, party: &Party, amount: u64) -> Option<Permit> {
-        let State { free, parties } = &mut *self.0.lock();
-        let taken = parties.get(party).map_or(0, |queue| queue.taken);
-        is_fair(taken, amount, *free).then(|| {
-            *free -= amount;
-            parties.entry(party.clone()).or_default().taken += amount;
-            Permit { semaphore: self.clone(), party: party.clone(), amount }
-        })
+        let state = &mut *self.0.lock();
+        let taken = state.parties.get(party).map_or(0, |queue| queue.taken);
+        (state.waiting.is_empty() && is_fair(taken, amount, state.free))
+            .then(|| self.grant(state, party, amount))
+    }
+
+    fn grant(&self, state: &mut State, party: &Party, amount: u64) -> Permit {
+        let queue = state.parties.entry(party.clone()).or_default();
+        state.free -= amount;
+        queue.taken += amount;
+        queue.moved_bytes = PROGRESS_BYTES;
+        Permit { semaphore: self.clone(), party: party.clone(), amount }
     }
 
     /// Waits for the amount. Gives up when that takes long, and at once when the party's own transfers have stalled.
     pub(crate) async fn take(&self, clock: &impl Clock, party: &Party, amount: u64) -> Option<Permit> {
+        if let Some(permit) = self.try_take(party, amount) {
+            return Some(permit);
+        }
         let (mut permit, deadline) = (self.queue(party, amount), clock.now().after(WAIT_MAX));
         if let Ok(permit) = permit.try_recv() {
             return Some(permit);
@@ -101,7 +115,11 @@ impl FairSemaphore {
 
     fn queue(&self, party: &Party, amount: u64) -> oneshot::Receiver<Permit> {
         let (sender, permit) = oneshot::channel();
-        self.0.lock().parties.entry(party.clone()).or_default().waiting.push_back((amount, sender));
+        {
+            let mut state = self.0.lock();
+            state.parties.entry(party.clone()).or_default().waiting.push_back((amount, sender));
+            state.waiting.insert(party.clone());
+        }
         self.give();
         permit
     }
@@ -115,22 +133,25 @@ impl FairSemaphore {
     }
 
     fn next(&self) -> Option<(oneshot::Sender<Permit>, Permit)> {
-        let State { free, parties } = &mut *self.0.lock();
-        for queue in parties.values_mut() {
+        let state = &mut *self.0.lock();
+        let State { free, parties, waiting } = state;
+        waiting.retain(|party| {
+            let Some(queue) = parties.get_mut(party) else { return false };
             while queue.waiting.front().is_some_and(|(_, sender)| sender.is_closed()) {
                 queue.waiting.pop_front();
             }
-        }
-        parties.retain(|_, queue| queue.taken > 0 || !queue.waiting.is_empty());
-        let waiting = parties.iter_mut().filter(|(_, queue)| !queue.waiting.is_empty());
-        let (party, queue) = waiting.min_by_key(|(_, queue)| queue.taken)?;
+            let waits = !queue.waiting.is_empty();
+            if !waits && queue.taken == 0 {
+                parties.remove(party);
+            }
+            waits
+        });
+        let party = waiting.iter().min_by_key(|party| parties.get(party).map(|queue| queue.taken))?.clone();
+        let queue = parties.get_mut(&party)?;
         // A large request is not overtaken. Otherwise it might wait for ever.
         queue.waiting.front().filter(|(amount, _)| is_fair(queue.taken, *amount, *free))?;
         let (amount, sender) = queue.waiting.pop_front()?;
-        *free -= amount;
-        queue.taken += amount;
-        queue.moved_bytes = PROGRESS_BYTES;
-        Some((sender, Permit { semaphore: self.clone(), party: party.clone(), amount }))
+        Some((sender, self.grant(state, &party, amount)))
     }
 }
 
@@ -155,6 +176,9 @@ impl Drop for Permit {
             state.free += self.amount;
             if let Some(queue) = state.parties.get_mut(&self.party) {
                 queue.taken = queue.taken.saturating_sub(self.amount);
+                if queue.taken == 0 && queue.waiting.is_empty() {
+                    state.parties.remove(&self.party);
+                }
             }
         }
         self.semaphore.give();

@@ -75,6 +75,8 @@ struct NodeReport {
     at: Monotonic,
     /// The latest report of each disk that the node has open; `None` before the first heartbeat.
     disks: Option<BTreeMap<DiskId, wire::DiskReport>>,
+    /// The highest [`fill_percent`] of these disks. Each put asks for the full disks, and most nodes have none.
+    fullest_percent: u128,
     /// Why the node cannot open its other disks.
     closed: BTreeMap<DiskId, DiskFailure>,
     /// How full the file systems are that the daemon needs.
@@ -159,8 +161,9 @@ impl Liveness {
         let closed = others.into_iter().filter(|report| !report.failure.is_empty());
         let closed = closed.filter_map(|report| Some((of_name(&report.name)?, DiskFailure::of(&report))));
         let closed = closed.filter(|(disk, _)| !disks.contains_key(disk)).collect();
-        self.nodes
-            .insert(node, NodeReport { disks: Some(disks), closed, ..NodeReport::unheard(incarnation, now) });
+        let fullest_percent = disks.values().map(fill_percent).max().unwrap_or(0);
+        let unheard = NodeReport::unheard(incarnation, now);
+        self.nodes.insert(node, NodeReport { disks: Some(disks), fullest_percent, closed, ..unheard });
         Ok(())
     }
 
@@ -401,8 +404,10 @@ impl Liveness {
 
     /// Disks whose latest report says that they are full, or filled to this percentage of their capacity.
     pub fn full_disks(&self, percent: u8) -> impl Iterator<Item = DiskId> {
-        let reports = self.nodes.values().filter_map(|heard| heard.disks.as_ref()).flatten();
-        reports.filter(move |(_, report)| report.full || is_filled(report, percent)).map(|(disk, _)| *disk)
+        let percent = u128::from(percent);
+        let nodes = self.nodes.values().filter(move |heard| heard.fullest_percent >= percent);
+        let reports = nodes.filter_map(|heard| heard.disks.as_ref()).flatten();
+        reports.filter(move |(_, report)| fill_percent(report) >= percent).map(|(disk, _)| *disk)
     }
 
     /// The bytes on each disk, by its latest report.
@@ -432,6 +437,7 @@ impl NodeReport {
             incarnation,
             at: now,
             disks: None,
+            fullest_percent: 0,
             closed: BTreeMap::new(),
             volumes: Vec::new(),
             contact: Contact::Connected,
@@ -462,9 +468,10 @@ fn judge_disk(disk: &Disk, failure: &str, slow: Option<&str>) -> Option<wire::Di
     })
 }
 
-fn is_filled(report: &wire::DiskReport, percent: u8) -> bool {
+/// The used share of a disk, rounded down. A disk that reports itself full is above every limit.
+fn fill_percent(report: &wire::DiskReport) -> u128 {
     let (used, capacity) = (u128::from(report.used_bytes), u128::from(report.capacity_bytes));
-    capacity > 0 && used.saturating_mul(100) >= capacity.saturating_mul(percent.into())
+    if report.full { u128::MAX } else { used.saturating_mul(100).checked_div(capacity).unwrap_or(0) }
 }
 
 fn is_bounded(shard: &wire::ShardName) -> bool {
