@@ -9,8 +9,13 @@ use proto::{BucketName, TenantName, Timestamp};
 
 use crate::group::Group;
 
-/// Number of puts that use a kept lease. Then the metadata service chooses other groups, which spreads the load.
+/// Number of erasure-coded objects that use a kept lease. Then the metadata service chooses other groups, which spreads the load.
 const USES: usize = 16;
+/// Number of consecutive small objects that go to one group. In a large cluster, their shards would otherwise never meet on a
+/// disk, and so share no write and no flush.
+const RUN: usize = 16;
+/// Number of small objects that use a kept lease.
+const SMALL_USES: usize = 4 * RUN;
 /// How long a lease is kept. The metadata service may prefer other groups by then.
 const KEPT_FOR: Duration = Duration::from_secs(1);
 /// Maximum number of buckets whose leases are kept.
@@ -59,6 +64,7 @@ struct Kept {
     lease: WriteLease,
     until: Monotonic,
     uses: usize,
+    small_uses: usize,
 }
 
 impl WriteLeases {
@@ -78,28 +84,37 @@ impl WriteLeases {
             self.0.retain(|_, kept| kept.until > now);
         }
         if self.0.len() < BUCKETS_MAX {
-            let kept = Kept { lease: lease.clone(), until: now.after(KEPT_FOR), uses: 0 };
+            let kept = Kept { lease: lease.clone(), until: now.after(KEPT_FOR), uses: 0, small_uses: 0 };
             self.0.insert((tenant.clone(), bucket.clone()), kept);
         }
     }
 
-    /// Returns the kept lease of the bucket. Each use begins with another group.
+    /// Returns the kept lease of the bucket, with the groups for an object of this size. Each erasure-coded object begins with
+    /// another group, and so does each run of small objects.
     pub(crate) fn reuse(
         &mut self,
         tenant: &TenantName,
         bucket: &BucketName,
+        bytes: u64,
         now: Monotonic,
     ) -> Option<WriteLease> {
-        let kept = self.0.get_mut(&(tenant.clone(), bucket.clone()))?;
-        if kept.until <= now || kept.uses == USES {
-            return None;
-        }
-        kept.uses += 1;
-        for groups in [&mut kept.lease.small_groups, &mut kept.lease.groups] {
-            let used = 1.min(groups.len());
-            groups.rotate_left(used);
-        }
-        Some(kept.lease.clone())
+        let kept = self.0.get_mut(&(tenant.clone(), bucket.clone())).filter(|kept| kept.until > now)?;
+        let Kept { lease, uses, small_uses, .. } = kept;
+        let next_group = |groups: &mut [Group]| groups.rotate_left(1.min(groups.len()));
+        let (small_groups, groups) = if bytes <= lease.small_bytes_max as u64 {
+            *small_uses += 1;
+            if small_uses.is_multiple_of(RUN) {
+                next_group(&mut lease.small_groups);
+            }
+            // One put asks for the next lease in time, so that the concurrent puts need not all ask.
+            let may_use = *small_uses < SMALL_USES && *small_uses != SMALL_USES - RUN;
+            (may_use.then(|| lease.small_groups.clone())?, Vec::new())
+        } else {
+            *uses += 1;
+            next_group(&mut lease.groups);
+            (Vec::new(), (*uses <= USES).then(|| lease.groups.clone())?)
+        };
+        Some(WriteLease { token: lease.token.clone(), small_groups, groups, ..*lease })
     }
 
     /// Forgets the leases of all buckets, after a node has turned out to be unresponsive.
@@ -138,11 +153,11 @@ mod tests {
         let (tenant, bucket): (TenantName, BucketName) =
             ("dijon".parse().unwrap(), "archive".parse().unwrap());
         let (mut leases, start) = (WriteLeases::default(), Monotonic::new(Duration::from_secs(5)));
-        assert!(leases.reuse(&tenant, &bucket, start).is_none());
+        assert!(leases.reuse(&tenant, &bucket, 1, start).is_none());
         leases.keep(&tenant, &bucket, &lease(3), start);
-        assert!(leases.reuse(&tenant, &"other".parse().unwrap(), start).is_none());
+        assert!(leases.reuse(&tenant, &"other".parse().unwrap(), 1, start).is_none());
         let firsts = |leases: &mut WriteLeases, now| -> Vec<u32> {
-            let leases = std::iter::from_fn(|| leases.reuse(&tenant, &bucket, now));
+            let leases = std::iter::from_fn(|| leases.reuse(&tenant, &bucket, 1, now));
             leases.map(|lease| lease.groups[0].id.0).collect()
         };
         let firsts_used = firsts(&mut leases, start);
@@ -153,6 +168,20 @@ mod tests {
         leases.keep(&tenant, &bucket, &lease(3), start);
         leases.forget(&tenant, &bucket);
         assert!(firsts(&mut leases, start).is_empty());
+    }
+
+    /// Small objects go to the groups in runs. One put is sent for a new lease before the last run.
+    #[test]
+    fn small_objects_share_groups() {
+        let (tenant, bucket): (TenantName, BucketName) =
+            ("dijon".parse().unwrap(), "archive".parse().unwrap());
+        let (mut leases, now) = (WriteLeases::default(), Monotonic::default());
+        let lease = WriteLease { small_bytes_max: 100, small_groups: lease(4).groups, ..lease(3) };
+        leases.keep(&tenant, &bucket, &lease, now);
+        let first = |_| leases.reuse(&tenant, &bucket, 100, now).map(|lease| lease.small_groups[0].id.0);
+        let firsts: Vec<_> = (0..70).map(first).collect();
+        let runs: Vec<_> = firsts.chunk_by(PartialEq::eq).map(|run| (run[0], run.len())).collect();
+        assert_eq!(runs, [(Some(1), 15), (Some(2), 16), (Some(3), 16), (None, 1), (Some(4), 15), (None, 7)]);
     }
 
     /// A lease for objects of one kind is not kept, because it would be used for objects of the other kind.
@@ -166,7 +195,7 @@ mod tests {
             WriteLease { groups: Vec::new(), small_groups: lease(3).groups, ..only_large.clone() };
         for one_kind in [only_large, only_small, lease(0)] {
             leases.keep(&tenant, &bucket, &one_kind, now);
-            assert!(leases.reuse(&tenant, &bucket, now).is_none());
+            assert!(leases.reuse(&tenant, &bucket, 1, now).is_none());
         }
     }
 
@@ -182,6 +211,6 @@ mod tests {
         assert_eq!(leases.0.len(), BUCKETS_MAX);
         let later = now.after(KEPT_FOR);
         leases.keep(&tenant, &bucket(9999), &lease(1), later);
-        assert!(leases.0.len() == 1 && leases.reuse(&tenant, &bucket(9999), later).is_some());
+        assert!(leases.0.len() == 1 && leases.reuse(&tenant, &bucket(9999), 1, later).is_some());
     }
 }

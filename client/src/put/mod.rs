@@ -172,7 +172,7 @@ impl<'a, E: Env> Put<'a, E> {
         let is_short = early.is_none() && self.moving(feed.ends_within(SHORT_BYTES_MAX)).await?;
         let now = self.session.env.clock().now();
         let kept = if is_short && may_reuse {
-            self.session.leases().reuse(self.tenant, self.bucket, now)
+            self.session.leases().reuse(self.tenant, self.bucket, feed.totals().0, now)
         } else {
             None
         };

@@ -41,8 +41,8 @@ struct Meter {
 
 impl Meter {
     /// Makes the disks as slow as hard disks, since their speed decides which writes share a flush.
-    fn install(cluster: &Cluster, object_bytes: usize) -> Self {
-        let disks = Vec::from_iter((1..=DISKS).map(|disk| device(cluster, DiskId(disk))));
+    fn install(cluster: &Cluster, disks: u32, object_bytes: usize) -> Self {
+        let disks = Vec::from_iter((1..=disks).map(|disk| device(cluster, DiskId(disk))));
         disks
             .iter()
             .for_each(|disk| disk.set_speed(DiskSpeed { seek: SECOND / 150, bytes_per_s: 200_000_000 }));
@@ -97,7 +97,7 @@ fn count_seeks(object_bytes: usize, objects: usize, max: [f64; 5]) {
         world.network().set_tap(None);
         // The first scrub ends while the disks are empty.
         world.sleep(75 * SECOND).await;
-        let (meter, bucket) = (Meter::install(cluster, object_bytes), bucket(cluster).await);
+        let (meter, bucket) = (Meter::install(cluster, DISKS, object_bytes), bucket(cluster).await);
         let content = Bytes::from(vec![7; object_bytes]);
         let put = async |number| {
             bucket.put(&key(number), content.clone(), PutOptions::default()).await.unwrap();
@@ -140,6 +140,24 @@ fn single_stripes_cost_few_seeks() {
 #[test]
 fn large_objects_cost_few_seeks() {
     count_seeks(16 << 20, 2, [48.0, 48.0, 16.0, 1.0, 7.0]);
+}
+
+/// The small puts of a client share flushes even if the cluster has far more disks than the client has puts under way.
+#[test]
+fn small_puts_meet_in_a_large_cluster() {
+    let mut plan = Plan::bench(5);
+    (plan.metas, plan.racks) = (1, vec![vec![NodePlan { disks: vec![256 << 30; 10] }]; 6]);
+    (plan.profile.small_bytes_max, plan.profile.slots_per_disk) = (64 << 10, 6);
+    scenario(plan, async |cluster, world| {
+        world.network().set_tap(None);
+        world.sleep(75 * SECOND).await;
+        let (meter, bucket) = (Meter::install(cluster, 60, 16 << 10), bucket(cluster).await);
+        let put = async |number| {
+            bucket.put(&key(number), Bytes::from(vec![7; 16 << 10]), PutOptions::default()).await.unwrap();
+        };
+        let puts = stream::iter(0..320).for_each_concurrent(16, &put);
+        meter.check("one of 16 puts at a time on 60 disks", 320, 2.0, puts).await;
+    });
 }
 
 /// The scheduled scrub of a disk with large and small shards does not read the small ones in a burst.
