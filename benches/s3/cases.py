@@ -59,8 +59,9 @@ class Loads:
                 requests.append(Request("PUT", str(path.relative_to(self.files)), body=path.read_bytes()))
         self.complete(requests)
 
-    def warm_up(self):
-        contents = [Content(size) for size in (4 * KIB, 256 * KIB) for _ in range(CONNECTIONS)]
+    def warm_up(self, sizes=(4 * KIB, 256 * KIB)):
+        """Opens connections, and lets the daemons take the memory that they keep for such objects."""
+        contents = [Content(size) for size in sizes for _ in range(CONNECTIONS)]
         self.complete(map(Content.put, contents))
         self.complete(map(Content.get, contents))
 
@@ -81,6 +82,8 @@ class Loads:
         return random.sample(contents, len(contents))
 
     def put(self, meter, size, connections):
+        if connections > 1:
+            self.warm_up([size])
         with meter as result:
             result |= self.fill(size, connections)
 

@@ -28,6 +28,15 @@ class Cadole(System):
         if "the cluster is ready" not in (self.home / "log").read_text():
             raise Failure("the cluster is not ready")
 
+    def settle(self):
+        """The first scrub begins some seconds after the start, and would read new shards at full speed."""
+        self.retry(self.check_scrubbed)
+        super().settle()
+
+    def check_scrubbed(self):
+        if json.loads(self.run("clusterctl --config cluster/clusterctl.toml --json status"))["not_known"]:
+            raise Failure("the first scrub has not ended")
+
     def buckets(self):
         variables = dict(re.findall(r"\bAWS_(\w+)=(?:http://)?(\S+)", (self.home / "cluster/s3-1/env").read_text()))
         return {self.title: Bucket(variables["ENDPOINT_URL"], variables["ACCESS_KEY_ID"], variables["SECRET_ACCESS_KEY"])}
