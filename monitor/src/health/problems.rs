@@ -100,7 +100,7 @@ fn nodes(status: &wire::GetStatusReply, list: &mut List) {
         let is_heard = heard_ms_ago.is_some_and(|ms| ms <= HEARD_MS_MAX);
         if keeps && health(node.health) == "suspect" && is_heard {
             let text = format!(
-                "node {} in rack {} is unstable: it stops answering again and again, and clients avoid it for up to a minute",
+                "node {} in rack {} has just stopped answering, or stops again and again: clients avoid it for up to a minute",
                 node.id, node.rack
             );
             list.add(
