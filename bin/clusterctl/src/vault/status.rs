@@ -280,6 +280,7 @@ pub(super) async fn points(session: &Session, bucket: &BucketName) -> anyhow::Re
 /// Says which state a point has.
 pub(super) fn content(point: &wire::Point) -> String {
     match point.time_ms {
+        _ if point.is_unproven && point.is_empty() => "the end of the copy, at a take-over".to_owned(),
         _ if point.is_unproven => "unproven, left by a take-over".to_owned(),
         0 => "the vault's own state before it followed".to_owned(),
         time_ms => format!("all changes before {}", exact_time(time_ms)),
