@@ -65,10 +65,12 @@ class Ceph(System):
         super().__init__(home, peers)
         usr = peers / "usr"  # Debian's packages are only unpacked.
         self.libraries = usr / "lib" / sysconfig.get_config_var("MULTIARCH")
+        # Some packages keep their libraries outside `usr`.
+        others = usr.resolve().with_name("lib") / self.libraries.name
         self.variables = {
             "CEPH_CONF": f"{home}/ceph.conf",
             "PATH": f"{usr}/bin:{os.defpath}",
-            "LD_LIBRARY_PATH": f"{usr}/lib:{self.libraries}:{self.libraries}/ceph",
+            "LD_LIBRARY_PATH": f"{usr}/lib:{self.libraries}:{self.libraries}/ceph:{others}",
             "PYTHONPATH": f"{usr}/lib/python3/dist-packages",
         }
 
