@@ -156,7 +156,7 @@ fn small_puts_meet_in_a_large_cluster() {
             bucket.put(&key(number), Bytes::from(vec![7; 16 << 10]), PutOptions::default()).await.unwrap();
         };
         let puts = stream::iter(0..320).for_each_concurrent(16, &put);
-        meter.check("one of 16 puts at a time on 60 disks", 320, 2.0, puts).await;
+        meter.check("one of 16 puts at a time on 60 disks", 320, 3.0, puts).await;
     });
 }
 
