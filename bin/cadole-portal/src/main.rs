@@ -1,0 +1,3 @@
+//! The portal of the tenants.
+
+fn main() {}
