@@ -1,5 +1,6 @@
 //! The parts that the metadata server, the storage node and the S3 gateway share: the common sections of the [`config`] file,
-//! [`logging`], [`signals`], certificate [`renewals`] and the HTTP server for [`monitoring`].
+//! [`logging`], [`signals`], certificate [`renewals`] and the HTTP server for [`monitoring`]. The gateway and the portal also
+//! share the rules for [`proxies`].
 //!
 //! The gateway links this crate, so it must not depend on `meta`, `node` or RocksDB.
 //!
@@ -11,6 +12,7 @@
 pub mod config;
 pub mod logging;
 pub mod monitoring;
+pub mod proxies;
 pub mod renewals;
 pub mod signals;
 

@@ -1,0 +1,112 @@
+//! The states of a tenant that need attention.
+
+use maud::{Markup, html};
+use proto::wire::{KeyNotice, MassDeletion, PortalProblem};
+
+use super::{Page, history, keys, overview};
+use crate::failure::explain;
+use crate::view::elements::{Tone, name, notice};
+use crate::view::layout::sign_in_link;
+use crate::view::{DAY_MS, tr};
+
+/// A quota is nearly used up from this share on.
+const QUOTA_WARNING_PERCENT: u64 = 90;
+
+/// The states that restrict what the person can do.
+pub(super) fn on_each_page(page: &Page<'_>) -> Markup {
+    let l = page.language;
+    html! {
+        @if let Some(frozen) = &page.ledger.frozen {
+            @let since = page.time(frozen.since_ms);
+            (notice(Tone::Warning, l.pick("The storage is frozen", "Le stockage est gelé"), tr!(l,
+                "Since {since}, programs can read your files, but cannot add, change or delete any. Only support can end the freeze.",
+                "Depuis le {since}, les logiciels peuvent lire vos fichiers, mais pas en ajouter, en modifier ni en supprimer. Seule l’assistance peut lever le gel.",
+            )))
+        }
+        @if let Err(problem @ PortalProblem::SecondFactorMissing) = page.require_administrator() {
+            (notice(Tone::Neutral, l.pick("You have the rights of a member for now", "Vous avez pour l’instant les droits d’un membre"), html! {
+                (explain(problem, l).1) " "
+                a href=(sign_in_link(true)) { (l.pick("Confirm my identity", "Confirmer mon identité")) }
+            }))
+        }
+    }
+}
+
+/// All alarms, or the statement that there is none.
+pub(super) fn all(page: &Page<'_>) -> Markup {
+    let l = page.language;
+    let deletion = page.ledger.alarm.as_ref().map(|alarm| mass_deletion(page, alarm));
+    let keys = page.overview.key_notices.iter().map(|key| ending_key(page, key));
+    let alarms: Vec<_> =
+        [deletion, full_quota(page), late_vault(page)].into_iter().flatten().chain(keys).collect();
+    html! {
+        @if alarms.is_empty() && !page.is_frozen() {
+            (notice(Tone::Good, l.pick("No alarm", "Aucune alerte"), l.pick(
+                "No mass deletion is reported, no quota is nearly used up, and no access key ends soon.",
+                "Aucune suppression massive n’est signalée, aucun quota n’est près d’être atteint et aucune clé n’expire bientôt.",
+            )))
+        }
+        @for alarm in alarms { (alarm) }
+    }
+}
+
+pub(super) fn mass_deletion(page: &Page<'_>, alarm: &MassDeletion) -> Markup {
+    let l = page.language;
+    let (since, files, size) =
+        (page.time(alarm.began_ms), l.count(alarm.versions, "file", "fichier"), l.bytes(alarm.bytes));
+    let body = html! {
+        (tr!(l, "Since {since}: {files} ({size}). Main source: ", "Depuis le {since} : {files} ({size}). Origine principale : "))
+        (history::actor(l, alarm.actor.as_ref())) ". "
+        @if !page.is_frozen() {
+            a href=(page.url("emergency/freeze")) { (l.pick("If you did not expect this, freeze the storage.", "Si ce n’était pas prévu, gelez le stockage.")) }
+        }
+    };
+    notice(
+        Tone::Bad,
+        l.pick("Many files were deleted or replaced", "De nombreux fichiers ont été supprimés ou remplacés"),
+        body,
+    )
+}
+
+fn full_quota(page: &Page<'_>) -> Option<Markup> {
+    let l = page.language;
+    let fullest = overview::gauges(&page.tenant).iter().filter_map(overview::Gauge::percent).max();
+    let percent = fullest.filter(|percent| *percent >= QUOTA_WARNING_PERCENT)?;
+    let advice = l.pick(
+        "At the quota, new backups fail. Delete what you no longer need, or ask support for more space.",
+        "Une fois le quota atteint, les nouvelles sauvegardes échouent. Supprimez ce qui ne sert plus, ou demandez plus d’espace à l’assistance.",
+    );
+    Some(notice(
+        Tone::Warning,
+        &tr!(l, "{percent}% of the quota is used", "Le quota est utilisé à {percent} %"),
+        advice,
+    ))
+}
+
+fn late_vault(page: &Page<'_>) -> Option<Markup> {
+    let l = page.language;
+    let point_ms = page.overview.vault_point_ms?.max(page.tenant.created_ms);
+    let title = l
+        .pick("The off-site copy is more than a day behind", "La copie hors site a plus d’un jour de retard");
+    let advice = l.pick(
+        "Newer files may exist only at the main site. Tell support.",
+        "Les fichiers récents peuvent n’exister que sur le site principal. Prévenez l’assistance.",
+    );
+    (page.overview.now_ms.saturating_sub(point_ms) > DAY_MS).then(|| notice(Tone::Warning, title, advice))
+}
+
+fn ending_key(page: &Page<'_>, key: &KeyNotice) -> Markup {
+    let (l, date) = (page.language, page.date(key.expires_ms));
+    let title = if key.suspended_ms != 0 {
+        l.pick("An access key is suspended", "Une clé d’accès est suspendue").to_owned()
+    } else if key.expires_ms <= page.overview.now_ms {
+        tr!(l, "An access key ended on {date}", "Une clé d’accès a expiré le {date}")
+    } else {
+        tr!(l, "An access key ends on {date}", "Une clé d’accès expire le {date}")
+    };
+    let body = html! {
+        (name(keys::label(&key.description, &key.id))) ". "
+        a href=(page.url("keys")) { (l.pick("See the access keys", "Voir les clés d’accès")) }
+    };
+    notice(Tone::Warning, &title, body)
+}

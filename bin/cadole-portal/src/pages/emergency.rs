@@ -1,0 +1,86 @@
+//! The steps to take in an attack, and the freeze.
+
+use maud::{Markup, html};
+use proto::wire::PortalEmpty;
+use proto::wire::portal_request::Call;
+
+use super::{Page, alarms, restore};
+use crate::view::elements::{Tone, badge, facts, name};
+use crate::view::layout::support;
+use crate::web::response::{Outcome, Response};
+
+pub(super) async fn show(page: &Page<'_>) -> Outcome {
+    let restores = restore::latest(page).await?;
+    Ok(page.section(&html! {
+        @if let Some(alarm) = &page.ledger.alarm { (alarms::mass_deletion(page, alarm)) }
+        // Until the freeze, its button comes first.
+        @if page.is_frozen() { (restores) (steps(page)) } @else { (steps(page)) (restores) }
+    }))
+}
+
+pub(super) fn freeze_form(page: &Page<'_>) -> Response {
+    let l = page.language;
+    let effects = l.pick(
+        [
+            "No program can change or delete a file any more. Files stay readable.",
+            "Files that were deleted recently stay restorable during the whole freeze.",
+            "New backups fail until support ends the freeze. You cannot end it yourself.",
+        ],
+        [
+            "Plus aucun logiciel ne pourra modifier ni supprimer un fichier. Les fichiers resteront lisibles.",
+            "Les fichiers supprimés récemment resteront restaurables pendant toute la durée du gel.",
+            "Les nouvelles sauvegardes échoueront jusqu’à ce que l’assistance lève le gel. Vous ne pourrez pas le lever vous-même.",
+        ],
+    );
+    let fields = html! {
+        (facts([(l.pick("Organisation", "Collectivité"), name(&page.tenant.name))]))
+        ul { @for effect in effects { li { (effect) } } }
+    };
+    let button = html! { button.danger { (l.pick("Freeze now", "Geler maintenant")) } };
+    page.form(l.pick("Freeze the storage?", "Geler le stockage ?"), "emergency/freeze", &fields, &button)
+}
+
+pub(super) async fn freeze(page: &Page<'_>) -> Outcome {
+    page.change(Call::Freeze(PortalEmpty {})).await?;
+    Ok(page.done(
+        "The freeze is in effect. Now call support.",
+        "Le gel est effectif. Appelez maintenant l’assistance.",
+    ))
+}
+
+fn steps(page: &Page<'_>) -> Markup {
+    let l = page.language;
+    html! {
+        ol.steps {
+            li.card {
+                h2 { (l.pick("Stop the damage", "Arrêter les dégâts")) @if page.is_frozen() { (badge(Tone::Good, l.pick("Done", "Fait"))) } }
+                p { (l.pick(
+                    "Do you see a ransom note, unreadable files or unexpected deletions? If in doubt, freeze the storage: a freeze deletes nothing.",
+                    "Une demande de rançon, des fichiers illisibles, des suppressions inattendues ? Dans le doute, gelez le stockage : un gel ne supprime rien.",
+                )) }
+                @if !page.is_frozen() { a.button.danger href=(page.url("emergency/freeze")) { (l.pick("Freeze the storage", "Geler le stockage")) } }
+            }
+            li.card {
+                h2 { (l.pick("Call support", "Appeler l’assistance")) }
+                p {
+                    (l.pick(
+                        "Say what you have seen, and when. A stolen key can still read your files, so an administrator should ",
+                        "Dites ce que vous avez constaté, et quand. Une clé volée peut encore lire vos fichiers : un administrateur doit ",
+                    ))
+                    a href=(page.url("keys")) { (l.pick("remove the keys of affected computers", "supprimer les clés des ordinateurs touchés")) } "."
+                }
+                (support(page.visit))
+            }
+            li.card {
+                h2 { (l.pick("Restore the files", "Restaurer les fichiers")) }
+                p { (l.pick(
+                    "An administrator can bring the files back to their state before the attack. A preview first shows what would change.",
+                    "Un administrateur peut remettre les fichiers dans leur état d’avant l’attaque. Un aperçu montre d’abord ce qui changerait.",
+                )) }
+                @if page.administers() {
+                    a.button.secondary[!page.is_frozen()] href=(page.url("emergency/restore")) { (l.pick("Prepare a restore", "Préparer une restauration")) }
+                }
+            }
+        }
+    }
+}

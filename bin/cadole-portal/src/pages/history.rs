@@ -1,0 +1,117 @@
+//! The history of a tenant: the acts of people, and the hourly activity of programs.
+
+use maud::{Markup, html};
+use proto::wire::portal_reply::Answer;
+use proto::wire::portal_request::Call;
+use proto::wire::{Activity, Actor, PortalEvent, PortalListHistory, PortalProblem, Quantity};
+
+use super::Page;
+use crate::failure::explain;
+use crate::gateways::unexpected;
+use crate::view::Language;
+use crate::view::elements::{Tone, badge, name, table};
+use crate::web::response::Outcome;
+
+pub(super) async fn show(page: &Page<'_>) -> Outcome {
+    let l = page.language;
+    let before = page.visit.fields.get_or("before", "0").parse().map_err(|_| PortalProblem::NotFound)?;
+    let Answer::History(history) = page.read(Call::History(PortalListHistory { before })).await? else {
+        return Err(unexpected());
+    };
+    let columns = l.pick(["Action", "By", "Time"], ["Action", "Par", "Date"]);
+    Ok(page.section(&html! {
+        div.row { p { (l.pick("Who did what in your storage, the newest first.", "Qui a fait quoi dans votre stockage, du plus récent au plus ancien.")) } }
+        @if !history.activity.is_empty() { (activity(page, &history.activity)) }
+        (table("Actions", columns, history.events.iter().map(|event| row(page, event))))
+        @if history.next != 0 {
+            a href=(page.url_with("history", "before", &history.next.to_string())) { (l.pick("Older actions", "Actions plus anciennes")) }
+        }
+    }))
+}
+
+pub(super) fn actor(l: Language, actor: Option<&Actor>) -> Markup {
+    let (identity, key) = actor.map(|actor| (&*actor.identity, &*actor.access_key)).unwrap_or_default();
+    html! {
+        @if !key.is_empty() { (l.pick("Key ", "Clé ")) code { (name(key)) } }
+        @else if identity.is_empty() { (l.pick("The service", "Le service")) }
+        @else { (self::identity(l, identity)) }
+    }
+}
+
+/// Tenants know the operators as their support.
+fn identity(l: Language, identity: &str) -> Markup {
+    match identity.strip_prefix("operator/") {
+        Some(operator) => html! { (l.pick("Support", "Assistance")) " (" (name(operator)) ")" },
+        None if identity == "expiry rules" => html! { (l.pick("Expiry rules", "Règles d’expiration")) },
+        None => name(identity),
+    }
+}
+
+fn activity(page: &Page<'_>, hours: &[Activity]) -> Markup {
+    let l = page.language;
+    let title = l.pick("Activity of programs, by the hour", "Activité des logiciels, heure par heure");
+    let columns = l.pick(
+        ["From", "By", "Written", "Deleted or replaced"],
+        ["À partir du", "Par", "Écritures", "Suppressions et remplacements"],
+    );
+    let quantity = |quantity: Option<Quantity>| {
+        let Quantity { versions, bytes } = quantity.unwrap_or_default();
+        html! { (l.count(versions, "file", "fichier")) @if versions > 0 { " (" (l.bytes(bytes)) ")" } }
+    };
+    let rows = hours.iter().map(|hour| {
+        let lost = html! {
+            (quantity(hour.lost))
+            @if hour.first_loss_ms != 0 { small { (l.pick("from ", "à partir du ")) (page.time(hour.first_loss_ms)) } }
+        };
+        [html! { (page.time(hour.first_ms)) }, actor(l, hour.actor.as_ref()), quantity(hour.put), lost]
+    });
+    html! { details.card { summary { (title) } (table(title, columns, rows)) } }
+}
+
+fn row(page: &Page<'_>, event: &PortalEvent) -> [Markup; 3] {
+    let l = page.language;
+    let action = html! {
+        (act(l, &event.act))
+        @if event.problem.is_some() { " " (badge(Tone::Bad, l.pick("Refused", "Refus"))) small { (explain(event.problem(), l).0) } }
+        @if !event.target.is_empty() { small { (name(&event.target)) } }
+        @if !event.detail.is_empty() {
+            details.detail { summary { (l.pick("Detail", "Détail technique")) } small lang="en" { (name(&event.detail)) } }
+        }
+    };
+    let by = if event.person.is_empty() { actor(l, event.actor.as_ref()) } else { name(&event.person) };
+    [action, by, html! { (page.time(event.time_ms)) }]
+}
+
+/// The acts of later versions keep their names.
+fn act(l: Language, act: &str) -> &str {
+    match act {
+        "sign-in" => l.pick("Sign-in", "Connexion"),
+        "sign-out" => l.pick("Sign-out", "Déconnexion"),
+        "invite" => "Invitation",
+        "join" => l.pick("Acceptance of an invitation", "Acceptation d’une invitation"),
+        "remove-person" => l.pick("Removal of a person", "Retrait d’une personne"),
+        "revoke" => l.pick("Revocation of recent access", "Révocation des accès récents"),
+        "freeze" => l.pick("Freeze", "Gel du stockage"),
+        "thaw" => l.pick("End of the freeze", "Levée du gel"),
+        "restore" => l.pick("Restore", "Restauration"),
+        "create-bucket" => l.pick("Creation of a bucket", "Création d’un compartiment"),
+        "enable-versioning" => l.pick("Start of versioning", "Activation du versionnage"),
+        "set-bucket" => l.pick("Change of a bucket", "Modification d’un compartiment"),
+        "set-bucket-lock" => l.pick("Change of a lock", "Modification d’un verrouillage"),
+        "delete-bucket" => l.pick("Deletion of a bucket", "Suppression d’un compartiment"),
+        "create-key" | "add-access-key" => l.pick("Creation of a key", "Création d’une clé"),
+        "replace-key" => l.pick("Replacement of a key", "Remplacement d’une clé"),
+        "set-access-key" => l.pick("Change of a key", "Modification d’une clé"),
+        "remove-key" | "delete-access-key" => l.pick("Removal of a key", "Suppression d’une clé"),
+        "set-tenant" => l.pick("Change of the quota or settings", "Modification du quota ou des réglages"),
+        "set-loss-rules" => l.pick(
+            "Change of the deletion alarm or limit",
+            "Modification de l’alerte ou de la limite de suppression",
+        ),
+        "export-usage" => l.pick("Export of the usage", "Export de l’utilisation"),
+        "omit-events" => {
+            l.pick("Further actions, too many to list", "Autres actions, trop nombreuses pour être listées")
+        }
+        other => other,
+    }
+}

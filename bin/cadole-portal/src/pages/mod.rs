@@ -1,0 +1,83 @@
+//! The pages. Those of a tenant are below `/tenants/NAME`.
+//!
+//! A page hides the acts that a person may not do. But each form that arrives goes to a gateway, which decides and records it.
+
+mod alarms;
+mod buckets;
+mod emergency;
+pub(crate) mod entrance;
+mod export;
+mod history;
+mod keys;
+mod overview;
+mod page;
+mod people;
+mod preview;
+mod programs;
+mod restore;
+
+use proto::wire::PortalProblem;
+
+use self::page::{Page, Section};
+use crate::failure::Failure;
+use crate::web::response::Outcome;
+use crate::web::visit::{Verb, Visit};
+
+/// Answers a request for a page of a tenant.
+pub(crate) async fn route(visit: &Visit<'_>, verb: Verb) -> Outcome {
+    let rest = visit.path().strip_prefix("/tenants/").ok_or(PortalProblem::NotFound)?;
+    let (tenant, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let mut page = Page::open(visit, tenant, Section::of(path)).await?;
+    let outcome = match verb {
+        Verb::Get => show(&page, path).await,
+        Verb::Post => match submit(&page, path).await {
+            Err(failure) if failure.keeps_form() => {
+                page.failure = Some(failure);
+                show(&page, path).await
+            }
+            outcome => outcome,
+        },
+    };
+    match outcome {
+        Ok(_) | Err(Failure::Refused(PortalProblem::TicketEnded, _)) => outcome,
+        Err(failure) => Ok(page.failed(&failure)),
+    }
+}
+
+async fn show(page: &Page<'_>, path: &str) -> Outcome {
+    match path {
+        "" | "export" => overview::show(page).await,
+        "buckets" => buckets::list(page).await,
+        "buckets/new" => buckets::creation_form(page),
+        "buckets/versioning" => buckets::versioning_form(page),
+        "keys" => keys::list(page).await,
+        "keys/new" => keys::creation_form(page).await,
+        "keys/replace" => keys::replacement_form(page).await,
+        "keys/remove" => keys::removal_form(page).await,
+        "people" => people::list(page).await,
+        "people/invite" => people::invitation_form(page),
+        "people/remove" => people::removal_form(page).await,
+        "history" => history::show(page).await,
+        "emergency" => emergency::show(page).await,
+        "emergency/freeze" => Ok(emergency::freeze_form(page)),
+        "emergency/preview" | "emergency/restore" => restore::form(page).await,
+        _ => Err(PortalProblem::NotFound.into()),
+    }
+}
+
+async fn submit(page: &Page<'_>, path: &str) -> Outcome {
+    match path {
+        "export" => export::download(page).await,
+        "buckets/new" => buckets::create(page).await,
+        "buckets/versioning" => buckets::enable_versioning(page).await,
+        "keys/new" => keys::create(page).await,
+        "keys/replace" => keys::replace(page).await,
+        "keys/remove" => keys::remove(page).await,
+        "people/invite" => people::invite(page).await,
+        "people/remove" => people::remove(page).await,
+        "emergency/freeze" => emergency::freeze(page).await,
+        "emergency/preview" => preview::show(page).await,
+        "emergency/restore" => restore::start(page).await,
+        _ => Err(PortalProblem::NotFound.into()),
+    }
+}

@@ -1,0 +1,126 @@
+//! The preview of a restore, which is also the form that starts it.
+
+use maud::{Markup, html};
+use proto::wire::portal_reply::Answer;
+use proto::wire::portal_request::Call;
+use proto::wire::{BucketChange, PlanRestoreReply, PortalProblem, PortalRestore, RestoreCounts};
+
+use super::Page;
+use super::restore::{self, FIELDS};
+use crate::failure::explain;
+use crate::gateways::unexpected;
+use crate::view::elements::{Tone, facts, name, notice};
+use crate::view::{Language, tr, zoned};
+use crate::web::fields::link;
+use crate::web::response::Outcome;
+
+pub(super) async fn show(page: &Page<'_>) -> Outcome {
+    let (l, restore) = (page.language, restore::requested(page)?);
+    let Answer::Preview(mut plan) = page.read(Call::PreviewRestore(restore.clone())).await? else {
+        return Err(unexpected());
+    };
+    let counts = plan.progress.take().and_then(|progress| progress.counts).unwrap_or_default();
+    let needs_freeze = restore.into.is_empty() && !page.is_frozen();
+    let fields = html! {
+        @for field in FIELDS { (page.hidden(field)) }
+        input type="hidden" name="versions" value=(counts.versions_read);
+        input type="hidden" name="bytes" value=(counts.bytes);
+        p { (l.pick("Nothing has been changed yet.", "Rien n’a encore été modifié.")) }
+        (warnings(page, &restore, &plan))
+        (effects(page, &restore, &counts))
+        @if restore.into.is_empty() && !plan.buckets.is_empty() { ul { @for change in &plan.buckets { li { (bucket_change(l, change)) } } } }
+        @if needs_freeze {
+            @let (title, advice) = explain(PortalProblem::NotFrozen, l);
+            (notice(Tone::Warning, title, advice))
+        }
+    };
+    let buttons = html! {
+        @if needs_freeze { a.button.danger href=(page.url("emergency/freeze")) { (l.pick("Freeze the storage", "Geler le stockage")) } }
+        @else { button { (l.pick("Start the restore", "Lancer la restauration")) } }
+        a.button.secondary href=(link(&page.url("emergency/restore"), FIELDS.map(|field| (field, page.entry(field))))) {
+            (l.pick("Change my choices", "Modifier mes choix"))
+        }
+    };
+    Ok(page.form(
+        l.pick("Preview of the restore", "Aperçu de la restauration"),
+        "emergency/restore",
+        &fields,
+        &buttons,
+    ))
+}
+
+fn warnings(page: &Page<'_>, restore: &PortalRestore, plan: &PlanRestoreReply) -> Markup {
+    let (l, from) = (page.language, page.time(plan.complete_from_ms));
+    html! {
+        @if restore.as_of_ms < plan.complete_from_ms {
+            (notice(Tone::Bad, l.pick("Files may be missing", "Des fichiers peuvent manquer"), tr!(l,
+                "Files that were deleted before {from} may be gone. Ask support whether an off-site copy has them.",
+                "Les fichiers supprimés avant le {from} peuvent avoir disparu. Demandez à l’assistance si une copie hors site les contient.",
+            )))
+        }
+        @if !plan.is_done {
+            (notice(Tone::Warning, l.pick("The real numbers may be higher", "Les chiffres réels peuvent être plus élevés"), l.pick(
+                "The preview has examined only a part of your files. The restore will handle all of them.",
+                "L’aperçu n’a examiné qu’une partie de vos fichiers. La restauration les traitera tous.",
+            )))
+        }
+    }
+}
+
+fn effects(page: &Page<'_>, restore: &PortalRestore, counts: &RestoreCounts) -> Markup {
+    let (l, as_of) = (page.language, zoned(restore.as_of_ms, &page.visit.portal.zone));
+    let newer_label = if restore.removes_newer {
+        l.pick("Newer files to delete", "Fichiers plus récents à supprimer")
+    } else {
+        l.pick("Newer files that stay", "Fichiers plus récents conservés")
+    };
+    let newer = html! {
+        (l.number(counts.newer_keys))
+        @for example in &counts.newer_examples { small { (name(&String::from_utf8_lossy(example))) } }
+    };
+    let always = [
+        (
+            l.pick("Back to", "Retour au"),
+            html! { (l.time(&as_of)) (as_of.strftime(" (UTC%:z)").to_string()) },
+        ),
+        (l.pick("Bucket", "Compartiment"), restore::scope(l, &restore.bucket, &restore.into)),
+        (
+            l.pick("Files to restore", "Fichiers à restaurer"),
+            html! { (l.number(counts.objects)) " (" (l.bytes(counts.bytes)) ")" },
+        ),
+        (newer_label, newer),
+    ];
+    let further = [
+        (l.pick("Older versions to restore", "Anciennes versions à restaurer"), counts.older_versions),
+        (l.pick("Newer versions to delete", "Versions plus récentes à supprimer"), counts.removed_versions),
+        (l.pick("Files whose tags return", "Fichiers dont les étiquettes sont rétablies"), counts.tags),
+        (l.pick("Locks that return", "Verrous rétablis"), counts.locks),
+        (l.pick("Later locks that stay", "Verrous plus récents maintenus"), counts.locks_kept),
+        (
+            l.pick("Buckets that will still differ", "Compartiments qui resteront différents"),
+            counts.buckets_differing,
+        ),
+    ];
+    let further = further.into_iter().filter(|(_, count)| *count > 0);
+    facts(always.into_iter().chain(further.map(|(label, count)| (label, html! { (l.number(count)) }))))
+}
+
+fn bucket_change(l: Language, change: &BucketChange) -> Markup {
+    let (bucket, effect) = match (&change.then, &change.now) {
+        (Some(then), None) => {
+            (then, l.pick(" was deleted, and returns.", " a été supprimé et sera rétabli."))
+        }
+        (Some(then), Some(_)) => {
+            (then, l.pick(" gets its earlier settings back.", " retrouvera ses anciens réglages."))
+        }
+        (None, Some(now)) => (
+            now,
+            l.pick(
+                " did not exist: all its files count as newer.",
+                " n’existait pas : tous ses fichiers sont plus récents.",
+            ),
+        ),
+        (None, None) => return html! {},
+    };
+    html! { strong { (name(&bucket.name)) } (effect) }
+}

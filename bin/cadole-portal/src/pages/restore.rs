@@ -1,0 +1,212 @@
+//! A restore to a point in time: its form, its start and its progress.
+
+use jiff::civil::{Date, DateTime, Time};
+use jiff::tz::TimeZone;
+use maud::{Markup, html};
+use proto::wire::portal_reply::Answer;
+use proto::wire::portal_request::Call;
+use proto::wire::{PortalEmpty, PortalRestore, Task, TaskState};
+
+use super::{Page, buckets};
+use crate::failure::Failure;
+use crate::gateways::unexpected;
+use crate::view::elements::{Tone, badge, name, table};
+use crate::view::{Language, tr, zoned};
+use crate::web::response::Outcome;
+
+/// The fields of the form.
+pub(super) const FIELDS: [&str; 5] = ["date", "time", "bucket", "mode", "into"];
+
+pub(super) async fn form(page: &Page<'_>) -> Outcome {
+    page.require_administrator()?;
+    let l = page.language;
+    let hint = l.pick(
+        "“All buckets” also brings back deleted buckets.",
+        "« Tous les compartiments » rétablit aussi les compartiments supprimés.",
+    );
+    let bucket = buckets::choice(page, hint).await?;
+    let modes = l.pick(
+        [
+            ("keep", "In place, and keep newer files", "Files that were added since then stay. This needs a freeze."),
+            ("remove", "In place, and delete newer files", "This removes ransom notes, but also your own newer files. It needs a freeze."),
+            ("copy", "Into a new bucket", "The original stays unchanged, as evidence. The copy counts for your quota."),
+        ],
+        [
+            ("keep", "Sur place, en gardant les fichiers plus récents", "Les fichiers ajoutés depuis sont conservés. Un gel est nécessaire."),
+            ("remove", "Sur place, en supprimant les fichiers plus récents", "Les demandes de rançon disparaissent, mais vos propres fichiers récents aussi. Un gel est nécessaire."),
+            ("copy", "Dans un nouveau compartiment", "L’original reste intact et peut servir de preuve. La copie compte dans votre quota."),
+        ],
+    );
+    let into = page.field("into", l.pick("Name of the new bucket", "Nom du nouveau compartiment")).optional();
+    let fields = html! {
+        (moment_fields(page))
+        (bucket)
+        (page.field("mode", l.pick("How to restore", "Mode de restauration")).choices(&modes))
+        (into.hint(l.pick("Only for a restore into a new bucket.", "Seulement pour une restauration dans un nouveau compartiment.")).input("text", ""))
+    };
+    let button = html! { button { (l.pick("Show the preview", "Afficher l’aperçu")) } };
+    Ok(page.form(
+        l.pick("Prepare a restore", "Préparer une restauration"),
+        "emergency/preview",
+        &fields,
+        &button,
+    ))
+}
+
+pub(super) async fn start(page: &Page<'_>) -> Outcome {
+    let [versions_total, bytes_total] =
+        ["versions", "bytes"].map(|name| page.entry(name).parse().unwrap_or_default());
+    page.change(Call::StartRestore(PortalRestore { versions_total, bytes_total, ..requested(page)? }))
+        .await?;
+    Ok(page.done(
+        "The restore has begun. It goes on if you close this page.",
+        "La restauration a commencé. Elle se poursuit même si vous fermez cette page.",
+    ))
+}
+
+/// The restore that the form describes.
+pub(super) fn requested(page: &Page<'_>) -> Result<PortalRestore, Failure> {
+    let date = page.entry("date").parse::<Date>();
+    let date = date.map_err(|_| page.mistake("date", "Enter a valid date.", "Saisissez une date valide."))?;
+    let time =
+        ["%H:%M:%S", "%H:%M"].into_iter().find_map(|format| Time::strptime(format, page.entry("time")).ok());
+    let time = time.ok_or_else(|| {
+        page.mistake("time", "Enter a time such as 18:30:00.", "Saisissez une heure, par exemple 18:30:00.")
+    })?;
+    let as_of_ms = instant_ms(date.to_datetime(time), &page.visit.portal.zone)
+        .filter(|time_ms| *time_ms <= page.overview.now_ms);
+    let as_of_ms = as_of_ms.ok_or_else(|| {
+        page.mistake(
+            "date",
+            "Choose a moment in the recent past.",
+            "Choisissez un moment récent, situé dans le passé.",
+        )
+    })?;
+    let (bucket, mode) = (page.entry("bucket").to_owned(), page.entry("mode"));
+    let into = match mode {
+        "copy" if bucket.is_empty() => Err(page.mistake(
+            "bucket",
+            "Choose the one bucket to copy.",
+            "Choisissez le compartiment à copier.",
+        )),
+        "copy" => buckets::new_name(page, "into"),
+        "keep" | "remove" if page.entry("into").is_empty() => Ok(String::new()),
+        "keep" | "remove" => Err(page.mistake(
+            "into",
+            "Clear this name, or choose “Into a new bucket”.",
+            "Effacez ce nom, ou choisissez « Dans un nouveau compartiment ».",
+        )),
+        _ => Err(page.unknown_choice("mode")),
+    }?;
+    Ok(PortalRestore { bucket, as_of_ms, removes_newer: mode == "remove", into, ..Default::default() })
+}
+
+/// The latest restores, if there are any.
+pub(super) async fn latest(page: &Page<'_>) -> Result<Markup, Failure> {
+    let l = page.language;
+    let Answer::Restores(restores) = page.read(Call::Restores(PortalEmpty {})).await? else {
+        return Err(unexpected());
+    };
+    let title = l.pick("Restores", "Restaurations");
+    let columns =
+        l.pick(["Bucket", "Back to", "Begun", "State"], ["Compartiment", "Retour au", "Lancée le", "État"]);
+    let rows = restores.tasks.iter().filter_map(|task| {
+        let restore = task.restore.as_ref()?;
+        let times = [restore.as_of_ms, task.created_ms].map(|time_ms| page.time(time_ms));
+        Some([
+            scope(l, &restore.bucket, &restore.into),
+            html! { (times[0]) },
+            html! { (times[1]) },
+            state(l, task),
+        ])
+    });
+    Ok(html! {
+        @if !restores.tasks.is_empty() {
+            div.row { h2 { (title) } a href=(page.url("emergency")) { (l.pick("Refresh", "Actualiser")) } }
+            (table(title, columns, rows))
+        }
+    })
+}
+
+pub(super) fn scope(l: Language, bucket: &str, into: &str) -> Markup {
+    html! {
+        (name(buckets::one_or_all(l, bucket)))
+        @if !into.is_empty() { small { (l.pick("copied into ", "copié dans ")) (name(into)) } }
+    }
+}
+
+/// With an alarm, the fields propose the last second before its first loss.
+fn moment_fields(page: &Page<'_>) -> Markup {
+    let l = page.language;
+    let before_alarm = page.ledger.alarm.as_ref().map(|alarm| alarm.began_ms.saturating_sub(1));
+    let proposed = zoned(before_alarm.unwrap_or(page.overview.now_ms), &page.visit.portal.zone);
+    let time = before_alarm.map(|_| proposed.strftime("%T").to_string()).unwrap_or_default();
+    let zone = proposed.strftime("%Q");
+    let hint = tr!(
+        l,
+        "Hours, minutes and seconds, in the time zone {zone}.",
+        "Heures, minutes et secondes, dans le fuseau {zone}."
+    );
+    html! {
+        p {
+            (l.pick("Choose the last moment at which your files were intact. ", "Choisissez le dernier moment où vos fichiers étaient intacts. "))
+            @if before_alarm.is_some() {
+                (l.pick("The form proposes the second before the alarm’s first deletion.", "Le formulaire propose la seconde qui précède la première suppression de l’alerte."))
+            }
+        }
+        (page.field("date", l.pick("Date (required)", "Date (obligatoire)")).input("date", &proposed.date().to_string()))
+        (page.field("time", l.pick("Time (required)", "Heure (obligatoire)")).hint(&hint).input("time", &time))
+    }
+}
+
+/// When the clocks change, a local time has two readings. The earlier one is certainly before the attack.
+fn instant_ms(local: DateTime, zone: &TimeZone) -> Option<u64> {
+    zone.to_ambiguous_timestamp(local).earlier().ok()?.as_millisecond().try_into().ok()
+}
+
+fn state(l: Language, task: &Task) -> Markup {
+    let (tone, text) = match task.state() {
+        TaskState::Done if task.reason.is_empty() => (Tone::Good, l.pick("Finished", "Terminée")),
+        TaskState::Done => {
+            (Tone::Warning, l.pick("Finished, with exceptions", "Terminée, avec des réserves"))
+        }
+        TaskState::Running | TaskState::Unspecified => (Tone::Neutral, l.pick("Running", "En cours")),
+        TaskState::Paused => (Tone::Warning, l.pick("Paused", "En pause")),
+        TaskState::Cancelled => (Tone::Bad, l.pick("Cancelled", "Annulée")),
+        TaskState::Failed => (Tone::Bad, l.pick("Failed", "En échec")),
+    };
+    let files = task
+        .restored
+        .as_ref()
+        .and_then(|progress| progress.counts.as_ref())
+        .map_or(0, |counts| counts.objects);
+    html! {
+        (badge(tone, text))
+        @if task.ended_ms == 0 {
+            progress max=(task.slots_total.max(1)) value=(task.slots_done) aria-label=(l.pick("Progress", "Avancement")) {}
+        }
+        small { (l.pick("Files restored: ", "Fichiers restaurés : ")) (l.number(files)) }
+        @if !task.reason.is_empty() { small lang="en" { (name(&task.reason)) } }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Summer time counts, and an hour that is repeated or skipped never gives a later moment than the user may mean.
+    #[test]
+    fn a_local_time_has_its_earlier_reading() {
+        let paris = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+        for (local, utc) in [
+            ("2026-12-01T12:00", "2026-12-01T11:00"),
+            ("2026-07-01T12:00", "2026-07-01T10:00"),
+            ("2026-10-25T02:30", "2026-10-25T00:30"),
+            ("2026-03-29T02:30", "2026-03-29T00:30"),
+        ] {
+            let time_ms = instant_ms(local.parse().unwrap(), &paris).unwrap();
+            assert_eq!(zoned(time_ms, &TimeZone::UTC).datetime(), utc.parse().unwrap(), "{local}");
+        }
+        assert_eq!(instant_ms("0026-12-01T12:00".parse().unwrap(), &paris), None);
+    }
+}

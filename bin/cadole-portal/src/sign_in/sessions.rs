@@ -1,0 +1,107 @@
+//! The sessions, which exist only in memory. A browser gets a random id, and never the ticket.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use proto::wire::{PortalProblem, PortalSignedIn};
+
+use super::provider::Account;
+use crate::web::secret;
+
+/// The lifetime of a ticket. The gateways enforce it, too.
+const LIFETIME: Duration = Duration::from_secs(30 * 60);
+const SESSIONS_MAX: usize = 20_000;
+const SESSIONS_OF_ACCOUNT_MAX: usize = 10;
+
+/// A person who has signed in.
+pub(crate) struct Session {
+    pub(crate) account: Account,
+    /// The ticket, and the memberships at the time of the sign-in.
+    pub(crate) grant: PortalSignedIn,
+    pub(crate) csrf_token: String,
+    confirmation: Mutex<Option<&'static str>>,
+    ends: Instant,
+}
+
+impl Session {
+    pub(super) fn new(account: Account, grant: PortalSignedIn) -> Self {
+        Self {
+            account,
+            grant,
+            csrf_token: secret::random(),
+            confirmation: Mutex::default(),
+            ends: Instant::now() + LIFETIME,
+        }
+    }
+
+    /// Keeps the confirmation of a change for the next page. In a query, a link could fake it.
+    pub(crate) fn confirm(&self, message: &'static str) {
+        *locked(&self.confirmation) = Some(message);
+    }
+
+    pub(crate) fn take_confirmation(&self) -> Option<&'static str> {
+        locked(&self.confirmation).take()
+    }
+}
+
+/// The sessions by a hash of their id, so that the time of a search reveals nothing.
+#[derive(Default)]
+pub(crate) struct Sessions(Mutex<BTreeMap<String, Arc<Session>>>);
+
+impl Sessions {
+    /// Returns the id of the session. An account with too many sessions loses its oldest one.
+    pub(super) fn add(&self, session: Session) -> Result<String, PortalProblem> {
+        let (id, now) = (secret::random(), Instant::now());
+        let mut sessions = locked(&self.0);
+        sessions.retain(|_, other| other.ends > now);
+        let own = sessions.iter().filter(|(_, other)| other.account.subject == session.account.subject);
+        if own.clone().count() >= SESSIONS_OF_ACCOUNT_MAX
+            && let Some(oldest) = own.min_by_key(|(_, other)| other.ends).map(|(key, _)| key.clone())
+        {
+            sessions.remove(&oldest);
+        }
+        if sessions.len() >= SESSIONS_MAX {
+            return Err(PortalProblem::RateLimited);
+        }
+        sessions.insert(key(&id), Arc::new(session));
+        Ok(id)
+    }
+
+    pub(crate) fn get(&self, id: &str) -> Option<Arc<Session>> {
+        locked(&self.0).get(&key(id)).filter(|session| session.ends > Instant::now()).cloned()
+    }
+
+    pub(crate) fn remove(&self, id: &str) {
+        locked(&self.0).remove(&key(id));
+    }
+}
+
+fn key(id: &str) -> String {
+    secret::derive(id, "session")
+}
+
+pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn session(subject: &str) -> Session {
+        Session::new(Account { subject: subject.to_owned(), ..Account::default() }, PortalSignedIn::default())
+    }
+
+    /// A session ends with its lifetime, and many sign-ins of one account displace only its own sessions.
+    #[test]
+    fn sessions_are_bounded() {
+        let sessions = Sessions::default();
+        let expired = sessions.add(Session { ends: Instant::now(), ..session("a") }).unwrap();
+        assert!(sessions.get(&expired).is_none());
+        let other = sessions.add(session("a")).unwrap();
+        let many: Vec<_> = (0..30).map(|_| sessions.add(session("b")).unwrap()).collect();
+        assert!(sessions.get(&other).is_some() && sessions.get(&many[29]).is_some());
+        assert_eq!(locked(&sessions.0).len(), 1 + SESSIONS_OF_ACCOUNT_MAX);
+    }
+}

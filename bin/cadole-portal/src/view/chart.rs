@@ -1,0 +1,55 @@
+//! The chart of a tenant's usage.
+
+use jiff::Zoned;
+use jiff::tz::TimeZone;
+use maud::{Markup, html};
+use proto::wire::PortalUsageDay;
+
+use super::{DAY_MS, Language, tr, zoned};
+
+const HEIGHT: u64 = 1000;
+
+/// One bar for each of the `days`, at the end of a period of `period_days`. The labels are HTML, so they keep their size.
+pub(crate) fn usage(l: Language, days: &[PortalUsageDay], period_days: u64) -> Markup {
+    let (Some(first), Some(last)) = (days.first(), days.last()) else { return html! {} };
+    let start = last.day.saturating_sub(period_days - 1);
+    let top = round_up(days.iter().map(total_bytes).max().unwrap_or_default());
+    let (from, to) = (l.bytes(total_bytes(first)), l.bytes(total_bytes(last)));
+    let summary =
+        tr!(l, "The usage went from {from} to {to}.", "L’espace utilisé est passé de {from} à {to}.");
+    html! {
+        div.chart role="img" aria-label=(summary) {
+            div.sizes { span { (l.bytes(top)) } span { (l.bytes(top / 2)) } span { "0" } }
+            svg viewBox={ "0 0 " (period_days * 10) " " (HEIGHT) } preserveAspectRatio="none" aria-hidden="true" {
+                @for y in [0, HEIGHT / 2, HEIGHT] { line x1="0" x2="100%" y1=(y) y2=(y) {} }
+                @for day in days {
+                    @for (class, bytes) in [("older", total_bytes(day)), ("current", day.bytes)] {
+                        @let height = bytes.div_ceil(top / HEIGHT).min(HEIGHT);
+                        rect.(class) x=(day.day.saturating_sub(start) * 10 + 1) y=(HEIGHT - height) width="8" height=(height) {}
+                    }
+                }
+            }
+            div.dates { span { (l.date(&midnight(start))) } span { (l.date(&midnight(last.day))) } }
+        }
+        p.legend {
+            span.current { (l.pick("Current files", "Fichiers actuels")) }
+            span.older { (l.pick("Older versions and unfinished uploads", "Anciennes versions et envois inachevés")) }
+        }
+    }
+}
+
+/// The bytes that count for the quota.
+pub(crate) fn total_bytes(day: &PortalUsageDay) -> u64 {
+    day.bytes.saturating_add(day.older_bytes).saturating_add(day.upload_bytes)
+}
+
+/// The beginning of a day since 1970.
+pub(crate) fn midnight(day: u64) -> Zoned {
+    zoned(day.saturating_mul(DAY_MS), &TimeZone::UTC)
+}
+
+/// The next number with one significant digit.
+fn round_up(bytes: u64) -> u64 {
+    let bytes = bytes.max(HEIGHT);
+    bytes.checked_next_multiple_of(10_u64.pow(bytes.ilog10())).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,10 @@
+//! The elements of the pages. `maud` escapes each value, and no code of the portal bypasses that.
+
+pub(crate) mod chart;
+pub(crate) mod csv;
+pub(crate) mod elements;
+pub(crate) mod form;
+mod language;
+pub(crate) mod layout;
+
+pub(crate) use language::{DAY_MS, Language, tr, zoned};
