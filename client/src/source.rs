@@ -29,6 +29,10 @@ const READ_BYTES: usize = 1 << 20;
 pub trait Source: Send {
     /// Returns the next bytes, and `None` at the end.
     fn read(&mut self, max: usize) -> impl Future<Output = Result<Option<Bytes>, SourceError>> + Send;
+
+    /// A source that collects small pieces before it returns them adds their lengths to this counter, so that the put sees progress.
+    #[doc(hidden)]
+    fn count_progress_in(&mut self, _counter: &Arc<AtomicU64>) {}
 }
 
 impl Source for Bytes {
@@ -101,7 +105,8 @@ pub(crate) struct Feed<S> {
 
 impl<S: Source> Feed<S> {
     /// Creates a feed that reports the progress of the source to `idle`.
-    pub(crate) fn new(source: S, idle: Idle) -> Self {
+    pub(crate) fn new(mut source: S, idle: Idle) -> Self {
+        source.count_progress_in(&idle.given);
         let (held, crc32c) = (VecDeque::new(), Crc32c::new());
         Self {
             source,
@@ -180,7 +185,7 @@ impl<S: Source> Feed<S> {
         match self.source.read(max).await? {
             Some(piece) if !piece.is_empty() => {
                 self.size += piece.len() as u64;
-                self.idle.given.store(self.size, Ordering::Relaxed);
+                self.idle.given.fetch_add(piece.len() as u64, Ordering::Relaxed);
                 if self.size > OBJECT_BYTES_MAX {
                     let text = format!("the object is larger than {OBJECT_BYTES_MAX} bytes");
                     return Err(InvalidInput::new(text).into());

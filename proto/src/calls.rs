@@ -189,6 +189,15 @@ with_commands!({
     FinalizeUpgrade -> FinalizeUpgradeReply, "finalize-upgrade", Meta, nobody, [Operator];
     ListAccessKeys -> ListAccessKeysReply, "list-access-keys", Meta, nobody, [Operator];
 
+    GetTenantKeys -> GetTenantKeysReply, "get-tenant-keys", Meta, nobody, [Gateway, Operator];
+    ReportSealingKeys -> ReportSealingKeysReply, "report-sealing-keys", Meta, nobody, [Gateway];
+    ListTenantKeys -> ListTenantKeysReply, "list-tenant-keys", Meta, nobody, [Operator];
+    ListSecrets -> ListSecretsReply, "list-secrets", Meta, nobody, [Operator];
+    CountEncrypted -> CountEncryptedReply, "count-encrypted", Meta, nobody, [Operator];
+
+    ReadPortal -> ReadPortalReply, "read-portal", Meta, nobody, [Gateway];
+    ListRosters -> ListRostersReply, "list-rosters", Meta, nobody, [Operator];
+
     FindDeleted -> FindDeletedReply, "find-deleted", Meta, tenant, [Operator];
     ListHistory -> ListHistoryReply, "list-history", Meta, tenant, [Operator];
     PlanPurge -> PlanPurgeReply, "plan-purge", Meta, tenant, [Operator];
@@ -255,6 +264,9 @@ fn restriction(call: &Call) -> Option<(&'static str, &'static [Access])> {
         } else {
             ("writing to a bucket", &[Writer, Tenant, Gateway, Operator])
         }),
+        Call::AddTenantKey(add) if add.origin() != wire::KeyOrigin::FirstUse => {
+            Some(("adding a further key to a tenant", &[Operator]))
+        }
         Call::NoteCalls(note) if !note.alarm.is_empty() => Some(("raising an alarm", &[Access::Meta])),
         Call::CommitObject(wire::CommitObject { precondition: Some(asked), .. })
         | Call::CompleteUpload(wire::CompleteUpload { precondition: Some(asked), .. })

@@ -87,6 +87,9 @@ impl Change {
             | Self::TakeOver(_)
             | Self::AcceptChanges(_)
             | Self::ForgetVault(_)
+            | Self::RetireSealingKeys(_)
+            | Self::EraseTenant(_)
+            | Self::UndoErasure(_)
             | Self::Revoke(_) => return None,
         })
     }
@@ -102,6 +105,7 @@ impl Change {
             Self::Follow(_) | Self::TakeOver(_) | Self::AcceptChanges(_) | Self::ForgetVault(_) => {
                 Level::VAULT
             }
+            Self::RetireSealingKeys(_) | Self::EraseTenant(_) | Self::UndoErasure(_) => Level::TENANT_KEYS,
             _ => Level::PROTECTION,
         }
     }
@@ -116,6 +120,7 @@ impl Change {
             Self::RevokeHolder(revoke) => {
                 revoke.identity.parse().is_ok_and(|holder: Identity| holder.to_string() == revoke.identity)
             }
+            Self::UndoErasure(undo) => undo.keys.iter().all(wire::TenantKey::is_as_requested),
             _ => true,
         }
     }
@@ -190,6 +195,9 @@ impl fmt::Display for Change {
             Self::Follow(follow) => follow.fmt(f),
             Self::TakeOver(take_over) => take_over.fmt(f),
             Self::AcceptChanges(accept) => accept.fmt(f),
+            Self::RetireSealingKeys(retire) => retire.fmt(f),
+            Self::EraseTenant(erase) => erase.fmt(f),
+            Self::UndoErasure(undo) => undo.fmt(f),
             Self::ForgetVault(name) => {
                 write!(f, "stop watching the recovery points of vault {}", quoted(name))
             }

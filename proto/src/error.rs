@@ -127,6 +127,10 @@ codes! {
     ApprovalNeeded = 46, "approval-needed", AskOperator;
     /// The bucket has no object lock, or its versioning does not fit object lock.
     WrongBucketState = 47, "wrong-bucket-state", FixRequest;
+    /// A value is sealed with another key than the current one, or an object names a key that its tenant does not have.
+    StaleKey = 48, "stale-key", FixRequest;
+    /// Operators have erased the tenant's encryption key.
+    KeyErased = 49, "key-erased", AskOperator;
 
     /// The group's slots have changed since the caller learned of them.
     StaleEpoch = 50, "stale-epoch", RefreshMap;

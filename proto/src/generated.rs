@@ -168,6 +168,9 @@ pub struct Restore {
     /// Also undoes the GOVERNANCE retentions, legal holds and default retentions that were set later.
     #[prost(bool, tag = "6")]
     pub unlocks: bool,
+    /// Keeps the buckets that `removes_newer` has emptied. The portal deletes no bucket.
+    #[prost(bool, tag = "7")]
+    pub keeps_buckets: bool,
 }
 /// The position of a restore, and its results so far. A plan has the same form.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -234,6 +237,285 @@ pub struct RestoreCounts {
     /// Buckets that are still not as they were: see docs/protection.md.
     #[prost(uint64, tag = "13")]
     pub buckets_differing: u64,
+}
+/// The cluster's settings of encryption.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Sealing {
+    /// The sealing key of all new values; 0 until the first one is chosen.
+    #[prost(fixed64, tag = "1")]
+    pub current: u64,
+    /// The keys that were current before, and are not retired.
+    #[prost(fixed64, repeated, tag = "2")]
+    pub previous: ::prost::alloc::vec::Vec<u64>,
+    /// The last `limits::RETIRED_KEYS_MAX` retired keys, the oldest first. 0 stands for the key without an id.
+    #[prost(fixed64, repeated, tag = "3")]
+    pub retired: ::prost::alloc::vec::Vec<u64>,
+    /// No tenant may store an unencrypted object.
+    #[prost(bool, tag = "4")]
+    pub requires_encryption: bool,
+    #[prost(uint64, tag = "5")]
+    pub changed_ms: u64,
+}
+/// The keys of one tenant. The row outlives the tenant, since deleted versions, backups and vaults do.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TenantKeys {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// The last key encrypts new objects.
+    #[prost(message, repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<TenantKey>,
+    /// The erased keys, without their wraps.
+    #[prost(message, repeated, tag = "3")]
+    pub erased: ::prost::alloc::vec::Vec<TenantKey>,
+    /// The tenant gets no new key until it is deleted, or the erasure is undone.
+    #[prost(bool, tag = "4")]
+    pub is_erased: bool,
+    #[prost(bool, tag = "5")]
+    pub requires_encryption: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TenantKey {
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    /// The key, sealed with different sealing keys, the oldest first. A server cannot verify a wrap, so it never replaces one.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub wraps: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// All sealing keys that have wrapped the key. Backups and vaults may still have those wraps.
+    #[prost(fixed64, repeated, tag = "3")]
+    pub wrapped_by: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, tag = "4")]
+    pub created_ms: u64,
+    #[prost(uint64, tag = "5")]
+    pub erased_ms: u64,
+}
+/// Returns the keys of a tenant, which may be deleted or have none.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetTenantKeys {
+    /// Empty to get only the settings.
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetTenantKeysReply {
+    #[prost(message, optional, tag = "1")]
+    pub keys: ::core::option::Option<TenantKeys>,
+    #[prost(message, optional, tag = "2")]
+    pub sealing: ::core::option::Option<Sealing>,
+}
+/// Returns a page of the keys of all tenants, by name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListTenantKeys {
+    #[prost(string, tag = "1")]
+    pub after: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListTenantKeysReply {
+    #[prost(message, repeated, tag = "1")]
+    pub tenants: ::prost::alloc::vec::Vec<TenantKeys>,
+    #[prost(bool, tag = "2")]
+    pub more: bool,
+    #[prost(message, optional, tag = "3")]
+    pub sealing: ::core::option::Option<Sealing>,
+    #[prost(message, repeated, tag = "4")]
+    pub gateways: ::prost::alloc::vec::Vec<GatewayKeys>,
+    /// The time for which this leader has taken reports. `gateways` is incomplete before `limits::KEY_REPORT_LIFE_MS`.
+    #[prost(uint64, tag = "5")]
+    pub listened_ms: u64,
+}
+/// Adds a key whose one wrap is sealed with the current sealing key. If there is none yet, the key of the wrap becomes current.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddTenantKey {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub key: ::core::option::Option<TenantKey>,
+    #[prost(enumeration = "KeyOrigin", tag = "3")]
+    pub origin: i32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddTenantKeyReply {}
+/// Begins a rotation. It is refused with `PreconditionFailed` unless `expected` is current.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetSealingKey {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub command_id: ::prost::bytes::Bytes,
+    #[prost(fixed64, tag = "2")]
+    pub id: u64,
+    #[prost(fixed64, tag = "3")]
+    pub expected: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetSealingKeyReply {}
+/// Stores at most `limits::REWRAPS_MAX` values that are sealed with the current key. It skips those that have changed or are gone.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Rewrap {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub command_id: ::prost::bytes::Bytes,
+    /// Each new wrap is added to its key, unless the key has a wrap by this sealing key.
+    #[prost(message, repeated, tag = "2")]
+    pub tenant_keys: ::prost::alloc::vec::Vec<Resealed>,
+    /// Each new secret replaces the old one.
+    #[prost(message, repeated, tag = "3")]
+    pub secrets: ::prost::alloc::vec::Vec<Resealed>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Resealed {
+    /// The name of the tenant, or the id of the access key.
+    #[prost(string, tag = "1")]
+    pub owner: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub old: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub new: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RewrapReply {}
+/// A signed change that ends a rotation. Each tenant key with a wrap by the current key loses its other wraps.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetireSealingKeys {
+    #[prost(fixed64, tag = "1")]
+    pub current: u64,
+    /// The SHA-256 of `SurvivingWraps`. The signers have opened these wraps.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub digest: ::prost::bytes::Bytes,
+}
+/// The wraps that a retirement has kept. The row proves to a server that catches up that operators have signed them.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SurvivingWraps {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub hashes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// A signed change that removes all keys of a tenant. It always takes two operators.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EraseTenant {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// All keys of the tenant, in their order.
+    #[prost(fixed64, repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<u64>,
+}
+/// A signed change that puts erased keys back, from a backup or a vault. It always takes two operators.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UndoErasure {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// Each has an id and one wrap, by the current sealing key. Without keys, the tenant may only get a new key again.
+    #[prost(message, repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<TenantKey>,
+}
+/// Sets whether new objects have to be encrypted.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RequireEncryption {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub command_id: ::prost::bytes::Bytes,
+    /// Empty for the cluster.
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub is_required: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RequireEncryptionReply {}
+/// A gateway reports its sealing keys to the leader, every `limits::KEY_REPORT_MS`. The leader keeps reports only in memory.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportSealingKeys {
+    /// A random number of the process, since gateways may share a certificate.
+    #[prost(fixed64, tag = "1")]
+    pub instance: u64,
+    #[prost(fixed64, repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportSealingKeysReply {
+    #[prost(message, optional, tag = "1")]
+    pub sealing: ::core::option::Option<Sealing>,
+    /// Changes when a tenant's keys are added or erased, so that gateways drop those that they remember.
+    #[prost(fixed64, tag = "2")]
+    pub keys_version: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GatewayKeys {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Empty for a gateway that calls the leader, but reports no keys.
+    #[prost(fixed64, repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, tag = "3")]
+    pub heard_ms_ago: u64,
+}
+/// Counts a page of a tenant's versions, deleted versions and open uploads by their encryption. The pages are no snapshot.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CountEncrypted {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// The `next` of the previous page.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub token: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CountEncryptedReply {
+    #[prost(message, optional, tag = "1")]
+    pub plain: ::core::option::Option<Quantity>,
+    /// Only those of the first format. Newer ones also need a tenant key.
+    #[prost(message, optional, tag = "2")]
+    pub with_customer_keys: ::core::option::Option<Quantity>,
+    /// Their keys are sealed with the sealing key without an id.
+    #[prost(message, optional, tag = "3")]
+    pub first_format: ::core::option::Option<Quantity>,
+    #[prost(btree_map = "fixed64, message", tag = "4")]
+    pub by_tenant_key: ::prost::alloc::collections::BTreeMap<u64, Quantity>,
+    /// The versions under a retention or a legal hold.
+    #[prost(uint64, tag = "5")]
+    pub locked: u64,
+    /// Empty on the last page.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub next: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeysStatus {
+    #[prost(message, optional, tag = "1")]
+    pub sealing: ::core::option::Option<Sealing>,
+    /// The tenant keys and secrets that are still sealed with an earlier key.
+    #[prost(uint64, tag = "2")]
+    pub values_behind: u64,
+    /// The running gateways that lack the current sealing key.
+    #[prost(string, repeated, tag = "3")]
+    pub gateways_behind: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The tenants with an erased key that a sealing key has wrapped which is not retired.
+    #[prost(string, repeated, tag = "4")]
+    pub open_erasures: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum KeyOrigin {
+    /// The command has no effect if the tenant has a key. The other origins are for operators.
+    FirstUse = 0,
+    /// The key comes from a vault or a backup. It encrypts new objects only if the tenant has no other key.
+    Import = 1,
+    /// The key encrypts new objects from now on.
+    Renewal = 2,
+}
+impl KeyOrigin {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::FirstUse => "KEY_ORIGIN_FIRST_USE",
+            Self::Import => "KEY_ORIGIN_IMPORT",
+            Self::Renewal => "KEY_ORIGIN_RENEWAL",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "KEY_ORIGIN_FIRST_USE" => Some(Self::FirstUse),
+            "KEY_ORIGIN_IMPORT" => Some(Self::Import),
+            "KEY_ORIGIN_RENEWAL" => Some(Self::Renewal),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Map {
@@ -1965,7 +2247,7 @@ pub struct S3Facts {
 /// The parameters with which a gateway encrypted an object. All parts share one key, and each has its own salt.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Encryption {
-    /// The object's data key, encrypted with the gateways' key (SSE-S3) or with the client's key (SSE-C).
+    /// The object's data key, sealed. In the authenticated format it names a key of the tenant: see keys.proto.
     #[prost(bytes = "bytes", tag = "1")]
     pub sealed_key: ::prost::bytes::Bytes,
     /// True for SSE-C.
@@ -1977,6 +2259,13 @@ pub struct Encryption {
     /// Only in an `ObjectHint`: the offset of this put within the bytes that share its salt.
     #[prost(uint64, tag = "4")]
     pub from: u64,
+    /// These two exist from level 3 on, for parts and multipart objects in the authenticated format. All other sizes in the metadata
+    /// include the tags of that format.
+    #[prost(uint64, optional, tag = "5")]
+    pub plain_size: ::core::option::Option<u64>,
+    /// 32 bytes that authenticate the part, or the list of parts. Omitted from listings.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub mac: ::prost::bytes::Bytes,
 }
 /// A run of consecutive parts of the same size.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3059,6 +3348,9 @@ pub struct Tenant {
     /// Only in a listing, from level 3 on.
     #[prost(message, optional, tag = "12")]
     pub ledger: ::core::option::Option<LedgerStatus>,
+    /// By the tenant's own setting, or by that of the cluster.
+    #[prost(bool, tag = "13")]
+    pub requires_encryption: bool,
 }
 /// The limits that each gateway enforces for one tenant. An absent field means no limit. In `SetTenant`, an absent field is left
 /// unchanged, and `NO_QUOTA` removes the limit.
@@ -3132,6 +3424,19 @@ pub struct ListAccessKeys {
 pub struct ListAccessKeysReply {
     #[prost(message, repeated, tag = "1")]
     pub keys: ::prost::alloc::vec::Vec<AccessKey>,
+}
+/// Returns a page of all access keys with their sealed secrets, by id, for a rotation.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSecrets {
+    #[prost(string, tag = "1")]
+    pub after: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSecretsReply {
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<AccessKey>,
+    #[prost(bool, tag = "2")]
+    pub more: bool,
 }
 /// Creates a profile, its companion profile for small objects, and the groups of both.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3292,6 +3597,9 @@ pub struct GetStatusReply {
     /// Absent unless the cluster is, was or has a vault.
     #[prost(message, optional, tag = "36")]
     pub sites: ::core::option::Option<SitesStatus>,
+    /// Absent until the cluster has a sealing key with an id.
+    #[prost(message, optional, tag = "37")]
+    pub keys: ::core::option::Option<KeysStatus>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GatewayStatus {
@@ -4289,7 +4597,7 @@ pub struct ChangeRequest {
     /// Command ids within the change are empty.
     #[prost(
         oneof = "change_request::Change",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31, 32, 33, 34, 35"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 30, 31, 32, 33, 34, 35, 36, 37, 38"
     )]
     pub change: ::core::option::Option<change_request::Change>,
 }
@@ -4350,6 +4658,12 @@ pub mod change_request {
         /// At the source: the name of a vault that no longer follows.
         #[prost(string, tag = "35")]
         ForgetVault(::prost::alloc::string::String),
+        #[prost(message, tag = "36")]
+        RetireSealingKeys(super::RetireSealingKeys),
+        #[prost(message, tag = "37")]
+        EraseTenant(super::EraseTenant),
+        #[prost(message, tag = "38")]
+        UndoErasure(super::UndoErasure),
     }
 }
 /// Revokes all certificates that were issued to an identity until a time, and their renewals.
@@ -4854,6 +5168,730 @@ pub struct RaftHandOverReply {}
 pub struct RaftJoin {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RaftJoinReply {}
+/// The body of `POST /portal/v1`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalRequest {
+    /// From `PortalSignedIn`. Empty for a sign-in.
+    #[prost(string, tag = "1")]
+    pub ticket: ::prost::alloc::string::String,
+    /// One of the person's tenants. Empty for a sign-in and a sign-out.
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    /// A random number of the form. A second change with the same ticket and number is refused as `REPEATED`. 0 for no such check.
+    #[prost(uint64, tag = "3")]
+    pub form_id: u64,
+    #[prost(
+        oneof = "portal_request::Call",
+        tags = "10, 11, 20, 21, 22, 23, 24, 25, 26, 27, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49"
+    )]
+    pub call: ::core::option::Option<portal_request::Call>,
+}
+/// Nested message and enum types in `PortalRequest`.
+pub mod portal_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Call {
+        #[prost(message, tag = "10")]
+        SignIn(super::PortalSignIn),
+        #[prost(message, tag = "11")]
+        SignOut(super::PortalEmpty),
+        /// Calls of all members.
+        #[prost(message, tag = "20")]
+        Overview(super::PortalEmpty),
+        #[prost(message, tag = "21")]
+        Usage(super::PortalEmpty),
+        #[prost(message, tag = "22")]
+        Buckets(super::PortalListBuckets),
+        #[prost(message, tag = "23")]
+        Keys(super::PortalEmpty),
+        #[prost(message, tag = "24")]
+        People(super::PortalEmpty),
+        #[prost(message, tag = "25")]
+        History(super::PortalListHistory),
+        #[prost(message, tag = "26")]
+        Restores(super::PortalEmpty),
+        #[prost(message, tag = "27")]
+        Freeze(super::PortalEmpty),
+        /// Calls of administrators.
+        #[prost(message, tag = "40")]
+        CreateBucket(super::PortalCreateBucket),
+        /// The name of the bucket.
+        #[prost(string, tag = "41")]
+        EnableVersioning(::prost::alloc::string::String),
+        #[prost(message, tag = "42")]
+        CreateKey(super::PortalCreateKey),
+        #[prost(message, tag = "43")]
+        ReplaceKey(super::PortalReplaceKey),
+        /// The id of the access key.
+        #[prost(string, tag = "44")]
+        RemoveKey(::prost::alloc::string::String),
+        #[prost(message, tag = "45")]
+        Invite(super::PortalInvite),
+        /// The id of a member or of an invitation.
+        #[prost(string, tag = "46")]
+        RemovePerson(::prost::alloc::string::String),
+        #[prost(message, tag = "47")]
+        PreviewRestore(super::PortalRestore),
+        #[prost(message, tag = "48")]
+        StartRestore(super::PortalRestore),
+        /// The same answer as for `usage`. The audit log records the export.
+        #[prost(message, tag = "49")]
+        ExportUsage(super::PortalEmpty),
+    }
+}
+/// The body of the response.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalReply {
+    #[prost(
+        oneof = "portal_reply::Answer",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
+    )]
+    pub answer: ::core::option::Option<portal_reply::Answer>,
+}
+/// Nested message and enum types in `PortalReply`.
+pub mod portal_reply {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Answer {
+        #[prost(message, tag = "1")]
+        Refusal(super::PortalRefusal),
+        #[prost(message, tag = "2")]
+        Done(super::PortalEmpty),
+        #[prost(message, tag = "3")]
+        SignedIn(super::PortalSignedIn),
+        #[prost(message, tag = "4")]
+        Overview(super::PortalOverview),
+        #[prost(message, tag = "5")]
+        Usage(super::PortalUsage),
+        #[prost(message, tag = "6")]
+        Buckets(super::PortalBuckets),
+        #[prost(message, tag = "7")]
+        Keys(super::PortalKeys),
+        #[prost(message, tag = "8")]
+        People(super::PortalPeople),
+        #[prost(message, tag = "9")]
+        History(super::PortalHistory),
+        #[prost(message, tag = "10")]
+        Restores(super::PortalRestores),
+        #[prost(message, tag = "11")]
+        NewKey(super::PortalNewKey),
+        #[prost(message, tag = "12")]
+        Invited(super::PortalInvited),
+        #[prost(message, tag = "13")]
+        Preview(super::PlanRestoreReply),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalEmpty {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalRefusal {
+    #[prost(enumeration = "PortalProblem", tag = "1")]
+    pub problem: i32,
+    /// An English sentence with the details.
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalSignIn {
+    #[prost(string, tag = "1")]
+    pub id_token: ::prost::alloc::string::String,
+    /// The code of an invitation that the person accepts, or nothing.
+    #[prost(string, tag = "2")]
+    pub invitation: ::prost::alloc::string::String,
+    /// Replaces both other fields in a development cluster.
+    #[prost(string, tag = "3")]
+    pub development_secret: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalSignedIn {
+    #[prost(string, tag = "1")]
+    pub ticket: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub expires_ms: u64,
+    /// Without it, an administrator has the rights of a member.
+    #[prost(bool, tag = "3")]
+    pub has_second_factor: bool,
+    /// One for each tenant of the person, by name.
+    #[prost(message, repeated, tag = "4")]
+    pub memberships: ::prost::alloc::vec::Vec<PortalMember>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalOverview {
+    /// With usage and quota. Its ledger has the freeze, the alarm, the limit and the earliest time for a complete restore.
+    #[prost(message, optional, tag = "1")]
+    pub tenant: ::core::option::Option<Tenant>,
+    /// Access keys that are suspended, or end within 30 days.
+    #[prost(message, repeated, tag = "2")]
+    pub key_notices: ::prost::alloc::vec::Vec<KeyNotice>,
+    /// The time up to which a vault has all buckets of the tenant. 0 if it has no copy yet. Absent without a vault.
+    #[prost(uint64, optional, tag = "3")]
+    pub vault_point_ms: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "4")]
+    pub now_ms: u64,
+    /// The grace period of deleted versions.
+    #[prost(uint64, tag = "5")]
+    pub grace_ms: u64,
+    /// The membership of the person who asks.
+    #[prost(message, optional, tag = "6")]
+    pub member: ::core::option::Option<PortalMember>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalUsage {
+    /// At most 400 days without gaps, the oldest first. The last one is today.
+    #[prost(message, repeated, tag = "1")]
+    pub days: ::prost::alloc::vec::Vec<PortalUsageDay>,
+}
+/// The usage at the end of a day in UTC.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalUsageDay {
+    /// Days since 1970.
+    #[prost(uint64, tag = "1")]
+    pub day: u64,
+    #[prost(uint64, tag = "2")]
+    pub objects: u64,
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub older_versions: u64,
+    #[prost(uint64, tag = "5")]
+    pub older_bytes: u64,
+    #[prost(uint64, tag = "6")]
+    pub upload_bytes: u64,
+    #[prost(message, optional, tag = "7")]
+    pub quota: ::core::option::Option<Quota>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalListBuckets {
+    /// `next` of the previous page.
+    #[prost(string, tag = "1")]
+    pub after: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalBuckets {
+    /// At most 1000, by name.
+    #[prost(message, repeated, tag = "1")]
+    pub buckets: ::prost::alloc::vec::Vec<PortalBucket>,
+    /// Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalBucket {
+    /// Without tags, CORS rules and expiry rules.
+    #[prost(message, optional, tag = "1")]
+    pub bucket: ::core::option::Option<Bucket>,
+    #[prost(uint32, tag = "2")]
+    pub expiry_rules: u32,
+    /// As in `PortalOverview`.
+    #[prost(uint64, optional, tag = "3")]
+    pub vault_point_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalKeys {
+    /// Without secrets.
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<AccessKey>,
+    /// The origin of the keys that were made in the portal.
+    #[prost(message, repeated, tag = "2")]
+    pub origins: ::prost::alloc::vec::Vec<PortalKeyOrigin>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalKeyOrigin {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The name of the administrator.
+    #[prost(string, tag = "2")]
+    pub created_by: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub created_ms: u64,
+    /// The id of the key that this one replaces, or nothing.
+    #[prost(string, tag = "4")]
+    pub replaces: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalPeople {
+    #[prost(message, repeated, tag = "1")]
+    pub members: ::prost::alloc::vec::Vec<PortalMember>,
+    #[prost(message, repeated, tag = "2")]
+    pub invitations: ::prost::alloc::vec::Vec<PortalInvitation>,
+}
+/// An account at an identity provider.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalAccount {
+    #[prost(string, tag = "1")]
+    pub issuer: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub subject: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalMember {
+    /// The id, the name and the role are those of the invitation.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "PortalRole", tag = "4")]
+    pub role: i32,
+    #[prost(message, optional, tag = "5")]
+    pub account: ::core::option::Option<PortalAccount>,
+    #[prost(string, tag = "6")]
+    pub invited_by: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "7")]
+    pub joined_ms: u64,
+    #[prost(uint64, tag = "8")]
+    pub signed_in_ms: u64,
+    /// Authenticates the first five fields with the tenant's key, which metadata servers do not have. The portal does not get it.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub proof: ::prost::bytes::Bytes,
+    /// The counts of the roster's day.
+    #[prost(uint32, tag = "10")]
+    pub sign_ins: u32,
+    #[prost(uint32, tag = "11")]
+    pub acts: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalInvitation {
+    /// A hash of the code.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "PortalRole", tag = "4")]
+    pub role: i32,
+    #[prost(uint64, tag = "5")]
+    pub expires_ms: u64,
+    #[prost(string, tag = "6")]
+    pub invited_by: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "7")]
+    pub created_ms: u64,
+    /// As in `PortalMember`.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub proof: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalListHistory {
+    /// `next` of the previous page; 0 for the first page.
+    #[prost(uint64, tag = "1")]
+    pub before: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalHistory {
+    /// At most 100, the newest first.
+    #[prost(message, repeated, tag = "1")]
+    pub events: ::prost::alloc::vec::Vec<PortalEvent>,
+    /// 0 on the last page.
+    #[prost(uint64, tag = "2")]
+    pub next: u64,
+    /// Only on the first page: the latest 200 hourly sums of puts and losses, the newest first.
+    #[prost(message, repeated, tag = "3")]
+    pub activity: ::prost::alloc::vec::Vec<Activity>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalEvent {
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(uint64, tag = "2")]
+    pub time_ms: u64,
+    /// The name of the member who acted in the portal. Otherwise it is empty, and `actor` is present.
+    #[prost(string, tag = "3")]
+    pub person: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "4")]
+    pub actor: ::core::option::Option<Actor>,
+    /// The name of the act, such as `create-bucket`.
+    #[prost(string, tag = "5")]
+    pub act: ::prost::alloc::string::String,
+    /// The bucket, access key or person that an act in the portal concerns.
+    #[prost(string, tag = "6")]
+    pub target: ::prost::alloc::string::String,
+    /// In the words of the audit log.
+    #[prost(string, tag = "7")]
+    pub detail: ::prost::alloc::string::String,
+    /// Present if the act was refused.
+    #[prost(enumeration = "PortalProblem", optional, tag = "8")]
+    pub problem: ::core::option::Option<i32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalRestores {
+    /// The tenant's latest restores, the newest first.
+    #[prost(message, repeated, tag = "1")]
+    pub tasks: ::prost::alloc::vec::Vec<Task>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalCreateBucket {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub is_versioned: bool,
+    /// Enables object lock, and with it versioning.
+    #[prost(bool, tag = "3")]
+    pub with_lock: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalCreateKey {
+    #[prost(string, tag = "1")]
+    pub description: ::prost::alloc::string::String,
+    /// Empty for all buckets.
+    #[prost(string, tag = "2")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(enumeration = "PortalAccess", tag = "3")]
+    pub access: i32,
+    /// From 1 to 365.
+    #[prost(uint32, tag = "4")]
+    pub days: u32,
+}
+/// Makes a key with the description, the rights and the limit of another one. That key works until it ends or is removed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalReplaceKey {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub days: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalNewKey {
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<AccessKey>,
+    /// No later call returns it.
+    #[prost(string, tag = "2")]
+    pub secret: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalInvite {
+    /// The name under which the audit log records the person.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "PortalRole", tag = "2")]
+    pub role: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalInvited {
+    /// No later call returns it.
+    #[prost(string, tag = "1")]
+    pub code: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub expires_ms: u64,
+}
+/// The first four fields are those of `Restore`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalRestore {
+    #[prost(string, tag = "1")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub as_of_ms: u64,
+    #[prost(bool, tag = "3")]
+    pub removes_newer: bool,
+    #[prost(string, tag = "4")]
+    pub into: ::prost::alloc::string::String,
+    /// Only for a start: `versions_read` and `bytes` of the preview. They only serve to show progress.
+    #[prost(uint64, tag = "5")]
+    pub versions_total: u64,
+    #[prost(uint64, tag = "6")]
+    pub bytes_total: u64,
+}
+/// A sign-in. A ticket is this message, sealed by a gateway.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalSession {
+    /// SHA-256 of the signed part of the ID token, and the time at which the token was issued.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub token_hash: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub issued_ms: u64,
+    #[prost(message, optional, tag = "3")]
+    pub account: ::core::option::Option<PortalAccount>,
+    #[prost(bool, tag = "4")]
+    pub has_second_factor: bool,
+    #[prost(uint64, tag = "5")]
+    pub expires_ms: u64,
+}
+/// A gateway makes a change for a person.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalAct {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub command_id: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub session: ::core::option::Option<PortalSession>,
+    /// Without the ticket, and without the fields of a sign-in.
+    #[prost(message, optional, tag = "3")]
+    pub request: ::core::option::Option<PortalRequest>,
+    /// The values that the gateway adds to some calls: a new bucket's profile, a sealed key, an invitation.
+    #[prost(string, tag = "4")]
+    pub profile: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "5")]
+    pub key: ::core::option::Option<AccessKey>,
+    #[prost(message, optional, tag = "6")]
+    pub invitation: ::core::option::Option<PortalInvitation>,
+    /// For a sign-in: the membership that an invitation becomes, and the tenants whose memberships the gateway has verified.
+    #[prost(message, optional, tag = "7")]
+    pub joins: ::core::option::Option<PortalMember>,
+    #[prost(string, repeated, tag = "8")]
+    pub tenants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalActReply {
+    /// Absent after a success.
+    #[prost(message, optional, tag = "1")]
+    pub refusal: ::core::option::Option<PortalRefusal>,
+}
+/// A gateway reads for a person.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadPortal {
+    #[prost(message, optional, tag = "1")]
+    pub session: ::core::option::Option<PortalSession>,
+    /// As in `PortalAct`. A change is answered with `done`, and is not made.
+    #[prost(message, optional, tag = "2")]
+    pub request: ::core::option::Option<PortalRequest>,
+    /// For a sign-in: the id of an invitation.
+    #[prost(string, tag = "3")]
+    pub invitation: ::prost::alloc::string::String,
+    /// For a preview: the progress of the previous page.
+    #[prost(message, optional, tag = "4")]
+    pub progress: ::core::option::Option<RestoreProgress>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadPortalReply {
+    /// The person's membership of the tenant. For a sign-in, all memberships and the invitation.
+    #[prost(message, optional, tag = "1")]
+    pub people: ::core::option::Option<PortalPeople>,
+    #[prost(message, optional, tag = "2")]
+    pub reply: ::core::option::Option<PortalReply>,
+}
+/// An operator changes who may use the portal.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ManagePortal {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub command_id: ::prost::bytes::Bytes,
+    /// Only a revocation may leave it empty, for all tenants.
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(oneof = "manage_portal::Order", tags = "3, 4, 5, 6")]
+    pub order: ::core::option::Option<manage_portal::Order>,
+}
+/// Nested message and enum types in `ManagePortal`.
+pub mod manage_portal {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Order {
+        #[prost(message, tag = "3")]
+        Invite(super::PortalInvitation),
+        /// The id of a member or of an invitation.
+        #[prost(string, tag = "4")]
+        Remove(::prost::alloc::string::String),
+        /// Ends all tickets, and removes the access keys, members and invitations that were added from this time on.
+        #[prost(uint64, tag = "5")]
+        RevokeSinceMs(u64),
+        /// A member of a development cluster, who signs in without a provider.
+        #[prost(message, tag = "6")]
+        AddDeveloper(super::PortalMember),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ManagePortalReply {
+    /// What was removed.
+    #[prost(uint32, tag = "1")]
+    pub members: u32,
+    #[prost(uint32, tag = "2")]
+    pub invitations: u32,
+    #[prost(uint32, tag = "3")]
+    pub keys: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRosters {
+    /// Empty for all tenants.
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// The last tenant of the previous page.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListRostersReply {
+    /// Empty after the last page.
+    #[prost(message, repeated, tag = "1")]
+    pub rosters: ::prost::alloc::vec::Vec<PortalRoster>,
+}
+/// The row of a tenant that uses the portal.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PortalRoster {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub members: ::prost::alloc::vec::Vec<PortalMember>,
+    #[prost(message, repeated, tag = "3")]
+    pub invitations: ::prost::alloc::vec::Vec<PortalInvitation>,
+    #[prost(message, repeated, tag = "4")]
+    pub keys: ::prost::alloc::vec::Vec<PortalKeyOrigin>,
+    /// Tickets for ID tokens that were issued until this time are not valid for the tenant.
+    #[prost(uint64, tag = "5")]
+    pub revoked_ms: u64,
+    /// The number of the newest event.
+    #[prost(uint64, tag = "6")]
+    pub newest_event: u64,
+    /// Days since 1970, and that day's counts of invitations and of events from outside the portal.
+    #[prost(uint64, tag = "7")]
+    pub day: u64,
+    #[prost(uint32, tag = "8")]
+    pub invited: u32,
+    #[prost(uint32, tag = "9")]
+    pub outside_events: u32,
+}
+/// The row of a sign-in. It stays until its ID token is too old for another one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PortalSessionRow {
+    #[prost(message, optional, tag = "1")]
+    pub session: ::core::option::Option<PortalSession>,
+    #[prost(string, repeated, tag = "2")]
+    pub tenants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "3")]
+    pub has_ended: bool,
+    /// The forms whose changes were made.
+    #[prost(uint64, repeated, tag = "4")]
+    pub form_ids: ::prost::alloc::vec::Vec<u64>,
+    /// Cluster time at the sign-in.
+    #[prost(uint64, tag = "5")]
+    pub began_ms: u64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum PortalProblem {
+    /// The cluster or the identity provider does not answer, or is not set up. A change may have been made.
+    Unavailable = 0,
+    Invalid = 1,
+    /// The ID token is forged, expired, used already, or meant for another service.
+    BadToken = 2,
+    /// The ticket is forged, expired or revoked, or the person has signed out.
+    TicketEnded = 3,
+    NotAMember = 4,
+    /// The invitation is unknown, expired or used already.
+    BadInvitation = 5,
+    Forbidden = 6,
+    SecondFactorMissing = 7,
+    RateLimited = 8,
+    NotFound = 9,
+    AlreadyExists = 10,
+    Frozen = 11,
+    /// A restore in place needs a frozen tenant.
+    NotFrozen = 12,
+    /// The tenant has too many buckets, keys or people, or its quota is too small.
+    LimitReached = 13,
+    Repeated = 14,
+    LastAdministrator = 15,
+    RestoreRunning = 16,
+}
+impl PortalProblem {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unavailable => "PORTAL_PROBLEM_UNAVAILABLE",
+            Self::Invalid => "PORTAL_PROBLEM_INVALID",
+            Self::BadToken => "PORTAL_PROBLEM_BAD_TOKEN",
+            Self::TicketEnded => "PORTAL_PROBLEM_TICKET_ENDED",
+            Self::NotAMember => "PORTAL_PROBLEM_NOT_A_MEMBER",
+            Self::BadInvitation => "PORTAL_PROBLEM_BAD_INVITATION",
+            Self::Forbidden => "PORTAL_PROBLEM_FORBIDDEN",
+            Self::SecondFactorMissing => "PORTAL_PROBLEM_SECOND_FACTOR_MISSING",
+            Self::RateLimited => "PORTAL_PROBLEM_RATE_LIMITED",
+            Self::NotFound => "PORTAL_PROBLEM_NOT_FOUND",
+            Self::AlreadyExists => "PORTAL_PROBLEM_ALREADY_EXISTS",
+            Self::Frozen => "PORTAL_PROBLEM_FROZEN",
+            Self::NotFrozen => "PORTAL_PROBLEM_NOT_FROZEN",
+            Self::LimitReached => "PORTAL_PROBLEM_LIMIT_REACHED",
+            Self::Repeated => "PORTAL_PROBLEM_REPEATED",
+            Self::LastAdministrator => "PORTAL_PROBLEM_LAST_ADMINISTRATOR",
+            Self::RestoreRunning => "PORTAL_PROBLEM_RESTORE_RUNNING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PORTAL_PROBLEM_UNAVAILABLE" => Some(Self::Unavailable),
+            "PORTAL_PROBLEM_INVALID" => Some(Self::Invalid),
+            "PORTAL_PROBLEM_BAD_TOKEN" => Some(Self::BadToken),
+            "PORTAL_PROBLEM_TICKET_ENDED" => Some(Self::TicketEnded),
+            "PORTAL_PROBLEM_NOT_A_MEMBER" => Some(Self::NotAMember),
+            "PORTAL_PROBLEM_BAD_INVITATION" => Some(Self::BadInvitation),
+            "PORTAL_PROBLEM_FORBIDDEN" => Some(Self::Forbidden),
+            "PORTAL_PROBLEM_SECOND_FACTOR_MISSING" => Some(Self::SecondFactorMissing),
+            "PORTAL_PROBLEM_RATE_LIMITED" => Some(Self::RateLimited),
+            "PORTAL_PROBLEM_NOT_FOUND" => Some(Self::NotFound),
+            "PORTAL_PROBLEM_ALREADY_EXISTS" => Some(Self::AlreadyExists),
+            "PORTAL_PROBLEM_FROZEN" => Some(Self::Frozen),
+            "PORTAL_PROBLEM_NOT_FROZEN" => Some(Self::NotFrozen),
+            "PORTAL_PROBLEM_LIMIT_REACHED" => Some(Self::LimitReached),
+            "PORTAL_PROBLEM_REPEATED" => Some(Self::Repeated),
+            "PORTAL_PROBLEM_LAST_ADMINISTRATOR" => Some(Self::LastAdministrator),
+            "PORTAL_PROBLEM_RESTORE_RUNNING" => Some(Self::RestoreRunning),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum PortalRole {
+    Unspecified = 0,
+    Member = 1,
+    Administrator = 2,
+}
+impl PortalRole {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "PORTAL_ROLE_UNSPECIFIED",
+            Self::Member => "PORTAL_ROLE_MEMBER",
+            Self::Administrator => "PORTAL_ROLE_ADMINISTRATOR",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PORTAL_ROLE_UNSPECIFIED" => Some(Self::Unspecified),
+            "PORTAL_ROLE_MEMBER" => Some(Self::Member),
+            "PORTAL_ROLE_ADMINISTRATOR" => Some(Self::Administrator),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum PortalAccess {
+    Unspecified = 0,
+    /// Read and list.
+    Read = 1,
+    /// Also write and delete.
+    Write = 2,
+    /// Also lock objects, and delete the versions below `Veeam/` that have no lock.
+    Lock = 3,
+}
+impl PortalAccess {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "PORTAL_ACCESS_UNSPECIFIED",
+            Self::Read => "PORTAL_ACCESS_READ",
+            Self::Write => "PORTAL_ACCESS_WRITE",
+            Self::Lock => "PORTAL_ACCESS_LOCK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "PORTAL_ACCESS_UNSPECIFIED" => Some(Self::Unspecified),
+            "PORTAL_ACCESS_READ" => Some(Self::Read),
+            "PORTAL_ACCESS_WRITE" => Some(Self::Write),
+            "PORTAL_ACCESS_LOCK" => Some(Self::Lock),
+            _ => None,
+        }
+    }
+}
 /// A version or a record, without its placement. Its SHA-256 is taken of this message without `point`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CopyRow {
@@ -5194,7 +6232,7 @@ pub struct Command {
     pub lacks_room: bool,
     #[prost(
         oneof = "command::Action",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
     )]
     pub action: ::core::option::Option<command::Action>,
 }
@@ -5330,6 +6368,18 @@ pub mod command {
         NoteVaultDrill(super::NoteVaultDrill),
         #[prost(message, tag = "72")]
         TendSites(super::TendSites),
+        #[prost(message, tag = "73")]
+        AddTenantKey(super::AddTenantKey),
+        #[prost(message, tag = "74")]
+        SetSealingKey(super::SetSealingKey),
+        #[prost(message, tag = "75")]
+        Rewrap(super::Rewrap),
+        #[prost(message, tag = "76")]
+        RequireEncryption(super::RequireEncryption),
+        #[prost(message, tag = "77")]
+        PortalAct(super::PortalAct),
+        #[prost(message, tag = "78")]
+        ManagePortal(super::ManagePortal),
     }
 }
 /// The fields of a `Command` that every software version can decode.
@@ -5506,7 +6556,7 @@ pub struct NoteScrub {
 pub struct Outcome {
     #[prost(
         oneof = "outcome::Outcome",
-        tags = "1, 2, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
+        tags = "1, 2, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24"
     )]
     pub outcome: ::core::option::Option<outcome::Outcome>,
 }
@@ -5542,6 +6592,10 @@ pub mod outcome {
         Undelete(super::UndeleteReply),
         #[prost(message, tag = "22")]
         SignChange(super::SignChangeReply),
+        #[prost(message, tag = "23")]
+        PortalAct(super::PortalActReply),
+        #[prost(message, tag = "24")]
+        ManagePortal(super::ManagePortalReply),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5639,7 +6693,7 @@ pub struct BucketRecord {
     pub settings: ::core::option::Option<BucketSettings>,
 }
 /// The settings of a tenant, as a vault copies them.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TenantRecord {
     #[prost(uint64, tag = "1")]
     pub created_ms: u64,
@@ -5651,6 +6705,10 @@ pub struct TenantRecord {
     pub limit: ::core::option::Option<LossLimit>,
     #[prost(uint32, optional, tag = "5")]
     pub alarm_percent: ::core::option::Option<u32>,
+    #[prost(message, optional, tag = "6")]
+    pub keys: ::core::option::Option<TenantKeys>,
+    #[prost(message, optional, tag = "7")]
+    pub sealing: ::core::option::Option<Sealing>,
 }
 /// The progress of a bucket deletion. A task is deleting the bucket's contents, and the bucket's name is already free.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6174,7 +7232,7 @@ pub struct Request {
     pub access_key: ::prost::alloc::string::String,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214"
+        tags = "20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -6402,6 +7460,34 @@ pub mod request {
         NoteVault(super::NoteVault),
         #[prost(message, tag = "214")]
         NoteVaultDrill(super::NoteVaultDrill),
+        /// The keys of tenants.
+        #[prost(message, tag = "220")]
+        AddTenantKey(super::AddTenantKey),
+        #[prost(message, tag = "221")]
+        SetSealingKey(super::SetSealingKey),
+        #[prost(message, tag = "222")]
+        Rewrap(super::Rewrap),
+        #[prost(message, tag = "223")]
+        RequireEncryption(super::RequireEncryption),
+        #[prost(message, tag = "224")]
+        GetTenantKeys(super::GetTenantKeys),
+        #[prost(message, tag = "225")]
+        ListTenantKeys(super::ListTenantKeys),
+        #[prost(message, tag = "226")]
+        ListSecrets(super::ListSecrets),
+        #[prost(message, tag = "227")]
+        ReportSealingKeys(super::ReportSealingKeys),
+        #[prost(message, tag = "228")]
+        CountEncrypted(super::CountEncrypted),
+        /// The portal.
+        #[prost(message, tag = "240")]
+        PortalAct(super::PortalAct),
+        #[prost(message, tag = "241")]
+        ManagePortal(super::ManagePortal),
+        #[prost(message, tag = "242")]
+        ReadPortal(super::ReadPortal),
+        #[prost(message, tag = "243")]
+        ListRosters(super::ListRosters),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6417,7 +7503,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214"
+        tags = "10, 20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -6639,6 +7725,32 @@ pub mod response {
         NoteVault(super::NoteVaultReply),
         #[prost(message, tag = "214")]
         NoteVaultDrill(super::NoteVaultDrillReply),
+        #[prost(message, tag = "220")]
+        AddTenantKey(super::AddTenantKeyReply),
+        #[prost(message, tag = "221")]
+        SetSealingKey(super::SetSealingKeyReply),
+        #[prost(message, tag = "222")]
+        Rewrap(super::RewrapReply),
+        #[prost(message, tag = "223")]
+        RequireEncryption(super::RequireEncryptionReply),
+        #[prost(message, tag = "224")]
+        GetTenantKeys(super::GetTenantKeysReply),
+        #[prost(message, tag = "225")]
+        ListTenantKeys(super::ListTenantKeysReply),
+        #[prost(message, tag = "226")]
+        ListSecrets(super::ListSecretsReply),
+        #[prost(message, tag = "227")]
+        ReportSealingKeys(super::ReportSealingKeysReply),
+        #[prost(message, tag = "228")]
+        CountEncrypted(super::CountEncryptedReply),
+        #[prost(message, tag = "240")]
+        PortalAct(super::PortalActReply),
+        #[prost(message, tag = "241")]
+        ManagePortal(super::ManagePortalReply),
+        #[prost(message, tag = "242")]
+        ReadPortal(super::ReadPortalReply),
+        #[prost(message, tag = "243")]
+        ListRosters(super::ListRostersReply),
     }
 }
 /// The reason why a request was refused or failed. `code` is a `proto::ErrorCode`.

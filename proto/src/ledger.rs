@@ -100,7 +100,7 @@ impl fmt::Display for LossLimit {
 
 impl fmt::Display for Restore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { tenant, bucket, as_of_ms, removes_newer, into, unlocks } = self;
+        let Self { tenant, bucket, as_of_ms, removes_newer, into, unlocks, keeps_buckets } = self;
         if bucket.is_empty() {
             write!(f, "tenant {}", quoted(tenant))?;
         } else {
@@ -111,6 +111,7 @@ impl fmt::Display for Restore {
             write!(f, ", into the new bucket {}", quoted(into))?;
         }
         f.write_str(if *removes_newer { ", deleting newer keys and versions" } else { "" })?;
+        f.write_str(if *keeps_buckets { ", keeping all buckets" } else { "" })?;
         f.write_str(if *unlocks { ", undoing later locks" } else { "" })
     }
 }

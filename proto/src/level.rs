@@ -9,7 +9,7 @@
 //! | --- | --- | --- |
 //! | 1 | 0.1.0 | everything before levels existed |
 //! | 2 | 0.2.0 | levels themselves, removal of buckets and tenants, S3 properties, packs of small shards, protection, growth of profiles |
-//! | 3 | 0.3.0 | checks of gateways' decisions in `apply`, rate limits of tenants, bounded audit of tenants' settings, recovery from attacks and wrong clocks, vaults |
+//! | 3 | 0.3.0 | checks of gateways' decisions in `apply`, rate limits of tenants, bounded audit of tenants' settings, recovery from attacks and wrong clocks, vaults, keys of tenants, the portal |
 
 use std::fmt;
 
@@ -38,6 +38,10 @@ impl Level {
     pub const RECOVERY: Self = Self(3);
     /// The first level at which a cluster can be or have a vault, and import versions.
     pub const VAULT: Self = Self(3);
+    /// The first level with keys of tenants, authenticated encryption, and sealing keys that have ids.
+    pub const TENANT_KEYS: Self = Self(3);
+    /// The first level at which tenants have members, who use the portal.
+    pub const PORTAL: Self = Self(3);
     /// The newest level that this software knows.
     pub const NEWEST: Self = Self(3);
 

@@ -74,6 +74,21 @@ pub const OLDER_KEPT_MAX: u32 = 100;
 /// Grants of an access key.
 pub const GRANTS_MAX: usize = 32;
 
+/// Most encryption keys of a tenant, including erased ones.
+pub const TENANT_KEYS_MAX: usize = 64;
+/// Most sealing keys that wrap one tenant key at a time.
+pub const WRAPS_MAX: usize = 32;
+/// Most values in one `Rewrap`.
+pub const REWRAPS_MAX: usize = 256;
+/// Most earlier sealing keys whose ids are remembered.
+pub const RETIRED_KEYS_MAX: usize = 256;
+/// Most sealing keys in a gateway's report.
+pub const REPORTED_KEYS_MAX: usize = 1024;
+/// The interval at which a gateway reports its sealing keys.
+pub const KEY_REPORT_MS: u64 = 2000;
+/// A gateway whose last report is older counts as stopped.
+pub const KEY_REPORT_LIFE_MS: u64 = 3 * KEY_REPORT_MS;
+
 /// Longest hint of a shard.
 pub const HINT_BYTES_MAX: usize = 2 * 1024;
 

@@ -2,5 +2,6 @@
 
 pub mod duplicate_nodes;
 pub(crate) mod flapping;
+pub(crate) mod key_reports;
 pub mod liveness;
 pub(crate) mod slowness;

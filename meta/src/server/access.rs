@@ -143,8 +143,11 @@ impl<E: DaemonEnv> ServerState<E> {
         if let Change::AddMember(add) = &change {
             check_new_member(add)?;
         }
-        self.read_linearized(|state| Ok(state.check_change(&change, true)?))
-            .await
-            .map(|()| wire::CheckChangeReply {})
+        self.read_linearized(|state| {
+            state.check_key_change(&change)?;
+            Ok(state.check_change(&change, true)?)
+        })
+        .await
+        .map(|()| wire::CheckChangeReply {})
     }
 }

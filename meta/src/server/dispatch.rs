@@ -11,7 +11,9 @@ use proto::{ErrorCode, Failure, wire};
 
 use super::changes::Sender;
 use super::service::{ServerState, failed};
+use crate::state::keys::{self, census};
 use crate::state::objects::{get, uploads};
+use crate::state::portal;
 use crate::state::protect::{audit, drops, purge, undelete};
 use crate::state::tenants::{self, access_keys};
 
@@ -56,6 +58,33 @@ impl<E: DaemonEnv> ServerState<E> {
             }
             Call::ListAccessKeys(list) => {
                 self.read_linearized(|state| access_keys::list(state, &list)).await.map(Reply::ListAccessKeys)
+            }
+
+            Call::GetTenantKeys(get) => {
+                self.read_linearized(|state| keys::queries::get(state, &get)).await.map(Reply::GetTenantKeys)
+            }
+            Call::ListTenantKeys(list) => self.list_tenant_keys(&list.after).await.map(Reply::ListTenantKeys),
+            Call::ListSecrets(list) => self
+                .read_linearized(|state| {
+                    keys::queries::list_secrets(state, &list.after, self.options.page_bytes)
+                })
+                .await
+                .map(Reply::ListSecrets),
+            Call::ReportSealingKeys(report) => {
+                self.report_sealing_keys(report, &peer).await.map(Reply::ReportSealingKeys)
+            }
+            Call::CountEncrypted(count) => {
+                self.search(|state, kv| census::count(state, kv, &count)).await.map(Reply::CountEncrypted)
+            }
+
+            Call::ReadPortal(read) => {
+                let wall = self.raft.wall();
+                self.search(|state, kv| portal::read_portal(state, kv, &read, wall))
+                    .await
+                    .map(Reply::ReadPortal)
+            }
+            Call::ListRosters(list) => {
+                self.scan(|state, kv| portal::list_rosters(state, kv, &list)).await.map(Reply::ListRosters)
             }
 
             Call::Heartbeat(beat) => self.heartbeat(beat, peer_software).map(Reply::Heartbeat),

@@ -17,6 +17,7 @@ mod completions;
 mod deleting;
 mod dispatch;
 mod follower;
+mod keys;
 mod leading;
 mod ledgers;
 mod moved;

@@ -16,6 +16,7 @@ use tracing::{info, warn};
 use super::changes::Sender;
 use super::completions::Gates;
 use crate::health::duplicate_nodes::DuplicateNodes;
+use crate::health::key_reports::KeyReports;
 use crate::health::liveness::Liveness;
 use crate::options::Options;
 use crate::planning::pace::Pace;
@@ -96,6 +97,7 @@ pub(super) struct LeaderState {
     pub(super) power: BTreeMap<NodeId, Option<wire::Power>>,
     /// The time of the last call of each gateway.
     pub(super) gateways: BTreeMap<Identity, Monotonic>,
+    pub(super) key_reports: KeyReports,
     pub(super) room: Room,
     /// The applied index and the reports from which `room` follows.
     pub(super) room_basis: (u64, Reports),
@@ -319,6 +321,7 @@ impl LeaderState {
             certificate_ends: BTreeMap::new(),
             power: BTreeMap::new(),
             gateways: BTreeMap::new(),
+            key_reports: KeyReports::default(),
             room: Room::default(),
             room_basis: Default::default(),
         }

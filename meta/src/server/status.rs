@@ -11,7 +11,7 @@ use proto::{DiskId, Failure, Identity, NodeId, wire};
 use super::service::{LeaderState, ServerState, failed};
 use crate::state::cluster::maps::fill_page;
 use crate::state::cluster::status;
-use crate::state::{Error, MetaState};
+use crate::state::{Error, MetaState, keys};
 
 impl<E: DaemonEnv> ServerState<E> {
     pub(super) async fn status(&self, get: wire::GetStatus) -> Result<wire::GetStatusReply, Failure> {
@@ -48,6 +48,7 @@ impl<E: DaemonEnv> ServerState<E> {
             term,
             applied_index: self.raft.applied_index(),
             members: self.raft.member_status(),
+            keys: keys::queries::status(state),
             ..status::get_status(state, kv)?
         };
         for node in &mut reply.nodes {
@@ -55,6 +56,10 @@ impl<E: DaemonEnv> ServerState<E> {
         }
         let leader_state = self.leader_state(term);
         reply.gateways = gateways(&leader_state, self.env.clock().now());
+        if let Some(keys) = &mut reply.keys {
+            keys.gateways_behind =
+                leader_state.key_reports.lacking(state.sealing().current, self.env.clock().now());
+        }
         reply.made_bytes_per_s_max = leader_state.pace.made_bytes_per_s_max();
         let out_disks = leader_state.liveness.last_out_disks();
         reply.disks_held_back = out_disks.held_back.iter().map(|disk| disk.0).collect();
@@ -64,7 +69,7 @@ impl<E: DaemonEnv> ServerState<E> {
 }
 
 /// A gateway that has been silent for a day was probably removed.
-fn gateways(leader_state: &LeaderState, now: Monotonic) -> Vec<wire::GatewayStatus> {
+pub(super) fn gateways(leader_state: &LeaderState, now: Monotonic) -> Vec<wire::GatewayStatus> {
     let status = |(gateway, heard): (&Identity, &Monotonic)| {
         let heard_ms_ago = u64::try_from(now.since(*heard).as_millis()).ok().filter(|ms| *ms < DAY_MS)?;
         let Identity::Gateway(name) = gateway else { return None };

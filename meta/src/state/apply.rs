@@ -49,6 +49,7 @@ impl MetaState {
         let mut tx = Tx::new(kv, pending, version, self.cluster_time());
         (tx.caller, tx.access_key, tx.lacks_room) = (command.caller, command.access_key, command.lacks_room);
         self.keep_group_bytes(&mut tx);
+        self.sample_tenants(&mut tx, totals.cluster_time_ms)?;
         let drops = match &command.action {
             Some(Action::Tick(_)) => DROPPED_PER_TICK,
             _ => DROPPED_PER_COMMAND,
@@ -119,7 +120,8 @@ impl MetaState {
             detail = format!("{detail}, with access key {}", quoted(&tx.access_key));
         }
         let act = Act::new(text.name, detail);
-        let usage = charge.as_ref().map(|charge| self.usage_after(charge, &act));
+        let usage =
+            charge.as_ref().filter(|_| !text.only_if_refused).map(|charge| self.usage_after(charge, &act));
         let done = usage.transpose().and_then(|usage| {
             self.check_approval(&action, caller.as_ref())?;
             Ok((self.handle(tx, action)?, usage))

@@ -21,7 +21,7 @@
 //! write of its batch.
 //!
 //! Commands and queries are grouped by subject: [`objects`], [`tenants`], [`cluster`], [`work`], [`tasks`], [`protect`],
-//! [`incident`] and [`sites`]. [`db`] has the tables below them.
+//! [`incident`], [`keys`], [`portal`] and [`sites`]. [`db`] has the tables below them.
 //!
 //! Left to others: agreeing on the order of commands, waiting, and access rights.
 
@@ -31,9 +31,11 @@ pub mod db;
 mod error;
 pub mod incident;
 pub mod invariants;
+pub mod keys;
 mod level;
 pub mod objects;
 mod parse;
+pub mod portal;
 pub mod protect;
 pub mod restore;
 pub mod sites;
@@ -94,6 +96,7 @@ pub struct MetaState {
     upkeep: CopyOnWrite<wire::Upkeep>,
     ledgers: CopyOnWrite<BTreeMap<String, CopyOnWrite<wire::Ledger>>>,
     sites: sites::Sites,
+    keys: CopyOnWrite<keys::Keys>,
     /// For each tenant, the sums over its buckets.
     usage: CopyOnWrite<BTreeMap<TenantId, tenants::quota::Usage>>,
     /// No command older than this has a row.
@@ -119,6 +122,7 @@ impl MetaState {
         state.load_work(kv)?;
         state.load_protection(kv)?;
         state.sites = sites::Sites::load(kv)?;
+        *state.keys = keys::Keys::load(kv)?;
         *state.upkeep = row(kv, t::UPKEEP, &t::totals_key())?.unwrap_or_default();
         for_each_row(kv, t::TASKS, t::whole_table(), |_, value| {
             state.tasks.remember(decode(t::TASKS, value)?);

@@ -193,6 +193,15 @@ codes! {
     GATEWAY_SILENT, Notice, Warning, "5m", "systemctl status cadole-s3",
         "A gateway, through which programs reach their files, does not answer.",
         "Une passerelle, par laquelle les programmes accèdent à leurs fichiers, ne répond pas.";
+    SEALING_KEY_MISSING, Notice, Warning, "1m", "clusterctl s3 sealing-key status",
+        "A gateway lacks the current encryption key, so programs cannot reach their files through it.",
+        "Une passerelle n’a pas la clé de chiffrement actuelle : les programmes ne peuvent pas y accéder à leurs fichiers.";
+    ROTATION_UNFINISHED, Notice, Warning, "1d", "clusterctl s3 sealing-key status",
+        "The main encryption key is being replaced. The operators have to finish this.",
+        "La clé de chiffrement principale est en cours de remplacement. Les exploitants doivent terminer cette opération.";
+    ERASURE_UNFINISHED, Notice, Warning, "1d", "clusterctl s3 sealing-key status",
+        "The key of an organisation was erased. The operators still have to replace the main encryption key.",
+        "La clé d’un organisme a été effacée. Les exploitants doivent encore remplacer la clé de chiffrement principale.";
     NO_SLOTS, Notice, Info, "1d", "clusterctl rebalance --dry-run",
         "New disks are not used yet. An operator has to rebalance the data.",
         "De nouveaux disques ne servent pas encore. Un exploitant doit rééquilibrer les données.";

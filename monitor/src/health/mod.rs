@@ -6,6 +6,7 @@ mod known;
 mod notices;
 mod problems;
 mod protection;
+mod sealing;
 mod tenants;
 mod vault;
 

@@ -16,7 +16,7 @@ const QUOTA_NEAR_PERCENT: u64 = 90;
 /// Returns the notices.
 pub fn notices(status: &wire::GetStatusReply, tenants: &[wire::Tenant]) -> Vec<Problem> {
     let of_cluster = [purges_held(status), undecided(status), backups(status)].into_iter().flatten();
-    let gateways = status.gateways.iter().filter_map(silent_gateway);
+    let gateways = status.gateways.iter().filter_map(silent_gateway).chain(super::sealing::notices(status));
     of_cluster.chain(gateways).chain(tenants.iter().filter_map(quota)).chain(without_slots(status)).collect()
 }
 

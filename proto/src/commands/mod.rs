@@ -103,5 +103,10 @@ pub fn attested(
 
 /// The level of a command that may have S3 metadata.
 fn s3_level(metadata: &Option<wire::S3Facts>) -> Level {
+    let encryption = metadata.as_ref().and_then(|metadata| metadata.encryption.as_ref());
+    if encryption.is_some_and(|it| it.tenant_key().is_some() || it.plain_size.is_some() || !it.mac.is_empty())
+    {
+        return Level::TENANT_KEYS;
+    }
     if metadata.iter().any(|metadata| metadata.assumes_plain_bucket) { Level::RECHECKS } else { Level::S3 }
 }

@@ -137,6 +137,30 @@ commands! {
             audit: Some(record("delete-access-key", quoted(&delete.id))), approval: Approval::None,
         }
 
+        AddTenantKey(add) {
+            call: "add-tenant-key" -> AddTenantKeyReply, nobody, [Gateway, Operator],
+            handler: add_tenant_key -> Done, id: None, level: Level::TENANT_KEYS,
+            audit: Some(record("add-tenant-key", add).charged_to(&add.tenant, Settings).only_if_refused()),
+            approval: Approval::None,
+        }
+        SetSealingKey(set) {
+            call: "set-sealing-key" -> SetSealingKeyReply, nobody, [Operator],
+            handler: set_sealing_key -> Done | Failure, id: Some(&set.command_id), level: Level::TENANT_KEYS,
+            audit: Some(record("set-sealing-key", format!("{:016x}", set.id))), approval: Approval::None,
+        }
+        Rewrap(rewrap) {
+            call: "rewrap" -> RewrapReply, nobody, [Operator],
+            handler: rewrap -> Done, id: Some(&rewrap.command_id), level: Level::TENANT_KEYS,
+            audit: Some(record("rewrap", format!("tenant keys {}, secrets {}", rewrap.tenant_keys.len(), rewrap.secrets.len()))),
+            approval: Approval::None,
+        }
+        RequireEncryption(require) {
+            call: "require-encryption" -> RequireEncryptionReply, nobody, [Operator],
+            handler: require_encryption -> Done, id: Some(&require.command_id), level: Level::TENANT_KEYS,
+            audit: Some(record("require-encryption", one_or_all(&require.tenant) + if require.is_required { ", on" } else { ", off" })),
+            approval: Approval::None,
+        }
+
         SetLock(set) {
             call: "set-lock" -> SetLockReply, tenant, [Tenant, Gateway, Operator],
             handler: set_lock -> Done, id: Some(&set.command_id), level: Level::PROTECTION,
@@ -208,6 +232,17 @@ commands! {
             call: "note-backup" -> NoteBackupReply, nobody, [Operator, Meta],
             handler: record_backup -> Done, id: None, level: Level::PROTECTION,
             audit: note.is_drill.then(|| record("pass-drill", "")), approval: Approval::None,
+        }
+
+        // The handlers of the portal write their own audit records, since only the state has the person's name.
+        PortalAct(act) {
+            call: "portal-act" -> PortalActReply, nobody, [Gateway],
+            handler: portal_act -> PortalAct, id: Some(&act.command_id), level: Level::PORTAL, audit: None, approval: Approval::None,
+        }
+        ManagePortal(manage) {
+            call: "manage-portal" -> ManagePortalReply, nobody, [Operator],
+            handler: manage_portal -> ManagePortal, id: Some(&manage.command_id), level: Level::PORTAL,
+            audit: Some(record("manage-portal", one_or_all(&manage.tenant)).only_if_refused()), approval: Approval::None,
         }
 
         CopyRows(copy) {

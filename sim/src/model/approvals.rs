@@ -96,6 +96,8 @@ impl State {
         let safeguards = self.safeguards();
         let weakens = match change {
             Change::NeedsGrants(is_on) => return !is_on && safeguards.needs_grants,
+            Change::EraseTenant(_) | Change::UndoErasure(_) => return true,
+            Change::RetireSealingKeys(_) if self.retirement_meets_a_lock() => return true,
             Change::NeedsTwoPersons(is_on) => !is_on,
             Change::Follow(follow) => !follow.if_empty,
             Change::GraceMs(ms) => *ms < safeguards.grace_ms,
@@ -159,6 +161,7 @@ impl Step<'_> {
         if request.done_index > 0 || others.contains(&signer) {
             return Ok(());
         }
+        self.check_key_change(&change);
         self.caller.clone_from(&signature.holder);
         request.signatures.push(signature);
         if !takes_two || !others.is_empty() {
@@ -263,7 +266,7 @@ impl Step<'_> {
             }
             Change::Revoke(serial) => drop(self.state.revoked.insert(serial)),
             Change::RevokeHolder(all) => self.state.revoke_holder(all.identity, all.until_ms),
-            _ => {}
+            other => self.state.change_keys(other),
         }
     }
 }

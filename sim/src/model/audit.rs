@@ -41,6 +41,10 @@ impl Step<'_> {
             Action::NoteCalls(_) if self.refusal().is_some() => "note-calls",
             Action::NoteBackup(note) if note.is_drill => "pass-drill",
             Action::NoteVaultDrill(_) => "pass-vault-drill",
+            Action::AddTenantKey(_) if self.refusal().is_some() => "add-tenant-key",
+            Action::SetSealingKey(_) => "set-sealing-key",
+            Action::Rewrap(_) => "rewrap",
+            Action::RequireEncryption(_) => "require-encryption",
             Action::CreateTenant(_) => "create-tenant",
             Action::SetTenant(_) => "set-tenant",
             Action::DeleteTenant(_) => "delete-tenant",
@@ -76,7 +80,10 @@ impl Step<'_> {
     pub(super) fn payer(&mut self, action: &Action) -> Option<Payer> {
         self.act_of(action)
             .filter(|_| self.state.level >= 3 && self.caller.is_some() && !self.by_operator())?;
-        let (tenant, bucket) = rights::bucket_of(action)?;
+        let (tenant, bucket) = match action {
+            Action::AddTenantKey(add) => (add.tenant.as_str(), ""),
+            _ => rights::bucket_of(action)?,
+        };
         let (day, row) = (self.state.now_ms / DAY_MS, self.state.tenants.get(tenant));
         let usage = row.and_then(|row| row.audit_usage).filter(|usage| usage.day == day).unwrap_or_default();
         let usage = AuditUsage {
@@ -123,7 +130,8 @@ impl Step<'_> {
         {
             own = None;
         }
-        let signer = |act: &str| self.caller.as_ref().filter(|_| act.ends_with("-change"));
+        let signer =
+            |act: &str| self.caller.as_ref().filter(|_| act.ends_with("-change") || act == "add-tenant-key");
         let mut expected = Vec::from_iter(self.notes.acts.iter().map(|act| (*act, signer(act), "")));
         expected.extend(
             own.map(|act| (act, self.command.caller.as_ref(), self.refusal().map_or("", ErrorCode::name))),

@@ -60,6 +60,8 @@ impl Step<'_> {
     fn remove_tenant(&mut self, name: &str) {
         self.state.tenants.remove(name);
         self.state.keys.retain(|_, key| key.tenant != name);
+        let keys = self.state.keys_of(name);
+        self.state.store_keys(wire::TenantKeys { is_erased: false, requires_encryption: false, ..keys });
         if self.state.level >= 3 && self.state.is_protected() {
             for role in ["tenant", "writer"] {
                 self.state.revoke_holder(format!("{role}/{name}"), self.state.settled_ms());
@@ -71,7 +73,9 @@ impl Step<'_> {
         self.changes(&key.tenant);
         self.tenant(&key.tenant)?;
         self.refuse_if(self.state.keys.contains_key(&key.id), AlreadyExists, "the id is in use");
+        self.check_sealed(&key.sealed_secret);
         self.decide()?;
+        self.state.adopt(&key.sealed_secret);
         self.state.keys.insert(key.id.clone(), wire::AccessKey { created_ms: self.state.now_ms, ..key });
         Ok(())
     }
@@ -105,6 +109,11 @@ impl Step<'_> {
     pub(super) fn set_bucket(&mut self, change: &wire::SetBucket) -> Ruled {
         self.configures(&change.tenant);
         let mut row = self.bucket(&change.tenant, &change.bucket)?;
+        self.refuse_if(
+            change.encrypts == Some(false) && self.state.must_encrypt(&change.tenant),
+            Forbidden,
+            "encryption is required",
+        );
         if change.versioning.is_some_and(|new| new != row.versioning) {
             self.refuse_if(
                 change.versioning() == Versioning::Never,

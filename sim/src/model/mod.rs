@@ -11,6 +11,7 @@
 //! | `lifetime` | protection: undelete and full disks; S3: objects that expire |
 //! | `incidents`, `restore` | protection: the alarm, limits, the freeze and the restore |
 //! | `approvals`, `time` | protection: two persons; security: certificates and the guards of time |
+//! | `keys` | encryption |
 //! | `disks` | routine tasks; clusterctl: tasks |
 //! | `audit` | protection: audit |
 //!
@@ -56,6 +57,7 @@ mod buckets;
 mod disks;
 mod draw;
 mod incidents;
+mod keys;
 mod lifetime;
 mod objects;
 mod queries;

@@ -15,7 +15,10 @@ const ADDS: &str = "open-put write-shard commit-object copy-object create-upload
 /// A tenant uses its buckets in all other ways, too.
 const USES: &str = "delete-object delete-objects set-object-tags abort-upload list-uploads create-bucket set-bucket \
     delete-bucket set-lock set-bucket-lock";
-const ONLY_GATEWAYS: &str = "get-objects get-access-key get-cors-rules note-key-use";
+const ONLY_GATEWAYS: &str =
+    "get-objects get-access-key get-cors-rules note-key-use report-sealing-keys portal-act read-portal";
+/// A gateway reads the wrapped keys of tenants, and makes their first ones.
+const ENCRYPTS: &str = "get-tenant-keys add-tenant-key";
 const ONLY_NODES: &str =
     "register-node heartbeat get-node-map take-work report-work confirm-drops doubt-shard";
 const ONLY_SERVERS: &str = "witness witness-disks raft-vote raft-append raft-snapshot raft-hand-over raft-join raft-offer \
@@ -62,7 +65,7 @@ pub(crate) fn may_send(identity: &str, call: &Call) -> bool {
         "viewer" => is_in(&[VIEWS]),
         "writer" => is_in(&[ADDS]) && tenant == own && !replaces,
         "tenant" => is_in(&[ADDS, USES]) && tenant == own && !bypasses && !sets_longest,
-        "gateway" => is_in(&[ADDS, USES, ONLY_GATEWAYS]) && !sets_longest,
+        "gateway" => is_in(&[ADDS, USES, ENCRYPTS, ONLY_GATEWAYS]) && !sets_longest,
         "node" => is_in(&[ONLY_NODES, ONLY_DAEMONS, REPAIRS]),
         "meta" => is_in(&[ONLY_SERVERS, ONLY_DAEMONS, UPKEEP]),
         _ => !is_in(&[ONLY_GATEWAYS, ONLY_NODES, ONLY_SERVERS, ONLY_DAEMONS, ONLY_READERS, ONLY_IMPORTERS]),
@@ -77,6 +80,7 @@ fn may_use_options(role: &str, call: &Call) -> bool {
         Call::OpenPut(open) if open.is_restore && !open.for_vault => role == "operator",
         Call::OpenPut(wire::OpenPut { for_vault, .. })
         | Call::StagePiece(wire::StagePiece { for_vault, .. }) => *for_vault == (role == "importer"),
+        Call::AddTenantKey(add) => add.origin() == wire::KeyOrigin::FirstUse || role == "operator",
         Call::ListRows(list) => list.point != 0 || role != "importer",
         _ => true,
     }
@@ -127,7 +131,7 @@ pub(crate) fn id_of(action: &Action) -> Option<&bytes::Bytes> {
     of!(CommitObject CopyObject DeleteObject DeleteObjects SetObjectTags SetLock CreateUpload CompleteUpload AbortUpload
         CreateBucket SetBucket SetBucketLock DeleteBucket CreateTenant SetTenant DeleteTenant AddAccessKey SetAccessKey
         DeleteAccessKey Undelete Freeze Thaw SetLossRules BeginRestore CreateProfile BeginTask SetTask Undrain ForgetNode
-        CopyRows StagePiece MarkCopy NotePull ImportVersions)
+        CopyRows StagePiece MarkCopy NotePull ImportVersions SetSealingKey Rewrap RequireEncryption PortalAct ManagePortal)
 }
 
 /// The level that the cluster must have reached.
@@ -138,7 +142,8 @@ pub(crate) fn level_of(action: &Action) -> u32 {
         | A::CopyObject(wire::CopyObject { s3: Some(facts), .. })
         | A::CreateUpload(wire::CreateUpload { s3: Some(facts), .. })
         | A::CompleteUpload(wire::CompleteUpload { s3: Some(facts), .. })
-            if facts.assumes_plain_bucket =>
+            if facts.assumes_plain_bucket
+                || facts.encryption.iter().any(|it| super::keys::sealer(&it.sealed_key) != 0) =>
         {
             3
         }
@@ -149,6 +154,8 @@ pub(crate) fn level_of(action: &Action) -> u32 {
         A::BeginRestore(_) | A::ContinueRestore(_) => 3,
         A::CopyRows(_) | A::StagePiece(_) | A::MarkCopy(_) | A::NotePull(_) | A::ImportVersions(_) => 3,
         A::NoteVault(_) | A::NoteVaultDrill(_) | A::TendSites(_) => 3,
+        A::AddTenantKey(_) | A::SetSealingKey(_) | A::Rewrap(_) | A::RequireEncryption(_) => 3,
+        A::PortalAct(_) | A::ManagePortal(_) => 3,
         A::CommitObject(put) if put.s3.is_none() && put.part.is_none() => 1,
         A::DeleteObject(delete) if delete.version == 0 && !delete.bypass => 1,
         A::CreateBucket(create) if !create.with_lock && !create.must_be_new => 1,
@@ -166,6 +173,7 @@ pub(super) fn level_of_change(change: &Change) -> u32 {
         Change::OnFullDisks(_) | Change::PurgeDeleted(_) | Change::Restore(_) => 3,
         Change::RevokeHolder(_) | Change::SetTimeBackMs(_) => 3,
         Change::Follow(_) | Change::TakeOver(_) | Change::AcceptChanges(_) | Change::ForgetVault(_) => 3,
+        Change::RetireSealingKeys(_) | Change::EraseTenant(_) | Change::UndoErasure(_) => 3,
         _ => 2,
     }
 }

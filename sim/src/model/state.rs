@@ -42,6 +42,8 @@ pub(crate) struct Upload {
     pub(crate) key: Bytes,
     /// The attributes of the future object. They are empty after the completion.
     pub(crate) object: Version,
+    /// The tenant key, while an encrypted upload is open.
+    pub(crate) tenant_key: Option<u64>,
     pub(crate) completed_ms: Option<u64>,
 }
 
@@ -67,6 +69,8 @@ pub(crate) struct State {
     pub(crate) tenants: BTreeMap<String, wire::TenantRow>,
     pub(crate) watches: BTreeMap<String, Watch>,
     pub(crate) keys: BTreeMap<String, wire::AccessKey>,
+    pub(crate) sealing: wire::Sealing,
+    pub(crate) tenant_keys: BTreeMap<String, wire::TenantKeys>,
     pub(crate) buckets: BTreeMap<u32, wire::BucketRow>,
     pub(crate) settings: BTreeMap<u32, wire::BucketSettings>,
     pub(crate) versions: BTreeMap<Name, Version>,
@@ -187,6 +191,8 @@ impl State {
         same_entries("tenant", &self.tenants, &expected.tenants)?;
         same_entries("freeze and limit of", &self.watches, &expected.watches)?;
         same_entries("access key", &self.keys, &expected.keys)?;
+        same("sealing keys", &self.sealing, &expected.sealing)?;
+        same_entries("keys of tenant", &self.tenant_keys, &expected.tenant_keys)?;
         same_entries("bucket", &self.buckets, &expected.buckets)?;
         same_entries("settings of bucket", &self.settings, &expected.settings)?;
         same_entries("upload", &self.uploads, &expected.uploads)?;
@@ -220,7 +226,13 @@ impl State {
                 set(
                     &mut self.uploads,
                     key,
-                    Upload { bucket: row.bucket, key: row.key, object, completed_ms },
+                    Upload {
+                        bucket: row.bucket,
+                        key: row.key,
+                        object,
+                        tenant_key: super::keys::key_of(&row.s3),
+                        completed_ms,
+                    },
                     adds,
                 );
             }
@@ -238,6 +250,15 @@ impl State {
                 set(&mut self.buckets, row.id, row, adds);
             }
             t::BUCKET_SETTINGS => set(&mut self.settings, number_at(&key, 0)?, Message::decode(value)?, adds),
+            t::KEYS if key[0] == 0 => {
+                self.sealing = wire::Sealing { changed_ms: 0, ..Message::decode(value)? }
+            }
+            t::KEYS if key[0] == 1 => set(
+                &mut self.tenant_keys,
+                String::from_utf8(key[1..].to_vec())?,
+                Message::decode(value)?,
+                adds,
+            ),
             t::CHANGES => set(&mut self.requests, key, Message::decode(value)?, adds),
             _ => self.read_setting(table, value, adds)?,
         }

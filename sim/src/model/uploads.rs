@@ -4,6 +4,7 @@ use bytes::Bytes;
 use proto::ErrorCode::*;
 use proto::wire::{self, BucketRow, Quantity};
 
+use super::keys::key_of;
 use super::state::{Upload, Version};
 use super::step::{Ruled, Step};
 use super::{DAY_MS, State, made_ms};
@@ -43,7 +44,13 @@ impl Step<'_> {
         self.check_attributes(&bucket, &create.s3);
         self.decide()?;
         let object = Version::new(0, &create.content_type, &create.s3);
-        let upload = Upload { bucket: bucket.id, key: create.key.clone(), object, completed_ms: None };
+        let upload = Upload {
+            bucket: bucket.id,
+            key: create.key.clone(),
+            object,
+            tenant_key: key_of(&create.s3),
+            completed_ms: None,
+        };
         self.state.uploads.insert(create.command_id.clone(), upload);
         Ok(())
     }
@@ -55,6 +62,9 @@ impl Step<'_> {
         part: &wire::PartOf,
     ) -> Ruled {
         self.check_open(bucket.id, &put.key, &part.upload);
+        if let Some(upload) = self.state.upload(bucket.id, &put.key, &part.upload) {
+            self.check_encryption(bucket.id, upload.tenant_key, false);
+        }
         let name = (part.upload.clone(), part.number);
         let freed = self.state.parts.get(&name).map_or(0, |part| part.0);
         self.check_quota(
@@ -80,6 +90,12 @@ impl Step<'_> {
             );
             return Ok(());
         }
+        self.check_encryption(bucket.id, upload.tenant_key, false);
+        self.refuse_if(
+            self.state.level >= 3 && key_of(&complete.s3) != upload.tenant_key,
+            InvalidRequest,
+            "the upload has another encryption",
+        );
         let lacks_lock = bucket.lock.is_none() && upload.object.lock != wire::Lock::default();
         self.refuse_if(lacks_lock, WrongBucketState, "a restore has switched object lock off");
         self.check_condition(bucket.id, key, &complete.precondition);
@@ -101,7 +117,9 @@ impl Step<'_> {
         self.decide()?;
         self.add_version(&bucket, key, std::mem::take(&mut upload.object));
         self.state.remove_upload(id);
-        self.state.uploads.insert(id.clone(), Upload { completed_ms: Some(now_ms), ..upload });
+        self.state
+            .uploads
+            .insert(id.clone(), Upload { completed_ms: Some(now_ms), tenant_key: None, ..upload });
         Ok(())
     }
 

@@ -45,6 +45,8 @@
 //! points      partition u16 | collection | number u64        Point
 //! departures  partition u16 | collection | 0 | point u64, or 1 | end of the lock u64 | rest of the key in `copies`   nothing
 //! arrivals    partition u16 | collection | id 32 B           ObjectRow with the bytes so far
+//! keys        partition u16 | 0, 1 | tenant name, or 2 | digest   Sealing, TenantKeys or SurvivingWraps
+//! portal      see `portal/rows.rs`
 //! ```
 //!
 //! A collection is `tenant name | 0 | bucket name | 0`.
@@ -138,9 +140,13 @@ pub const POINTS: Table = "points";
 pub const DEPARTURES: Table = "departures";
 /// The first bytes of large versions that are being copied or imported.
 pub const ARRIVALS: Table = "arrivals";
+/// The wrapped keys of tenants, and the ids of the sealing keys.
+pub const KEYS: Table = "keys";
+/// The members of tenants, their events and their usage.
+pub const PORTAL: Table = "portal";
 
 /// All tables of the state.
-pub const ALL: [Table; 39] = [
+pub const ALL: [Table; 41] = [
     TOTALS,
     NODES,
     DISKS,
@@ -180,6 +186,8 @@ pub const ALL: [Table; 39] = [
     POINTS,
     DEPARTURES,
     ARRIVALS,
+    KEYS,
+    PORTAL,
 ];
 
 /// The only partition for now.

@@ -26,6 +26,8 @@ pub(crate) struct Tx<'a> {
     pub(crate) caller: Option<wire::Holder>,
     /// The access key for which a gateway has sent the request, or nothing.
     pub(crate) access_key: String,
+    /// The member for whom the portal acts, or nothing.
+    pub(crate) person: String,
     /// The leader has found that the command's tenant has too many deleted bytes.
     pub(crate) lacks_room: bool,
     pub(crate) tally: Tally,
@@ -49,6 +51,7 @@ impl<'a> Tx<'a> {
             now,
             caller: None,
             access_key: String::new(),
+            person: String::new(),
             lacks_room: false,
             tally: Tally::default(),
             contents: 0,

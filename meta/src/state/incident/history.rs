@@ -151,6 +151,9 @@ impl MetaState {
         subject: &[u8],
         row: &wire::HistoryRow,
     ) -> Result<()> {
+        if let Some(event) = &row.event {
+            self.show_in_portal(tx, tenant, event)?;
+        }
         let key = t::history_key(subject, tx.now.as_millis(), tx.version.0);
         // If one command changes a subject twice, only the first value was ever visible.
         if tx.get(t::HISTORY, &key)?.is_none() {

@@ -67,7 +67,7 @@ pub fn writing_tenant(action: &Action) -> Option<&str> {
 
 /// Whether the action changes a tenant, so that its command has to name the caller.
 pub fn changes_a_tenant(action: &Action) -> bool {
-    requested_effect(action).is_some()
+    requested_effect(action).is_some() || matches!(action, Action::PortalAct(_) | Action::ManagePortal(_))
 }
 
 fn requested_effect(action: &Action) -> Option<(&str, Effect<'_>)> {
@@ -188,8 +188,11 @@ impl MetaState {
     }
 }
 
-/// The certificate that has sent the command.
+/// The member for whom the portal acts, or the certificate that has sent the command.
 fn caller(tx: &Tx<'_>) -> wire::Actor {
+    if !tx.person.is_empty() {
+        return wire::Actor { identity: tx.person.clone(), ..Default::default() };
+    }
     let is_valid = |holder: &wire::Holder| {
         holder.identity.parse::<proto::Identity>().is_ok() && holder.serial.len() <= proto::Serial::BYTES
     };

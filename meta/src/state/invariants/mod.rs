@@ -70,6 +70,8 @@ invariants! {
     UploadListed = 13;
     /// A bucket with locked versions keeps older versions, and is not being deleted.
     LockedBucket = 14;
+    /// The keys of a tenant have different ids. Each has a wrap, unless it is erased, and then it has none.
+    TenantKeys = 15;
 }
 
 impl Invariant {

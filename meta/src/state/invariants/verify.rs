@@ -103,6 +103,7 @@ impl Check<'_> {
         self.expect(|| "signed changes".into(), &state.requests, &loaded.requests);
         self.expect(|| "ledgers".into(), &state.ledgers, &loaded.ledgers);
         self.expect(|| "sites".into(), &state.sites, &loaded.sites);
+        self.expect(|| "keys".into(), &state.keys, &loaded.keys);
         self.expect(|| "upkeep".into(), &state.upkeep, &loaded.upkeep);
         self.expect(|| "revocations".into(), &state.revoked, &loaded.revoked);
         self.expect(|| "tasks".into(), &state.tasks, &loaded.tasks);

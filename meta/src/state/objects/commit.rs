@@ -38,6 +38,7 @@ impl MetaState {
         let bucket = self.bucket(&commit.tenant, &commit.bucket)?;
         self.check_new_lock(bucket, commit.s3.as_ref())?;
         rechecks::check_plain_bucket(tx, bucket, commit.s3.as_ref())?;
+        self.check_encryption(&commit.tenant, commit.s3.as_ref())?;
         let (bucket_id, profile) = (BucketId(bucket.id), ProfileId(bucket.profile));
         let found = ObjectEntry::read(tx, bucket_id, key.as_bytes())?;
         check_precondition(commit.precondition.as_ref(), found.version())?;

@@ -92,7 +92,12 @@ impl VersionPosition {
             Self::Newest { is_alone } if row.is_marker => is_alone && (rule.markers || is_of_age),
             Self::Newest { .. } => is_of_age,
         };
-        is_due && rule.is_for(key, row.size, row.s3.as_ref().map(|facts| &facts.tags))
+        is_due
+            && rule.is_for(
+                key,
+                proto::keys::plain_size(row.size, row.s3.as_ref()),
+                row.s3.as_ref().map(|facts| &facts.tags),
+            )
     }
 
     /// The place of a row of `versions`. The count of newer versions stops above `kept_max`.

@@ -92,6 +92,7 @@ pub(crate) fn briefly(mut object: wire::Object) -> wire::Object {
         facts.part_checksums.clear();
         if let Some(encryption) = &mut facts.encryption {
             encryption.salts.clear();
+            encryption.mac.clear();
         }
     }
     object

@@ -10,6 +10,7 @@ use proto::prost::Message;
 use proto::wire::command::Action;
 use proto::{ErrorCode, wire};
 
+use super::s3_metadata::MAC_BYTES;
 use crate::state::Tx;
 use crate::state::db::tables as t;
 use crate::state::error::{Result, corrupt, invalid, refuse};
@@ -109,6 +110,15 @@ pub(crate) fn completed_facts(
         return Err(differs("other checksums"));
     }
     if let Some(encryption) = &mut made.encryption {
+        // The MAC of the authenticated format covers the salts, so only the gateway can correct them.
+        if encryption.tenant_key().is_some() && made.parts > 0 {
+            if encryption.mac.len() != MAC_BYTES {
+                return Err(invalid("the completion does not authenticate its parts: upgrade the gateway"));
+            }
+            if encryption.salts != salts {
+                return Err(differs("other salts"));
+            }
+        }
         encryption.salts = salts;
     }
     Ok(made)

@@ -10,6 +10,7 @@ use proto::wire::{self, ChecksumKind, S3Facts};
 
 const MD5_BYTES: usize = 16;
 const SEALED_KEY_BYTES_MAX: usize = 100;
+pub(super) const MAC_BYTES: usize = 32;
 
 /// Checks the form of all S3 metadata of an object.
 pub(crate) fn check(facts: &S3Facts) -> Result<(), InvalidInput> {
@@ -35,8 +36,10 @@ pub(crate) fn check(facts: &S3Facts) -> Result<(), InvalidInput> {
             facts.part_checksums.len()
         ));
     }
-    if let Some(wire::Encryption { sealed_key, salts, .. }) = &facts.encryption
-        && (sealed_key.len() > SEALED_KEY_BYTES_MAX || salts.len() > facts.parts.max(1) as usize)
+    if let Some(wire::Encryption { sealed_key, salts, mac, .. }) = &facts.encryption
+        && (sealed_key.len() > SEALED_KEY_BYTES_MAX
+            || salts.len() > facts.parts.max(1) as usize
+            || mac.len() > MAC_BYTES)
     {
         return wrong("the description of the encryption is too long".to_owned());
     }

@@ -65,6 +65,7 @@ impl MetaState {
         let bucket = self.bucket(&create.tenant, &create.bucket)?;
         self.check_new_lock(bucket, create.s3.as_ref())?;
         rechecks::check_plain_bucket(tx, bucket, create.s3.as_ref())?;
+        self.check_encryption(&create.tenant, create.s3.as_ref())?;
         let bucket = bucket.id;
         let id = command_id(&create.command_id)?;
         let row = wire::UploadRow {
@@ -106,6 +107,7 @@ impl MetaState {
             upload: &part.upload,
         };
         let (id, upload) = self.open_upload(&tx.view(), &asked)?;
+        self.check_encryption(&commit.tenant, upload.s3.as_ref())?;
         let profile = ProfileId(self.bucket(&commit.tenant, &commit.bucket)?.profile);
         let (extents, tolerance) = self.check_extents(tx, commit, profile)?;
         let key = ObjectKey::parse(upload.key)?;
@@ -147,6 +149,7 @@ impl MetaState {
             return Ok(Outcome::CompleteUpload(completed));
         }
         let bucket = BucketId(upload.bucket);
+        self.check_encryption(&complete.tenant, upload.s3.as_ref())?;
         // A restore may have switched object lock off since the upload began.
         let lock = upload.s3.as_ref().and_then(|facts| facts.lock).unwrap_or_default();
         if lock != wire::Lock::default() && self.bucket(&complete.tenant, &complete.bucket)?.lock.is_none() {

@@ -49,6 +49,8 @@ impl Request {
                 | Change::AddMember(_)
                 | Change::Follow(_)
                 | Change::TakeOver(_)
+                | Change::RetireSealingKeys(_)
+                | Change::EraseTenant(_)
                 | Change::RemoveMember(_) => true,
                 Change::LongestRetentionMs(_)
                 | Change::Revoke(_)
@@ -60,6 +62,7 @@ impl Request {
                 | Change::Restore(_)
                 | Change::AcceptChanges(_)
                 | Change::ForgetVault(_)
+                | Change::UndoErasure(_)
                 | Change::AddAccessKey(_) => false,
             }
     }
@@ -73,6 +76,7 @@ pub(super) fn signatures_needed(change: &Change, now: wire::Safeguards) -> usize
         Change::GraceMs(ms) if *ms >= now.grace_ms => false,
         Change::OnFullDisks(choice) if *choice == i32::from(wire::OnFullDisks::RefuseWrites) => false,
         Change::Follow(follow) if follow.if_empty => false,
+        Change::EraseTenant(_) | Change::UndoErasure(_) => true,
         _ => now.needs_two_persons,
     };
     1 + usize::from(needs_two)
@@ -133,6 +137,12 @@ impl MetaState {
     /// `ApprovalNeeded`.
     pub fn check_change(&self, change: &Change, by_operator: bool) -> Result<(), Failure> {
         let (weakens_protection, act) = match change {
+            Change::EraseTenant(_) => return Err(approval_needed("erasing a tenant")),
+            Change::UndoErasure(_) => return Err(approval_needed("undoing an erasure")),
+            Change::RetireSealingKeys(_) if self.retires_protected_wraps() => {
+                return Err(approval_needed("retiring the sealing key of locked or frozen objects"));
+            }
+            Change::RetireSealingKeys(_) => (true, "retiring a sealing key"),
             Change::DeleteTenant(_) => (true, "deleting a tenant"),
             Change::DeleteBucket(delete) => (
                 self.bucket(&delete.tenant, &delete.bucket).is_ok_and(|bucket| bucket.lock.is_some()),
@@ -207,6 +217,7 @@ impl MetaState {
         if request.signed.is_done() || earlier.contains(&signer) {
             return Ok(answer(request));
         }
+        self.check_key_change(&request.change)?;
         tx.caller.clone_from(&signature.holder);
         request.signed.signatures.push(signature);
         if earlier.len() + 1 >= self.operators_needed(&request.change, Some(&signer)) {
@@ -231,6 +242,7 @@ impl MetaState {
             Change::Revoke(_) | Change::RevokeHolder(_) => {
                 1 + usize::from(!self.may_revoke_alone(change, signer))
             }
+            Change::RetireSealingKeys(_) if self.retires_protected_wraps() => 2,
             _ => signatures_needed(change, self.safeguards()),
         }
     }
@@ -344,6 +356,9 @@ impl MetaState {
             Change::TakeOver(take_over) => self.begin_take_over(tx, *take_over)?,
             Change::AcceptChanges(accept) => self.accept_changes(tx, accept)?,
             Change::ForgetVault(name) => self.forget_vault(tx, name)?,
+            Change::RetireSealingKeys(retire) => self.retire_sealing_keys(tx, retire)?,
+            Change::EraseTenant(erase) => self.erase_tenant(tx, erase)?,
+            Change::UndoErasure(undo) => self.undo_erasure(tx, undo)?,
             // The signed request has the id, and is applied only once.
             change => {
                 let command =

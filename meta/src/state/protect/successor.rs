@@ -2,7 +2,7 @@
 //!
 //! The check needs no other server, so a follower catches up while the third server is down. It has three parts:
 //!
-//! 1. Time, settings and voters differ only as far as the snapshot has signatures for that.
+//! 1. Time, settings, voters and the keys of tenants differ only as far as the snapshot has signatures for that.
 //! 2. Each version of the own state is in the snapshot, unless there was time to delete and purge it. No retention in
 //!    COMPLIANCE mode is shorter, and no record of the audit has changed. The same holds for the recovery points of a vault.
 //! 3. Each extent of the snapshot has exactly one owner. Otherwise deleting an invented object could free a locked extent.
@@ -22,13 +22,13 @@ use wire::change_request::Change;
 use wire::{ChangeRequest, LockMode, ObjectRow};
 
 use super::changes::{Request, signatures_needed};
-use crate::state::MetaState;
 use crate::state::db::tables as t;
 use crate::state::db::tx::{CHUNK, decode, row};
 use crate::state::error::{Result, refuse};
 use crate::state::objects::contents::extents_from;
 use crate::state::objects::extent_id;
 use crate::state::sites::CopyComparison;
+use crate::state::{MetaState, keys};
 
 /// The state whose table a pass reads.
 #[derive(Clone, Copy)]
@@ -72,6 +72,8 @@ pub struct Comparison<'a> {
     /// The snapshot's state, with the latest retention time between the two states.
     at_latest: MetaState,
     copies: CopyComparison<'a>,
+    /// The tenant keys that may have been destroyed between the two states.
+    unsafe_keys: BTreeSet<(&'a str, u64)>,
     passes: &'static [(Side, Table)],
     range: KeyRange,
     /// The sum of the hashes of all references, less those of the rows that they refer to.
@@ -171,9 +173,19 @@ impl<'a> Comparison<'a> {
         require(own.buckets.keys().all(is_same), "it renames a bucket")?;
         require(new.totals.audit_newest >= own.totals.audit_newest, "it shortens the audit")?;
         let signed = changed_requests(own, new).filter(|(_, request)| request.is_proof());
-        let signed: Vec<_> = signed.map(|(_, request)| &request.change).collect();
+        let signed: Vec<_> = signed
+            .map(|(_, it)| (&it.change, own.operators(&it.signed.signatures, back.earliest).len()))
+            .collect();
+        let changes: Vec<_> = signed.iter().map(|(change, _)| *change).collect();
+        let copies = CopyComparison::new(own, new, &changes, back.earliest..at_latest.retention_time())?;
         Ok(Self {
-            copies: CopyComparison::new(own, new, &signed, back.earliest..at_latest.retention_time())?,
+            // A take-over replaces the keys with those of the source.
+            unsafe_keys: if copies.may_take_over {
+                BTreeSet::new()
+            } else {
+                keys::successor::compare(own, new, &signed)?
+            },
+            copies,
             own,
             new,
             grace_ms: weakest.grace_ms,
@@ -277,6 +289,14 @@ impl<'a> Comparison<'a> {
         // The version cannot have been deleted earlier.
         let earliest_ms = if table == t::DELETED { old.deleted_ms } else { until_ms.max(self.earliest_ms) };
         let place = self.place_in_deleted(table, key, old.version)?;
+        if !is_free
+            && let Some(id) = old.s3.as_ref().and_then(|facts| facts.encryption.as_ref()?.tenant_key())
+        {
+            require(
+                !self.unsafe_keys.contains(&(t::tenant_of(&place).as_str(), id)),
+                "it loses the key of a locked version",
+            )?;
+        }
         // A take-over may have brought a purged version back, with other extents.
         let found = match self.find(new, &place, old.version)? {
             Some((_, found))

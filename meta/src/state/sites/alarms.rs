@@ -12,6 +12,7 @@ use super::points::cut;
 use super::rows::has_same_content;
 use crate::state::db::tables as t;
 use crate::state::error::{Result, invalid, refuse};
+use crate::state::keys::copies::lost_key;
 use crate::state::{MetaState, Tx};
 
 /// The days whose losses count towards the alarm.
@@ -64,6 +65,11 @@ impl MetaState {
         new: Option<&ObjectRow>,
     ) {
         if old.version == 0 {
+            if let Some(conflict) =
+                new.filter(|_| !of.is_bucket() && key.is_empty()).and_then(|new| lost_key(old, new))
+            {
+                self.raise_conflict(tx, &of.tenant, &conflict);
+            }
             return;
         }
         let (now_ms, until_ms) = (tx.now.as_millis(), compliance_ms(old));
@@ -75,20 +81,21 @@ impl MetaState {
             None => is_locked.then(|| format!("is gone despite {}", lock())),
         };
         if let Some(conflict) = conflict {
-            self.change_tenant_copy(tx, &of.tenant, |tenant| {
-                if tenant.conflict_ms == 0 {
-                    tenant.conflict = cut(&format!(
-                        "a version in {of} {conflict}: {:016x} of {}",
-                        old.version,
-                        quoted(key)
-                    ));
-                    tenant.conflict_ms = now_ms;
-                }
-            });
+            let conflict = format!("a version in {of} {conflict}: {:016x} of {}", old.version, quoted(key));
+            self.raise_conflict(tx, &of.tenant, &conflict);
         }
         if new.is_none() && !old.is_marker {
             self.count_loss(tx, &of.tenant, old.size);
         }
+    }
+
+    fn raise_conflict(&mut self, tx: &mut Tx<'_>, tenant: &str, conflict: &str) {
+        let now_ms = tx.now.as_millis();
+        self.change_tenant_copy(tx, tenant, |tenant| {
+            if tenant.conflict_ms == 0 {
+                (tenant.conflict, tenant.conflict_ms) = (cut(conflict), now_ms);
+            }
+        });
     }
 
     /// Compares the losses since each of the last days with the size on that day.

@@ -211,6 +211,11 @@ impl MetaState {
             let found = ObjectEntry::read(tx, id, &key)?;
             check_precondition(arrival.precondition.as_ref(), found.version())?;
             rechecks::check_plain_bucket(tx, bucket, row.s3.as_ref())?;
+            if import.is_restore || row.is_marker {
+                self.check_tenant_key(&of.tenant, row.s3.as_ref())?;
+            } else {
+                self.check_encryption(&of.tenant, row.s3.as_ref())?;
+            }
             row.s3 = rechecks::stored(row.s3);
             comes = comes.plus(Usage::object(row.size));
             goes = goes.plus(self.replaced(&tx.view(), id, &key, found.row.as_ref())?);

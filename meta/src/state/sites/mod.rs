@@ -113,6 +113,10 @@ impl MetaState {
                     | Action::Expire(_)
                     | Action::BeginRestore(_)
                     | Action::NoteVault(_)
+                    | Action::AddTenantKey(_)
+                    | Action::SetSealingKey(_)
+                    | Action::Rewrap(_)
+                    | Action::RequireEncryption(_)
             );
         if needs_buckets { self.check_serving() } else { Ok(()) }
     }

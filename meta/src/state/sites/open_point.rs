@@ -16,6 +16,7 @@ use super::keys::{self, Queue};
 use super::rows::{from_copy, has_same_content, is_open, latest_row, name_of, to_copy};
 use crate::state::db::tables as t;
 use crate::state::error::{Result, invalid};
+use crate::state::keys::copies::has_valid_keys;
 use crate::state::objects::{expiry, s3_metadata};
 use crate::state::tenants::{access_keys, changed_rate_limit};
 use crate::state::{MetaState, Tx};
@@ -175,7 +176,7 @@ fn check_record(of: &Collection, row: &CopyRow) -> Result<()> {
         s3_metadata::check_tags(&settings.tags, BUCKET_TAGS_MAX)?;
         expiry::check(&settings.expiry)?;
     } else if key.is_empty() {
-        let limit = parse::<wire::TenantRecord>(row, |_| true)?.rate_limit;
+        let limit = parse::<wire::TenantRecord>(row, |it| has_valid_keys(&of.tenant, it))?.rate_limit;
         changed_rate_limit(Default::default(), limit.unwrap_or_default())?;
     } else {
         access_keys::check(&parse(row, |it: &wire::AccessKey| {

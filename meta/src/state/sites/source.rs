@@ -43,7 +43,14 @@ impl MetaState {
         let wire::TenantRow { created_ms, quota, rate_limit, .. } = *tenant;
         let (limit, alarm_percent) =
             self.ledger(&of.tenant).map(|it| (it.limit, it.alarm_percent)).unwrap_or_default();
-        let record = wire::TenantRecord { created_ms, quota, rate_limit, limit, alarm_percent };
+        let record = wire::TenantRecord {
+            created_ms,
+            quota,
+            rate_limit,
+            limit,
+            alarm_percent,
+            ..self.record_of_keys(&of.tenant)
+        };
         let keys = self.access_keys.values().filter(|key| key.tenant == of.tenant).map(|key| {
             CopyRow::of_record(
                 key.id.clone(),

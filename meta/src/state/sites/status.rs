@@ -11,8 +11,12 @@ impl MetaState {
     /// `None` unless the cluster is, was or has a vault.
     pub fn sites_status(&self) -> Option<SitesStatus> {
         let own = (self.phase() == SitePhase::Following).then(|| self.own_points());
-        let reported =
-            self.sites.source.vaults.iter().map(|(name, report)| self.reported_points(name, report));
+        let reported = self
+            .sites
+            .source
+            .vaults
+            .iter()
+            .map(|(name, report)| oldest(name, report.time_ms, self.reported_points(report)));
         let status = SitesStatus {
             vault: self.vault().follow.is_some().then(|| self.vault().clone()),
             alarms: self
@@ -40,7 +44,19 @@ impl MetaState {
         oldest("", self.vault().pulled_ms, points.collect())
     }
 
-    fn reported_points(&self, vault: &str, report: &VaultReport) -> CopyStatus {
+    /// The newest recovery point of each bucket of a tenant in any vault. The empty name stands for the tenant's records. `None` without a vault.
+    pub(crate) fn vault_points(&self, tenant: &str) -> Option<BTreeMap<String, u64>> {
+        let (vaults, mut newest) = (&self.sites.source.vaults, BTreeMap::new());
+        for point in
+            vaults.values().flat_map(|report| self.reported_points(report)).filter(|it| it.tenant == tenant)
+        {
+            let point_ms = newest.entry(point.bucket).or_default();
+            *point_ms = point.point_ms.max(*point_ms);
+        }
+        (!vaults.is_empty()).then_some(newest)
+    }
+
+    fn reported_points(&self, report: &VaultReport) -> Vec<BucketPoint> {
         let behind: BTreeMap<_, _> =
             report.behind.iter().map(|it| (Collection::new(&it.tenant, &it.bucket), it.point_ms)).collect();
         let points = self.collections().map(|(name, created_ms)| {
@@ -54,7 +70,7 @@ impl MetaState {
                 trouble: String::new(),
             }
         });
-        oldest(vault, report.time_ms, points.collect())
+        points.collect()
     }
 }
 

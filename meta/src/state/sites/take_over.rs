@@ -34,6 +34,7 @@ impl MetaState {
             by_time.max(self.vault().highest_version.saturating_add(VERSIONS_UNSEEN)).max(tx.version.0);
         self.totals.version_base = self.totals.version_base.saturating_add(first - tx.version.0);
         self.begin_phase(tx, SitePhase::TakingOver);
+        self.begin_taking_keys(tx);
         let walk =
             Walk { collection: self.copy_after(Collection::default()), versions_total, ..Default::default() };
         self.change_vault(tx, |vault| {
@@ -86,6 +87,9 @@ impl MetaState {
         (rows, walk.after) = copies(&tx.view(), &of, walk.after.as_ref(), rows_max)?;
         for (key, mut row) in rows {
             let stay = row.stay.unwrap_or_default();
+            if !of.is_bucket() && key.is_empty() {
+                self.install_keys(tx, &of.tenant, &row, point.as_ref().map_or(0, |point| point.number))?;
+            }
             match point.as_ref().filter(|point| stay.includes(point.number)) {
                 Some(_) if row.version == 0 => self.install_record(tx, &of, &key, row.inline.clone())?,
                 Some(_) => self.install_version(tx, &of, &key, &mut row, &mut walk)?,
@@ -144,8 +148,15 @@ impl MetaState {
             })?;
             Self::put_settings(tx, id.0, &record.settings.unwrap_or_default());
         } else if key.is_empty() {
-            let wire::TenantRecord { created_ms, quota, rate_limit, limit, alarm_percent } =
-                decode(t::COPIES, record)?;
+            let wire::TenantRecord {
+                created_ms,
+                quota,
+                rate_limit,
+                limit,
+                alarm_percent,
+                keys: _,
+                sealing: _,
+            } = decode(t::COPIES, record)?;
             let row = wire::TenantRow { created_ms, quota, rate_limit, ..self.tenant(&of.tenant)?.clone() };
             tx.put(t::TENANTS, t::number_key(row.id), &row);
             self.tenants.insert(row.name.clone(), row);

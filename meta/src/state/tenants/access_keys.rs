@@ -13,7 +13,7 @@ use crate::state::{MetaState, Tx};
 /// Longest description of a key.
 const DESCRIPTION_BYTES_MAX: usize = 255;
 /// Longest sealed secret.
-const SECRET_BYTES_MAX: usize = 512;
+pub(crate) const SECRET_BYTES_MAX: usize = 512;
 
 impl MetaState {
     pub(crate) fn add_access_key(&mut self, tx: &mut Tx<'_>, add: wire::AddAccessKey) -> Result<Outcome> {
@@ -24,6 +24,8 @@ impl MetaState {
             let sentence = format!("there is an access key {} already: take another id", key.id);
             return Err(refuse(ErrorCode::AlreadyExists, sentence));
         }
+        self.check_sealed(&key.sealed_secret)?;
+        self.adopt_sealing_key(tx, &key.sealed_secret);
         let key = wire::AccessKey { created_ms: tx.now.as_millis(), ..key.into_new() };
         tx.put(t::ACCESS_KEYS, t::access_key(&key.id), &key);
         self.access_keys.insert(key.id.clone(), key);

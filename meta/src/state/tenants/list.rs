@@ -23,7 +23,8 @@ pub fn list_buckets(
     if !list.bucket.is_empty() {
         let bucket = state.bucket(&list.tenant, &list.bucket)?;
         let settings = row(kv, t::BUCKET_SETTINGS, &t::number_key(bucket.id))?.unwrap_or_default();
-        let bucket = wire::Bucket { rate_limit, ..state.describe_settings(bucket, settings) };
+        let mut bucket = wire::Bucket { rate_limit, ..state.describe_settings(bucket, settings) };
+        bucket.encrypts |= state.requires_encryption(&list.tenant);
         return Ok(wire::ListBucketsReply { buckets: vec![bucket] });
     }
     let buckets = state.buckets_of(tenant).map(|row| state.describe_bucket(row)).collect();

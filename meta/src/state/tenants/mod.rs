@@ -111,6 +111,10 @@ impl MetaState {
 
     pub(super) fn set_bucket(&mut self, tx: &mut Tx<'_>, set: wire::SetBucket) -> Result<Outcome> {
         let id = BucketId(self.bucket(&set.tenant, &set.bucket)?.id);
+        if set.encrypts == Some(false) && self.requires_encryption(&set.tenant) {
+            let sentence = format!("the operators require encryption for tenant {}: ask them", set.tenant);
+            return Err(refuse(ErrorCode::Forbidden, sentence));
+        }
         let key = t::number_key(id.0);
         let tags = set.tags.map(|tags| tags.tags);
         tags.as_ref().map_or(Ok(()), |tags| s3_metadata::check_tags(tags, BUCKET_TAGS_MAX))?;
@@ -197,6 +201,8 @@ impl MetaState {
     pub(super) fn forget_tenant(&mut self, tx: &mut Tx<'_>, name: &str) -> Result<()> {
         let id = self.tenant(name)?.id;
         self.forget_access_keys(tx, name);
+        self.forget_key_settings(tx, name)?;
+        self.forget_roster(tx, name)?;
         self.revoke_tenant(tx, name);
         tx.delete(t::TENANTS, t::number_key(id));
         self.tenants.remove(name);
@@ -267,6 +273,7 @@ impl MetaState {
             created_ms: row.created_ms,
             quota: row.quota,
             rate_limit: row.rate_limit,
+            requires_encryption: self.requires_encryption(&row.name),
             ..Default::default()
         };
         for bucket in self.buckets_of(TenantId(row.id)) {

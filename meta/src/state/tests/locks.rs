@@ -7,6 +7,7 @@ use proto::limits::{DAY_MS, NULL_VERSION};
 use wire::LockMode;
 use wire::change_request::Change;
 
+use super::keys::sealed;
 use super::protection::{sign, testimonies};
 use super::*;
 use crate::state::protect::successor::Comparison;
@@ -202,6 +203,12 @@ message!($kind, tenant: "t", bucket: "b", command_id: id $(, $field: $value)*)
             NotePull => message!(NotePull, command_id: id),
             NoteVault => message!(NoteVault, vault: "vault-1"),
             NoteVaultDrill => wire::NoteVaultDrill {},
+            AddTenantKey => message!(AddTenantKey, tenant: "t", key: wire::TenantKey::new(7, sealed(task.into(), 0))),
+            SetSealingKey => message!(SetSealingKey, command_id: id, id: task, expected: self.cluster.state.sealing().current),
+            Rewrap => message!(Rewrap, command_id: id, tenant_keys: [message!(Resealed, owner: "t", old: sealed(disk.into(), 0), new: sealed(task.into(), 0))]),
+            RequireEncryption => message!(RequireEncryption, command_id: id, tenant: "t"),
+            PortalAct => message!(PortalAct, command_id: id),
+            ManagePortal => message!(ManagePortal, command_id: id, tenant: "t"),
             TendSites => wire::TendSites { rows_max: 2 },
             ForgetLeftovers => wire::ForgetLeftovers { disk },
         }

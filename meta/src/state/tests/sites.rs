@@ -18,7 +18,7 @@ fn bucket() -> Collection {
     Collection::new("t", "b")
 }
 
-fn follow() -> wire::Follow {
+pub(super) fn follow() -> wire::Follow {
     message!(Follow, source: message!(Lineage, cluster_id: [9_u8; 16].to_vec()), profile: "rs-2-1", keep_ms: KEEP_MS)
 }
 
@@ -32,7 +32,7 @@ fn locked(object: wire::Object, until_ms: u64) -> wire::Object {
 }
 
 impl Cluster {
-    fn as_vault() -> Self {
+    pub(super) fn as_vault() -> Self {
         let mut cluster = Self::newest();
         cluster.ask_for(Change::Follow(follow()));
         cluster.tend(0);
@@ -40,7 +40,7 @@ impl Cluster {
     }
 
     /// Lets time pass, and does all background work in short steps.
-    fn tend(&mut self, ms: u64) {
+    pub(super) fn tend(&mut self, ms: u64) {
         self.pass(ms);
         while self.state.has_site_work(Timestamp::from_millis(self.now_ms)) {
             self.done(Action::TendSites(wire::TendSites { rows_max: 2 }));

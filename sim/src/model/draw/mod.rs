@@ -1,5 +1,6 @@
 //! Random commands of tenants and operators. Most values lie at a limit of the present state, or one step beside it.
 
+mod keys;
 mod operators;
 mod tenants;
 
@@ -55,6 +56,7 @@ const KINDS: &[Kind] = &[
     (3, true, operators::restore),
     (9, true, operators::request),
     (7, true, operators::approve),
+    (7, true, keys::command),
 ];
 
 /// A call and its sender. The signature of a change is still missing.

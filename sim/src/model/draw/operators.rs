@@ -38,7 +38,7 @@ pub(super) fn access_key(draw: &Draw<'_>, Target { tenant, command_id, .. }: Tar
             id,
             tenant,
             grants,
-            sealed_secret: "sealed",
+            sealed_secret: super::keys::sealed(draw),
             expires_ms: draw.now_ms + 365 * DAY_MS
         });
         return call!(AddAccessKey { key, command_id });

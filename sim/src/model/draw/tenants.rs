@@ -231,7 +231,8 @@ fn facts(draw: &Draw<'_>, target: &Target) -> Option<wire::S3Facts> {
             .into(),
     });
     draw.maybe(80, || {
-        message!(S3Facts { lock, tags: tags(draw).tags, assumes_plain_bucket: draw.chance(15) })
+        let encryption = super::keys::encryption(draw, &target.tenant);
+        message!(S3Facts { lock, encryption, tags: tags(draw).tags, assumes_plain_bucket: draw.chance(15) })
     })
 }
 

@@ -81,6 +81,7 @@ impl MetaState {
         let now = self.bucket_state(tx, &restore.tenant, &name)?;
         let Some((earlier, mut wanted)) = then.row.as_ref().zip(now.row.clone()) else {
             if restore.removes_newer
+                && !restore.keeps_buckets
                 && row.objects == 0
                 && row.older_versions == 0
                 && !Self::has_uploads(tx, row.id)?
