@@ -1,0 +1,283 @@
+//! The changes that members make. Each becomes a fixed command for the member's own tenant, so no request can name another
+//! tenant, a quota, a limit or a lock.
+
+use proto::portal::check_key;
+use proto::text::quoted;
+use proto::wire::command::Action;
+use proto::wire::outcome::Outcome;
+use proto::wire::portal_request::Call;
+use proto::wire::{PortalAct, PortalProblem, PortalRefusal, PortalRole, PortalRoster, PortalSession, Right};
+use proto::{TenantId, wire};
+
+use super::events::Entry;
+use super::sessions::Visit;
+use super::{PortalResult, roster, rows, settled};
+use crate::state::db::tables as t;
+use crate::state::error::{Result, invalid};
+use crate::state::tenants::quota::Usage;
+use crate::state::{MetaState, Tx};
+
+/// The acts of one member, refused ones included. This bounds the member's records in the audit log.
+const ACTS_PER_DAY: u32 = 500;
+/// The invitations of one tenant. Each new member has new counts, so this bounds the tenant's records.
+const INVITATIONS_PER_DAY: u32 = 200;
+/// The portal adds no access key or bucket to a tenant that has this many.
+const KEYS_MAX: usize = 200;
+const BUCKETS_MAX: usize = 1_000;
+
+impl MetaState {
+    pub(crate) fn portal_act(&mut self, tx: &mut Tx<'_>, act: PortalAct) -> Result<Outcome> {
+        let (Some(session), Some(request)) = (&act.session, &act.request) else {
+            return Err(invalid("the command has no session, or no request"));
+        };
+        let done = match &request.call {
+            Some(Call::SignIn(_)) => self.sign_in(tx, session, &act),
+            Some(Call::SignOut(_)) => self.sign_out(tx, session),
+            Some(call) => self.act_of_member(tx, session, request, call, &act),
+            None => return Err(invalid("the request has no call")),
+        };
+        Ok(Outcome::PortalAct(wire::PortalActReply { refusal: settled(done)?.err() }))
+    }
+
+    /// Admits the act, carries it out, and records it or its refusal.
+    fn act_of_member(
+        &mut self,
+        tx: &mut Tx<'_>,
+        session: &PortalSession,
+        request: &wire::PortalRequest,
+        call: &Call,
+        act: &PortalAct,
+    ) -> PortalResult<()> {
+        let Visit { mut row, mut roster, member } =
+            self.visit(&tx.view(), session, &request.tenant, tx.now)?;
+        // Nothing stands in the way of a freeze. It can happen only once for each thaw.
+        if !matches!(call, Call::Freeze(_)) || self.is_frozen(&roster.tenant) {
+            if row.form_ids.contains(&request.form_id) {
+                return Err(PortalProblem::Repeated
+                    .because("this form was sent already, and its change was made")
+                    .into());
+            }
+            if member.acts >= ACTS_PER_DAY {
+                let sentence = format!(
+                    "this account has asked for {ACTS_PER_DAY} changes today: wait until midnight UTC"
+                );
+                return Err(PortalProblem::RateLimited.because(sentence).into());
+            }
+        }
+        roster.members.iter_mut().filter(|it| it.id == member.id).for_each(|it| it.acts += 1);
+        let entry = describe(&roster, call, act);
+
+        tx.person = format!("{} in the portal", quoted(&member.name));
+        let done = match member.may(call, session) {
+            Ok(()) => settled(self.carry_out_act(tx, &mut roster, &member.name, call, act))?,
+            refused => refused,
+        };
+        tx.person.clear();
+
+        let problem = done.as_ref().err().map(PortalRefusal::problem);
+        self.record_in_portal(tx, &mut roster, Some(&member), Entry { problem, ..entry })?;
+        if done.is_ok() && request.form_id != 0 {
+            row.form_ids.push(request.form_id);
+            tx.put(t::PORTAL, rows::session(session), &row);
+        }
+        Ok(done?)
+    }
+
+    fn carry_out_act(
+        &mut self,
+        tx: &mut Tx<'_>,
+        roster: &mut PortalRoster,
+        person: &str,
+        call: &Call,
+        act: &PortalAct,
+    ) -> PortalResult<()> {
+        let tenant = roster.tenant.clone();
+        let action = match call {
+            Call::Freeze(_) => Action::Freeze(wire::Freeze { tenant, ..Default::default() }),
+            Call::CreateBucket(create) => return self.create_own_bucket(tx, &tenant, create, &act.profile),
+            Call::EnableVersioning(bucket) => versioning(&tenant, bucket),
+            Call::CreateKey(_) => return self.add_own_key(tx, roster, person, act, None),
+            Call::ReplaceKey(replace) => return self.add_own_key(tx, roster, person, act, Some(&replace.id)),
+            Call::RemoveKey(id) => {
+                self.own_key(&tenant, id)?;
+                Action::DeleteAccessKey(wire::DeleteAccessKey { id: id.clone(), ..Default::default() })
+            }
+            Call::Invite(_) => return Ok(invite(tx, roster, person, act)?),
+            Call::RemovePerson(id) => return Ok(remove_person(roster, id)?),
+            Call::StartRestore(restore) => {
+                self.check_own_restore(&tenant, restore)?;
+                Action::BeginRestore(wire::BeginRestore {
+                    restore: Some(restore.of(&tenant)),
+                    versions_total: restore.versions_total,
+                    bytes_total: restore.bytes_total,
+                    ..Default::default()
+                })
+            }
+            Call::ExportUsage(_) => return Ok(()),
+            _ => return Err(PortalProblem::Invalid.because("the call is not a change").into()),
+        };
+        Ok(self.handle(tx, action).map(drop)?)
+    }
+
+    fn create_own_bucket(
+        &mut self,
+        tx: &mut Tx<'_>,
+        tenant: &str,
+        create: &wire::PortalCreateBucket,
+        profile: &str,
+    ) -> PortalResult<()> {
+        self.check_bucket_count(tenant)?;
+        let action = Action::CreateBucket(wire::CreateBucket {
+            tenant: tenant.to_owned(),
+            bucket: create.name.clone(),
+            profile: profile.to_owned(),
+            must_be_new: true,
+            with_lock: create.with_lock,
+            ..Default::default()
+        });
+        self.handle(tx, action)?;
+        if create.is_versioned {
+            self.handle(tx, versioning(tenant, &create.name))?;
+        }
+        Ok(())
+    }
+
+    fn check_bucket_count(&self, tenant: &str) -> Result<(), PortalRefusal> {
+        if self.buckets_of(TenantId(self.tenant(tenant)?.id)).count() < BUCKETS_MAX {
+            return Ok(());
+        }
+        Err(PortalProblem::LimitReached
+            .because(format!("the tenant has {BUCKETS_MAX} buckets: ask an operator")))
+    }
+
+    pub(super) fn own_key(&self, tenant: &str, id: &str) -> Result<&wire::AccessKey, PortalRefusal> {
+        self.access_keys.get(id).filter(|key| key.tenant == tenant).ok_or_else(PortalRefusal::no_such_key)
+    }
+
+    /// Only the replacement of an operator's key may configure buckets. A replacement keeps the limit and the counted losses.
+    fn add_own_key(
+        &mut self,
+        tx: &mut Tx<'_>,
+        roster: &mut PortalRoster,
+        person: &str,
+        act: &PortalAct,
+        replaces: Option<&str>,
+    ) -> PortalResult<()> {
+        let (key, tenant) = (act.key.clone().unwrap_or_default(), &roster.tenant);
+        let old = replaces.map(|id| self.own_key(tenant, id).cloned()).transpose()?;
+        check_key(&key, tx.now.as_millis())?;
+        let is_allowed = match &old {
+            Some(old) => old.grants == key.grants && old.suspended_ms == 0,
+            None => !key
+                .grants
+                .iter()
+                .any(|it| it.prefix.is_empty() && it.rights.contains(&Right::Configure.into())),
+        };
+        if !is_allowed || key.tenant != *tenant {
+            return Err(PortalProblem::Forbidden.because("only operators make such an access key").into());
+        }
+        for grant in key.grants.iter().filter(|grant| old.is_none() && !grant.bucket.is_empty()) {
+            self.bucket(tenant, &grant.bucket)?;
+        }
+        if self.access_keys.values().filter(|key| key.tenant == *tenant).count() >= KEYS_MAX {
+            let sentence = format!("the tenant has {KEYS_MAX} access keys: remove one first");
+            return Err(PortalProblem::LimitReached.because(sentence).into());
+        }
+        let id = key.id.clone();
+        self.handle(tx, Action::AddAccessKey(wire::AddAccessKey { key: Some(key), ..Default::default() }))?;
+        let old = old.unwrap_or_default();
+        self.change_access_key(tx, &id, |key| (key.limit, key.losses) = (old.limit, old.losses));
+        let (created_by, created_ms) = (person.to_owned(), tx.now.as_millis());
+        roster.keys.push(wire::PortalKeyOrigin { id, created_by, created_ms, replaces: old.id });
+        Ok(())
+    }
+
+    /// A restore counts against no limit and no quota. So a restore in place needs a freeze, which keeps all replaced versions
+    /// until an operator has looked. A copy needs room for the present objects of its bucket.
+    fn check_own_restore(&self, tenant: &str, restore: &wire::PortalRestore) -> Result<(), PortalRefusal> {
+        if self.restore_of(tenant).is_some() {
+            return Err(
+                PortalProblem::RestoreRunning.because("a restore is under way: wait until it has ended")
+            );
+        }
+        if restore.into.is_empty() {
+            let sentence =
+                "a restore in place needs a frozen tenant: freeze it first, or restore into a new bucket";
+            return if self.is_frozen(tenant) {
+                Ok(())
+            } else {
+                Err(PortalProblem::NotFrozen.because(sentence))
+            };
+        }
+        self.check_bucket_count(tenant)?;
+        let (row, source) = (self.tenant(tenant)?, self.bucket(tenant, &restore.bucket));
+        let copy = source.map_or(Usage::default(), |it| Usage { objects: it.objects, bytes: it.bytes });
+        let after = self.usage.get(&TenantId(row.id)).copied().unwrap_or_default().plus(copy);
+        let wire::Quota { bytes, objects } = row.quota.unwrap_or_default();
+        if bytes.is_some_and(|most| after.bytes > most) || objects.is_some_and(|most| after.objects > most) {
+            return Err(PortalProblem::LimitReached.because(
+                "the quota has no room for a copy of the bucket: restore in place, or ask an operator",
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn versioning(tenant: &str, bucket: &str) -> Action {
+    Action::SetBucket(wire::SetBucket {
+        tenant: tenant.to_owned(),
+        bucket: bucket.to_owned(),
+        versioning: Some(wire::Versioning::Enabled.into()),
+        ..Default::default()
+    })
+}
+
+fn invite(
+    tx: &Tx<'_>,
+    roster: &mut PortalRoster,
+    person: &str,
+    act: &PortalAct,
+) -> Result<(), PortalRefusal> {
+    if roster.invited >= INVITATIONS_PER_DAY {
+        return Err(PortalProblem::RateLimited.because(format!(
+            "the tenant has invited {INVITATIONS_PER_DAY} people today: wait until midnight UTC"
+        )));
+    }
+    roster::invite(roster, act.invitation.clone().unwrap_or_default(), person, tx.now)?;
+    roster.invited += 1;
+    Ok(())
+}
+
+fn remove_person(roster: &mut PortalRoster, id: &str) -> Result<(), PortalRefusal> {
+    if !roster.members.iter().any(|member| member.id != id && member.role() == PortalRole::Administrator) {
+        return Err(PortalProblem::LastAdministrator
+            .because("the tenant needs an administrator: invite another one first"));
+    }
+    roster::remove(roster, id)
+}
+
+/// The entry names the values that are stored, even if the request has other ones.
+fn describe(roster: &PortalRoster, call: &Call, act: &PortalAct) -> Entry {
+    let key = act.key.as_ref().map(ToString::to_string).unwrap_or_default();
+    let (target, detail) = match call {
+        Call::CreateBucket(create) if create.with_lock => {
+            (create.name.as_str(), "with object lock".to_owned())
+        }
+        Call::CreateBucket(create) if create.is_versioned => {
+            (create.name.as_str(), "with versioning".to_owned())
+        }
+        Call::CreateBucket(wire::PortalCreateBucket { name, .. })
+        | Call::EnableVersioning(name)
+        | Call::RemoveKey(name) => (name.as_str(), String::new()),
+        Call::CreateKey(_) => (act.key.as_ref().map_or("", |key| &key.id), key),
+        Call::ReplaceKey(replace) => (replace.id.as_str(), key),
+        Call::Invite(asked) => match &act.invitation {
+            Some(invitation) => return Entry::of_invitation(invitation),
+            None => (asked.name.as_str(), format!("as {}", asked.role().name())),
+        },
+        Call::RemovePerson(id) => return Entry::of_removal(roster, id),
+        Call::StartRestore(restore) => (restore.bucket.as_str(), restore.of(&roster.tenant).to_string()),
+        _ => ("", String::new()),
+    };
+    Entry::new(call.name(), target, detail)
+}
