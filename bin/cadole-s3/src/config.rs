@@ -12,6 +12,7 @@ use s3s::host::SingleDomain;
 use serde::Deserialize;
 
 use crate::front::{Network, ProxyHeader};
+use crate::portal::{self, PortalConfig};
 
 /// The format is TOML. An unknown key is an error. `docs/configuration.md` explains each key; a test compares the page with the code.
 #[derive(Clone, Debug, Deserialize)]
@@ -36,6 +37,7 @@ pub(crate) struct Config {
     pub(crate) day_ms: u64,
     pub(crate) authority: Option<String>,
     pub(crate) https: Option<Https>,
+    pub(crate) portal: Option<PortalConfig>,
     pub(crate) tls: CredentialPaths,
     #[serde(default)]
     pub(crate) log: Log,
@@ -86,6 +88,8 @@ impl Config {
         let https = config.https.iter_mut();
         let https = https
             .flat_map(|https| [("https.certificate", &mut https.certificate), ("https.key", &mut https.key)]);
+        let provider = config.portal.iter_mut().flat_map(|portal| &mut portal.provider_ca);
+        let provider = provider.map(|path| ("portal.provider_ca", path));
         let tls = &mut config.tls;
         let paths = [
             ("tls.ca", &mut tls.ca),
@@ -93,7 +97,7 @@ impl Config {
             ("tls.key", &mut tls.key),
             ("sealing_key", &mut config.sealing_key),
         ];
-        os::text::resolve(base, paths.into_iter().chain(https))
+        os::text::resolve(base, paths.into_iter().chain(https).chain(provider))
             .with_context(|| file.display().to_string())?;
         Ok(config)
     }
@@ -108,6 +112,7 @@ impl Config {
         machine::check_sockets(("listen", &self.listen), &self.monitor)?;
         self.metas.iter().try_for_each(|address| machine::check_peer("metas", address))?;
         machine::check_authority("authority", self.authority.as_deref(), &self.tls)?;
+        portal::check_on_machine(self)?;
         match &self.https {
             Some(https) => {
                 machine::check_https(("https.certificate", &https.certificate), ("https.key", &https.key))
@@ -159,6 +164,7 @@ impl Config {
         }
         self.monitor.check(false)?;
         check_address(&self.listen).context("listen")?;
+        self.portal.iter().try_for_each(|portal| portal.check(self))?;
         if self.metas.is_empty() {
             return Err(anyhow!("metas is empty: list at least one metadata server as host:port"));
         }
@@ -177,6 +183,32 @@ mod tests {
     const PAGE: &str = include_str!("../../../docs/configuration.md");
     const GOOD: &str = "listen = \"127.0.0.1:9000\"\nmetas = [\"h:1\"]\nprofile = \"rs-4-2\"\nsealing_key = \"s3.key\"\n\
                         [tls]\nca = \"ca\"\ncertificate = \"c\"\nkey = \"k\"\n";
+
+    const PORTAL: &str = "[portal]\nlisten = '127.0.0.1:9100'\nissuer = 'https://id.example.org'\nclient_id = 'portal'\n\
+                          administrator_acr = ['eidas2']\n";
+
+    /// The provider needs TLS and a second factor, and only a cluster on loopback may do without a provider.
+    #[test]
+    fn the_portal_is_checked() {
+        let check =
+            |text: &str| parse::<Config>(text).expect("TOML").check().map_err(|error| format!("{error:#}"));
+        let good = format!("{}{PORTAL}development = true\n", GOOD.replace("h:1", "[::1]:1"));
+        assert_eq!(check(&good), Ok(()));
+        for (right, wrong, part) in [
+            ("https://id", "http://id", "must begin with https://"),
+            ("example.org", "example.org/?a", "has a query"),
+            ("['eidas2']", "[]", "second factor"),
+            ("client_id = 'portal'", "", "needs all of"),
+            (":9100", ":9000", "the same port"),
+            ("127.0.0.1:9100", "0.0.0.0:9100", "only for a development cluster"),
+            ("127.0.0.1:9000", "0.0.0.0:9000", "only for a development cluster"),
+            ("[::1]:1", "meta.example.org:1", "only for a development cluster"),
+            ("[tls]", "trusted_proxies = ['127.0.0.1']\n[tls]", "only for a development cluster"),
+        ] {
+            let error = check(&good.replace(right, wrong)).expect_err(wrong);
+            assert!(error.contains(part), "{error}");
+        }
+    }
 
     /// Paths are relative to the file; the error for an invalid value names its key.
     #[test]
@@ -221,5 +253,7 @@ mod tests {
                     tls = { ca = 'ca', certificate = 'c', key = 'k' }\n";
         page::check(PAGE, "## `cadole-s3`: gateways", keys, read);
         page::check(PAGE, "### `[https]`", &format!("{keys}[https]\ncertificate = 'c'\nkey = 'k'\n"), read);
+        let portal = format!("{keys}{PORTAL}");
+        page::check(PAGE, "### `[portal]`", &portal, read);
     }
 }

@@ -1,20 +1,25 @@
 //! `cadole-s3`: S3 over HTTP in front of a Cadole cluster.
 //!
 //! Any number of gateways may run, on machines of their own or beside services: they are stateless. [`front`] authenticates a request
-//! and enforces the limits, [`api`] translates it with the library `s3s`, and the crate `s3` carries it out.
+//! and enforces the limits, [`api`] translates it with the library `s3s`, and the crate `s3` carries it out. [`portal`] answers
+//! the calls of `cadole-portal`.
 
 // The binaries access the machine directly.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
+// The compiler follows the nested futures of a request to prove that they are `Send`.
+#![recursion_limit = "256"]
 
 mod api;
 mod checksums;
 mod config;
 mod front;
+mod portal;
+mod sealing;
 mod text;
 mod xml;
 
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,11 +33,13 @@ use daemon::renewals::Renewals;
 use daemon::runtime;
 use daemon::signals::Signals;
 use env::rpc::Local;
+use futures_util::FutureExt;
+use futures_util::future::OptionFuture;
 use os::http::Server;
 use os::{Host, HostOptions};
 use proto::Identity;
 use proto::text::with_causes;
-use s3::{Gateway, SealingKey};
+use s3::Gateway;
 use tracing::info;
 
 use crate::config::Config;
@@ -87,7 +94,7 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
             credentials.identity()
         );
     };
-    let sealing = sealing_key(&config.sealing_key).context("sealing_key")?;
+    let ring = sealing::read(&config.sealing_key).context("sealing_key")?;
     if arguments.check {
         config.check_on_machine().with_context(|| file.display().to_string())?;
         // A closed standard output is not a failure.
@@ -108,8 +115,9 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
         let settings = config.settings()?;
         env::buf::allow_growth(usize::try_from(settings.limits.memory_bytes / 8).unwrap_or(usize::MAX));
         let server = server.with_limits(connection_limits(&settings.limits, local.clone()));
-        let gateway = Gateway::new(host.clone(), cluster, sealing, settings);
+        let gateway = Gateway::new(host.clone(), cluster, ring, settings);
         let service = Front::new(gateway.clone(), &config, local);
+        let endpoint = portal::Endpoint::bind(&config, &gateway).await?;
         info!(%name, address = %server.address(), https = config.https.is_some(), "S3 gateway started");
         let mut signals = Signals::ready()?;
         let stop = async {
@@ -119,9 +127,12 @@ fn run(arguments: &Arguments) -> anyhow::Result<()> {
                 never = renewals.run(&host, config.authority.as_deref(), || {}) => match never {},
             }
         };
+        let stop = stop.shared();
+        let calls = OptionFuture::from(endpoint.map(|endpoint| endpoint.serve(stop.clone())));
         tokio::select! {
             biased;
-            () = server.serve(service, stop, GRACE) => {}
+            _ = async { tokio::join!(calls, server.serve(service, stop, GRACE)) } => {}
+            never = sealing::follow(&config.sealing_key, &gateway) => match never {},
             never = gateway.report_key_uses() => match never {},
         }
         gateway.report_last_key_uses().await;
@@ -138,10 +149,4 @@ fn connection_limits(limits: &s3::Limits, local: Local) -> os::http::Limits {
         window_bytes: u32::try_from(window_bytes).unwrap_or(u32::MAX),
         count: Arc::new(move |limit| local.requests().record_limit(limit)),
     }
-}
-
-fn sealing_key(file: &Path) -> anyhow::Result<SealingKey> {
-    let made = "`clusterctl s3 sealing-key FILE` creates the key, once for each cluster";
-    let text = os::text::read(file).with_context(|| format!("{}: cannot be read; {made}", file.display()))?;
-    SealingKey::parse(&text).with_context(|| file.display().to_string())
 }

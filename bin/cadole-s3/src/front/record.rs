@@ -17,9 +17,9 @@ use s3::{Caller, Code, Error};
 use s3s::Body;
 use tracing::{Level, field};
 
+use super::Proxies;
 use super::errors;
 use super::head::{Head, host_of};
-use super::proxies::Proxies;
 use super::routes::Route;
 use super::signature::key_of;
 use crate::{api, text};

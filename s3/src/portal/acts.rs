@@ -1,0 +1,111 @@
+//! The values that a gateway adds to the act of a verified administrator: sealed secrets and proofs.
+
+use env::Env;
+use proto::limits::DAY_MS;
+use proto::portal::{check_key, check_person};
+use proto::wire::portal_reply::Answer;
+use proto::wire::portal_request::Call;
+use proto::wire::{AccessKey, Grant, PortalAccess, PortalAct, PortalProblem, PortalRefusal, Right};
+use proto::{BucketName, ErrorCode, TenantName, wire};
+
+use super::invitations::new_invitation;
+use super::{Portal, Result, proofs, unavailable};
+use crate::buckets::check_new_name;
+use crate::keys::{self, Preset};
+
+/// Veeam stores its backups below this prefix, and deletes each version when its lock has ended.
+const PRUNED_PREFIX: &str = "Veeam/";
+
+impl<E: Env> Portal<E> {
+    /// Completes the act. Returns the answer for its success, if only this gateway knows it.
+    pub(super) async fn prepare(
+        &self,
+        tenant: &TenantName,
+        call: &Call,
+        act: &mut PortalAct,
+    ) -> Result<Option<Answer>> {
+        let rng = self.gateway.env().rng();
+        let (description, grants, days) = match call {
+            Call::CreateKey(create) => (create.description.clone(), grants(create)?, create.days),
+            Call::ReplaceKey(replace) => {
+                let old = self.verified_key(tenant, &replace.id).await?;
+                (old.description, old.grants, replace.days)
+            }
+            Call::Invite(invite) => {
+                check_person(&invite.name, invite.role())?;
+                let (code, invitation) =
+                    new_invitation(rng, tenant, &invite.name, invite.role(), self.now_ms());
+                let invited = wire::PortalInvited { code, expires_ms: invitation.expires_ms };
+                let keys = self.gateway.keys_for_writing(tenant).await?;
+                act.invitation = Some(proofs::prove_invitation(&keys, rng, invitation)?);
+                return Ok(Some(Answer::Invited(invited)));
+            }
+            Call::CreateBucket(_) => {
+                act.profile = self.gateway.settings().profile.to_string();
+                return Ok(None);
+            }
+            _ => return Ok(None),
+        };
+        let ((id, secret), created_ms) = (keys::random(rng), self.now_ms());
+        let expires_ms = created_ms.saturating_add(u64::from(days) * DAY_MS);
+        let key = AccessKey {
+            id,
+            tenant: tenant.to_string(),
+            description,
+            grants,
+            created_ms,
+            expires_ms,
+            ..Default::default()
+        };
+        check_key(&key, created_ms)?;
+        let sealer = self.gateway.ring().sealer(self.gateway.cluster()).await?;
+        act.key = Some(sealer.seal_secret(rng, key.clone(), &secret));
+        Ok(Some(Answer::NewKey(wire::PortalNewKey { key: Some(key), secret })))
+    }
+
+    /// An access key of the tenant. Its secret authenticates its rights, so a metadata server cannot widen the replacement.
+    async fn verified_key(&self, tenant: &TenantName, id: &str) -> Result<AccessKey> {
+        let key = self.gateway.cluster().access_key(id).await.map_err(|error| match error.code() {
+            Some(ErrorCode::NoSuchAccessKey | ErrorCode::Locked) => PortalRefusal::no_such_key(),
+            _ => unavailable(error),
+        })?;
+        if key.id != id || key.tenant != tenant.as_str() {
+            return Err(PortalRefusal::no_such_key());
+        }
+        self.gateway.ring().open_secret(&key)?;
+        Ok(key)
+    }
+}
+
+/// No level of access configures buckets, since that includes their deletion and their default retention.
+fn grants(create: &wire::PortalCreateKey) -> Result<Vec<Grant>> {
+    let bucket = (!create.bucket.is_empty()).then(|| create.bucket.parse::<BucketName>()).transpose()?;
+    let preset = match create.access() {
+        PortalAccess::Unspecified => {
+            return Err(PortalProblem::Invalid.because("the key's access is missing"));
+        }
+        PortalAccess::Read => Preset::Read,
+        PortalAccess::Write | PortalAccess::Lock => Preset::Backup,
+    };
+    let mut grant = preset.grant(bucket.as_ref(), "");
+    if create.access() != PortalAccess::Lock {
+        return Ok(vec![grant]);
+    }
+    grant.push_rights(Right::Lock);
+    // With a prefix, this right only deletes versions that have no lock.
+    let pruning =
+        Grant { prefix: PRUNED_PREFIX.into(), rights: vec![Right::Configure.into()], ..grant.clone() };
+    Ok(vec![grant, pruning])
+}
+
+/// The cluster accepts names that S3 clients cannot use.
+pub(super) fn check_bucket_name(call: &Call) -> Result<()> {
+    let name = match call {
+        Call::CreateBucket(create) => &create.name,
+        Call::PreviewRestore(restore) | Call::StartRestore(restore) if !restore.into.is_empty() => {
+            &restore.into
+        }
+        _ => return Ok(()),
+    };
+    check_new_name(name).map_err(|error| PortalProblem::Invalid.because(error.message))
+}

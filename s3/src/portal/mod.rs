@@ -1,0 +1,187 @@
+//! The calls that a gateway answers for the portal of tenants.
+//!
+//! The portal only renders pages, and is not trusted. The program around this module verifies a person's ID token, and
+//! [`Portal::sign_in`] exchanges it for a ticket. Each further call shows the ticket to any gateway.
+//!
+//! Metadata servers are not trusted either, since an administrator can make access keys. So tickets are sealed with the sealing
+//! key, and memberships and invitations carry a proof by their tenant's key ([`proofs`]). A gateway verifies both, and the role,
+//! before it seals anything.
+
+mod acts;
+mod budgets;
+mod invitations;
+mod proofs;
+mod sign_in;
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use env::{Clock, Env, Lock};
+use proto::text::with_causes;
+use proto::wire::portal_reply::Answer;
+use proto::wire::portal_request::Call;
+use proto::wire::{PortalAct, PortalProblem, PortalRefusal, PortalRequest, PortalSession};
+use proto::{TenantName, wire};
+use tokio::sync::Semaphore;
+
+use crate::{Gateway, KeyError};
+use budgets::{Budgets, Spender};
+pub use invitations::{add_developer, invite};
+pub use sign_in::VerifiedToken;
+
+/// Previews that one gateway runs at a time. They keep the leader busy.
+const PREVIEWS_MAX: usize = 4;
+/// A preview costs as much as this many other calls.
+const PREVIEW_COST: u64 = 20;
+/// A preview ends after this time or these pages, with the counts so far.
+const PREVIEW_TIME: Duration = Duration::from_secs(5);
+const PREVIEW_PAGES: usize = 1_000;
+/// The changed buckets that a preview describes. It counts all of them.
+const PREVIEW_BUCKETS_MAX: usize = 100;
+
+type Result<T, E = PortalRefusal> = std::result::Result<T, E>;
+
+/// The portal's API on one gateway.
+pub struct Portal<E: Env> {
+    gateway: Gateway<E>,
+    budgets: Lock<Budgets>,
+    previews: Semaphore,
+}
+
+impl<E: Env> Portal<E> {
+    /// Each gateway has its own rate limits.
+    pub fn new(gateway: Gateway<E>) -> Self {
+        Self { gateway, budgets: Lock::default(), previews: Semaphore::new(PREVIEWS_MAX) }
+    }
+
+    /// Counts an attempt to sign in, before its token is verified.
+    ///
+    /// # Errors
+    ///
+    /// `RateLimited`.
+    pub fn admit_sign_in(&self, peer: IpAddr) -> Result<()> {
+        self.spend(Spender::Address(peer), 1)
+    }
+
+    /// Answers a call with a ticket. If the future is dropped, a change is made wholly or not at all.
+    ///
+    /// # Errors
+    ///
+    /// The refusal. Only after `Unavailable` may a change have been made.
+    pub async fn call(&self, mut request: PortalRequest) -> Result<Answer> {
+        let call = request.call.clone().filter(|call| !matches!(call, Call::SignIn(_)));
+        let call = call.ok_or_else(|| {
+            PortalProblem::Invalid.because("the request has no call that this gateway knows")
+        })?;
+        let session = self.open_ticket(&std::mem::take(&mut request.ticket))?;
+        let is_preview = matches!(call, Call::PreviewRestore(_));
+        self.spend(Spender::of(&session), if is_preview { PREVIEW_COST } else { 1 })?;
+        let mut act = PortalAct {
+            session: Some(session.clone()),
+            request: Some(request.clone()),
+            ..Default::default()
+        };
+        if matches!(call, Call::SignOut(_)) {
+            return self.submit(act).await.map(|()| Answer::Done(wire::PortalEmpty {}));
+        }
+        let tenant: TenantName = request.tenant.parse().map_err(|_| PortalRefusal::not_a_member())?;
+        let read =
+            wire::ReadPortal { session: Some(session.clone()), request: Some(request), ..Default::default() };
+        let (member, answer) = self.read(read.clone()).await?;
+        let Some(member) = member else { return answer.and(Err(PortalRefusal::not_a_member())) };
+        if member.tenant != tenant.as_str() || !self.is_proven(&member, &session).await? {
+            return Err(PortalRefusal::not_a_member());
+        }
+        if let Err(refusal) = member.may(&call, &session) {
+            if call.is_act() {
+                // The metadata service refuses the act, too, and records the attempt. Nothing is sealed for it.
+                self.submit(act).await?;
+            }
+            return Err(refusal);
+        }
+        acts::check_bucket_name(&call)?;
+        match answer? {
+            Answer::Preview(first) if is_preview => self.preview(read, first).await.map(Answer::Preview),
+            answer if call.is_act() => {
+                let own = self.prepare(&tenant, &call, &mut act).await?;
+                self.submit(act).await.map(|()| own.unwrap_or(answer))
+            }
+            answer => Ok(answer),
+        }
+    }
+
+    /// Reads the further pages of a preview.
+    async fn preview(
+        &self,
+        mut read: wire::ReadPortal,
+        mut all: wire::PlanRestoreReply,
+    ) -> Result<wire::PlanRestoreReply> {
+        let (clock, turn) = (self.gateway.env().clock(), self.previews.try_acquire());
+        if turn.is_err() && !all.is_done {
+            return Err(
+                PortalProblem::RateLimited.because("too many previews are under way: try again in a moment")
+            );
+        }
+        let began = clock.now();
+        for _ in 0..PREVIEW_PAGES {
+            if all.is_done || clock.now().since(began) > PREVIEW_TIME {
+                break;
+            }
+            read.progress = all.progress;
+            let Answer::Preview(page) = self.read(read.clone()).await?.1? else { return Err(odd_reply()) };
+            all.buckets.extend(page.buckets);
+            all.buckets.truncate(PREVIEW_BUCKETS_MAX);
+            all = wire::PlanRestoreReply { buckets: all.buckets, ..page };
+        }
+        Ok(all)
+    }
+
+    /// The membership, which is not verified yet, and the answer.
+    async fn read(&self, read: wire::ReadPortal) -> Result<(Option<wire::PortalMember>, Result<Answer>)> {
+        let found = self.gateway.cluster().read_portal(read).await.map_err(unavailable)?;
+        let answer = match found.reply.and_then(|reply| reply.answer).ok_or_else(odd_reply)? {
+            Answer::Refusal(refusal) => Err(refusal),
+            answer => Ok(answer),
+        };
+        Ok((found.people.unwrap_or_default().members.pop(), answer))
+    }
+
+    async fn submit(&self, act: PortalAct) -> Result<()> {
+        self.gateway.cluster().portal_act(act).await.map_err(unavailable)?.refusal.map_or(Ok(()), Err)
+    }
+
+    /// Whether a holder of the tenant's key has given this membership to the session's account.
+    async fn is_proven(&self, member: &wire::PortalMember, session: &PortalSession) -> Result<bool> {
+        let keys = self.gateway.keys_for_reading(&member.tenant.parse()?, &member.proof).await?;
+        let proven = proofs::check_member(&keys, member);
+        if let Err(error) = &proven {
+            tracing::error!(tenant = ?member.tenant, id = ?member.id, %error, "a member of the portal has no valid proof");
+        }
+        Ok(proven.is_ok() && member.account == session.account)
+    }
+
+    fn spend(&self, spender: Spender, cost: u64) -> Result<()> {
+        if self.budgets.lock().spend(spender, cost, self.gateway.env().clock().now()) {
+            return Ok(());
+        }
+        Err(PortalProblem::RateLimited.because("there were too many requests: try again in a few seconds"))
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.gateway.cluster().now().as_millis()
+    }
+}
+
+impl From<KeyError> for PortalRefusal {
+    fn from(error: KeyError) -> Self {
+        unavailable(error)
+    }
+}
+
+fn unavailable(error: impl std::error::Error + 'static) -> PortalRefusal {
+    PortalProblem::Unavailable.because(with_causes(&error))
+}
+
+fn odd_reply() -> PortalRefusal {
+    PortalProblem::Unavailable.because("the reply of the metadata service does not fit the call")
+}
