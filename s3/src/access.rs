@@ -15,9 +15,11 @@ use tokio::sync::Semaphore;
 use crate::buckets::BucketCache;
 use crate::error::{Code, Error};
 use crate::health::Health;
+use crate::key_cache::KeyCache;
 use crate::key_use::KeyUses;
 use crate::limits::{Limits, RateOwner, Resources};
-use crate::seal::SealingKey;
+use crate::ring::KeyRing;
+use crate::seal::KeyId;
 use crate::semaphore::Party;
 
 /// How long a gateway uses cached access keys and settings of buckets.
@@ -36,7 +38,7 @@ pub struct Gateway<E: Env>(Arc<GatewayState<E>>);
 struct GatewayState<E: Env> {
     env: E,
     cluster: Cluster<E>,
-    sealing: SealingKey,
+    key_cache: SharedLock<KeyCache>,
     settings: Settings,
     keys: SharedLock<BTreeMap<String, CachedKey>>,
     key_uses: Lock<KeyUses>,
@@ -83,17 +85,19 @@ pub struct Caller {
     pub key: Option<String>,
     grants: Vec<Grant>,
     pub(crate) rate_limit: RateLimit,
+    /// The secret of the access key has format 2, which proves that the cluster has tenant keys.
+    pub(crate) has_tenant_keys: bool,
 }
 
 impl<E: Env> Gateway<E> {
-    /// A gateway to a cluster. `sealing` opens the secrets of access keys.
-    pub fn new(env: E, cluster: Cluster<E>, sealing: SealingKey, settings: Settings) -> Self {
+    /// A gateway to a cluster. `ring` opens the secrets of access keys, and the keys of tenants.
+    pub fn new(env: E, cluster: Cluster<E>, ring: KeyRing, settings: Settings) -> Self {
         let (resources, lookups) = (Resources::new(&settings.limits), Semaphore::new(LOOKUPS_MAX));
         let (keys, key_uses, buckets, health) = Default::default();
         Self(Arc::new(GatewayState {
             env,
             cluster,
-            sealing,
+            key_cache: SharedLock::new(KeyCache::new(ring)),
             settings,
             keys,
             key_uses,
@@ -115,6 +119,18 @@ impl<E: Env> Gateway<E> {
 
     pub(crate) fn resources(&self) -> &Resources {
         &self.0.resources
+    }
+
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.0.settings
+    }
+
+    pub(crate) fn key_cache(&self) -> &SharedLock<KeyCache> {
+        &self.0.key_cache
+    }
+
+    pub(crate) fn forget_access_keys(&self) {
+        self.0.keys.write().clear();
     }
 
     pub(crate) fn key_uses(&self) -> &Lock<KeyUses> {
@@ -163,7 +179,13 @@ impl<E: Env> Gateway<E> {
         })?;
         let rights = vec![Right::Read.into()];
         let grant = Grant { bucket: bucket.to_owned(), rights, ..Default::default() };
-        let caller = Caller { tenant, key: None, grants: vec![grant], rate_limit: RateLimit::default() };
+        let caller = Caller {
+            tenant,
+            key: None,
+            grants: vec![grant],
+            rate_limit: RateLimit::default(),
+            has_tenant_keys: false,
+        };
         let settings = self.context(caller.clone()).settings(&bucket_name(bucket)?).await?;
         if settings.public_access.is_some_and(|access| access.ignores_lists || access.is_restricted) {
             let text = "the bucket's public access block forbids requests without a signature";
@@ -219,12 +241,23 @@ impl<E: Env> Gateway<E> {
     }
 
     fn open(&self, key: AccessKey) -> Result<Signer, Error> {
-        let secret = self.0.sealing.open(&key.id, &key.sealed_secret);
+        let secret = self.ring().open_secret(&key);
         self.0.health.note_unsealing(secret.is_ok());
-        let secret = secret.map_err(|error| Error::new(Code::InternalError, error.to_string()))?;
+        let secret = secret.map_err(|error| {
+            Error::new(
+                Code::InternalError,
+                format!("the secret of access key {} cannot be read: {error}", key.id),
+            )
+        })?;
+        let has_tenant_keys = KeyId::of_sealed(&key.sealed_secret).is_some();
         let rate_limit = key.rate_limit.unwrap_or_default();
-        let caller =
-            Caller { tenant: key.tenant.parse()?, key: Some(key.id), grants: key.grants, rate_limit };
+        let caller = Caller {
+            tenant: key.tenant.parse()?,
+            key: Some(key.id),
+            grants: key.grants,
+            rate_limit,
+            has_tenant_keys,
+        };
         Ok(Signer { caller, secret, expires_ms: key.expires_ms })
     }
 
@@ -328,10 +361,6 @@ impl<E: Env> RequestContext<E> {
         self.gateway.0.cluster.now()
     }
 
-    pub(crate) fn sealing(&self) -> &SealingKey {
-        &self.gateway.0.sealing
-    }
-
     pub(crate) fn bucket_cache(&self) -> &Lock<BucketCache> {
         &self.gateway.0.buckets
     }
@@ -362,7 +391,7 @@ impl<E: Env> RequestContext<E> {
     }
 
     pub(crate) fn profile(&self) -> &ProfileName {
-        &self.gateway.0.settings.profile
+        &self.gateway.settings().profile
     }
 
     pub(crate) fn tenant(&self) -> Tenant<E> {
@@ -401,7 +430,7 @@ mod tests {
         let grants =
             vec![grant("backup", "2026/", &[Right::Read, Right::Write]), grant("", "", &[Right::List])];
         let (tenant, key) = ("dijon".parse().unwrap(), Some("AKIA".into()));
-        let caller = Caller { tenant, key, grants, rate_limit: RateLimit::default() };
+        let caller = Caller { tenant, key, grants, rate_limit: RateLimit::default(), has_tenant_keys: true };
         let [backup, other] = ["backup", "other"].map(|name| name.parse().unwrap());
         for (right, bucket, key, is_allowed) in [
             (Right::Write, &backup, "2026/a", true),

@@ -172,7 +172,7 @@ impl<E: Env> RequestContext<E> {
     }
 }
 
-fn check_new_name(name: &str) -> Result<(), Error> {
+pub(crate) fn check_new_name(name: &str) -> Result<(), Error> {
     let is_good = name.len() >= 3
         && !["..", ".-", "-."].iter().any(|wrong| name.contains(wrong))
         && name.parse::<Ipv4Addr>().is_err();

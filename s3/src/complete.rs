@@ -1,7 +1,8 @@
 //! The completion of a multipart upload.
 //!
 //! The gateway reads the parts, and derives the object's ETag, checksums and salts from them. A part may be sent again before the
-//! command is applied, so the metadata service compares the command with the parts that it joins.
+//! command is applied, so the metadata service compares the command with the parts that it joins. It cannot correct the
+//! salts under a MAC, so then the gateway reads the parts again.
 
 use bytes::Bytes;
 use env::Env;
@@ -9,10 +10,14 @@ use proto::text::from_hex;
 use proto::wire::{ChecksumKind, Encryption, NamedPart, Part, PartSizes, Right, S3Facts};
 
 use crate::access::RequestContext;
+use crate::cipher::{plain_part_sizes, stored_part_sizes};
 use crate::digest;
 use crate::error::{Code, Error};
 use crate::put::{Condition, PutResult, Target, conflict, precondition};
 use crate::uploads::UploadRef;
+
+/// How often a completion begins when other requests keep sending its parts again.
+const ATTEMPTS: u32 = 5;
 
 /// A part in the list with which a client completes an upload.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,35 +55,63 @@ impl<E: Env> RequestContext<E> {
         condition: Condition,
         expected: ExpectedObject,
     ) -> Result<PutResult, Error> {
+        for _ in 0..ATTEMPTS {
+            if let Some(completed) = self.try_complete(upload_ref, listed, &condition, &expected).await? {
+                return Ok(completed);
+            }
+        }
+        Err(Error::new(Code::SlowDown, "other requests keep sending parts of the upload: try again"))
+    }
+
+    /// Returns `None` when a part under the MAC was sent again meanwhile.
+    async fn try_complete(
+        &self,
+        upload_ref: UploadRef<'_>,
+        listed: &[ListedPart],
+        condition: &Condition,
+        expected: &ExpectedObject,
+    ) -> Result<Option<PutResult>, Error> {
         let (key, upload) = upload_ref.parse()?;
         let bucket = self.bucket(Right::Write, upload_ref.bucket, key.as_bytes())?;
         let requested = name_parts(listed)?;
         let md5 = digest::md5(&requested.iter().flat_map(|part| part.md5.to_vec()).collect::<Vec<u8>>());
         // The condition counts only if the upload is still open afterwards. Otherwise it may have met the upload's own object.
-        let precondition = precondition(&bucket, &key, &condition).await;
+        let precondition = precondition(&bucket, &key, condition).await;
         let (facts, precondition) = match self.all_parts(upload_ref).await {
             Ok((created, stored)) => {
                 let parts = find_parts(&stored, listed, self.limits().part_bytes_min)?;
                 expected.check(&created, &parts)?;
-                (S3Facts { md5: md5.clone(), ..combine_parts(&created, &parts) }, precondition?)
+                let mut facts = S3Facts { md5: md5.clone(), ..combine_parts(&created, &parts) };
+                if let Some(parts_key) = self.parts_key_of(&created).await? {
+                    parts
+                        .iter()
+                        .try_for_each(|(part, facts)| parts_key.check_part(part.number, part.size, facts))?;
+                    facts.part_sizes = stored_part_sizes(&facts);
+                    parts_key.sign_list(&mut facts);
+                }
+                (facts, precondition?)
             }
             // If the upload is completed already, the cluster returns the first result.
             Err(error) if error.code == Code::NoSuchUpload => Default::default(),
             Err(error) => return Err(error),
         };
+        let has_mac = facts.encryption.as_ref().is_some_and(|encryption| !encryption.mac.is_empty());
         match bucket.complete_upload(&key, upload, requested, facts, precondition).await.map_err(Error::from)
         {
-            Ok(made) if made.facts.md5 == md5 && expected.fits(&made.facts) => Ok(PutResult::of(made, 0)),
+            Ok(made) if made.facts.md5 == md5 && expected.fits(&made.facts) => {
+                Ok(Some(PutResult::of(made, 0)))
+            }
             Ok(_) => Err(Error::new(
                 Code::NoSuchUpload,
                 "the upload was already completed with different parts or a different size",
             )),
             // Another request has just replaced a part.
+            Err(error) if error.code == Code::InvalidArgument && has_mac => Ok(None),
             Err(error) if error.code == Code::InvalidArgument => {
                 Err(Error { code: Code::InvalidPart, ..error })
             }
             Err(error) if error.code == Code::PreconditionFailed => {
-                Err(conflict(&Target { bucket, key, precondition }, &condition).await)
+                Err(conflict(&Target { bucket, key, precondition }, condition).await)
             }
             Err(error) => Err(error),
         }
@@ -91,7 +124,7 @@ type Stored<'a> = (&'a Part, &'a S3Facts);
 impl ExpectedObject {
     /// Whether a repeated request describes the size of the object that the first one has made.
     fn fits(&self, made: &S3Facts) -> bool {
-        let size: u64 = made.part_sizes.iter().map(|alike| u64::from(alike.parts) * alike.size).sum();
+        let size: u64 = plain_part_sizes(made).iter().map(|alike| u64::from(alike.parts) * alike.size).sum();
         self.size.is_none_or(|expected| expected == size)
     }
 

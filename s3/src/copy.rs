@@ -10,7 +10,7 @@ use proto::ObjectKey;
 use proto::wire::{ChecksumKind, Right, S3Facts, SourceExpectation, Tags};
 
 use crate::access::RequestContext;
-use crate::cipher::SseMode;
+use crate::cipher::{SseMode, stored_part_sizes};
 use crate::digest::{ExpectedBody, ExpectedChecksum};
 use crate::error::{Code, Error};
 use crate::get::GetRequest;
@@ -80,9 +80,18 @@ fn sharing(source: S3Object, attributes: Attributes) -> S3Object {
     let Attributes { content_type, user_metadata, headers, tags, storage_class, lock, encryption: _ } =
         attributes;
     let assumes_plain_bucket = source.facts.encryption.is_none();
+    let part_sizes = stored_part_sizes(&source.facts);
     S3Object {
         info: ObjectInfo { content_type, user_metadata, ..source.info },
-        facts: S3Facts { headers, tags, storage_class, lock, assumes_plain_bucket, ..source.facts },
+        facts: S3Facts {
+            headers,
+            tags,
+            storage_class,
+            lock,
+            assumes_plain_bucket,
+            part_sizes,
+            ..source.facts
+        },
         ..source
     }
 }
@@ -97,7 +106,7 @@ pub(crate) fn of_source(error: Error) -> Error {
 
 impl<E: Env> RequestContext<E> {
     /// Copies an object, and also returns the version id of the source. The copy shares the bytes of the source, unless it needs
-    /// another profile, key or checksum.
+    /// another profile, key, format or checksum.
     ///
     /// # Errors
     ///
@@ -151,7 +160,8 @@ impl<E: Env> RequestContext<E> {
         let has_checksum = |kind| source.facts.checksum_kind() == kind && !source.facts.checksum_of_parts;
         let can_share = will_store_key.is_some()
             && will_store_key == stores_key(&source.facts)
-            && options.checksum.is_none_or(has_checksum);
+            && options.checksum.is_none_or(has_checksum)
+            && !self.is_outdated(&source.facts).await?;
         if can_share {
             let tags = (!options.replaces_tags).then(|| Tags { tags: source.facts.tags.clone() });
             let expectation = Some(SourceExpectation { is_latest: from.version == 0, tags });

@@ -197,13 +197,17 @@ impl From<client::Error> for Error {
             (Some(ErrorCode::NoSuchUpload), _) => Code::NoSuchUpload,
             (Some(ErrorCode::PreconditionFailed), _) => Code::PreconditionFailed,
             (Some(ErrorCode::QuotaExceeded), _) => Code::QuotaExceeded,
-            (Some(ErrorCode::Locked | ErrorCode::ApprovalNeeded), _) => Code::AccessDenied,
+            (Some(ErrorCode::Locked | ErrorCode::ApprovalNeeded | ErrorCode::KeyErased), _) => {
+                Code::AccessDenied
+            }
             (Some(ErrorCode::WrongBucketState), _) => Code::InvalidBucketState,
             (Some(ErrorCode::NotEmpty), _) => Code::BucketNotEmpty,
             (Some(ErrorCode::AlreadyExists), _) => Code::BucketAlreadyOwnedByYou,
             (Some(ErrorCode::ClusterFull | ErrorCode::NoLegalPlace), _) => Code::SlowDown,
             // The gateway has dated the command, so a repeat by the client gets a new date.
             (Some(ErrorCode::CommandExpired), _) => Code::SlowDown,
+            // The cached tenant key expires within seconds.
+            (Some(ErrorCode::StaleKey), _) => Code::SlowDown,
             (_, Remedy::FixRequest) => Code::InvalidArgument,
             (_, Remedy::AskOperator) => Code::InternalError,
             _ => Code::SlowDown,

@@ -10,12 +10,12 @@ use proto::wire::{Right, Versioning};
 use proto::{ObjectKey, Timestamp};
 
 use crate::access::RequestContext;
-use crate::cipher::{Cipher, CustomerKey};
+use crate::cipher::{CustomerKey, show_plain_sizes};
 use crate::error::{Code, Error};
 use crate::etag::{self, Matches};
 use crate::limits::Transfer;
 use crate::semaphore::Permit;
-use crate::verify::PartCheck;
+use crate::verify::Decryption;
 use crate::versions;
 
 /// How often a get restarts when other requests keep replacing the object.
@@ -186,7 +186,8 @@ pub struct Head {
 
 impl Head {
     /// `requested` is the version in the request. A delete marker is refused.
-    fn parse(object: S3Object, versioning: Versioning, requested: u64) -> Result<Self, Error> {
+    fn parse(mut object: S3Object, versioning: Versioning, requested: u64) -> Result<Self, Error> {
+        show_plain_sizes(&mut object);
         let version = versions::version_id(versioning, object.is_named, object.info.version);
         if !object.is_marker {
             return Ok(Self { object, version });
@@ -229,9 +230,7 @@ pub struct ObjectReader<E: Env> {
     pub head: Head,
     /// The range that is read; `None` for the whole object.
     pub range: Option<Range<u64>>,
-    cipher: Option<(Cipher, PartCheck)>,
-    /// Bytes of the object before the next that the stream returns.
-    offset: u64,
+    decryption: Option<Box<Decryption>>,
     /// Plain bytes that were read and not yet returned.
     pending: Bytes,
     /// Boxed, because it is large and a copy moves it many times.
@@ -244,11 +243,10 @@ impl<E: Env> ObjectReader<E> {
     ///
     /// # Errors
     ///
-    /// The object is incomplete.
+    /// The object is incomplete, or not authentic.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
-        if self.pending.is_empty() {
-            let Some(piece) = self.stream.next().await? else { return Ok(None) };
-            self.receive(piece)?;
+        if !self.fill().await? {
+            return Ok(None);
         }
         Ok(Some(self.transfer.pass(&mut self.pending).await))
     }
@@ -263,14 +261,23 @@ impl<E: Env> ObjectReader<E> {
         self.transfer.permit.clone()
     }
 
-    fn receive(&mut self, mut piece: Bytes) -> Result<(), Error> {
-        if let Some((cipher, check)) = &mut self.cipher {
-            piece = cipher.decrypt(&self.head.object.facts, self.offset, piece)?;
-            check.update(&self.head.object.facts, self.offset, &piece)?;
+    /// Reads until plain bytes are pending. Returns false at the end.
+    async fn fill(&mut self) -> Result<bool, Error> {
+        while self.pending.is_empty() {
+            if let Some(decryption) = self.decryption.as_mut().filter(|it| !it.stored.is_empty()) {
+                self.pending = decryption.step(&self.head.object.facts)?;
+            } else if let Some(piece) = self.stream.next().await? {
+                self.receive(piece);
+            } else {
+                self.decryption.iter().try_for_each(|it| it.decryptor.finish())?;
+                return Ok(false);
+            }
         }
-        self.offset = self.offset.saturating_add(piece.len() as u64);
-        self.pending = piece;
-        Ok(())
+        Ok(true)
+    }
+
+    fn receive(&mut self, piece: Bytes) {
+        *self.decryption.as_mut().map_or(&mut self.pending, |it| &mut it.stored) = piece;
     }
 }
 
@@ -296,10 +303,11 @@ impl<E: Env> RequestContext<E> {
             let head = Head::parse(stream.s3_object().clone(), stream.versioning(), request.version)?;
             let version = head.object.info.version;
             let range = request.select(&head)?;
-            let cipher = self.cipher_of(&head.object.facts, request.customer_key.as_ref())?;
-            let cipher = cipher.map(|cipher| (cipher, PartCheck::default()));
+            let cipher = self.cipher_of(&head.object.facts, request.customer_key.as_ref()).await?;
+            let begin = |cipher| Decryption::new(&cipher, stream.s3_object(), range.clone()).map(Box::new);
+            let decryption = cipher.map(begin).transpose()?;
             if let Some(range) = &range {
-                stream.narrow(range.clone())?;
+                stream.narrow(decryption.as_ref().map_or(range.clone(), |it| it.decryptor.stored_range()))?;
             }
             let Range { start: offset, end } = stream.range();
             let transfer = self.begin_transfer(end - offset).await?;
@@ -307,8 +315,10 @@ impl<E: Env> RequestContext<E> {
             // Until the first read, the stream may switch to a newer version with a different size and ETag.
             if stream.info().version == version {
                 let (stream, pending) = (Box::new(stream), Bytes::new());
-                let mut reader = ObjectReader { head, range, cipher, offset, pending, stream, transfer };
-                reader.receive(first.unwrap_or_default())?;
+                let mut reader = ObjectReader { head, range, decryption, pending, stream, transfer };
+                reader.receive(first.unwrap_or_default());
+                // An error in the first segments becomes the status of the response.
+                reader.fill().await?;
                 return Ok(reader);
             }
             attempts += 1;
@@ -331,7 +341,7 @@ impl<E: Env> RequestContext<E> {
     ) -> Result<(Head, Option<Range<u64>>), Error> {
         let head = self.describe(bucket, &request).await?;
         let range = request.select(&head)?;
-        self.cipher_of(&head.object.facts, request.customer_key.as_ref())?;
+        self.cipher_of(&head.object.facts, request.customer_key.as_ref()).await?;
         Ok((head, range))
     }
 

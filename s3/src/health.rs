@@ -1,6 +1,6 @@
 //! Whether a gateway can serve, for load balancers.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use env::{Clock, Env, Monotonic};
@@ -8,6 +8,8 @@ use proto::ErrorCode;
 use tokio::sync::Mutex;
 
 use crate::access::Gateway;
+use crate::key_error::KeyError;
+use crate::seal::KeyId;
 
 /// The metadata service has this time to answer. The election of a leader takes less.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -20,6 +22,8 @@ pub(crate) struct Health {
     last_probe: Mutex<Option<(Monotonic, Result<(), String>)>>,
     has_unsealed: AtomicBool,
     has_failed_to_unseal: AtomicBool,
+    /// The cluster's sealing key if it is no active key of the gateway, or 0.
+    missing_key: AtomicU64,
 }
 
 impl Health {
@@ -27,6 +31,16 @@ impl Health {
     pub(crate) fn note_unsealing(&self, has_worked: bool) {
         if has_worked { &self.has_unsealed } else { &self.has_failed_to_unseal }
             .store(true, Ordering::Relaxed);
+    }
+
+    /// A gateway with new sealing keys gets requests again, so that it can try them.
+    pub(crate) fn forget_unsealing(&self) {
+        self.has_unsealed.store(false, Ordering::Relaxed);
+        self.has_failed_to_unseal.store(false, Ordering::Relaxed);
+    }
+
+    pub(crate) fn note_missing_key(&self, id: u64) {
+        self.missing_key.store(id, Ordering::Relaxed);
     }
 }
 
@@ -37,12 +51,18 @@ impl<E: Env> Gateway<E> {
     ///
     /// The reason why it cannot.
     pub async fn check_health(&self) -> Result<(), String> {
-        let Health { last_probe, has_unsealed, has_failed_to_unseal } = self.health();
+        let Health { last_probe, has_unsealed, has_failed_to_unseal, missing_key } = self.health();
         if has_failed_to_unseal.load(Ordering::Relaxed) && !has_unsealed.load(Ordering::Relaxed) {
             return Err(
                 "the sealing key of this gateway cannot decrypt any access key: give all gateways the same sealing key file"
                     .to_owned(),
             );
+        }
+        // The cluster's choice of a key alone must not take all gateways out of service.
+        if let id @ 1.. = missing_key.load(Ordering::Relaxed)
+            && has_failed_to_unseal.load(Ordering::Relaxed)
+        {
+            return Err(KeyError::MissingSealingKey(KeyId(id)).to_string());
         }
         if !self.resources().has_capacity() {
             return Err("the gateway is at its limit of requests or memory".to_owned());

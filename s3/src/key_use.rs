@@ -79,8 +79,16 @@ impl<E: Env> Gateway<E> {
         }
     }
 
-    /// Reports the noted uses to the cluster until the future is dropped. Dropping it loses no note.
+    /// Reports the noted uses and the gateway's sealing keys to the cluster until the future is dropped. Dropping it loses no note.
     pub async fn report_key_uses(&self) -> Infallible {
+        tokio::select! {
+            biased;
+            never = self.report_sealing_keys() => never,
+            never = self.report_uses() => never,
+        }
+    }
+
+    async fn report_uses(&self) -> Infallible {
         let clock = self.env().clock();
         let mut call_due = clock.now();
         loop {

@@ -1,11 +1,14 @@
 //! New access keys.
 
-use env::Rng;
+use client::Cluster;
+use env::{Env, Rng};
+use proto::BucketName;
 use proto::text::hex;
 use proto::wire::{AccessKey, Grant, Right};
-use proto::{BucketName, InvalidInput, TenantName};
 
-use crate::seal::SealingKey;
+use crate::key_error::KeyError;
+use crate::keychain::prepare;
+use crate::ring::KeyRing;
 
 /// Prefix of the ids of new keys.
 const ID: &str = "CADOLE";
@@ -50,26 +53,17 @@ pub fn random(rng: &impl Rng) -> (String, String) {
     (format!("{ID}{}", hex(id).to_uppercase()), hex(secret))
 }
 
-/// An access key as the cluster keeps it.
+/// Seals the secret of an access key that has its id, tenant, grants and expiry. The tenant gets its tenant key if it has none.
 ///
 /// # Errors
 ///
-/// When the secret cannot be sealed.
-pub fn sealed(
-    sealing: &SealingKey,
-    rng: &impl Rng,
-    tenant: &TenantName,
-    (id, secret): (&str, &str),
-    grants: Vec<Grant>,
-) -> Result<AccessKey, InvalidInput> {
-    let mut nonce = [0; 12];
-    rng.fill(&mut nonce);
-    let sealed_secret = sealing.seal(id, secret, nonce)?;
-    Ok(AccessKey {
-        id: id.to_owned(),
-        tenant: tenant.to_string(),
-        sealed_secret,
-        grants,
-        ..Default::default()
-    })
+/// When the cluster is unresponsive, or the ring lacks the cluster's sealing key.
+pub async fn seal<E: Env>(
+    cluster: &Cluster<E>,
+    ring: &KeyRing,
+    key: AccessKey,
+    secret: &str,
+) -> Result<AccessKey, KeyError> {
+    prepare(cluster, ring, &key.tenant).await?;
+    Ok(ring.sealer(cluster).await?.seal_secret(cluster.env().rng(), key, secret))
 }

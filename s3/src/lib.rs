@@ -6,8 +6,9 @@
 //!
 //! HTTP and XML belong to the program `bin/cadole-s3`, so all of this crate runs in the simulator.
 //!
-//! * [`access`]: authentication and grants. [`keys`]: new access keys. [`seal`]: secrets that metadata servers cannot read.
-//!   [`cipher`]: encryption of objects. `key_use`: reports of the last use of access keys.
+//! * [`access`]: authentication and grants. [`keys`]: new access keys. `key_use`: reports of their last use.
+//! * [`ring`]: sealing keys. [`Keychain`]: tenant keys. `key_cache`: both in a gateway. `seal`, [`Sealer`]: values that metadata servers
+//!   cannot read or change. [`rotation`]: a new sealing key. [`cipher`]: encryption of objects.
 //! * [`digest`]: MD5 and the other checksums, computed beside the put, and compared before anything becomes visible.
 //! * `limits`, `semaphore`, `rate`: how tenants share a gateway. `health`: whether it can serve.
 //! * [`put`], [`get`], [`copy`], [`delete`], [`uploads`], [`complete`], [`list`], [`versions`], [`buckets`], `locks`: the operations.
@@ -28,23 +29,37 @@ pub mod etag;
 pub mod expiry;
 pub mod get;
 mod health;
+mod key_cache;
+mod key_error;
 mod key_use;
+mod keychain;
 pub mod keys;
 mod limits;
 pub mod list;
 mod locks;
 mod long;
 mod md5_lanes;
+pub mod portal;
 pub mod put;
 mod rate;
-pub mod seal;
+pub mod ring;
+pub mod rotation;
+mod seal;
+mod sealer;
 mod semaphore;
+#[cfg(test)]
+mod tests;
 pub mod uploads;
 pub mod verify;
 pub mod versions;
 
 pub use access::{Caller, Gateway, RequestContext, Settings};
 pub use error::{Code, Error};
+pub use key_cache::TENANT_KEY_TTL;
+pub use key_error::KeyError;
+pub use keychain::Keychain;
 pub use limits::Limits;
-pub use seal::SealingKey;
+pub use ring::KeyRing;
+pub use seal::KeyId;
+pub use sealer::Sealer;
 pub use semaphore::Permit;

@@ -7,6 +7,7 @@ use proto::limits::LIST_PAGE_MAX;
 use proto::wire::{ListUploads, Right, Upload};
 
 use crate::access::RequestContext;
+use crate::cipher::show_plain_sizes;
 use crate::error::Error;
 
 /// A request for one page of a listing.
@@ -65,7 +66,9 @@ impl<E: Env> RequestContext<E> {
         };
         let options =
             ListOptions { prefix: request.prefix, delimiter: request.delimiter, page: Some(entries), token };
-        Ok(bucket.list(options).next_s3_page().await?.unwrap_or_default())
+        let mut page = bucket.list(options).next_s3_page().await?.unwrap_or_default();
+        page.objects.iter_mut().for_each(show_plain_sizes);
+        Ok(page)
     }
 
     /// One page of the uploads that are neither completed nor aborted. It begins after the upload `after_upload` of the key

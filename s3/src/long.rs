@@ -5,6 +5,8 @@
 //! The object is like any other: its ETag and its checksum are those of all bytes.
 
 use std::future::ready;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 use client::{Bucket, PutError, Source, SourceError};
@@ -62,6 +64,10 @@ impl<S: Source, C: Clock> Source for Until<'_, S, C> {
         *self.has_ended = piece.is_none();
         Ok(piece)
     }
+
+    fn count_progress_in(&mut self, counter: &Arc<AtomicU64>) {
+        self.source.count_progress_in(counter);
+    }
 }
 
 impl<E: Env> RequestContext<E> {
@@ -77,14 +83,9 @@ impl<E: Env> RequestContext<E> {
         let (id, data_key) = self.begin_upload(target, attributes, |create| create.is_hidden = true).await?;
         let mut open =
             Open { env: self.env().clone(), bucket: bucket.clone(), key: key.clone(), id: Some(id) };
-        let mut size_hint = expected.size;
+        let size = expected.size;
         let (source, sums) = digested(self.gateway(), source, expected);
-        let mut source = Encrypted {
-            source,
-            cipher: data_key.as_ref().map(|data_key| &data_key.cipher),
-            salt: 0,
-            offset: 0,
-        };
+        let (mut source, mut size_hint) = Encrypted::new(self.env(), source, data_key.as_ref(), 0, size);
         let (clock, mut has_ended, mut first) = (self.env().clock(), false, None);
         let mut parts = Vec::new();
         for number in 1.. {

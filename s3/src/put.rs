@@ -199,20 +199,11 @@ impl<E: Env> RequestContext<E> {
     ) -> Result<PutResult, Error> {
         let data_key = self.new_data_key(bucket.name(), &attributes.encryption).await?;
         let Attributes { content_type, user_metadata, headers, tags, storage_class, lock, .. } = attributes;
-        let options = PutOptions {
-            content_type,
-            user_metadata,
-            precondition: *precondition,
-            size_hint: expected.size.or(expected.size_max),
-            timeout: None,
-        };
+        let size_hint = expected.size.or(expected.size_max);
         let (source, sums) = digested(self.gateway(), source, expected);
-        let source = Encrypted {
-            source,
-            cipher: data_key.as_ref().map(|data_key| &data_key.cipher),
-            salt: 0,
-            offset: 0,
-        };
+        let (source, size_hint) = Encrypted::new(self.env(), source, data_key.as_ref(), 0, size_hint);
+        let options =
+            PutOptions { content_type, user_metadata, precondition: *precondition, size_hint, timeout: None };
         let hint_encryption =
             data_key.as_ref().map(|data_key| data_key.encryption_of(0, 0)).unwrap_or_default();
         let encryption = data_key.as_ref().map(|data_key| data_key.encryption.clone());

@@ -1,112 +1,152 @@
-//! Secrets of access keys and keys of objects, sealed: gateways and operators have the key for them, metadata servers do not.
+//! Sealed values: gateways and operators have the keys for them, metadata servers do not.
 //!
-//! A sealed secret is a byte for the format, 1, then 12 random bytes, then the secret under AES-256-GCM with the access key's id
-//! as associated data. So a sealed secret cannot be used for another access key, or as the key of an object.
+//! ```text
+//! format 2:  2 | id of the key (8) | salt (16) | ciphertext | tag (16)
+//! format 1:  1 | nonce (12) | ciphertext | tag (16)
+//! ```
+//!
+//! Each value of format 2 has its own AES-256-GCM key, which is derived from the first 25 bytes and from a context. The context
+//! names the purpose and the owner of the value. It is not stored, so the value opens only for a reader who expects the same one.
 
 use std::fmt;
+use std::str::FromStr;
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use aws_lc_rs::hmac;
 use bytes::Bytes;
+use env::Rng;
 use proto::InvalidInput;
-use proto::text::{from_hex, hex};
+use proto::text::from_hex;
 
-const FORMAT: u8 = 1;
+const LEGACY_FORMAT: u8 = 1;
+const FORMAT: u8 = 2;
+const SALT_BYTES: usize = 16;
+const HEADER_BYTES: usize = 1 + size_of::<u64>() + SALT_BYTES;
 pub(crate) const KEY_BYTES: usize = 32;
 
-/// The key for the secrets of all access keys of a cluster, and for the keys of objects.
-pub struct SealingKey(LessSafeKey);
+/// The public name of a sealing key or a tenant key. It is a hash of the key, and never 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct KeyId(pub u64);
 
-impl fmt::Debug for SealingKey {
+impl KeyId {
+    /// The key that has sealed a value; `None` for format 1. The sealed key of an object names a tenant key.
+    pub fn of_sealed(sealed: &[u8]) -> Option<Self> {
+        Some(proto::keys::sealed_by(sealed)).filter(|id| *id != 0).map(Self)
+    }
+}
+
+impl fmt::Display for KeyId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SealingKey")
+        write!(f, "{:016x}", self.0)
     }
 }
 
-impl SealingKey {
-    /// The text of the file of a new sealing key, from random bytes.
-    pub fn text(random: [u8; KEY_BYTES]) -> String {
-        hex(&random) + "\n"
-    }
+impl FromStr for KeyId {
+    type Err = InvalidInput;
 
-    /// Parses the content of a sealing key file.
-    ///
-    /// # Errors
-    ///
-    /// When the text is not a valid sealing key.
-    pub fn parse(text: &str) -> Result<Self, InvalidInput> {
-        let wrong = || {
-            InvalidInput::new(format!(
-                "not a valid sealing key: expected {} hexadecimal digits",
-                2 * KEY_BYTES
-            ))
-        };
-        from_hex(text.trim()).and_then(|bytes| Self::new(&bytes)).ok_or_else(wrong)
-    }
-
-    pub(crate) fn new(bytes: &[u8]) -> Option<Self> {
-        UnboundKey::new(&AES_256_GCM, bytes).map(|key| Self(LessSafeKey::new(key))).ok()
-    }
-
-    /// Seals the secret of an access key, with random bytes that were never used before.
-    ///
-    /// # Errors
-    ///
-    /// When the secret is too long for the algorithm.
-    pub fn seal(&self, id: &str, secret: &str, random: [u8; NONCE_LEN]) -> Result<Bytes, InvalidInput> {
-        let sealed = self.seal_bytes(id.as_bytes(), secret.as_bytes(), random);
-        sealed.ok_or_else(|| InvalidInput::new("the secret cannot be sealed"))
-    }
-
-    /// Seals bytes for one purpose, which has to be known to open them.
-    pub(crate) fn seal_bytes(&self, purpose: &[u8], bytes: &[u8], random: [u8; NONCE_LEN]) -> Option<Bytes> {
-        let mut sealed = bytes.to_vec();
-        let nonce = Nonce::assume_unique_for_key(random);
-        self.0.seal_in_place_append_tag(nonce, Aad::from(purpose), &mut sealed).ok()?;
-        Some([&[FORMAT][..], &random, &sealed].concat().into())
-    }
-
-    pub(crate) fn open_bytes(&self, purpose: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
-        let (format, rest) = sealed.split_first()?;
-        let (nonce, rest) = rest.split_at_checked(NONCE_LEN).filter(|_| *format == FORMAT)?;
-        let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
-        let mut bytes = rest.to_vec();
-        Some(self.0.open_in_place(nonce, Aad::from(purpose), &mut bytes).ok()?.to_vec())
-    }
-
-    /// The secret of an access key.
-    ///
-    /// # Errors
-    ///
-    /// When it was sealed with another key, for another id, or was damaged.
-    pub fn open(&self, id: &str, sealed: &[u8]) -> Result<String, InvalidInput> {
-        let wrong = || {
-            let text = "it was sealed with a different key: all gateways and operators must use the same sealing key file";
-            InvalidInput::new(format!("the secret of access key {id} cannot be read: {text}"))
-        };
-        let secret = self.open_bytes(id.as_bytes(), sealed).ok_or_else(wrong)?;
-        String::from_utf8(secret).map_err(|_| wrong())
+    fn from_str(text: &str) -> Result<Self, InvalidInput> {
+        let id = from_hex(text).and_then(|bytes| bytes.try_into().ok()).map(u64::from_be_bytes);
+        id.map(Self).ok_or_else(|| InvalidInput::new("the id of a key has 16 hexadecimal digits"))
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// A symmetric key. It is never printed, and is compared in constant time.
+#[derive(Clone, Eq)]
+pub(crate) struct SecretKey(pub(crate) [u8; KEY_BYTES]);
 
-    /// Only the right key opens a secret, and only for the access key that it belongs to. The golden bytes freeze the format.
-    #[test]
-    fn secrets_are_sealed() {
-        let [key, other] = [1, 2].map(|byte| SealingKey::parse(&SealingKey::text([byte; 32])).unwrap());
-        let sealed = key.seal("AKIA", "secret", [3; 12]).unwrap();
-        assert_eq!(hex(&sealed), "010303030303030303030303038b0477e89af03bf5236499d75cb2588386c1ffc9160e");
-        assert_eq!(key.open("AKIA", &sealed).unwrap(), "secret");
-        assert!(other.open("AKIA", &sealed).is_err() && key.open("AKIB", &sealed).is_err());
-        for end in 0..sealed.len() {
-            assert!(key.open("AKIA", &sealed[..end]).is_err());
-        }
-        for bad in ["", "00", &"0g".repeat(32)] {
-            assert!(SealingKey::parse(bad).is_err());
-        }
-        // Windows line endings are accepted.
-        assert!(SealingKey::parse(&format!("{}\r\n", "0a".repeat(32))).is_ok());
+impl fmt::Debug for SecretKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SecretKey")
     }
+}
+
+impl PartialEq for SecretKey {
+    fn eq(&self, other: &Self) -> bool {
+        self.equals(&other.0)
+    }
+}
+
+impl SecretKey {
+    pub(crate) fn random(rng: &impl Rng) -> Self {
+        Self(random(rng))
+    }
+
+    pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
+        bytes.try_into().ok().map(Self)
+    }
+
+    pub(crate) fn equals(&self, bytes: &[u8]) -> bool {
+        verify_slices_are_equal(&self.0, bytes).is_ok()
+    }
+
+    pub(crate) fn id(&self) -> KeyId {
+        let hash = self.derive(&[b"id"]).0;
+        KeyId(hash.first_chunk().copied().map_or(0, u64::from_be_bytes).max(1))
+    }
+
+    /// HMAC-SHA256 of the fields. Each field follows its length, so two different lists never give the same input.
+    pub(crate) fn derive(&self, fields: &[&[u8]]) -> Self {
+        let mut mac = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, &self.0));
+        for field in fields {
+            mac.update(&(field.len() as u64).to_be_bytes());
+            mac.update(field);
+        }
+        let mut derived = [0; KEY_BYTES];
+        derived.copy_from_slice(mac.sign().as_ref());
+        Self(derived)
+    }
+
+    pub(crate) fn aead(&self) -> LessSafeKey {
+        LessSafeKey::new(infallible(UnboundKey::new(&AES_256_GCM, &self.0)))
+    }
+
+    pub(crate) fn seal(&self, rng: &impl Rng, context: &[&[u8]], plain: &[u8]) -> Bytes {
+        let header = [&[FORMAT][..], &self.id().0.to_be_bytes(), &random::<SALT_BYTES>(rng)].concat();
+        let sealed = self.for_value(&header, context).encrypt([0; NONCE_LEN], &[], plain);
+        [header, sealed].concat().into()
+    }
+
+    pub(crate) fn open(&self, context: &[&[u8]], sealed: &[u8]) -> Option<Vec<u8>> {
+        let (header, rest) = sealed.split_at_checked(HEADER_BYTES)?;
+        self.for_value(header, context).decrypt([0; NONCE_LEN], &[], rest)
+    }
+
+    pub(crate) fn seal_legacy(&self, rng: &impl Rng, purpose: &[u8], plain: &[u8]) -> Bytes {
+        let nonce = random(rng);
+        [&[LEGACY_FORMAT][..], &nonce, &self.encrypt(nonce, purpose, plain)].concat().into()
+    }
+
+    pub(crate) fn open_legacy(&self, purpose: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
+        let (nonce, rest) = sealed.strip_prefix(&[LEGACY_FORMAT])?.split_first_chunk()?;
+        self.decrypt(*nonce, purpose, rest)
+    }
+
+    fn for_value(&self, header: &[u8], context: &[&[u8]]) -> Self {
+        self.derive(&[&[b"seal", header], context].concat())
+    }
+
+    fn encrypt(&self, nonce: [u8; NONCE_LEN], associated: &[u8], plain: &[u8]) -> Vec<u8> {
+        let (nonce, mut bytes) = (Nonce::assume_unique_for_key(nonce), plain.to_vec());
+        infallible(self.aead().seal_in_place_append_tag(nonce, Aad::from(associated), &mut bytes));
+        bytes
+    }
+
+    fn decrypt(&self, nonce: [u8; NONCE_LEN], associated: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
+        let (nonce, mut bytes) = (Nonce::assume_unique_for_key(nonce), sealed.to_vec());
+        Some(self.aead().open_in_place(nonce, Aad::from(associated), &mut bytes).ok()?.to_vec())
+    }
+}
+
+/// The library refuses to encrypt only if a key or a buffer has a wrong length, which would be a bug here.
+#[track_caller]
+pub(crate) fn infallible<T>(result: Result<T, aws_lc_rs::error::Unspecified>) -> T {
+    let Ok(value) = result else { unreachable!("the cryptographic library refuses valid lengths") };
+    value
+}
+
+fn random<const N: usize>(rng: &impl Rng) -> [u8; N] {
+    let mut bytes = [0; N];
+    rng.fill(&mut bytes);
+    bytes
 }

@@ -1,6 +1,9 @@
 //! Multipart uploads.
 
-use client::Source;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use client::{Source, SourceError};
 use env::{Env, Rng};
 use proto::limits::{LIST_PAGE_MAX, PARTS_MAX};
 use proto::text::{from_hex, hex};
@@ -8,7 +11,7 @@ use proto::wire::{ChecksumKind, Encryption, Part, Right, S3Facts};
 use proto::{CommandId, ObjectKey, Timestamp};
 
 use crate::access::RequestContext;
-use crate::cipher::{CustomerKey, DataKey, Encrypted};
+use crate::cipher::{CustomerKey, DataKey, Encrypted, plain_size};
 use crate::copy::of_source;
 use crate::digest::{ExpectedBody, ExpectedChecksum, digested};
 use crate::error::{Code, Error};
@@ -35,6 +38,17 @@ impl UploadRef<'_> {
             Error::new(Code::NoSuchUpload, format!("upload {} does not exist", self.upload))
         })?;
         Ok((self.key.parse()?, id))
+    }
+}
+
+/// A source that counts its bytes.
+struct Counted<'a, S>(S, &'a AtomicU64);
+
+impl<S: Source> Source for Counted<'_, S> {
+    async fn read(&mut self, max: usize) -> Result<Option<Bytes>, SourceError> {
+        let piece = self.0.read(max).await?;
+        self.1.fetch_add(piece.as_ref().map_or(0, |piece| piece.len() as u64), Ordering::Relaxed);
+        Ok(piece)
     }
 }
 
@@ -100,13 +114,13 @@ impl<E: Env> RequestContext<E> {
         if created.checksum_kind() != ChecksumKind::Unspecified {
             expected.checksum.get_or_insert((created.checksum_kind(), ExpectedChecksum::Unknown));
         }
-        let data_key = self.cipher_of(&created, upload_ref.customer_key)?.zip(created.encryption);
+        let data_key = self.cipher_of(&created, upload_ref.customer_key).await?.zip(created.encryption);
         let data_key = data_key.map(|(cipher, encryption)| DataKey { cipher, encryption });
-        let salt = if data_key.is_some() { self.env().rng().u64() } else { 0 };
-        let size = expected.size;
-        let (source, sums) = digested(self.gateway(), source, expected);
-        let source =
-            Encrypted { source, cipher: data_key.as_ref().map(|data_key| &data_key.cipher), salt, offset: 0 };
+        // The salt 0 is for whole objects, so that no part can pass for one.
+        let salt = if data_key.is_some() { self.env().rng().u64().max(1) } else { 0 };
+        let (size, received) = (expected.size, AtomicU64::new(0));
+        let (source, sums) = digested(self.gateway(), Counted(source, &received), expected);
+        let (source, size) = Encrypted::new(self.env(), source, data_key.as_ref(), salt, size);
         let hint_encryption =
             data_key.as_ref().map(|data_key| data_key.encryption_of(salt, 0)).unwrap_or_default();
         let encryption =
@@ -114,6 +128,10 @@ impl<E: Env> RequestContext<E> {
         let mut kept = S3Facts::default();
         let facts = async {
             kept = S3Facts { encryption, ..sums.await? };
+            if let Some(parts_key) = data_key.as_ref().and_then(|data_key| data_key.cipher.parts_key.as_ref())
+            {
+                parts_key.sign_part(number, received.load(Ordering::Relaxed), &mut kept);
+            }
             Ok(Some(kept.clone()))
         };
         let put = bucket.put_part(&key, (upload, number), source, size, hint_encryption, facts);
@@ -180,9 +198,10 @@ impl<E: Env> RequestContext<E> {
         let mut reply = bucket.parts(&key, upload, after, requested).await?;
         let created = reply.s3.unwrap_or_default();
         if upload_ref.customer_key.is_some() {
-            self.cipher_of(&created, upload_ref.customer_key)?;
+            self.cipher_of(&created, upload_ref.customer_key).await?;
         }
         reply.parts.truncate(limit);
+        reply.parts.iter_mut().for_each(|part| part.size = plain_size(part.size, &created));
         Ok((created, reply.parts, reply.more && limit > 0))
     }
 

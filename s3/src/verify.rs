@@ -3,21 +3,58 @@
 //! Version 0.2.0 could complete an encrypted upload with the wrong salt for a part. The stored bytes of such a part have valid
 //! checksums, and decrypt to garbage. Only the checksum of the plain part shows that.
 
+use std::ops::Range;
+
 use bytes::Bytes;
+use client::S3Object;
 use md5::{Digest, Md5};
 use proto::wire::S3Facts;
 
-use crate::cipher::{Cipher, part_at};
+use crate::cipher::{Cipher, Decryptor, part_at, plain_part_sizes};
 use crate::digest::{Checksum, of_part};
 use crate::error::{Code, Error};
 
+/// A get decrypts this many bytes at a time, so that they are still in the processor's cache when they are sent.
+const STEP_BYTES: usize = 256 << 10;
+
+/// The checked decryption of a get.
+pub(crate) struct Decryption {
+    pub(crate) decryptor: Decryptor,
+    /// Bytes that were read, and not yet decrypted.
+    pub(crate) stored: Bytes,
+    /// The offset of the next plain byte in the object.
+    offset: u64,
+    /// Only format 1 needs this check.
+    parts: Option<PartCheck>,
+}
+
+impl Decryption {
+    /// `object` has the stored sizes.
+    pub(crate) fn new(cipher: &Cipher, object: &S3Object, range: Option<Range<u64>>) -> Result<Self, Error> {
+        Ok(Self {
+            offset: range.as_ref().map_or(0, |range| range.start),
+            decryptor: cipher.decryptor(&object.facts, object.info.size, range)?,
+            stored: Bytes::new(),
+            parts: (!cipher.is_authenticated()).then(PartCheck::default),
+        })
+    }
+
+    /// Decrypts some of the bytes that were read. The result is empty if they complete no segment.
+    pub(crate) fn step(&mut self, facts: &S3Facts) -> Result<Bytes, Error> {
+        let plain = self.decryptor.push(&self.stored.split_to(self.stored.len().min(STEP_BYTES)))?;
+        self.parts.iter_mut().try_for_each(|parts| parts.update(facts, self.offset, &plain))?;
+        self.offset += plain.len() as u64;
+        Ok(plain)
+    }
+}
+
 /// The check of the parts that a read covers from their first byte.
 #[derive(Default)]
-pub(crate) struct PartCheck(Option<Checksum>);
+struct PartCheck(Option<Checksum>);
 
 impl PartCheck {
     /// Takes the next plain bytes, which begin at `offset` in the object. Fails if they end a part whose checksum is wrong.
-    pub(crate) fn update(&mut self, facts: &S3Facts, mut offset: u64, mut plain: &[u8]) -> Result<(), Error> {
+    fn update(&mut self, facts: &S3Facts, mut offset: u64, mut plain: &[u8]) -> Result<(), Error> {
         while !plain.is_empty()
             && !facts.part_checksums.is_empty()
             && let Some((part, within, left)) = part_at(&facts.part_sizes, offset)
@@ -45,7 +82,8 @@ impl PartCheck {
 
 /// Decrypts a whole object, and computes the MD5 of its ETag.
 pub struct EtagCheck {
-    cipher: Cipher,
+    decryptor: Decryptor,
+    /// With the plain sizes of the parts.
     facts: S3Facts,
     offset: u64,
     part: Md5,
@@ -55,17 +93,23 @@ pub struct EtagCheck {
 
 impl EtagCheck {
     /// `facts` are those of a get, since listings have no salts and no sizes of parts.
-    pub fn new(cipher: Cipher, facts: S3Facts) -> Self {
-        Self { cipher, facts, offset: 0, part: Md5::new(), parts: (Md5::new(), 0) }
+    ///
+    /// # Errors
+    ///
+    /// When the list of parts is not authentic, or does not fit the size.
+    pub fn new(cipher: &Cipher, facts: S3Facts, stored_size: u64) -> Result<Self, Error> {
+        let decryptor = cipher.decryptor(&facts, stored_size, None)?;
+        let facts = S3Facts { part_sizes: plain_part_sizes(&facts), ..facts };
+        Ok(Self { decryptor, facts, offset: 0, part: Md5::new(), parts: (Md5::new(), 0) })
     }
 
     /// Takes the next stored bytes.
     ///
     /// # Errors
     ///
-    /// When the object is longer than its parts.
+    /// When a segment is not authentic, or the object is longer than its parts.
     pub fn update(&mut self, stored: Bytes) -> Result<(), Error> {
-        let mut plain = self.cipher.decrypt(&self.facts, self.offset, stored)?;
+        let mut plain = self.decryptor.push(&stored)?;
         while !plain.is_empty() {
             let found = part_at(&self.facts.part_sizes, self.offset).filter(|_| self.facts.parts > 0);
             let (part, _, left) = found.unwrap_or((0, 0, u64::MAX));
@@ -81,7 +125,7 @@ impl EtagCheck {
     pub fn matches(mut self) -> bool {
         self.end_parts(self.facts.parts as usize);
         let md5 = if self.facts.parts == 0 { self.part } else { self.parts.0 };
-        md5.finalize()[..] == self.facts.md5[..]
+        self.decryptor.finish().is_ok() && md5.finalize()[..] == self.facts.md5[..]
     }
 
     fn end_parts(&mut self, parts: usize) {

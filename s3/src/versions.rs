@@ -7,6 +7,7 @@ use proto::wire::Versioning;
 use proto::{ObjectKey, Version};
 
 use crate::access::RequestContext;
+use crate::cipher::show_plain_sizes;
 use crate::error::{Code, Error};
 use crate::list::ListRequest;
 
@@ -57,7 +58,10 @@ pub(crate) async fn describe<E: Env>(
     version: u64,
 ) -> Result<Option<S3Object>, Error> {
     match bucket.describe(key, version).await.map_err(Error::from) {
-        Ok((found, _)) => Ok(Some(found)),
+        Ok((mut found, _)) => {
+            show_plain_sizes(&mut found);
+            Ok(Some(found))
+        }
         Err(error) if error.code == Code::NoSuchKey => Ok(None),
         Err(error) => Err(error),
     }
@@ -96,7 +100,9 @@ impl<E: Env> RequestContext<E> {
             limit: u32::try_from(limit).unwrap_or(u32::MAX),
             ..Default::default()
         };
-        Ok(bucket.versions(ask).await?)
+        let mut page = bucket.versions(ask).await?;
+        page.versions.iter_mut().for_each(show_plain_sizes);
+        Ok(page)
     }
 }
 

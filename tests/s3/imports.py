@@ -230,6 +230,8 @@ class Usual(Case):
     def test_encrypted_versions_stay_encrypted_and_wrong_bytes_are_reported(self):
         self.begin(has_lock=True)
         self.put("sealed", os.urandom(100_001), ServerSideEncryption="AES256")
+        for size in [0, 65520]:
+            self.put(f"sealed-{size}", os.urandom(size), ServerSideEncryption="AES256")
         self.upload("sealed-parts", [5 * MIB + 1, 7], ServerSideEncryption="AES256")
         self.put("damaged", b"right bytes")
         unfit = {"customer": self.put("customer", SSECustomerAlgorithm="AES256", SSECustomerKey="k" * 32)}
@@ -237,7 +239,7 @@ class Usual(Case):
         self.put("customer")
         damage = lambda data: data.replace(b"right bytes", b"wrong bytes")
         self.through(damage)
-        self.reports({"customer": "SSE-C", "damaged": "MD5", "long": "longest retention"}, "--versions", copied=3)
+        self.reports({"customer": "SSE-C", "damaged": "MD5", "long": "longest retention"}, "--versions", copied=5)
         for key, version in unfit.items():
             self.old.delete_object(**self.at(key), VersionId=version, BypassGovernanceRetention=True)
         self.configure()
@@ -286,7 +288,7 @@ class Usual(Case):
         (self.home / "wrong.key").write_text("0" * 64)
         config = CONFIG.with_name(f"{self.bucket}.toml")
         config.write_text(re.sub("sealing_key = .*", f'sealing_key = "{self.home}/wrong.key"', CONFIG.read_text()))
-        self.assertRegex(self.imports("--config", config, status=1)["error"], "requires encryption.*different key")
+        self.assertRegex(self.imports("--config", config, status=1)["error"], "requires encryption.*different sealing key")
 
     def test_keys_that_minio_refuses_come_from_a_gateway(self):
         self.begin()

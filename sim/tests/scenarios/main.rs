@@ -4,8 +4,10 @@
 
 mod calls;
 mod catch_up;
+mod keys;
 mod outlook;
 mod overdue;
+mod portal;
 mod proofs;
 mod repairs;
 mod requests;

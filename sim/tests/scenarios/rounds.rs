@@ -7,9 +7,9 @@ use env::{Clock, Env, Rounds};
 use futures_util::future::{join, join_all};
 use s3::digest::ExpectedBody;
 use s3::get::GetRequest;
-use s3::keys::{Preset, sealed};
+use s3::keys::Preset;
 use s3::put::{Attributes, Condition};
-use s3::{Code, Gateway, Limits, RequestContext, SealingKey, Settings};
+use s3::{Code, Gateway, KeyRing, Limits, RequestContext, Settings};
 use sim::world::cluster::{BUCKET, Cluster, PROFILE, TENANT};
 use sim::world::plan::Plan;
 use simhost::{HostId, SimEnv, World, WorldOptions};
@@ -19,19 +19,22 @@ use crate::{leader_and_followers, scenario};
 
 async fn gateway(cluster: &Cluster) -> (RequestContext<SimEnv>, HostId) {
     let host = cluster.world.add_host("s3", "gateway/s3".parse().unwrap());
-    let (env, sealing) = (host.boot(), SealingKey::parse(&SealingKey::text([7; 32])).unwrap());
-    let key = sealed(
-        &sealing,
-        env.rng(),
-        &TENANT.parse().unwrap(),
-        ("CADOLESIM", "secret"),
-        vec![Preset::Full.grant(None, "")],
-    );
-    cluster.admin().await.unwrap().add_access_key(key.unwrap()).await.unwrap();
-    let client = client::Cluster::connect(env.clone(), client::Options::new(cluster.meta_addresses())).await;
+    let env = host.boot();
+    let ring = KeyRing::generate(env.rng());
+    let client =
+        client::Cluster::connect(env.clone(), client::Options::new(cluster.meta_addresses())).await.unwrap();
+    let grants = vec![Preset::Full.grant(None, "")];
+    let key = proto::wire::AccessKey {
+        id: "CADOLESIM".into(),
+        tenant: TENANT.into(),
+        grants,
+        ..Default::default()
+    };
+    let key = s3::keys::seal(&client, &ring, key, "secret").await.unwrap();
+    cluster.admin().await.unwrap().add_access_key(key).await.unwrap();
     let settings =
         Settings { profile: PROFILE.parse().unwrap(), public: [].into(), limits: Limits::default() };
-    let gateway = Gateway::new(env, client.unwrap(), sealing, settings);
+    let gateway = Gateway::new(env, client, ring, settings);
     (gateway.context(gateway.signer("CADOLESIM").await.unwrap().caller.clone()), host.id())
 }
 

@@ -101,7 +101,7 @@ fn unit_tests(s3: &S3, modules: &[&str]) {
 async fn the_gateway_keeps_its_promises() {
     let s3 = S3::start().await;
     unit_tests(&s3, &["listings", "uploads", "downloads", "forms", "inputs", "signatures", "limits.Limits"]);
-    unit_tests(&s3, &["log", "browser", "proxies.Nginx", "clients.Usual"]);
+    unit_tests(&s3, &["encryption", "vectors", "log", "browser", "proxies.Nginx", "clients.Usual"]);
     unit_tests(&s3, &["overload"]);
 
     let endpoint = s3.variable("AWS_ENDPOINT_URL");
@@ -191,13 +191,16 @@ async fn encrypted_objects_need_their_key() {
     let past = program::run(s3.cluster.clusterctl().args(["object", "get", "sealed/large", "-"]));
     past.failed_with(&["encrypted by an S3 gateway"]);
 
+    let tenant_keys = home.join("tenant.keys");
+    program::run(s3.cluster.clusterctl().args(["s3", "tenant-key", "export"]).arg(&tenant_keys)).ok();
     s3.cluster.kill("all");
     let disks = (1..=6).flat_map(|node| (0..2).map(move |disk| format!("node-{node}/disk-{disk}")));
     let disks: Vec<PathBuf> = disks.map(|disk| s3.cluster.path().join(disk)).collect();
     let salvage = |to: &str, key: &Path| {
         let mut clusterctl = s3.cluster.clusterctl();
         clusterctl.args(["offline", "salvage", "--bucket", "sealed", "--prefix", "large", "--to"]);
-        program::run(clusterctl.arg(home.join(to)).arg("--sealing-key").arg(key).args(&disks))
+        clusterctl.arg(home.join(to)).arg("--tenant-keys").arg(&tenant_keys);
+        program::run(clusterctl.arg("--sealing-key").arg(key).args(&disks))
     };
     let other = home.join("other.key");
     fs::write(&other, "0a".repeat(32)).expect("written");

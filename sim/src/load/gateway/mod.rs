@@ -18,9 +18,9 @@ use std::time::Duration;
 use client::{Cluster as Client, Options};
 use env::{Clock, Env};
 use proto::{Level, wire};
-use s3::keys::{Preset, sealed};
+use s3::keys::Preset;
 use s3::list::ListRequest;
-use s3::{Gateway, Limits, RequestContext, SealingKey, Settings};
+use s3::{Gateway, KeyRing, Limits, RequestContext, Settings};
 use simhost::{Host, SimEnv, Stream};
 
 use crate::world::cluster::{Cluster, PROFILE, TENANT};
@@ -85,13 +85,14 @@ fn add_host(cluster: &Cluster, name: &str) -> Host {
 
 /// Creates the access key as soon as the cluster allows it.
 async fn make_key(cluster: Arc<Cluster>) {
-    let Ok(tenant) = TENANT.parse() else { return };
     loop {
-        if let (Ok(admin), Ok(sealing)) = (cluster.admin().await, sealing()) {
-            let rng = cluster.operator_rng();
+        if let (Ok(operator), Some(ring)) = (cluster.operator().await, ring(&cluster))
+            && let Ok(sealer) = ring.sealer(&operator).await
+        {
             let grants = vec![Preset::Full.grant(None, "")];
-            let Ok(key) = sealed(&sealing, &rng, &tenant, (KEY, "secret"), grants) else { return };
-            let made = admin.add_access_key(key).await;
+            let key = wire::AccessKey { id: KEY.into(), tenant: TENANT.into(), grants, ..Default::default() };
+            let key = sealer.seal_secret(&cluster.operator_rng(), key, "secret");
+            let made = operator.admin().add_access_key(key).await;
             let is_there = |error: &client::Error| error.code() == Some(proto::ErrorCode::AlreadyExists);
             if made.is_ok() || made.is_err_and(|error| is_there(&error)) {
                 return;
@@ -101,8 +102,13 @@ async fn make_key(cluster: Arc<Cluster>) {
     }
 }
 
-fn sealing() -> Result<SealingKey, proto::InvalidInput> {
-    SealingKey::parse(&SealingKey::text([7; 32]))
+/// Half of the runs have only a legacy key. In the others, the first encrypted put at level 3 makes the tenant's key.
+fn ring(cluster: &Cluster) -> Option<KeyRing> {
+    if cluster.plan.seed % 8 < 4 {
+        KeyRing::parse(&"07".repeat(32)).ok()
+    } else {
+        Some(KeyRing::generate(&Stream::new(7)))
+    }
 }
 
 /// Creates a gateway with the production code of `cadole-s3`.
@@ -114,7 +120,7 @@ async fn connect(cluster: &Cluster, env: SimEnv) -> Option<Gateway<SimEnv>> {
     let client = Client::connect(env.clone(), options).await.ok()?;
     client.set_extent_stripes_max(tunables.extent_stripes_max);
     let settings = Settings { profile: PROFILE.parse().ok()?, public: BTreeMap::new(), limits: LIMITS };
-    Some(Gateway::new(env, client, sealing().ok()?, settings))
+    Some(Gateway::new(env, client, ring(cluster)?, settings))
 }
 
 impl Load {
@@ -139,7 +145,9 @@ impl Load {
             let work = gateway.context(signer.caller.clone());
             let draws = cluster.world.stream("s3 auditor");
             for (name, bucket) in buckets.iter().filter(|(_, bucket)| !bucket.is_doubtful) {
-                check_bucket(&work, name, bucket, &draws).await.map_err(|text| format!("{name}: {text}"))?;
+                check_bucket(cluster, &work, name, bucket, &draws)
+                    .await
+                    .map_err(|text| format!("{name}: {text}"))?;
                 cluster.world.probe("a bucket of the gateway was audited");
             }
             for name in buckets.iter().filter(|(_, bucket)| bucket.is_gone).map(|(name, _)| name) {
@@ -177,6 +185,7 @@ async fn deleted(cluster: &Cluster, work: &RequestContext<SimEnv>, name: &str) -
 }
 
 async fn check_bucket(
+    cluster: &Cluster,
     work: &RequestContext<SimEnv>,
     name: &str,
     bucket: &Bucket,
@@ -193,7 +202,7 @@ async fn check_bucket(
     }
     let counted = work.head_bucket(name).await.map_err(text)?;
     let objects = all.iter().filter(|found| found.is_latest && !found.is_marker).count();
-    let bytes: u64 = all.iter().map(|found| found.info.size).sum();
+    let bytes = stored_bytes(cluster, name).await.map_err(|error| error.to_string())?;
     let expected = (objects as u64, (all.len() - objects) as u64, bytes);
     let found = (counted.objects, counted.older_versions, counted.bytes + counted.older_bytes);
     if expected != found {
@@ -204,6 +213,20 @@ async fn check_bucket(
         Some(quota) if total > quota => Err(format!("it has {total} bytes, and a quota of {quota}")),
         _ => Ok(()),
     }
+}
+
+/// The bytes of all versions as the cluster lists them. Unlike the sizes that a gateway lists, they include the tags of segments.
+async fn stored_bytes(cluster: &Cluster, name: &str) -> Result<u64, client::Error> {
+    let bucket = cluster.operator().await?.tenant(TENANT.parse()?).bucket(name.parse()?);
+    let (mut bytes, mut next) = (0, Some(Default::default()));
+    while let Some((after_key, after_version)) = next {
+        let page = bucket
+            .versions(wire::ListVersions { after_key, after_version, limit: 100, ..Default::default() })
+            .await?;
+        bytes += page.versions.iter().map(|found| found.info.size).sum::<u64>();
+        next = page.next;
+    }
+    Ok(bytes)
 }
 
 /// Waits until all expired objects, versions and uploads are gone.

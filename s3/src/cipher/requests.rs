@@ -1,0 +1,98 @@
+//! The keys that the requests of S3 clients need.
+
+use bytes::Bytes;
+use env::Env;
+use proto::BucketName;
+use proto::prost::Message;
+use proto::wire::{Encryption, S3Facts};
+
+use super::{Cipher, CustomerKey, PartsKey, SseMode, is_authenticated};
+use crate::access::RequestContext;
+use crate::error::{Code, Error};
+use crate::key_error::KeyError;
+
+/// The key of a new object, and its sealed form.
+pub(crate) struct DataKey {
+    pub(crate) cipher: Cipher,
+    pub(crate) encryption: Encryption,
+}
+
+impl DataKey {
+    /// The encryption parameters that are stored with the shards of a part: its salt, and its stored offset `from` in the stream.
+    pub(crate) fn encryption_of(&self, salt: u64, from: u64) -> Bytes {
+        Encryption { salts: vec![salt], from, ..self.encryption.clone() }.encode_to_vec().into()
+    }
+}
+
+impl<E: Env> RequestContext<E> {
+    /// Whether the cluster will store a key for a new object. `None` for SSE-C.
+    pub(crate) async fn stores_key(
+        &self,
+        bucket: &BucketName,
+        sse_mode: &SseMode,
+    ) -> Result<Option<bool>, Error> {
+        Ok(match sse_mode {
+            // The cluster sets `encrypts` also where operators require encryption.
+            SseMode::BucketDefault => Some(self.settings(bucket).await?.encrypts),
+            SseMode::SseS3 => Some(true),
+            SseMode::SseC(_) => None,
+        })
+    }
+
+    /// A key for a new object, if it will be encrypted.
+    pub(crate) async fn new_data_key(
+        &self,
+        bucket: &BucketName,
+        sse_mode: &SseMode,
+    ) -> Result<Option<DataKey>, Error> {
+        if self.stores_key(bucket, sse_mode).await? == Some(false) {
+            return Ok(None);
+        }
+        let own = if let SseMode::SseC(own) = sse_mode { Some(own) } else { None };
+        let (keys, tenant) =
+            (self.gateway().keys_for_object(&self.caller).await?, self.caller.tenant.as_str());
+        let encryption = keys.new_object_key(self.env().rng(), tenant, own)?;
+        Ok(Some(DataKey { cipher: keys.open_with(tenant, &encryption, own)?, encryption }))
+    }
+
+    /// Whether an object has format 1, although new objects get format 2.
+    pub(crate) async fn is_outdated(&self, facts: &S3Facts) -> Result<bool, Error> {
+        Ok(!facts.encryption.iter().all(is_authenticated)
+            && !self.gateway().keys_for_object(&self.caller).await?.writes_legacy())
+    }
+
+    /// Opens the key of an object or an upload, if it is encrypted. `own` is the SSE-C key in the request.
+    pub(crate) async fn cipher_of(
+        &self,
+        facts: &S3Facts,
+        own: Option<&CustomerKey>,
+    ) -> Result<Option<Cipher>, Error> {
+        let wrong = |text| Err(Error::new(Code::InvalidRequest, text));
+        match (&facts.encryption, own) {
+            (None, None) => Ok(None),
+            (Some(encryption), own) if encryption.is_customers == own.is_some() => {
+                let keys =
+                    self.gateway().keys_for_reading(&self.caller.tenant, &encryption.sealed_key).await?;
+                match keys.open_with(self.caller.tenant.as_str(), encryption, own) {
+                    Err(KeyError::NotAuthentic(_)) if own.is_some() => wrong(
+                        "the SSE-C key in the request is not the key that the object was encrypted with",
+                    ),
+                    opened => Ok(Some(opened?)),
+                }
+            }
+            (_, None) => wrong(
+                "the object is encrypted with a customer-provided key (SSE-C): send that key with the request",
+            ),
+            (_, Some(_)) => wrong(
+                "the object is not encrypted with a customer-provided key (SSE-C): send the request without a key",
+            ),
+        }
+    }
+
+    /// The key for the MACs of an upload, if it has format 2.
+    pub(crate) async fn parts_key_of(&self, created: &S3Facts) -> Result<Option<PartsKey>, Error> {
+        let Some(encryption) = &created.encryption else { return Ok(None) };
+        let keys = self.gateway().keys_for_reading(&self.caller.tenant, &encryption.sealed_key).await?;
+        Ok(keys.parts_key(self.caller.tenant.as_str(), encryption)?)
+    }
+}

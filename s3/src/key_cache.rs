@@ -1,0 +1,129 @@
+//! The sealing keys and tenant keys in a gateway's memory, and its reports about them.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use env::{Clock, Env, Monotonic, Rng};
+use proto::TenantName;
+use proto::limits::KEY_REPORT_MS;
+use tracing::debug;
+
+use crate::access::{Caller, Gateway};
+use crate::key_error::KeyError;
+use crate::keychain::Keychain;
+use crate::ring::KeyRing;
+use crate::seal::KeyId;
+
+/// A gateway uses a cached tenant key at most this long after it has asked for the key. This bounds the delay of an erasure.
+pub const TENANT_KEY_TTL: Duration = Duration::from_secs(10);
+/// The most tenants in the cache.
+const TENANTS_MAX: usize = 10_000;
+
+pub(crate) struct KeyCache {
+    ring: KeyRing,
+    tenants: BTreeMap<TenantName, (Monotonic, Arc<Keychain>)>,
+}
+
+impl KeyCache {
+    pub(crate) fn new(ring: KeyRing) -> Self {
+        Self { ring, tenants: BTreeMap::new() }
+    }
+}
+
+impl<E: Env> Gateway<E> {
+    /// The sealing keys.
+    pub fn ring(&self) -> KeyRing {
+        self.key_cache().read().ring.clone()
+    }
+
+    /// Replaces the sealing keys while the gateway serves. If they differ, it forgets all that the old ones have opened.
+    pub fn set_ring(&self, ring: KeyRing) {
+        if self.ring() != ring {
+            *self.key_cache().write() = KeyCache::new(ring);
+            self.forget_access_keys();
+            self.health().forget_unsealing();
+        }
+    }
+
+    /// The keys for a tenant's new values. The tenant gets its first key if it has none.
+    pub(crate) async fn keys_for_writing(&self, tenant: &TenantName) -> Result<Arc<Keychain>, KeyError> {
+        if let Some(keys) = self.cached_keys(tenant).filter(|keys| keys.can_write(tenant.as_str())) {
+            return Ok(keys);
+        }
+        self.cache_keys(tenant, Box::pin(Keychain::for_writing(self.cluster(), self.ring(), tenant.as_str())))
+            .await
+    }
+
+    /// The keys for a client's new object. A server that pretends to be below level 3 cannot get format 1 from a client of format 2.
+    pub(crate) async fn keys_for_object(&self, caller: &Caller) -> Result<Arc<Keychain>, KeyError> {
+        // The first answer may be a cached one from before the first rotation.
+        for _ in 0..2 {
+            let keys = self.keys_for_writing(&caller.tenant).await?;
+            if !(keys.writes_legacy() && caller.has_tenant_keys) {
+                return Ok(keys);
+            }
+            self.key_cache().write().tenants.remove(&caller.tenant);
+        }
+        Err(KeyError::NoTenantKeys)
+    }
+
+    /// The keys for a sealed value of a tenant.
+    pub(crate) async fn keys_for_reading(
+        &self,
+        tenant: &TenantName,
+        sealed: &[u8],
+    ) -> Result<Arc<Keychain>, KeyError> {
+        let Some(id) = KeyId::of_sealed(sealed) else { return Ok(Arc::new(Keychain::new(self.ring()))) };
+        if let Some(keys) = self.cached_keys(tenant).filter(|keys| keys.key(tenant.as_str(), id).is_ok()) {
+            return Ok(keys);
+        }
+        self.cache_keys(tenant, Box::pin(Keychain::for_reading(self.cluster(), self.ring(), tenant.as_str())))
+            .await
+    }
+
+    /// Tells the leader which sealing keys are active here, and drops tenant keys that are old or may have changed.
+    pub(crate) async fn report_sealing_keys(&self) -> Infallible {
+        let (clock, instance, mut known) = (self.env().clock(), self.env().rng().u64(), None);
+        loop {
+            let ids: Vec<u64> = self.ring().active().map(|key| key.id.0).collect();
+            match self.cluster().report_sealing_keys(instance, ids.clone()).await {
+                Ok(reply) => {
+                    let current = reply.sealing.map_or(0, |sealing| sealing.current);
+                    self.health().note_missing_key(if ids.contains(&current) { 0 } else { current });
+                    if known.replace((current, reply.keys_version)) != known {
+                        self.key_cache().write().tenants.clear();
+                    }
+                }
+                Err(error) => debug!(%error, "the sealing keys were not reported"),
+            }
+            let now = clock.now();
+            self.key_cache().write().tenants.retain(|_, (since, _)| now.since(*since) < TENANT_KEY_TTL);
+            clock.sleep(Duration::from_millis(KEY_REPORT_MS)).await;
+        }
+    }
+
+    fn cached_keys(&self, tenant: &TenantName) -> Option<Arc<Keychain>> {
+        let (since, keys) = self.key_cache().read().tenants.get(tenant)?.clone();
+        (self.env().clock().now().since(since) < TENANT_KEY_TTL).then_some(keys)
+    }
+
+    async fn cache_keys(
+        &self,
+        tenant: &TenantName,
+        fetch: impl Future<Output = Result<Keychain, KeyError>>,
+    ) -> Result<Arc<Keychain>, KeyError> {
+        let since = self.env().clock().now();
+        let keys = Arc::new(fetch.await?);
+        let mut cache = self.key_cache().write();
+        if cache.tenants.len() >= TENANTS_MAX {
+            cache.tenants.pop_first();
+        }
+        // The ring may have been replaced during the call.
+        if cache.ring == *keys.ring() {
+            cache.tenants.insert(tenant.clone(), (since, keys.clone()));
+        }
+        Ok(keys)
+    }
+}

@@ -1,0 +1,185 @@
+//! Tenants, gateways and operators with a sealing key file.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::Source;
+use env::{Env, Spawn};
+use proto::wire::change_request::Change;
+use proto::wire::{AccessKey, EraseTenant};
+use s3::cipher::{CustomerKey, SseMode};
+use s3::complete::ListedPart;
+use s3::digest::ExpectedBody;
+use s3::get::GetRequest;
+use s3::keys::Preset;
+use s3::put::{Attributes, Condition, PutResult};
+use s3::uploads::UploadRef;
+use s3::{Gateway, KeyError, KeyRing, Limits, RequestContext, Settings, rotation};
+use sim::world::cluster::{BUCKET, Cluster, PROFILE};
+use simhost::{SimEnv, Stream};
+
+pub(super) type Client = client::Cluster<SimEnv>;
+
+/// The name of a tenant is also the id of its access key.
+pub(super) const TENANTS: [&str; 3] = ["dijon", "beaune", "autun"];
+/// A slow put of a few segments is stored in parts.
+const LIMITS: Limits = Limits {
+    memory_bytes: 1 << 26,
+    part_bytes_min: 0,
+    long_bytes: 140_000,
+    part_time: Duration::from_secs(1),
+};
+
+pub(super) struct Site {
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) alice: Client,
+    bob: Client,
+}
+
+pub(super) async fn connect(cluster: &Cluster, role: &str, name: &str) -> Client {
+    let host = cluster.world.add_host(name, format!("{role}/{name}").parse().unwrap());
+    Client::connect(host.boot(), client::Options::new(cluster.meta_addresses())).await.unwrap()
+}
+
+pub(super) fn legacy_ring() -> KeyRing {
+    KeyRing::parse(&"07".repeat(32)).unwrap()
+}
+
+impl Site {
+    pub(super) async fn new(cluster: &Arc<Cluster>, ring: &KeyRing) -> Self {
+        let (alice, bob) =
+            (connect(cluster, "operator", "alice").await, connect(cluster, "operator", "bob").await);
+        for tenant in TENANTS {
+            let name = tenant.parse().unwrap();
+            alice.admin().create_tenant(&name).await.unwrap();
+            alice
+                .tenant(name)
+                .create_bucket(&BUCKET.parse().unwrap(), &PROFILE.parse().unwrap())
+                .await
+                .unwrap();
+            let grants = vec![Preset::Full.grant(None, "")];
+            let key = AccessKey { id: tenant.into(), tenant: tenant.into(), grants, ..Default::default() };
+            alice
+                .admin()
+                .add_access_key(s3::keys::seal(&alice, ring, key, "secret").await.unwrap())
+                .await
+                .unwrap();
+        }
+        Self { cluster: cluster.clone(), alice, bob }
+    }
+
+    /// A gateway that sends no reports, and so learns nothing from their replies.
+    pub(super) async fn silent_gateway(&self, name: &str, ring: &KeyRing) -> Gateway<SimEnv> {
+        let client = connect(&self.cluster, "gateway", name).await;
+        let settings = Settings { profile: PROFILE.parse().unwrap(), public: [].into(), limits: LIMITS };
+        Gateway::new(client.env().clone(), client, ring.clone(), settings)
+    }
+
+    pub(super) async fn gateway(&self, name: &str, ring: &KeyRing) -> Gateway<SimEnv> {
+        let gateway = self.silent_gateway(name, ring).await;
+        let reporter = gateway.clone();
+        gateway.env().spawn().spawn("reports", async move { match reporter.report_key_uses().await {} });
+        gateway
+    }
+
+    /// The steps of a rotation between the two changes of the file.
+    pub(super) async fn reseal_and_retire(&self, ring: &KeyRing) -> Result<(), KeyError> {
+        assert_eq!(rotation::reseal(&self.alice, ring, |_| ()).await?.unopened, [""; 0]);
+        let retire = Change::RetireSealingKeys(rotation::retirement(&self.alice, ring).await?);
+        Ok(self.alice.admin().request_change(retire).await.map(drop)?)
+    }
+
+    pub(super) async fn erase(&self, tenant: &str) -> Result<(), KeyError> {
+        let row = self.alice.tenant_keys(&tenant.parse().unwrap()).await?.keys.unwrap();
+        if !row.is_erased {
+            let erase =
+                EraseTenant { tenant: tenant.into(), keys: row.keys.iter().map(|key| key.id).collect() };
+            let signed = self.alice.admin().request_change(Change::EraseTenant(erase)).await?;
+            self.bob.admin().sign_change(signed.request).await?;
+        }
+        Ok(())
+    }
+}
+
+/// An encrypted object. Its number decides its key, its bytes, its kind of encryption, and whether it has parts.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Object {
+    pub(super) tenant: &'static str,
+    pub(super) number: u64,
+    pub(super) size: usize,
+}
+
+impl Object {
+    pub(super) fn bytes(self) -> Bytes {
+        let mut bytes = vec![0; self.size];
+        Stream::new(self.number).fill(&mut bytes);
+        bytes.into()
+    }
+
+    pub(super) async fn context(
+        self,
+        gateway: &Gateway<SimEnv>,
+    ) -> Result<RequestContext<SimEnv>, s3::Error> {
+        let signer = gateway.signer(self.tenant).await?;
+        assert_eq!(signer.secret, "secret");
+        Ok(gateway.context(signer.caller.clone()))
+    }
+
+    pub(super) async fn put(self, gateway: &Gateway<SimEnv>) -> Result<PutResult, s3::Error> {
+        if self.number.is_multiple_of(2) {
+            return self.put_from(gateway, self.bytes()).await;
+        }
+        let (work, key, own) = (self.context(gateway).await?, self.number.to_string(), self.customer_key());
+        let (upload, _) = work.create_upload(BUCKET, &key, self.attributes(), None).await?;
+        let named = UploadRef { bucket: BUCKET, key: &key, upload: &upload, customer_key: own.as_ref() };
+        let (mut bytes, mut parts) = (self.bytes(), Vec::new());
+        for (number, part) in [(1, bytes.split_to(self.size / 2)), (2, bytes)] {
+            let etag = work.put_part(named, number, part, ExpectedBody::default()).await?.etag;
+            parts.push(ListedPart { number, etag, checksums: Vec::new() });
+        }
+        work.complete_upload(
+            UploadRef { customer_key: None, ..named },
+            &parts,
+            Condition::None,
+            Default::default(),
+        )
+        .await
+    }
+
+    pub(super) async fn put_from(
+        self,
+        gateway: &Gateway<SimEnv>,
+        source: impl Source,
+    ) -> Result<PutResult, s3::Error> {
+        let (work, key) = (self.context(gateway).await?, self.number.to_string());
+        let expected = ExpectedBody { size: Some(self.size as u64), ..Default::default() };
+        work.put_object(BUCKET, &key, source, self.attributes(), Condition::None, expected).await
+    }
+
+    /// Panics on a wrong byte, also before an error.
+    pub(super) async fn read(self, gateway: &Gateway<SimEnv>) -> Result<(), s3::Error> {
+        let request = GetRequest {
+            customer_key: self.customer_key(),
+            ..GetRequest::new(&self.number.to_string(), None)?
+        };
+        let (mut reader, mut rest) =
+            (self.context(gateway).await?.get_object(BUCKET, request).await?, self.bytes());
+        while let Some(piece) = reader.next().await? {
+            assert!(piece == rest.split_to(piece.len()), "{self:?} has wrong bytes");
+        }
+        assert_eq!((rest.len(), reader.length()), (0, self.size as u64), "{self:?}");
+        Ok(())
+    }
+
+    fn customer_key(self) -> Option<CustomerKey> {
+        CustomerKey::new(&[4; 32]).filter(|_| self.number % 5 == 4)
+    }
+
+    fn attributes(self) -> Attributes {
+        Attributes {
+            encryption: self.customer_key().map_or(SseMode::SseS3, SseMode::SseC),
+            ..Default::default()
+        }
+    }
+}
