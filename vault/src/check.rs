@@ -9,9 +9,9 @@ use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use proto::prost::Message;
 use proto::text::quoted;
 use proto::wire::{self, Collection, CopyRow, Point, RowName, Summary};
-use s3::SealingKey;
 use s3::cipher::Cipher;
 use s3::verify::EtagCheck;
+use s3::{KeyError, KeyId, KeyRing, Keychain};
 use serde::{Deserialize, Serialize};
 
 use crate::route::read;
@@ -32,8 +32,8 @@ pub struct Check<E: Env> {
     pub vault: Cluster<E>,
     /// About this many versions of each bucket are read; `None` for all.
     pub sample: Option<u64>,
-    /// With this key, all access keys and all keys of objects are opened, and encrypted versions are compared with their ETags.
-    pub sealing: Option<SealingKey>,
+    /// With this ring, all tenant keys, access keys and keys of objects are opened, and encrypted versions are compared with their ETags.
+    pub sealing: Option<KeyRing>,
     /// Limits the reads.
     pub link: Arc<Link>,
 }
@@ -54,6 +54,10 @@ pub struct CheckState {
     pub decrypted: u64,
     /// The access keys that the sealing key opens.
     pub access_keys: u64,
+    /// The tenant keys that it opens.
+    pub tenant_keys: u64,
+    /// The versions that no key opens any more, since the source has erased their tenant key.
+    pub erased: u64,
     /// The versions that only their owners can decrypt (SSE-C).
     pub with_customer_keys: u64,
     /// The number of all faults.
@@ -79,8 +83,10 @@ impl CheckState {
 enum Seen {
     Row,
     AccessKey,
-    /// The sealing key does not open the key of this subject.
-    Unopened(String),
+    TenantKeys(u64),
+    Erased,
+    /// The sealing key does not open the key of this subject, for this reason.
+    Unopened(String, KeyError),
     Bytes {
         bytes: u64,
         is_decrypted: bool,
@@ -89,6 +95,19 @@ enum Seen {
 
 fn encryption(row: &CopyRow) -> Option<&wire::Encryption> {
     row.object().s3.as_ref()?.encryption.as_ref()
+}
+
+/// Only its owner can decrypt a version with SSE-C, but the owner needs the tenant key as well.
+fn open(keys: &Keychain, tenant: &str, encryption: &wire::Encryption) -> Result<Option<Cipher>, KeyError> {
+    match keys.open(tenant, encryption) {
+        Err(KeyError::NotAuthentic(id))
+            if encryption.is_customers && encryption.tenant_key() == Some(id.0) =>
+        {
+            Ok(None)
+        }
+        Err(KeyError::MissingLegacyKey) if encryption.is_customers => Ok(None),
+        opened => opened.map(Some),
+    }
 }
 
 impl<E: Env> Check<E> {
@@ -118,6 +137,7 @@ impl<E: Env> Check<E> {
         let rows = try_unfold(Rows::new(&self.vault, of, point.number, after), |mut rows| async {
             Ok(rows.next().await.map_err(Error::Local)?.map(|row| (row, rows)))
         });
+        let keys = Arc::new(self.keys_for(of).await.map_err(Error::Local)?);
         let inspect = |row: CopyRow| {
             let is_first_encrypted = encryption(&row).is_some_and(|it| !it.is_customers)
                 && !std::mem::replace(&mut has_encrypted, true);
@@ -125,7 +145,11 @@ impl<E: Env> Check<E> {
                 .sample
                 .is_none_or(|sample| self.vault.env().rng().u64() % stated.versions.max(1) < sample);
             let (check, of, reads) = (self.clone(), of.clone(), is_drawn || is_first_encrypted);
-            let work = async move { Ok::<_, Error>((check.row(&of, &row, reads).await, row)) }.boxed();
+            let keys = keys.clone();
+            let work = async move {
+                Ok::<_, Error>((check.row(&of, &row, Option::as_ref(&keys), reads).await, row))
+            }
+            .boxed();
             if reads { spawned(self.vault.env(), "check a version", work) } else { work }
         };
         let mut inspected = rows.map_ok(inspect).try_buffered(READS_AT_ONCE).boxed();
@@ -133,9 +157,11 @@ impl<E: Env> Check<E> {
             match seen {
                 Ok(Seen::Row) => {}
                 Ok(Seen::AccessKey) => state.access_keys += 1,
-                Ok(Seen::Unopened(subject)) => {
+                Ok(Seen::TenantKeys(keys)) => state.tenant_keys += keys,
+                Ok(Seen::Erased) => state.erased += 1,
+                Ok(Seen::Unopened(subject, reason)) => {
                     state.unopened += 1;
-                    state.fault(of, &format!("the sealing key does not open {subject}"));
+                    state.fault(of, &format!("the sealing key does not open {subject}: {reason}"));
                 }
                 Ok(Seen::Bytes { bytes, is_decrypted }) => {
                     (state.versions_read, state.bytes_read) =
@@ -163,30 +189,70 @@ impl<E: Env> Check<E> {
         Ok(())
     }
 
-    async fn row(&self, of: &Collection, row: &CopyRow, reads: bool) -> Result<Seen, Error> {
+    async fn keys_for(&self, of: &Collection) -> Result<Option<Keychain>, client::Error> {
+        let Some(ring) = self.sealing.as_ref().filter(|_| of.is_bucket()) else { return Ok(None) };
+        let (row, mut chain) =
+            (crate::keys::of_tenant(&self.vault, &of.tenant).await?, Keychain::new(ring.with_retired()));
+        // A key that stays closed keeps its last error, and an erasure is no fault.
+        row.keys.iter().chain(&row.erased).for_each(|key| drop(chain.add(&of.tenant, key)));
+        Ok(Some(chain))
+    }
+
+    /// Opens the keys in a record of a tenant. A take-over gets exactly these wraps, so those of other points do not count.
+    fn record(&self, of: &Collection, row: &CopyRow) -> Seen {
+        let Some(ring) =
+            self.sealing.as_ref().filter(|_| !of.is_audit() && !of.is_bucket()).map(KeyRing::with_retired)
+        else {
+            return Seen::Row;
+        };
+        if let Some(record) = row.tenant_record() {
+            let (keys, mut chain) = (record.keys.unwrap_or_default().keys, Keychain::new(ring));
+            let unopened = |key: &wire::TenantKey| {
+                Some(Seen::Unopened(
+                    format!("tenant key {}", KeyId(key.id)),
+                    chain.add(&of.tenant, key).err()?,
+                ))
+            };
+            return keys.iter().find_map(unopened).unwrap_or(Seen::TenantKeys(keys.len() as u64));
+        }
+        match ring.open_secret(&wire::AccessKey::decode(row.record.clone()).unwrap_or_default()) {
+            Ok(_) => Seen::AccessKey,
+            Err(error) => Seen::Unopened(format!("access key {}", quoted(&row.object().key)), error),
+        }
+    }
+
+    async fn row(
+        &self,
+        of: &Collection,
+        row: &CopyRow,
+        keys: Option<&Keychain>,
+        reads: bool,
+    ) -> Result<Seen, Error> {
         let object = row.object();
         if row.is_record() {
-            let Some(sealing) = self.sealing.as_ref().filter(|_| !of.is_audit() && !object.key.is_empty())
-            else {
-                return Ok(Seen::Row);
-            };
-            let key = wire::AccessKey::decode(row.record.clone()).unwrap_or_default();
-            return Ok(match sealing.open(&key.id, &key.sealed_secret) {
-                Ok(_) => Seen::AccessKey,
-                Err(_) => Seen::Unopened(format!("access key {}", quoted(&object.key))),
-            });
+            return Ok(self.record(of, row));
         }
-        let sealed = self.sealing.as_ref().zip(encryption(row).filter(|it| !it.is_customers));
-        let cipher = sealed.and_then(|(sealing, encryption)| Cipher::open(sealing, encryption));
-        if sealed.is_some() && cipher.is_none() {
-            return Ok(Seen::Unopened(format!("version {:016x} of {}", object.version, quoted(&object.key))));
-        }
+        let cipher = match keys
+            .zip(encryption(row))
+            .map_or(Ok(None), |(keys, encryption)| open(keys, &of.tenant, encryption))
+        {
+            Ok(cipher) => cipher,
+            Err(KeyError::Erased(..)) => return Ok(Seen::Erased),
+            Err(error) => {
+                return Ok(Seen::Unopened(
+                    format!("version {:016x} of {}", object.version, quoted(&object.key)),
+                    error,
+                ));
+            }
+        };
         if !reads || object.is_marker {
             return Ok(Seen::Row);
         }
         let bytes = self.sample.map_or(object.size, |_| object.size.min(SAMPLE_BYTES_MAX));
-        let facts = object.s3.clone().filter(|facts| bytes == object.size && !facts.md5.is_empty());
-        let mut etag = cipher.zip(facts).map(|(cipher, facts)| EtagCheck::new(cipher, facts));
+        let has_etag = bytes == object.size && object.s3.as_ref().is_some_and(|facts| !facts.md5.is_empty());
+        let etag =
+            cipher.zip(object.s3.clone()).map(|(cipher, facts)| EtagCheck::new(&cipher, facts, object.size));
+        let mut etag = etag.transpose().map_err(|error| Error::Unreadable(error.to_string()))?;
         let mut stream = read(self.vault.clone(), of.clone(), row.name(), None, 0..bytes);
         while let Some(piece) = stream.try_next().await? {
             self.link.pass(self.vault.env().clock(), piece.len()).await;
@@ -194,7 +260,7 @@ impl<E: Env> Check<E> {
                 .try_for_each(|etag| etag.update(piece.clone()))
                 .map_err(|error| Error::Unreadable(error.to_string()))?;
         }
-        match etag.map(EtagCheck::matches) {
+        match etag.filter(|_| has_etag).map(EtagCheck::matches) {
             Some(false) => Err(Error::Unreadable("its decrypted bytes do not match its ETag".to_owned())),
             matches => Ok(Seen::Bytes { bytes, is_decrypted: matches.is_some() }),
         }

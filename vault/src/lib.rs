@@ -11,6 +11,7 @@ mod check;
 mod compare;
 mod error;
 mod job;
+pub mod keys;
 mod link;
 mod look;
 mod pieces;

@@ -24,6 +24,7 @@ pub(crate) fn pieces(object: &Object, id: CommandId) -> Vec<Piece> {
                 is_customers: all.is_customers,
                 salts: vec![salt],
                 from,
+                ..Default::default()
             };
             let encryption = encryption.map(|all| of_piece(all).encode_to_vec().into()).unwrap_or_default();
             pieces.push(Piece {

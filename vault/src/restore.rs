@@ -2,6 +2,7 @@
 //!
 //! A key that has the point's content already is skipped, so a restore that is repeated continues where it stopped.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,6 +18,7 @@ use proto::wire::{self, BucketLock, Collection, CopyRow, Hold, Object, Quantity,
 
 use crate::batch::{BATCHES_AT_ONCE, Batch};
 use crate::compare::before;
+use crate::keys::KEYS_MAX;
 use crate::route::Route;
 use crate::task::spawned;
 use crate::{Error, Link, Purpose, Rows, Transfer};
@@ -65,10 +67,12 @@ pub struct RestoreCounts {
     pub equal: u64,
     /// The keys that are skipped because they are newer.
     pub newer: u64,
-    /// The objects that the vault cannot read.
+    /// The objects that the vault cannot read, or whose tenant key the target lacks.
     pub failed: u64,
     /// The reasons for the first of them.
     pub failures: Vec<String>,
+    /// The tenant keys that the restored objects need.
+    pub tenant_keys: BTreeSet<u64>,
     /// All rows up to this one are counted.
     after: Option<RowName>,
 }
@@ -81,6 +85,9 @@ impl RestoreCounts {
         (self.locked, self.equal) = (self.locked + more.locked, self.equal + more.equal);
         (self.newer, self.failed, self.after) =
             (self.newer + more.newer, self.failed + more.failed, more.after);
+        for id in more.tenant_keys {
+            self.tenant_keys.extend((self.tenant_keys.len() < KEYS_MAX).then_some(id));
+        }
         self.failures.extend(more.failures);
         self.failures.truncate(FAILURES_MAX);
     }
@@ -212,6 +219,7 @@ impl<E: Env> Walk<'_, E> {
                     counts.retained_until_ms =
                         counts.retained_until_ms.max(lock.retention.unwrap_or_default().until_ms);
                     counts.replaced += u64::from(replaced.is_some());
+                    counts.tenant_keys.extend(tenant_key(wanted));
                     batch.add(row);
                 }
             }
@@ -245,6 +253,10 @@ impl<E: Env> Walk<'_, E> {
     }
 }
 
+fn tenant_key(object: &Object) -> Option<u64> {
+    object.s3.as_ref()?.encryption.as_ref()?.tenant_key()
+}
+
 /// The attributes that a restored version shares with the original.
 fn content(object: &Object) -> Object {
     let s3 = Some(wire::S3Facts { lock: None, ..object.s3.clone().unwrap_or_default() });
@@ -275,11 +287,24 @@ async fn put_back<E: Env>(
 ) -> Result<RestoreCounts, Error> {
     let (target, names, mut added) =
         (&route.transfer.cluster, Vec::from_iter(batch.added.iter().map(CopyRow::name)), Vec::new());
+    let mut keys = wire::TenantKeys::default();
+    if !counts.tenant_keys.is_empty() {
+        let get = wire::GetTenantKeys { tenant: route.transfer.to.tenant.clone() };
+        keys = target.ask(get).await.map_err(Error::Local)?.keys.unwrap_or_default();
+    }
     for ((name, condition), fetched) in names.into_iter().zip(conditions).zip(route.fetch(batch.added).await?)
     {
         match fetched {
             Ok(mut arrival) => {
                 let object = arrival.row.get_or_insert_default().object.get_or_insert_default();
+                if let Some(id) = tenant_key(object).filter(|id| keys.key(*id).is_none()) {
+                    counts.failures.push(format!(
+                        "{} needs tenant key {}, which this cluster lacks",
+                        quoted(&name.key),
+                        s3::KeyId(id)
+                    ));
+                    continue;
+                }
                 object.key = if renames { own_key(&name) } else { name.key };
                 if let Some(facts) = &mut object.s3 {
                     facts.lock =

@@ -1,6 +1,6 @@
 //! Proves that a restored state is whole, and leads to the bytes of its objects.
 
-use client::{Admin, GetError, GetOptions};
+use client::{Admin, GetOptions};
 use env::{Env, Snapshots};
 use meta::raft::Replica;
 use meta::state::invariants::verify;
@@ -8,8 +8,11 @@ use meta::state::objects::get;
 use meta::state::restore::{Census, census};
 use proto::text::quoted;
 use proto::{ErrorCode, wire};
+use s3::cipher::Decryptor;
+use s3::{KeyRing, Keychain};
 
 use crate::Error;
+use crate::keys::{self, KeyCounts};
 
 /// Larger states are only counted, since the check of all references keeps each extent in memory.
 const VERIFIED_EXTENTS_MAX: u64 = 2_000_000;
@@ -29,11 +32,18 @@ pub struct Evidence {
     pub bytes_read: u64,
     /// Sampled objects that cannot be read, and that the cluster has deleted or replaced since the backup.
     pub objects_gone: u64,
+    /// The keys, and the versions that need them.
+    pub keys: KeyCounts,
+    /// The objects that were read, and decrypted too.
+    pub objects_decrypted: u64,
     /// Each discrepancy, in a sentence. The drill has passed if there is none.
     pub findings: Vec<String>,
+    /// The number of findings that are about keys.
+    pub key_findings: usize,
 }
 
-/// Checks the state, and reads about `sample` of its objects from the storage nodes.
+/// Checks the state, and reads about `sample` of its objects from the storage nodes. With a ring, it also opens all keys, and decrypts
+/// the sample.
 ///
 /// # Errors
 ///
@@ -42,7 +52,9 @@ pub async fn run<E: Env, K: Snapshots>(
     admin: &Admin<E>,
     state: &Replica<K>,
     sample: u64,
+    ring: Option<KeyRing>,
 ) -> Result<Evidence, Error> {
+    let mut keychain = ring.map(Keychain::new);
     let mut evidence = state.read(|state, kv| {
         let (census, totals) = (census(state, kv, sample)?, state.totals());
         let are_references_verified = totals.extents <= VERIFIED_EXTENTS_MAX;
@@ -56,16 +68,27 @@ pub async fn run<E: Env, K: Snapshots>(
                 "the rows have {counted:?} objects, bytes and extents, and the counters say {expected:?}"
             ));
         }
-        Ok::<_, Error>(Evidence { census, are_references_verified, findings, ..Default::default() })
+        let others = findings.len();
+        let keys = keys::check(state, kv, keychain.as_mut(), &mut findings)?;
+        let key_findings = findings.len() - others;
+        Ok::<_, Error>(Evidence {
+            census,
+            keys,
+            key_findings,
+            are_references_verified,
+            findings,
+            ..Default::default()
+        })
     })?;
     for call in std::mem::take(&mut evidence.census.sample) {
         let name = format!("{}/{}/{}", call.tenant, call.bucket, quoted(&call.key));
         let read = match state.read(|state, kv| get::get_object(state, kv, &call)) {
-            Ok(answer) => read(admin, call, answer).await.map_err(|error| error.to_string()),
+            Ok(answer) => read(admin, call, answer, keychain.as_ref()).await,
             Err(error) => Err(error.to_string()),
         };
         match read {
-            Ok(Some(bytes)) => {
+            Ok(Some((bytes, is_decrypted))) => {
+                evidence.objects_decrypted += u64::from(is_decrypted);
                 (evidence.objects_read, evidence.bytes_read) =
                     (evidence.objects_read + 1, evidence.bytes_read + bytes)
             }
@@ -76,26 +99,52 @@ pub async fn run<E: Env, K: Snapshots>(
     Ok(evidence)
 }
 
-/// The bytes that were read. `None` if the places of the restored state have failed, and the cluster no longer has the version.
+/// `None` for an object without encryption or without a key. The check of the keys has reported the latter.
+fn decryptor(
+    keychain: &Keychain,
+    tenant: &str,
+    object: &wire::Object,
+) -> Option<Result<Decryptor, s3::Error>> {
+    let facts = object.s3.as_ref()?;
+    let cipher = keychain.open(tenant, facts.encryption.as_ref()?).ok()?;
+    Some(cipher.decryptor(facts, object.size, None))
+}
+
+/// The bytes that were read, and whether they were decrypted. `None` if the places of the restored state have failed, and the
+/// cluster no longer has the version.
 async fn read<E: Env>(
     admin: &Admin<E>,
     call: wire::GetObject,
     answer: wire::GetObjectReply,
-) -> Result<Option<u64>, GetError> {
-    let wire::Object { size, version, .. } = answer.object.clone().unwrap_or_default();
+    keychain: Option<&Keychain>,
+) -> Result<Option<(u64, bool)>, String> {
+    let object @ wire::Object { size, version, .. } = answer.object.clone().unwrap_or_default();
+    let decryptor = keychain.and_then(|keychain| decryptor(keychain, &call.tenant, &object));
+    let mut decryptor = decryptor.transpose().map_err(|error| error.to_string())?;
     let options = GetOptions { range: (size > READ_BYTES_MAX).then_some(0..READ_BYTES_MAX), timeout: None };
-    let (mut stream, mut bytes) =
-        (admin.open_described(wire::GetObject { version, ..call }, answer, options)?, 0);
+    let (mut stream, mut bytes) = (
+        admin
+            .open_described(wire::GetObject { version, ..call }, answer, options)
+            .map_err(|error| error.to_string())?,
+        0,
+    );
     loop {
         match stream.next().await {
-            Ok(Some(piece)) => bytes += piece.len() as u64,
-            Ok(None) => return Ok(Some(bytes)),
+            Ok(Some(piece)) => {
+                bytes += piece.len() as u64;
+                decryptor
+                    .as_mut()
+                    .map(|it| it.push(&piece))
+                    .transpose()
+                    .map_err(|error| error.to_string())?;
+            }
+            Ok(None) => return Ok(Some((bytes, decryptor.is_some()))),
             Err(error) => {
                 let is_gone = matches!(
                     error.code(),
                     Some(ErrorCode::NoSuchObject | ErrorCode::NoSuchBucket | ErrorCode::NoSuchTenant)
                 );
-                return if is_gone { Ok(None) } else { Err(error) };
+                return if is_gone { Ok(None) } else { Err(error.to_string()) };
             }
         }
     }

@@ -10,12 +10,14 @@
 //! | [`Name`] | names the files, and finds chains among them |
 //! | [`losses`] | asks the nodes what a restored state lacks |
 //! | [`drill`] | checks a restored state, and reads objects with it |
+//! | [`keys`] | checks that a restored state has the keys of its objects |
 //! | [`salvage`] | takes back the objects that a restored state lacks |
 //!
 //! The caller reads and writes the files, so all of this runs in the simulator.
 
 pub mod drill;
 mod format;
+pub mod keys;
 pub mod losses;
 mod name;
 mod reader;

@@ -64,7 +64,7 @@ impl<'a> Candidate<'a> {
             }
         }
         let bytes = parts.values().fold(0, |sum: u64, part| sum.saturating_add(part.bytes));
-        Self { version, stored, bytes, has_end: upload_has_end(&parts, bytes) }
+        Self { version, stored, bytes, has_end: upload_has_end(&parts, bytes, version.plain_size(bytes)) }
     }
 }
 
@@ -74,7 +74,8 @@ fn is_older(put: proto::ExtentId, changed_ms: u64) -> bool {
 }
 
 /// Clients number their parts from 1, and cut them at one round size. So an upload very likely ends with a part of another size.
-fn upload_has_end(parts: &BTreeMap<u32, PartPut>, bytes: u64) -> Result<bool, String> {
+/// `sent` is the size that the client has sent, if the upload has only one part.
+fn upload_has_end(parts: &BTreeMap<u32, PartPut>, bytes: u64, sent: u64) -> Result<bool, String> {
     if let Some((number, _)) =
         (1..).zip(parts).find(|(next, (number, part))| next != *number || !part.is_whole)
     {
@@ -91,8 +92,8 @@ fn upload_has_end(parts: &BTreeMap<u32, PartPut>, bytes: u64) -> Result<bool, St
         None => {}
     }
     let is_last = if others.is_empty() {
-        let is_round = bytes.is_multiple_of(1000) || bytes.is_multiple_of(1024);
-        bytes < PART_BYTES_MIN || last.announced == Some(bytes) && !is_round
+        let is_round = sent.is_multiple_of(1000) || sent.is_multiple_of(1024);
+        sent < PART_BYTES_MIN || last.announced == Some(bytes) && !is_round
     } else {
         last.bytes < first.bytes && others.iter().all(|part| part.bytes == first.bytes)
     };
@@ -232,7 +233,8 @@ mod tests {
                 is_whole: true,
             };
             let parts = sizes.iter().map(|(number, bytes)| (*number, part(*bytes))).collect();
-            upload_has_end(&parts, sizes.iter().map(|(_, bytes)| bytes).sum()).ok()
+            let bytes = sizes.iter().map(|(_, bytes)| bytes).sum();
+            upload_has_end(&parts, bytes, bytes).ok()
         };
         assert_eq!(has_end(&[(1, PART), (2, PART), (3, 7)], PART), Some(true));
         assert_eq!(has_end(&[(1, PART), (2, PART)], PART), Some(false));

@@ -22,6 +22,7 @@ use env::Env;
 use futures_util::{StreamExt, stream};
 use proto::limits::ORPHANS_KEPT_MS;
 use proto::{CommandId, DiskId, ErrorCode, ExtentId, ObjectKey, Timestamp, wire};
+use s3::{KeyError, KeyRing, Keychain};
 
 use crate::{Error, invalid};
 use decide::{Candidate, Latest, StoredParts, decide};
@@ -49,6 +50,8 @@ pub struct Options {
     pub keeps_existing: bool,
     /// The shards that are held in memory, at about 100 bytes each. If there are more, the disks are listed several times.
     pub memory_shards_max: usize,
+    /// Authenticates the lists of parts of encrypted multipart objects. Other objects need no key.
+    pub sealing: Option<KeyRing>,
 }
 
 impl Default for Options {
@@ -60,6 +63,7 @@ impl Default for Options {
             takes_open_ends: false,
             keeps_existing: false,
             memory_shards_max: 4_000_000,
+            sealing: None,
         }
     }
 }
@@ -208,9 +212,25 @@ impl<E: Env> Salvage<E> {
         let fates = decide(&candidates, &latest, self.restored_ms(), &self.options);
         let (mut expected, mut all) = (latest.version, Vec::new());
         for (candidate, mut fate) in candidates.iter().zip(fates) {
+            let mut keys = None;
+            if matches!(fate, Fate::TakenBack { .. }) {
+                match self.keys_for(&name, candidate.version).await {
+                    Ok(found) => keys = found,
+                    Err(reason) => fate = Fate::Failed(reason),
+                }
+            }
             if matches!(fate, Fate::TakenBack { .. }) && !self.options.is_dry {
                 let precondition = expected.map_or(Precondition::IfAbsent, Precondition::IfVersion);
-                match put_back::put_back(&self.disks, &bucket, &name.key, candidate, precondition).await {
+                match put_back::put_back(
+                    &self.disks,
+                    &bucket,
+                    &name.key,
+                    candidate,
+                    precondition,
+                    keys.as_ref(),
+                )
+                .await
+                {
                     Ok(version) => expected = Some(version),
                     Err(failed) => fate = failed,
                 }
@@ -218,6 +238,34 @@ impl<E: Env> Salvage<E> {
             all.push(found(candidate.version.put, candidate.bytes, fate));
         }
         Ok(all)
+    }
+
+    /// Checks that the cluster has the version's tenant key. Opens that key if the version has a list of parts.
+    async fn keys_for(&self, name: &ObjectName, version: &plan::Version) -> Result<Option<Keychain>, String> {
+        let encryption = version.parts.first().and_then(plan::Part::parsed_encryption);
+        let Some(encryption) = encryption.filter(s3::cipher::is_authenticated) else { return Ok(None) };
+        let row = self
+            .cluster
+            .tenant_keys(&name.tenant)
+            .await
+            .map_err(|error| error.to_string())?
+            .keys
+            .unwrap_or_default();
+        crate::keys::present(name.tenant.as_str(), Some(&row), &encryption).map_err(|error| match error {
+            KeyError::MissingTenantKey(..) => format!("{error}; see `clusterctl s3 tenant-key import`"),
+            error => error.to_string(),
+        })?;
+        if encryption.salts.iter().all(|salt| *salt == 0) {
+            return Ok(None);
+        }
+        let mut keys = Keychain::new(
+            self.options.sealing.clone().ok_or("an encrypted multipart object needs --sealing-key")?,
+        );
+        let needed = encryption.tenant_key().and_then(|id| row.key(id));
+        needed
+            .map_or(Ok(()), |key| keys.add(name.tenant.as_str(), key))
+            .map_err(|error| error.to_string())?;
+        Ok(Some(keys))
     }
 
     /// Asks the metadata for the open uploads of the versions, and for the last change of their key.

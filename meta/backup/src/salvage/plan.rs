@@ -13,6 +13,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use codec::{Geometry, SlotMask};
 use proto::limits::OBJECT_BYTES_MAX;
+use proto::prost::Message;
+use proto::wire::{Encryption, S3Facts};
 use proto::{BucketName, CommandId, ExtentId, ObjectHint, ObjectKey, SlotIndex, TenantName};
 
 use super::inventory::{Inventory, Shard, StripeName};
@@ -267,7 +269,31 @@ impl Object {
     }
 }
 
+impl Part {
+    /// `None` if the stripe is not encrypted, or its hint is invalid.
+    pub(super) fn parsed_encryption(&self) -> Option<Encryption> {
+        Encryption::decode(self.encryption.clone()).ok().filter(|_| !self.encryption.is_empty())
+    }
+}
+
 impl Version {
+    /// The length of the decrypted version. The authenticated format has a tag in each segment of each stream.
+    pub fn plain_bytes(&self) -> u64 {
+        let continues =
+            |_: &Part, next: &Part| next.in_put > 0 || next.parsed_encryption().is_some_and(|it| it.from > 0);
+        let tags = self.parts.chunk_by(continues).map(|stream| {
+            let stored: u64 = stream.iter().map(|part| u64::from(part.bytes)).sum();
+            stored.saturating_sub(self.plain_size(stored))
+        });
+        self.bytes.saturating_sub(tags.sum())
+    }
+
+    /// The plain size of one of its streams.
+    pub(super) fn plain_size(&self, stored: u64) -> u64 {
+        let encryption = self.parts.first().and_then(Part::parsed_encryption);
+        s3::cipher::plain_size(stored, &S3Facts { encryption, ..Default::default() })
+    }
+
     /// Adds the next part of the same upload. Only the metadata had the number of parts.
     fn followed_by(mut self, next: Self) -> Self {
         let start = self.bytes;

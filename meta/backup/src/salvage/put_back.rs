@@ -1,7 +1,7 @@
 //! Reads a version from its shards, and puts it under its key.
 //!
-//! Encrypted bytes stay as they are. The hints have the sealed key and the salts, so no key is needed here, and the gateways
-//! decrypt the new object like the lost one.
+//! Encrypted bytes stay as they are. The hints have the sealed key and the salts, so the gateways decrypt the new object like the lost
+//! one. Only the MAC of a list of parts has to be made again, with the tenant key.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::ready;
@@ -14,6 +14,7 @@ use proto::prost::Message;
 use proto::text::with_causes;
 use proto::wire::{Encryption, S3Facts};
 use proto::{CommandId, ErrorCode, InvalidInput, ObjectKey, Version, wire};
+use s3::Keychain;
 
 use super::decide::{Candidate, StoredParts};
 use super::plan::Part;
@@ -27,9 +28,10 @@ pub(super) async fn put_back<E: Env>(
     key: &ObjectKey,
     candidate: &Candidate<'_>,
     precondition: Precondition,
+    keys: Option<&Keychain>,
 ) -> Result<Version, Fate> {
     let mark = BTreeMap::from([(MARK.to_owned(), candidate.version.put.to_string())]);
-    let put = Put { disks, bucket, key, stripes: &candidate.version.parts, precondition };
+    let put = Put { disks, bucket, key, stripes: &candidate.version.parts, precondition, keys };
     let done = match (&candidate.version.upload, &candidate.stored) {
         (None, _) => put.whole(mark).await,
         (Some((upload, _)), Some(stored)) => put.complete(*upload, stored.clone()).await,
@@ -47,6 +49,7 @@ struct Put<'a, E: Env, D> {
     key: &'a ObjectKey,
     stripes: &'a [Part],
     precondition: Precondition,
+    keys: Option<&'a Keychain>,
 }
 
 impl<E: Env, D: Disks> Put<'_, E, D> {
@@ -88,7 +91,11 @@ impl<E: Env, D: Disks> Put<'_, E, D> {
         let md5 = |part: &wire::Part| part.s3.as_ref().map(|facts| facts.md5.clone()).unwrap_or_default();
         let named =
             parts.values().map(|part| wire::NamedPart { number: part.number, md5: md5(part) }).collect();
-        let facts = completed(encryption_of(self.stripes)?.1, &parts);
+        let mut facts = completed(encryption_of(self.stripes)?.1, &parts);
+        if let Some(keys) = self.keys {
+            keys.authenticate_parts(self.bucket.tenant().as_str(), &mut facts)
+                .map_err(|error| InvalidInput::new(error.to_string()))?;
+        }
         Ok(self.bucket.complete_upload(self.key, upload, named, facts, self.precondition).await?.version)
     }
 }
