@@ -11,11 +11,13 @@ mod energy;
 mod health;
 mod import;
 mod incident;
+mod keys;
 mod names;
 mod object;
 mod offline;
 mod output;
 mod part;
+mod portal;
 mod progress;
 mod protect;
 mod prove;
@@ -148,7 +150,10 @@ enum Command {
     Bucket(BucketCommand),
     /// Show the usage and the quotas of tenants and buckets.
     Usage(usage::Arguments),
-    /// Access keys for S3 clients, and the check of encrypted objects.
+    /// Invite and remove the people who use the portal of tenants.
+    #[command(subcommand)]
+    Portal(portal::Command),
+    /// Access keys for S3 clients, and the encryption of objects.
     #[command(subcommand)]
     S3(s3::Command),
     /// Objects.
@@ -408,6 +413,9 @@ enum TenantCommand {
         #[command(flatten)]
         deletion: Deletion,
     },
+    /// Erase a tenant's encryption keys, so that its encrypted objects become unreadable. It takes two operators.
+    #[command(after_help = keys::erase::EXAMPLES)]
+    Erase(keys::erase::Arguments),
     /// List the tenants.
     Ls,
 }
@@ -672,6 +680,7 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         Command::Tenant(TenantCommand::Rm { name, deletion }) => {
             names::remove_tenant(session, &name, &deletion).await?;
         }
+        Command::Tenant(TenantCommand::Erase(arguments)) => keys::erase::run(session, &arguments).await?,
         Command::Tenant(TenantCommand::Ls) => names::list_tenants(session).await?,
         Command::Bucket(BucketCommand::Create { name, profile }) => {
             names::create_bucket(session, &name, &profile).await?;
@@ -687,6 +696,7 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         }
         Command::Bucket(BucketCommand::Ls) => names::list_buckets(session).await?,
         Command::Usage(asked) => usage::show(session, &asked).await?,
+        Command::Portal(command) => portal::run(session, command).await?,
         Command::S3(command) => return s3::run(session, command).await,
         Command::Object(command) => return object::run(session, &command).await,
         Command::Lock(command) => protect::lock::run(session, command).await?,

@@ -50,8 +50,7 @@ pub(crate) struct Part {
 /// When it cannot be made.
 pub(crate) fn create(directory: &Path, mode: u32) -> io::Result<(File, Part)> {
     static NEXT: AtomicU64 = AtomicU64::new(0);
-    static WATCH: Once = Once::new();
-    WATCH.call_once(remove_on_signals);
+    end_on_signals();
     loop {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let path = directory.join(format!("{PREFIX}{}-{number}{SUFFIX}", std::process::id()));
@@ -126,6 +125,12 @@ fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
         }
         result => result.map_err(Into::into),
     }
+}
+
+/// Lets signals end the process from now on, even if another part of the program has handled them before.
+pub(crate) fn end_on_signals() {
+    static WATCH: Once = Once::new();
+    WATCH.call_once(remove_on_signals);
 }
 
 /// Starts a thread that removes all incomplete files when a signal ends the process. If the thread cannot start, which is

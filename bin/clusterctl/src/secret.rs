@@ -1,6 +1,6 @@
 //! Files with a new secret key.
 
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -10,6 +10,8 @@ use env::Rng;
 use os::rng::OsRng;
 use proto::text::hex;
 
+use crate::offline::new_file::parent;
+
 /// Writes 32 random bytes as hexadecimal digits into a new file, which only its owner can read.
 ///
 /// # Errors
@@ -18,10 +20,20 @@ use proto::text::hex;
 pub(crate) fn create(file: &Path) -> anyhow::Result<()> {
     let mut random = [0; 32];
     OsRng::new().fill(&mut random);
+    write(file, &(hex(&random) + "\n"))
+}
+
+/// Writes a new file, which only its owner can read. The file and its name are durable when this returns.
+///
+/// # Errors
+///
+/// As [`create`].
+pub(crate) fn write(file: &Path, text: &str) -> anyhow::Result<()> {
     let written =
         OpenOptions::new().write(true).create_new(true).mode(0o600).open(file).and_then(|mut made| {
-            writeln!(made, "{}", hex(&random))?;
-            made.sync_all()
+            made.write_all(text.as_bytes())?;
+            made.sync_all()?;
+            File::open(parent(file))?.sync_all()
         });
     match written {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Err(anyhow!(

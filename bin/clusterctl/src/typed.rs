@@ -93,6 +93,9 @@ fn refusal(command: &str) -> Option<String> {
             command = format!("{before}{option} {TIME}{}", rest.split_once('}').map_or("", |(_, rest)| rest));
         }
     }
+    if let Some((before, _)) = command.split_once("sealing-key rm {") {
+        command = format!("{before}sealing-key rm 0123456789abcdef");
+    }
     let words: Vec<String> =
         command.split_whitespace().map(value).map(|word| without_braces(&word)).collect();
     let error = match words.first().map(String::as_str) {

@@ -1,6 +1,6 @@
-//! `clusterctl meta drill`.
+//! `clusterctl meta drill`, and the tenant keys of a backup. Both restore it into a scratch directory.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
 
@@ -9,11 +9,13 @@ use backup::drill::Evidence;
 use meta::raft::Restore;
 use os::kv::OsKvs;
 use proto::text::hex;
-use proto::{MetaId, printable};
+use proto::{MetaId, printable, wire};
 use serde_json::json;
+use tempfile::TempDir;
 
 use super::place::Chain;
 use super::{KeyFile, note_backup};
+use crate::keys::file::OptionalRing;
 use crate::output::{count, size};
 use crate::status::time;
 use crate::{Session, progress};
@@ -30,6 +32,8 @@ pub(crate) struct Arguments {
     in_cluster: bool,
     #[command(flatten)]
     key: KeyFile,
+    #[command(flatten)]
+    ring: OptionalRing,
     /// The number of objects to read from the storage nodes.
     #[arg(long, value_name = "OBJECTS", default_value_t = 100)]
     sample: u64,
@@ -41,10 +45,8 @@ pub(crate) struct Arguments {
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let (key, cluster) = (arguments.key.read()?, session.connect().await?);
     let chain = Chain::find(session, &arguments.from, arguments.in_cluster).await?;
-    let scratch = tempfile::Builder::new().prefix("cadole-drill-").tempdir_in(&arguments.scratch);
-    let scratch = scratch.with_context(|| {
-        format!("cannot write to {}: use a different --scratch", arguments.scratch.display())
-    })?;
+    let (scratch, ring) = (scratch_in(&arguments.scratch)?, arguments.ring.read(session)?);
+    let opens_keys = ring.is_some();
     let drilling = async {
         let began = Instant::now();
         let mut restore = Restore::empty(OsKvs::new(Some(scratch.path().join("meta"))), MetaId(1)).await?;
@@ -55,7 +57,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
             bail!("the backups belong to another cluster, {}", hex(&totals.cluster_id));
         }
         let spinner = progress::spinner("checking the rows, and reading objects");
-        let evidence = backup::drill::run(&cluster.admin(), &state, arguments.sample).await?;
+        let evidence = backup::drill::run(&cluster.admin(), &state, arguments.sample, ring).await?;
         spinner.finish_and_clear();
         Ok((time_ms, seconds, totals, evidence))
     };
@@ -78,6 +80,9 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         "inline_objects": census.inline_objects, "extents": census.extents,
         "references_verified": evidence.are_references_verified, "audit_anchor": anchor, "objects_read": objects_read,
         "bytes_read": bytes_read, "objects_gone": objects_gone, "findings": findings,
+        "keys_opened": opens_keys, "tenant_keys": evidence.keys.tenant_keys, "access_keys": evidence.keys.access_keys,
+        "encrypted_versions": evidence.keys.encrypted, "erased_versions": evidence.keys.erased,
+        "objects_decrypted": evidence.objects_decrypted,
     });
     session.format.print(&json, || {
         let restored = format!(
@@ -91,6 +96,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
                 ("backups", backups),
                 ("restored", restored),
                 ("audit", anchor.clone()),
+                ("keys", keys_text(&evidence, opens_keys)),
             ],
             &evidence,
         )
@@ -98,7 +104,56 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn text(facts: [(&str, String); 4], evidence: &Evidence) -> String {
+/// The wrapped tenant keys in the newest backup of a directory, or in the named one. This needs no cluster.
+pub(crate) async fn tenant_keys(
+    session: &Session,
+    from: &Path,
+    key_file: &Path,
+    scratch: &Path,
+) -> anyhow::Result<Vec<wire::TenantKeys>> {
+    let (key, chain) =
+        (KeyFile { key_file: key_file.to_owned() }.read()?, Chain::find(session, from, false).await?);
+    let scratch = scratch_in(scratch)?;
+    let reading = async {
+        let mut restore = Restore::empty(OsKvs::new(Some(scratch.path().join("meta"))), MetaId(1)).await?;
+        chain.restore_into(&mut restore, &key).await?;
+        Ok(restore.replica()?.read_memory(|state| state.tenant_keys().cloned().collect()))
+    };
+    let keys = tokio::select! {
+        biased;
+        _ = tokio::signal::ctrl_c() => bail!("interrupted"),
+        keys = reading => keys,
+    };
+    // The handler of the signal stays for the life of the process, and the caller may work for hours.
+    drop(scratch);
+    crate::part::end_on_signals();
+    keys
+}
+
+fn scratch_in(directory: &Path) -> anyhow::Result<TempDir> {
+    let scratch = tempfile::Builder::new().prefix("cadole-drill-").tempdir_in(directory);
+    scratch.with_context(|| format!("cannot write to {}: use a different --scratch", directory.display()))
+}
+
+fn keys_text(Evidence { keys, objects_decrypted, .. }: &Evidence, opens_keys: bool) -> String {
+    let mut text = format!(
+        "{}, {}, {}",
+        count(keys.tenant_keys, "tenant key"),
+        count(keys.access_keys, "access key"),
+        count(keys.encrypted, "encrypted version")
+    );
+    text.extend((keys.erased > 0).then(|| format!(", of which {} erased", keys.erased)));
+    if opens_keys {
+        format!(
+            "{text}; all tried with the sealing key, and {} decrypted",
+            count(*objects_decrypted, "object")
+        )
+    } else {
+        text + "; none opened, which needs --sealing-key"
+    }
+}
+
+fn text(facts: [(&str, String); 5], evidence: &Evidence) -> String {
     let Evidence { census, objects_read, bytes_read, objects_gone, findings, .. } = evidence;
     let rows = format!(
         "{}, {}, of which {} only in the metadata; {}",
@@ -124,6 +179,10 @@ fn text(facts: [(&str, String); 4], evidence: &Evidence) -> String {
         .chain(found);
     let verdict = match findings.len() {
         0 => "the drill has passed".to_owned(),
+        findings if evidence.key_findings == findings => format!(
+            "the drill has FAILED, with {} about keys: see `clusterctl s3 sealing-key status`",
+            count(findings as u64, "finding")
+        ),
         findings => format!(
             "the drill has FAILED, with {}: see `clusterctl health`, then make a full backup",
             count(findings as u64, "finding")

@@ -20,6 +20,7 @@ use crate::output::{count, note, size};
 use crate::protect::parse_period;
 use crate::question::confirm_period;
 use crate::status::time;
+pub(crate) use drill::tenant_keys;
 use place::Place;
 
 /// The commands for backups of the metadata.
@@ -41,7 +42,7 @@ pub(crate) enum Command {
     Recover(restore::Server),
 }
 
-const KEY_FILE: &str = "/etc/cadole/backup.key";
+pub(crate) const KEY_FILE: &str = "/etc/cadole/backup.key";
 
 #[derive(Debug, clap::Args)]
 struct KeyFile {

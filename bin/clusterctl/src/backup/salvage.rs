@@ -11,6 +11,7 @@ use proto::limits::INLINE_BYTES_MAX;
 use proto::{BucketName, ByteSize, Timestamp, printable, wire};
 use serde_json::{Value, json};
 
+use crate::keys::file::OptionalRing;
 use crate::output::{Format, PagedTable, count, line, size};
 use crate::protect::parse_time;
 use crate::question::ask;
@@ -41,6 +42,8 @@ pub(crate) struct Arguments {
     /// Take back only objects whose keys have no object now.
     #[arg(long)]
     keep_existing: bool,
+    #[command(flatten)]
+    ring: OptionalRing,
     /// List the objects, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -50,7 +53,7 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let Arguments { bucket, prefix, before, open_ends, keep_existing, dry_run, yes } = arguments;
+    let Arguments { bucket, prefix, before, open_ends, keep_existing, ring, dry_run, yes } = arguments;
     let (cluster, filter) =
         (session.connect().await?, Filter { tenant: session.tenant.clone(), bucket, prefix });
     let options = Options {
@@ -58,6 +61,7 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
         before,
         takes_open_ends: open_ends,
         keeps_existing: keep_existing,
+        sealing: ring.read(session)?,
         ..Options::default()
     };
     if dry_run || !yes {

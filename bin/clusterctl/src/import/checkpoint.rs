@@ -13,6 +13,7 @@ use proto::text::hex;
 
 #[derive(Clone, Default)]
 pub(super) struct Checkpoint {
+    /// The plain bytes so far.
     pub(super) offset: u64,
     /// The CRC-32C of the stored bytes.
     pub(super) crc32c: u32,

@@ -5,6 +5,7 @@ use std::ops::Range;
 use proto::limits::NULL_VERSION;
 use proto::text::quoted;
 use proto::wire::{self, Lock, Object};
+use s3::cipher::Decryptor;
 
 use super::Import;
 use super::download::Body;
@@ -37,7 +38,7 @@ impl Import {
             return Err(Error::Key(format!("its copy has other headers or metadata: {COPY_AGAIN}")));
         }
         if pass.depth == Depth::Bytes {
-            for range in vault::piece_ranges(copy.size) {
+            for range in vault::piece_ranges(listed.size) {
                 self.remote.retry(|| self.compare_bytes(&original, copy, range.clone())).await?;
             }
         }
@@ -123,14 +124,18 @@ impl Import {
     async fn compare_bytes(&self, original: &Original, copy: &Object, range: Range<u64>) -> Result<()> {
         let encryption = copy.s3.as_ref().and_then(|facts| facts.encryption.clone()).unwrap_or_default();
         let (cipher, _memory) = (self.cipher(&encryption.sealed_key)?, self.memory_for(&range).await);
-        let (mut theirs, mut offset) = (Body::open(self, original, &range).await?, range.start);
+        let mut theirs = Body::open(self, original, &range).await?;
+        let decryptor = cipher
+            .zip(copy.s3.as_ref())
+            .map(|(cipher, facts)| cipher.decryptor(facts, copy.size, Some(range.clone())));
+        let mut decryptor = decryptor.transpose().map_err(Error::key)?;
+        let range = decryptor.as_ref().map_or(range, Decryptor::stored_range);
         let name = wire::RowName { key: copy.key.clone(), version: copy.version, point: 0 };
         let mut ours = self.cluster.open_row(&self.to, &name, None, range).await?;
         while let Some(mut bytes) = ours.next().await? {
-            if let Some(cipher) = &cipher {
-                bytes = cipher.apply(0, offset, &bytes).map_err(Error::key)?;
+            if let Some(decryptor) = &mut decryptor {
+                bytes = decryptor.push(&bytes).map_err(Error::key)?;
             }
-            offset += bytes.len() as u64;
             while !bytes.is_empty() {
                 let wanted = theirs.read(bytes.len()).await?;
                 if wanted.is_empty() || wanted != bytes.split_to(wanted.len()) {
@@ -138,6 +143,6 @@ impl Import {
                 }
             }
         }
-        Ok(())
+        decryptor.iter().try_for_each(Decryptor::finish).map_err(Error::key)
     }
 }

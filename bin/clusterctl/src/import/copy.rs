@@ -59,6 +59,7 @@ impl Import {
         let (arrival, done) = download.run().await?;
         let (crc32c, sealed_key, is_staged) =
             (done.crc32c, done.sealed_key.clone(), !arrival.staged.is_empty());
+        let size = download.stored_size(&done, size)?;
         let facts = self.facts(&original, &sizes, done.md5(&download.part_ends), sealed_key);
         let stated = original.md5().filter(|(_, parts)| *parts == facts.parts);
         let is_checked = stated.as_ref().is_some_and(|(md5, _)| *md5 == facts.md5);
@@ -70,7 +71,7 @@ impl Import {
         }
         let (content_type, user_metadata) = (original.content_type.clone(), original.metadata.clone());
         self.commit(
-            Object { crc32c, content_type, user_metadata, s3: Some(facts), ..object },
+            Object { size, crc32c, content_type, user_metadata, s3: Some(facts), ..object },
             arrival,
             previous,
         )
@@ -112,7 +113,7 @@ impl Import {
                 Period(lock.longest_retention_ms).in_words()
             )));
         }
-        if original.is_encrypted { self.sealing().map(drop) } else { Ok(()) }
+        if original.is_encrypted { self.keys().map(drop) } else { Ok(()) }
     }
 
     fn facts(&self, original: &Original, sizes: &[u64], md5: Bytes, sealed_key: Bytes) -> S3Facts {

@@ -12,7 +12,6 @@ use proto::digest::Digest;
 use proto::prost::Message;
 use proto::wire::{self, Arrival, Encryption};
 use proto::{CommandId, ObjectKey, Timestamp};
-use s3::cipher::Cipher;
 
 use super::Import;
 use super::checkpoint::Checkpoint;
@@ -48,20 +47,22 @@ impl<'a> Download<'a> {
 
     /// The caller has half an hour to commit the bytes.
     pub(super) async fn run(&self) -> Result<(Arrival, Checkpoint)> {
-        let (pieces, mut arrival) = (vault::piece_ranges(self.original.listed.size), Arrival::default());
+        let mut done = self.begin().await?;
+        let (pieces, mut arrival) =
+            (vault::piece_ranges(self.stored_size(&done, self.original.listed.size)?), Arrival::default());
         let (is_staged, random) =
             (pieces.len() > 1, self.id.first_chunk().copied().map_or(0, u128::from_be_bytes));
         let upload = CommandId::new(Timestamp::from_millis(self.original.listed.modified_ms), random);
-        let mut done = self.begin(is_staged).await?;
         for (range, number) in pieces.into_iter().zip(1..) {
-            if range.end <= done.offset {
+            let start = range.start;
+            if done.offset > 0 && range.end <= self.stored_size(&done, done.offset)? {
                 continue;
             }
             let piece =
                 Piece { range, part: is_staged.then_some((upload, number)), encryption: Bytes::new() };
             let (stored, next) = self.import.remote.retry(|| self.store(piece.clone(), done.clone())).await?;
             if is_staged {
-                self.stage(done.offset, stored.extents, next.crc32c).await?;
+                self.stage(start, stored.extents, next.crc32c).await?;
                 next.save(&self.id);
             } else {
                 (arrival.inline, arrival.extents) = (stored.inline, stored.extents);
@@ -71,21 +72,33 @@ impl<'a> Download<'a> {
         Ok((Arrival { staged: if is_staged { self.id.clone() } else { Bytes::new() }, ..arrival }, done))
     }
 
-    async fn begin(&self, is_staged: bool) -> Result<Checkpoint> {
-        let (import, mut new) = (self.import, Checkpoint::default());
-        if is_staged && let Some(saved) = Checkpoint::load(&self.id) {
+    /// The stored size of the first `plain` bytes, which end with a piece.
+    pub(super) fn stored_size(&self, done: &Checkpoint, plain: u64) -> Result<u64> {
+        Ok(self.import.cipher(&done.sealed_key)?.map_or(plain, |cipher| cipher.stored_size(plain)))
+    }
+
+    async fn begin(&self) -> Result<Checkpoint> {
+        let import = self.import;
+        if let Some(saved) = Checkpoint::load(&self.id) {
             let staged = import
                 .ask(wire::GetStaged { collection: Some(import.to.clone()), id: self.id.clone() })
                 .await?;
-            if (staged.size, staged.crc32c) == (saved.offset, saved.crc32c)
-                && import.cipher(&saved.sealed_key).is_ok()
+            if (Some(staged.size), staged.crc32c)
+                == (self.stored_size(&saved, saved.offset).ok(), saved.crc32c)
             {
                 return Ok(saved);
             }
         }
+        self.anew()
+    }
+
+    /// The state before the first byte, with a new key.
+    fn anew(&self) -> Result<Checkpoint> {
+        let mut new = Checkpoint::default();
         if self.encrypts {
-            let key = Cipher::new_sealed_key(import.sealing()?, &os::rng::OsRng::new());
-            new.sealed_key = key.ok_or_else(|| Error::key("its key cannot be sealed"))?;
+            let key =
+                self.import.keys()?.new_object_key(&os::rng::OsRng::new(), &self.import.to.tenant, None);
+            new.sealed_key = key.map_err(Error::key)?.sealed_key;
         }
         Ok(new)
     }
@@ -101,21 +114,31 @@ impl<'a> Download<'a> {
     }
 
     async fn store(&self, mut piece: Piece, done: Checkpoint) -> Result<(Stored, Checkpoint)> {
+        // One key must never encrypt two texts. A repeat of a later piece relies on the source, which is asked for the same ETag.
+        let done = if piece.range.start == 0 { self.anew()? } else { done };
         let (import, cipher) = (self.import, self.import.cipher(&done.sealed_key)?);
         if cipher.is_some() {
             let hint = Encryption {
                 sealed_key: done.sealed_key.clone(),
-                is_customers: false,
+
                 salts: vec![0],
-                from: done.offset,
+                from: piece.range.start,
+                ..Default::default()
             };
             piece.encryption = hint.encode_to_vec().into();
         }
         let key = ObjectKey::parse(self.original.listed.key.clone()).map_err(Error::key)?;
         let _memory = import.memory_for(&piece.range).await;
-        let body = Body::open(import, self.original, &piece.range).await?;
-        let mut reader = Reader { body, part_ends: &self.part_ends, cipher, done, failure: None };
-        let stored = import.bucket.store(Purpose::Bucket, &key, piece, &mut reader).await;
+        let end = cipher.as_ref().map_or(piece.range.end, |cipher| cipher.plain_offset(piece.range.end));
+        let body = Body::open(import, self.original, &(done.offset..end)).await?;
+        let mut reader = Reader { body, part_ends: &self.part_ends, done, failure: None };
+        let stored = if let Some(cipher) = &cipher {
+            let is_last = end == self.original.listed.size;
+            let source = cipher.encrypt(import.cluster.env(), &mut reader, 0, piece.range.clone(), is_last);
+            import.bucket.store(Purpose::Bucket, &key, piece, source).await
+        } else {
+            import.bucket.store(Purpose::Bucket, &key, piece, &mut reader).await
+        };
         let stored = stored.map_err(|error| match (error, reader.failure) {
             (PutError::Source(_) | PutError::DeadlineExceeded(_), Some(failure)) => failure,
             (error, _) => error.into(),
@@ -164,7 +187,6 @@ impl<'a> Body<'a> {
 struct Reader<'a> {
     body: Body<'a>,
     part_ends: &'a [u64],
-    cipher: Option<Cipher>,
     done: Checkpoint,
     /// The error to report if the put gives up now.
     failure: Option<Error>,
@@ -178,12 +200,7 @@ impl Source for &mut Reader<'_> {
             SourceError::new("the source has failed")
         })?;
         self.failure = None;
-        let offset = self.done.offset;
         self.done.update(self.part_ends, &bytes);
-        match &self.cipher {
-            _ if bytes.is_empty() => Ok(None),
-            Some(cipher) => cipher.apply(0, offset, &bytes).map(Some).map_err(SourceError::new),
-            None => Ok(Some(bytes)),
-        }
+        Ok(Some(bytes).filter(|bytes| !bytes.is_empty()))
     }
 }

@@ -11,7 +11,7 @@ use os::Host;
 use proto::prost::Message;
 use proto::wire::{self, Collection, Versioning};
 use proto::{BucketName, Level, Request};
-use s3::SealingKey;
+use s3::Keychain;
 use s3::cipher::Cipher;
 use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
 use vault::{Link, Rows};
@@ -22,6 +22,7 @@ use super::listing::{Listed, Listing};
 use super::original::Original;
 use super::remote::Remote;
 use crate::Session;
+use crate::keys::file::KeyFile;
 
 /// The memory for bytes on their way.
 const MEMORY_MIB: usize = 256;
@@ -42,7 +43,7 @@ pub(super) struct Import {
     source_has_lock: bool,
     may_read_locks: OnceCell<()>,
     /// Its error matters only for encrypted versions.
-    sealing: anyhow::Result<SealingKey>,
+    keys: anyhow::Result<Keychain>,
     memory: Semaphore,
 }
 
@@ -81,7 +82,7 @@ impl Import {
             };
         let import = Self {
             link: arguments.bandwidth.link(),
-            sealing: sealing_key(session, &cluster, &to.tenant).await,
+            keys: keychain(session, &cluster, &to.tenant).await,
             damaged: env::Lock::new(BTreeMap::new()),
             may_read_locks: OnceCell::new(),
             memory: Semaphore::new(MEMORY_MIB),
@@ -120,9 +121,7 @@ impl Import {
         ensure!(is_empty || !self.lacks_lock(), "the source has object lock, but {to} does not: {remedy}");
         ensure!(is_empty || !self.lacks_versioning(), "{to} has no versioning: {remedy}");
         if settings.encrypts {
-            self.sealing()
-                .map_err(anyhow::Error::from)
-                .with_context(|| format!("{to} requires encryption"))?;
+            self.keys().map_err(anyhow::Error::from).with_context(|| format!("{to} requires encryption"))?;
         }
         Ok(())
     }
@@ -164,6 +163,11 @@ impl Import {
         if self.lacks_lock() {
             self.bucket.set_object_lock(None, None).await?;
         }
+        if let Ok(keys) = &self.keys {
+            self.keys = Keychain::for_writing(&self.cluster, keys.ring().clone(), &self.to.tenant)
+                .await
+                .map_err(Into::into);
+        }
         self.settings = self.bucket.settings().await?;
         self.check_bucket()
     }
@@ -189,8 +193,8 @@ impl Import {
         Ok(original)
     }
 
-    pub(super) fn sealing(&self) -> Result<&SealingKey> {
-        self.sealing
+    pub(super) fn keys(&self) -> Result<&Keychain> {
+        self.keys
             .as_ref()
             .map_err(|error| Error::Key(format!("an encrypted copy needs the sealing key: {error:#}")))
     }
@@ -201,9 +205,10 @@ impl Import {
             return Ok(None);
         }
         let encryption = wire::Encryption { sealed_key: sealed_key.clone(), ..Default::default() };
-        Cipher::open(self.sealing()?, &encryption)
+        self.keys()?
+            .open(&self.to.tenant, &encryption)
             .map(Some)
-            .ok_or_else(|| Error::key("its copy has another sealing key"))
+            .map_err(|error| Error::Key(format!("its copy cannot be decrypted: {error}")))
     }
 
     pub(super) async fn memory_for(&self, piece: &Range<u64>) -> Option<SemaphorePermit<'_>> {
@@ -213,17 +218,17 @@ impl Import {
 }
 
 /// No gateway could read the copies under a wrong sealing key, so it has to open one of the tenant's access keys, if there are any.
-async fn sealing_key(session: &Session, cluster: &Cluster<Host>, tenant: &str) -> anyhow::Result<SealingKey> {
-    let sealing = crate::s3::sealing_key(&session.s3()?.sealing_key)?;
+async fn keychain(session: &Session, cluster: &Cluster<Host>, tenant: &str) -> anyhow::Result<Keychain> {
+    let keys = Keychain::for_reading(cluster, KeyFile::configured(session)?.ring, tenant).await?;
     let (mut rows, mut failure) = (Rows::new(cluster, &Collection::new(tenant, ""), 0, None), None);
     while let Some(row) = rows.next().await? {
         if !row.object().key.is_empty() {
             let key = wire::AccessKey::decode(row.record)?;
-            match sealing.open(&key.id, &key.sealed_secret) {
-                Ok(_) => return Ok(sealing),
+            match keys.ring().open_secret(&key) {
+                Ok(_) => return Ok(keys),
                 Err(error) => failure = Some(error),
             }
         }
     }
-    failure.map_or(Ok(sealing), |error| Err(error.into()))
+    failure.map_or(Ok(keys), |error| Err(error.into()))
 }

@@ -34,7 +34,8 @@ impl Identity {
     }
 
     pub(super) fn of_target(bucket: &str, object: &Object) -> Self {
-        let Object { modified_ms, size, .. } = *object;
+        let (modified_ms, size) =
+            (object.modified_ms, proto::keys::plain_size(object.size, object.s3.as_ref()));
         match Stamp::read(bucket, object) {
             Some(stamp) => Self::Version { modified_ms, size, etag: stamp.etag.to_owned() },
             None if object.is_marker => Self::Marker { modified_ms },

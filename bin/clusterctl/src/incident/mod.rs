@@ -18,16 +18,16 @@ pub(crate) fn exact_time(time_ms: u64) -> String {
 }
 
 /// `3 versions, 2 KiB`.
-fn quantity_text(quantity: wire::Quantity) -> String {
+pub(crate) fn quantity_text(quantity: wire::Quantity) -> String {
     format!("{}, {}", count(quantity.versions, "version"), size(quantity.bytes))
 }
 
-fn quantity_json(quantity: wire::Quantity) -> Value {
+pub(crate) fn quantity_json(quantity: wire::Quantity) -> Value {
     json!({ "versions": quantity.versions, "bytes": quantity.bytes })
 }
 
 /// A line with a label in its first column. The text may come from an intruder, so its control characters are escaped.
-fn labelled(label: &str, text: &str) -> String {
+pub(crate) fn labelled(label: &str, text: &str) -> String {
     format!("{label:<10}{}", printable(text))
 }
 

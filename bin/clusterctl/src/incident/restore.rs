@@ -142,6 +142,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         removes_newer: arguments.remove_newer,
         into: name(&arguments.into),
         unlocks: !arguments.keep_locks,
+        keeps_buckets: false,
     };
     if let Some(task) = running(&admin, &restore).await? {
         say(session, &format!("task {} runs already", task.id));

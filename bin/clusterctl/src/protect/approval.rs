@@ -104,6 +104,22 @@ impl Request {
         Self::complete(admin, admin.request_change(change).await?).await
     }
 
+    /// Signs a change that the operator has confirmed, unless its request is pending already.
+    pub(crate) async fn sign_once(
+        session: &Session,
+        admin: &Admin<Host>,
+        change: Change,
+    ) -> anyhow::Result<Self> {
+        match Self::pending(admin, &change).await? {
+            Some(request) => Ok(request),
+            None => Self::sign(session, admin, change, true).await,
+        }
+    }
+
+    pub(crate) fn number(&self) -> u32 {
+        self.signed.number
+    }
+
     pub(crate) fn to_json(&self) -> Value {
         json!({
             "request": self.signed.number, "change": self.change.to_string(), "signed_by": self.signed.signers(),
@@ -119,7 +135,7 @@ impl Request {
                 || "clusterctl task ls".to_owned(),
                 |task| format!("clusterctl task show {}", task.id),
             );
-            let begun = match self.change {
+            let begun = match &self.change {
                 Change::DeleteTenant(_) | Change::DeleteBucket(_) => {
                     format!("the deletion has begun: {show}")
                 }
@@ -130,6 +146,13 @@ impl Request {
                 }
                 Change::PurgeDeleted(_) => {
                     "the purge has begun; to see the deleted bytes fall: clusterctl usage".to_owned()
+                }
+                Change::EraseTenant(erase) => format!(
+                    "the keys are removed, but the erasure is not final; next: clusterctl tenant erase {}",
+                    erase.tenant
+                ),
+                Change::RetireSealingKeys(_) => {
+                    "to see the next step of the rotation: clusterctl s3 sealing-key status".to_owned()
                 }
                 _ => return format!("request {number} is carried out: {}", self.change),
             };
@@ -230,6 +253,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         let time = Timestamp::from_millis(take_over.as_of_ms).to_exact_string();
         note(&format!("to see the loss of each bucket: clusterctl vault take-over --dry-run --as-of {time}"));
     }
+    crate::keys::review(session, &change).await?;
     ask(session, arguments.yes, "sign it?", &format!("clusterctl approve {id} --yes"))?;
     Request::complete(&admin, admin.sign_change(signed.request).await?).await?.report(session)
 }

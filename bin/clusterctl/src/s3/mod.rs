@@ -2,10 +2,9 @@
 
 mod verify;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
-use ::s3::SealingKey;
 use ::s3::keys::{self, Preset};
 use anyhow::{Context, bail};
 use cadole::S3;
@@ -19,6 +18,8 @@ use serde_json::{Value, json};
 
 use crate::Session;
 use crate::incident::limits::{self, Consequence, LossLimits};
+use crate::keys::file::KeyFile;
+use crate::keys::{encryption, sealing, tenant};
 use crate::output::table;
 use crate::protect::approval::{self, Request, Submitted};
 use crate::question::shell_word;
@@ -29,11 +30,14 @@ pub(crate) enum Command {
     /// Access keys, with which S3 clients sign their requests.
     #[command(subcommand)]
     Key(KeyCommand),
-    /// Create the sealing key, which encrypts the secrets of access keys. A cluster needs one, shared by its gateways and operators.
-    SealingKey {
-        /// The file.
-        file: PathBuf,
-    },
+    /// Create or rotate the sealing key, which encrypts tenant keys and the secrets of access keys. Gateways and operators share it.
+    SealingKey(sealing::Arguments),
+    /// The keys of tenants, which encrypt the keys of their objects.
+    #[command(subcommand)]
+    TenantKey(tenant::Command),
+    /// Show or require the encryption of objects.
+    #[command(subcommand)]
+    Encryption(encryption::Command),
     /// Decrypt each encrypted multipart object, and compare it with its ETag. Exit status 1 if one is spoilt or unreadable.
     Verify {
         /// Only this bucket of the tenant. Default: all buckets of all tenants, or of the one that --tenant names.
@@ -125,7 +129,9 @@ enum PresetName {
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
     match command {
         Command::Verify { bucket } => return verify::run(session, bucket.as_ref()).await,
-        Command::SealingKey { file } => make_sealing_key(session, &file)?,
+        Command::SealingKey(arguments) => return sealing::run(session, arguments).await,
+        Command::TenantKey(command) => return tenant::run(session, command).await,
+        Command::Encryption(command) => encryption::run(session, command).await?,
         Command::Key(KeyCommand::Add(new)) => add(session, &new).await?,
         Command::Key(KeyCommand::Ls) => list(session).await?,
         Command::Key(KeyCommand::Limit { id, limits, then }) => {
@@ -143,31 +149,9 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<E
     Ok(ExitCode::SUCCESS)
 }
 
-fn make_sealing_key(session: &Session, file: &Path) -> anyhow::Result<()> {
-    crate::secret::create(file)?;
-    session.format.print(&json!({ "file": file }), || {
-        format!(
-            "created {}: back it up, copy it to each S3 gateway, and add it to clusterctl.toml:\n[s3]\nsealing_key = {:?}",
-            file.display(),
-            file.display().to_string()
-        )
-    });
-    Ok(())
-}
-
-/// Reads the sealing key.
-///
-/// # Errors
-///
-/// When the file cannot be read, or contains no sealing key.
-pub(crate) fn sealing_key(file: &Path) -> anyhow::Result<SealingKey> {
-    let text = os::text::read(file).with_context(|| format!("{}: cannot be read", file.display()))?;
-    SealingKey::parse(&text).with_context(|| file.display().to_string())
-}
-
 async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
     let config = session.s3()?;
-    let sealing = sealing_key(&config.sealing_key)?;
+    let ring = KeyFile::read(&config.sealing_key)?.ring;
     let rng = OsRng::new();
     let (id, secret) = match (&new.import, &new.secret_file) {
         (Some(id), Some(file)) => {
@@ -191,12 +175,19 @@ async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
     grant.rights.extend(new.bypass.then_some(i32::from(Right::Bypass)));
     grant.rights.dedup();
     let grants = vec![grant];
-    let tenant = session.tenant().await?;
-    let key = keys::sealed(&sealing, &rng, tenant.name(), (&id, &secret), grants)?;
+    let tenant = session.tenant().await?.name().to_string();
     let cluster = session.connect().await?;
     let expires_ms =
         if new.days == 0 { 0 } else { cluster.now().as_millis() + new.days.saturating_mul(DAY_MS) };
-    let key = AccessKey { description: new.description.clone(), expires_ms, ..key };
+    let key = AccessKey {
+        id: id.clone(),
+        tenant,
+        grants,
+        description: new.description.clone(),
+        expires_ms,
+        ..Default::default()
+    };
+    let key = keys::seal(&cluster, &ring, key, &secret).await?;
     let request = match approval::submit(session, Change::AddAccessKey(key.clone()), false).await? {
         Submitted::Made(_) => None,
         Submitted::Signed(request) => Some(*request),

@@ -5,9 +5,8 @@
 
 use std::process::ExitCode;
 
-use ::s3::SealingKey;
-use ::s3::cipher::Cipher;
 use ::s3::verify::EtagCheck;
+use ::s3::{KeyError, Keychain};
 use anyhow::Context;
 use client::{Bucket, GetOptions, S3Object};
 use indicatif::ProgressBar;
@@ -17,6 +16,7 @@ use proto::text::with_causes;
 use proto::{BucketName, ErrorCode, TenantName, wire};
 use serde_json::{Value, json};
 
+use crate::keys::file::KeyFile;
 use crate::output::{count, size, table};
 use crate::{Session, progress};
 
@@ -28,6 +28,7 @@ enum Verdict {
     /// Only the client has the key (SSE-C).
     NeedsCustomerKey,
     WithoutMd5,
+    Erased,
     /// The version was deleted or replaced after it was listed.
     Gone,
     Unreadable(String),
@@ -44,7 +45,8 @@ struct Finding {
 
 /// The state of a run.
 struct Verifier {
-    sealing: SealingKey,
+    /// The keys of the tenant whose bucket is read.
+    keys: Keychain,
     bar: ProgressBar,
     intact: u64,
     findings: Vec<Finding>,
@@ -56,12 +58,18 @@ struct Verifier {
 ///
 /// When the sealing key cannot be read, there is no such tenant or bucket, or a listing fails.
 pub(super) async fn run(session: &Session, only: Option<&BucketName>) -> anyhow::Result<ExitCode> {
-    let sealing = super::sealing_key(&session.s3()?.sealing_key)?;
+    let (ring, cluster) = (KeyFile::configured(session)?.ring, session.connect().await?);
     let buckets = buckets(session, only).await?;
-    let mut verifier = Verifier { sealing, bar: progress::transfer(""), intact: 0, findings: Vec::new() };
+    let mut verifier = Verifier {
+        keys: Keychain::new(ring.clone()),
+        bar: progress::transfer(""),
+        intact: 0,
+        findings: Vec::new(),
+    };
     for bucket in &buckets {
         let name = format!("{}/{}", bucket.tenant(), bucket.name());
         verifier.bar.set_message(name.clone());
+        verifier.keys = Keychain::for_reading(&cluster, ring.clone(), bucket.tenant().as_str()).await?;
         verifier.bucket(bucket).await.with_context(|| format!("cannot list the versions of {name}"))?;
     }
     verifier.bar.finish_and_clear();
@@ -134,9 +142,11 @@ impl Verifier {
             return Ok(Verdict::WithoutMd5);
         }
         let encryption = facts.encryption.clone().unwrap_or_default();
-        let cipher = Cipher::open(&self.sealing, &encryption)
-            .context("it was encrypted with a different sealing key from the configured one")?;
-        let mut etag = EtagCheck::new(cipher, facts);
+        let cipher = match self.keys.open(bucket.tenant().as_str(), &encryption) {
+            Err(KeyError::Erased(..)) => return Ok(Verdict::Erased),
+            opened => opened?,
+        };
+        let mut etag = EtagCheck::new(&cipher, facts, stream.info().size)?;
         while let Some(piece) = stream.next().await? {
             self.bar.inc(piece.len() as u64);
             etag.update(piece)?;
@@ -191,7 +201,7 @@ impl Verdict {
         match self {
             Self::Intact => "intact",
             Self::Spoilt => "spoilt",
-            Self::NeedsCustomerKey | Self::WithoutMd5 | Self::Gone => "unchecked",
+            Self::NeedsCustomerKey | Self::WithoutMd5 | Self::Erased | Self::Gone => "unchecked",
             Self::Unreadable(_) => "unreadable",
         }
     }
@@ -202,6 +212,7 @@ impl Verdict {
             Self::Spoilt => "its decrypted bytes do not match its ETag",
             Self::NeedsCustomerKey => "only its owner has the key (SSE-C)",
             Self::WithoutMd5 => "it has no MD5, as after a salvage",
+            Self::Erased => "its tenant key was erased",
             Self::Gone => "it was deleted or replaced during the check",
             Self::Unreadable(reason) => reason,
         }

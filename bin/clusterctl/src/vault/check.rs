@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::Bandwidth;
+use crate::keys::file::KeyFile;
 use crate::output::{complain, count, size};
 use crate::protect::parse_time;
 use crate::{Session, progress};
@@ -86,7 +87,8 @@ pub(super) async fn run(
     arguments: &Arguments,
     sealing_key: Option<&Path>,
 ) -> anyhow::Result<ExitCode> {
-    let (sealing, cluster) = (sealing_key.map(crate::s3::sealing_key).transpose()?, session.connect().await?);
+    let (sealing, cluster) =
+        (sealing_key.map(KeyFile::read).transpose()?.map(|file| file.ring), session.connect().await?);
     let (sample, asked_ms) =
         ((!arguments.all).then_some(arguments.sample), arguments.as_of.map(|it| it.as_millis().max(1)));
     let (tenant, is_drill) = (session.tenant.as_ref().map(ToString::to_string), sealing.is_some());
@@ -170,7 +172,7 @@ fn report(session: &Session, vault: &VaultState, state: &CheckState, is_drill: b
         "buckets": buckets, "oldest_point_ms": oldest_ms, "versions": state.versions, "bytes": state.bytes,
         "versions_read": state.versions_read, "bytes_read": state.bytes_read, "decrypted": state.decrypted,
         "access_keys": state.access_keys, "with_customer_keys": state.with_customer_keys, "faults": state.faults,
-        "findings": state.findings, "without_point": missing,
+        "findings": state.findings, "without_point": missing, "tenant_keys": state.tenant_keys, "erased": state.erased,
     });
     session.format.print(&value, || {
         let mut lines = vec![
@@ -186,16 +188,17 @@ fn report(session: &Session, vault: &VaultState, state: &CheckState, is_drill: b
             let (keys, decrypted) =
                 (count(state.access_keys, "access key"), count(state.decrypted, "version"));
             lines.push(format!(
-                "keys     {keys} opened, {decrypted} decrypted; {} with keys of their owners (SSE-C)",
+                "keys     {} and {keys} opened, {decrypted} decrypted; {} with keys of their owners (SSE-C)", count(state.tenant_keys, "tenant key"),
                 state.with_customer_keys
             ));
         }
+lines.extend((state.erased > 0).then(|| format!("erased   {} cannot be decrypted, since the source has erased the tenant key", count(state.erased, "version"))));
         lines.extend(missing.iter().map(|name| format!("fault    {name}: there is no recovery point")));
         lines.extend(state.findings.iter().map(|finding| format!("fault    {}", printable(finding))));
         lines.push(match state.faults + missing.len() as u64 {
             0 => "passed: all digests agree, and all bytes that were read are right".to_owned(),
             faults if state.unopened > 0 => format!(
-                "failed with {}: is this the sealing key of the source's gateways?",
+                "failed with {}: is this the sealing key of the source's gateways, from after its last rotation?",
                 count(faults, "fault")
             ),
             faults => format!(
@@ -224,7 +227,7 @@ mod tests {
         assert!(open("b", 5).is_err());
         let golden = concat!(
             r#"{"format":1,"subject":"a","as_of_ms":5,"state":{"versions":0,"bytes":0,"versions_read":0,"bytes_read":0,"#,
-            r#""decrypted":0,"access_keys":0,"with_customer_keys":0,"faults":0,"unopened":0,"#,
+            r#""decrypted":0,"access_keys":0,"tenant_keys":0,"erased":0,"with_customer_keys":0,"faults":0,"unopened":0,"#,
             r#""findings":[],"finished":null,"partial":null}}"#
         );
         assert_eq!(std::fs::read_to_string(&file).unwrap(), golden);

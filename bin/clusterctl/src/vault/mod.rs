@@ -2,6 +2,7 @@
 
 mod check;
 mod follow;
+mod keys;
 mod pull;
 mod restore;
 mod status;
@@ -121,7 +122,7 @@ fn reader(session: &Session, file: &Path) -> anyhow::Result<(Host, client::Optio
     ))
 }
 
-async fn connect_reader(session: &Session, file: &Path) -> anyhow::Result<Cluster<Host>> {
+pub(crate) async fn connect_reader(session: &Session, file: &Path) -> anyhow::Result<Cluster<Host>> {
     let (host, options) = reader(session, file)?;
     let asked = options.metas.join(", ");
     let spinner = progress::spinner(&format!("asking {asked}"));

@@ -15,6 +15,7 @@ use serde_json::json;
 
 use super::Bandwidth;
 use super::follow::only_profile;
+use super::keys::MissingKeys;
 use crate::output::{count, note, size};
 use crate::protect::parse_time;
 use crate::question::ask;
@@ -96,13 +97,14 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         "{} exists with profile {profile}: leave out --profile",
         restore.into
     );
+    let keys = MissingKeys::find(session, &restore, &plan).await?;
     let (text, to_json) = (
-        plan_text(&restore, point.as_ref(), bucket.as_ref(), &plan).await?,
+        plan_text(&restore, point.as_ref(), bucket.as_ref(), &plan).await? + &keys.text(),
         |counts: &RestoreCounts| {
             json!({
                 "point": point.as_ref().map(super::status::point_json), "dry_run": arguments.dry_run,
                 "objects": counts.restored.versions, "bytes": counts.restored.bytes, "equal": counts.equal, "newer": counts.newer,
-                "failed": counts.failed, "failures": counts.failures,
+                "failed": counts.failed, "failures": counts.failures, "tenant_keys": keys.to_json(),
             })
         },
     );
@@ -112,6 +114,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     }
     text.lines().for_each(note);
     ask(session, arguments.yes, "restore?", "add --yes")?;
+    keys.add(session, &restore).await?;
     if bucket.is_none() {
         create_bucket(&restore, profile).await?;
     }

@@ -70,7 +70,8 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         let walk = super::watch(&cluster).await?.walk.unwrap_or_default();
         (value["versions"], value["skipped"]) = (walk.versions_done.into(), walk.versions_skipped.into());
         text = format!(
-            "this site serves now, with {}\nnext: start its gateways with the source's sealing key, change DNS, and issue new certificates to services",
+            "this site serves now, with {}\nnext: start its gateways with the source's sealing key, change DNS, and issue new certificates to services\n\
+             to check that the sealing key fits: clusterctl s3 sealing-key status",
             count(walk.versions_done, "version")
         );
         if walk.versions_skipped > 0 {

@@ -17,14 +17,16 @@ mod write;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use backup::salvage::plan::{Filter, plan};
 use proto::BucketName;
+use s3::Keychain;
 
 use super::disks::{OfflineDisk, complain, open_all};
 use crate::Session;
+use crate::keys::copies::Copies;
+use crate::keys::file::OptionalRing;
 use crate::output::Format;
-use crate::s3::sealing_key;
 use collect::collect;
 use report::Report;
 use write::Writer;
@@ -47,9 +49,10 @@ pub(crate) struct Arguments {
     /// Save only objects whose keys begin with this prefix.
     #[arg(long, default_value = "")]
     prefix: String,
-    /// The sealing key of the S3 gateways, for objects that they encrypted. Default: the key that the configuration names.
-    #[arg(long, value_name = "FILE")]
-    sealing_key: Option<PathBuf>,
+    #[command(flatten)]
+    ring: OptionalRing,
+    #[command(flatten)]
+    copies: Copies,
 }
 
 /// Saves all objects that can be saved. Returns true if nothing that was found is lost.
@@ -58,12 +61,13 @@ pub(crate) struct Arguments {
 ///
 /// When no disk can be used, or nothing can be written.
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<bool> {
-    let configured = || session.s3().ok().map(|s3| s3.sealing_key);
-    let sealing = match arguments.sealing_key.clone() {
-        Some(file) => Some(sealing_key(&file)?),
-        // Without the sealing key, all unencrypted objects can still be saved.
-        None => configured().and_then(|file| sealing_key(&file).ok()),
-    };
+    // Without keys, all unencrypted objects can still be saved.
+    let mut keys = arguments.ring.read(session)?.map(Keychain::new);
+    for row in arguments.copies.read(session, session.tenant.as_ref()).await? {
+        keys.as_mut()
+            .context("tenant keys open only with the sealing key: add --sealing-key FILE")?
+            .add_all(&row);
+    }
     let (disks, mut unusable) = open_all(&arguments.disks).await?;
     if session.format == Format::Text {
         complain(&unusable);
@@ -81,7 +85,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     };
     let plan = plan(&found, &filter);
     let (to, is_dry) = (arguments.to.clone(), arguments.dry_run);
-    let mut writer = Writer::new(&disks, to.clone(), is_dry, sealing, plan.bytes())?;
+    let mut writer = Writer::new(&disks, to.clone(), is_dry, keys, plan.bytes())?;
     let mut report = Report::new(&disks, unusable, (&found, &plan), filter, to, is_dry);
     drop(found);
     for object in plan.objects {

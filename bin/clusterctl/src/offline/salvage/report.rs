@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use backup::salvage::inventory::Inventory;
-use backup::salvage::plan::{End, Filter, Missing, Object, Plan, Version};
+use backup::salvage::plan::{End, Filter, Missing, Object, Plan};
 use proto::limits::INLINE_BYTES_MAX;
 use proto::{ByteSize, ClusterId, ExtentId, printable};
 use serde_json::{Value, json};
@@ -101,7 +101,7 @@ impl Report {
                     continue;
                 }
             };
-            let Version { put, bytes, end, .. } = version;
+            let (put, bytes, end) = (version.put, version.plain_bytes(), version.end);
             let is_best = newest_saved.is_none();
             newest_saved = newest_saved.max(Some(put));
             self.saved.push(Saved { object: name.clone(), put, bytes, end, is_best, is_same, file });
@@ -113,7 +113,7 @@ impl Report {
         self.lost.extend(failed.into_iter().chain(missing).map(|(version, why)| Lost {
             object: name.clone(),
             put: version.put,
-            bytes: version.bytes,
+            bytes: version.plain_bytes(),
             is_superseded: newest_saved.is_some_and(|saved| saved > version.put),
             why,
         }));

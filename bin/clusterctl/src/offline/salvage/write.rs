@@ -13,9 +13,9 @@ use codec::Codec;
 use futures_util::{StreamExt, stream};
 use indicatif::ProgressBar;
 use proto::ShardName;
-use s3::SealingKey;
+use s3::Keychain;
 
-use super::decrypt::decrypted;
+use super::decrypt::Decryption;
 use super::paths::place;
 use crate::offline::PRIORITY;
 use crate::offline::disks::OfflineDisk;
@@ -56,8 +56,8 @@ pub(super) struct Writer<'a> {
     /// The target directory, if one was given.
     root: Option<PathBuf>,
     is_dry: bool,
-    /// The sealing key of the S3 gateways.
-    sealing: Option<SealingKey>,
+    /// The sealing keys of the S3 gateways, and the keys of tenants.
+    keys: Option<Keychain>,
     /// Codecs by `k`, `m`, local groups and length of shards.
     codecs: BTreeMap<(usize, usize, usize, usize), Codec>,
     bar: ProgressBar,
@@ -73,14 +73,14 @@ impl<'a> Writer<'a> {
         disks: &'a [OfflineDisk],
         root: Option<PathBuf>,
         is_dry: bool,
-        sealing: Option<SealingKey>,
+        keys: Option<Keychain>,
         bytes: u64,
     ) -> anyhow::Result<Self> {
         if let Some(root) = root.as_ref().filter(|_| !is_dry) {
             fs::create_dir_all(root).with_context(|| format!("cannot create {}", root.display()))?;
         }
         let bar = if is_dry { ProgressBar::hidden() } else { bar("saving", bytes) };
-        Ok(Self { disks, root, is_dry, sealing, codecs: BTreeMap::new(), bar })
+        Ok(Self { disks, root, is_dry, keys, codecs: BTreeMap::new(), bar })
     }
 
     /// Saves all versions of an object, the best first. Returns the result for each.
@@ -90,7 +90,9 @@ impl<'a> Writer<'a> {
         for version in &object.versions {
             let path = self.root.as_ref().map(|root| place(root, object, version.put, is_best));
             let fate = match path {
-                Some(path) if !self.is_dry => self.save_version(version, path).await,
+                Some(path) if !self.is_dry => {
+                    self.save_version(object.name.tenant.as_str(), version, path).await
+                }
                 path => Fate::Planned(path),
             };
             // If a version cannot be read, the next one gets its name.
@@ -115,9 +117,13 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    async fn save_version(&mut self, version: &Version, path: PathBuf) -> Fate {
+    async fn save_version(&mut self, tenant: &str, version: &Version, path: PathBuf) -> Fate {
         let there = path.symlink_metadata().is_ok();
-        let done = if there { self.compare(version, &path).await } else { self.write(version, &path).await };
+        let done = if there {
+            self.compare(tenant, version, &path).await
+        } else {
+            self.write(tenant, version, &path).await
+        };
         match done {
             Ok(Finished::Done) if there => Fate::Same(path),
             Ok(Finished::Done) => Fate::Saved(path),
@@ -126,15 +132,15 @@ impl<'a> Writer<'a> {
         }
     }
 
-    async fn write(&mut self, version: &Version, path: &Path) -> anyhow::Result<Finished> {
+    async fn write(&mut self, tenant: &str, version: &Version, path: &Path) -> anyhow::Result<Finished> {
         let mut file = NewFile::create(self.root.as_deref().unwrap_or(Path::new(".")))?;
-        self.each_piece(version, |piece| file.write(piece).map(|()| true)).await?;
+        self.each_piece(tenant, version, |piece| file.write(piece).map(|()| true)).await?;
         file.finish(path)
     }
 
     /// Compares an existing file with the version. Returns `Done` if the bytes are equal.
-    async fn compare(&mut self, version: &Version, path: &Path) -> anyhow::Result<Finished> {
-        if !path.metadata().is_ok_and(|about| about.is_file() && about.len() == version.bytes) {
+    async fn compare(&mut self, tenant: &str, version: &Version, path: &Path) -> anyhow::Result<Finished> {
+        if !path.metadata().is_ok_and(|about| about.is_file() && about.len() == version.plain_bytes()) {
             self.bar.inc(version.bytes);
             return Ok(Finished::Exists);
         }
@@ -145,17 +151,19 @@ impl<'a> Writer<'a> {
             file.read_exact(&mut buffer)?;
             Ok(buffer == piece)
         };
-        let same = self.each_piece(version, is_same).await?;
+        let same = self.each_piece(tenant, version, is_same).await?;
         Ok(if same { Finished::Done } else { Finished::Exists })
     }
 
     /// Passes the bytes of a version to `take`, in order, until `take` returns false. Returns whether all bytes were passed.
     async fn each_piece(
         &mut self,
+        tenant: &str,
         version: &Version,
         mut take: impl FnMut(&[u8]) -> anyhow::Result<bool>,
     ) -> anyhow::Result<bool> {
-        let (disks, codecs, sealing) = (self.disks, &mut self.codecs, self.sealing.as_ref());
+        let (disks, codecs, mut decryption) =
+            (self.disks, &mut self.codecs, Decryption::new(self.keys.as_ref(), tenant));
         let mut parts = stream::iter(&version.parts)
             .map(|part| {
                 let geometry = part.geometry;
@@ -163,20 +171,18 @@ impl<'a> Writer<'a> {
                     (geometry.k(), geometry.m(), geometry.local_groups().count(), geometry.shard_bytes());
                 let codec = codecs.entry(numbers).or_insert_with(|| Codec::new(geometry)).clone();
                 async move {
-                    let pieces =
-                        read::part(&LocalDisks(disks), &codec, part).await.map_err(anyhow::Error::msg)?;
-                    decrypted(sealing, part, pieces)
+                    (part, read::part(&LocalDisks(disks), &codec, part).await.map_err(anyhow::Error::msg))
                 }
             })
             .buffered(STRIPES_IN_FLIGHT);
-        while let Some(pieces) = parts.next().await {
-            for piece in pieces? {
-                self.bar.inc(piece.len() as u64);
+        while let Some((part, pieces)) = parts.next().await {
+            self.bar.inc(part.bytes.into());
+            for piece in decryption.push(part, pieces?)? {
                 if !take(&piece)? {
                     return Ok(false);
                 }
             }
         }
-        Ok(true)
+        take(&decryption.finish()?)
     }
 }

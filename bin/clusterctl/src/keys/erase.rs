@@ -1,0 +1,269 @@
+//! `clusterctl tenant erase`. Its first run requests the removal of the tenant's keys. After the approval, the same command rotates
+//! the sealing key. From then on, it reports the sealing keys that still have to be destroyed.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, bail, ensure};
+use client::Cluster;
+use os::Host;
+use proto::wire::change_request::Change;
+use proto::wire::{self, Sealing, TenantKeys};
+use proto::{ErrorCode, Failure, TenantName};
+use s3::{KeyId, TENANT_KEY_TTL};
+use serde_json::{Value, json};
+
+use super::copies::Copies;
+use super::encryption::Census;
+use super::file::KeyFile;
+use super::rotate::{self, Pace};
+use super::{RETIRED_KEPT_DAYS, RETIRED_KEPT_MS, names};
+use crate::incident::{labelled, quantity_text};
+use crate::output::note;
+use crate::protect::approval::Request;
+use crate::question::ask;
+use crate::status::time;
+use crate::task::say;
+use crate::{Session, progress};
+
+pub(crate) const EXAMPLES: &str = "Examples:
+  clusterctl tenant erase dijon --dry-run
+  clusterctl tenant erase dijon --undo --vault vault.toml";
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// Name of the tenant, which may be removed already.
+    name: TenantName,
+    /// Only show the plan, or the state of an erasure that has begun.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    pace: Pace,
+    /// Put the erased keys back from a copy. That takes two operators, too.
+    #[arg(long, conflicts_with_all = ["dry_run", "wait"])]
+    undo: bool,
+    /// With --undo: leave the keys erased, and only let the tenant get a new key.
+    #[arg(long, requires = "undo", conflicts_with_all = ["backup", "vault", "tenant_keys"])]
+    without_keys: bool,
+    #[command(flatten)]
+    copies: Copies,
+}
+
+pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<()> {
+    ensure!(arguments.undo || arguments.copies.is_empty(), "{} needs --undo", Copies::FLAGS);
+    let cluster = session.connect().await?;
+    if arguments.undo {
+        return undo(session, &cluster, arguments).await;
+    }
+    let plan = Plan::read(&cluster, &arguments.name).await?;
+    if plan.row.keys.is_empty() {
+        go_on(session, &cluster, plan, arguments).await
+    } else {
+        request(session, &cluster, &plan, arguments).await
+    }
+}
+
+/// The keys and the versions of a tenant.
+pub(super) struct Plan {
+    row: TenantKeys,
+    sealing: Sealing,
+    census: Census,
+}
+
+impl Plan {
+    pub(super) async fn read(cluster: &Cluster<Host>, name: &TenantName) -> anyhow::Result<Self> {
+        let reply = cluster.tenant_keys(name).await?;
+        let (row, sealing) = (reply.keys.unwrap_or_default(), reply.sealing.unwrap_or_default());
+        if row.keys.is_empty() && row.erased.is_empty() {
+            let exists = cluster.admin().tenants().await?.iter().any(|tenant| tenant.name == name.as_str());
+            ensure!(exists, Failure::new(ErrorCode::NoSuchTenant, format!("there is no tenant {name}")));
+            bail!(
+                "tenant {name} has no key, so nothing can be erased; to delete its objects: clusterctl tenant rm {name} --with-objects"
+            );
+        }
+        let spinner = progress::spinner("counting");
+        let census = Census::new(&row, &cluster.admin().count_encrypted(name).await?);
+        spinner.finish_and_clear();
+        Ok(Self { row, sealing, census })
+    }
+
+    /// The sealing keys that open the tenant's keys in backups, vaults and exports.
+    fn sealing_keys(&self) -> BTreeSet<u64> {
+        self.row.keys.iter().chain(&self.row.erased).flat_map(|key| key.wrapped_by.iter().copied()).collect()
+    }
+
+    fn needs_rotation(&self, file: &KeyFile) -> bool {
+        self.sealing_keys().into_iter().any(|id| id == self.sealing.current || file.has_active(id))
+    }
+
+    /// The plan that both operators read before they sign.
+    pub(super) fn text(&self) -> String {
+        let (name, keys) = (&self.row.tenant, names(self.row.keys.iter().map(|key| key.id)).join(", "));
+        let seconds = TENANT_KEY_TTL.as_secs();
+        [
+            labelled("erases", &format!("the keys of tenant {name} ({keys}), and its members of the portal")),
+            labelled("", &format!("the content of {}, including deleted versions and open uploads", quantity_text(self.census.under_keys))),
+            self.exceptions(),
+            labelled("at once", &format!("the approval removes the keys; within {seconds} s, gateways begin no more reads with them")),
+            labelled("then", "this command, typed again, rotates the sealing key"),
+            labelled("final", &format!("when you have destroyed all copies of these sealing keys: {}", names(self.sealing_keys()).join(", "))),
+            labelled("", &format!("backups and recovery points of other tenants need them for {RETIRED_KEPT_DAYS} days after the rotation")),
+            labelled("undo", &format!("until then, from an earlier backup or the vault: clusterctl tenant erase {name} --undo")),
+        ]
+        .join("\n")
+    }
+
+    fn exceptions(&self) -> String {
+        let Census { plain, legacy, legacy_customer, .. } = self.census;
+        let mut lines = vec![labelled(
+            "keeps",
+            "names, sizes, checksums, user metadata, tags, access keys and the audit log",
+        )];
+        for (quantity, class) in [
+            (plain, "without encryption"),
+            (legacy, "under the legacy sealing key"),
+            (legacy_customer, "under SSE-C keys alone"),
+        ] {
+            lines.extend(
+                (quantity.versions > 0)
+                    .then(|| labelled("", &format!("READABLE: {}, {class}", quantity_text(quantity)))),
+            );
+        }
+        lines.push(labelled("", "earlier versions in backups and the vault that these keys did not encrypt"));
+        lines.join("\n")
+    }
+
+    fn to_json(&self, stage: &str) -> Value {
+        let [keys, erased] =
+            [&self.row.keys, &self.row.erased].map(|keys| names(keys.iter().map(|key| key.id)));
+        json!({
+            "tenant": self.row.tenant, "stage": stage, "keys": keys, "erased_keys": erased, "versions": self.census.to_json(),
+            "sealing_keys": names(self.sealing_keys()),
+        })
+    }
+}
+
+async fn request(
+    session: &Session,
+    cluster: &Cluster<Host>,
+    plan: &Plan,
+    arguments: &Arguments,
+) -> anyhow::Result<()> {
+    let (admin, keys) = (cluster.admin(), plan.row.keys.iter().map(|key| key.id).collect());
+    let change = Change::EraseTenant(wire::EraseTenant { tenant: arguments.name.to_string(), keys });
+    if let Err(error) = admin.check_change(change.clone()).await
+        && error.code() != Some(ErrorCode::ApprovalNeeded)
+    {
+        return Err(error).context(format!("tenant {} cannot be erased now", arguments.name));
+    }
+    if arguments.dry_run {
+        session.format.print(&plan.to_json("planned"), || plan.text());
+        return Ok(());
+    }
+    say(session, &plan.text());
+    ask(session, arguments.pace.yes, "erase the keys?", "read the plan with --dry-run, then add --yes")?;
+    let (request, mut value) =
+        (Request::sign_once(session, &admin, change).await?, plan.to_json("requested"));
+    value["request"] = request.to_json();
+    session.format.print(&value, || request.to_text());
+    request.outcome()
+}
+
+/// Rotates the sealing key if that is still needed, and reports the state of the erasure.
+async fn go_on(
+    session: &Session,
+    cluster: &Cluster<Host>,
+    mut plan: Plan,
+    arguments: &Arguments,
+) -> anyhow::Result<()> {
+    let (mut file, name) = (KeyFile::configured(session)?, &arguments.name);
+    super::sealed::Sealed::read(cluster).await?.check_is_known(&file)?;
+    // The key of a rotation that was under way may have wrapped the erased key, too. A second rotation then follows.
+    for _ in 0..2 {
+        if plan.needs_rotation(&file) && !arguments.dry_run {
+            note(&format!(
+                "the keys of tenant {name} are removed; the sealing key that has wrapped them has to be replaced"
+            ));
+            let rotation = rotate::Arguments { pace: arguments.pace, ..Default::default() };
+            plan.sealing.current = rotate::rotate(session, cluster, &mut file, rotation).await?.0.0;
+        }
+    }
+    let erased_ms = plan.row.erased.iter().map(|key| key.erased_ms).max().unwrap_or(0);
+    let mut lines = vec![
+        labelled(
+            "erased",
+            &format!(
+                "the keys of tenant {name} at {}; they encrypt {}",
+                time(erased_ms),
+                quantity_text(plan.census.without_key)
+            ),
+        ),
+        plan.exceptions(),
+    ];
+    let left: Vec<_> = plan.sealing_keys().into_iter().filter(|id| file.has(*id)).map(KeyId).collect();
+    let stage = if plan.needs_rotation(&file) {
+        lines.push(labelled(
+            "not final",
+            &format!("the sealing key has to be rotated: clusterctl tenant erase {name}"),
+        ));
+        "keys_removed"
+    } else if left.is_empty() {
+        let (keys, path) = (names(plan.sealing_keys()).join(", "), file.path.display());
+        lines.push(labelled(
+            "final",
+            &format!("if no other copy of these sealing keys exists: {keys}; only {path} was checked"),
+        ));
+        "sealing_keys_removed"
+    } else {
+        lines.push(labelled(
+            "not final",
+            "retired sealing keys still open the tenant's keys in backups, the vault and exports",
+        ));
+        lines.push(labelled(
+            "now",
+            "copy the sealing key file to all gateways, operators and safes, and back up the metadata",
+        ));
+        for id in left {
+            let from = file
+                .retired_ms(id)
+                .map(|ms| format!("from {}: ", time(ms + RETIRED_KEPT_MS)))
+                .unwrap_or_default();
+            lines.push(labelled("later", &format!("{from}clusterctl s3 sealing-key rm {id}")));
+        }
+        "rotated"
+    };
+    let mut value = plan.to_json(stage);
+    value["erased_ms"] = erased_ms.into();
+    session.format.print(&value, || lines.join("\n"));
+    Ok(())
+}
+
+async fn undo(session: &Session, cluster: &Cluster<Host>, arguments: &Arguments) -> anyhow::Result<()> {
+    let (name, mut keys) = (&arguments.name, Vec::new());
+    let erased = cluster.tenant_keys(name).await?.keys.unwrap_or_default().erased;
+    ensure!(!erased.is_empty(), "tenant {name} has no erased key");
+    if !arguments.without_keys {
+        ensure!(!arguments.copies.is_empty(), "name a copy from before the erasure with {}", Copies::FLAGS);
+        let ring = KeyFile::configured(session)?.ring;
+        let copy = arguments.copies.read(session, Some(name)).await?.pop().unwrap_or_default();
+        for key in &erased {
+            let rewrap = async {
+                super::tenant::rewrapped(cluster, &ring, name, copy.key(key.id).context("the copy lacks it")?)
+                    .await
+            };
+            match rewrap.await {
+                Ok(key) => keys.push(key),
+                Err(error) => note(&format!(
+                    "key {} stays erased since {}: {error:#}",
+                    KeyId(key.id),
+                    time(key.erased_ms)
+                )),
+            }
+        }
+        ensure!(
+            !keys.is_empty(),
+            "no key can be put back: that needs a copy from before the erasure, and its sealing key"
+        );
+    }
+    let change = Change::UndoErasure(wire::UndoErasure { tenant: name.to_string(), keys });
+    crate::protect::approval::request(session, change, arguments.pace.yes).await.map(drop)
+}

@@ -1,0 +1,60 @@
+//! The commands for sealing keys and tenant keys. `docs/encryption.md` is their manual.
+
+pub(crate) mod copies;
+pub(crate) mod encryption;
+pub(crate) mod erase;
+pub(crate) mod file;
+mod rotate;
+mod sealed;
+pub(crate) mod sealing;
+pub(crate) mod tenant;
+
+use anyhow::Context;
+use proto::limits::DAY_MS;
+use proto::wire::change_request::Change;
+use s3::{KeyId, Keychain};
+
+use crate::Session;
+use crate::output::note;
+use file::KeyFile;
+
+/// A retired key is kept as long as a vault keeps its recovery points by default.
+const RETIRED_KEPT_DAYS: u64 = 30;
+const RETIRED_KEPT_MS: u64 = RETIRED_KEPT_DAYS * DAY_MS;
+
+/// Prepares the approval of a change of keys. The cluster cannot tell a wrap from garbage, so the second operator opens each one.
+pub(crate) async fn review(session: &Session, change: &Change) -> anyhow::Result<()> {
+    const NEEDS_FILE: &str =
+        "do not approve this request until your copy of the newest sealing key file opens its keys";
+    let ring = || KeyFile::configured(session).map(|file| file.ring).context(NEEDS_FILE);
+    match change {
+        Change::RetireSealingKeys(asked) => {
+            let checked =
+                s3::rotation::retirement(&session.connect().await?, &ring()?).await.context(NEEDS_FILE)?;
+            anyhow::ensure!(
+                checked == *asked,
+                "the keys have changed since the request: reject it, and repeat `clusterctl s3 sealing-key rotate`"
+            );
+            note("your sealing key file opens all wraps that replace older ones");
+        }
+        Change::UndoErasure(undo) => {
+            for key in &undo.keys {
+                Keychain::new(ring()?).add(&undo.tenant, key).context(NEEDS_FILE)?;
+            }
+        }
+        Change::EraseTenant(erase) => {
+            erase::Plan::read(&session.connect().await?, &erase.tenant.parse()?)
+                .await?
+                .text()
+                .lines()
+                .for_each(note);
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// The ids as operators type them.
+fn names(ids: impl IntoIterator<Item = u64>) -> Vec<String> {
+    ids.into_iter().map(|id| KeyId(id).to_string()).collect()
+}

@@ -1,0 +1,284 @@
+//! `clusterctl s3 sealing-key`: creates the file, shows its keys, and adds or removes old ones.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::{Context, bail, ensure};
+use client::Cluster;
+use os::Host;
+use os::rng::OsRng;
+use proto::wire;
+use s3::ring::RingKey;
+use s3::{KeyId, KeyRing};
+use serde_json::json;
+
+use super::file::KeyFile;
+use super::sealed::Sealed;
+use super::{RETIRED_KEPT_MS, names, rotate};
+use crate::incident::labelled;
+use crate::output::{count, note, table};
+use crate::question::ask;
+use crate::status::time;
+use crate::{EXIT_NOT_WHOLE, Session, progress};
+
+#[derive(Debug, clap::Args)]
+#[command(subcommand_negates_reqs = true)]
+pub(crate) struct Arguments {
+    /// Create this file with a new key.
+    #[arg(required = true)]
+    file: Option<PathBuf>,
+    #[command(subcommand)]
+    command: Option<Command>,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// Show the keys of the file, their uses and the gateways' keys. Exit status 4 if a step is needed.
+    #[command(alias = "ls")]
+    Status,
+    /// Replace the sealing key while gateways serve. Run the command again to continue an interrupted rotation.
+    Rotate(rotate::Arguments),
+    /// Remove a retired key from the file. Backups and recovery points from before its retirement become unreadable.
+    Rm(Removal),
+    /// Add the keys of another file as retired keys, to read the backups or the vault of an earlier installation.
+    Merge {
+        /// The other file.
+        file: PathBuf,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct Removal {
+    /// Id of the key.
+    id: KeyId,
+    /// Remove it although it was retired less than 30 days ago, or after the last backup or recovery point.
+    #[arg(long)]
+    early: bool,
+    /// Do not ask.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Result<ExitCode> {
+    match (arguments.file, arguments.command) {
+        (Some(file), None) => create(session, &file)?,
+        (None, Some(Command::Status)) => return status(session).await,
+        (None, Some(Command::Rotate(arguments))) => rotate::run(session, arguments).await?,
+        (None, Some(Command::Rm(removal))) => remove(session, &removal).await?,
+        (None, Some(Command::Merge { file })) => merge(session, &file)?,
+        _ => bail!(
+            "give either a new file or a subcommand; subcommands use the file that the configuration names"
+        ),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn create(session: &Session, file: &Path) -> anyhow::Result<()> {
+    crate::secret::write(file, &KeyRing::generate(&OsRng::new()).text())?;
+    session.format.print(&json!({ "file": file }), || {
+        format!(
+            "created {}: back it up, copy it to each S3 gateway, and add it to clusterctl.toml:\n[s3]\nsealing_key = {:?}",
+            file.display(),
+            file.display().to_string()
+        )
+    });
+    Ok(())
+}
+
+async fn status(session: &Session) -> anyhow::Result<ExitCode> {
+    let (file, cluster) = (KeyFile::configured(session)?, session.connect().await?);
+    let spinner = progress::spinner("waiting for the reports of the gateways");
+    let (lagging, sealed) =
+        (s3::rotation::lagging(&cluster, &file.ring).await?, Sealed::read(&cluster).await?);
+    spinner.finish_and_clear();
+    let (mut keys, mut rows) = (Vec::new(), Vec::new());
+    for key in file.ring.keys() {
+        let ((wraps, secrets), state) = (sealed.uses(key), state_of(key, &file, &sealed));
+        let (retired_ms, erasures) = (file.retired_ms(key.id), sealed.erasures(key.id));
+        keys.push(json!({
+            "id": key.id.to_string(), "legacy": key.is_legacy, "state": state, "tenant_keys": wraps, "access_keys": secrets,
+            "retired_ms": retired_ms, "erasures": erasures,
+        }));
+        rows.push(vec![
+            key.id.to_string(),
+            format!("{state}{}", if key.is_legacy { ", legacy" } else { "" }),
+            wraps.to_string(),
+            secrets.to_string(),
+            retired_ms.map(|ms| time(ms + RETIRED_KEPT_MS)).unwrap_or_default(),
+            erasures.join(", "),
+        ]);
+    }
+    let (unopened, mut gateways) = (sealed.unopened(&file.ring), Vec::new());
+    let header =
+        ["sealing key", "state", "tenant keys", "access keys", "keep until", "can undo the erasure of"];
+    let mut lines = vec![labelled("file", &file.path.display().to_string()), table(&header, &[2, 3], rows)];
+    for gateway in sealed.running_gateways() {
+        let ids = names(gateway.keys.iter().copied());
+        let has =
+            if ids.is_empty() { "reports no keys".to_owned() } else { format!("accepts {}", ids.join(", ")) };
+        lines.push(labelled("gateway", &format!("{} {has}", gateway.name)));
+        gateways.push(json!({ "name": gateway.name, "keys": ids }));
+    }
+    let next = next_step(&file, &sealed, &lagging);
+    lines.extend(unopened.iter().map(|reason| labelled("wrong", reason)));
+    lines.extend(next.iter().map(|next| labelled("next", next)));
+    let current = Some(sealed.sealing.current).filter(|id| *id != 0).map(|id| KeyId(id).to_string());
+    let value = json!({
+        "file": file.path, "current": current, "keys": keys, "gateways": gateways, "lagging": lagging,
+        "unreadable": unopened, "next": next,
+    });
+    session.format.print(&value, || lines.join("\n"));
+    Ok(if next.is_none() && unopened.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(EXIT_NOT_WHOLE) })
+}
+
+fn state_of(key: &RingKey, file: &KeyFile, sealed: &Sealed) -> &'static str {
+    match sealed.sealing.current {
+        _ if key.is_retired => "retired",
+        0 if file.ring.keys().iter().find(|key| !key.is_retired) == Some(key) => "current",
+        current if current == key.id.0 => "current",
+        _ => "accepted",
+    }
+}
+
+fn next_step(file: &KeyFile, sealed: &Sealed, lagging: &[String]) -> Option<String> {
+    if let Err(error) = sealed.check_is_known(file) {
+        return Some(error.to_string());
+    }
+    let step = if !lagging.is_empty() {
+        return Some(format!(
+            "copy the file to these gateways, which need 0.3.0 or later: {}",
+            lagging.join(", ")
+        ));
+    } else if sealed.is_older_than(file) {
+        "the cluster uses a retired key; if you have restored its metadata: clusterctl s3 sealing-key rotate --after-restore"
+    } else if sealed.is_rotating(file) {
+        "continue the rotation: clusterctl s3 sealing-key rotate"
+    } else if file.ring.newest().is_none() {
+        "tenant keys and authenticated objects begin with the first rotation: clusterctl s3 sealing-key rotate"
+    } else if !sealed.erasures(KeyId(sealed.sealing.current)).is_empty() {
+        "the current key has wrapped an erased key: clusterctl s3 sealing-key rotate"
+    } else {
+        return None;
+    };
+    Some(step.to_owned())
+}
+
+async fn remove(session: &Session, &Removal { id, early, yes }: &Removal) -> anyhow::Result<()> {
+    let (mut file, cluster) = (KeyFile::configured(session)?, session.connect().await?);
+    let (sealed, key) =
+        (Sealed::read(&cluster).await?, file.ring.keys().iter().find(|key| key.id == id).cloned());
+    let key = key.with_context(|| {
+        format!("the file has no key {id}: `clusterctl s3 sealing-key status` lists its keys")
+    })?;
+    sealed.check_is_known(&file)?;
+    file.ring.remove(id)?;
+    ensure!(
+        sealed.uses(&key) == (0, 0) && sealed.sealing.current != id.0,
+        "the cluster still has values under key {id}: see `clusterctl s3 sealing-key status`"
+    );
+    if key.is_legacy {
+        check_no_legacy_objects(&cluster, &sealed).await?;
+        note("objects of the first format in backups, in the vault and in deleted tenants need this key");
+    }
+    if let Some(retired_ms) = file.retired_ms(id).filter(|_| !early) {
+        check_outlived(&cluster.admin().status().await?, retired_ms)?;
+    }
+    note("backups and recovery points from before its retirement lose their access keys and tenant keys");
+    let erasures = sealed.erasures(id);
+    erasures
+        .iter()
+        .for_each(|tenant| note(&format!("the erasure of tenant {tenant} can no longer be undone with it")));
+    ask(session, yes, &format!("remove key {id} for good?"), "add --yes")?;
+    file.store()?;
+    session.format.print(&json!({ "id": id.to_string(), "removed": true, "erasures": erasures }), || {
+        format!(
+            "key {id} is removed from {}\nit exists until you replace all other copies: on gateways, with operators, in safes and in backups of machines",
+            file.path.display()
+        )
+    });
+    Ok(())
+}
+
+/// Refuses while backups or recovery points from before a retirement are likely to be needed.
+fn check_outlived(status: &wire::GetStatusReply, retired_ms: u64) -> anyhow::Result<()> {
+    let until_ms = retired_ms + RETIRED_KEPT_MS;
+    ensure!(
+        until_ms <= status.cluster_time_ms,
+        "backups and recovery points of all tenants may need the key until {}: wait, or add --early",
+        time(until_ms)
+    );
+    let points = status.sites.iter().flat_map(|sites| &sites.copies).flat_map(|copy| &copy.points);
+    let mut times_ms =
+        points.map(|point| point.point_ms).chain(status.upkeep.iter().map(|upkeep| upkeep.backup_ms));
+    ensure!(
+        !times_ms.any(|ms| (1..retired_ms).contains(&ms)),
+        "the last backup or recovery point still needs the key: see `clusterctl health`, or add --early"
+    );
+    Ok(())
+}
+
+async fn check_no_legacy_objects(cluster: &Cluster<Host>, sealed: &Sealed) -> anyhow::Result<()> {
+    let present = cluster.admin().tenants().await?.into_iter().map(|tenant| tenant.name);
+    let tenants: BTreeSet<_> = present.chain(sealed.tenants.iter().map(|row| row.tenant.clone())).collect();
+    let bar = progress::counter("searching the tenants", tenants.len() as u64);
+    for tenant in tenants {
+        let versions = cluster
+            .admin()
+            .count_encrypted(&tenant.parse()?)
+            .await?
+            .first_format
+            .unwrap_or_default()
+            .versions;
+        ensure!(
+            versions == 0,
+            "tenant {tenant} has {} that only a legacy key opens: see `clusterctl s3 encryption status --count`",
+            count(versions, "version")
+        );
+        bar.inc(1);
+    }
+    bar.finish_and_clear();
+    Ok(())
+}
+
+fn merge(session: &Session, other: &Path) -> anyhow::Result<()> {
+    let (mut file, other) = (KeyFile::configured(session)?, KeyFile::read(other)?.ring);
+    let added = names(other.keys().iter().map(|key| key.id.0).filter(|id| !file.has(*id)));
+    if !added.is_empty() {
+        file.ring.merge(&other);
+        file.store()?;
+    }
+    session.format.print(&json!({ "added": added }), || match added.len() {
+        0 => format!("{} has all these keys already", file.path.display()),
+        keys => format!(
+            "added {} to {}: copy it to the gateways",
+            count(keys as u64, "retired key"),
+            file.path.display()
+        ),
+    });
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A retired key stays for 30 days, and as long as the last backup or a newest recovery point is older than its retirement.
+    #[test]
+    fn needed_keys_stay() {
+        let may_go = |(age_ms, backup_ms, point_ms): (u64, u64, u64)| {
+            let mut status = wire::GetStatusReply { cluster_time_ms: 100 + age_ms, ..Default::default() };
+            status.upkeep.get_or_insert_default().backup_ms = backup_ms;
+            let points = vec![wire::BucketPoint { point_ms, ..Default::default() }];
+            status
+                .sites
+                .get_or_insert_default()
+                .copies
+                .push(wire::CopyStatus { points, ..Default::default() });
+            check_outlived(&status, 100).is_ok()
+        };
+        let kept = RETIRED_KEPT_MS;
+        assert_eq!([(kept, 0, 0), (kept, 101, 101)].map(may_go), [true; 2]);
+        assert_eq!([(kept - 1, 101, 101), (kept, 99, 101), (kept, 101, 99)].map(may_go), [false; 3]);
+    }
+}
