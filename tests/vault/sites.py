@@ -155,10 +155,14 @@ class Site:
             settings = f'listen = "{self.host}:{GATEWAY}"\nmetas = ["{self.host}:{META}"]\nprofile = "{self.profile}"\n'
             settings += 'sealing_key = "s3.key"\n[https]\ncertificate = "../https.crt"\nkey = "../https.key"\n'
             config.write_text(settings + self.issue("gateway", "s3", "certs"))
-            with open(self.dir / "alice.toml", "a") as operator:
-                operator.write('[s3]\nsealing_key = "s3.key"\n')
+            self.give_sealing_key("s3.key")
         self.start("gateway", "cadole-s3 --config s3.toml")
         eventually("the gateway listens", self.gateway_listens)
+
+    def give_sealing_key(self, file):
+        """Names the file in the configurations of both operators."""
+        for config in [self.dir / "alice.toml", self.dir / "bob.toml"]:
+            config.write_text(config.read_text().split("[s3]")[0] + f'[s3]\nsealing_key = "{file}"\n')
 
     def gateway_listens(self):
         assert self.processes["gateway"].poll() is None, "the gateway has ended"
@@ -211,8 +215,7 @@ class TwoSites(unittest.TestCase):
         run(f"{request} -addext subjectAltName=IP:{self.main.host},IP:{self.second.host}", cwd=self.home)
         # This is the copy in the safe.
         self.sealing_key = self.home / "s3.key"
-        self.sealing_key.touch(0o600)
-        self.sealing_key.write_text(os.urandom(32).hex())
+        run(f"clusterctl s3 sealing-key {self.sealing_key}")
 
     def set_up_vault(self, **options):
         """Follows the section "Set up" of the manual."""

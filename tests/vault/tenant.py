@@ -56,12 +56,12 @@ class Tenant:
     def put(self, bucket, key, body, **arguments):
         return self.s3.put_object(Bucket=bucket, Key=key, Body=body, **customer_key(key), **arguments).get("VersionId")
 
-    def put_in_parts(self, bucket, key):
+    def put_in_parts(self, bucket, key, numbers=(1, 3)):
         """The first part ends neither with a stripe nor with a block of the cipher."""
         named = {"Bucket": bucket, "Key": key, **customer_key(key)}
         named["UploadId"] = self.s3.create_multipart_upload(**named)["UploadId"]
         upload = lambda number, size: self.s3.upload_part(**named, PartNumber=number, Body=os.urandom(size))["ETag"]
-        parts = [{"PartNumber": number, "ETag": upload(number, size)} for number, size in [(1, 5_300_001), (3, 70_001)]]
+        parts = [{"PartNumber": number, "ETag": upload(number, size)} for number, size in zip(numbers, [5_300_001, 70_001])]
         self.s3.complete_multipart_upload(**named, MultipartUpload={"Parts": parts})
 
     def store(self):

@@ -10,7 +10,8 @@ use tests::released::Released;
 /// Runs a program in a network without a way out. All its processes end with it, or with the calling thread.
 const ISOLATE: &str = "--pdeathsig KILL unshare --mount --net --pid --fork --kill-child --mount-proc";
 
-fn isolated(name: &str) -> Command {
+/// A command that runs as [`ISOLATE`] describes.
+pub(super) fn isolated(name: &str) -> Command {
     let built = program::path("clusterctl").parent().expect("a directory").to_owned();
     let mut command = Command::new("setpriv");
     command.args(ISOLATE.split(' ')).arg(name).env_clear().env("LC_ALL", "C.UTF-8");
@@ -18,14 +19,14 @@ fn isolated(name: &str) -> Command {
     command
 }
 
-/// Runs a class of `tests/vault/cases.py`. A failure prints each command with its output.
-fn run(class: &str, variables: &[(&str, &Path)]) {
+/// Runs a class of tests in `tests/vault`. A failure prints each command with its output.
+pub(super) fn run(class: &str, variables: &[(&str, &Path)]) {
     let probe = program::run(&mut isolated("true"));
     if probe.code != Some(0) {
         return Prerequisite::Root.skip(probe.err.trim());
     }
     let mut python = isolated("python3");
-    python.args(["-B", "-W", "ignore::ResourceWarning", "-m", "unittest", &format!("cases.{class}")]);
+    python.args(["-B", "-W", "ignore::ResourceWarning", "-m", "unittest", class]);
     python.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("vault"));
     python.env("TMPDIR", std::env::temp_dir()).envs(variables.iter().copied());
     program::run(&mut python).ok();
@@ -35,29 +36,34 @@ fn run(class: &str, variables: &[(&str, &Path)]) {
 /// and each version returns to an empty main site.
 #[test]
 fn the_second_site_takes_over_after_a_fire() {
-    run("Fire", &[]);
+    run("cases.Fire", &[]);
 }
 
 /// An intruder has the main site's authority and directories. A restore and a take-over both bring back the earlier state.
 #[test]
 fn an_intruder_cannot_reach_the_copy() {
-    run("Intruder", &[]);
+    run("cases.Intruder", &[]);
 }
 
 /// A wrong address, certificate or cluster id gets a message with its cause.
 #[test]
 fn mistakes_change_nothing() {
-    run("Mistakes", &[]);
+    run("cases.Mistakes", &[]);
 }
 
 /// A cluster of 0.2.0 can be neither a source nor a vault before its upgrade is finalized.
 #[test]
 fn both_sites_need_level_3() {
+    run_with_level_2("cases.Levels");
+}
+
+/// Runs a class with the programs of 0.2 in the directory that the variable `RELEASED` names.
+pub(super) fn run_with_level_2(class: &str) {
     for version in Released::versions() {
         let dir = tempfile::tempdir().expect("a directory");
         let programs = version.programs(dir.path());
         if program::run(Command::new(programs.join("cadoled")).arg("--version")).ok().out.contains(" 0.2.") {
-            run("Levels", &[("RELEASED", &programs)]);
+            run(class, &[("RELEASED", &programs)]);
         }
     }
 }
@@ -66,7 +72,7 @@ fn both_sites_need_level_3() {
 #[test]
 #[ignore = "nightly: it starts seven clusters"]
 fn puts_that_only_one_site_has_come_back() {
-    run("Outages", &[]);
+    run("cases.Outages", &[]);
 }
 
 /// The puller is killed within a large object, a check is interrupted, a put overtakes a restore, or the vault's disks become
@@ -74,5 +80,5 @@ fn puts_that_only_one_site_has_come_back() {
 #[test]
 #[ignore = "nightly: it copies 300 MB"]
 fn an_unfinished_copy_is_no_recovery_point() {
-    run("LargeObjects", &[]);
+    run("cases.LargeObjects", &[]);
 }
