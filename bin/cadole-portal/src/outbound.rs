@@ -30,6 +30,7 @@ impl Outbound {
             .pool_idle_timeout(IDLE)
             .timeout(TIMEOUT);
         if let Some(ca) = ca {
+            ensure!(needs_tls, "it has no effect without an address that begins with https://");
             let pem = os::text::read_pem(ca).with_context(|| format!("{} cannot be read", ca.display()))?;
             let roots = reqwest::Certificate::from_pem_bundle(pem.as_bytes())?;
             ensure!(!roots.is_empty(), "{} has no certificate in PEM format", ca.display());

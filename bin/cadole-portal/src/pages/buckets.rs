@@ -29,7 +29,10 @@ pub(super) async fn list(page: &Page<'_>) -> Outcome {
     );
     Ok(page.section(&html! {
         div.row {
-            p { (l.pick("A bucket holds the files of one program or one purpose.", "Un compartiment (« bucket ») regroupe les fichiers d’un logiciel ou d’un usage.")) }
+            p { (l.pick(
+                "A bucket holds the files of one program or one purpose.",
+                "Un compartiment (« bucket ») regroupe les fichiers d’un logiciel ou d’un usage.",
+            )) }
             @if page.administers() && !page.is_frozen() {
                 a.button href=(page.url("buckets/new")) { (l.pick("Create a bucket", "Créer un compartiment")) }
             }

@@ -15,9 +15,11 @@ use crate::web::response::Outcome;
 pub(super) async fn show(page: &Page<'_>) -> Outcome {
     let l = page.language;
     let before = page.visit.fields.get_or("before", "0").parse().map_err(|_| PortalProblem::NotFound)?;
-    let Answer::History(history) = page.read(Call::History(PortalListHistory { before })).await? else {
+    let Answer::History(mut history) = page.read(Call::History(PortalListHistory { before })).await? else {
         return Err(unexpected());
     };
+    // The events already show the changes of settings.
+    history.activity.retain(|hour| [hour.put, hour.lost].iter().flatten().any(|files| files.versions > 0));
     let columns = l.pick(["Action", "By", "Time"], ["Action", "Par", "Date"]);
     Ok(page.section(&html! {
         div.row { p { (l.pick("Who did what in your storage, the newest first.", "Qui a fait quoi dans votre stockage, du plus récent au plus ancien.")) } }
@@ -39,7 +41,7 @@ pub(super) fn actor(l: Language, actor: Option<&Actor>) -> Markup {
 }
 
 /// Tenants know the operators as their support.
-fn identity(l: Language, identity: &str) -> Markup {
+pub(super) fn identity(l: Language, identity: &str) -> Markup {
     match identity.strip_prefix("operator/") {
         Some(operator) => html! { (l.pick("Support", "Assistance")) " (" (name(operator)) ")" },
         None if identity == "expiry rules" => html! { (l.pick("Expiry rules", "Règles d’expiration")) },

@@ -22,12 +22,15 @@ pub(super) async fn list(page: &Page<'_>) -> Outcome {
     let (l, PortalKeys { mut keys, origins }) = (page.language, read(page).await?);
     keys.sort_by_cached_key(|key| (key.description.to_lowercase(), key.created_ms));
     let columns = l.pick(
-        ["Key", "Rights", "Valid until", "Last use"],
-        ["Clé", "Droits", "Valable jusqu’au", "Dernière utilisation"],
+        ["Key", "Rights", "Valid until", "Last use", "Actions"],
+        ["Clé", "Droits", "Valable jusqu’au", "Dernière utilisation", "Actions"],
     );
     Ok(page.section(&html! {
         div.row {
-            p { (l.pick("An access key is the password of a program. Give each program its own.", "Une clé d’accès est le mot de passe d’un logiciel. Donnez à chacun la sienne.")) }
+            p { (l.pick(
+                "An access key is the password of a program. Give each program its own.",
+                "Une clé d’accès est le mot de passe d’un logiciel. Donnez à chacun la sienne.",
+            )) }
             @if page.administers() && !page.is_frozen() { a.button href=(page.url("keys/new")) { (l.pick("Create a key", "Créer une clé")) } }
         }
         @if keys.is_empty() {
@@ -224,7 +227,7 @@ fn summary(page: &Page<'_>, key: &AccessKey) -> [(&'static str, Markup); 3] {
     ]
 }
 
-fn row(page: &Page<'_>, key: &AccessKey, origins: &[PortalKeyOrigin]) -> [Markup; 4] {
+fn row(page: &Page<'_>, key: &AccessKey, origins: &[PortalKeyOrigin]) -> [Markup; 5] {
     let (l, label) = (page.language, label(&key.description, &key.id));
     let title = html! {
         (title(key))
@@ -233,8 +236,7 @@ fn row(page: &Page<'_>, key: &AccessKey, origins: &[PortalKeyOrigin]) -> [Markup
         }
         @if origins.iter().any(|origin| origin.replaces == key.id) { (badge(Tone::Neutral, l.pick("Replaced", "Remplacée"))) }
     };
-    let validity = html! {
-        (validity(page, key))
+    let actions = html! {
         @if page.administers() {
             @if !page.is_frozen() && key.suspended_ms == 0 {
                 (action(&page.url_with("keys/replace", "id", &key.id), l.pick("Replace", "Remplacer"), label))
@@ -242,7 +244,7 @@ fn row(page: &Page<'_>, key: &AccessKey, origins: &[PortalKeyOrigin]) -> [Markup
             (action(&page.url_with("keys/remove", "id", &key.id), l.pick("Remove", "Supprimer"), label))
         }
     };
-    [title, rights(l, key), validity, last_use(page, key)]
+    [title, rights(l, key), validity(page, key), last_use(page, key), actions]
 }
 
 fn title(key: &AccessKey) -> Markup {

@@ -5,7 +5,7 @@ use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
 use proto::wire::{PortalEmpty, PortalInvite, PortalPeople, PortalProblem, PortalRole};
 
-use super::Page;
+use super::{Page, history};
 use crate::failure::Failure;
 use crate::gateways::unexpected;
 use crate::view::elements::{Tone, action, badge, copyable, facts, name, notice, table};
@@ -27,12 +27,15 @@ struct Person {
 pub(super) async fn list(page: &Page<'_>) -> Outcome {
     let (l, people) = (page.language, read(page).await?);
     let columns = l.pick(
-        ["Name", "Role", "Last sign-in", "Invited by"],
-        ["Nom", "Rôle", "Dernière connexion", "Invitation de"],
+        ["Name", "Role", "Last sign-in", "Invited by", "Actions"],
+        ["Nom", "Rôle", "Dernière connexion", "Invitation de", "Actions"],
     );
     Ok(page.section(&html! {
         div.row {
-            p { (l.pick("These people can open this portal, and freeze the storage.", "Ces personnes peuvent ouvrir ce portail et geler le stockage.")) }
+            p { (l.pick(
+                "These people can open this portal, and freeze the storage.",
+                "Ces personnes peuvent ouvrir ce portail et geler le stockage.",
+            )) }
             @if page.administers() { a.button href=(page.url("people/invite")) { (l.pick("Invite a person", "Inviter une personne")) } }
         }
         (table(l.pick("People", "Personnes"), columns, people.into_iter().map(|person| row(page, person))))
@@ -164,14 +167,19 @@ async fn read(page: &Page<'_>) -> Result<Vec<Person>, Failure> {
     Ok(members.chain(invited).collect())
 }
 
-fn row(page: &Page<'_>, person: Person) -> [Markup; 4] {
+fn row(page: &Page<'_>, person: Person) -> [Markup; 5] {
     let l = page.language;
     let title = html! { (name(&person.name)) @if person.id == page.member.id { " " (badge(Tone::Neutral, l.pick("You", "Vous"))) } };
-    let role = html! {
-        (role(l, person.role))
+    let actions = html! {
         @if page.administers() { (action(&page.url_with("people/remove", "id", &person.id), l.pick("Remove", "Retirer"), &person.name)) }
     };
-    [title, role, person.presence, name(&person.invited_by)]
+    [
+        title,
+        html! { (role(l, person.role)) },
+        person.presence,
+        history::identity(l, &person.invited_by),
+        actions,
+    ]
 }
 
 fn summary(l: Language, person: &str, given: PortalRole) -> Markup {

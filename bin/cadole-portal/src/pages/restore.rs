@@ -151,7 +151,10 @@ fn moment_fields(page: &Page<'_>) -> Markup {
         p {
             (l.pick("Choose the last moment at which your files were intact. ", "Choisissez le dernier moment où vos fichiers étaient intacts. "))
             @if before_alarm.is_some() {
-                (l.pick("The form proposes the second before the alarm’s first deletion.", "Le formulaire propose la seconde qui précède la première suppression de l’alerte."))
+                (l.pick(
+                    "The form proposes the second before the alarm’s first deletion.",
+                    "Le formulaire propose la seconde qui précède la première suppression de l’alerte.",
+                ))
             }
         }
         (page.field("date", l.pick("Date (required)", "Date (obligatoire)")).input("date", &proposed.date().to_string()))

@@ -72,7 +72,7 @@ pub(crate) async fn finish(visit: &Visit<'_>) -> Outcome {
 
 /// Signs in with the link that `cadoled dev` prints.
 pub(crate) async fn as_developer(visit: &Visit<'_>) -> Outcome {
-    if !visit.portal.config.development || !visit.is_local() {
+    if !visit.portal.config.development || !visit.is_local() || !visit.fields.has("secret") {
         return Err(PortalProblem::NotFound.into());
     }
     limit(visit)?;

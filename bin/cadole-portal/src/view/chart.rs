@@ -34,6 +34,7 @@ pub(crate) fn usage(l: Language, days: &[PortalUsageDay], period_days: u64) -> M
         p.legend {
             span.current { (l.pick("Current files", "Fichiers actuels")) }
             span.older { (l.pick("Older versions and unfinished uploads", "Anciennes versions et envois inachevés")) }
+            @if first.day > start { small { (l.pick("Recorded since ", "Mesuré depuis le ")) (l.date(&midnight(first.day))) } }
         }
     }
 }
@@ -52,4 +53,22 @@ pub(crate) fn midnight(day: u64) -> Zoned {
 fn round_up(bytes: u64) -> u64 {
     let bytes = bytes.max(HEIGHT);
     bytes.checked_next_multiple_of(10_u64.pow(bytes.ilog10())).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The last day is at the right edge, and heights are shares of the axis.
+    #[test]
+    fn bars_have_their_day_and_their_size() {
+        let day = |day, bytes, older_bytes| PortalUsageDay { day, bytes, older_bytes, ..Default::default() };
+        let chart = usage(Language::English, &[day(99, 1000, 0), day(100, 2000, 1600)], 30).into_string();
+        for bar in
+            [r#""current" x="281" y="750""#, r#""current" x="291" y="500""#, r#""older" x="291" y="100""#]
+        {
+            assert!(chart.contains(bar), "{bar} in {chart}");
+        }
+        assert_eq!([0, 3600, u64::MAX].map(round_up), [1000, 4000, u64::MAX]);
+    }
 }

@@ -53,22 +53,24 @@ pub(crate) fn detail(l: Language, failure: &Failure) -> Markup {
     }
 }
 
-/// A table whose first column names the rows. On a narrow screen, each row becomes a card.
+/// A table whose first column names the rows. Empty columns are left out. On a narrow screen, each row becomes a card.
 pub(crate) fn table<const N: usize>(
     caption: &str,
     columns: [&str; N],
     rows: impl Iterator<Item = [Markup; N]>,
 ) -> Markup {
+    let rows: Vec<_> = rows.collect();
+    let used: Vec<_> = (0..N).filter(|&index| rows.iter().any(|row| !row[index].0.is_empty())).collect();
     html! {
         table {
             caption.spoken { (caption) }
-            thead { tr { @for column in columns { th scope="col" { (column) } } } }
+            thead { tr { @for &index in &used { th scope="col" { (columns[index]) } } } }
             tbody {
                 @for row in rows {
                     tr {
-                        @for (index, cell) in row.iter().enumerate() {
-                            @if index == 0 { th scope="row" { (cell) } }
-                            @else { td data-label=(columns[index]) { div { (cell) } } }
+                        @for &index in &used {
+                            @if index == 0 { th scope="row" { (row[index]) } }
+                            @else { td data-label=(columns[index]) { div { (row[index]) } } }
                         }
                     }
                 }

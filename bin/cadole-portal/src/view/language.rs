@@ -83,8 +83,8 @@ impl Language {
     /// A duration, rounded down to one unit.
     pub(crate) fn duration(self, duration_ms: u64) -> String {
         match duration_ms / 60_000 {
-            0 => self.count(duration_ms / 1000, "second", "seconde"),
-            minutes @ 1..120 => self.count(minutes, "minute", "minute"),
+            0 => format!("{}\u{a0}s", duration_ms / 1000),
+            minutes @ 1..120 => format!("{minutes}\u{a0}min"),
             minutes @ 120..2880 => self.count(minutes / 60, "hour", "heure"),
             _ => self.count(duration_ms / DAY_MS, "day", "jour"),
         }

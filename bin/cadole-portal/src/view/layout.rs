@@ -52,13 +52,13 @@ impl Layout<'_> {
                     img src="/icon.svg" alt="" width="40" height="40";
                     span { (visit.portal.config.name) " " small { (l.pick("Storage portal", "Portail de stockage")) } }
                 }
-                (self.person)
                 // The answer to a form cannot be loaded again, and may have a secret that is shown only once.
                 @if !visit.is_form() {
                     a.language href=(visit.fields.link_with("lang", other.code())) lang=(other.code()) { (other.pick("English", "Français")) }
                 }
                 @if let Some(session) = self.session {
-                    (form::post(session, "/sign-out", &html! { button.secondary { (l.pick("Sign out", "Se déconnecter")) } }))
+                    @let button = html! { button.secondary { (l.pick("Sign out", "Se déconnecter")) } };
+                    div.account { (self.person) (form::post(session, "/sign-out", &button)) }
                 }
             }
         }
