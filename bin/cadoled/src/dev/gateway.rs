@@ -12,8 +12,9 @@ use anyhow::Context;
 use os::CredentialPaths;
 use os::ca::Authority;
 use os::rng::OsRng;
-use proto::{Identity, TenantName};
-use s3::SealingKey;
+use proto::Identity;
+use proto::wire::AccessKey;
+use s3::KeyRing;
 use s3::keys::{self, Preset};
 use serde::Serialize;
 
@@ -138,15 +139,15 @@ fn configure(dir: &Path, layout: &Layout, sealing: &str) -> anyhow::Result<Strin
 /// Writes all files, creates an access key and returns the address.
 async fn make(dir: &Path, layout: &Layout, variables: &Path) -> anyhow::Result<String> {
     let rng = OsRng::new();
-    let mut random = [0; 32];
-    env::Rng::fill(&rng, &mut random);
-    let sealing = SealingKey::text(random);
-    let address = configure(dir, layout, &sealing)?;
+    // An interrupted attempt may have sealed the tenant's key already.
+    let earlier = os::text::read(&dir.join(NAME).join("sealing.key")).ok();
+    let ring = earlier.and_then(|text| KeyRing::parse(&text).ok()).unwrap_or_else(|| KeyRing::generate(&rng));
+    let address = configure(dir, layout, &ring.text())?;
     let (id, secret) = keys::random(&rng);
-    let tenant: TenantName = TENANT.parse()?;
     let grants = vec![Preset::Full.grant(None, "")];
-    let key = keys::sealed(&SealingKey::parse(&sealing)?, &rng, &tenant, (&id, &secret), grants)?;
-    bootstrap::connect(dir, layout).await?.admin().add_access_key(key).await?;
+    let key = AccessKey { id: id.clone(), tenant: TENANT.to_owned(), grants, ..AccessKey::default() };
+    let cluster = bootstrap::connect(dir, layout).await?;
+    cluster.admin().add_access_key(keys::seal(&cluster, &ring, key, &secret).await?).await?;
     // This file is written last. If it is missing, the next start repeats all steps.
     let remote = "RCLONE_CONFIG_CADOLE";
     let text = format!(

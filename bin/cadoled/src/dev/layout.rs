@@ -148,7 +148,7 @@ impl Layout {
             .collect();
         if daemons.is_empty() {
             bail!(
-                "{name:?} names no daemon: use meta-1, node-1, s3-1, rack-1, metas, nodes, gateways or all; \
+                "{name:?} names no daemon: use meta-1, node-1, s3-1, portal, rack-1, metas, nodes, gateways or all; \
                  the puller is a daemon of the second site, which --dir selects"
             );
         }

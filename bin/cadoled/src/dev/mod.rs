@@ -3,6 +3,7 @@
 mod bootstrap;
 mod gateway;
 mod layout;
+mod portal;
 pub mod ports;
 mod process;
 mod restarts;
@@ -14,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand};
 use proto::Level;
 use rustix::fs::{FlockOperation, flock};
@@ -22,6 +23,7 @@ use rustix::fs::{FlockOperation, flock};
 pub use bootstrap::{bootstrap, connect};
 pub use gateway::Access;
 pub use layout::{Layout, MetaServer, S3Gateway, Shape, StorageNode};
+use portal::Portal;
 pub use process::Daemon;
 use restarts::Restarts;
 
@@ -75,7 +77,7 @@ struct ShapeArguments {
 enum Command {
     /// Run the cluster until Ctrl-C. This is the default.
     Up,
-    /// Kill daemons with SIGKILL: meta-1, node-3, s3-1, rack-2, metas, nodes, gateways, puller, all.
+    /// Kill daemons with SIGKILL: meta-1, node-3, s3-1, rack-2, metas, nodes, gateways, portal, puller, all.
     Kill {
         /// Names of the daemons.
         #[arg(required = true)]
@@ -143,11 +145,12 @@ fn select(dir: &Path, names: &[String]) -> anyhow::Result<Vec<Daemon>> {
     let layout = Layout::open(dir)?;
     let mut daemons = Vec::new();
     for name in names {
-        if [vault::PULLER, "all"].contains(&name.as_str()) && dir.join(vault::PULLER).exists() {
-            daemons.push(Daemon::new(dir, vault::PULLER));
-            if name == vault::PULLER {
-                continue;
-            }
+        // The layout does not list these daemons.
+        let mut extras = vec![vault::PULLER, portal::NAME];
+        extras.retain(|extra| [extra, "all"].contains(&name.as_str()) && dir.join(extra).exists());
+        daemons.extend(extras.iter().map(|extra| Daemon::new(dir, extra)));
+        if extras.contains(&name.as_str()) {
+            continue;
         }
         daemons.extend(layout.select(name)?.iter().map(|name| Daemon::new(dir, name)));
     }
@@ -244,7 +247,7 @@ impl Supervisor {
         })
     }
 
-    /// Starts the cluster, and bootstraps it if necessary. Returns a paragraph about its gateway.
+    /// Starts the cluster, and bootstraps it if necessary. Returns a paragraph each about its gateway and its portal.
     async fn start(&mut self) -> anyhow::Result<String> {
         self.start_servers(bootstrap(&self.dir.clone(), &self.layout.clone())).await?;
         self.start_gateways().await
@@ -327,8 +330,29 @@ impl Supervisor {
             return Ok(format!("no S3 gateway runs: {} is not installed.\n\n", program.display()));
         }
         let access = Access::open_or_make(dir, layout).await?;
+        let portal = self.prepare_portal(level, &access).await;
         self.serve(&access).await?;
-        Ok(access.commands())
+        let links = match portal {
+            Ok(portal) => {
+                self.start_one(portal::NAME)?;
+                self.wait_until(|| portal.is_served()).await?;
+                portal.links
+            }
+            Err(error) => format!("no portal runs: {error:#}.\n\n"),
+        };
+        Ok(access.commands() + &links)
+    }
+
+    /// This changes the gateway's configuration, so it precedes the gateway's start.
+    async fn prepare_portal(&self, level: Level, access: &Access) -> anyhow::Result<Portal> {
+        let program = process::portal_beside(&self.program);
+        ensure!(program.exists(), "{} is not installed", program.display());
+        ensure!(
+            level >= Level::PORTAL,
+            "it needs level {}, and the cluster has reached level {level}",
+            Level::PORTAL
+        );
+        Portal::prepare(&self.dir, &self.layout, access).await
     }
 
     /// Starts all gateways, and waits until that of `access` accepts connections.
@@ -337,7 +361,11 @@ impl Supervisor {
             self.start_one(&gateway.name)?;
         }
         self.start_one(&access.gateway)?;
-        while !access.is_served() {
+        self.wait_until(|| access.is_served()).await
+    }
+
+    async fn wait_until(&mut self, is_ready: impl Fn() -> bool) -> anyhow::Result<()> {
+        while !is_ready() {
             self.fail_when_one_ended()?;
             tokio::time::sleep(Duration::from_millis(50)).await;
         }

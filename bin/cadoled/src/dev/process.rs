@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::vault;
+use super::{portal, vault};
 
 /// Longest time that a daemon may take for a clean stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -31,6 +31,11 @@ pub(super) const GATEWAY: &str = "s3";
 /// The gateway's program, in the same directory as `cadoled`.
 pub(super) fn gateway_beside(cadoled: &Path) -> PathBuf {
     cadoled.with_file_name("cadole-s3")
+}
+
+/// The portal's program, in the same directory as `cadoled`.
+pub(super) fn portal_beside(cadoled: &Path) -> PathBuf {
+    cadoled.with_file_name("cadole-portal")
 }
 
 /// One daemon of the cluster.
@@ -103,6 +108,7 @@ impl Daemon {
         let (program, role_argument) = match role {
             vault::PULLER => return vault::puller(cadoled, &self.home),
             GATEWAY => (gateway_beside(cadoled), None),
+            portal::NAME => (portal_beside(cadoled), None),
             _ => (cadoled.to_owned(), Some(role)),
         };
         let mut command = Command::new(program);

@@ -1,0 +1,89 @@
+//! The portal of a development cluster, and the links that sign in without an identity provider.
+//!
+//! ```text
+//! DIR/portal/  portal.toml  log  pid
+//! ```
+
+use std::fs;
+use std::net::TcpStream;
+use std::path::Path;
+
+use anyhow::Context;
+use proto::wire::PortalRole;
+use s3::KeyRing;
+
+use super::layout::{Layout, write_toml};
+use super::{Access, TENANT, bootstrap, ports};
+
+/// The name of the daemon.
+pub(super) const NAME: &str = "portal";
+/// The people as whom developers sign in, with their roles.
+const PEOPLE: [(&str, PortalRole, &str); 2] = [
+    ("Camille Martin", PortalRole::Administrator, "an administrator"),
+    ("Dominique Petit", PortalRole::Member, "a member"),
+];
+
+/// A portal whose files exist.
+pub(super) struct Portal {
+    address: String,
+    /// A paragraph with the links.
+    pub(super) links: String,
+}
+
+impl Portal {
+    /// Configures the portal and the gateway's API for it, unless that is done. New links replace those of the last start.
+    pub(super) async fn prepare(dir: &Path, layout: &Layout, access: &Access) -> anyhow::Result<Self> {
+        let address = configure(dir, access)?;
+        let ring = KeyRing::parse(&os::text::read(&dir.join(&access.gateway).join("sealing.key"))?)?;
+        let cluster = bootstrap::connect(dir, layout).await?;
+        let mut links = "or open the tenant's portal in a browser on this machine:\n".to_owned();
+        for (name, role, label) in PEOPLE {
+            let secret =
+                s3::portal::add_developer(cluster.env(), &cluster, &ring, &TENANT.parse()?, name, role)
+                    .await?;
+            links += &format!("  http://{address}/development?secret={secret}  as {label}\n");
+        }
+        Ok(Self { address, links: links + "\n" })
+    }
+
+    pub(super) fn is_served(&self) -> bool {
+        TcpStream::connect(&self.address).is_ok()
+    }
+}
+
+/// Returns the portal's address.
+fn configure(dir: &Path, access: &Access) -> anyhow::Result<String> {
+    let (own_file, gateway_file) =
+        (dir.join(NAME).join("portal.toml"), dir.join(&access.gateway).join("s3.toml"));
+    let read = |file: &Path| -> anyhow::Result<toml::Table> {
+        os::text::read(file)?.parse().with_context(|| file.display().to_string())
+    };
+    if own_file.exists() {
+        return listen(&read(&own_file)?.into());
+    }
+    // The gateway may not hold its own port yet.
+    let free = ports::free(0, 3)?.into_iter().map(|port| format!("127.0.0.1:{port}"));
+    let mut free = free.filter(|address| *address != access.address);
+    let (address, mut api) = free.next().zip(free.next()).context("no port is free")?;
+    if let Some(section) = read(&gateway_file)?.get("portal") {
+        api = listen(section)?;
+    } else {
+        let text = os::text::read(&gateway_file)?;
+        fs::write(&gateway_file, format!("{text}\n[portal]\nlisten = \"{api}\"\ndevelopment = true\n"))?;
+    }
+    let [url, api, s3_url] = [&address, &api, &access.address].map(|address| format!("http://{address}"));
+    let config = toml::toml! {
+        listen = (address.clone())
+        url = url
+        gateways = [api]
+        s3_url = s3_url
+        development = true
+    };
+    fs::create_dir_all(dir.join(NAME))?;
+    write_toml(&own_file, &config)?;
+    Ok(address)
+}
+
+fn listen(section: &toml::Value) -> anyhow::Result<String> {
+    Ok(section.get("listen").and_then(toml::Value::as_str).context("the key `listen` is missing")?.to_owned())
+}
