@@ -28,7 +28,7 @@ const COMPILERS: [Need; 3] = [
 ];
 
 /// The further requirements of the tests.
-const TEST_NEEDS: [Need; 5] = [
+const TEST_NEEDS: [Need; 7] = [
     Need {
         what: "zstd, which unpacks the released versions that CADOLE_RELEASED names",
         present: || std::env::var_os("CADOLE_RELEASED").is_none() || runs("zstd"),
@@ -43,6 +43,19 @@ const TEST_NEEDS: [Need; 5] = [
         what: "a browser and curl, with which tests read the status page",
         present: || runs("chromium") && runs("curl"),
         packages: &["chromium", "curl", "fonts-dejavu-core"],
+    },
+    Need {
+        what: "a driver for the browser, a library for signatures and PHP, for the tests of the portal",
+        present: || {
+            ["chromedriver", "selenium", "cryptography", "php"].into_iter().all(is_packaged)
+                && Path::new("/usr/share/zoneinfo/Europe/Paris").exists()
+        },
+        packages: &["chromium-driver", "python3-selenium", "python3-cryptography", "php-cli", "tzdata"],
+    },
+    Need {
+        what: "Node.js and npm, for the OpenID provider and the SDK for JavaScript",
+        present: || is_packaged("node") && runs("npm"),
+        packages: &["nodejs", "npm"],
     },
     Need {
         what: "openssl, which makes certificates for tests of HTTPS",
@@ -64,7 +77,7 @@ const PACKAGING: Need = Need {
 };
 
 /// The further requirements of `cargo xtask nightly`.
-const NIGHTLY_NEEDS: [Need; 4] = [
+const NIGHTLY_NEEDS: [Need; 3] = [
     Need {
         what: "lintian, which checks the packages",
         present: || is_packaged("lintian"),
@@ -75,11 +88,6 @@ const NIGHTLY_NEEDS: [Need; 4] = [
         what: "pgBackRest and PostgreSQL",
         present: || is_packaged("pgbackrest") && has_postgres(),
         packages: &["pgbackrest", "postgresql"],
-    },
-    Need {
-        what: "Node.js and npm, for the SDK for JavaScript",
-        present: || is_packaged("node") && runs("npm"),
-        packages: &["nodejs", "npm"],
     },
 ];
 

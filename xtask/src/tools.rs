@@ -1,6 +1,7 @@
 //! Programs of others that the commands need. They are installed into the user's cache, and change nothing else.
 
 use std::fs;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -105,6 +106,28 @@ pub(crate) fn link_s3_clients(bin: &Path) -> anyhow::Result<()> {
         run::check(run::words("npm install --ignore-scripts --prefix").arg(root).args(packages))
     })?;
     link(&sdk, &["node_modules"], bin)
+}
+
+/// Links `portal/node_modules` into `bin`: the OpenID provider and `axe-core`, in the versions that `tests/portal` pins.
+///
+/// # Errors
+///
+/// When a module cannot be installed.
+pub(crate) fn link_portal_modules(bin: &Path) -> anyhow::Result<()> {
+    const FILES: [(&str, &str); 2] = [
+        ("package.json", include_str!("../../tests/portal/package.json")),
+        ("package-lock.json", include_str!("../../tests/portal/package-lock.json")),
+    ];
+    let mut versions = DefaultHasher::new();
+    FILES.hash(&mut versions);
+    let root = installed(&format!("portal-{:x}", versions.finish()), |root| {
+        FILES.iter().try_for_each(|(name, text)| fs::write(root.join(name), text))?;
+        let install =
+            || run::check(run::words("npm ci --ignore-scripts --no-audit --no-fund").current_dir(root));
+        install().or_else(|_| install())
+    })?;
+    fs::create_dir_all(bin.join("portal"))?;
+    link(&root, &["node_modules"], &bin.join("portal"))
 }
 
 /// The directory with the files of a Debian package.

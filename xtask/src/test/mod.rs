@@ -18,7 +18,8 @@ use jobs::Job;
 use times::Times;
 
 /// The programs that tests start.
-const STARTED: [&str; 5] = ["cadoled", "clusterctl", "cadole-s3", "cadole-sim", chaos::PROGRAM];
+const STARTED: [&str; 6] =
+    ["cadoled", "clusterctl", "cadole-s3", "cadole-portal", "cadole-sim", chaos::PROGRAM];
 
 /// Runs all steps, and ends after the first one that fails. The last lines name the checks that were skipped.
 ///
@@ -45,6 +46,7 @@ pub(crate) fn run() -> anyhow::Result<ExitCode> {
     let bin = times.step("build the programs", || run::build(run::Profile::Dev, &STARTED))?;
     tools::link_servers(&bin)?;
     tools::link_minio(&bin)?;
+    tools::link_portal_modules(&bin)?;
     times.step("package the library and build services", || services::build(&bin))?;
     let programs = times.step("build the tests", programs::build)?;
     let jobs = others(&bin).into_iter().chain(programs::jobs(&programs, &[], &[])).collect();
@@ -94,6 +96,7 @@ pub(crate) fn nightly(arguments: &Nightly) -> anyhow::Result<ExitCode> {
     services::build(&bin)?;
     tools::link_servers(&bin)?;
     tools::link_minio(&bin)?;
+    tools::link_portal_modules(&bin)?;
     tools::link_s3_clients(&bin)?;
     let documentation = ["doc", "--workspace", run::ANY_COMPILER, "--no-deps", "--all-features"];
     run::cargo(&documentation, &[("RUSTDOCFLAGS", "-D warnings")])?;

@@ -1,0 +1,55 @@
+//! The portal, with real gateways, a real OpenID provider and a real browser. The scripts in `tests/portal` start them all.
+
+use std::path::Path;
+
+use prerequisites::Prerequisite;
+use tests::program;
+
+use crate::vault::isolated;
+
+/// Runs modules of `tests/portal`, which share one cluster.
+fn run(modules: &[&str]) {
+    let probe = program::run(&mut isolated("true"));
+    if probe.code != Some(0) {
+        return Prerequisite::Root.skip(probe.err.trim());
+    }
+    let mut python = isolated("python3");
+    python.args(["-B", "-W", "ignore::ResourceWarning", "-m", "unittest"]).args(modules);
+    python.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("portal"));
+    python.env("TMPDIR", std::env::temp_dir());
+    python.env("NODE_PATH", program::path("cadole-portal").with_file_name("portal/node_modules"));
+    python.envs(std::env::var_os("CADOLE_SCREENSHOTS").map(|dir| ("CADOLE_SCREENSHOTS", dir)));
+    eprintln!("{}", program::run(&mut python).ok().err);
+}
+
+/// With the keyboard alone, an administrator sets up a backup and undoes an attack. No page violates a rule of `axe-core`.
+#[test]
+fn a_tenant_helps_itself_in_a_browser() {
+    run(&["browser.French"]);
+}
+
+/// The same holds for the English pages.
+#[test]
+#[ignore = "nightly: only the texts differ from the French pages"]
+fn a_tenant_helps_itself_in_english() {
+    run(&["browser.English"]);
+}
+
+/// Each page and form is tried with each role, with another tenant's identity, and with bad sessions and tokens.
+#[test]
+fn pages_admit_only_the_right_people() {
+    run(&["rights", "forms", "sign_in", "development.Development"]);
+}
+
+/// With `cadoled dev --vault`, the pages show the age of the copy.
+#[test]
+#[ignore = "nightly: it starts a second site, and waits for a recovery point"]
+fn pages_show_the_vault() {
+    run(&["development.Vault"]);
+}
+
+/// The gateways enforce the same rules, so a compromised portal gains nothing by calling them directly.
+#[test]
+fn gateways_do_not_trust_the_portal() {
+    run(&["calls", "tokens"]);
+}
