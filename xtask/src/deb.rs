@@ -18,7 +18,8 @@ const CLIENT: &str = "cadole-client";
 const SYMBOLS: &str = "cadole-dbg";
 
 /// Each program with its package.
-const PROGRAMS: [(&str, &str); 3] = [("cadoled", SERVERS), ("cadole-s3", SERVERS), ("clusterctl", CLIENT)];
+const PROGRAMS: [(&str, &str); 4] =
+    [("cadoled", SERVERS), ("cadole-s3", SERVERS), ("cadole-portal", SERVERS), ("clusterctl", CLIENT)];
 
 /// Files and folders of the repository, with their places in the package of the servers.
 const FILES: [(&str, &str); 10] = [
@@ -41,7 +42,7 @@ const FILES: [(&str, &str); 10] = [
 /// When a program cannot be built or packaged.
 pub(crate) fn build(profile: Profile) -> anyhow::Result<Vec<PathBuf>> {
     packages::ensure_packaging()?;
-    let bin = run::build(profile, &run::CLUSTER)?;
+    let bin = run::build(profile, &run::INSTALLED)?;
     let began = Instant::now();
     let (stage, out) = (Stage::create(bin.join("packaged"))?, run::target_directory()?.join("debian"));
     for (program, package) in PROGRAMS {
@@ -128,8 +129,8 @@ impl Stage {
     fn add_help(&self, bin: &Path, name: &str, package: &str) -> anyhow::Result<()> {
         let (program, pages) = (|| Command::new(bin.join(name)), self.place(package, "usr/share/man/man1")?);
         fs::create_dir_all(&pages)?;
-        if name == "cadole-s3" {
-            // The gateway has no subcommands, and so no completions.
+        if ["cadole-s3", "cadole-portal"].contains(&name) {
+            // These programs have no subcommands, and so no completions.
             return run::check(program().arg("--manual").arg(pages));
         }
         run::check(program().arg("manual").arg(pages))?;

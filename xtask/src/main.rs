@@ -115,13 +115,13 @@ fn main() -> ExitCode {
 fn build(release: bool) -> anyhow::Result<()> {
     packages::ensure_compilers()?;
     let profile = if release { run::Profile::Release } else { run::Profile::Dev };
-    println!("{}", run::build(profile, &run::CLUSTER)?.display());
+    println!("{}", run::build(profile, &run::INSTALLED)?.display());
     Ok(())
 }
 
 fn dev(vault: bool) -> anyhow::Result<()> {
     packages::ensure_compilers()?;
-    let bin = run::build(run::Profile::Dev, &run::CLUSTER)?;
+    let bin = run::build(run::Profile::Dev, &run::INSTALLED)?;
     // The terminal sends Ctrl-C to the supervisor, which stops the daemons and exits.
     run::check(std::process::Command::new(bin.join("cadoled")).arg("dev").args(vault.then_some("--vault")))
 }

@@ -82,9 +82,15 @@ const OPTIMIZED: &str = "cadole-benches cadole-cadoled cadole-client cadole-daem
 
 /// The programs of a cluster: the daemon, the operators' tool and the S3 gateway.
 pub(crate) const CLUSTER: [&str; 3] = ["cadoled", "clusterctl", "cadole-s3"];
+/// The programs that operators install: those of a cluster, and the portal.
+pub(crate) const INSTALLED: [&str; 4] = ["cadoled", "clusterctl", "cadole-s3", "cadole-portal"];
 /// Selects the packages of these programs.
-const CLUSTER_PACKAGES: [&str; 3] =
-    ["--package=cadole-cadoled", "--package=cadole-clusterctl", "--package=cadole-gateway"];
+const INSTALLED_PACKAGES: [&str; 4] = [
+    "--package=cadole-cadoled",
+    "--package=cadole-clusterctl",
+    "--package=cadole-gateway",
+    "--package=cadole-portal",
+];
 
 /// The library of the S3 gateway declares a newer compiler than it needs.
 pub(crate) const ANY_COMPILER: &str = "--ignore-rust-version";
@@ -116,8 +122,8 @@ pub(crate) fn build(profile: Profile, programs: &[&str]) -> anyhow::Result<PathB
     // Cargo compiles each library with the features that any selected package wants. With the whole workspace, programs
     // and tests share all libraries. Programs that operators install must not get the features of the tests.
     let is_installed =
-        profile == Profile::Release && programs.iter().all(|program| CLUSTER.contains(program));
-    let selection = if is_installed { &CLUSTER_PACKAGES[..] } else { &["--workspace"] };
+        profile == Profile::Release && programs.iter().all(|program| INSTALLED.contains(program));
+    let selection = if is_installed { &INSTALLED_PACKAGES[..] } else { &["--workspace"] };
     let programs: Vec<&str> = programs.iter().flat_map(|program| ["--bin", program]).collect();
     cargo(&[&["build", ANY_COMPILER], selection, options, &programs].concat(), &[])?;
     let cpu = cpu::seconds_of_children() - cpu_before;

@@ -26,6 +26,7 @@ fn the_units_are_valid() {
         "cadole-drill.service",
         "cadole-meta.service",
         "cadole-node.service",
+        "cadole-portal.service",
         "cadole-s3.service",
         "cadole-vault.service",
     ];
@@ -162,6 +163,7 @@ fn programs_write_their_manuals() {
         ("clusterctl", "manual", "clusterctl-meta-backup.1"),
         ("clusterctl", "manual", "clusterctl-vault-pull.1"),
         ("cadole-s3", "--manual", "cadole-s3.1"),
+        ("cadole-portal", "--manual", "cadole-portal.1"),
     ] {
         program::run(Command::new(program::path(name)).arg(argument).arg(pages.path())).ok();
         assert!(fs::read_to_string(pages.path().join(page)).expect(page).contains(".SH OPTIONS"));

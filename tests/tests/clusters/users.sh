@@ -59,7 +59,7 @@ for pair in meta:etc/cadole/meta/meta-1.key meta:var/lib/cadole/meta/inner/file 
     node:var/lib/cadole/node/inner/file s3:etc/cadole/s3/gateway-1.key s3:etc/cadole/s3.key backup:var/backups/cadole/inner/file; do
     owner=cadole-${pair%:*} file=${pair#*:}
     as "$owner" test -r "$file" -a -w "$file"
-    for other in cadole cadole-meta cadole-node cadole-s3 cadole-backup cadole-vault; do
+    for other in cadole cadole-meta cadole-node cadole-s3 cadole-portal cadole-backup cadole-vault; do
         [ "$other" = "$owner" ] || refused as "$other" test -r "$file" -o -w "$file" -o -w "$(dirname "$file")"
     done
 done
@@ -70,7 +70,7 @@ refused as_backup test -w etc/cadole/meta/meta-1.key -o -w etc/cadole/meta -o -x
 cadoled ca issue --dir etc/cadole/ca --role importer --id vault-1 --out etc/cadole/vault/importer
 chown -R "$(id_of cadole-vault)" etc/cadole/vault/importer
 as cadole-vault test -r etc/cadole/vault/importer/importer-vault-1.key -a ! -w etc/cadole/vault
-for other in cadole cadole-meta cadole-node cadole-s3 cadole-backup; do refused as "$other" test -x etc/cadole/vault; done
+for other in cadole cadole-meta cadole-node cadole-s3 cadole-portal cadole-backup; do refused as "$other" test -x etc/cadole/vault; done
 
 # A new machine has separate users from the start. `init` waits for its daemons, so it is stopped once it has written the files.
 root=$root/new
