@@ -398,6 +398,33 @@ groups:
           summary: "{{ $labels.place }}: A gateway, through which programs reach their files, does not answer."
           command: "systemctl status cadole-s3"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#gateway_silent"
+      - alert: CadoleSealingKeyMissing
+        expr: "max by (code, id, place) (cadole_problem{code=\"SEALING_KEY_MISSING\"})"
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: A gateway lacks the current encryption key, so programs cannot reach their files through it."
+          command: "clusterctl s3 sealing-key status"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#sealing_key_missing"
+      - alert: CadoleRotationUnfinished
+        expr: "max by (code, id, place) (cadole_problem{code=\"ROTATION_UNFINISHED\"})"
+        for: 1d
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: The main encryption key is being replaced. The operators have to finish this."
+          command: "clusterctl s3 sealing-key status"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#rotation_unfinished"
+      - alert: CadoleErasureUnfinished
+        expr: "max by (code, id, place) (cadole_problem{code=\"ERASURE_UNFINISHED\"})"
+        for: 1d
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: The key of an organisation was erased. The operators still have to replace the main encryption key."
+          command: "clusterctl s3 sealing-key status"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#erasure_unfinished"
       - alert: CadoleNoSlots
         expr: "max by (code, id, place) (cadole_problem{code=\"NO_SLOTS\"})"
         for: 1d

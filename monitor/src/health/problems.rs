@@ -627,7 +627,13 @@ mod tests {
         let troubled = crate::tests::troubled();
         codes.extend(self::codes(&troubled));
         codes.extend(self::codes(&crate::tests::alarmed_vault()));
-        for status in [troubled, status()] {
+        let keys = Some(wire::KeysStatus {
+            sealing: None,
+            values_behind: 1,
+            gateways_behind: vec!["s3".into()],
+            open_erasures: vec!["dijon".into()],
+        });
+        for status in [troubled, wire::GetStatusReply { keys, ..status() }] {
             let notices = crate::health::notices(&status, &crate::tests::towns());
             codes.extend(notices.iter().map(|notice| notice.code));
         }

@@ -111,7 +111,7 @@ impl Step<'_> {
         let mut row = self.bucket(&change.tenant, &change.bucket)?;
         self.refuse_if(
             change.encrypts == Some(false) && self.state.must_encrypt(&change.tenant),
-            Forbidden,
+            WrongBucketState,
             "encryption is required",
         );
         if change.versioning.is_some_and(|new| new != row.versioning) {

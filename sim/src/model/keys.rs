@@ -120,10 +120,13 @@ impl Step<'_> {
         self.check_sealed(value);
     }
 
-    pub(super) fn check_encryption(&mut self, bucket: u32, key: Option<u64>, assumes_plain: bool) {
+    pub(super) fn check_encryption(&mut self, bucket: u32, key: Option<u64>) {
         let row = self.state.keys_of(self.state.names(bucket).0);
-        let code = if assumes_plain { WrongBucketState } else { Forbidden };
-        self.refuse_if(key.is_none() && self.state.must_encrypt(&row.tenant), code, "encryption is required");
+        self.refuse_if(
+            key.is_none() && self.state.must_encrypt(&row.tenant),
+            WrongBucketState,
+            "encryption is required",
+        );
         if let Some(id @ 1..) = key {
             let code = if row.has_erased(id) { KeyErased } else { StaleKey };
             self.refuse_if(row.key(id).is_none(), code, "the tenant does not have the key");

@@ -55,8 +55,8 @@ impl State {
     pub(crate) fn expiry_ms(&self, name: &Name, version: &Version) -> u64 {
         let selects = |rule: &&ExpiryRule| {
             rule.tags.iter().all(|(tag, value)| version.tags.get(tag) == Some(value))
-                && rule.larger_than.is_none_or(|size| version.size > size)
-                && rule.smaller_than.is_none_or(|size| version.size < size)
+                && rule.larger_than.is_none_or(|size| version.plain_size() > size)
+                && rule.smaller_than.is_none_or(|size| version.plain_size() < size)
         };
         let of_key = || self.versions_of(name.0, &name.1);
         let due_ms = |rule: &ExpiryRule| match of_key().take_while(|(other, _)| *other != name).count() {

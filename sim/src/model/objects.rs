@@ -202,11 +202,7 @@ impl Step<'_> {
 
     /// Checks the lock and the encryption of a new object.
     pub(super) fn check_attributes(&mut self, bucket: &BucketRow, facts: &Option<wire::S3Facts>) {
-        self.check_encryption(
-            bucket.id,
-            super::keys::key_of(facts),
-            facts.iter().any(|it| it.assumes_plain_bucket),
-        );
+        self.check_encryption(bucket.id, super::keys::key_of(facts));
         let Some(facts) = facts else { return };
         let encrypts = self.state.settings.get(&bucket.id).is_some_and(|settings| settings.encrypts);
         self.refuse_if(

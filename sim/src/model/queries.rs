@@ -84,7 +84,8 @@ impl Replica {
         let get = message!(GetObject { tenant, bucket, key: key.clone(), version: *version });
         let found = get::get_object(machine, rows, &get).ok().and_then(|reply| reply.object);
         let found = found.map(|it| (it.version, Version::new(it.size, &it.content_type, &it.s3)));
-        let expected = state.find(row.id, key, *version).filter(|(_, it)| !it.is_marker);
+        let expected =
+            state.find(row.id, key, *version).filter(|(_, it)| !it.is_marker && it.tenant_key.is_none());
         same("a get", found, expected.map(|(name, it)| (name.2, Version { lock: it.lock, ..it.content() })))?;
         let listed =
             versions::list_versions(machine, rows, &message!(ListVersions { tenant, bucket }))?.versions;

@@ -23,6 +23,8 @@ pub(crate) type Path = (String, String, Bytes, u64);
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Version {
     pub(crate) size: u64,
+    /// The tenant key of an encrypted version, which is 0 for the first format.
+    pub(crate) tenant_key: Option<u64>,
     /// Each drawn put has another content type, which stands for its content.
     pub(crate) content_type: String,
     pub(crate) tags: BTreeMap<String, String>,
@@ -42,8 +44,6 @@ pub(crate) struct Upload {
     pub(crate) key: Bytes,
     /// The attributes of the future object. They are empty after the completion.
     pub(crate) object: Version,
-    /// The tenant key, while an encrypted upload is open.
-    pub(crate) tenant_key: Option<u64>,
     pub(crate) completed_ms: Option<u64>,
 }
 
@@ -88,7 +88,14 @@ impl Version {
     pub(super) fn new(size: u64, content_type: &str, facts: &Option<wire::S3Facts>) -> Self {
         let (tags, lock) =
             facts.as_ref().map(|it| (it.tags.clone(), it.lock.unwrap_or_default())).unwrap_or_default();
-        Self { size, content_type: content_type.to_owned(), tags, lock, ..Self::default() }
+        Self {
+            size,
+            tenant_key: super::keys::key_of(facts),
+            content_type: content_type.to_owned(),
+            tags,
+            lock,
+            ..Self::default()
+        }
     }
 
     fn decode(value: Bytes) -> Checked<(u64, Self)> {
@@ -100,7 +107,17 @@ impl Version {
 
     /// The part of the version that an undelete or a restore copies.
     pub(super) fn content(&self) -> Self {
-        Self { tags: self.tags.clone(), ..Self::new(self.size, &self.content_type, &None) }
+        Self {
+            tags: self.tags.clone(),
+            tenant_key: self.tenant_key,
+            ..Self::new(self.size, &self.content_type, &None)
+        }
+    }
+
+    /// The size without the tags of the authenticated format.
+    pub(super) fn plain_size(&self) -> u64 {
+        let segments = if self.tenant_key > Some(0) { self.size.div_ceil(64 << 10) } else { 0 };
+        self.size.saturating_sub(16 * segments)
     }
 
     /// The id by which clients name the version with this number.
@@ -226,13 +243,7 @@ impl State {
                 set(
                     &mut self.uploads,
                     key,
-                    Upload {
-                        bucket: row.bucket,
-                        key: row.key,
-                        object,
-                        tenant_key: super::keys::key_of(&row.s3),
-                        completed_ms,
-                    },
+                    Upload { bucket: row.bucket, key: row.key, object, completed_ms },
                     adds,
                 );
             }

@@ -44,13 +44,7 @@ impl Step<'_> {
         self.check_attributes(&bucket, &create.s3);
         self.decide()?;
         let object = Version::new(0, &create.content_type, &create.s3);
-        let upload = Upload {
-            bucket: bucket.id,
-            key: create.key.clone(),
-            object,
-            tenant_key: key_of(&create.s3),
-            completed_ms: None,
-        };
+        let upload = Upload { bucket: bucket.id, key: create.key.clone(), object, completed_ms: None };
         self.state.uploads.insert(create.command_id.clone(), upload);
         Ok(())
     }
@@ -63,7 +57,7 @@ impl Step<'_> {
     ) -> Ruled {
         self.check_open(bucket.id, &put.key, &part.upload);
         if let Some(upload) = self.state.upload(bucket.id, &put.key, &part.upload) {
-            self.check_encryption(bucket.id, upload.tenant_key, false);
+            self.check_encryption(bucket.id, upload.object.tenant_key);
         }
         let name = (part.upload.clone(), part.number);
         let freed = self.state.parts.get(&name).map_or(0, |part| part.0);
@@ -90,9 +84,9 @@ impl Step<'_> {
             );
             return Ok(());
         }
-        self.check_encryption(bucket.id, upload.tenant_key, false);
+        self.check_encryption(bucket.id, upload.object.tenant_key);
         self.refuse_if(
-            self.state.level >= 3 && key_of(&complete.s3) != upload.tenant_key,
+            self.state.level >= 3 && key_of(&complete.s3) != upload.object.tenant_key,
             InvalidRequest,
             "the upload has another encryption",
         );
@@ -117,9 +111,7 @@ impl Step<'_> {
         self.decide()?;
         self.add_version(&bucket, key, std::mem::take(&mut upload.object));
         self.state.remove_upload(id);
-        self.state
-            .uploads
-            .insert(id.clone(), Upload { completed_ms: Some(now_ms), tenant_key: None, ..upload });
+        self.state.uploads.insert(id.clone(), Upload { completed_ms: Some(now_ms), ..upload });
         Ok(())
     }
 

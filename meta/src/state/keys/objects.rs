@@ -38,9 +38,8 @@ impl MetaState {
             return self.check_tenant_key(tenant, facts);
         }
         // This code makes a gateway read the bucket's settings again.
-        let is_stale = facts.is_some_and(|facts| facts.assumes_plain_bucket);
         Err(refuse(
-            if is_stale { ErrorCode::WrongBucketState } else { ErrorCode::Forbidden },
+            ErrorCode::WrongBucketState,
             format!(
                 "the operators require encryption for tenant {tenant}: begin a new put or upload, through an S3 gateway"
             ),

@@ -154,6 +154,7 @@ impl MetaState {
         };
         let is_undoable = is_seconded && held_ms > 0 && self.level() >= Level::RECOVERY;
         tx.now = self.cluster_time();
+        self.sample_tenants(tx, self.totals.cluster_time_ms - gain_ms)?;
         self.change_protection(tx, |row| {
             row.time = Some(wire::Witnessed { time_ms, testimonies: witness.clocks });
             row.retention_ms_min = retention_ms;

@@ -113,7 +113,7 @@ impl MetaState {
         let id = BucketId(self.bucket(&set.tenant, &set.bucket)?.id);
         if set.encrypts == Some(false) && self.requires_encryption(&set.tenant) {
             let sentence = format!("the operators require encryption for tenant {}: ask them", set.tenant);
-            return Err(refuse(ErrorCode::Forbidden, sentence));
+            return Err(refuse(ErrorCode::WrongBucketState, sentence));
         }
         let key = t::number_key(id.0);
         let tags = set.tags.map(|tags| tags.tags);

@@ -301,7 +301,7 @@ fn required_encryption_refuses_all_plain_writes() {
             message!(RequireEncryption, command_id: cluster.command_id(), tenant: tenant, is_required: true);
         cluster.done(Action::RequireEncryption(require));
         for action in plain.into_iter().chain([command!(cluster, SetBucket, encrypts: false)]) {
-            cluster.refused(action, ErrorCode::Forbidden, "require encryption");
+            cluster.refused(action, ErrorCode::WrongBucketState, "require encryption");
         }
         let listed = tenants::list_buckets(
             &cluster.state,
