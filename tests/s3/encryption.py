@@ -1,12 +1,13 @@
 """Clients see the plain bytes and sizes of encrypted objects, although the cluster stores a tag with each segment."""
 
+import base64
 import hashlib
 import random
 
-from gateway import MIB, Case
+from gateway import MIB, Case, md5
 
 SEGMENT = 65520
-CUSTOMER = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
+CUSTOMER = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": base64.b64encode(b"k" * 32).decode(), "SSECustomerKeyMD5": md5(b"k" * 32)}
 # The arguments of a put, and those of a get.
 MODES = [({"ServerSideEncryption": "AES256"}, {}), (CUSTOMER, CUSTOMER)]
 
@@ -57,4 +58,4 @@ class Encryption(Case):
 
     def test_another_customer_key_is_refused(self):
         self.put(**CUSTOMER)
-        self.refused("InvalidRequest", 400, self.s3.get_object, Key="k", **{**CUSTOMER, "SSECustomerKey": "x" * 32})
+        self.refused("InvalidRequest", 400, self.s3.get_object, Key="k", SSECustomerAlgorithm="AES256", SSECustomerKey="x" * 32)

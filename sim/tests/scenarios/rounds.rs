@@ -78,7 +78,8 @@ fn commits_and_lookups_share_requests() {
         assert!(matches!(lookups(), [4..=6, 0]), "{:?}", lookups());
         calls.break_only(Some(("get-objects", host)));
         get_all(&gateway).await;
-        assert_eq!(lookups()[1], 100);
+        // After the failed calls, the gateway may ask a follower first.
+        assert_eq!(calls.received("get-object", leader_and_followers(cluster).0.process.host().id()), 100);
     });
 }
 

@@ -101,7 +101,7 @@ fn unit_tests(s3: &S3, modules: &[&str]) {
 async fn the_gateway_keeps_its_promises() {
     let s3 = S3::start().await;
     unit_tests(&s3, &["listings", "uploads", "downloads", "forms", "inputs", "signatures", "limits.Limits"]);
-    unit_tests(&s3, &["encryption", "vectors", "log", "browser", "proxies.Nginx", "clients.Usual"]);
+    unit_tests(&s3, &["log", "browser", "proxies.Nginx", "clients.Usual"]);
     unit_tests(&s3, &["overload"]);
 
     let endpoint = s3.variable("AWS_ENDPOINT_URL");
@@ -181,6 +181,7 @@ async fn requests_are_answered_as_clients_expect() {
 #[tokio::test(flavor = "multi_thread")]
 async fn encrypted_objects_need_their_key() {
     let s3 = S3::start().await;
+    unit_tests(&s3, &["encryption", "vectors"]);
     let home = &s3.home;
     make_tree(&home.join("tree"));
     let aws = format!("aws --endpoint-url {} s3", s3.variable("AWS_ENDPOINT_URL"));

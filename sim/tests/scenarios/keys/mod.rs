@@ -185,7 +185,7 @@ fn required_encryption_needs_no_header() {
             assert_eq!([is_encrypted().await, is_encrypted().await], [Err(Code::SlowDown), Ok(true)]);
             let refusal =
                 work.set_bucket(BUCKET, SetBucket { encrypts: Some(false), ..Default::default() }).await;
-            assert!(matches!(refusal.unwrap_err().code, Code::AccessDenied | Code::InvalidBucketState));
+            assert_eq!(refusal.unwrap_err().code, Code::InvalidBucketState);
             let from = (BUCKET, GetRequest::new("k", None).unwrap());
             let (copy, _) =
                 work.copy_object(from, (BUCKET, "copy"), Default::default(), Condition::None).await.unwrap();
