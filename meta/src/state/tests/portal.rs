@@ -173,7 +173,8 @@ fn usage_is_kept_by_day() {
         Vec::from_iter(usage.days.iter().map(|day| day.bytes))
     };
     for (key, days) in [("a", 1), ("b", 3), ("c", 0)] {
-        cluster.store(key, 100);
+        let commit = cluster.inline(key, &[0; 100]);
+        cluster.commit(commit);
         cluster.pass(days * DAY_MS);
     }
     assert_eq!(bytes(&mut cluster), [100, 200, 200, 200, 300]);
