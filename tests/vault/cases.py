@@ -136,12 +136,13 @@ class Intruder(WithTenant):
         main.install()
         main.ctl(f"tenant create {TENANT}")
         # The intruder has the old sealing key, so the rebuilt site uses it only to open the vault's tenant keys.
-        main.ctl("s3 sealing-key new.key")
+        main.ctl("s3 sealing-key create new.key")
         main.start_gateway(main.dir / "new.key")
         second.grant("reader", "restore", "vault", to=main)
         refusal = main.ctl(f"vault restore archive --from vault.toml --as-of {yesterday} --prefix manual --yes", FAILED)
         self.assertRegex(refusal, "(?s)manual.* needs tenant key.*sealing-key merge")
         main.ctl(f"s3 sealing-key merge {self.sealing_key}")
+        main.ctl("s3 encryption require --all --yes")
         for bucket in BUCKETS:
             main.ctl(f"vault restore {bucket} --from vault.toml --as-of {yesterday} --yes")
         self.assertEqual(Tenant(main, main.new_key()).latest(), latest)

@@ -6,7 +6,7 @@ import os
 import shutil
 import threading
 
-from sites import DEADLINE_S, FAILED, NEEDS_APPROVAL, PROBLEM, TENANT, TwoSites, create_network, eventually
+from sites import DEADLINE_S, FAILED, NEEDS_APPROVAL, PROBLEM, TENANT, TwoSites, create_network, eventually, run
 from tenant import Tenant, customer_key, error_of
 
 ROTATE, STATUS, ERASE = "s3 sealing-key rotate --yes", "s3 sealing-key status", f"tenant erase {TENANT}"
@@ -56,7 +56,8 @@ class Rotation(WithKeys):
         main, today = self.main, self.main.path
         main.path = f"{os.environ['RELEASED']}:{today}"
         main.install()
-        main.ctl("s3 sealing-key own.key")
+        # Without `create`, the current program writes a file that 0.2 reads.
+        run(f"clusterctl s3 sealing-key {main.dir}/own.key")
         main.start_gateway(shutil.copy(main.dir / "own.key", main.dir / "old.key"))
         main.give_sealing_key("own.key")
         tenant, _ = self.new_tenant()

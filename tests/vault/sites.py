@@ -215,7 +215,7 @@ class TwoSites(unittest.TestCase):
         run(f"{request} -addext subjectAltName=IP:{self.main.host},IP:{self.second.host}", cwd=self.home)
         # This is the copy in the safe.
         self.sealing_key = self.home / "s3.key"
-        run(f"clusterctl s3 sealing-key {self.sealing_key}")
+        run(f"clusterctl s3 sealing-key create {self.sealing_key}")
 
     def set_up_vault(self, **options):
         """Follows the section "Set up" of the manual."""

@@ -498,7 +498,7 @@ impl Session {
     /// When the configuration has no S3 settings.
     pub(crate) fn s3(&self) -> anyhow::Result<cadole::S3> {
         let missing = "the configuration has no [s3] with sealing_key: set it to the file that the S3 gateways use, or \
-                       create one with `clusterctl s3 sealing-key FILE`";
+                       create one with `clusterctl s3 sealing-key create FILE`";
         self.configuration()?.s3.ok_or_else(|| anyhow::anyhow!(missing))
     }
 

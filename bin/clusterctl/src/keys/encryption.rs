@@ -56,6 +56,10 @@ async fn require(session: &Session, Requirement { name, off, yes, .. }: Requirem
     let subject = name.as_ref().map_or("the cluster".to_owned(), |name| format!("tenant {name}"));
     let for_all = admin.list_tenant_keys().await?.sealing.is_some_and(|it| it.requires_encryption);
     if !off {
+        if let Some(name) = &name {
+            // This fails for an unknown tenant, before the operator is asked.
+            admin.ledger(name).await?;
+        }
         note(
             "only S3 gateways and imports encrypt, so puts of the client library, `clusterctl object put`, `clusterctl bench` and backups with --in-cluster will be refused",
         );

@@ -261,7 +261,7 @@ async fn undo(session: &Session, cluster: &Cluster<Host>, arguments: &Arguments)
         }
         ensure!(
             !keys.is_empty(),
-            "no key can be put back: that needs a copy from before the erasure, and its sealing key"
+            "no key can be put back: that needs a copy from before the erasure, and its sealing key; --backup can name an earlier file"
         );
     }
     let change = Change::UndoErasure(wire::UndoErasure { tenant: name.to_string(), keys });

@@ -76,11 +76,15 @@ impl KeyFile {
     /// Makes the changes durable. Fails if another program has changed the file, whose keys would otherwise be lost.
     pub(super) fn store(&mut self) -> anyhow::Result<()> {
         let text = self.comments.iter().fold(self.ring.text(), |text, line| text + line + "\n");
+        if text == self.stored {
+            return Ok(());
+        }
         KeyRing::parse(&text)?;
         let write = || {
             let path = self.path.canonicalize()?;
             let directory = File::open(path.parent().unwrap_or(&path))?;
-            directory.lock()?;
+            let old = File::open(&path)?;
+            old.try_lock().context("another command is changing it")?;
             ensure!(os::text::read(&path)? == self.stored, "it has changed meanwhile, so repeat the command");
             replace(&path, &text)?;
             Ok(directory.sync_all()?)

@@ -25,7 +25,7 @@ use crate::{EXIT_NOT_WHOLE, Session, progress};
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true)]
 pub(crate) struct Arguments {
-    /// Create this file with a new key.
+    /// Create this file in the format of 0.2, which has no tenant keys before its first rotation.
     #[arg(required = true)]
     file: Option<PathBuf>,
     #[command(subcommand)]
@@ -34,6 +34,11 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
+    /// Create the sealing key file of a new cluster.
+    Create {
+        /// The new file.
+        file: PathBuf,
+    },
     /// Show the keys of the file, their uses and the gateways' keys. Exit status 4 if a step is needed.
     #[command(alias = "ls")]
     Status,
@@ -62,7 +67,17 @@ struct Removal {
 
 pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Result<ExitCode> {
     match (arguments.file, arguments.command) {
-        (Some(file), None) => create(session, &file)?,
+        (Some(file), None) => {
+            crate::secret::create(&file)?;
+            note(
+                "this file has the format of 0.2; for tenant keys, rotate it, or use `clusterctl s3 sealing-key create FILE`",
+            );
+            report_new(session, &file);
+        }
+        (None, Some(Command::Create { file })) => {
+            crate::secret::write(&file, &KeyRing::generate(&OsRng::new()).text())?;
+            report_new(session, &file);
+        }
         (None, Some(Command::Status)) => return status(session).await,
         (None, Some(Command::Rotate(arguments))) => rotate::run(session, arguments).await?,
         (None, Some(Command::Rm(removal))) => remove(session, &removal).await?,
@@ -74,8 +89,7 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
     Ok(ExitCode::SUCCESS)
 }
 
-fn create(session: &Session, file: &Path) -> anyhow::Result<()> {
-    crate::secret::write(file, &KeyRing::generate(&OsRng::new()).text())?;
+fn report_new(session: &Session, file: &Path) {
     session.format.print(&json!({ "file": file }), || {
         format!(
             "created {}: back it up, copy it to each S3 gateway, and add it to clusterctl.toml:\n[s3]\nsealing_key = {:?}",
@@ -83,7 +97,6 @@ fn create(session: &Session, file: &Path) -> anyhow::Result<()> {
             file.display().to_string()
         )
     });
-    Ok(())
 }
 
 async fn status(session: &Session) -> anyhow::Result<ExitCode> {

@@ -257,7 +257,7 @@ async fn create_bucket(restore: &Restore<Host>, profile: String) -> anyhow::Resu
         versioning: Some(record.versioning),
         tags: Some(wire::Tags { tags: settings.tags }),
         cors: Some(wire::CorsRules { rules: settings.cors }),
-        encrypts: Some(settings.encrypts),
+        encrypts: settings.encrypts.then_some(true),
         public_access: settings.public_access,
         is_owner_enforced: Some(settings.is_owner_enforced),
         quota: None,
