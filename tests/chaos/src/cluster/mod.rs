@@ -89,6 +89,16 @@ impl Cluster {
             .map_err(|error| Promise::PROCEDURES.broken(format!("clusterctl {line}: {error:#}")).into())
     }
 
+    /// Repeats the first rotation until the shared file has retired its key. A further repeat would begin another rotation.
+    pub(crate) fn rotate_first_key(&self) -> anyhow::Result<()> {
+        let attempt = || {
+            let is_done = std::fs::read_to_string(self.dir.join("sealing.key"))?.contains("retired");
+            self.clusterctl(if is_done { "s3 sealing-key status" } else { "s3 sealing-key rotate --yes" })
+        };
+        retry(DEADLINE, attempt)
+            .map_err(|error| Promise::PROCEDURES.broken(format!("the rotation: {error:#}")).into())
+    }
+
     pub(crate) fn status(&self) -> anyhow::Result<wire::GetStatusReply> {
         let operator = self.operator.get().context("the cluster is not founded")?;
         let status = self.runtime.block_on(operator.admin().status())?;

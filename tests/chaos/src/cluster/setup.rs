@@ -115,7 +115,13 @@ impl Cluster {
             let text = format!("metas = {:?}\ntenant = {tenant:?}\n{tls}{rest}", self.meta_addresses());
             fs::write(self.dir.join(format!("{name}.toml")), text)?;
         }
-        self.clusterctl("s3 sealing-key sealing.key")?;
+        // Released gateways read only the first format of the file.
+        let is_released = self.dir.join("released/cadole-s3").exists();
+        self.clusterctl(if is_released {
+            "s3 sealing-key sealing.key"
+        } else {
+            "s3 sealing-key create sealing.key"
+        })?;
         self.clusterctl("meta backup-key backup.key")?;
         let members: Vec<String> =
             metas.iter().map(|meta| format!("{}={}", meta.id(), meta.address())).collect();

@@ -148,9 +148,10 @@ impl Injection<'_> {
             self.load.expect_service(&[])?;
         }
         cluster.operate("upgrade finalize --yes")?;
-        if !cluster.of(Role::Gateway).any(Machine::is_in_service) {
-            cluster.start_gateways()?;
+        if cluster.of(Role::Gateway).any(Machine::is_in_service) {
+            cluster.rotate_first_key()
+        } else {
+            cluster.start_gateways()
         }
-        Ok(())
     }
 }

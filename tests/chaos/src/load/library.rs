@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use client::{Bucket, GetError, GetOptions, ListOptions, PutOptions};
+use client::{Bucket, GetError, GetOptions, ListOptions, ObjectInfo, PutOptions, S3Object};
 use history::outcome::{self, Ended, ledger_receipt, precondition};
 use history::verify::{VALUE, range_of};
 use history::{Condition, Key, Listed, Op, OpIndex, Outcome, Page, PageRequest};
@@ -83,8 +83,12 @@ impl Library {
 
     async fn head(&self, key: &Key) -> anyhow::Result<()> {
         let index = self.book.begin(self.number, key, Op::Head);
-        match self.bucket(key).head(&key.name).await {
-            Ok(info) => self.book.end(index, Outcome::Read(Some(self.book.check_info(key, &info)?))),
+        match self.bucket(key).describe(&key.name, 0).await {
+            Ok((object, _)) => {
+                let found =
+                    (!object.is_marker).then(|| self.book.check_info(key, &as_put(object))).transpose()?;
+                self.book.end(index, Outcome::Read(found));
+            }
             Err(error) => self.read_failed(index, None, error)?,
         }
         Ok(())
@@ -106,11 +110,12 @@ impl Library {
         let request = PageRequest { bucket: key.bucket, prefix: prefix.clone(), ..PageRequest::default() };
         let index = lock(&self.book.ledger).begin_page(self.number, request, self.book.journal.now());
         let found =
-            self.bucket(key).list(ListOptions { prefix, ..ListOptions::default() }).next_page().await?;
+            self.bucket(key).list(ListOptions { prefix, ..ListOptions::default() }).next_s3_page().await?;
         let page = found.map(|page| Page {
             objects: page
                 .objects
                 .into_iter()
+                .map(as_put)
                 .map(|info| Listed { name: info.key, version: info.version, size: info.size })
                 .collect(),
             prefixes: page.prefixes,
@@ -148,4 +153,10 @@ impl Library {
             _ => Ok(()),
         }
     }
+}
+
+/// The library reports the stored size, which includes the tags of an encrypted object.
+fn as_put(S3Object { mut info, facts, .. }: S3Object) -> ObjectInfo {
+    info.size = proto::keys::plain_size(info.size, Some(&facts));
+    info
 }
