@@ -79,9 +79,17 @@ impl<E: DaemonEnv> ServerState<E> {
 
             Call::ReadPortal(read) => {
                 let wall = self.raft.wall();
-                self.search(|state, kv| portal::read_portal(state, kv, &read, wall))
-                    .await
-                    .map(Reply::ReadPortal)
+                let mut found = self.search(|state, kv| portal::read_portal(state, kv, &read, wall)).await?;
+                if let Some(wire::portal_reply::Answer::Overview(overview)) =
+                    found.reply.as_mut().and_then(|reply| reply.answer.as_mut())
+                {
+                    overview
+                        .tenant
+                        .iter_mut()
+                        .flat_map(|tenant| &mut tenant.ledger)
+                        .for_each(|status| self.add_room(status));
+                }
+                Ok(Reply::ReadPortal(found))
             }
             Call::ListRosters(list) => {
                 self.scan(|state, kv| portal::list_rosters(state, kv, &list)).await.map(Reply::ListRosters)
