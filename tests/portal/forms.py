@@ -114,7 +114,7 @@ class Forms(unittest.TestCase):
             ("buckets/new", {"name": HOSTILE, "protection": "lock"}, 400, "Begin and end with a letter"),
             ("buckets/new", {"name": "files", "protection": "plain"}, 409, "exists already"),
             ("keys/new", {**key, "days": "366"}, 400, "from 1 to 365"),
-            ("keys/new", {**key, "description": "é" * 128}, 400, "one short line"),
+            ("keys/new", {**key, "description": "é" * 128}, 400, "at most 255"),
             ("people/invite", {"name": "", "role": "administrator"}, 400, "Enter a name"),
             ("people/remove", {"id": self.person.id}, 409, "One administrator must stay"),
             ("emergency/preview", {**restore, "date": "2026-02-30"}, 400, "valid date"),
@@ -128,6 +128,13 @@ class Forms(unittest.TestCase):
         self.person.post("keys/new", description="a" * 17_000).expect(413)
         self.person.send("DELETE", "keys").expect(405)
         self.person.get("thaw").expect(404)
+
+    def test_a_preview_warns_before_a_bucket_is_emptied(self):
+        before = moment()
+        self.person.new_bucket("newer")
+        for mode in ["keep", "remove"]:
+            preview = self.person.post("emergency/preview", **before, mode=mode).expect()
+            self.assertEqual("would be emptied" in preview.text, mode == "remove")
 
     def test_a_form_works_once(self):
         form = {**self.person.get("keys/new").fields, "description": "only once"}

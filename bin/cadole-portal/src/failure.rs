@@ -130,8 +130,8 @@ pub(crate) fn explain(problem: PortalProblem, l: Language) -> (&'static str, &'s
             ("Not found", "This page or item does not exist, or no longer does."),
             ("Introuvable", "Cette page ou cet élément n’existe pas, ou n’existe plus.")),
         PortalProblem::AlreadyExists => l.pick(
-            ("This exists already", "Use the existing one, or choose another name."),
-            ("Cet élément existe déjà", "Utilisez celui qui existe, ou choisissez un autre nom.")),
+            ("This exists already", "For a bucket, choose another name. If you are a member already, just sign in."),
+            ("Cet élément existe déjà", "Pour un compartiment, choisissez un autre nom. Si vous êtes déjà membre, connectez-vous simplement.")),
         PortalProblem::Frozen => l.pick(
             ("Not possible during a freeze", "Only support can end the freeze."),
             ("Impossible pendant un gel", "Seule l’assistance peut lever le gel.")),

@@ -37,8 +37,11 @@ pub(super) fn all(page: &Page<'_>) -> Markup {
     let l = page.language;
     let deletion = page.ledger.alarm.as_ref().map(|alarm| mass_deletion(page, alarm));
     let keys = page.overview.key_notices.iter().map(|key| ending_key(page, key));
-    let alarms: Vec<_> =
-        [deletion, full_quota(page), late_vault(page)].into_iter().flatten().chain(keys).collect();
+    let alarms: Vec<_> = [deletion, refused_writes(page), full_quota(page), late_vault(page)]
+        .into_iter()
+        .flatten()
+        .chain(keys)
+        .collect();
     html! {
         @if alarms.is_empty() && !page.is_frozen() {
             (notice(Tone::Good, l.pick("No alarm", "Aucune alerte"), l.pick(
@@ -66,6 +69,16 @@ pub(super) fn mass_deletion(page: &Page<'_>, alarm: &MassDeletion) -> Markup {
         l.pick("Many files were deleted or replaced", "De nombreux fichiers ont été supprimés ou remplacés"),
         body,
     )
+}
+
+fn refused_writes(page: &Page<'_>) -> Option<Markup> {
+    let l = page.language;
+    let title = l.pick("New files are refused", "Les nouveaux fichiers sont refusés");
+    let advice = l.pick(
+        "The service has no more room for your deleted and replaced files, so backups fail. Call support.",
+        "Le service n’a plus de place pour vos fichiers supprimés ou remplacés, et les sauvegardes échouent. Appelez l’assistance.",
+    );
+    page.tenant.ledger.as_ref()?.is_refused().then(|| notice(Tone::Bad, title, advice))
 }
 
 fn full_quota(page: &Page<'_>) -> Option<Markup> {

@@ -52,8 +52,8 @@ pub(super) fn creation_form(page: &Page<'_>) -> Outcome {
     page.require_administrator()?;
     let l = page.language;
     let hint = l.pick(
-        "3 to 63 small letters without accents, digits and hyphens, such as town-hall-backups. It cannot be changed later.",
-        "De 3 à 63 minuscules sans accent, chiffres et tirets, par exemple sauvegardes-mairie. Il ne pourra plus être modifié.",
+        "3 to 63 characters from a–z, 0–9 and the hyphen, such as town-hall-backups. It cannot be changed later.",
+        "De 3 à 63 caractères parmi a–z, 0–9 et le tiret, par exemple sauvegardes-mairie. Il ne pourra plus être modifié.",
     );
     let protections = l.pick(
         [
@@ -119,8 +119,8 @@ pub(super) fn new_name(page: &Page<'_>, field: &'static str) -> Result<String, F
     }
     Err(page.mistake(
         field,
-        "Use 3 to 63 small letters without accents, digits or hyphens. Begin and end with a letter or a digit.",
-        "Utilisez de 3 à 63 minuscules sans accent, chiffres ou tirets. Commencez et terminez par une lettre ou un chiffre.",
+        "Use 3 to 63 characters from a–z, 0–9 and the hyphen. Begin and end with a letter or a digit.",
+        "Utilisez de 3 à 63 caractères parmi a–z, 0–9 et le tiret. Commencez et terminez par une lettre ou un chiffre.",
     ))
 }
 

@@ -22,12 +22,14 @@ pub(super) fn freeze_form(page: &Page<'_>) -> Response {
     let l = page.language;
     let effects = l.pick(
         [
-            "No program can change or delete a file any more. Files stay readable.",
+            "No program can change or delete a file any more. Files stay readable; restic needs --no-lock for that.",
+            "Access keys can be removed, but no new key can be created.",
             "Files that were deleted recently stay restorable during the whole freeze.",
             "New backups fail until support ends the freeze. You cannot end it yourself.",
         ],
         [
-            "Plus aucun logiciel ne pourra modifier ni supprimer un fichier. Les fichiers resteront lisibles.",
+            "Plus aucun logiciel ne pourra modifier ni supprimer un fichier. Les fichiers resteront lisibles, avec l’option --no-lock pour restic.",
+            "Les clés d’accès pourront être supprimées, mais aucune ne pourra être créée.",
             "Les fichiers supprimés récemment resteront restaurables pendant toute la durée du gel.",
             "Les nouvelles sauvegardes échoueront jusqu’à ce que l’assistance lève le gel. Vous ne pourrez pas le lever vous-même.",
         ],
@@ -67,7 +69,8 @@ fn steps(page: &Page<'_>) -> Markup {
                         "Say what you have seen, and when. A stolen key can still read your files, so an administrator should ",
                         "Dites ce que vous avez constaté, et quand. Une clé volée peut encore lire vos fichiers : un administrateur doit ",
                     ))
-                    a href=(page.url("keys")) { (l.pick("remove the keys of affected computers", "supprimer les clés des ordinateurs touchés")) } "."
+                    a href=(page.url("keys")) { (l.pick("remove the keys of affected computers", "supprimer les clés des ordinateurs touchés")) } ". "
+                    (l.pick("New keys can be created only after the freeze.", "De nouvelles clés ne pourront être créées qu’après la levée du gel."))
                 }
                 (support(page.visit))
             }

@@ -45,6 +45,7 @@ pub(super) fn identity(l: Language, identity: &str) -> Markup {
     match identity.strip_prefix("operator/") {
         Some(operator) => html! { (l.pick("Support", "Assistance")) " (" (name(operator)) ")" },
         None if identity == "expiry rules" => html! { (l.pick("Expiry rules", "Règles d’expiration")) },
+        None if identity == "a restore" => html! { (l.pick("A restore", "Une restauration")) },
         None => name(identity),
     }
 }

@@ -84,8 +84,8 @@ pub(super) async fn create(page: &Page<'_>) -> Outcome {
     if !(1..=DESCRIPTION_BYTES_MAX).contains(&description.len()) || description.contains(char::is_control) {
         return Err(page.mistake(
             "description",
-            "Describe the purpose in one short line.",
-            "Décrivez l’usage en une courte ligne.",
+            "Describe the purpose in one line of at most 255 characters. Accented letters count twice.",
+            "Décrivez l’usage en une ligne de 255 caractères au plus. Les lettres accentuées comptent double.",
         ));
     }
     let access = match page.entry("access") {
@@ -236,9 +236,10 @@ fn row(page: &Page<'_>, key: &AccessKey, origins: &[PortalKeyOrigin]) -> [Markup
         }
         @if origins.iter().any(|origin| origin.replaces == key.id) { (badge(Tone::Neutral, l.pick("Replaced", "Remplacée"))) }
     };
+    let bypasses = key.grants.iter().any(|grant| grant.rights().any(|right| right == Right::Bypass));
     let actions = html! {
         @if page.administers() {
-            @if !page.is_frozen() && key.suspended_ms == 0 {
+            @if !page.is_frozen() && key.suspended_ms == 0 && !bypasses {
                 (action(&page.url_with("keys/replace", "id", &key.id), l.pick("Replace", "Remplacer"), label))
             }
             (action(&page.url_with("keys/remove", "id", &key.id), l.pick("Remove", "Supprimer"), label))

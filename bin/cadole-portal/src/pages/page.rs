@@ -74,9 +74,8 @@ impl<'a> Page<'a> {
         let answer =
             visit.portal.gateways.call(request(session, tenant, 0, Call::Overview(PortalEmpty {}))).await?;
         let Answer::Overview(mut overview) = answer else { return Err(unexpected()) };
-        let (member, mut tenant) =
-            overview.member.take().zip(overview.tenant.take()).ok_or_else(unexpected)?;
-        let ledger = tenant.ledger.take().and_then(|status| status.ledger).unwrap_or_default();
+        let (member, tenant) = overview.member.take().zip(overview.tenant.take()).ok_or_else(unexpected)?;
+        let ledger = tenant.ledger.clone().and_then(|status| status.ledger).unwrap_or_default();
         Ok(Self {
             visit,
             language: visit.language,

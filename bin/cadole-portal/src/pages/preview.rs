@@ -36,7 +36,7 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
     };
     let buttons = html! {
         @if needs_freeze { a.button.danger href=(page.url("emergency/freeze")) { (l.pick("Freeze the storage", "Geler le stockage")) } }
-        @else { button { (l.pick("Start the restore", "Lancer la restauration")) } }
+        @else { button.danger[restore.removes_newer] { (l.pick("Start the restore", "Lancer la restauration")) } }
         a.button.secondary href=(link(&page.url("emergency/restore"), FIELDS.map(|field| (field, page.entry(field))))) {
             (l.pick("Change my choices", "Modifier mes choix"))
         }
@@ -56,6 +56,12 @@ fn warnings(page: &Page<'_>, restore: &PortalRestore, plan: &PlanRestoreReply) -
             (notice(Tone::Bad, l.pick("Files may be missing", "Des fichiers peuvent manquer"), tr!(l,
                 "Files that were deleted before {from} may be gone. Ask support whether an off-site copy has them.",
                 "Les fichiers supprimés avant le {from} peuvent avoir disparu. Demandez à l’assistance si une copie hors site les contient.",
+            )))
+        }
+        @if restore.removes_newer && plan.buckets.iter().any(|change| change.then.is_none()) {
+            (notice(Tone::Bad, l.pick("A whole bucket would be emptied", "Un compartiment entier serait vidé"), l.pick(
+                "It did not exist at the chosen moment. Check the date and the time.",
+                "Il n’existait pas au moment choisi. Vérifiez la date et l’heure.",
             )))
         }
         @if !plan.is_done {

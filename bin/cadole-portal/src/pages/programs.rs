@@ -42,7 +42,11 @@ impl<'a> Settings<'a> {
             @if self.bucket == ANY_BUCKET {
                 p { (tr!(l, "Replace {ANY_BUCKET} with the name of a bucket.", "Remplacez {ANY_BUCKET} par le nom d’un compartiment.")) }
             }
-            details.card { summary { "restic" } (copyable("restic", restic, &self.restic())) }
+            details.card {
+                summary { "restic" }
+                (copyable("restic", restic, &self.restic()))
+                p { (l.pick("During a freeze, or with a key that only reads, add ", "Pendant un gel, ou avec une clé en lecture seule, ajoutez ")) code { "--no-lock" } "." }
+            }
             details.card {
                 summary { "rclone" }
                 (copyable("rclone", l.pick("Add this to rclone.conf", "Ajoutez ceci à rclone.conf"), &self.rclone()))
