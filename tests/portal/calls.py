@@ -222,6 +222,6 @@ class Calls(unittest.TestCase):
 
     def test_a_flood_stops_only_its_sender(self):
         chief = Person()
-        clerk = chief.invites("MEMBER")
+        owner = chief.again()
         eventually("the flood is refused", lambda: chief.tries(gateway=0, preview_restore={}) == "RATE_LIMITED")
-        clerk.does(gateway=0, freeze={})
+        owner.does(gateway=0, freeze={})

@@ -13,7 +13,7 @@ use tracing::{error, info};
 const READ_EVERY: Duration = Duration::from_millis(500);
 
 pub(crate) fn read(file: &Path) -> anyhow::Result<KeyRing> {
-    let made = "`clusterctl s3 sealing-key FILE` creates the key, once for each cluster";
+    let made = "`clusterctl s3 sealing-key create FILE` creates the key, once for each cluster";
     let text = os::text::read(file).with_context(|| format!("{}: cannot be read; {made}", file.display()))?;
     KeyRing::parse(&text).with_context(|| file.display().to_string())
 }

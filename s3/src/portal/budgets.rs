@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use bytes::Bytes;
 use env::Monotonic;
-use proto::wire::PortalSession;
 
 use crate::rate::Rate;
 
@@ -19,15 +19,14 @@ const SPENDERS_MAX: usize = 10_000;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Spender {
     Address(IpAddr),
+    /// The hash of a session's token. The thief of an account cannot use up the calls of its owner's session.
+    Session(Bytes),
     /// The subject of a verified account.
-    Account(String),
+    SignIns(String),
+    Previews(String),
 }
 
 impl Spender {
-    pub(super) fn of(session: &PortalSession) -> Self {
-        Self::Account(session.account.clone().unwrap_or_default().subject)
-    }
-
     fn per_s(&self) -> u64 {
         if matches!(self, Self::Address(_)) { SIGN_INS_PER_S } else { CALLS_PER_S }
     }
@@ -65,7 +64,7 @@ mod tests {
     fn each_spender_has_a_budget() {
         let (mut budgets, at) = (Budgets::default(), |seconds| Monotonic::new(Duration::from_secs(seconds)));
         let admitted = |budgets: &mut Budgets, name: &str, now| {
-            (0..1_000).filter(|_| budgets.spend(Spender::Account(name.into()), 1, now)).count()
+            (0..1_000).filter(|_| budgets.spend(Spender::SignIns(name.into()), 1, now)).count()
         };
         assert_eq!(admitted(&mut budgets, "a", at(1)), 200);
         for address in 0..30_000_u32 {

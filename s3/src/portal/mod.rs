@@ -31,7 +31,7 @@ pub use sign_in::VerifiedToken;
 
 /// Previews that one gateway runs at a time. They keep the leader busy.
 const PREVIEWS_MAX: usize = 4;
-/// A preview costs as much as this many other calls.
+/// A person may ask for one preview a second, in all sessions together.
 const PREVIEW_COST: u64 = 20;
 /// A preview ends after this time or these pages, with the counts so far.
 const PREVIEW_TIME: Duration = Duration::from_secs(5);
@@ -75,7 +75,10 @@ impl<E: Env> Portal<E> {
         })?;
         let session = self.open_ticket(&std::mem::take(&mut request.ticket))?;
         let is_preview = matches!(call, Call::PreviewRestore(_));
-        self.spend(Spender::of(&session), if is_preview { PREVIEW_COST } else { 1 })?;
+        self.spend(Spender::Session(session.token_hash.clone()), 1)?;
+        if is_preview {
+            self.spend(Spender::Previews(session.account.clone().unwrap_or_default().subject), PREVIEW_COST)?;
+        }
         let mut act = PortalAct {
             session: Some(session.clone()),
             request: Some(request.clone()),

@@ -40,12 +40,12 @@ impl<E: Env> Portal<E> {
         let session = PortalSession {
             token_hash: Bytes::copy_from_slice(digest(&SHA256, &token.signed_part).as_ref()),
             issued_ms: token.issued_ms,
-            account: Some(token.account),
+            account: Some(token.account.clone()),
             has_second_factor: token.has_second_factor,
             expires_ms: now_ms.saturating_add(TICKET_MS),
         };
         session.check_new(now_ms)?;
-        self.spend(Spender::of(&session), 1)?;
+        self.spend(Spender::SignIns(token.account.subject), 1)?;
         let request =
             Some(wire::PortalRequest { call: Some(Call::SignIn(Default::default())), ..Default::default() });
         let read = wire::ReadPortal {

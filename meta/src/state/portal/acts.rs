@@ -154,7 +154,7 @@ impl MetaState {
         self.access_keys.get(id).filter(|key| key.tenant == tenant).ok_or_else(PortalRefusal::no_such_key)
     }
 
-    /// Only the replacement of an operator's key may configure buckets. A replacement keeps the limit and the counted losses.
+    /// Only the replacement of an operator's valid key may configure buckets. A replacement keeps the limit and the counted losses.
     fn add_own_key(
         &mut self,
         tx: &mut Tx<'_>,
@@ -166,13 +166,12 @@ impl MetaState {
         let (key, tenant) = (act.key.clone().unwrap_or_default(), &roster.tenant);
         let old = replaces.map(|id| self.own_key(tenant, id).cloned()).transpose()?;
         check_key(&key, tx.now.as_millis())?;
-        let is_allowed = match &old {
-            Some(old) => old.grants == key.grants && old.suspended_ms == 0,
-            None => !key
-                .grants
-                .iter()
-                .any(|it| it.prefix.is_empty() && it.rights.contains(&Right::Configure.into())),
-        };
+        let configures =
+            key.grants.iter().any(|it| it.prefix.is_empty() && it.rights.contains(&Right::Configure.into()));
+        let is_allowed = old.as_ref().map_or(!configures, |old| {
+            let has_ended = (1..=tx.now.as_millis()).contains(&old.expires_ms);
+            old.grants == key.grants && old.suspended_ms == 0 && !(configures && has_ended)
+        });
         if !is_allowed || key.tenant != *tenant {
             return Err(PortalProblem::Forbidden.because("only operators make such an access key").into());
         }

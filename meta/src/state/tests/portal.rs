@@ -113,6 +113,23 @@ fn a_faulty_gateway_gains_no_rights() {
     cluster.verify();
 }
 
+/// The portal does not revive the right to configure buckets.
+#[test]
+fn a_key_that_configures_is_replaced_only_before_it_ends() {
+    let mut cluster = Cluster::with_ledgers();
+    let chief = cluster.new_member("chief", PortalRole::Administrator);
+    let (grant, now_ms, id) =
+        (message!(Grant, rights: [i32::from(Right::Configure)]), cluster.now_ms, cluster.command_id());
+    let old = message!(AccessKey, id: "OLD", tenant: "t", sealed_secret: "secret", grants: [grant], expires_ms: now_ms + MINUTE_MS);
+    cluster.done(Action::AddAccessKey(message!(AddAccessKey, command_id: id, key: old)));
+    for (id, problem) in [("EARLY", None), ("LATE", Some(Problem::Forbidden))] {
+        let key = Some(wire::AccessKey { id: id.into(), expires_ms: now_ms + DAY_MS, ..old.clone() });
+        let replace = Call::ReplaceKey(message!(PortalReplaceKey, id: "OLD"));
+        assert_eq!(cluster.problem(PortalAct { key, ..act(&chief, replace) }), problem);
+        cluster.pass(MINUTE_MS);
+    }
+}
+
 /// A token is refused while its row exists, and is too old when the row has gone. Tickets and invitations end, too.
 #[test]
 fn sessions_and_invitations_end() {
