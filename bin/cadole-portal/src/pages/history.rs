@@ -55,7 +55,7 @@ fn activity(page: &Page<'_>, hours: &[Activity]) -> Markup {
     let title = l.pick("Activity of programs, by the hour", "Activité des logiciels, heure par heure");
     let columns = l.pick(
         ["From", "By", "Written", "Deleted or replaced"],
-        ["À partir du", "Par", "Écritures", "Suppressions et remplacements"],
+        ["À partir du", "Par", "Écrits", "Supprimés ou remplacés"],
     );
     let quantity = |quantity: Option<Quantity>| {
         let Quantity { versions, bytes } = quantity.unwrap_or_default();
