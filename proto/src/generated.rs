@@ -6230,6 +6230,10 @@ pub struct Command {
     /// From level 3 on: the leader finds that the tenant has too many deleted bytes, so a write is refused.
     #[prost(bool, tag = "6")]
     pub lacks_room: bool,
+    /// From level 3 on: further commits and deletes of the same entry, which are applied after this command. They have no
+    /// following commands themselves.
+    #[prost(message, repeated, tag = "200")]
+    pub following: ::prost::alloc::vec::Vec<Command>,
     #[prost(
         oneof = "command::Action",
         tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
@@ -6974,7 +6978,8 @@ pub struct Totals {
     /// From level 3 on: the queue `deletions` has no row before this time.
     #[prost(uint64, tag = "24")]
     pub moved_to_ms: u64,
-    /// A version is the index of its entry in the log, plus this number. A take-over raises it.
+    /// A version is the index of its entry in the log, plus this number. Each following command of an entry adds 1 to it, and a
+    /// take-over raises it.
     #[prost(uint64, tag = "25")]
     pub version_base: u64,
 }

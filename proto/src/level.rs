@@ -32,6 +32,8 @@ impl Level {
     pub const GROWTH: Self = Self(2);
     /// The first level at which `apply` checks the decisions of gateways again.
     pub const RECHECKS: Self = Self(3);
+    /// The first level at which several commands share an entry of the log.
+    pub const SHARED_ENTRIES: Self = Self(3);
     /// The first level at which tenants have rate limits, and a limit on their records in the audit log.
     pub const TENANT_LIMITS: Self = Self(3);
     /// The first level with ledgers of deletions, freezes and restores, and at which cluster time can go back.

@@ -153,7 +153,7 @@ pub const KEY_NOTICES_MAX: usize = 100;
 /// Most access keys in one report of their last use.
 pub const KEY_USES_MAX: usize = 1_000;
 
-/// No cluster commits more entries in a millisecond. So a version that follows from the time is higher than any lost one.
+/// No cluster commits more commands in a millisecond. So a version that follows from the time is higher than any lost one.
 pub const VERSIONS_PER_MS_MAX: u64 = 256;
 /// In place of the number of a recovery point: the point that is being copied.
 pub const OPEN_POINT: u64 = u64::MAX;

@@ -12,6 +12,7 @@ use tracing::debug;
 
 use super::caller::{CallError, Caller, Reply, Target};
 use super::followers::Followers;
+use super::successor::search_after;
 use crate::net::{Expect, NetError};
 use crate::{BackOff, Clock, Env, Lock, Monotonic};
 
@@ -186,11 +187,11 @@ impl<E: Env> Leader<E> {
     /// Asks one server, until it answers or a better server is known.
     async fn ask_once(&self, target: &Target, call: Call, limit: Duration) -> Result<Reply, AttemptError> {
         // Any server knows the list of servers.
-        let anybody = matches!(call, Call::ClusterInfo(_));
+        let (anybody, after) = (matches!(call, Call::ClusterInfo(_)), search_after(&call));
         tokio::select! {
             biased;
             result = self.caller.call(target, call, Vec::new(), limit) => result.map_err(AttemptError::Failed),
-            successor = self.successor(&target.address, anybody) => Err(AttemptError::Silent { successor }),
+            successor = self.successor(&target.address, anybody, after) => Err(AttemptError::Silent { successor }),
         }
     }
 

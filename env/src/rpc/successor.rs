@@ -21,6 +21,8 @@ use crate::{Clock, Env};
 /// How long a server may be unresponsive before other servers are asked for the leader. Most changes are
 /// committed sooner.
 const ASK_OTHERS_AFTER: Duration = Duration::from_millis(300);
+/// The same time for a node that asks for its groups. Puts wait for the answer, after they have waited for the election.
+const MAP_ASKS_OTHERS_AFTER: Duration = Duration::from_millis(50);
 /// The pause between two questions to one server, as long as there may be an election.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Number of questions with that pause. If a server is unresponsive for longer, the call is slow, and there is
@@ -31,14 +33,19 @@ const LONG_PAUSE: Duration = Duration::from_secs(1);
 /// Time limit of one question, and of the connection that it may need.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long the call waits for one server, before the search for a successor begins.
+pub(super) fn search_after(call: &Call) -> Duration {
+    if matches!(call, Call::GetNodeMap(_)) { MAP_ASKS_OTHERS_AFTER } else { ASK_OTHERS_AFTER }
+}
+
 impl<E: Env> Leader<E> {
     /// Waits until there is a better server to ask than the unresponsive server at `asked`, and returns its
     /// address. A better server is the leader or, with `anybody`, a server that answers. This method does not
     /// return while the other servers say that `asked` leads.
     ///
     /// However many calls wait for the unresponsive server, only one of them asks the others, on behalf of all.
-    pub(super) async fn successor(&self, asked: &str, anybody: bool) -> String {
-        self.caller().env().clock().sleep(ASK_OTHERS_AFTER).await;
+    pub(super) async fn successor(&self, asked: &str, anybody: bool, after: Duration) -> String {
+        self.caller().env().clock().sleep(after).await;
         let _turn = self.searching().lock().await;
         // An earlier search may have found the leader.
         let known = self.known_leader();

@@ -15,6 +15,7 @@ use proto::commands::Signed;
 use proto::prost::Message;
 use proto::{ErrorCode, Failure, Identity, InvalidInput, MetaId, wire};
 
+use super::level::may_follow;
 use super::replica::{Live, Replica, voters_of};
 use super::root::RaftStore;
 use super::types::{Entry, Membership, SnapshotMeta};
@@ -77,7 +78,11 @@ impl<E: DaemonEnv> Guard<E> {
             match payload {
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(proposal) => {
-                    let action = wire::Command::decode(proposal.0.clone()).unwrap_or_default().action;
+                    let wire::Command { action, following, .. } =
+                        Message::decode(proposal.0.clone()).unwrap_or_default();
+                    if following.iter().any(|command| command.action.is_some() && !may_follow(command)) {
+                        return Err(lie(&"it hides a command that needs an entry of its own"));
+                    }
                     action
                         .iter()
                         .try_for_each(|action| self.verify(&action.signatures()))

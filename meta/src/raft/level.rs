@@ -37,11 +37,19 @@ pub(crate) fn parse_command(index: u64, command: Bytes, knows: Level) -> Result<
     let length = command.len();
     match wire::Command::decode(command) {
         Ok(read) if read.action.is_none() => Err(unknown(index, "has an unknown action", &head)),
+        Ok(read) if !read.following.iter().all(may_follow) => {
+            Err(unknown(index, "has an unknown following command", &head))
+        }
         // Decoding drops unknown fields, so the command is shorter when it is encoded again.
         Ok(read) if read.encoded_len() != length => Err(unknown(index, "has unknown fields", &head)),
         Ok(read) => Ok(read),
         Err(error) => Err(unknown(index, format_args!("cannot be read ({error})"), &head)),
     }
+}
+
+/// Whether a command may follow another one in its entry. Such a command has no signatures.
+pub(crate) fn may_follow(command: &wire::Command) -> bool {
+    command.is_of_one_object() && command.following.is_empty()
 }
 
 fn unknown(index: u64, problem: impl fmt::Display, head: &wire::CommandHead) -> StorageError {
@@ -99,6 +107,13 @@ mod tests {
         let unknown_field = b"\xa2\x38\x01x";
         assert!(parse(Bytes::from_static(unknown_field)).is_err());
         assert!(parse([&encoded(&tick)[..], unknown_field].concat().into()).is_err());
+        let delete =
+            wire::Command { action: Some(Action::DeleteObject(Default::default())), ..Default::default() };
+        let followed_by =
+            |command: &wire::Command| wire::Command { following: vec![command.clone()], ..delete.clone() };
+        assert!(parse(encoded(&followed_by(&delete))).is_ok());
+        assert!(parse(encoded(&followed_by(&tick))).is_err());
+        assert!(parse(encoded(&followed_by(&followed_by(&delete)))).is_err());
         assert!(parse(Bytes::new()).is_err());
         assert!(parse(Bytes::from_static(b"\xff")).is_err());
     }

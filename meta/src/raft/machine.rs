@@ -8,7 +8,7 @@ use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use proto::prost::Message;
-use proto::wire::{self, command::Action};
+use proto::wire;
 
 use super::handle::{User, io_error};
 use super::replica::{Live, Replica, number_of};
@@ -23,7 +23,7 @@ const APPLY_ENTRIES_MAX: usize = 64;
 /// Bytes of entries applied as one batch, unless one entry alone is larger.
 const APPLY_BYTES_MAX: usize = 1024 * 1024;
 /// This many puts and deletes of single objects take about two milliseconds.
-const QUICK_ENTRIES_MAX: usize = 24;
+const QUICK_COMMANDS_MAX: usize = 24;
 
 type SnapshotOf<S> =
     Snapshot<openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>, u64, RaftPeer, SnapshotData<S>>;
@@ -191,12 +191,13 @@ impl<S: Kvs> RaftStateMachine<TypeConfig> for StateMachine<S> {
 /// Whether the entries take so little time that other tasks may wait for them. Applying each batch beside the tasks would cost a
 /// sixth more processor time.
 fn is_quick(entries: &[Entry]) -> bool {
-    let is_of_one_object = |entry: &Entry| {
+    let mut commands = 0;
+    entries.iter().all(|entry| {
         let EntryPayload::Normal(proposal) = &entry.payload else { return false };
-        let action = wire::Command::decode(proposal.0.clone()).unwrap_or_default().action;
-        matches!(action, Some(Action::CommitObject(_) | Action::DeleteObject(_)))
-    };
-    entries.len() <= QUICK_ENTRIES_MAX && entries.iter().all(is_of_one_object)
+        let first = wire::Command::decode(proposal.0.clone()).unwrap_or_default();
+        commands += 1 + first.following.len();
+        first.is_of_one_object() && commands <= QUICK_COMMANDS_MAX
+    })
 }
 
 fn size_of_entry(entry: &Entry) -> usize {

@@ -55,6 +55,8 @@ pub(crate) struct Live<K> {
     pub(crate) kv: Handle<K>,
     /// The number `n` in the name `state-<n>`.
     pub(crate) number: u64,
+    /// The number of commands that were applied since the store was loaded.
+    pub(crate) commands: u64,
     /// The newest level that this software knows.
     knows: Level,
     state: MetaState,
@@ -94,7 +96,7 @@ impl<K: Kv> Live<K> {
             return Err(io_error(StorageError::new(StorageErrorKind::Invalid, sentence)));
         }
         let meta = read_meta(&*kv)?;
-        Ok(Self { kv, number, knows, state, meta })
+        Ok(Self { kv, number, commands: 0, knows, state, meta })
     }
 
     /// The level that the state has reached.
@@ -123,23 +125,28 @@ impl<K: Kv> Live<K> {
         let mut membership = None;
         for Entry { log_id, payload } in entries {
             let changes_voters = matches!(payload, EntryPayload::Membership(_)) || !self.state.is_protected();
-            let outcome = match payload {
-                EntryPayload::Blank => wire::Outcome::default(),
+            let mut applied = Applied::default();
+            match payload {
+                EntryPayload::Blank => {}
                 EntryPayload::Normal(proposal) => {
-                    let command = level::parse_command(log_id.index, proposal.0, self.knows)?;
-                    self.state.apply(&*self.kv, log_id.index, command, &mut pending)?
+                    let first = level::parse_command(log_id.index, proposal.0, self.knows)?;
+                    for (position, command) in first.into_commands().enumerate() {
+                        let outcome =
+                            self.state.apply_within(&*self.kv, log_id.index, position, command, &mut pending);
+                        applied.0.push(outcome?);
+                    }
                 }
                 EntryPayload::Membership(changed) => {
-                    membership = Some(StoredMembership::new(Some(log_id), changed));
-                    wire::Outcome::default()
+                    membership = Some(StoredMembership::new(Some(log_id), changed))
                 }
-            };
+            }
+            self.commands += applied.0.len() as u64;
             if changes_voters {
                 let voters = voters_of(membership.as_ref().unwrap_or(&self.meta.last_membership));
                 self.state.follow_voters(&*self.kv, log_id.index, voters, &mut pending)?;
             }
             last_log_id = Some(log_id);
-            outcomes.push(Applied(outcome));
+            outcomes.push(applied);
         }
         let mut batch = pending.into_batch();
         put_meta(&mut batch, last_log_id.as_ref(), membership.as_ref());

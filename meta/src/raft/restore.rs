@@ -194,7 +194,8 @@ impl<S: Kvs> Restore<S> {
         let membership =
             Membership::new(vec![voters.iter().copied().collect()], peers).map_err(io::Error::other)?;
         let level = state.level().max(Level::PROTECTION);
-        let mut batch = state.restored(&*self.kv, index, voters, now).map_err(io_error)?.into_batch();
+        let mut batch =
+            state.restored(&*self.kv, (next_index, index), voters, now).map_err(io_error)?.into_batch();
         put_meta(&mut batch, Some(&last), Some(&StoredMembership::new(Some(last), membership)));
         self.kv.write(batch).map_err(io_error)?;
         self.kv.flush().await.map_err(io_error)?;

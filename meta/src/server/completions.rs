@@ -51,7 +51,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 self.raft.propose_after(settled, &command).await
             }
             Some(Action::CommitObject(_) | Action::DeleteObject(_)) => {
-                self.raft.propose_shared(&command).await
+                self.raft.propose_shared(command).await
             }
             _ => self.raft.propose(&command).await,
         }

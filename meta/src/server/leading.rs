@@ -15,6 +15,7 @@ use crate::heal::{DiskConditions, Healer};
 use crate::health::liveness::OutDisks;
 use crate::options::Options;
 use crate::planning::scrub::ScrubRecorder;
+use crate::raft::node::retention::Retention;
 use crate::server::attestations::SIGN_AFTER_MS;
 use crate::state::objects::expiry::Search;
 
@@ -46,7 +47,9 @@ pub(super) async fn lead<E: DaemonEnv>(service: Service<E>) {
     let (mut term, mut trusted) = (None, None);
     let mut memory = Memory::default();
     let mut volumes_due = Monotonic::default();
+    let mut retention = Retention::default();
     while let Some(shared) = service.shared() {
+        shared.raft.bound_log(&mut retention, &shared.options.raft).await;
         volumes_due = check_volumes(&shared, volumes_due).await;
         shared.since_attested();
         shared.raft.backups().remove_idle(shared.env.clock().now()).await;

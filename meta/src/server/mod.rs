@@ -16,6 +16,7 @@ mod changes;
 mod completions;
 mod deleting;
 mod dispatch;
+mod failover;
 mod follower;
 mod keys;
 mod leading;
@@ -145,6 +146,7 @@ impl<E: DaemonEnv> Server<E> {
         let mut tasks = vec![
             env.spawn().spawn("meta-serve", serve(env.clone(), local, listener, service.clone())),
             env.spawn().spawn("meta-lead", leading::lead(service.clone())),
+            env.spawn().spawn("meta-failover", failover::watch_leader(service.clone())),
             env.spawn().spawn("meta-delete", deleting::run(service.clone())),
             env.spawn().spawn("meta-audit", access::report_calls(service.clone())),
             env.spawn().spawn("meta-moved", moved::follow_members(service.clone())),

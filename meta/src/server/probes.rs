@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use env::rpc::{CallError, Target};
-use env::{Clock, DaemonEnv, Expect, NetError};
+use env::{Clock, DaemonEnv, Expect, Monotonic, NetError};
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use placement::{Health, Node};
@@ -20,10 +20,10 @@ use super::service::ServerState;
 
 /// Time for the late nodes to answer, before all nodes are probed.
 const FIRST_PROBE: Duration = Duration::from_millis(100);
-/// A node that has answered is not late for this time. So clients cannot multiply their requests into probes.
+/// After its answer, a node is not probed again for this time, however many clients report it as late.
 const ANSWER_VALID: Duration = Duration::from_millis(100);
 /// The wait for all nodes is counted in steps of this length, so that a pause of the leader counts as one step.
-const STEP: Duration = Duration::from_millis(50);
+pub(super) const STEP: Duration = Duration::from_millis(50);
 /// Number of steps that the other nodes have at least, once half of all nodes have answered.
 const STEPS: u32 = 8;
 /// They also have this many times as long as that half took.
@@ -50,19 +50,28 @@ impl<E: DaemonEnv> ServerState<E> {
             // Requests that wait during a probe share its result.
             let mut ended_at = self.probing.lock().await;
             if *ended_at <= asked_at {
-                let found = clock.timeout(PROBE_MAX, self.find_unresponsive(&late)).await.unwrap_or_default();
-                for node in &found {
-                    self.leader_state(term).liveness.ignored_probe(node, asked_at);
-                }
-                update_health(self, term).await?;
+                let found = self.find_unresponsive(&late).await;
+                self.suspect(term, &found, asked_at).await?;
                 *ended_at = clock.now();
             }
         }
         Ok(self.nodes_where(|node| node.health != Health::Up).iter().map(|node| node.id.0).collect())
     }
 
+    /// Marks nodes as suspect that have ignored a probe, unless their heartbeat has arrived after `since`.
+    pub(super) async fn suspect(&self, term: u64, nodes: &[Node], since: Monotonic) -> Result<(), Failure> {
+        for node in nodes {
+            self.leader_state(term).liveness.ignored_probe(node, since);
+        }
+        update_health(self, term).await
+    }
+
     /// Probes all nodes that are up. Returns the unresponsive ones in each rack in which one of `late` is unresponsive.
-    async fn find_unresponsive(&self, late: &[Node]) -> Vec<Node> {
+    pub(super) async fn find_unresponsive(&self, late: &[Node]) -> Vec<Node> {
+        self.env.clock().timeout(PROBE_MAX, self.probe_all(late)).await.unwrap_or_default()
+    }
+
+    async fn probe_all(&self, late: &[Node]) -> Vec<Node> {
         let nodes = self.nodes_where(|node| node.health == Health::Up);
         let mut probes: FuturesUnordered<_> =
             nodes.iter().map(|node| self.probe(node, PROBE_MAX * 2)).collect();
@@ -109,7 +118,7 @@ impl<E: DaemonEnv> ServerState<E> {
         }
     }
 
-    fn nodes_where(&self, holds: impl Fn(&Node) -> bool) -> Vec<Node> {
+    pub(super) fn nodes_where(&self, holds: impl Fn(&Node) -> bool) -> Vec<Node> {
         self.read_local(|state| state.map().nodes().values().filter(|node| holds(node)).cloned().collect())
     }
 }

@@ -37,6 +37,22 @@ impl MetaState {
         command: wire::Command,
         pending: &mut Pending,
     ) -> Result<wire::Outcome, StorageError> {
+        self.apply_within(kv, index, 0, command, pending)
+    }
+
+    /// Like [`apply`](Self::apply), for the command at `position` within its entry. Each command gets a version of its own.
+    ///
+    /// # Errors
+    ///
+    /// As `apply`.
+    pub fn apply_within(
+        &mut self,
+        kv: &dyn KvRead,
+        index: u64,
+        position: usize,
+        command: wire::Command,
+        pending: &mut Pending,
+    ) -> Result<wire::Outcome, StorageError> {
         if command.proposed_ms > TIME_MS_MAX {
             let sentence =
                 format!("the leader's clock says {} ms, beyond the year 10889", command.proposed_ms);
@@ -45,6 +61,7 @@ impl MetaState {
         let totals = self.totals.clone();
         let proposed = self.limit_time(Timestamp::from_millis(command.proposed_ms));
         self.totals.cluster_time_ms = self.totals.cluster_time_ms.max(proposed.as_millis());
+        self.totals.version_base = self.totals.version_base.saturating_add(u64::from(position > 0));
         let version = index.saturating_add(self.totals.version_base);
         let mut tx = Tx::new(kv, pending, version, self.cluster_time());
         (tx.caller, tx.access_key, tx.lacks_room) = (command.caller, command.access_key, command.lacks_room);

@@ -13,7 +13,7 @@ use crate::state::protect::audit::Act;
 use crate::state::{MetaState, Pending, Tx};
 
 impl MetaState {
-    /// The changes with which this state goes on at the entry `index`, with these voters.
+    /// The changes with which this state goes on at the entry `index` instead of `next_index`, with these voters.
     ///
     /// # Errors
     ///
@@ -21,7 +21,7 @@ impl MetaState {
     pub(crate) fn restored(
         mut self,
         kv: &dyn KvRead,
-        index: u64,
+        (next_index, index): (u64, u64),
         voters: Vec<u64>,
         now: Timestamp,
     ) -> Result<Pending, StorageError> {
@@ -43,8 +43,9 @@ impl MetaState {
         self.totals.map_version = leap(self.totals.map_version);
         // The index has leapt with the time. Only the lead that a take-over has given the versions over the time remains.
         let by_time = self.vault().since_ms.saturating_mul(VERSIONS_PER_MS_MAX);
-        self.totals.version_base =
-            self.totals.version_base.min(self.vault().highest_version.saturating_sub(by_time));
+        let lead = self.totals.version_base.min(self.vault().highest_version.saturating_sub(by_time));
+        // After clocks have gone back, the leap may be shorter than the base.
+        self.totals.version_base = lead.max(self.totals.version_base.saturating_sub(index - next_index));
         // From this level on, a disk keeps shards that the map has on another disk until that disk has them, too.
         self.totals.level = self.level().max(Level::PROTECTION).number();
         let restoration = wire::Restoration {

@@ -93,6 +93,19 @@ impl Action {
     }
 }
 
+impl wire::Command {
+    /// Whether the command puts or deletes one object. Only such commands share an entry of the log.
+    pub fn is_of_one_object(&self) -> bool {
+        matches!(self.action, Some(Action::CommitObject(_) | Action::DeleteObject(_)))
+    }
+
+    /// The commands of the entry that begins with this one, in the order in which they are applied.
+    pub fn into_commands(mut self) -> impl Iterator<Item = Self> {
+        let following = std::mem::take(&mut self.following);
+        std::iter::once(self).chain(following)
+    }
+}
+
 /// The signatures of attestations of one kind.
 pub fn attested(
     attestations: &[wire::Testimony],

@@ -26,6 +26,8 @@ pub(crate) struct Replica {
     pub(crate) rows: ScratchKv,
     /// The place of the last command in the log.
     pub(crate) index: u64,
+    /// The next version exceeds its place in the log by this number.
+    version_base: u64,
     /// The state of the model.
     pub(crate) state: State,
     /// The outcome of each command that must not be carried out again.
@@ -58,6 +60,7 @@ impl Replica {
         }
         let (machine, outcomes) = (MetaState::load(&rows)?, outcomes_in(&rows));
         Ok(Self {
+            version_base: machine.totals().version_base,
             machine,
             rows,
             index,
@@ -84,10 +87,15 @@ impl Replica {
 
     /// Applies the next command. An error describes the first difference between the product and the model.
     pub(crate) fn apply(&mut self, command: &wire::Command) -> Checked<Outcome> {
-        self.index += 1;
+        self.apply_within(0, command)
+    }
+
+    /// Like [`apply`](Self::apply), for the command at `position` within its entry.
+    pub(crate) fn apply_within(&mut self, position: usize, command: &wire::Command) -> Checked<Outcome> {
+        *if position == 0 { &mut self.index } else { &mut self.version_base } += 1;
         let (before, mut pending, index) = (self.machine.clone(), Pending::new(), self.index);
         let subject = || format!("entry {index}: {:.1200}", format!("{command:?}"));
-        let outcome = self.machine.apply(&self.rows, index, command.clone(), &mut pending);
+        let outcome = self.machine.apply_within(&self.rows, index, position, command.clone(), &mut pending);
         let outcome = outcome.map_err(|error| format!("all servers stop: {error}; {}", subject()))?;
         let outcome = outcome.outcome.ok_or("a command has no outcome")?;
         self.write(pending.into_batch())
@@ -158,7 +166,7 @@ impl Replica {
             after: &self.machine,
             outcome,
             command,
-            index: self.index,
+            index: self.index + self.version_base,
             caller: command.caller.clone(),
             notes: Notes::default(),
         };

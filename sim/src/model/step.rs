@@ -38,7 +38,7 @@ pub(super) struct Step<'a> {
     pub(super) after: &'a MetaState,
     pub(super) outcome: &'a Outcome,
     pub(super) command: &'a wire::Command,
-    /// The place of the command in the log, which is the number of its versions.
+    /// The number of the versions that the command creates.
     pub(super) index: u64,
     pub(super) caller: Option<wire::Holder>,
     pub(super) notes: Notes,

@@ -85,15 +85,33 @@ fn without_another_group_a_slot_is_missing() {
     });
 }
 
-/// If the leader is in the rack, puts wait for the election as well.
+/// If the leader is in the rack, its successor probes the nodes during the election.
 #[test]
-fn a_rack_with_the_leader_adds_an_election() {
-    scenario(Plan::bench(5), async |cluster, _| {
+fn a_rack_with_the_leader_costs_a_put_less_than_a_second() {
+    for seed in 1..=8 {
+        scenario(Plan::bench(seed), async |cluster, world| {
+            put(cluster, CODED).await;
+            let (puts, ()) = tokio::join!(puts(cluster, 20), async {
+                world.sleep(Duration::from_micros(50_000 + 700 * seed)).await;
+                leader_and_followers(cluster).0.process.kill(Death::Power, 60 * SECOND);
+                cut_power(cluster, 60 * SECOND);
+            });
+            assert!(longest(&puts) < SECOND, "seed {seed}: {:?}", longest(&puts));
+        });
+    }
+}
+
+/// While all racks answer, a leader may stand still for longer than its lease.
+#[test]
+fn a_short_pause_deposes_no_leader() {
+    scenario(Plan::bench(5), async |cluster, world| {
         put(cluster, CODED).await;
-        leader_and_followers(cluster).0.process.kill(Death::Power, 60 * SECOND);
-        cut_power(cluster, 60 * SECOND);
-        let puts = puts(cluster, 20).await;
-        assert!(longest(&puts) < 2 * SECOND, "{puts:?}");
+        let leader = leader_and_followers(cluster).0;
+        leader.process.host().pause();
+        world.sleep(SECOND * 2 / 3).await;
+        leader.process.host().resume();
+        assert_full_strength(&puts(cluster, 4).await);
+        assert_eq!(leader_and_followers(cluster).0.id, leader.id);
     });
 }
 

@@ -1,10 +1,13 @@
 //! Concurrent operations of a gateway share their requests.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use client::{Precondition, PutOptions};
 use env::{Clock, Env, Rounds};
 use futures_util::future::{join, join_all};
+use meta::raft::inspect;
 use s3::digest::ExpectedBody;
 use s3::get::GetRequest;
 use s3::keys::Preset;
@@ -15,7 +18,7 @@ use sim::world::plan::Plan;
 use simhost::{HostId, SimEnv, World, WorldOptions};
 
 use crate::calls::Calls;
-use crate::{leader_and_followers, scenario};
+use crate::{leader_and_followers, scenario, small};
 
 async fn gateway(cluster: &Cluster) -> (RequestContext<SimEnv>, HostId) {
     let host = cluster.world.add_host("s3", "gateway/s3".parse().unwrap());
@@ -80,6 +83,37 @@ fn commits_and_lookups_share_requests() {
         get_all(&gateway).await;
         // After the failed calls, the gateway may ask a follower first.
         assert_eq!(calls.received("get-object", leader_and_followers(cluster).0.process.host().id()), 100);
+    });
+}
+
+/// Commands of one entry have their own versions and outcomes, and each counts towards the length of the log.
+#[test]
+fn commits_share_entries() {
+    let mut plan = Plan::bench(5);
+    plan.tunables.snapshot_every = 100;
+    scenario(plan, async |cluster, world| {
+        let (bucket, before) = (small::bucket(cluster).await, small::metadata(cluster).rows.applied);
+        let mut versions = BTreeSet::new();
+        for round in 0..6 {
+            // Two puts compete for each key.
+            let put = async |number: u32| {
+                let key = format!("{round}-{}", number / 2).parse().unwrap();
+                let options = PutOptions { precondition: Precondition::IfAbsent, ..Default::default() };
+                let receipt = bucket.put(&key, Bytes::from(vec![7; number as usize]), options).await.ok()?;
+                let stored = bucket.head(&key).await.unwrap();
+                assert_eq!((stored.version, stored.size), (receipt.version, number.into()));
+                Some(receipt.version)
+            };
+            versions.extend(join_all((0..100).map(put)).await.into_iter().flatten());
+            world.sleep(small::SECOND).await;
+        }
+        assert_eq!(versions.len(), 300);
+        let entries = small::metadata(cluster).rows.applied - before;
+        assert!(entries < 100, "600 commands took {entries} entries");
+        for meta in cluster.metas() {
+            let log = meta.process.host().kvs().forensic("raft").unwrap();
+            assert!(inspect::entries(&log, 0, 1).unwrap()[0].log_id.index > before + entries / 3);
+        }
     });
 }
 

@@ -46,6 +46,7 @@ impl<E: DaemonEnv> RaftNode<E> {
         self.check_target(request.target)?;
         let mut request = encoding::parse_append_request(request)?;
         let admitted = self.guard.admit(request.vote.leader_id.voted_for, &request.entries)?;
+        *self.heard_at.lock() = Some(self.env.clock().now());
         let is_cut = admitted < request.entries.len();
         request.entries.truncate(admitted);
         let last = request.entries.last().map(|entry| entry.log_id);

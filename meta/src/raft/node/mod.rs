@@ -1,26 +1,28 @@
 //! One server's part in Raft, in the terms of this crate.
 //!
 //! This module proposes commands and confirms reads. [`members`] changes the membership and the leader, and [`incoming`] answers the
-//! other servers. [`ordered`] has the proposals that rely on what the leader has read.
+//! other servers. [`ordered`] has the proposals that rely on what the leader has read, and [`shared`] those that share an entry.
+//! [`retention`] bounds a log with such entries.
 
 mod incoming;
 mod members;
 mod ordered;
+pub(crate) mod retention;
+mod shared;
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use env::rpc::Caller;
-use env::{Clock, DaemonEnv, Net, Rounds};
-use futures_util::StreamExt;
+use env::{Clock, DaemonEnv, Lock, Monotonic, Net, Rounds};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, ForwardToLeader, LinearizableReadError, RaftError};
 use openraft::metrics::RaftServerMetrics;
-use openraft::raft::WriteResult;
 use openraft::raft::linearizable_read::Linearizer;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Config, Instant, RaftMetrics, ReadPolicy, SnapshotPolicy};
+use proto::prost::Message;
 use proto::{Detail, ErrorCode, Failure, MetaId, Timestamp, wire};
 
 use super::backup::Backups;
@@ -72,7 +74,9 @@ pub struct RaftNode<E: DaemonEnv> {
     lag_max: u64,
     /// The leader asks all followers for each confirmation, so concurrent reads share one.
     confirmations: Rounds<(), Confirmed>,
-    appends: Rounds<Proposal, Result<WriteResult<TypeConfig>, Fatal<TypeConfig>>>,
+    appends: shared::Appends,
+    /// When the last append of a leader arrived.
+    heard_at: Arc<Lock<Option<Monotonic>>>,
     /// Held during both steps of a change of membership.
     changing: Arc<tokio::sync::Mutex<()>>,
     inbox: Arc<Inbox<E>>,
@@ -95,6 +99,7 @@ impl<E: DaemonEnv> Clone for RaftNode<E> {
             lag_max: self.lag_max,
             confirmations: self.confirmations.clone(),
             appends: self.appends.clone(),
+            heard_at: self.heard_at.clone(),
             changing: self.changing.clone(),
             inbox: self.inbox.clone(),
             guard: self.guard.clone(),
@@ -151,9 +156,8 @@ impl<E: DaemonEnv> RaftNode<E> {
         let log = LogStore::open(env.spawn(), &root, flush_times.clone())?;
         let machine = StateMachine::open(env.kvs().clone(), root.clone(), user).await?;
         let (clock, known, kept) = (env.clock().clone(), peers.clone(), timings.entries_kept);
-        let machine = machine.putting_off(move |index| {
-            known.catch_ups.need_log(index.saturating_sub(kept), clock.now()) && !known.volumes.is_short(id.0)
-        });
+        let machine =
+            machine.putting_off(move |index| known.keep_log(id.0, index.saturating_sub(kept), clock.now()));
         let inbox = Arc::new(Inbox::new(env.kvs().clone(), machine.spares().clone()));
         let backups =
             Arc::new(Backups::new(env.kvs().clone(), user.clone(), root.clone(), machine.replica().clone()));
@@ -176,6 +180,7 @@ impl<E: DaemonEnv> RaftNode<E> {
             lag_max: timings.snapshot_every_entries.saturating_mul(2).min(LAG_ENTRIES_MAX),
             confirmations: Rounds::new("confirm", usize::MAX),
             appends: Rounds::new("propose", SHARED_COMMANDS_MAX),
+            heard_at: Arc::default(),
             changing: Arc::default(),
             inbox,
             guard,
@@ -196,6 +201,17 @@ impl<E: DaemonEnv> RaftNode<E> {
         let leader = metrics.current_leader.map(MetaId);
         let leads = leader == Some(self.id) && metrics.state.is_leader();
         Leadership { term: metrics.current_term, leader, leads }
+    }
+
+    /// When the last append of a leader arrived, with or without entries.
+    pub(crate) fn leader_heard_at(&self) -> Option<Monotonic> {
+        *self.heard_at.lock()
+    }
+
+    /// Begins an election, if a majority says beforehand that the lease of its leader has ended.
+    pub(crate) async fn stand_for_election(&self) {
+        // An error says that this server is stopping.
+        drop(self.core.ask(|raft| async move { raft.trigger().elect(true).await }).await);
     }
 
     pub(crate) fn guard(&self) -> &Guard<E> {
@@ -265,25 +281,9 @@ impl<E: DaemonEnv> RaftNode<E> {
     pub async fn propose(&self, command: &wire::Command) -> Result<wire::Outcome, Failure> {
         let proposal = proposal(command)?;
         match self.core.ask(|raft| raft.client_write(proposal)).await {
-            Ok(written) => Ok(written.data.0),
+            Ok(written) => Ok(written.data.into_single()),
             Err(error) => Err(self.write_failed(error)),
         }
-    }
-
-    /// Like [`propose`](Self::propose), but concurrent commands share one append, one flush and one message to each follower.
-    /// Later proposals may overtake the command, and [`settle`](Self::settle) does not wait for it.
-    pub(crate) async fn propose_shared(&self, command: &wire::Command) -> Result<wire::Outcome, Failure> {
-        let append = |core: Core<E>, proposals| async move {
-            match core.ask(|raft| raft.client_write_many(proposals)).await {
-                Ok(results) => results.collect().await,
-                Err(fatal) => vec![Err(fatal)],
-            }
-        };
-        let written = self.appends.join(&self.env, proposal(command)?, &self.core, append).await;
-        let written = written.unwrap_or(Err(Fatal::Stopped)).map_err(|fatal| stopped(&fatal))?;
-        written
-            .map(|written| written.response.0)
-            .map_err(|error| self.write_failed(RaftError::APIError(error)))
     }
 
     /// Returns when the state here has all entries that were committed before the call. A majority has to confirm this.
@@ -408,12 +408,16 @@ impl<E: DaemonEnv> RaftNode<E> {
 }
 
 fn proposal(command: &wire::Command) -> Result<Proposal, Failure> {
-    let proposal = Proposal::new(command);
-    if proposal.0.len() > COMMAND_BYTES_MAX {
-        let text = format!("a change of {} bytes: at most {COMMAND_BYTES_MAX} are taken", proposal.0.len());
+    checked_size(command).map(|_| Proposal::new(command))
+}
+
+fn checked_size(command: &wire::Command) -> Result<usize, Failure> {
+    let bytes = command.encoded_len();
+    if bytes > COMMAND_BYTES_MAX {
+        let text = format!("a change of {bytes} bytes: at most {COMMAND_BYTES_MAX} are taken");
         return Err(Failure::new(ErrorCode::TooLarge, text));
     }
-    Ok(proposal)
+    Ok(bytes)
 }
 
 fn stopped(fatal: &Fatal<TypeConfig>) -> Failure {

@@ -32,7 +32,9 @@ impl<E: DaemonEnv> RaftNode<E> {
             result.await.map_err(|_| Fatal::Stopped)
         });
         let written = written.await.map_err(|fatal| stopped(&fatal))?;
-        written.map(|written| written.data.0).map_err(|error| self.write_failed(RaftError::APIError(error)))
+        written
+            .map(|written| written.data.into_single())
+            .map_err(|error| self.write_failed(RaftError::APIError(error)))
     }
 
     /// Whether this server has applied an entry of the present term, and with it the entries of all earlier leaders.

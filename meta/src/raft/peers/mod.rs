@@ -26,3 +26,10 @@ pub struct Peers {
     /// The members that catch up from a snapshot.
     pub catch_ups: CatchUps,
 }
+
+impl Peers {
+    /// Whether a member that catches up needs the entries up to `purged`, and the server `own` has the space to keep them.
+    pub(super) fn keep_log(&self, own: u64, purged: u64, now: env::Monotonic) -> bool {
+        self.catch_ups.need_log(purged, now) && !self.volumes.is_short(own)
+    }
+}

@@ -236,7 +236,11 @@ fn nothing_is_purged_or_expired_during_the_time_for_salvage() {
     cluster.remove("a");
     cluster.flush();
     let now = Timestamp::from_millis(cluster.now_ms);
-    cluster.pending = cluster.state.clone().restored(&cluster.kv, cluster.index, vec![1, 2, 3], now).unwrap();
+    cluster.pending = cluster
+        .state
+        .clone()
+        .restored(&cluster.kv, (cluster.index, cluster.index), vec![1, 2, 3], now)
+        .unwrap();
     cluster.flush();
     cluster.state = MetaState::load(&cluster.kv).unwrap();
     let expire = message!(Expire, bucket: 1_u32);

@@ -108,7 +108,9 @@ impl Follower {
                 _ if entry.log_id.index != replica.index + 1 => return Ok(false),
                 Some(Payload::Membership(_)) => return Ok(false),
                 Some(Payload::Command(bytes)) => {
-                    self.apply(cluster, replica, &wire::Command::decode(bytes)?)?
+                    for (position, command) in wire::Command::decode(bytes)?.into_commands().enumerate() {
+                        self.apply(cluster, replica, position, &command)?;
+                    }
                 }
                 _ => replica.index += 1,
             }
@@ -119,11 +121,17 @@ impl Follower {
         Ok(true)
     }
 
-    fn apply(&mut self, cluster: &Cluster, replica: &mut Replica, command: &wire::Command) -> Checked {
+    fn apply(
+        &mut self,
+        cluster: &Cluster,
+        replica: &mut Replica,
+        position: usize,
+        command: &wire::Command,
+    ) -> Checked {
         let (action, level) =
             (command.action.as_ref().ok_or("a command has no action")?, replica.state.level);
         ensure!(
-            rights::level_of(action) <= level,
+            rights::level_of(action) <= level && (position == 0 || level >= 3),
             "older servers would stop at this entry of level {level}: {command:?}"
         );
         if let Some((holder, key)) = rights::id_of(action).and_then(|id| self.senders.get(id)) {
@@ -133,7 +141,7 @@ impl Follower {
                 (Some(holder), *key),
             )?;
         }
-        let outcome = replica.apply(command)?;
+        let outcome = replica.apply_within(position, command)?;
         cluster.world.probe("the model judged an entry of the log");
         self.receipts.note(cluster, replica.machine.map(), action, &outcome);
         if replica.state.level > level { check_upgrade(cluster, replica) } else { Ok(()) }

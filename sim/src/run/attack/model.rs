@@ -197,7 +197,7 @@ impl Model {
         let step = Step {
             before: &before,
             after: &after,
-            commands: entries.iter().filter_map(command).collect(),
+            commands: entries.iter().filter_map(command).flat_map(wire::Command::into_commands).collect(),
             facts,
         };
         let checked = self.check(&step);
@@ -349,8 +349,8 @@ impl Model {
             (self.has_future_dates, self.changed_ms) = (true, after.time_ms);
         }
         self.points.retain(|(time_ms, _)| *time_ms < after.time_ms && !self.is_order_lost);
-        let is_exact =
-            self.changed_ms <= before.time_ms || has_changed && after.applied == before.applied + 1;
+        let is_exact = self.changed_ms <= before.time_ms
+            || has_changed && after.applied == before.applied + 1 && step.commands.len() <= 1;
         let is_busy = before.is_restoring || step.restores() || self.is_order_lost;
         let is_new = self.points.last().is_none_or(|(_, known)| *known != before.victim);
         if is_exact && is_new && !is_busy && before.time_ms < after.time_ms {
