@@ -70,7 +70,7 @@ def gap_on_failure(subject):
 
 def columns(system):
     for index, (title, bucket) in enumerate(system.buckets().items()):
-        cases = [case for case in OPTIONS.cases if index == 0 or case in SMALL]
+        cases = [case for case in OPTIONS.cases if case in (SMALL if index else system.cases or CASES)]
         yield title, Loads(bucket, OPTIONS.seconds, system.home.with_name("files")), cases
 
 
@@ -136,7 +136,7 @@ def compare(scratch):
     run("ip link set lo up", scratch)
     run(f"ip address add {HOST}/32 dev lo", scratch)
     write_inputs(scratch / "files", OPTIONS.cases)
-    systems = [SYSTEMS[name](scratch / name, OPTIONS.bin if name == "cadole" else OPTIONS.peers) for name in OPTIONS.only]
+    systems = [SYSTEMS[name](scratch / name, OPTIONS.bin if "cadole" in name else OPTIONS.peers) for name in OPTIONS.only]
     for number in range(OPTIONS.rounds):
         say(f"round {number + 1} of {OPTIONS.rounds}")
         figures, disk = {}, {}

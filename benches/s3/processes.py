@@ -38,10 +38,10 @@ class System:
     """The daemons of one store, with all their files in `home`. They stop at the end of a `with` block.
 
     A subclass has `create`, which starts a new cluster, and the `address` of its gateway. If a new cluster and its first objects
-    take long, it also has `start`, which starts a stopped cluster.
+    take long, it also has `start`, which starts a stopped cluster. It has `cases` if it takes part in only some of them.
     """
 
-    variables, start, stop_signal = {}, None, signal.SIGKILL
+    variables, start, cases, stop_signal = {}, None, None, signal.SIGKILL
 
     def __init__(self, home, programs):
         self.home, self.daemons = home, []

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import chart
 from cases import CASES
-from chart import OURS, number
+from chart import ENCRYPTED, OURS, number
 
 
 def speed(case, result):
@@ -36,8 +36,17 @@ class Row:
         self.ratio = self.medians[OURS] / self.medians[self.best] if OURS in self.medians and self.medians.get(self.best) else None
 
 
-def turns(results):
-    return [turn for each in results["rounds"] for turn in each["systems"].items()]
+def turns(results, is_encrypted=False):
+    return [turn for each in results["rounds"] for turn in each["systems"].items() if (turn[0] == ENCRYPTED) == is_encrypted]
+
+
+def encryption(results):
+    """Compares encrypted objects with Cadole's plain ones."""
+    for case in results["cases"]:
+        samples = [(system, turn[case]) for system, turn in turns(results) + turns(results, True) if case in turn]
+        rate, cpu = (Row("", "", [(system, figure(case, each)) for system, each in samples if CASES[case].size]).medians for figure in (speed, cpu_s_per_gb))
+        if {OURS, ENCRYPTED} <= rate.keys():
+            yield f"Encrypted, {CASES[case].title}: {rate[ENCRYPTED] / rate[OURS]:.0%} of the speed, and {cpu[ENCRYPTED] / cpu[OURS]:.0%} of the CPU time."
 
 
 def rows(results, figure, cases, best=max):
@@ -72,7 +81,8 @@ def markdown(results):
     notes = [f"{system}: {version}" for system, version in results["versions"].items()]
     disk = Row("", "", [rate for each in results["rounds"] for rate in each["disk_mb_per_s"].items()])
     notes += [f"fio {direction}s {rate:.0f} MB/s." for direction, rate in disk.medians.items()]
-    for system, turn in turns(results):
+    notes += encryption(results)
+    for system, turn in turns(results) + turns(results, True):
         notes += [f"{system}, {case}: {each['errors']} failed requests are not counted." for case, each in turn.items() if each.get("errors")]
     notes += [f"No result for {gap}" for gap in results["gaps"]]
     parts = [

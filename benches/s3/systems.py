@@ -7,6 +7,7 @@ import signal
 import uuid
 
 from ceph import Ceph
+from chart import ENCRYPTED
 from client import REGION, Bucket, Failure
 from processes import KEY, SECRET, System
 
@@ -43,6 +44,19 @@ class Cadole(System):
 
     def pids(self):
         return [int(path.read_text().split()[0]) for path in sorted(self.home.glob("cluster/*/pid"))]
+
+
+class Encrypted(Cadole):
+    """The same cluster, with a bucket that encrypts its objects."""
+
+    title, cases = ENCRYPTED, ["put-4m", "get-4m"]
+
+    def create_bucket(self, bucket):
+        super().create_bucket(bucket)
+        setting = "AES256"
+        for name in "SSEAlgorithm", "ApplyServerSideEncryptionByDefault", "Rule", "ServerSideEncryptionConfiguration":
+            setting = f"<{name}>{setting}</{name}>"
+        bucket.call("PUT", query="encryption=", body=setting.encode())
 
 
 class Minio(System):
@@ -142,4 +156,4 @@ class Garage(System):
             self.await_port(3800 + node)
 
 
-SYSTEMS = {"cadole": Cadole, "minio": Minio, "seaweedfs": Seaweed, "garage": Garage, "ceph": Ceph}
+SYSTEMS = {"cadole": Cadole, "cadole-encrypted": Encrypted, "minio": Minio, "seaweedfs": Seaweed, "garage": Garage, "ceph": Ceph}
