@@ -218,7 +218,8 @@ proptest! {
         };
         let stored: Result<bool, TestCaseError> = block_on(join(work, writer)).0;
         // A page of a later version is refused only when it is read, which may be at the next start.
-        if stored? && !changes.iter().any(|(_, change)| change.forges_later_version()) {
+        let has_later_page = changes.iter().any(|(_, change)| change.forges_later_version());
+        if stored? && !(has_later_page && block_on(open(&disk, &index)).is_err()) {
             with(&disk, &index, async |store| {
                 prop_assert_eq!(get(&store, numbered(500)).await.ok(), Some(late));
                 hands_out_only_what_was_put(&store).await
