@@ -48,7 +48,8 @@ impl Spawn for OsSpawn {
         F: Future<Output = ()> + Send + 'static,
     {
         let on_panic = if self.survives_panics { tell } else { end };
-        OsTask(tokio::spawn(guarded(name, work, on_panic).instrument(tracing::info_span!("task", name))))
+        // Each request has tasks, and an enabled span costs time at each poll.
+        OsTask(tokio::spawn(guarded(name, work, on_panic).instrument(tracing::debug_span!("task", name))))
     }
 
     fn compute<T>(&self, work: impl FnOnce() -> T) -> T {

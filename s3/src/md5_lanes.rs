@@ -3,7 +3,7 @@
 //! Each step of MD5 needs the one before it, so one stream cannot use vector instructions. But each lane of a vector can carry
 //! another stream. A *hasher* is a task that serves up to [`STREAMS_MAX`] streams, while their bytes are encoded and sent. It
 //! rests until one stream has a backlog or has ended, and then takes the waiting bytes of all others along. No stream waits for
-//! the bytes of another.
+//! the bytes of another, and a lone stream is hashed as its bytes arrive.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +20,8 @@ const STREAMS_MAX: usize = 16;
 const PIECE_BYTES: usize = 64 << 10;
 const PIECES_MAX: usize = 48;
 const BACKLOG_PIECES: usize = 32;
+/// A lone stream fills no lanes by waiting, and its bytes would leave the cache.
+const LONE_BACKLOG_PIECES: usize = 4;
 /// A hasher lets other tasks run after this many bytes of each stream.
 const TURN_BYTES: usize = 256 << 10;
 const BLOCK_BYTES: usize = 64;
@@ -37,6 +39,7 @@ struct Hasher {
 /// Takes the bytes of one stream. Dropping it ends the stream.
 pub(crate) struct Md5Stream {
     pieces: mpsc::Sender<Bytes>,
+    places: Arc<Semaphore>,
     /// Dropped after `pieces`, so the hasher finds the stream ended.
     wake: WakeOnDrop,
 }
@@ -58,7 +61,7 @@ struct Lane {
     /// Whether the hasher works until the queue is empty.
     is_due: bool,
     result: oneshot::Sender<[u8; 16]>,
-    _place: OwnedSemaphorePermit,
+    place: OwnedSemaphorePermit,
 }
 
 impl Hashers {
@@ -73,7 +76,11 @@ impl Hashers {
                 let (pieces, lane) = Lane::new(result, place);
                 // The queue has room for all places, so this fails only when the host stops.
                 let _ = hasher.arrivals.try_send(lane);
-                return Md5Stream { pieces, wake: WakeOnDrop(hasher.wake.clone()) };
+                return Md5Stream {
+                    pieces,
+                    places: hasher.places.clone(),
+                    wake: WakeOnDrop(hasher.wake.clone()),
+                };
             }
             let ((arrivals, arriving), wake) = (mpsc::channel(STREAMS_MAX), Arc::new(Notify::new()));
             env.spawn().spawn("md5", serve(env.clock().clone(), arriving, wake.clone()));
@@ -88,11 +95,16 @@ impl Md5Stream {
         while !bytes.is_empty() {
             // The hasher is gone only when the host stops.
             let _ = self.pieces.send(bytes.split_to(bytes.len().min(PIECE_BYTES))).await;
-            if PIECES_MAX - self.pieces.capacity() >= BACKLOG_PIECES {
+            if PIECES_MAX - self.pieces.capacity() >= backlog_pieces(&self.places) {
                 self.wake.0.notify_one();
             }
         }
     }
+}
+
+/// The number of queued pieces from which the hasher with these places works.
+fn backlog_pieces(places: &Semaphore) -> usize {
+    if places.available_permits() + 1 == STREAMS_MAX { LONE_BACKLOG_PIECES } else { BACKLOG_PIECES }
 }
 
 async fn serve(clock: impl Clock, mut arriving: mpsc::Receiver<Lane>, wake: Arc<Notify>) {
@@ -152,22 +164,12 @@ fn step(mut lanes: Vec<&mut Lane>) -> usize {
 impl Lane {
     fn new(result: oneshot::Sender<[u8; 16]>, place: OwnedSemaphorePermit) -> (mpsc::Sender<Bytes>, Self) {
         let (sender, pieces) = mpsc::channel(PIECES_MAX);
-        (
-            sender,
-            Self {
-                pieces,
-                piece: Bytes::new(),
-                state: Md5State::new(),
-                is_due: false,
-                result,
-                _place: place,
-            },
-        )
+        (sender, Self { pieces, piece: Bytes::new(), state: Md5State::new(), is_due: false, result, place })
     }
 
     /// Hashes the blocks that lie across pieces, until `piece` begins with a whole block. After an error, `piece` is empty.
     fn refill(&mut self) -> Result<(), TryRecvError> {
-        self.is_due |= self.pieces.len() >= BACKLOG_PIECES || self.pieces.is_closed();
+        self.is_due |= self.pieces.len() >= backlog_pieces(self.place.semaphore()) || self.pieces.is_closed();
         while self.piece.len() < BLOCK_BYTES {
             self.state.update(&std::mem::take(&mut self.piece));
             self.piece = self.pieces.try_recv().inspect_err(|_| self.is_due = false)?;

@@ -18,8 +18,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use codec::Crc32c;
 use env::{BackOff, Clock, Env, Monotonic, Spawn, Task};
+use futures_util::future::BoxFuture;
 use proto::{BucketName, ObjectKey, Remedy, TenantName, TenantTag, wire};
-use tokio::sync::oneshot;
+use tokio::sync::{Mutex, oneshot};
 use tracing::Instrument;
 
 use crate::error::{Error, GetError};
@@ -31,6 +32,8 @@ use plan::{EXTENTS_ASKED, Piece, Plan};
 
 /// Stripes in memory: the one that the reader receives, and those that are being fetched.
 const AHEAD_STRIPES: usize = 3;
+/// A range of at most this length in one stripe is fetched without a task, since nothing can be read ahead.
+const DIRECT_BYTES_MAX: u64 = 128 << 10;
 /// How many times a stream asks again for the places of its object after a failed stripe, without a pause.
 const REPLANS_MAX: u32 = 3;
 /// The pause before a stripe is tried again.
@@ -80,6 +83,8 @@ struct UnderWay<E: Env> {
 enum Source<E: Env> {
     Here(Bytes),
     Task(Fetching<E>),
+    /// The reader fetches the part itself. The mutex only keeps the stream `Sync`.
+    Direct(Mutex<BoxFuture<'static, Fetched>>),
 }
 
 /// A task that fetches a part. Dropping this value stops the task.
@@ -251,6 +256,9 @@ impl<E: Env> ObjectStream<E> {
                     }
                 }
                 Err(error) if error.remedy() == Remedy::Retry => {
+                    // The caller may drop this future, and the failed part must not be awaited again.
+                    self.under_way.clear();
+                    self.fetched_to = self.arrived_to;
                     let error = self.explained(error);
                     if self.left().is_zero() {
                         return Err(error);
@@ -340,7 +348,12 @@ impl<E: Env> ObjectStream<E> {
                 Piece::Stripe(extent, part) => {
                     let (session, tag) = (self.session.clone(), self.tag);
                     let timeout = self.trouble_since.map_or(self.timeout, |_| self.left());
-                    Source::Task(Fetching::start(Fetch { session, extent, part, tag, timeout }))
+                    let fetch = Fetch { session, extent, part, tag, timeout };
+                    if length <= DIRECT_BYTES_MAX && length == self.range.end - self.range.start {
+                        Source::Direct(Mutex::new(Box::pin(fetch.run())))
+                    } else {
+                        Source::Task(Fetching::start(fetch))
+                    }
                 }
             };
             self.under_way.push_back(UnderWay { start: self.fetched_to, length, source });
@@ -407,6 +420,7 @@ impl<E: Env> UnderWay<E> {
             Source::Here(bytes) => {
                 Fetched { result: Ok(vec![(bytes.clone(), Vec::new())]), is_stale: false, may_pass: false }
             }
+            Source::Direct(fetch) => fetch.get_mut().await,
             Source::Task(fetching) => (&mut fetching.result).await.unwrap_or_else(|_| Fetched {
                 result: Err(GetError::Damaged("the host is stopping".to_owned())),
                 is_stale: false,

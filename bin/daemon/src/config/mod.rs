@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 
 pub use self::monitor::Monitor;
 
-/// openraft warns at each heartbeat to an unreachable peer. The daemon itself reports such peers more clearly.
-pub const DEFAULT_LOG: &str = "info,openraft=error";
+/// openraft warns at each heartbeat to an unreachable peer. The daemon itself reports such peers more clearly. At the level `info`, s3s
+/// logs nothing, but opens spans for each request.
+pub const DEFAULT_LOG: &str = "info,openraft=error,s3s=warn";
 
 /// The log settings.
 #[derive(Clone, Debug, Deserialize, Serialize)]

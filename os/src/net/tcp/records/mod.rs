@@ -25,8 +25,8 @@ const CIPHERTEXT_BYTES_MAX: usize = PLAINTEXT_BYTES_MAX + 256;
 /// The buffer for reads begins with this size, and doubles whenever it is full. So idle connections take little memory.
 const READ_BYTES_MIN: usize = 4 << 10;
 const READ_BYTES_MAX: usize = 256 << 10;
-/// The most records that are encrypted for one write to the socket.
-const WRITE_RECORDS_MAX: usize = 40;
+/// The most records that are encrypted for one write to the socket. They and the kernel's copy fit the cache of one core.
+const WRITE_RECORDS_MAX: usize = 12;
 /// Bytes are copied into records in pieces of this size. For longer ones glibc uses `rep movsb`, which is ten times slower on
 /// AMD Zen 3 if the target lies a few bytes further into its page than the source. Behind the headers, a shard lies just so.
 const COPY_BYTES: usize = 2 << 10;
