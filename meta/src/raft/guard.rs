@@ -18,15 +18,17 @@ use proto::{ErrorCode, Failure, Identity, InvalidInput, MetaId, wire};
 use super::level::may_follow;
 use super::replica::{Live, Replica, voters_of};
 use super::root::RaftStore;
-use super::types::{Entry, Membership, SnapshotMeta};
+use super::types::{Entry, LogId, Membership, SnapshotMeta};
 use crate::raft::snapshot::spares::Spare;
-use crate::state::Error;
 use crate::state::protect::successor::Comparison;
+use crate::state::{Error, MetaState};
 
 /// How long a server is ignored after a lie.
 const IGNORED_FOR: Duration = Duration::from_secs(60);
 /// The pause after each page of a snapshot's check, in which other tasks run.
 const PAGE_PAUSE: Duration = Duration::from_micros(100);
+/// No cluster reaches this version. At the end of the numbers, all new versions would be equal.
+const VERSION_MAX: u64 = 1 << 62;
 
 type KvOf<E> = <<E as DaemonEnv>::Kvs as Kvs>::Kv;
 
@@ -128,6 +130,11 @@ impl<E: DaemonEnv> Guard<E> {
             {
                 return Err(InvalidInput::new("it is not the announced one").into());
             }
+            if !(last_version(&own, applied)..VERSION_MAX)
+                .contains(&last_version(new.state(), meta.last_log_id))
+            {
+                return Err(InvalidInput::new("it would repeat version numbers").into());
+            }
             let mut comparison = Comparison::new(&own, new.state(), self.env.rng().u128())?;
             self.verify(&comparison.signed())?;
             while comparison.step(&*kv, &*new.kv)? {
@@ -169,6 +176,11 @@ impl<E: DaemonEnv> Guard<E> {
         self.root.local().tally().raise_alarm(text.clone());
         Failure::new(ErrorCode::Forbidden, format!("meta/{} {text}", self.id))
     }
+}
+
+/// No version of the state has a higher number.
+fn last_version(state: &MetaState, applied: Option<LogId>) -> u64 {
+    applied.map_or(0, |id| id.index).saturating_add(state.totals().version_base)
 }
 
 fn is_approved<K: env::Kv>(live: &Live<K>, membership: &Membership) -> bool {

@@ -102,6 +102,11 @@ pub fn latest(cluster: &Cluster) -> Option<Metadata> {
 }
 
 impl Metadata {
+    /// The version that belongs to the last applied command.
+    pub fn last_version(&self) -> u64 {
+        self.rows.applied.saturating_add(self.machine.totals().version_base)
+    }
+
     /// All committed extents. Invalid rows are skipped here, because `meta::state::invariants::verify` reports them.
     pub fn committed(&self) -> Vec<Committed> {
         let rows = self.rows.kv.scan(tables::EXTENTS, &tables::whole_table(), Order::Ascending, usize::MAX);

@@ -111,7 +111,7 @@ fn head(tx: &Tx<'_>, content: &[u8]) -> Result<wire::ContentRow, StorageError> {
     head.ok_or_else(|| corrupt("the extents of an object are not listed"))
 }
 
-/// The id of a content is the command's place in the log, and a number within the command.
+/// The id of a content is the command's version, and a number within the command.
 fn add_content(tx: &mut Tx<'_>, extents: &[wire::ExtentRef], objects: u32) -> Bytes {
     let content = Bytes::from([tx.version.0.to_be_bytes(), tx.contents.to_be_bytes()].concat());
     tx.contents += 1;

@@ -62,10 +62,15 @@ fn commands(rows: &Rows) -> Vec<Vec<u8>> {
     let first = rows.applied.saturating_sub(PAST as u64);
     let entries = inspect::entries(&root, first, PAST).unwrap_or_default();
     let command = |entry| match encoding::entry(entry).payload {
-        Some(Payload::Command(command)) => Some(command.to_vec()),
+        Some(Payload::Command(command)) => wire::Command::decode(command).ok(),
         _ => None,
     };
-    entries.iter().filter_map(command).collect()
+    entries
+        .iter()
+        .filter_map(command)
+        .flat_map(wire::Command::into_commands)
+        .map(|it| it.encode_to_vec())
+        .collect()
 }
 
 fn carry_out(latest: &Rows, draws: &Stream) -> Result<(), String> {

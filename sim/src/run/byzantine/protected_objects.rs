@@ -91,8 +91,9 @@ impl ByzantineRun {
 
     fn check_state(&self, state: &Metadata) -> Result<(), String> {
         let (machine, protected_objects) = (&state.machine, lock(&self.protected_objects));
-        let newest = state.rows.applied + machine.totals().version_base;
-        for protected in protected_objects.iter().filter(|protected| protected.version <= newest) {
+        for protected in
+            protected_objects.iter().filter(|protected| protected.version <= state.last_version())
+        {
             let (table, row) = protected.find(state).ok_or_else(|| format!("has lost {}", protected.key))?;
             let is_kept = |strict: wire::Retention| {
                 table != tables::DELETED

@@ -75,7 +75,7 @@ impl ByzantineRun {
             .filter(|protected| protected.strict.is_some())
             .nth(2)?
             .version;
-        for state in self.honest_states().into_iter().filter(|state| state.rows.applied >= first_locks) {
+        for state in self.honest_states().into_iter().filter(|state| state.last_version() >= first_locks) {
             let mut rows = Rows::of(&state);
             let harm = self.falsify(&mut rows);
             if self.disabled_guard == Some(DisabledGuard::SnapshotUnchecked) {
@@ -115,7 +115,11 @@ impl ByzantineRun {
     }
 
     fn falsify(&self, rows: &mut Rows) -> &'static str {
-        match self.draws.below(7) {
+        match self.draws.below(8) {
+            7 => {
+                rows.change(tables::TOTALS, |totals: &mut wire::Totals| totals.version_base = u64::MAX);
+                "version numbers that repeat"
+            }
             0 => {
                 rows.clear(&[
                     tables::OBJECTS,
