@@ -60,8 +60,11 @@ pub(super) async fn without_tenant(dir: &Path, layout: &Layout) -> anyhow::Resul
                     && all_up(&status)
                     && status.disks.len() >= disks =>
             {
-                create_profile(&cluster).await?;
-                return Ok(cluster);
+                match create_profile(&cluster).await {
+                    // A new disk may count as down until a heartbeat has reported it.
+                    Err(error) if has_disk_down(&status) => last = format!("{error:#}"),
+                    created => return created.map(|()| cluster),
+                }
             }
             Ok(status) => {
                 let (up, nodes, known) = (count_up(&status), layout.nodes.len(), status.disks.len());
@@ -85,6 +88,10 @@ fn count_up(status: &wire::GetStatusReply) -> usize {
 
 fn all_up(status: &wire::GetStatusReply) -> bool {
     count_up(status) == status.nodes.len()
+}
+
+fn has_disk_down(status: &wire::GetStatusReply) -> bool {
+    status.disks.iter().flat_map(|disk| &disk.disk).any(|disk| disk.health() != wire::Health::Up)
 }
 
 async fn create_profile(cluster: &Cluster<Host>) -> anyhow::Result<()> {
