@@ -30,12 +30,13 @@ const INVITATION: &str = "b+a+node/2,a:7001,000000000000000000000000000000000000
                           00000000000000000000000000000000";
 const TIME: &str = "2026-12-24T17:00:00Z";
 /// Placeholders in messages and pages, each with a valid value.
-const PLACEHOLDERS: [(&str, &str); 15] = [
+const PLACEHOLDERS: [(&str, &str); 16] = [
     ("BUCKET", "files"),
     ("NAME", "dijon"),
     ("HOLDER", "tenant/dijon"),
     ("{holder}", "tenant/dijon"),
     ("TENANT", "dijon"),
+    ("[TENANT]", "dijon"),
     ("TIME", TIME),
     ("PERCENT", "25"),
     ("ID", "1"),
@@ -95,6 +96,10 @@ fn refusal(command: &str) -> Option<String> {
     }
     if let Some((before, _)) = command.split_once("sealing-key rm {") {
         command = format!("{before}sealing-key rm 0123456789abcdef");
+    }
+    // A quoted name is one argument.
+    if let Some((name, _)) = command.split_once(" '").and_then(|(_, rest)| rest.split_once("' ")) {
+        command = command.replace(name, &name.replace(' ', "-"));
     }
     let words: Vec<String> =
         command.split_whitespace().map(value).map(|word| without_braces(&word)).collect();
