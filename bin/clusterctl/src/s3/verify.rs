@@ -146,10 +146,14 @@ impl Verifier {
             Err(KeyError::Erased(..)) => return Ok(Verdict::Erased),
             opened => opened?,
         };
-        let mut etag = EtagCheck::new(&cipher, facts, stream.info().size)?;
+        let Ok(mut etag) = EtagCheck::new(&cipher, facts, stream.info().size) else {
+            return Ok(Verdict::Spoilt);
+        };
         while let Some(piece) = stream.next().await? {
             self.bar.inc(piece.len() as u64);
-            etag.update(piece)?;
+            if etag.update(piece).is_err() {
+                return Ok(Verdict::Spoilt);
+            }
         }
         Ok(if etag.matches() { Verdict::Intact } else { Verdict::Spoilt })
     }
@@ -209,7 +213,7 @@ impl Verdict {
     fn reason(&self) -> &str {
         match self {
             Self::Intact => "",
-            Self::Spoilt => "its decrypted bytes do not match its ETag",
+            Self::Spoilt => "its bytes are not authentic, or do not match its ETag",
             Self::NeedsCustomerKey => "only its owner has the key (SSE-C)",
             Self::WithoutMd5 => "it has no MD5, as after a salvage",
             Self::Erased => "its tenant key was erased",
