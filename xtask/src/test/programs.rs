@@ -13,7 +13,7 @@ use crate::run;
 const CLUSTERS: &str = "tests/clusters";
 
 /// The modules of that program that take about half of its time.
-const FIRST_HALF: [&str; 4] = ["s3::", "released::", "rehearsal::", "monitoring::"];
+const FIRST_HALF: [&str; 5] = ["s3::", "portal::", "released::", "rehearsal::", "monitoring::"];
 
 /// A test program.
 #[derive(Debug)]
