@@ -10,6 +10,7 @@
 //! | 1 | 0.1.0 | everything before levels existed |
 //! | 2 | 0.2.0 | levels themselves, removal of buckets and tenants, S3 properties, packs of small shards, protection, growth of profiles |
 //! | 3 | 0.3.0 | checks of gateways' decisions in `apply`, rate limits of tenants, bounded audit of tenants' settings, recovery from attacks and wrong clocks, shared entries of the log, vaults, keys of tenants, the portal |
+//! | 4 | 0.4.0 | no new command or format so far |
 
 use std::fmt;
 
@@ -45,7 +46,7 @@ impl Level {
     /// The first level at which tenants have members, who use the portal.
     pub const PORTAL: Self = Self(3);
     /// The newest level that this software knows.
-    pub const NEWEST: Self = Self(3);
+    pub const NEWEST: Self = Self(4);
 
     /// The level in a message or row. 0 means the first level, from before levels existed.
     pub const fn from_wire(number: u32) -> Self {
@@ -63,6 +64,7 @@ impl Level {
             1 => Some("0.1.0"),
             2 => Some("0.2.0"),
             3 => Some("0.3.0"),
+            4 => Some("0.4.0"),
             _ => None,
         }
     }

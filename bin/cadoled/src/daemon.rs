@@ -59,11 +59,11 @@ pub fn run_meta(file: &Path) -> anyhow::Result<End> {
         let host = Host::start_caching(options, meta.cache_bytes())?;
         host.net().use_tcp(config.network.tcp);
         let monitoring = Monitoring::bind(&config.monitor, &host).await?;
-        let server = meta::Server::start(host.clone(), meta.options()?).await?;
+        let server = metadaemon::start(host.clone(), meta.options()?).await?;
         monitoring.serve(&host, server.observer().local(), ObservedMeta::new(server.observer()));
         info!(id = %meta.id, address = server.address(), "metadata server started");
         let mut signals = Signals::ready()?;
-        let anchor = || anchor_audit(&server, meta.syslog.as_deref().unwrap_or(Path::new("/dev/log")));
+        let anchor = || anchor_audit(&*server, meta.syslog.as_deref().unwrap_or(Path::new("/dev/log")));
         let end = tokio::select! {
             biased;
             () = signals.stop() => End::Stopped,
@@ -81,9 +81,8 @@ pub fn run_meta(file: &Path) -> anyhow::Result<End> {
 }
 
 /// Sends the newest hash of this server's copy of the audit log to syslog, where the cluster cannot change it.
-fn anchor_audit(server: &meta::Server<Host>, socket: &Path) {
-    let totals = server.replica().map(|replica| replica.read_memory(|state| state.totals().clone()));
-    let Some(totals) = totals.filter(|totals| totals.audit_newest > 0) else { return };
+fn anchor_audit(server: &dyn metadaemon::Server, socket: &Path) {
+    let Some(totals) = server.totals().filter(|totals| totals.audit_newest > 0) else { return };
     let text = format!(
         "audit of cluster {:x}, anchor {}:{:x}",
         totals.cluster_id, totals.audit_newest, totals.audit_hash
@@ -123,7 +122,7 @@ pub fn run_node(file: &Path) -> anyhow::Result<End> {
         let host = Host::start_caching(options, node.cache_bytes())?;
         host.net().use_tcp(config.network.tcp);
         let monitoring = Monitoring::bind(&config.monitor, &host).await?;
-        let server = node::Server::start(host.clone(), node.options()?).await?;
+        let server = nodedaemon::start(host.clone(), node.options()?).await?;
         monitoring.serve(&host, server.local(), ObservedNode);
         info!(id = %node.id, address = server.address(), "storage node started");
         let mut signals = Signals::ready()?;

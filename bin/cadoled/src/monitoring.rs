@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use daemon::monitoring::Observed;
-use meta::Observer;
+use metadaemon::Observer;
 use monitor::metrics::Metrics;
 use monitor::page::{self, Language};
-use os::{Host, flush_times};
+use os::flush_times;
 use proto::{Failure, wire};
 use tokio::sync::Mutex;
 
@@ -25,12 +25,12 @@ impl Observed for ObservedNode {
 }
 
 pub(crate) struct ObservedMeta {
-    observer: Observer<Host>,
+    observer: Box<dyn Observer>,
     cached: Mutex<Option<(Instant, Overview)>>,
 }
 
 impl ObservedMeta {
-    pub(crate) fn new(observer: Observer<Host>) -> Self {
+    pub(crate) fn new(observer: Box<dyn Observer>) -> Self {
         Self { observer, cached: Mutex::default() }
     }
 

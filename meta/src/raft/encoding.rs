@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use openraft::EntryPayload;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 use proto::prost::Message;
 use proto::{InvalidInput, wire};
 
@@ -81,6 +81,9 @@ pub fn parse_membership(wire: wire::Membership) -> Result<Membership, InvalidInp
         wire.configs.into_iter().map(|set| set.ids.into_iter().collect()).collect();
     let members: BTreeMap<u64, RaftPeer> =
         wire.members.into_iter().map(|member| (member.id, RaftPeer { address: member.address })).collect();
+    if configs.iter().any(BTreeSet::is_empty) {
+        return Err(InvalidInput::new("a membership has an empty set of voters"));
+    }
     Membership::new(configs, members).map_err(|error| InvalidInput::new(format!("a membership: {error}")))
 }
 
@@ -136,20 +139,23 @@ pub fn vote_request(target: u64, request: &VoteRequest<TypeConfig>, pre_vote: bo
         vote: Some(vote(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(log_id),
         pre_vote,
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
         address: String::new(),
     }
 }
 
-/// From the wire.
+/// From the wire. `own` is the vote of the server that is asked.
 ///
 /// # Errors
 ///
 /// When the message has no vote.
-pub fn parse_vote_request(wire: wire::RaftVote) -> Result<VoteRequest<TypeConfig>, InvalidInput> {
+pub fn parse_vote_request(wire: wire::RaftVote, own: Vote) -> Result<VoteRequest<TypeConfig>, InvalidInput> {
     let last_log_id = wire.last_log_id.as_ref().map(parse_log_id);
-    let mut request = VoteRequest::new(require_vote(wire.vote)?, last_log_id);
-    request.leadership_transfer = wire.leadership_transfer;
+    let mut request = VoteRequest::<TypeConfig>::new(require_vote(wire.vote)?, last_log_id);
+    // The message does not name the leader that has handed over. Its successor campaigns in the next term, and a term has only
+    // one leader. So a late transfer cannot break the lease of another leader.
+    let follows_own = own.leader_id.term.checked_add(1) == Some(request.vote.leader_id.term);
+    request.leadership_transfer_from = (wire.leadership_transfer && follows_own).then_some(own);
     Ok(request)
 }
 
@@ -213,16 +219,20 @@ pub fn parse_append_request(
     })
 }
 
-/// To the wire.
-pub fn append_reply(reply: &AppendEntriesResponse<TypeConfig>) -> wire::RaftAppendReply {
+/// The last entry that a follower has after it has accepted the whole request.
+pub fn end_of(request: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
+    request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
+}
+
+/// To the wire. `end` is the [end](end_of) of the request.
+pub fn append_reply(result: &AppendResult<TypeConfig>, end: Option<LogId>) -> wire::RaftAppendReply {
     use wire::raft_append_reply::Outcome;
-    let (outcome, matching, higher) = match reply {
-        AppendEntriesResponse::Success => (Outcome::Success, None, None),
-        AppendEntriesResponse::PartialSuccess(matching) => (Outcome::Partial, matching.as_ref(), None),
-        AppendEntriesResponse::Conflict => (Outcome::Conflict, None, None),
-        AppendEntriesResponse::HigherVote(higher) => (Outcome::HigherVote, None, Some(higher)),
+    let (outcome, matching, vote) = match result {
+        Ok(matching) if *matching == end => (Outcome::Success, None, None),
+        Ok(matching) => (Outcome::Partial, matching.as_ref().map(log_id), None),
+        Err(AppendError::Conflict { log_id: _, hint: _ }) => (Outcome::Conflict, None, None),
+        Err(AppendError::HigherVote(higher)) => (Outcome::HigherVote, None, Some(vote(higher))),
     };
-    let (matching, vote) = (matching.map(log_id), higher.map(vote));
     wire::RaftAppendReply { outcome: outcome.into(), matching, vote, ..Default::default() }
 }
 
@@ -230,18 +240,24 @@ pub fn append_reply(reply: &AppendEntriesResponse<TypeConfig>) -> wire::RaftAppe
 ///
 /// # Errors
 ///
-/// When the outcome is unknown, or has no vote although it needs one.
+/// When the outcome is unknown, does not fit the request, or has no vote although it needs one.
 pub fn parse_append_reply(
-    wire: wire::RaftAppendReply,
-) -> Result<AppendEntriesResponse<TypeConfig>, InvalidInput> {
+    wire: &wire::RaftAppendReply,
+    request: &AppendEntriesRequest<TypeConfig>,
+) -> Result<AppendResult<TypeConfig>, InvalidInput> {
     use wire::raft_append_reply::Outcome;
+    let unfit = || InvalidInput::new("an append's outcome names an entry that was not sent");
     match wire.outcome() {
-        Outcome::Success => Ok(AppendEntriesResponse::Success),
+        Outcome::Success => Ok(Ok(end_of(request))),
         Outcome::Partial => {
-            Ok(AppendEntriesResponse::PartialSuccess(wire.matching.as_ref().map(parse_log_id)))
+            let matching = wire.matching.as_ref().map(parse_log_id);
+            let was_sent = request.entries.iter().any(|entry| Some(entry.log_id) == matching);
+            if was_sent || matching == request.prev_log_id { Ok(Ok(matching)) } else { Err(unfit()) }
         }
-        Outcome::Conflict => Ok(AppendEntriesResponse::Conflict),
-        Outcome::HigherVote => Ok(AppendEntriesResponse::HigherVote(require_vote(wire.vote)?)),
+        Outcome::Conflict => {
+            Ok(Err(AppendError::Conflict { log_id: request.prev_log_id.ok_or_else(unfit)?, hint: None }))
+        }
+        Outcome::HigherVote => Ok(Err(AppendError::HigherVote(require_vote(wire.vote)?))),
         Outcome::Unspecified => Err(InvalidInput::new("an append's outcome is not known to this version")),
     }
 }
@@ -320,6 +336,47 @@ mod tests {
         assert_eq!(parse_log_id(&log_id(&id(9, 7))), id(9, 7));
     }
 
+    /// A transfer of leadership overrides only the lease of the term before it.
+    #[test]
+    fn transfers_come_from_the_leader_of_the_term_before() {
+        let of_term = |term| Vote { leader_id: LeaderId { term, voted_for: 3 }, committed: true };
+        for (own_term, leadership_transfer, is_authorised) in
+            [(4, true, true), (4, false, false), (3, true, false), (5, true, false)]
+        {
+            let request =
+                wire::RaftVote { vote: Some(vote(&of_term(5))), leadership_transfer, ..Default::default() };
+            let parsed = parse_vote_request(request, of_term(own_term)).expect("a request");
+            assert_eq!(
+                parsed.leadership_transfer_from,
+                is_authorised.then_some(of_term(own_term)),
+                "term {own_term}"
+            );
+        }
+    }
+
+    /// Each answer to an append keeps its outcome on the wire, and no follower acknowledges entries that were not sent.
+    #[test]
+    fn append_replies_round_trip() {
+        use wire::raft_append_reply::Outcome;
+        let vote = Vote { leader_id: LeaderId { term: 2, voted_for: 1 }, committed: true };
+        let entries = [5, 6].map(|index| Entry { log_id: id(2, index), payload: EntryPayload::Blank }).into();
+        let request =
+            AppendEntriesRequest { vote, prev_log_id: Some(id(1, 4)), entries, leader_commit: None };
+        for (result, outcome) in [
+            (Ok(Some(id(2, 6))), Outcome::Success),
+            (Ok(Some(id(2, 5))), Outcome::Partial),
+            (Err(AppendError::Conflict { log_id: id(1, 4), hint: None }), Outcome::Conflict),
+            (Err(AppendError::HigherVote(vote)), Outcome::HigherVote),
+        ] {
+            let reply = append_reply(&result, end_of(&request));
+            assert_eq!(reply.outcome(), outcome);
+            assert_eq!(parse_append_reply(&reply, &request), Ok(result));
+        }
+        for unsent in [None, Some(id(2, 7)), Some(id(1, 5))] {
+            assert!(parse_append_reply(&append_reply(&Ok(unsent), end_of(&request)), &request).is_err());
+        }
+    }
+
     /// The empty membership of a new server survives the disk.
     #[test]
     fn empty_membership_round_trips() {
@@ -353,31 +410,18 @@ mod tests {
         assert!(parse_append_request(wire::RaftAppend::default()).is_err());
     }
 
-    /// Each answer to an append survives the wire.
-    #[test]
-    fn append_replies_round_trip() {
-        let higher = Vote { leader_id: LeaderId { term: 5, voted_for: 3 }, committed: false };
-        for reply in [
-            AppendEntriesResponse::Success,
-            AppendEntriesResponse::PartialSuccess(Some(id(1, 3))),
-            AppendEntriesResponse::PartialSuccess(None),
-            AppendEntriesResponse::Conflict,
-            AppendEntriesResponse::HigherVote(higher),
-        ] {
-            assert_eq!(parse_append_reply(append_reply(&reply)), Ok(reply));
-        }
-    }
-
     proptest::proptest! {
         /// Random bytes never panic a decoder.
         #[test]
         fn garbage_does_not_panic(garbage: Vec<u8>) {
             let garbage = Bytes::from(garbage);
+            let vote = parse_vote(&wire::Vote::default());
+            let append = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
             let _ = message("entry", garbage.clone()).and_then(parse_entry);
             let _ = message("membership", garbage.clone()).and_then(parse_stored_membership);
             let _ = message("append", garbage.clone()).and_then(parse_append_request);
-            let _ = message("reply", garbage.clone()).and_then(parse_append_reply);
-            let _ = message("vote", garbage.clone()).and_then(parse_vote_request);
+            let _ = message("reply", garbage.clone()).and_then(|reply| parse_append_reply(&reply, &append));
+            let _ = message("vote", garbage.clone()).and_then(|request| parse_vote_request(request, vote));
             let _ = message("vote", garbage).and_then(parse_vote_reply);
         }
     }

@@ -10,8 +10,6 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::{Arc, MutexGuard};
 
 use env::{Batch, KeyRange, Kv, KvRead, Lock, Order, Spawn};
-use futures_util::Stream;
-use futures_util::stream;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader};
 use proto::Level;
@@ -158,29 +156,6 @@ impl<K: Kv> RaftLogReader<TypeConfig> for LogStore<K> {
     ) -> io::Result<Vec<Entry>> {
         let (start, end) = self.clip(&range);
         self.range(start, end)
-    }
-
-    async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
-    where
-        RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
-    {
-        // The entries are read page by page, since those that a server applies after a long absence need not fit into memory.
-        let (start, end) = self.clip(&range);
-        let log = self.clone();
-        let pages = stream::unfold(Some(start), move |next| {
-            let page = next.filter(|next| *next < end).map(|next| log.page(next, end));
-            async move {
-                match page? {
-                    Ok(page) => {
-                        let next = page.last()?.0.log_id.index.checked_add(1);
-                        let entries = page.into_iter().map(|(entry, _)| Ok(entry)).collect::<Vec<_>>();
-                        Some((stream::iter(entries), next))
-                    }
-                    Err(error) => Some((stream::iter(vec![Err(error)]), None)),
-                }
-            }
-        });
-        Box::pin(futures_util::StreamExt::flatten(pages))
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use env::{Batch, Kv, Kvs};
 use futures_util::{Stream, StreamExt};
-use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
+use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use proto::prost::Message;
 use proto::wire;
@@ -15,7 +15,7 @@ use super::replica::{Live, Replica, number_of};
 use super::root::RaftStore;
 use super::runtime;
 use super::snapshot::{BACKUP, Rows, SnapshotData, SnapshotStore, Source};
-use super::types::{Entry, LogId, RaftPeer, SnapshotMeta, StoredMembership, TypeConfig};
+use super::types::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::raft::snapshot::spares::{Spare, Spares};
 
 /// Entries applied as one batch.
@@ -25,8 +25,7 @@ const APPLY_BYTES_MAX: usize = 1024 * 1024;
 /// This many puts and deletes of single objects take about two milliseconds.
 const QUICK_COMMANDS_MAX: usize = 24;
 
-type SnapshotOf<S> =
-    Snapshot<openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>, u64, RaftPeer, SnapshotData<S>>;
+type SnapshotOf<S> = Snapshot<SnapshotData<S>>;
 
 /// The state machine, as openraft sees it. Clones share one state.
 #[derive(Clone)]

@@ -11,18 +11,16 @@ use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
-use openraft::storage::Snapshot;
-use openraft::type_config::alias::CommittedLeaderIdOf;
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use proto::{Identity, InvalidInput, MetaId, Request, Timestamp, wire};
 
 use super::encoding;
 use super::peers::Peers;
 use super::snapshot::SnapshotData;
-use super::types::{RaftPeer, TypeConfig, Vote};
+use super::types::{RaftPeer, Snapshot, TypeConfig, Vote};
 use crate::raft::snapshot::send::Outbox;
 
 /// How long the news of a commit waits for entries with which it can travel.
@@ -143,12 +141,12 @@ impl<E: DaemonEnv> RaftNetworkV2<TypeConfig> for Peer<E> {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let timeout =
             if request.entries.is_empty() { option.soft_ttl() } else { self.network.append_timeout };
         let last = request.entries.last().map(|entry| entry.log_id.index);
-        let request = encoding::append_request(self.id, &request);
-        let mut reply = self.ask(RPCTypes::AppendEntries, request, timeout).await?;
+        let append = encoding::append_request(self.id, &request);
+        let mut reply = self.ask(RPCTypes::AppendEntries, append, timeout).await?;
         let Peers { clocks, reports, volumes, catch_ups, .. } = &self.network.peers;
         if let Some(last) = last.filter(|_| reply.outcome() == wire::raft_append_reply::Outcome::Success) {
             catch_ups.matched(self.id, last);
@@ -161,7 +159,7 @@ impl<E: DaemonEnv> RaftNetworkV2<TypeConfig> for Peer<E> {
             clocks.heard(self.id, wall, self.network.env.clock().now());
         }
         reports.heard(self.id, &reply);
-        encoding::parse_append_reply(reply).map_err(broken)
+        encoding::parse_append_reply(&reply, &request).map_err(broken)
     }
 
     fn stream_append<'s, S>(
@@ -170,10 +168,7 @@ impl<E: DaemonEnv> RaftNetworkV2<TypeConfig> for Peer<E> {
         option: RPCOption,
     ) -> BoxFuture<
         's,
-        Result<
-            BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
-            RPCError<TypeConfig>,
-        >,
+        Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
@@ -201,7 +196,7 @@ impl<E: DaemonEnv> RaftNetworkV2<TypeConfig> for Peer<E> {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<CommittedLeaderIdOf<TypeConfig>, u64, RaftPeer, SnapshotData<E::Kvs>>,
+        snapshot: Snapshot<SnapshotData<E::Kvs>>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {

@@ -248,6 +248,14 @@ impl Instant for HostInstant {
     fn now() -> Self {
         Self(ambient().now())
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        self.0.since_start().checked_add(duration).map(Monotonic::new).map(Self)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        self.0.since_start().checked_sub(duration).map(Monotonic::new).map(Self)
+    }
 }
 
 impl Add<Duration> for HostInstant {

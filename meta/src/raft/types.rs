@@ -84,5 +84,7 @@ pub type Entry = alias::EntryOf<TypeConfig>;
 pub type Membership = openraft::Membership<u64, RaftPeer>;
 /// A membership, and the entry that has set it.
 pub type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
+/// A snapshot, with the handle of its data.
+pub type Snapshot<D> = openraft::storage::Snapshot<CommittedLeaderId, Membership, D>;
 /// The last entry and the membership of a snapshot.
 pub type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;

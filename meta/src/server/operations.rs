@@ -149,7 +149,7 @@ impl<E: DaemonEnv> ServerState<E> {
             let obstacle =
                 can_stop::majority_without(id, &members, self.raft.applied_index(), silence_max_ms);
             obstacles.extend(obstacle.map_err(failed)?);
-            if self.raft.is_membership_joint() {
+            if self.raft.is_membership_changing() {
                 obstacles.push("the membership is being changed: wait until that is done".to_owned());
             }
         }

@@ -6,7 +6,7 @@ use env::rpc::{Payload, RecvOf};
 use env::{Clock, DaemonEnv, Elapsed};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::RaftError;
-use openraft::raft::{AppendEntriesResponse, TransferLeaderRequest};
+use openraft::raft::TransferLeaderRequest;
 use openraft::storage::Snapshot;
 use proto::{ErrorCode, Failure, InvalidInput, wire};
 
@@ -30,7 +30,8 @@ impl<E: DaemonEnv> RaftNode<E> {
     pub async fn on_vote(&self, request: wire::RaftVote) -> Result<wire::RaftVoteReply, Failure> {
         self.check_target(request.target)?;
         let pre_vote = request.pre_vote;
-        let request = encoding::parse_vote_request(request)?;
+        let own = self.core.metrics().borrow_watched().vote;
+        let request = encoding::parse_vote_request(request, own)?;
         let reply = self.core.ask(|raft| async {
             if pre_vote { raft.pre_vote(request).await } else { raft.vote(request).await }
         });
@@ -47,18 +48,15 @@ impl<E: DaemonEnv> RaftNode<E> {
         let mut request = encoding::parse_append_request(request)?;
         let admitted = self.guard.admit(request.vote.leader_id.voted_for, &request.entries)?;
         *self.heard_at.lock() = Some(self.env.clock().now());
-        let is_cut = admitted < request.entries.len();
+        let end = encoding::end_of(&request);
         request.entries.truncate(admitted);
-        let last = request.entries.last().map(|entry| entry.log_id);
-        let reply = match self.core.ask(|raft| raft.append_entries(request)).await {
-            Ok(AppendEntriesResponse::Success) if is_cut => {
-                let waits = || {
-                    Failure::new(ErrorCode::Unavailable, "a change of voters waits for the entries before it")
-                };
-                Ok(AppendEntriesResponse::PartialSuccess(Some(last.ok_or_else(waits)?)))
-            }
-            reply => reply,
-        };
+        let reply = self.core.ask(|raft| raft.append_entries(request)).await;
+        if admitted == 0 && matches!(reply, Ok(Ok(matching)) if matching != end) {
+            return Err(Failure::new(
+                ErrorCode::Unavailable,
+                "a change of voters waits for the entries before it",
+            ));
+        }
         let wall_ms = self.own_wall().as_millis();
         let Report { certificate_end_ms, flush_ms, unapplied_entries } = self.report();
         let reply = reply.map(|reply| wire::RaftAppendReply {
@@ -67,7 +65,7 @@ impl<E: DaemonEnv> RaftNode<E> {
             flush_ms,
             unapplied_entries,
             volumes: self.peers.volumes.of(self.id.0),
-            ..encoding::append_reply(&reply)
+            ..encoding::append_reply(&reply, end)
         });
         reply.map_err(|error| raft_stopped(&error))
     }

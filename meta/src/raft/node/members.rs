@@ -26,9 +26,9 @@ impl<E: DaemonEnv> RaftNode<E> {
     pub async fn initialize(&self, members: BTreeMap<u64, RaftPeer>) -> Result<(), Failure> {
         match self.core.ask(|raft| raft.initialize(members)).await {
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-            Err(RaftError::APIError(InitializeError::NotInMembers(error))) => {
-                Err(InvalidInput::new(error.to_string()).into())
-            }
+            Err(RaftError::APIError(
+                error @ (InitializeError::NotInMembers(_) | InitializeError::InvalidMembership(_)),
+            )) => Err(InvalidInput::new(error.to_string()).into()),
             Err(RaftError::Fatal(fatal)) => Err(stopped(&fatal)),
         }
     }
@@ -180,8 +180,14 @@ impl<E: DaemonEnv> RaftNode<E> {
         Err(Failure::new(ErrorCode::MembershipRefused, sentence))
     }
 
-    /// Whether a change of membership is under way, so that the old and the new membership both count.
-    pub(crate) fn is_membership_joint(&self) -> bool {
+    /// Whether a change of membership is under way, so that the old and the new voters may both be needed.
+    pub(crate) fn is_membership_changing(&self) -> bool {
+        let committed = *self.core.metrics().borrow_watched().committed_membership_config.log_id();
+        self.is_membership_joint() || committed.map_or(0, |entry| entry.index) != self.members_version()
+    }
+
+    /// Leaders before 0.4.0 add or remove a voter in two steps, with a joint membership between them.
+    fn is_membership_joint(&self) -> bool {
         self.core.metrics().borrow_watched().membership_config.get_joint_config().len() > 1
     }
 

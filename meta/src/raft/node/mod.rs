@@ -17,7 +17,9 @@ use std::time::Duration;
 use env::rpc::Caller;
 use env::{Clock, DaemonEnv, Lock, Monotonic, Net, Rounds};
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::{ClientWriteError, Fatal, ForwardToLeader, LinearizableReadError, RaftError};
+use openraft::errors::{
+    ChangeMembershipError, ClientWriteError, Fatal, ForwardToLeader, LinearizableReadError, RaftError,
+};
 use openraft::metrics::RaftServerMetrics;
 use openraft::raft::linearizable_read::Linearizer;
 use openraft::type_config::alias::WatchReceiverOf;
@@ -374,6 +376,12 @@ impl<E: DaemonEnv> RaftNode<E> {
             RaftError::APIError(
                 ClientWriteError::ForwardToLeader(to) | ClientWriteError::LogEntryDiscarded(to),
             ) => self.not_leader(&to),
+            RaftError::APIError(ClientWriteError::ChangeMembershipError(
+                ChangeMembershipError::UncommittedLeaderLog(_),
+            )) => Failure::new(
+                ErrorCode::Unavailable,
+                "the leader has just been elected, and cannot change the members yet",
+            ),
             RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => {
                 Failure::new(ErrorCode::MembershipRefused, error.to_string())
             }

@@ -34,7 +34,10 @@ impl<E: DaemonEnv> RaftNode<E> {
 async fn append<E: DaemonEnv>(core: Core<E>, commands: Vec<Measured>) -> Vec<Written> {
     let (proposals, counts): (Vec<_>, Vec<_>) =
         entries(commands).iter().map(|first| (Proposal::new(first), 1 + first.following.len())).unzip();
-    let results = match core.ask(|raft| raft.client_write_many(proposals)).await {
+    let results = match core
+        .ask(|raft| raft.client_write_many(proposals, openraft::raft::WriteOption::default()))
+        .await
+    {
         Ok(results) => results.collect().await,
         Err(fatal) => vec![Err(fatal)],
     };

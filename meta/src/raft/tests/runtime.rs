@@ -10,13 +10,9 @@ use env::{Clock, DaemonEnv, Env};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError};
 use openraft::network::RPCOption;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::rt::testing::{DetsimSuite, Suite};
-use openraft::storage::Snapshot;
 use openraft::type_config::TypeConfigExt;
-use openraft::type_config::alias::CommittedLeaderIdOf;
 use openraft::{Config, Instant, OptionalSend, Raft, RaftNetworkFactory, RaftNetworkV2};
 use proto::wire;
 use simhost::{Death, SimKvs};
@@ -26,7 +22,7 @@ use crate::raft::machine::StateMachine;
 use crate::raft::runtime::{Dropped, HostRuntime};
 use crate::raft::snapshot::SnapshotData;
 use crate::raft::testing::open;
-use crate::raft::types::{Proposal, RaftPeer, TypeConfig, Vote};
+use crate::raft::types::{Proposal, RaftPeer, Snapshot, TypeConfig, Vote};
 
 type SuiteStep = fn() -> Pin<Box<dyn Future<Output = ()>>>;
 
@@ -134,7 +130,7 @@ impl RaftNetworkV2<TypeConfig> for Nobody {
         &mut self,
         _: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         unreachable!("append")
     }
 
@@ -149,7 +145,7 @@ impl RaftNetworkV2<TypeConfig> for Nobody {
     async fn full_snapshot(
         &mut self,
         _: Vote,
-        _: Snapshot<CommittedLeaderIdOf<TypeConfig>, u64, RaftPeer, SnapshotData<SimKvs>>,
+        _: Snapshot<SnapshotData<SimKvs>>,
         _: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {

@@ -1,7 +1,5 @@
 //! A node with disks that hang or are in use, and a metadata service that does as little as a node can tell from a real one.
 
-#![allow(clippy::expect_used, clippy::panic, clippy::unwrap_used, reason = "a panic is how a test fails")]
-
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

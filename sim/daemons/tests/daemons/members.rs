@@ -1,7 +1,5 @@
 //! Three metadata servers on simulated hosts: how they are led, how they are found, and what they say of themselves.
 
-#![allow(clippy::expect_used, clippy::panic, clippy::unwrap_used, reason = "a panic is how a test fails")]
-
 use std::sync::Arc;
 use std::time::Duration;
 
