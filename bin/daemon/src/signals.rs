@@ -42,7 +42,10 @@ impl Signals {
 
 /// Tells systemd the state of the daemon. Without `NOTIFY_SOCKET` nothing is sent.
 pub(crate) fn notify(state: &[NotifyState<'_>]) {
-    if let Err(error) = sd_notify::notify(state) {
+    // `cadoled dev start` removes its socket once the daemon is ready.
+    if let Err(error) = sd_notify::notify(state)
+        && error.kind() != std::io::ErrorKind::NotFound
+    {
         warn!(target: LOG, %error, "cannot notify systemd of the state of the daemon");
     }
 }

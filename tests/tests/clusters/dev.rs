@@ -56,6 +56,32 @@ impl Drop for Dev {
     }
 }
 
+/// `dev start` returns when the daemons serve, also right after `dev kill`, and fails for a daemon that has exited.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_started_daemon_serves() {
+    let cluster = TestCluster::start(tests::shape()).await;
+    let dev = |line: &str| {
+        program::run(
+            Command::new(program::path("cadoled"))
+                .args(["dev", "--dir"])
+                .arg(cluster.path())
+                .args(line.split(' ')),
+        )
+    };
+    for _ in 0..5 {
+        dev("kill meta-1 node-1").ok();
+        dev("start meta-1 node-1").ok();
+        for name in ["meta-1", "node-1"] {
+            std::net::TcpStream::connect(cluster.address(name)).expect(name);
+        }
+    }
+    dev("kill meta-1 node-1").ok();
+    let _taken = std::net::UdpSocket::bind(cluster.address("meta-1"))
+        .expect("the killed daemon has released its port");
+    dev("start meta-1 node-1").failed_with(&["meta-1 ended at its start", "in use", "meta-1/log"]);
+    assert!(cluster.runs("node-1"));
+}
+
 /// The printed commands for the vault work. A restart continues the copy, and does not undo a take-over.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "nightly: starts two sites three times"]

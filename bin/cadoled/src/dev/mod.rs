@@ -7,6 +7,7 @@ mod portal;
 pub mod ports;
 mod process;
 mod restarts;
+mod starting;
 mod vault;
 
 use std::fs::{self, File};
@@ -83,7 +84,7 @@ enum Command {
         #[arg(required = true)]
         names: Vec<String>,
     },
-    /// Start daemons that are not running.
+    /// Start daemons that are not running, and wait until they serve.
     Start {
         /// Names of the daemons.
         #[arg(required = true)]
@@ -109,10 +110,7 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<String> {
         }
         Some(Command::Start { names }) => {
             let daemons = select(&dir, names)?;
-            let program = std::env::current_exe()?;
-            for daemon in &daemons {
-                daemon.start(&program)?;
-            }
+            starting::start(&daemons, &std::env::current_exe()?)?;
             Ok(listed("started", &daemons))
         }
         Some(Command::Ps) => {
@@ -376,10 +374,10 @@ impl Supervisor {
         match self.ended().first() {
             None => Ok(()),
             Some((name, _)) => {
-                let log = Daemon::new(&self.dir, name).log();
-                let text = fs::read_to_string(&log).unwrap_or_default();
-                let last = text.lines().last().unwrap_or("(its log is empty)");
-                bail!("{name} ended while the cluster was starting: {last}\nits log: {}", log.display())
+                bail!(
+                    "{name} ended while the cluster was starting: {}",
+                    Daemon::new(&self.dir, name).end_of_log()
+                )
             }
         }
     }

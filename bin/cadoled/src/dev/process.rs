@@ -61,6 +61,13 @@ impl Daemon {
         self.home.join("log")
     }
 
+    /// The last line of the log and the log's path, for the message about a daemon that has not started.
+    pub(super) fn end_of_log(&self) -> String {
+        let text = fs::read_to_string(self.log()).unwrap_or_default();
+        let last = text.lines().last().unwrap_or("(its log is empty)");
+        format!("{last}\nits log: {}", self.log().display())
+    }
+
     /// The process id, if the daemon is running.
     pub fn pid(&self) -> Option<u32> {
         let text = fs::read_to_string(self.home.join("pid")).ok()?;
@@ -75,6 +82,11 @@ impl Daemon {
     ///
     /// When the process cannot be started.
     pub fn start(&self, program: &Path) -> anyhow::Result<Option<Child>> {
+        self.spawn(program, None)
+    }
+
+    /// Like [`Self::start`]. The daemon notifies `socket` as it would notify systemd.
+    pub(super) fn spawn(&self, program: &Path, socket: Option<&Path>) -> anyhow::Result<Option<Child>> {
         if self.pid().is_some() {
             return Ok(None);
         }
@@ -88,6 +100,7 @@ impl Daemon {
         });
         let child = command
             .env(THREADS, threads)
+            .envs(socket.map(|socket| ("NOTIFY_SOCKET", socket)))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
@@ -97,7 +110,7 @@ impl Daemon {
             .with_context(|| format!("cannot start {}", command.get_program().display()))?;
         let pid = child.id();
         let Some(started) = started_at(pid) else {
-            bail!("{} exited immediately: see {}", self.name, self.log().display());
+            bail!("{} ended at its start: {}", self.name, self.end_of_log());
         };
         fs::write(self.home.join("pid"), format!("{pid} {started}\n"))?;
         Ok(Some(child))
@@ -116,7 +129,7 @@ impl Daemon {
         command
     }
 
-    /// Kills the daemon with SIGKILL.
+    /// Kills the daemon with SIGKILL, and waits until it has released its files and ports.
     ///
     /// # Errors
     ///
@@ -157,22 +170,34 @@ impl Daemon {
     }
 }
 
-/// The start time of a process in the kernel's own unit. `None` if the process does not run. The source is
-/// `/proc/PID/stat`, see proc(5): the fields after the name in parentheses are the state and, 19 fields later, the
-/// start time.
+/// The start time of a process in the kernel's own unit. `None` if the process does not run.
 fn started_at(pid: u32) -> Option<String> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
-    let state = fields.next()?;
-    if matches!(state, "Z" | "X") {
-        return None;
-    }
-    fields.nth(18).map(str::to_owned)
+    start_time(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?).map(str::to_owned)
+}
+
+/// Parses `/proc/PID/stat`. The state is that of the main thread, which can end before the others.
+fn start_time(stat: &str) -> Option<&str> {
+    let after_name = stat.rsplit_once(')')?.1;
+    // The fields have the numbers of proc(5).
+    let field = |number: usize| after_name.split_whitespace().nth(number - 3);
+    let has_ended = matches!(field(3)?, "Z" | "X") && matches!(field(20)?, "0" | "1");
+    field(22).filter(|_| !has_ended)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A killed process holds its files until its last thread has ended.
+    #[test]
+    fn a_zombie_with_threads_still_runs() {
+        let stat = |state, threads| {
+            format!("7 (a) b) {state} 1 7 7 0 -1 4 9 0 0 0 3 2 0 0 20 0 {threads} 0 4242 0 0")
+        };
+        assert_eq!(start_time(&stat("S", 1)), Some("4242"));
+        assert_eq!(start_time(&stat("Z", 3)), Some("4242"));
+        assert_eq!(start_time(&stat("Z", 1)), None);
+    }
 
     /// A running process is recognised. An ended process, or one with another start time, is not.
     #[test]

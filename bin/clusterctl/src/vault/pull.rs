@@ -45,6 +45,8 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     let ((host, source), link) = (super::reader(session, &arguments.from)?, arguments.bandwidth.link());
     let mut puller = Puller::new(session.connect().await?, host, source, link.clone());
     if !arguments.once {
+        // The copy must go on even if the service manager cannot be told.
+        let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
         match puller.run(Duration::from_secs(arguments.every)).await {}
     }
     let (began, bar, mut buckets) = (Instant::now(), progress::bar("copying", 0), 0);
