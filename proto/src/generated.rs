@@ -5921,7 +5921,7 @@ pub struct ListCollectionsReply {
     pub lineage: ::core::option::Option<Lineage>,
     #[prost(uint32, tag = "4")]
     pub level: u32,
-    /// The leader's clock.
+    /// The page has all collections and changes with an earlier cluster time.
     #[prost(uint64, tag = "5")]
     pub time_ms: u64,
 }

@@ -85,7 +85,8 @@ impl Backlog {
             .sum()
     }
 
-    /// The report for the source. `now_ms` is the vault's time after the source was read, so no point looks newer than it is.
+    /// The report for the source. `now_ms` is an upper bound of the vault's time when the source was read, so no point looks newer
+    /// than it is.
     pub(crate) fn report(&self, vault: &VaultState, source: &SourceState, now_ms: u64) -> VaultReport {
         let behind = self.changed.keys().filter(|name| !name.is_audit()).map(|name| {
             let point =

@@ -10,6 +10,7 @@ use env::{BackOff, Clock, Env, Monotonic};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use proto::Timestamp;
 use proto::limits::TROUBLE_BYTES_MAX;
 use proto::text::with_causes;
 use proto::wire::{Bookmark, Collection, Lineage, NotePull, PullState, SitePhase};
@@ -153,6 +154,8 @@ impl<E: Env> Puller<E> {
         self.efforts
             .values_mut()
             .for_each(|effort| effort.last = effort.last.filter(|last| *last != Outcome::Unfinished));
+        let clock = self.vault.env().clock().clone();
+        let asked = clock.now();
         let vault = VaultState::read(&self.vault, 0).await.map_err(Error::Local)?;
         if vault.row.phase() != SitePhase::Following {
             (self.efforts, self.jobs) = Default::default();
@@ -171,7 +174,10 @@ impl<E: Env> Puller<E> {
         self.efforts.retain(|name, _| changed.contains(name));
         let backlog = Backlog::new(&vault, &source, changed);
 
-        let report = Some(backlog.report(&vault, &source, self.vault.now().as_millis()));
+        // The vault has read its clock after `asked`. The client's own estimate lacks the time that the answer has waited.
+        let latest =
+            Timestamp::from_millis(vault.time_ms).after(clock.now().since(asked)).max(self.vault.now());
+        let report = Some(backlog.report(&vault, &source, latest.as_millis()));
         let noted =
             cluster.ask(wire::NoteVault { vault: String::new(), report }).await.map_err(Error::Remote);
         let trouble = noted.as_ref().err().map(describe).unwrap_or_default();

@@ -13,6 +13,10 @@ impl<E: DaemonEnv> ServerState<E> {
     pub(super) async fn read_sites(&self, call: &Call) -> Result<Reply, Failure> {
         // The time is read first, so that the answer has all changes before it.
         let wall = self.raft.wall();
+        if matches!(call, Call::ListCollections(wire::ListCollections { after: None })) {
+            // If this fails, the listing only has an earlier time.
+            drop(self.reach(wall.as_millis()).await);
+        }
         let query = |state: &MetaState, kv: &Rows<'_, E>| match call {
             Call::ListCollections(list) => {
                 sites::list_collections(state, kv, list, wall).map(Reply::ListCollections)

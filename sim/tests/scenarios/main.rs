@@ -9,6 +9,7 @@ mod outlook;
 mod overdue;
 mod portal;
 mod proofs;
+mod recovery_points;
 mod repairs;
 mod requests;
 mod restores;

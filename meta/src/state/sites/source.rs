@@ -112,7 +112,10 @@ pub fn list_collections(
         let records = state.records(kv, &name)?;
         collections.push(state.collection_state(name, &records));
     }
-    let (more, level, time_ms) = (wanted.next().is_some(), state.level().number(), wall.as_millis());
+    let more = wanted.next().is_some();
+    let level = state.level().number();
+    // A bucket that is missing here may have been proposed before `wall`, but is never dated before the state's own time.
+    let time_ms = wall.min(state.cluster_time()).as_millis();
     Ok(wire::ListCollectionsReply { collections, more, lineage: state.lineage(), level, time_ms })
 }
 
