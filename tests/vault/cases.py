@@ -235,8 +235,9 @@ class Levels(TwoSites):
         self.assertRegex(new.ctl(follow, FAILED), "0.3.0|level 3")
         self.assertIn("upgrade", old.ctl(follow, FAILED))
         old.restart()
-        for site in [new, old]:
-            self.assertRegex(site.ctl(follow, FAILED), "level 3.*upgrade finalize")
+        newest = new.json("upgrade status")["level"]
+        self.assertRegex(new.ctl(follow, FAILED), "source is at level 2, and needs level 3.*upgrade finalize")
+        self.assertRegex(old.ctl(follow, FAILED), f"vault is at level 2, and needs level {newest}.*upgrade finalize")
         old.retry("upgrade finalize --yes")
         for site in [new, old]:
             self.assertIn("no vault", site.ctl("vault status", FAILED))

@@ -80,9 +80,9 @@ fn damage_is_found() {
     }
     assert!(Superblock::decode(&good.as_slice()[..4095]).is_err());
     let mut newer = good.as_slice().to_vec();
-    BlockWriter::new(&mut newer, MAGIC, 5).seal();
+    BlockWriter::new(&mut newer, MAGIC, VERSION + 1).seal();
     let problem = Superblock::decode(&newer);
-    assert_eq!(problem, Err(BlockProblem::NewerVersion { found: 5, known: 4 }));
+    assert_eq!(problem, Err(BlockProblem::NewerVersion { found: VERSION + 1, known: VERSION }));
 }
 
 /// For each combination of the two files, the verdict loses nothing.
@@ -126,7 +126,7 @@ fn versions_rise_with_the_level() {
         raise(&disk, &superblock(), Level::PACKS).await.expect_err("nothing was written");
         disk.device().heal();
         // Release 0.2.0 reads up to version 3, and has to open the disks of a cluster at level 2.
-        for (level, version) in [(2, 3), (3, 4)] {
+        for (level, version) in [(2, 3), (3, 4), (4, 5)] {
             let level = Level::from_wire(level);
             assert!(!is_raised(&disk, level).await, "level {level}");
             raise(&disk, &superblock(), level).await.unwrap();
