@@ -112,8 +112,12 @@ impl TestCluster {
         self.path().join("ca")
     }
 
-    /// The daemons selected by `name`: `meta-1`, `node-3`, `rack-2`, `metas`, `nodes` or `all`.
+    /// The daemons selected by `name`: `meta-1`, `node-3`, `rack-2`, `metas`, `nodes` or `all`. A daemon that a test
+    /// has added is selected only by its own name.
     pub fn names(&self, name: &str) -> Vec<String> {
+        if self.children().contains_key(name) {
+            return vec![name.to_owned()];
+        }
         self.layout.select(name).expect("a name of the layout")
     }
 

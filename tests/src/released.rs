@@ -1,7 +1,7 @@
 //! Released versions: their programs, and a cluster written by each of them.
 //!
 //! The files are not part of the repository. `CADOLE_RELEASED` names a directory with one subdirectory for each
-//! version:
+//! version, which has the name of the released commit:
 //!
 //! - `cadoled.zst` and `clusterctl.zst`: its programs;
 //! - `cluster.tar.zst`: a stopped development cluster, in the directory `cluster`;
@@ -12,6 +12,13 @@
 //! - `cadole-s3.zst`: its gateway, which is `s3-1` in the cluster;
 //! - `s3.jsonl`: one line for each version that was put through S3, with the fields that `tests/s3/released.py` compares;
 //! - `deleted.tsv`: the deleted objects that are in their grace, in the form of `objects.tsv`.
+//!
+//! Versions from 0.3.0 on also have:
+//!
+//! - `cadole-portal.zst`: its portal. The tenant `dijon` has an invitation;
+//! - `vault.tar.zst`: the second site, in the directory `cluster/vault`, with a recovery point of each bucket;
+//! - `records.tar.zst`: the directory `records`, with a full and an incremental backup in `backups`, their `backup.key`,
+//!   the exported `tenant-keys`, and a signed `proof.json`.
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -25,9 +32,15 @@ use crate::TestCluster;
 
 const VARIABLE: &str = "CADOLE_RELEASED";
 
+/// The released commit of each level before the newest one.
+const COMMITS: [&str; Level::NEWEST.number() as usize - 1] = ["b45fa34", "e8af7bb", "1494415"];
+
 /// A released version.
 #[derive(Debug)]
-pub struct Released(PathBuf);
+pub struct Released {
+    folder: PathBuf,
+    level: Level,
+}
 
 /// An object that a released version stored.
 #[derive(Clone, Debug)]
@@ -45,36 +58,37 @@ pub struct ReleasedObject {
 }
 
 impl Released {
-    /// Returns all released versions. Missing versions are skipped as [`prerequisites`] describes.
-    pub fn versions() -> Vec<Self> {
-        let Some(folder) = std::env::var_os(VARIABLE) else {
-            Prerequisite::ReleasedVersions
-                .skip(&format!("{VARIABLE} does not name a folder with released versions"));
-            return Vec::new();
-        };
-        let entries = fs::read_dir(&folder).unwrap_or_else(|error| panic!("{VARIABLE}={folder:?}: {error}"));
-        let folders = entries.map(|entry| entry.expect("an entry").path()).filter(|path| path.is_dir());
-        let mut versions: Vec<Self> = folders.map(Self).collect();
-        versions.sort_by(|a, b| a.0.cmp(&b.0));
-        assert!(!versions.is_empty(), "{VARIABLE}={folder:?} has no folder of a released version");
-        let releases = (1..Level::NEWEST.number()).filter_map(|level| Level::from_wire(level).release());
-        let releases: Vec<&str> = releases.collect();
-        if versions.len() < releases.len() {
-            let reason =
-                format!("{VARIABLE}={folder:?} has only {} of the versions {releases:?}", versions.len());
+    /// Returns the version with this name, such as `0.1.0`. A missing one is skipped as [`prerequisites`] describes.
+    pub fn find(name: &str) -> Option<Self> {
+        let mut releases = (1..).map(Level::from_wire).zip(COMMITS);
+        let (level, commit) = releases.find(|(level, _)| level.release() == Some(name)).expect("a release");
+        let folder =
+            std::env::var_os(VARIABLE).and_then(|all| Path::new(&all).join(commit).canonicalize().ok());
+        if folder.is_none() {
+            let reason = format!("{VARIABLE} does not name a directory with the folder {commit} of {name}");
             Prerequisite::ReleasedVersions.skip(&reason);
         }
-        versions
+        Some(Self { folder: folder?, level })
     }
 
     /// The name of the version.
-    pub fn name(&self) -> String {
-        self.0.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    pub fn name(&self) -> &'static str {
+        self.level.release().expect("a release")
+    }
+
+    /// The newest level that the version knows.
+    pub fn level(&self) -> Level {
+        self.level
+    }
+
+    /// The directory with its files.
+    pub fn folder(&self) -> &Path {
+        &self.folder
     }
 
     /// Opens the cluster of this version without starting its daemons.
     pub async fn cluster(&self) -> TestCluster {
-        let archive = self.0.join("cluster.tar.zst");
+        let archive = self.folder.join("cluster.tar.zst");
         TestCluster::open(|dir| {
             run(Command::new("tar")
                 .args(["--extract", "--zstd", "--strip-components=1", "--file"])
@@ -87,7 +101,7 @@ impl Released {
 
     /// The objects of the cluster.
     pub fn objects(&self) -> Vec<ReleasedObject> {
-        read_objects(&self.0.join("objects.tsv"))
+        read_objects(&self.folder.join("objects.tsv"))
     }
 
     /// The deleted objects of the cluster that can be restored.
@@ -104,7 +118,7 @@ impl Released {
     pub fn programs(&self, dir: &Path) -> PathBuf {
         let programs = dir.join(self.name());
         fs::create_dir(&programs).expect("a new directory");
-        for name in ["cadoled", "clusterctl", "cadole-s3"] {
+        for name in ["cadoled", "clusterctl", "cadole-s3", "cadole-portal"] {
             let Some(packed) = self.file(&format!("{name}.zst")) else { continue };
             let program = programs.join(name);
             let file = File::create_new(&program).expect("a new file");
@@ -115,7 +129,7 @@ impl Released {
     }
 
     fn file(&self, name: &str) -> Option<PathBuf> {
-        Some(self.0.join(name)).filter(|path| path.exists())
+        Some(self.folder.join(name)).filter(|path| path.exists())
     }
 }
 

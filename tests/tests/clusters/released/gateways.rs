@@ -28,13 +28,19 @@ impl Gateways {
     /// Starts the gateway that lies beside the `released` daemon, and the current gateway with the same settings.
     pub(super) async fn start(cluster: &TestCluster, released: &Path) -> Self {
         let mut gateways = Self::of_dev(cluster);
-        let (first, second) = (&cluster.layout().gateways[0].address, free_address());
+        let first = &cluster.layout().gateways[0].address;
+        let second = free_address();
         let home = cluster.path().join("s3-2");
         fs::create_dir(&home).expect("made");
         for file in ["s3.toml", "sealing.key"] {
             fs::copy(cluster.path().join("s3-1").join(file), home.join(file)).expect("copied");
         }
-        cluster.configure("s3-2", |text| text.replace(first, &second));
+        // The API for the portal has an address of its own.
+        let with_own_address = |line: &str| match line.strip_prefix("listen = ") {
+            Some(address) if !address.contains(first) => format!("listen = {:?}\n", free_address()),
+            _ => line.replace(first, &second) + "\n",
+        };
+        cluster.configure("s3-2", |text| text.lines().map(with_own_address).collect());
         cluster.spawn_as("s3-1", released);
         cluster.spawn("s3-2");
         for address in [first, &second] {
@@ -59,7 +65,7 @@ impl Gateways {
     fn python(&self, tests: &str) -> Command {
         let mut python = Command::new("/usr/bin/python3");
         python.args(["-B", "-W", "ignore::ResourceWarning", "-m", "unittest", tests]);
-        python.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("s3"));
+        python.current_dir(tests::directory().join("s3"));
         python.env_clear().env("HOME", "/nonexistent").envs(&self.variables);
         python.env("ENDPOINTS", self.endpoints.join(" "));
         python

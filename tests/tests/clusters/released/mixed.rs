@@ -1,0 +1,105 @@
+//! One Raft group has a metadata server of each release, and a current one.
+
+use std::path::PathBuf;
+
+use client::Cluster;
+use os::Host;
+use proto::MetaId;
+use tests::released::Released;
+use tests::{Content, Ledger, TestCluster, eventually, program, put};
+
+use super::HEALING;
+use super::objects::{check_objects, delete_all};
+use super::status::{starting, wait_for_followers};
+
+/// The versions of the first metadata servers.
+const RELEASES: [&str; 3] = ["0.1.0", "0.2.0", "0.3.0"];
+/// The metadata server that runs the current version.
+const CURRENT: u64 = RELEASES.len() as u64 + 1;
+/// A server takes a snapshot after this number of entries.
+const SNAPSHOT_ENTRIES: u64 = 50;
+/// A server purges its log when its snapshot has 256 more entries. This number of puts makes it do so.
+const PUTS: u64 = 256 + 2 * SNAPSHOT_ENTRIES;
+/// The puts of one round overwrite this number of keys.
+const KEYS: u64 = 20;
+
+/// The current server exchanges votes, entries and snapshots with each release, in both directions. While one of the four
+/// servers is down, each election and each commit needs all three others.
+#[tokio::test(flavor = "multi_thread")]
+async fn servers_of_all_releases_share_the_cluster_of_0_1() {
+    let versions: Option<Vec<Released>> = RELEASES.into_iter().map(Released::find).collect();
+    let Some(versions) = versions else { return };
+    let mut mixed = Mixed::start(&versions).await;
+    for released in 1..CURRENT {
+        mixed.send_snapshot(released, CURRENT).await;
+        mixed.send_snapshot(CURRENT, released).await;
+    }
+    let bucket = mixed.cluster.bucket().await;
+    for id in 1..=CURRENT {
+        mixed.lead(id).await;
+        mixed.ledger.check(&bucket, &format!("meta-{id} leads")).await;
+    }
+    delete_all(&bucket, &mixed.ledger).await;
+    check_objects(&mixed.operator, &versions[0].objects(), "all releases").await;
+}
+
+struct Mixed {
+    cluster: TestCluster,
+    operator: Cluster<Host>,
+    /// The `cadoled` of each version, in the order of the metadata servers.
+    programs: Vec<PathBuf>,
+    ledger: Ledger,
+}
+
+impl Mixed {
+    /// Opens the cluster of the first version. Its storage nodes run all versions, too.
+    async fn start(versions: &[Released]) -> Self {
+        let cluster = versions[0].cluster().await;
+        let released = versions.iter().map(|version| version.programs(cluster.path()).join("cadoled"));
+        let programs: Vec<PathBuf> = released.chain([program::path("cadoled")]).collect();
+        for (name, program) in cluster.names("metas").iter().zip(&programs) {
+            let often = format!("every_entries = {SNAPSHOT_ENTRIES}");
+            cluster.configure(name, |text| {
+                text.replace("every_entries = 20000", &often).replace("kept = 20000", "kept = 0")
+            });
+            cluster.spawn_as(name, program);
+        }
+        for (name, program) in cluster.names("nodes").iter().zip(programs.iter().cycle()) {
+            cluster.spawn_as(name, program);
+        }
+        let address = cluster.add_meta(CURRENT);
+        cluster.spawn(&format!("meta-{CURRENT}"));
+        cluster.found().await;
+        let operator = cluster.operator().await;
+        cluster.wait_for(&operator, HEALING, "all disks serve", starting).await;
+        cluster.run(&format!("meta add {CURRENT}={address}")).ok();
+        Self { cluster, operator, programs, ledger: Ledger::new() }
+    }
+
+    /// Kills `receiver` while it leads, and starts it again when the log of `sender` lacks the entries that it needs.
+    async fn send_snapshot(&mut self, sender: u64, receiver: u64) {
+        let name = format!("meta-{receiver}");
+        let installed = |cluster: &TestCluster| cluster.log_of(&name).matches("snapshot installed").count();
+        self.lead(receiver).await;
+        self.cluster.kill(&name);
+        self.lead(sender).await;
+        let before = installed(&self.cluster);
+        let bucket = self.cluster.bucket().await;
+        for number in 0..PUTS {
+            let key = format!("mixed/{sender}-{receiver}/{}", number % KEYS);
+            // Only the last objects are large enough to have shards.
+            let content = Content::new(number, 12 * number);
+            put(&bucket, &key, content).await.expect("a new object");
+            self.ledger.acknowledge(&key, content);
+        }
+        self.cluster.spawn_as(&name, &self.programs[usize::try_from(receiver - 1).expect("an index")]);
+        let has_snapshot = async || (installed(&self.cluster) > before).then_some(());
+        eventually(&format!("{name} has a snapshot of meta-{sender}"), has_snapshot).await;
+        wait_for_followers(&self.cluster, &self.operator).await;
+    }
+
+    async fn lead(&self, id: u64) {
+        let transfer = async || self.operator.admin().transfer_leader(MetaId(id)).await.ok();
+        eventually(&format!("meta-{id} leads"), transfer).await;
+    }
+}

@@ -1,0 +1,93 @@
+//! `cadoled dev` opens a cluster that a released version wrote. The daemons repair the slot with a missing shard, and all objects
+//! are unchanged. The cluster goes to the newest level in one step, and has the features of all levels after a restart.
+
+use std::process::Command;
+
+use proto::Level;
+use tests::released::{Released, ReleasedObject};
+use tests::{Content, Ledger, TestCluster, eventually, program, put};
+
+use super::HEALING;
+use super::gateways::Gateways;
+use super::objects::{check_objects, delete_all};
+use crate::dev::Dev;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cluster_of_0_1_opens_whole() {
+    open("0.1.0").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cluster_of_0_2_opens_whole() {
+    open("0.2.0").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cluster_of_0_3_opens_whole() {
+    open("0.3.0").await;
+}
+
+async fn open(release: &str) {
+    let Some(version) = Released::find(release) else { return };
+    let cluster = version.cluster().await;
+    let dev = Dev::start(&cluster).await;
+    let operator = cluster.operator().await;
+    cluster.wait_whole(&operator, HEALING).await;
+    let mut objects = version.objects();
+    check_objects(&operator, &objects, version.name()).await;
+    if let Some(list) = version.s3_versions() {
+        Gateways::of_dev(&cluster).compare(&list);
+    } else {
+        let said = dev.said();
+        assert!(said.contains("S3 needs level 2") && said.contains("clusterctl upgrade finalize"), "{said}");
+        assert!(!cluster.path().join("s3-1").exists(), "a gateway has files");
+    }
+
+    let bucket = cluster.bucket().await;
+    let mut ledger = Ledger::new();
+    for size in [0, 100, 5_000, 300_000, 5_000_000] {
+        let name = format!("new/{size}");
+        let content = Content::new(size, size);
+        let receipt = put(&bucket, &name, content).await.expect("a new object");
+        assert_eq!((receipt.slots_missing, receipt.below_policy), (0, false), "{name}: {receipt}");
+        ledger.acknowledge(&name, content);
+    }
+    let finalize = async || operator.admin().finalize_upgrade().await.ok();
+    assert_eq!(eventually("the upgrade is finalized", finalize).await, Level::NEWEST);
+    drop(dev);
+
+    let _dev = Dev::start(&cluster).await;
+    let gateways = Gateways::of_dev(&cluster);
+    version.s3_versions().inspect(|list| gateways.compare(list));
+    gateways.exchange();
+    delete_all(&bucket, &ledger).await;
+    cluster.run("undelete files/new/ --yes").ok();
+    ledger.check(&bucket, "after a restart and an undelete").await;
+    delete_all(&bucket, &ledger).await;
+    for object in version.deleted() {
+        let ReleasedObject { tenant, bucket, key, .. } = &object;
+        cluster.run(&format!("--tenant {tenant} undelete {bucket}/{key} --yes")).ok();
+        objects.push(object);
+    }
+    check_objects(&operator, &objects, version.name()).await;
+    let is_undecided = cluster.run("health").out.contains("FULL_DISKS_UNDECIDED");
+    assert_eq!(
+        is_undecided,
+        version.level() < Level::RECOVERY,
+        "only older clusters ask operators to choose"
+    );
+    // Backups came with S3.
+    if version.s3_versions().is_some() {
+        restore_released_backup(&cluster, &version);
+    }
+}
+
+/// A backup that the released `clusterctl` makes at the newest level can be restored.
+fn restore_released_backup(cluster: &TestCluster, version: &Released) {
+    let mut released = Command::new(version.programs(cluster.path()).join("clusterctl"));
+    std::fs::create_dir(cluster.path().join("later")).expect("made");
+    cluster.run("meta backup-key later.key").ok();
+    released.args("--config clusterctl.toml meta backup later --key-file later.key".split(' '));
+    program::run(released.current_dir(cluster.path())).ok();
+    cluster.run("meta drill later --key-file later.key --scratch .").ok();
+}

@@ -1,0 +1,115 @@
+"""The development clusters in the archives of a release. tests/src/released.rs describes the files.
+
+The variable RELEASE_FILES names the directory with the archives, and RELEASED the one with the unpacked programs.
+"""
+
+import hashlib
+import json
+import os
+import pathlib
+import shutil
+import socket
+import subprocess
+import tomllib
+
+from sites import eventually, run
+
+FILES = pathlib.Path(os.environ["RELEASE_FILES"])
+RELEASED = pathlib.Path(os.environ["RELEASED"])
+CURRENT = pathlib.Path(shutil.which("clusterctl")).parent
+METAS = [f"meta-{number}" for number in range(1, 4)]
+NODES = [f"node-{number}" for number in range(1, 7)]
+COMMANDS = {"meta": "cadoled meta", "node": "cadoled node", "s3": "cadole-s3", "portal": "cadole-portal"}
+
+
+def unpack(home, *names):
+    for name in names:
+        run(f"tar --extract --zstd --file {name}.tar.zst --directory {home}", cwd=FILES)
+
+
+def s3_versions():
+    return [json.loads(line) for line in (FILES / "s3.jsonl").read_text().splitlines()]
+
+
+def sha256(path):
+    return hashlib.sha256(path.read_bytes()).hexdigest()
+
+
+class ArchivedSite:
+    """An unpacked cluster, and the directory of the programs that run it."""
+
+    def __init__(self, directory, programs):
+        self.dir = directory
+        self.programs = programs
+        self.processes = {}
+
+    def ctl(self, line, status=0, user="clusterctl"):
+        return run(f"{self.programs}/clusterctl --config {user}.toml {line}", status, cwd=self.dir)
+
+    def json(self, line, status=0, user="clusterctl"):
+        return json.loads(self.ctl(f"--json {line}", status, user).stdout)
+
+    def retry(self, line):
+        eventually(f"`{line}` succeeds", lambda: self.ctl(line, None).returncode == 0)
+
+    def spawn(self, name, line):
+        with open(self.dir / f"{name}.log", "a") as log:
+            streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
+            self.processes[name] = subprocess.Popen(line.split(), cwd=self.dir, env={"TOKIO_WORKER_THREADS": "1"}, **streams)
+
+    def start(self, *names, programs=None):
+        """Starts daemons, and waits until they listen."""
+        addresses = {}
+        for name in names:
+            role = name.partition("-")[0]
+            self.spawn(name, f"{programs or self.programs}/{COMMANDS[role]} --config {name}/{role}.toml")
+            config = tomllib.loads((self.dir / name / f"{role}.toml").read_text())
+            addresses[name] = config.get(role, config)["listen"]
+        for name, address in addresses.items():
+            eventually(f"{name} listens", lambda: self.listens(name, address))
+
+    def listens(self, name, address):
+        assert self.processes[name].poll() is None, f"{name} has ended"
+        host, port = address.split(":")
+        with socket.socket() as probe:
+            return probe.connect_ex((host, int(port))) == 0
+
+    def start_dev(self):
+        """Runs `cadoled dev`, and returns its greeting."""
+        self.spawn("dev", f"{self.programs}/cadoled dev --dir {self.dir}")
+        said = (self.dir / "dev.log").read_text
+        eventually("`cadoled dev` is ready", lambda: "Ctrl-C stops it" in said() or self.processes["dev"].poll() is not None)
+        assert self.processes["dev"].poll() is None, said()
+        return said()
+
+    def wait_until_readable(self):
+        """The stored map has all disks as up before their nodes have opened them, so only a proof can tell."""
+        self.retry("prove")
+
+    def stop(self, *names):
+        """Stops these processes, or all of them."""
+        stopping = [self.processes.pop(name) for name in names or list(self.processes)]
+        for process in stopping:
+            process.terminate()
+        for process in stopping:
+            process.wait()
+
+    def close(self):
+        self.stop()
+        for log in self.dir.glob("*.log"):
+            print(f"--- the end of {log}", *log.read_text().splitlines()[-8:], sep="\n")
+
+    def compare_objects(self):
+        """Reads all objects that the release stored, through the library and through the gateway."""
+        for line in (FILES / "objects.tsv").read_text().splitlines():
+            digest, _, tenant, path = line.split("\t")
+            bucket = path.partition("/")[0]
+            copies = self.dir / "copies" / tenant
+            if not (copies / bucket).exists():
+                self.ctl(f"--tenant {tenant} object get --recursive {bucket}/ {copies / bucket}")
+            assert sha256(copies / path) == digest, f"{tenant}/{path} differs"
+        shutil.rmtree(self.dir / "copies")
+
+        variables = dict(word.split("=", 1) for word in (self.dir / "s3-1/env").read_text().split() if "=" in word)
+        variables.update(HOME="/nonexistent", ENDPOINTS=variables["AWS_ENDPOINT_URL"], VERSIONS=str(FILES / "s3.jsonl"))
+        run("/usr/bin/python3 -B -W ignore::ResourceWarning -m unittest released.Stored", cwd="../s3", env=variables)

@@ -1,0 +1,221 @@
+"""Operators type each command of `clusterctl` 0.3.0 with `--json`. The outputs go to the file that STEPS names.
+
+released_commands.py takes the tour with the released and with the current programs. Each step states its exit status.
+"""
+
+import datetime
+import json
+import os
+import pathlib
+import shutil
+
+from sites import FAILED, META, NEEDS_APPROVAL, NODE, PROBLEM, TENANT, TwoSites, create_network, eventually
+from tenant import Tenant
+
+NOT_FOUND = 3
+CANNOT_STOP = 5
+BACKUP = "backups --key-file backup.key"
+DISKS = "disk-0 disk-1 disk-2"
+
+
+def setUpModule():
+    create_network()
+
+
+def now():
+    return datetime.datetime.now(datetime.UTC).isoformat(timespec="milliseconds")
+
+
+def documents(text):
+    """Some commands print several JSON documents."""
+    while text := text.lstrip():
+        document, end = json.JSONDecoder().raw_decode(text)
+        text = text[end:]
+        yield document
+
+
+class Tour(TwoSites):
+    def step(self, line, status=0, site=None, user="alice"):
+        """Records the output of a command, and returns its last document."""
+        done = (site or self.main).run(f"clusterctl --config {user}.toml --json {line}", status)
+        output = list(documents(done.stdout))
+        self.recorded.append({"line": line, "output": output, "has_result": bool(output) and done.returncode not in [FAILED, NOT_FOUND]})
+        return output[-1] if output else None
+
+    def steps(self, *lines, **options):
+        for line in lines:
+            self.step(line, **options)
+
+    def test_all_commands(self):
+        self.recorded = []
+        self.began = now()
+        self.main.install()
+        self.second.install()
+        self.names()
+        self.objects()
+        self.gateway()
+        self.locks()
+        self.incident()
+        self.keys()
+        self.vault()
+        self.reports()
+        self.tasks()
+        self.protection()
+        self.recovery()
+        self.hardware()
+        self.metadata_servers()
+        pathlib.Path(os.environ["STEPS"]).write_text(json.dumps(self.recorded))
+
+    def names(self):
+        self.steps("profile create copies --k 1 --m 1 --failure-domain disk", site=self.second)
+        self.steps(f"tenant create {TENANT}", "tenant create beaune", "tenant create empty", "tenant rm empty")
+        self.step(f"tenant quota {TENANT} --bytes 1TB --objects 100000")
+        self.step(f"tenant limit {TENANT} --requests 5000 --bytes 1GB --deleted-bytes 1TB --deleted-versions 100000")
+        self.steps(f"tenant alarm {TENANT} 50", f"tenant alarm {TENANT}", f"tenant limit {TENANT}")
+        for bucket in ["files", "locked", "empty"]:
+            self.step(f"bucket create {bucket} --profile {self.main.profile}")
+        self.steps("bucket quota files --bytes 1GB --objects 1000", "bucket rm empty", "profile ls", "tenant ls", "bucket ls")
+
+    def objects(self):
+        (self.main.dir / "folder").mkdir()
+        (self.main.dir / "folder/plan").write_bytes(os.urandom(200_000))
+        self.steps("object put folder/plan files/plan --content-type text/plain --meta a=b", "object put -r folder files/folder/")
+        self.steps("object get files/plan plan", "object get -r files/folder/ copies", "object ls files/", "object ls -r files/")
+        self.steps("object stat files/plan", "object explain files/plan", "object rm files/plan", "object rm -r files/folder/ --yes")
+        self.step("object stat files/plan", NOT_FOUND)
+        self.steps("undelete files/plan --dry-run", "undelete files/plan --yes")
+
+    def gateway(self):
+        self.main.start_gateway(self.sealing_key)
+        key = self.step("s3 key add")
+        self.tenant = Tenant(self.main, (key["id"], key["secret"]))
+        self.tenant.store_share()
+        self.tenant.put("files", "secret", os.urandom(100_000), ServerSideEncryption="AES256")
+        self.tenant.put_in_parts("files", "private/scan", numbers=[1])
+        self.steps("bucket expiry share", "bucket expiry share --remove tmp", "s3 verify")
+        source = f'endpoint = "{self.main.endpoint}"\nca = "../https.crt"\naccess_key = "{key["id"]}"\nsecret_key = "{key["secret"]}"\n'
+        (self.main.dir / "import.toml").write_text(source)
+        self.steps("import s3 import.toml share --into imported --dry-run", "import s3 import.toml share --into imported --yes")
+
+        other = self.step("s3 key add --preset backup --bucket files --prefix a --description nightly --days 90")["id"]
+        self.steps(f"s3 key limit {other} --deleted-bytes 1GB --deleted-versions 9 --then freeze", f"s3 key suspend {other}", "s3 key ls")
+        self.steps(f"s3 key resume {other}", f"s3 key rm {other}")
+        member = self.step(f"portal invite {TENANT} Camille --role administrator --url https://portal.test")["id"]
+        self.steps("portal members", f"portal revoke --since {self.began} --dry-run", f"portal remove {TENANT} {member}")
+        self.step(f"portal revoke --since {self.began} --yes")
+
+    def locks(self):
+        self.steps("lock bucket locked --mode governance --for 1d --longest 30d --yes", "lock show locked", "object put plan locked/plan")
+        self.steps("lock retain locked/plan --mode governance --for 2d --yes", "lock hold locked/plan --yes", "lock show locked/plan")
+        self.steps("lock lift locked/plan --yes", "lock clear locked/plan --yes")
+
+    def incident(self):
+        before = now()
+        self.tenant.s3.delete_object(Bucket="share", Key="plan")
+        self.tenant.s3.delete_bucket_cors(Bucket="share")
+        self.steps(f"freeze {TENANT}", f"incident {TENANT} --since {self.began}", "protect")
+        self.steps("status", "health", status=PROBLEM)
+        self.steps(f"restore {TENANT} --as-of {before} --dry-run", f"restore {TENANT} --as-of {before} --yes", f"thaw {TENANT}")
+        self.steps(f"incident {TENANT} --close", f"purge {TENANT} --dry-run", f"purge {TENANT} --yes")
+
+    def keys(self):
+        self.steps("s3 sealing-key legacy.key", "s3 sealing-key create other.key", "s3 encryption require beaune --yes")
+        self.steps(f"s3 tenant-key renew {TENANT}", "s3 encryption status --count")
+        self.step("s3 sealing-key rotate --yes", NEEDS_APPROVAL)
+        self.main.approve()
+        self.steps("s3 sealing-key rotate --yes", "s3 sealing-key ls")
+        retired = [key["id"] for key in self.step("s3 sealing-key status")["keys"] if key["state"] == "retired"]
+        self.steps(f"s3 sealing-key rm {retired[-1]} --early --yes", f"s3 sealing-key merge {self.sealing_key}")
+        self.steps("s3 tenant-key export tenant.keys", "s3 tenant-key import --tenant-keys tenant.keys")
+
+    def vault(self):
+        second = self.second
+        second.prepare_to_follow(self.main)
+        second.open_firewall()
+        second.grant("reader", "restore", "vault", to=self.main)
+        self.step(f"vault follow source.toml --profile {second.profile} --daily-budget 1TB --daily-versions 9999 --yes", site=second)
+        second.wait_until("following")
+        self.step("vault pull --from source.toml --once", site=second, user="importer")
+        self.steps("vault verify --all", f"vault drill --sealing-key {self.main.dir}/s3.key", "vault status --all", site=second)
+        self.steps("vault points files", "vault audit", f"vault accept {TENANT} --alarm-percent 50 --yes", site=second)
+        self.steps("status", "health", status=None, site=second)
+        restore = "vault restore share --from vault.toml --into restored"
+        self.steps("vault status", f"{restore} --dry-run", f"{restore} --yes", "vault forget vault-second")
+        self.steps("vault take-over --dry-run", "vault take-over --yes", site=second)
+        second.kill()
+
+    def reports(self):
+        self.steps("node ls", "disk ls", "group ls", "energy", "usage", "usage --buckets", "upgrade status", "upgrade finalize --yes")
+        self.steps("can-stop meta 1", "can-stop node 1", "can-stop rack a", status=CANNOT_STOP)
+        self.steps("whatif --fail disk=1", "whatif --fail node=1", "whatif --add node", "prove --report proof.json", "prove verify proof.json")
+        self.step(f"bench mixed --size 8KiB -n 40 --objects 4 --verify --bucket files --server-pid {self.main.processes['node'].pid}")
+
+    def tasks(self):
+        self.steps("bucket rm imported --with-objects --dry-run", "bucket rm imported --with-objects --yes")
+        self.steps("tenant rm beaune --with-objects --dry-run", "scrub start --dry-run")
+        task = self.step("scrub start --deep --limit 1KB/s --no-wait --yes")["task"]["id"]
+        self.steps(f"task pause {task}", f"task show {task}", f"task limit {task} 2KB/s", "task ls", "scrub status")
+        self.steps(f"task resume {task}", f"task cancel {task}")
+
+    def protection(self):
+        for setting in ["grace 8d", "full-disks refuse-writes", "longest-retention 400d", "grants"]:
+            self.step(f"protect {setting} --yes")
+        self.steps("protect release-time --yes", "protect set-time-back --yes", status=FAILED)
+        self.main.grant("tenant", "beaune", "beaune")
+        self.steps("cert revoke beaune/tenant-beaune.crt --yes", "cert revoke-all tenant/beaune --yes", "cert revoked", "cert revoked --holders")
+        self.main.new_key("--tenant beaune")
+        self.steps("protect two-persons --yes", "tenant erase beaune --dry-run")
+        for line, answer in [("protect grace 1d", "--reject"), ("tenant erase beaune", ""), ("protect two-persons --off", "")]:
+            self.step(f"{line} --yes", NEEDS_APPROVAL)
+            [pending] = self.step("approve")
+            self.step(f"approve {pending['request']} {answer} --yes", user="bob")
+        self.steps("tenant erase beaune --dry-run", "audit ls", "audit ls --calls", "audit export", "audit verify")
+
+    def recovery(self):
+        main = self.main
+        (main.dir / "backups").mkdir()
+        self.steps("meta backup-key backup.key", f"meta backup {BACKUP}", f"meta drill {BACKUP} --scratch .", "object put plan files/late")
+        main.kill()
+        self.steps(f"offline list {DISKS}", f"offline check {DISKS}", "offline extract disk-0 --all --to shards")
+        self.steps(f"offline salvage {DISKS} --prefix late --dry-run", f"offline salvage {DISKS} --prefix late --to saved")
+        main.start("node", "cadoled node --config node.toml")
+        self.steps("meta recover --server meta.toml --dry-run", "meta recover --server meta.toml --yes")
+        shutil.rmtree(main.dir / "meta")
+        self.steps(f"meta restore {BACKUP} --server meta.toml --dry-run", f"meta restore {BACKUP} --server meta.toml --yes")
+        main.restart()
+        main.retry("prove")
+        self.steps("salvage --prefix late --dry-run", "salvage --prefix late --yes")
+
+    def start_twin(self, role, port):
+        """Starts the daemon with the id 2, with the settings of the first one. Returns its address."""
+        main = self.main
+        address = f"{main.host}:{port + 10}"
+        text = (main.dir / f"{role}.toml").read_text().partition("[tls]")[0].replace("id = 1", "id = 2")
+        home = main.dir / f"{role}-2"
+        for disk in DISKS.split():
+            (home / disk).mkdir(parents=True)
+        (home / "config.toml").write_text(text.replace(f"{main.host}:{port}", address) + main.issue(role, 2, home))
+        main.start(home.name, f"cadoled {role} --config {home}/config.toml")
+        return address
+
+    def hardware(self):
+        self.start_twin("node", NODE)
+        eventually("the new disks are up", lambda: [disk["health"] for disk in self.main.json("disk ls")] == ["up"] * 6)
+        slowly = "--limit 1KB/s --no-wait --yes"
+        self.steps("rebalance --dry-run", f"rebalance {slowly}", "rebalance pause", "rebalance status", "rebalance resume", "rebalance cancel")
+        for part in ["node", "disk"]:
+            self.steps(f"{part} drain 1 --dry-run", f"{part} drain 1 {slowly}", f"{part} undrain 1")
+        self.steps("disk replace 1 --new 4 --dry-run", "disk fail 6 --dry-run", "disk fail 6 --reason noisy --yes", "node drain 2 --yes")
+        self.main.kill()
+        config = self.main.dir / "meta.toml"
+        config.write_text(config.read_text().replace("[meta]", "[meta]\nsuspect_after_ms = 2000\ndown_after_ms = 3000"))
+        self.main.restart()
+        eventually("the drained node is down", lambda: self.main.json("node ls")[1]["health"] == "down")
+        self.step("node rm 2 --yes")
+
+    def metadata_servers(self):
+        self.steps(f"meta add 2={self.start_twin('meta', META)}", "meta ls", "meta lead 1", "meta rm 2")
+        self.main.kill()
+        shutil.rmtree(self.main.dir / "meta")
+        self.main.start("meta", "cadoled meta --config meta.toml")
+        self.step(f"meta bootstrap 1={self.main.host}:{META}")
