@@ -124,8 +124,12 @@ pub(in super::super) async fn conclude(cluster: &Arc<Cluster>) {
     let deadline = cluster.world.now() + FINALIZED_WITHIN;
     loop {
         let refusal = match order::ask(cluster, Call::FinalizeUpgrade(wire::FinalizeUpgrade {})).await {
-            Ok(_) => return cluster.world.probe("an upgrade was finalized"),
-            Err(refusal) => refusal,
+            Ok(Reply::FinalizeUpgrade(reached)) if reached.level == Level::NEWEST.number() => {
+                return cluster.world.probe("an upgrade was finalized");
+            }
+            // An old leader that has not stopped yet answers with its own level.
+            Ok(other) => format!("the leader answers {other:?}"),
+            Err(refusal) => refusal.to_string(),
         };
         cluster.world.tell(None, || format!("people cannot finalize the upgrade: {refusal}"));
         if cluster.world.now() > deadline {
