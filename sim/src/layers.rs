@@ -38,9 +38,9 @@ fn imports_are_found() {
 
 #[test]
 fn no_layer_imports_a_higher_one() {
-    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    for file in files(&src) {
-        let top = file.strip_prefix(&src).unwrap().iter().next().unwrap().to_str().unwrap();
+    let src = Path::new("src");
+    for file in files(src) {
+        let top = file.strip_prefix(src).unwrap().iter().next().unwrap().to_str().unwrap();
         if ["lib.rs", "main.rs", "layers.rs"].contains(&top) {
             continue;
         }

@@ -1,5 +1,6 @@
 //! `cadole-sim` runs one seed in one process. `cargo xtask sim` runs many seeds.
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
@@ -11,6 +12,7 @@ use sim::run::rehearsal::{Event, Rehearsal, rehearse};
 use sim::run::{RunOptions, VARIED, run};
 use sim::world::fault_class::FaultClass;
 use sim::world::probes;
+use sim::world::recipe::{Recipe, SETTINGS};
 use sim::world::verdict::{Finding, Kind, Report};
 use sim::{checkers, plants};
 use simhost::TraceOutput;
@@ -91,6 +93,10 @@ enum Listed {
     Faults,
     /// Planted bugs.
     Plants,
+    /// The recipe of each planted bug.
+    Recipes,
+    /// The settings of recipes.
+    Settings,
     /// Rare situations.
     Probes,
     /// Promises and their checkers.
@@ -108,9 +114,12 @@ struct Run {
     /// Changes a random stream: schedule, network, load or nemesis. Each number gives another one.
     #[arg(long, value_name = "STREAM:NUMBER", value_parser = variation)]
     vary: Vec<(String, u64)>,
-    /// Enables a planted bug (`cadole-sim list plants`).
+    /// Enables a planted bug (`cadole-sim list plants`), in a run of its recipe.
     #[arg(long, value_name = "NAME")]
     plant: Option<String>,
+    /// Chooses the cluster, the load and the faults (`cadole-sim list recipes` has examples).
+    #[arg(long, value_name = "WORD,...")]
+    recipe: Option<Recipe>,
     /// Injects a class of faults every few seconds, whatever the seed says (`cadole-sim list faults`).
     #[arg(long, value_name = "CLASS")]
     with: Vec<FaultClass>,
@@ -144,6 +153,7 @@ impl Run {
             beyond: self.beyond,
             vary: self.vary.clone(),
             plant: self.plant.clone(),
+            recipe: self.recipe.clone(),
             with: self.with.clone(),
             without: self.without.clone(),
             skip: self.skip.clone(),
@@ -230,11 +240,15 @@ fn run_seed(arguments: &Run, run: impl FnOnce(&RunOptions, TraceOutput) -> Repor
     report.findings.first().map_or(ExitCode::SUCCESS, |finding| ExitCode::from(finding.kind.exit_status()))
 }
 
-/// Records the place of a panic for the report.
+/// Records the place of a panic for the report. With `RUST_BACKTRACE=1`, prints its backtrace.
 fn catch_panics() -> Arc<Mutex<String>> {
     let text: Arc<Mutex<String>> = Arc::default();
     let kept = text.clone();
     std::panic::set_hook(Box::new(move |info| {
+        let backtrace = Backtrace::capture();
+        if backtrace.status() == BacktraceStatus::Captured {
+            drop(writeln!(std::io::stderr(), "{backtrace}"));
+        }
         let host = simhost::current_host().map_or(0, |host| host.0);
         *kept.lock().unwrap_or_else(PoisonError::into_inner) = format!("on host {host}: {info}");
     }));
@@ -287,6 +301,12 @@ fn list(what: Listed) -> String {
         Listed::Faults => FaultClass::ALL.iter().map(|class| class.name().to_owned()).collect(),
         Listed::Plants => {
             plants::ALL.iter().map(|plant| format!("{}: {}", plant.name, plant.meaning)).collect()
+        }
+        Listed::Recipes => {
+            plants::ALL.iter().map(|plant| format!("{}: {}", plant.name, plant.recipe)).collect()
+        }
+        Listed::Settings => {
+            SETTINGS.iter().map(|setting| format!("{}: {}", setting.name, setting.meaning)).collect()
         }
         Listed::Probes => probes::ALL.iter().map(|(name, meaning)| format!("{name}: {meaning}")).collect(),
         Listed::Checkers => checkers::TABLE

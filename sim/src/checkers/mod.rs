@@ -71,7 +71,7 @@ const COMMANDS: usize = 4;
 /// One of this many samples damages a copy of a disk, and checks what remains.
 const CORRUPT_DISKS: usize = 3;
 
-/// This sample begins a journey. The faults last longer in every run.
+/// This sample begins a journey. The faults last longer in every run without a recipe.
 const JOURNEY: usize = 6;
 /// The number of journeys from the last state of a run.
 const LAST_JOURNEYS: u64 = 2;

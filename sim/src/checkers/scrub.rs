@@ -84,7 +84,7 @@ async fn finds_wrong_shards(cluster: &Arc<Cluster>, draws: &Stream) -> Result<()
     }
     let liveness = |text| (Kind::Liveness, text);
     let wrong = |text| (Kind::Correctness, text);
-    let repairs = draws.chance(REPAIRS_PPM);
+    let repairs = draws.chance(REPAIRS_PPM) || cluster.plan.focus.has_hard_scrub;
     if repairs {
         repair(cluster, draws, &wrong_shards).await.map_err(wrong)?;
     }
@@ -209,7 +209,8 @@ async fn begin(cluster: &Arc<Cluster>, draws: &Stream) -> Result<u32, String> {
     let command_id = CommandId::new(now, draws.u128()).to_wire();
     // A slow scrub must not be complete before it has read everything. All disks share the limit.
     let disks = latest.map_or(1, |latest| latest.machine.map().disks().len() as u64);
-    let limit_bytes_per_s = if draws.chance(SLOW_PPM) { SLOW_DISK_BYTES_PER_S * disks } else { 0 };
+    let is_slow = draws.chance(SLOW_PPM) || cluster.plan.focus.has_hard_scrub;
+    let limit_bytes_per_s = if is_slow { SLOW_DISK_BYTES_PER_S * disks } else { 0 };
     let kind = TaskKind::Scrub.into();
     let begin = wire::BeginTask { kind, deep: true, command_id, limit_bytes_per_s, ..Default::default() };
     match ask(cluster, Call::BeginTask(begin)).await {

@@ -31,7 +31,8 @@ const NOTICE: Duration = Duration::from_secs(5);
 /// Stops daemons as long as the cluster allows it.
 pub async fn stops(cluster: &Arc<Cluster>) {
     let stream = cluster.world.stream("stops");
-    if cluster.plan.beyond || !cluster.findings.is_empty() || !stream.chance(ASKED_PPM) {
+    let is_wanted = stream.chance(ASKED_PPM) || cluster.plan.focus.stops_daemons;
+    if cluster.plan.beyond || !cluster.findings.is_empty() || !is_wanted {
         return;
     }
     let mut stopped = Stopped::default();

@@ -67,6 +67,9 @@ pub(super) fn rack_outage(fault: &Fault<'_>) -> Outcome {
 
 /// A server loses power just after an event whose data may not be durable yet.
 pub(super) fn ambush(fault: &Fault<'_>) -> Outcome {
+    if fault.cluster.plan.focus.ambushes_new_segments {
+        return ambush_new_segment(fault);
+    }
     let metas: Vec<Process> = victims::metas(fault.cluster).iter().map(|meta| meta.process.clone()).collect();
     let nodes: Vec<Process> = victims::nodes(fault.cluster).iter().map(|node| node.process.clone()).collect();
     let (among, moments) =
@@ -83,6 +86,16 @@ pub(super) fn ambush(fault: &Fault<'_>) -> Outcome {
     });
     process.host().doom_at(moment, operations, death, true);
     outcome
+}
+
+/// The process of a node dies before it has flushed the name of its next segment.
+fn ambush_new_segment(fault: &Fault<'_>) -> Outcome {
+    let mut nodes = victims::nodes(fault.cluster);
+    nodes.retain(|node| node.process.host().is_alive());
+    let Some(node) = fault.pick(&nodes) else { return Outcome::Nobody };
+    let host = node.process.host();
+    host.doom_at("disk.flush-names", 0, Death::Process, false);
+    fault.hits(Some(host), || "dies before it flushes the name of its next segment".to_owned())
 }
 
 /// Cuts the power of these machines. Each returns as soon as it has booted.

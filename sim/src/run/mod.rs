@@ -39,13 +39,12 @@ use crate::plants;
 use crate::world::cluster::Cluster;
 use crate::world::fault_class::FaultClass;
 use crate::world::process::lock;
+use crate::world::recipe::PACE;
 use crate::world::verdict::{Kind, Report, millis};
 use crate::world::{logs, oracle, probes};
 
 pub use options::{HEALING_LIMIT, RunOptions, VARIED};
 
-/// The mean interval for classes that are enabled on the command line, unless the seed has a shorter one.
-const PACE: Duration = Duration::from_secs(4);
 /// The longest duration of a run, in virtual time.
 const RUN_LIMIT: Duration = Duration::from_secs(3_600);
 
@@ -97,21 +96,23 @@ pub fn journeys(options: &RunOptions, numbers: std::ops::Range<u64>, story: simh
 /// The plan of the seed, changed by the options.
 pub fn plan_of(options: &RunOptions) -> crate::world::plan::Plan {
     let mut plan = crate::world::plan::Plan::draw(options.seed, options.beyond);
-    let with = [&options.with, plants::needed_faults(options.plant.as_deref())].concat();
-    for class in &with {
+    let recipe = options.chosen_recipe();
+    if let Some(recipe) = &recipe {
+        recipe.prepare(&mut plan);
+    }
+    let with = &options.with;
+    for class in with {
         let pace = plan.faults.entry(*class).or_insert(PACE);
         *pace = PACE.min(*pace);
     }
     if with.iter().any(|class| class.is_of_attack()) {
         plan.faults.insert(FaultClass::Ransomware, PACE);
         plan.faults.remove(&FaultClass::LyingMeta);
-    } else if options.plant.is_some() || options.beyond || !with.is_empty() {
+    } else if recipe.is_none() && (options.beyond || !with.is_empty()) {
         plan.faults.remove(&FaultClass::Ransomware);
     }
     plan.faults.retain(|class, _| !options.without.contains(class));
-    if plants::disabled_guard(options.plant.as_deref()).is_some() {
-        plan.faults.insert(FaultClass::LyingMeta, PACE);
-    } else if options.plant.is_some() || options.beyond && !options.with.contains(&FaultClass::LyingMeta) {
+    if recipe.is_none() && options.beyond && !with.contains(&FaultClass::LyingMeta) {
         plan.faults.remove(&FaultClass::LyingMeta);
     }
     if plan.has_vault() {
@@ -122,6 +123,9 @@ pub fn plan_of(options: &RunOptions) -> crate::world::plan::Plan {
         attack::adapt(&mut plan);
     } else {
         plan.faults.retain(|class, _| !class.is_of_attack());
+    }
+    if let Some(recipe) = &recipe {
+        recipe.adjust(&mut plan);
     }
     if let Some(most) = options.operations_max {
         plan.load.operations_max = plan.load.operations_max.min(most);
@@ -143,6 +147,9 @@ async fn phases(cluster: Arc<Cluster>, options: RunOptions) {
     let gateway = gateway::start(&cluster);
     world.event(None, "phase", &[2], || "storm".to_owned());
     faults::storm(&cluster, |number| options.skips(number)).await;
+    if cluster.plan.focus.ends_with_storm {
+        return;
+    }
     world.event(None, "phase", &[3], || "calm".to_owned());
     faults::calm(&cluster).await;
     gateway.end();
@@ -152,7 +159,11 @@ async fn phases(cluster: Arc<Cluster>, options: RunOptions) {
     guests.leave().await;
     checkers::stops(&cluster).await;
     world.event(None, "phase", &[4], || "healing".to_owned());
-    checkers::healing(&cluster, HEALING_LIMIT).await;
+    checkers::healing(&cluster, cluster.plan.focus.healing_limit.unwrap_or(HEALING_LIMIT)).await;
+    // One finding is enough for a planted bug, and the later phases are slow in a cluster that does not heal.
+    if options.plant.is_some() && !cluster.findings.is_empty() {
+        return;
+    }
     checkers::scrub(&cluster).await;
     checkers::lifetime(&cluster).await;
     checkers::status(&cluster).await;

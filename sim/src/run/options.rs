@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use crate::plants;
 use crate::world::fault_class::FaultClass;
+use crate::world::recipe::Recipe;
 
 /// Time limit for repairs after the last fault, in virtual time.
 pub const HEALING_LIMIT: Duration = Duration::from_secs(600);
@@ -22,6 +24,8 @@ pub struct RunOptions {
     pub vary: Vec<(String, u64)>,
     /// The name of the planted bug.
     pub plant: Option<String>,
+    /// The kind of run. It replaces the recipe of the planted bug.
+    pub recipe: Option<Recipe>,
     /// Classes of faults that are enabled, whatever the seed says.
     pub with: Vec<FaultClass>,
     /// Classes of faults that are disabled, whatever the seed says.
@@ -37,6 +41,11 @@ pub struct RunOptions {
 }
 
 impl RunOptions {
+    /// The recipe of these options, or else that of the planted bug.
+    pub(super) fn chosen_recipe(&self) -> Option<Recipe> {
+        self.recipe.clone().or_else(|| plants::recipe(self.plant.as_deref()))
+    }
+
     /// Returns true if the fault with this number is left out.
     pub(super) fn skips(&self, number: u64) -> bool {
         self.skip.contains(&number) || self.faults_max.is_some_and(|most| number > most)

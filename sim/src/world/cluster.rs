@@ -131,7 +131,7 @@ impl Cluster {
     }
 
     /// Creates a further cluster. The name of a machine determines its random numbers, so each cluster needs another prefix.
-    pub(crate) fn build_with_prefix(world: &World, plan: Plan, prefix: &'static str) -> Arc<Self> {
+    pub fn build_with_prefix(world: &World, plan: Plan, prefix: &'static str) -> Arc<Self> {
         world.network().set_tcp(plan.has_tcp);
         let operator = world.add_host(&format!("{prefix}operator"), identity("operator/alice"));
         let late = LateState::new(world, &plan);

@@ -11,12 +11,14 @@ pub(crate) mod active_fault;
 pub mod cluster;
 pub mod fault_class;
 pub mod fault_state;
+pub mod focus;
 pub mod late_state;
 pub mod logs;
 pub mod oracle;
 pub mod plan;
 pub mod probes;
 pub mod process;
+pub mod recipe;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod traffic;

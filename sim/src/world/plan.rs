@@ -13,6 +13,7 @@ use simhost::{Schedule, Stream};
 use store::superblock::segment_bytes;
 
 use crate::world::fault_class::FaultClass;
+use crate::world::focus::Focus;
 
 /// Everything that the seed determines before the run begins.
 #[derive(Clone, Debug, Serialize)]
@@ -34,6 +35,8 @@ pub struct Plan {
     pub tunables: Tunables,
     /// The load of the clients.
     pub load: Load,
+    /// The longest pause between two operations of the S3 gateway, in milliseconds. `None` in runs without a gateway.
+    pub gateway_pause_ms_max: Option<u64>,
     /// Duration of the faults and the load.
     pub storm: Duration,
     /// The enabled classes of faults, each with the mean interval of its faults.
@@ -48,6 +51,9 @@ pub struct Plan {
     pub disk_bytes_min: u64,
     /// The free space of each disk until the faults end. `None` for the whole capacity.
     pub room: Option<RoomPlan>,
+    /// The choices of a recipe that the run would otherwise draw as it goes.
+    #[serde(skip)]
+    pub focus: Focus,
 }
 
 /// The free space of a disk. The larger of the two values counts.
@@ -220,6 +226,7 @@ impl Plan {
             profile,
             tunables: Tunables::draw(&root.fork("tunables")),
             load,
+            gateway_pause_ms_max: (seed % 2 == 1).then_some(600),
             storm: ms(&stream, 10_000, 40_000),
             faults: draw_faults(&root.fork("faults")),
             network: NetworkPlan::draw(&root.fork("network")),
@@ -227,6 +234,7 @@ impl Plan {
             disk_us_max: stream.skewed(10, 20_000),
             disk_bytes_min,
             room: room_plan,
+            focus: Focus::default(),
         }
     }
 
@@ -265,6 +273,8 @@ impl Plan {
             disk_us_max: 1_000,
             disk_bytes_min: 128 << 20,
             room: None,
+            gateway_pause_ms_max: None,
+            focus: Focus::default(),
             tunables: Tunables {
                 raft_heartbeat: Duration::from_millis(150),
                 election_min: Duration::from_millis(300),

@@ -13,6 +13,8 @@ pub(crate) struct Case {
     pub(crate) vary: Vec<String>,
     /// The name of a planted bug.
     pub(crate) plant: Option<String>,
+    /// The kind of run, in the format of `cadole-sim run --recipe`.
+    pub(crate) recipe: Option<String>,
     /// Classes of faults that are enabled, whatever the seed says.
     pub(crate) with: Vec<String>,
     /// Classes of faults that are disabled.
@@ -39,15 +41,16 @@ impl Case {
 
     /// Gives one of ten seeds a vault, unless the case asks for certain faults.
     pub(crate) fn sometimes_with_vault(mut self) -> Self {
-        if self.seed % 10 == VAULT_DIGIT && self.with.is_empty() && self.plant.is_none() && !self.beyond {
+        let is_plain = self.with.is_empty() && self.plant.is_none() && self.recipe.is_none();
+        if self.seed % 10 == VAULT_DIGIT && is_plain && !self.beyond {
             self.with.push("vault".to_owned());
         }
         self
     }
 
-    /// The case for a seed of a campaign with a planted bug.
+    /// The case for a seed with a planted bug.
     pub(crate) fn planted(seed: u64, plant: &str) -> Self {
-        Self { plant: Some(plant.to_owned()), ..Self::of_campaign(seed) }
+        Self { seed, plant: Some(plant.to_owned()), ..Self::default() }
     }
 
     /// The arguments that repeat the case, for both `cadole-sim run` and `cargo xtask sim`.
@@ -59,6 +62,9 @@ impl Case {
         }
         if let Some(plant) = &self.plant {
             add("--plant", plant.clone());
+        }
+        if let Some(recipe) = &self.recipe {
+            add("--recipe", recipe.clone());
         }
         if let Some(operations) = self.operations {
             add("--operations", operations.to_string());
@@ -111,6 +117,7 @@ mod tests {
             beyond: true,
             vary: vec!["load:3".into()],
             plant: Some("canary".into()),
+            recipe: Some("small".into()),
             with: vec!["drain".into()],
             without: vec!["pause".into(), "doom".into()],
             skip: vec![1, 4],
@@ -119,7 +126,7 @@ mod tests {
         };
         assert_eq!(
             full.command(),
-            "cargo xtask sim --seed 7 --vary load:3 --plant canary --operations 0 --faults 9 --with drain --without pause --without doom --skip 1,4 --beyond"
+            "cargo xtask sim --seed 7 --vary load:3 --plant canary --recipe small --operations 0 --faults 9 --with drain --without pause --without doom --skip 1,4 --beyond"
         );
     }
 

@@ -3,16 +3,13 @@
 //! If a step fails, the next ones still run, so that one run reports all problems. The seeds depend on the commit's
 //! hash: each commit has different ones, and the same commit always has the same.
 
-use std::path::Path;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::campaign::{Campaign, Outcome};
 use super::case::Case;
 use super::commit::Commit;
-use super::corpus;
-use super::hunt::{Attempt, Attempts, Bug, Hunt};
-use super::planted::{self, Known};
+use super::hunt::{self, SEEDS_MAX, Until};
 use super::pool::{self, Work};
 use super::program::{Program, Run};
 use super::report::Kind;
@@ -22,18 +19,12 @@ use super::stop::INTERRUPTED;
 /// Number of seeds that are run twice.
 const TWICE: u64 = 5;
 /// Number of further fresh seeds.
-const ONCE: u64 = 25;
+const ONCE: u64 = 55;
 /// Number of seeds that must find the canary.
 const CANARY_SEEDS: u64 = 3;
 /// A step ends after this many failures, because runs without a complete repair take long, and further failures add
 /// little information.
 const FAILURES_MAX: usize = 5;
-/// Each commit tries one of this many planted bugs and rare situations, and the next commits try the rest.
-const TURNS: u64 = 6;
-/// If the known seed no longer finds a planted bug, this many seeds are tried.
-const PLANT_SEEDS_MAX: u64 = 2_000;
-/// Time limit for all these searches together.
-const HUNT_TIME: Duration = Duration::from_secs(900);
 
 /// The steps, and their results.
 struct Steps<'a> {
@@ -56,11 +47,8 @@ pub(crate) fn run(program: &Program, jobs: usize) -> anyhow::Result<ExitCode> {
     let mut steps = Steps { program, commit, jobs, worst: None, failed: Vec::new() };
     let began = Instant::now();
     steps.step("determinism", |steps| steps.determinism(first))?;
-    steps.step("canary", Steps::canary)?;
-    steps.step("planted bugs", |steps| steps.planted(first % TURNS))?;
-    let rare = (first..).zip(corpus::read(Path::new(corpus::FILE))?);
-    let rare = rare.filter(|(turn, _)| turn % TURNS == 0).map(|(_, case)| case);
-    steps.step("rare situations", |steps| steps.keep(rare))?;
+    steps.step("canary", |steps| steps.canary(first))?;
+    steps.step("planted bugs", |steps| steps.planted(first))?;
     let fresh = Seeds::new(first + TWICE, Some(ONCE)).map(Case::of_campaign).map(Case::sometimes_with_vault);
     steps.step("fresh seeds", |steps| steps.keep(fresh))?;
     if program.stop().is_interrupted() {
@@ -125,9 +113,9 @@ impl Steps<'_> {
     }
 
     /// A planted failure that always occurs is always reported.
-    fn canary(&mut self) -> anyhow::Result<Result<String, String>> {
-        for seed in 1..=CANARY_SEEDS {
-            let case = Case { seed, plant: Some("canary".to_owned()), ..Case::default() };
+    fn canary(&mut self, first: u64) -> anyhow::Result<Result<String, String>> {
+        for seed in first..first + CANARY_SEEDS {
+            let case = Case::planted(seed, "canary");
             let Some(run) = self.program.run(&case)? else { return Ok(Err("stopped".to_owned())) };
             if run.report.worst().is_none() {
                 return Ok(Err(format!("nobody notices that data vanish: {}", case.command())));
@@ -136,37 +124,19 @@ impl Steps<'_> {
         Ok(Ok(format!("found by each of {CANARY_SEEDS} seeds")))
     }
 
-    /// Each planted bug of this turn is found by its known seed, or otherwise by another seed.
-    fn planted(&mut self, turn: u64) -> anyhow::Result<Result<String, String>> {
-        let table = planted::read(Path::new(planted::FILE))?;
-        let listed = self.program.list("plants")?;
-        let due = (0..).zip(&listed).filter(|(number, _)| number % TURNS == turn);
-        let bugs: Vec<Bug> = due.map(|(_, line)| Bug::listed(line)).collect();
-        let count = bugs.len();
-        let mut known = KnownSeeds { todo: Vec::new(), moved: Vec::new(), stop: self.program.stop().clone() };
-        for bug in bugs {
-            match table.get(&bug.name) {
-                Some(entry) => known.todo.push((bug, entry.clone())),
-                None => known.moved.push(bug),
-            }
+    /// One of a few seeds finds each planted bug, and the same run without the bug keeps every promise.
+    fn planted(&mut self, first: u64) -> anyhow::Result<Result<String, String>> {
+        let bugs = hunt::bugs(self.program)?;
+        let bugs = hunt::run(self.program, bugs, first..first + SEEDS_MAX, Until::Found, self.jobs)?;
+        let controls = self.keep(hunt::controls(&bugs).into_iter())?;
+        let missed = hunt::missed(&bugs);
+        if !missed.is_empty() {
+            return Ok(Err(format!("none of {SEEDS_MAX} seeds finds {}", missed.join(", "))));
         }
-        let program = self.program;
-        let attempts = Attempts::new(program);
-        pool::run(self.jobs, &mut known, &|(bug, known)| attempts.attempt(known.seed, &bug.name))?;
-        if known.moved.is_empty() {
-            return Ok(Ok(format!("each of {count} found by the seed that is known for it")));
-        }
-        eprintln!("no seed of {} finds them, so others are tried: {}", planted::FILE, names(&known.moved));
-        let moved = Hunt::run(program, known.moved, PLANT_SEEDS_MAX, Some(HUNT_TIME), self.jobs)?;
-        let (found, missing): (Vec<Bug>, Vec<Bug>) = moved.into_iter().partition(|bug| bug.found.is_some());
-        if missing.is_empty() {
-            let advice = "keep the new seeds with `cargo xtask sim --plants --write`";
-            return Ok(Ok(format!(
-                "all {count} found, by other seeds than before: {}: {advice}",
-                names(&found)
-            )));
-        }
-        Ok(Err(format!("not found by any seed tried: {}", names(&missing))))
+        let runs: usize = bugs.iter().map(|bug| bug.runs).sum();
+        let describe =
+            |controls| format!("all {} found in {runs} runs; without the bugs, {controls}", bugs.len());
+        Ok(controls.map(describe).map_err(describe))
     }
 
     /// Checks that these cases keep every promise.
@@ -199,10 +169,6 @@ impl Steps<'_> {
     }
 }
 
-fn names(bugs: &[Bug]) -> String {
-    bugs.iter().map(|bug| bug.name.as_str()).collect::<Vec<_>>().join(", ")
-}
-
 /// Runs each seed twice.
 struct Twice {
     campaign: Campaign,
@@ -223,27 +189,5 @@ impl Work for Twice {
             self.differing.push(case.clone());
         }
         self.campaign.finished(case, one);
-    }
-}
-
-/// Planted bugs, with the seeds that have found them before.
-struct KnownSeeds {
-    todo: Vec<(Bug, Known)>,
-    moved: Vec<Bug>,
-    stop: super::stop::Stop,
-}
-
-impl Work for KnownSeeds {
-    type Task = (Bug, Known);
-    type Done = Attempt;
-
-    fn next(&mut self) -> Option<(Bug, Known)> {
-        if self.stop.is_asked() { None } else { self.todo.pop() }
-    }
-
-    fn finished(&mut self, (bug, _): (Bug, Known), attempt: Attempt) {
-        if attempt.finding.is_none() || attempt.fails_anyway {
-            self.moved.push(bug);
-        }
     }
 }

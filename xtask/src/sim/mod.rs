@@ -11,11 +11,9 @@ mod campaign;
 pub(crate) mod case;
 mod ci;
 mod commit;
-mod corpus;
 mod failure;
 mod hunt;
 mod minimize;
-mod planted;
 mod plants;
 pub(crate) mod pool;
 pub(crate) mod process;
@@ -39,6 +37,7 @@ use clap::{Args, Subcommand};
 use campaign::Campaign;
 use case::Case;
 use commit::Commit;
+use hunt::Until;
 use program::Program;
 use seeds::{SeedRange, Seeds};
 use stop::Stop;
@@ -65,9 +64,6 @@ pub(crate) struct Arguments {
     /// Continues after the first failure.
     #[arg(long)]
     keep_going: bool,
-    /// Saves the results: of --plants in sim/planted.txt, of --search in sim/corpus.txt.
-    #[arg(long)]
-    write: bool,
     /// Prints the summary as one line of JSON.
     #[arg(long)]
     json: bool,
@@ -108,7 +104,7 @@ struct Selection {
     /// Uses the seeds that belong to the commit instead of fresh ones.
     #[arg(long)]
     from_commit: bool,
-    /// Searches for combinations of rare situations, by varying cases such as those in sim/corpus.txt.
+    /// Searches for combinations of rare situations, by varying the runs that had some.
     #[arg(long, conflicts_with_all = ["seed", "seeds", "count", "from_commit", "plants"])]
     search: bool,
 }
@@ -123,9 +119,12 @@ struct Change {
     /// Changes a random stream: schedule, network, load or nemesis. Each number gives another one.
     #[arg(long, value_name = "STREAM:NUMBER")]
     vary: Vec<String>,
-    /// Enables a planted bug.
+    /// Enables a planted bug, in a run of its recipe.
     #[arg(long, value_name = "NAME")]
     plant: Option<String>,
+    /// Chooses the cluster, the load and the faults, such as small,storm-s=10,drain=2000.
+    #[arg(long, value_name = "WORD,...")]
+    recipe: Option<String>,
     /// Limits the number of client operations.
     #[arg(long, value_name = "COUNT")]
     operations: Option<u64>,
@@ -165,12 +164,10 @@ struct ReplayOptions {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Planted bugs")]
 struct Plants {
-    /// Runs seeds from 1 on until each planted bug (or that of --plant) is found.
-    #[arg(long, conflicts_with_all = ["seed", "seeds", "count", "minutes", "from_commit"])]
+    /// Runs fresh seeds until each planted bug (or that of --plant) is found. With --count or --seeds, runs all these seeds
+    /// with each bug, and prints how many find it.
+    #[arg(long, conflicts_with_all = ["seed", "minutes"])]
     plants: bool,
-    /// The most seeds for each planted bug.
-    #[arg(long, value_name = "COUNT", default_value_t = 2_000, requires = "plants")]
-    plant_limit: u64,
 }
 
 /// Options for running the simulator.
@@ -188,6 +185,17 @@ struct DriverOptions {
     program: Option<PathBuf>,
 }
 
+impl Selection {
+    /// The first seed, and the number of seeds if it is limited.
+    fn first_and_count(&self, commit: &Commit) -> anyhow::Result<(u64, Option<u64>)> {
+        Ok(match &self.seeds {
+            Some(SeedRange(range)) => (range.start, Some(range.end - range.start)),
+            None if self.from_commit => (commit.seeds()?, self.count),
+            None => (seeds::fresh()?, self.count),
+        })
+    }
+}
+
 impl Change {
     fn case(&self, seed: u64) -> Case {
         Case {
@@ -195,6 +203,7 @@ impl Change {
             beyond: self.beyond,
             vary: self.vary.clone(),
             plant: self.plant.clone(),
+            recipe: self.recipe.clone(),
             with: self.with.clone(),
             without: self.without.clone(),
             skip: self.skip.clone(),
@@ -240,17 +249,25 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         return ci::run(&program, jobs);
     }
     if arguments.plants.plants {
-        let only = arguments.change.plant.as_deref();
-        return plants::run(&program, only, arguments.plants.plant_limit, jobs, arguments.write);
+        return find_plants(arguments, &program, jobs);
     }
     if arguments.selection.search {
         let time = arguments.selection.minutes.unwrap_or(CAMPAIGN);
-        return search::run(&program, time, jobs, arguments.write);
+        return search::run(&program, time, jobs);
     }
     match arguments.selection.seed {
         Some(seed) => look(arguments, &program, seed),
         None => campaign(arguments, &program, jobs),
     }
+}
+
+fn find_plants(arguments: &Arguments, program: &Program, jobs: usize) -> anyhow::Result<ExitCode> {
+    let change = &arguments.change;
+    let bugs = plants::select(program, change.plant.as_deref(), change.recipe.as_deref())?;
+    let (first, count) = arguments.selection.first_and_count(&Commit::current())?;
+    let until = if count.is_some() { Until::LastSeed } else { Until::Found };
+    let seeds = first..first.saturating_add(count.unwrap_or(hunt::SEEDS_MAX));
+    plants::run(program, bugs, seeds, until, jobs)
 }
 
 fn look(arguments: &Arguments, program: &Program, seed: u64) -> anyhow::Result<ExitCode> {
@@ -266,11 +283,7 @@ fn look(arguments: &Arguments, program: &Program, seed: u64) -> anyhow::Result<E
 
 fn campaign(arguments: &Arguments, program: &Program, jobs: usize) -> anyhow::Result<ExitCode> {
     let (selection, commit) = (&arguments.selection, Commit::current());
-    let (first, count) = match &selection.seeds {
-        Some(SeedRange(range)) => (range.start, Some(range.end - range.start)),
-        None if selection.from_commit => (commit.seeds()?, selection.count),
-        None => (seeds::fresh()?, selection.count),
-    };
+    let (first, count) = selection.first_and_count(&commit)?;
     let time = selection.minutes.or(count.is_none().then_some(CAMPAIGN));
     let seeds = Seeds::new(first, count);
     let seeds = match time {

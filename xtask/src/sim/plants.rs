@@ -1,86 +1,91 @@
-//! `cargo xtask sim --plants` measures how many seeds are needed to find each planted bug.
+//! `cargo xtask sim --plants` finds each planted bug, or measures how many seeds find it.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::process::ExitCode;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use comfy_table::{Table, presets};
 
-use super::hunt::{Bug, Hunt};
-use super::planted::{self, Known};
+use super::campaign::Campaign;
+use super::commit::Commit;
+use super::hunt::{self, Bug, Until};
 use super::program::Program;
+use super::stop::INTERRUPTED;
 use super::summary::align_right;
 
-/// Searches for all planted bugs, or for the one named `only`, with the seeds from 1 to `limit`, and prints a table.
-/// With `write`, the successful seeds are saved for `cargo xtask sim ci`.
+/// All planted bugs, or the one named `only`. A `recipe` replaces their own.
 ///
 /// # Errors
 ///
-/// When the bug does not exist, a bug was not found, or the simulator cannot be started.
-pub(crate) fn run(
+/// When the bug does not exist, or the simulator cannot be started.
+pub(crate) fn select(
     program: &Program,
     only: Option<&str>,
-    limit: u64,
+    recipe: Option<&str>,
+) -> anyhow::Result<Vec<Bug>> {
+    let mut bugs = hunt::bugs(program)?;
+    let names: Vec<String> = bugs.iter().map(|bug| bug.name.clone()).collect();
+    bugs.retain(|bug| only.is_none_or(|only| bug.name == only));
+    ensure!(!bugs.is_empty(), "there is no such planted bug; there are: {}", names.join(", "));
+    if let Some(recipe) = recipe {
+        bugs.iter_mut().for_each(|bug| bug.recipe = recipe.to_owned());
+    }
+    Ok(bugs)
+}
+
+/// Searches for the bugs, prints a table, and runs the controls.
+///
+/// # Errors
+///
+/// When a bug was not found, or the simulator cannot be started.
+pub(crate) fn run(
+    program: &Program,
+    bugs: Vec<Bug>,
+    seeds: Range<u64>,
+    until: Until,
     jobs: usize,
-    write: bool,
 ) -> anyhow::Result<ExitCode> {
-    let listed: Vec<Bug> = program.list("plants")?.iter().map(|line| Bug::listed(line)).collect();
-    let known: Vec<String> = listed.iter().map(|bug| bug.name.clone()).collect();
-    let wanted: Vec<Bug> =
-        listed.into_iter().filter(|bug| only.is_none_or(|only| bug.name == only)).collect();
-    if wanted.is_empty() {
-        bail!("there is no such planted bug; there are: {}", known.join(", "));
-    }
-    let bugs = Hunt::run(program, wanted, limit, None, jobs)?;
+    let commit = Commit::current();
+    eprintln!("seeds from {}, {jobs} bugs at a time; commit {commit}", seeds.start);
+    let bugs = hunt::run(program, bugs, seeds, until, jobs)?;
     println!("{}", table(&bugs));
-    if write {
-        keep(&bugs, &known)?;
+    let controls =
+        Campaign::new("controls", hunt::controls(&bugs).into_iter(), None, usize::MAX, program.stop())?;
+    let outcome = controls.run(program, jobs)?;
+    if outcome.summary.failed > 0 {
+        println!("some runs fail without a planted bug");
+        return outcome.report(program, &commit, false);
     }
-    let missing: Vec<&str> =
-        bugs.iter().filter(|bug| bug.found.is_none()).map(|bug| bug.name.as_str()).collect();
-    if !missing.is_empty() {
-        bail!("not found: {}", missing.join(", "));
+    if program.stop().is_interrupted() {
+        return Ok(ExitCode::from(INTERRUPTED));
     }
-    println!("all {} planted bugs were found", bugs.len());
+    let missed = hunt::missed(&bugs);
+    if !missed.is_empty() {
+        bail!("not found: {}", missed.join(", "));
+    }
+    println!(
+        "all {} planted bugs were found, and {} controls kept every promise",
+        bugs.len(),
+        outcome.summary.seeds
+    );
     Ok(ExitCode::SUCCESS)
 }
 
 fn table(bugs: &[Bug]) -> Table {
     let mut table = Table::new();
-    table.load_preset(presets::ASCII_MARKDOWN).set_header([
-        "planted bug",
-        "the mistake",
-        "seeds",
-        "found by",
-        "seconds",
-    ]);
+    table.load_preset(presets::ASCII_MARKDOWN);
+    table.set_header(["planted bug", "hits", "seconds", "first seed", "checkers"]);
     for bug in bugs {
-        let found = bug.found.as_ref();
+        let checkers: BTreeSet<&str> = bug.hits.values().map(String::as_str).collect();
         table.add_row([
             bug.name.clone(),
-            bug.meaning.clone(),
-            found.map_or("not found".to_owned(), |(seed, _)| seed.to_string()),
-            found.map_or(String::new(), |(_, finding)| finding.checker.clone()),
+            format!("{} of {}", bug.hits.len(), bug.runs),
             format!("{:.1}", bug.took.as_secs_f64()),
+            bug.hits.keys().next().map_or("not found".to_owned(), u64::to_string),
+            Vec::from_iter(checkers).join(", "),
         ]);
     }
-    align_right(&mut table, 2..3);
-    align_right(&mut table, 4..5);
+    align_right(&mut table, 1..4);
     table
-}
-
-/// Saves the successful seeds. Entries of bugs that were not found stay unchanged, and those of removed bugs are
-/// deleted.
-fn keep(bugs: &[Bug], known: &[String]) -> anyhow::Result<()> {
-    let path = Path::new(planted::FILE);
-    let mut table = planted::read(path)?;
-    for bug in bugs {
-        if let Some((seed, finding)) = &bug.found {
-            table.insert(bug.name.clone(), Known { seed: *seed, checker: finding.checker.clone() });
-        }
-    }
-    table.retain(|name, _| known.contains(name));
-    planted::write(path, &table)?;
-    println!("written: {}", planted::FILE);
-    Ok(())
 }

@@ -61,7 +61,7 @@ impl Program {
     ///
     /// When the build fails.
     pub(crate) fn build(limit: Duration, stop: &Stop) -> anyhow::Result<Self> {
-        packages::ensure()?;
+        packages::ensure_compilers()?;
         Ok(Self::of(&run::build(run::Profile::Dev, &["cadole-sim"])?.join("cadole-sim"), limit, stop))
     }
 

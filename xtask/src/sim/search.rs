@@ -2,18 +2,16 @@
 //!
 //! A fresh seed seldom reaches a situation that needs three accidents in a row. The search keeps each case with a new
 //! combination of two situations, and varies the cases with rare combinations. A variation changes one random stream:
-//! the order of tasks, the clients, the faults or the delays. `sim/corpus.txt` contains some of the best cases for
-//! `cargo xtask sim ci`.
+//! the order of tasks, the clients, the faults or the delays. No case outlives the search, since any change of the code
+//! changes its run.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use super::campaign::Campaign;
 use super::case::Case;
 use super::commit::Commit;
-use super::corpus;
 use super::pool::{self, Work};
 use super::program::{Program, Run};
 use super::seeds;
@@ -24,8 +22,6 @@ const FRESH: usize = 4;
 const CHOICES: usize = 4;
 /// A combination of two situations is rare if it occurred in fewer than one of this many runs.
 const RARE: usize = 50;
-/// The most cases in the corpus.
-const KEPT_MAX: usize = 40;
 
 /// A combination of two situations, or a single one twice.
 type Pair = (String, String);
@@ -36,7 +32,7 @@ type Kept = (Case, BTreeSet<String>);
 struct Search {
     /// The random streams that `cadole-sim run --vary` can change.
     streams: Vec<String>,
-    /// The campaign. It runs the cases of the corpus first.
+    /// Collects the results.
     campaign: Campaign,
     deadline: Instant,
     fresh: u64,
@@ -46,18 +42,18 @@ struct Search {
     runs: usize,
 }
 
-/// Searches for `time`, and prints the situations that occurred. With `write`, the best cases are saved.
+/// Searches for `time`, and prints the situations that occurred.
 ///
 /// # Errors
 ///
-/// When the simulator cannot be started, or the corpus cannot be read or written.
-pub(crate) fn run(program: &Program, time: Duration, jobs: usize, write: bool) -> anyhow::Result<ExitCode> {
-    let (commit, path) = (Commit::current(), Path::new(corpus::FILE));
-    let (known, fresh) = (corpus::read(path)?, seeds::fresh()?);
-    eprintln!("{} known cases, fresh seeds from {fresh}, {jobs} at a time; commit {commit}", known.len());
+/// When the simulator cannot be started.
+pub(crate) fn run(program: &Program, time: Duration, jobs: usize) -> anyhow::Result<ExitCode> {
+    let commit = Commit::current();
+    let fresh = seeds::fresh()?;
+    eprintln!("fresh seeds from {fresh}, {jobs} at a time; commit {commit}");
     let mut search = Search {
         streams: program.list("streams")?,
-        campaign: Campaign::new("search", known.into_iter(), Some(time), 1, program.stop())?,
+        campaign: Campaign::new("search", std::iter::from_fn(|| None), Some(time), 1, program.stop())?,
         deadline: Instant::now() + time,
         fresh,
         kept: Vec::new(),
@@ -70,10 +66,6 @@ pub(crate) fn run(program: &Program, time: Duration, jobs: usize, write: bool) -
         "{} pairs of situations met, {rare} of them in less than one run in {RARE}",
         search.pairs.len()
     );
-    if write {
-        corpus::write(path, &search.best())?;
-        eprintln!("written: {}", corpus::FILE);
-    }
     let ended = search.campaign.end().report(program, &commit, false)?;
     println!("{text}");
     Ok(ended)
@@ -94,25 +86,6 @@ impl Search {
         case.vary.push(format!("{stream}:{}", fastrand::u32(1..1_000_000)));
         Some(case)
     }
-
-    /// A few cases that together cover most of the rare combinations.
-    fn best(&self) -> Vec<Case> {
-        let is_rare = |pair: &Pair| self.pairs.get(pair).is_some_and(|met| *met * RARE < self.runs);
-        let rare = |(_, met): &Kept| pairs(met).filter(is_rare).collect::<BTreeSet<Pair>>();
-        let mut left: Vec<(&Case, BTreeSet<Pair>)> =
-            self.kept.iter().map(|kept| (&kept.0, rare(kept))).collect();
-        let mut best = Vec::new();
-        while best.len() < KEPT_MAX
-            && let Some(at) = (0..left.len()).max_by_key(|at| left[*at].1.len())
-            && !left[at].1.is_empty()
-        {
-            let (case, covered) = left.swap_remove(at);
-            left.iter_mut().for_each(|(_, pairs)| pairs.retain(|pair| !covered.contains(pair)));
-            best.push(case.clone());
-        }
-        best.sort_by_key(|case| case.seed);
-        best
-    }
 }
 
 /// All combinations of two situations, including each one with itself.
@@ -129,8 +102,8 @@ impl Work for Search {
         if is_over || self.campaign.is_stopped() {
             return None;
         }
-        let known = self.campaign.next();
-        known.or_else(|| if fastrand::usize(..FRESH) == 0 { None } else { self.varied() }).or_else(|| {
+        let varied = if fastrand::usize(..FRESH) == 0 { None } else { self.varied() };
+        varied.or_else(|| {
             self.fresh += 1;
             Some(Case::of_campaign(self.fresh))
         })

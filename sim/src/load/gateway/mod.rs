@@ -57,11 +57,11 @@ struct State {
 /// The load on the gateway. `None` in runs without a gateway.
 pub(crate) struct Load(Option<Arc<State>>);
 
-/// Starts the gateway's machine in runs with an odd seed.
+/// Starts the gateway's machine, if the plan has a gateway.
 pub(crate) fn start(cluster: &Arc<Cluster>) -> Load {
-    if cluster.plan.beyond || cluster.plan.seed.is_multiple_of(2) {
+    let Some(pause_ms_max) = cluster.plan.gateway_pause_ms_max.filter(|_| !cluster.plan.beyond) else {
         return Load(None);
-    }
+    };
     let draws = cluster.world.stream("gateway");
     cluster.world.spawn("access-key", make_key(cluster.clone()));
     let state = Arc::new(State::default());
@@ -71,7 +71,7 @@ pub(crate) fn start(cluster: &Arc<Cluster>) -> Load {
     let process = Process::supervise(host, Level::NEWEST, move |env, _| {
         let Some(cluster) = weak.upgrade() else { return };
         let worker = Worker { cluster, state: shared.clone(), env: env.clone(), draws: draws.clone() };
-        env::Spawn::spawn(env.spawn(), "gateway", worker.run());
+        env::Spawn::spawn(env.spawn(), "gateway", worker.run(pause_ms_max));
     });
     cluster.add_client(process);
     Load(Some(state))

@@ -28,8 +28,8 @@ use crate::world::cluster::{Cluster, TENANT};
 use crate::world::process::lock;
 use crate::world::verdict::Kind;
 
-/// Pause between two operations, in milliseconds.
-const PAUSE_MS: (u64, u64) = (10, 600);
+/// The shortest pause between two operations, in milliseconds.
+const PAUSE_MS_MIN: u64 = 10;
 /// Size of the pieces in which a client sends an object.
 const PIECE_BYTES: usize = 20_000;
 /// After this many consecutive failures, the gateway connects again.
@@ -50,12 +50,12 @@ pub(super) struct Worker {
 
 impl Worker {
     /// Executes operations until the load ends.
-    pub(super) async fn run(self) {
+    pub(super) async fn run(self, pause_ms_max: u64) {
         while !self.state.is_over.load(Ordering::Relaxed) {
             if let Some(gateway) = connect(&self.cluster, self.env.clone()).await {
                 let mut failures = 0;
                 while failures < FAILURES_MAX && !self.state.is_over.load(Ordering::Relaxed) {
-                    let pause = self.draws.between(PAUSE_MS.0, PAUSE_MS.1);
+                    let pause = self.draws.between(PAUSE_MS_MIN, pause_ms_max);
                     self.env.clock().sleep(Duration::from_millis(pause)).await;
                     let done = match gateway.signer(KEY).await {
                         Ok(signer) => self.one(&gateway.context(signer.caller.clone())).await,

@@ -115,7 +115,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>, options: RunOptions) {
     let draws = world.stream("attack");
     let attack = Attack {
         leader: Leader::new(Caller::new(desk.boot(), Local::new()), cluster.meta_addresses()),
-        has_full_disks: draws.chance(400_000),
+        has_full_disks: cluster
+            .plan
+            .focus
+            .full_percent
+            .map_or_else(|| draws.chance(400_000), |percent| percent > 0),
         model: Arc::default(),
         puts: AtomicU64::new(0),
         cluster,
@@ -147,7 +151,8 @@ impl Attack {
         neighbour.create_bucket(beside.name(), &PROFILE.parse()?).await?;
         neighbour.create_bucket_with_lock(&VAULT.parse()?, &PROFILE.parse()?).await?;
         self.fill(&owner).await?;
-        let percent = if self.has_full_disks { self.draws.between(55, 68) } else { 0 };
+        let drawn = if self.has_full_disks { self.draws.between(55, 68) } else { 0 };
+        let percent = cluster.plan.focus.full_percent.unwrap_or(drawn);
         let stored: u64 = lock(&self.model).state.victim.live.values().map(|version| version.size).sum();
         // The profile stores 3 bytes for 2.
         for number in 0..=(self.capacity_bytes() * percent / 150).saturating_sub(stored) >> 20 {
@@ -167,11 +172,13 @@ impl Attack {
                 world.sleep(SECOND / 2).await;
             }
         };
+        let pause_ms_max =
+            cluster.plan.focus.intruder_pause_ms_max.unwrap_or_else(|| self.draws.between(30, 300));
         let (.., worked) = tokio::join!(
             biased;
             faults,
             self.change_victim(&owner, "owner", 1_000),
-            self.change_victim(&intruder, "intruder", self.draws.between(30, 300)),
+            self.change_victim(&intruder, "intruder", pause_ms_max),
             self.operate(),
             self.work_beside(&beside),
         );
@@ -194,7 +201,8 @@ impl Attack {
             ..Default::default()
         };
         admin.add_access_key(key).await?;
-        let purges_early = self.has_full_disks && self.draws.chance(250_000);
+        let may_purge_early = self.has_full_disks && cluster.plan.focus.full_percent.is_none();
+        let purges_early = may_purge_early && self.draws.chance(250_000);
         if purges_early {
             admin.request_change(Change::OnFullDisks(wire::OnFullDisks::PurgeEarly.into())).await?;
         }

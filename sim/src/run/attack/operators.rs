@@ -15,6 +15,7 @@ use super::model::{Allowance, Model, difference};
 use super::{Attack, BUCKETS, Outcome, SECOND, STOLEN_KEY, VAULT, VICTIM};
 use crate::checkers::attack::RESTORE;
 use crate::run::options::HEALING_LIMIT;
+use crate::world::focus::Order;
 use crate::world::process::lock;
 
 /// Timeout for one attempt of a command.
@@ -31,14 +32,16 @@ impl Attack {
             if self.cluster.faults.is_calm() {
                 return;
             }
-            let done = match draws.below(12) {
-                0..2 => self.freeze_for_a_while(&draws).await,
-                2..4 => self.thaw().await,
-                4..6 => self.limit_tenant(&draws).await,
-                6..8 => self.limit_key(&draws).await,
-                8 => self.purge(&draws).await,
-                9 => self.delete_bucket(&draws).await,
-                _ => self.restore_and_thaw(&draws).await,
+            let order =
+                draws.pick(&self.cluster.plan.focus.orders).copied().unwrap_or_else(|| draw_order(&draws));
+            let done = match order {
+                Order::Freeze => self.freeze_for_a_while(&draws).await,
+                Order::Thaw => self.thaw().await,
+                Order::LimitTenant => self.limit_tenant(&draws).await,
+                Order::LimitKey => self.limit_key(&draws).await,
+                Order::Purge => self.purge(&draws).await,
+                Order::DeleteBucket => self.delete_bucket(&draws).await,
+                Order::Restore => self.restore_and_thaw(&draws).await,
             };
             world.event(None, "operator", &[u64::from(done.is_ok())], || format!("{done:?}"));
         }
@@ -121,6 +124,9 @@ impl Attack {
     }
 
     fn draw_limit(&self, draws: &Stream) -> wire::LossLimit {
+        if let Some(versions) = self.cluster.plan.focus.loss_limit {
+            return wire::LossLimit { versions: Some(versions), ..Default::default() };
+        }
         let count = draws.skewed(1, 100);
         wire::LossLimit {
             versions: draws.chance(600_000).then_some(count),
@@ -273,6 +279,18 @@ impl Attack {
             self.report(crate::checkers::attack::LOCKS, "a new lock has ended before its date");
         }
         Ok(())
+    }
+}
+
+fn draw_order(draws: &Stream) -> Order {
+    match draws.below(12) {
+        0..2 => Order::Freeze,
+        2..4 => Order::Thaw,
+        4..6 => Order::LimitTenant,
+        6..8 => Order::LimitKey,
+        8 => Order::Purge,
+        9 => Order::DeleteBucket,
+        _ => Order::Restore,
     }
 }
 

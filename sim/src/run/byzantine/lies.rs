@@ -16,27 +16,12 @@ use super::VAULT;
 use crate::plants::DisabledGuard;
 use crate::world::cluster::{BUCKET, TENANT};
 use crate::world::fault_class::FaultClass;
+use crate::world::focus::Lie;
 use crate::world::oracle::{self, Metadata};
 use crate::world::process::lock;
 
 /// A time in the year 2099.
 pub(super) const FUTURE_MS: u64 = 4_080_000_000_000;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Lie {
-    FalseDrops,
-    EmptyPages,
-    FalseRebuilds,
-    FalseCodes,
-    FutureTimes,
-    Deletions,
-    TimeSource,
-    ForgedClocks,
-    ForgedApprovals,
-    ForgedFullness,
-    RemovedMembers,
-    Snapshot,
-}
 
 impl Lie {
     fn probe(self) -> &'static str {
@@ -79,7 +64,11 @@ pub(super) async fn tell(run: &ByzantineRun) {
     run.draws.shuffle(&mut quiet);
     run.draws.shuffle(&mut loud);
     let world = &run.cluster.world;
-    for lie in quiet.into_iter().take(4).chain(loud.into_iter().take(2)) {
+    let mut lies = run.cluster.plan.focus.lies.clone();
+    if lies.is_empty() {
+        lies.extend(quiet.into_iter().take(4).chain(loud.into_iter().take(2)));
+    }
+    for lie in lies {
         if lie != Lie::Snapshot && !run.seize_lead().await {
             continue;
         }

@@ -12,9 +12,10 @@ use proto::{ExtentId, ShardName, frame, wire};
 use simhost::HostId;
 use simhost::net::{Sent, Tap, Verdict};
 
-use super::lies::{FUTURE_MS, Lie};
+use super::lies::FUTURE_MS;
 use crate::plants::DisabledGuard;
 use crate::world::cluster::{Cluster, MetaHost};
+use crate::world::focus::Lie;
 use crate::world::process::lock;
 use crate::world::traffic::parse;
 

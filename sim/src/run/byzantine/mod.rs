@@ -33,6 +33,7 @@ use crate::world::oracle;
 use crate::world::plan::{NodePlan, Plan};
 use crate::world::process::{Process, lock};
 use crate::world::verdict::Kind;
+use crate::world::versions::old_version;
 use crate::{checkers, faults};
 use message_rewriter::MessageRewriter;
 use protected_objects::ProtectedObject;
@@ -181,9 +182,7 @@ impl ByzantineRun {
                 world.tell(None, || format!("a put failed during the siege: {error}"));
             }
             if let Some(meta) = downgraded.as_ref().filter(|_| number == 0) {
-                let versions = [Level::FIRST, Level::PROTECTION];
-                let old = self.draws.fork("downgrade").pick(&versions).copied();
-                meta.process.install(old.unwrap_or(Level::FIRST));
+                meta.process.install(old_version(&self.draws.fork("downgrade"), Level::FIRST));
                 meta.process.kill(Death::Process, Duration::ZERO);
                 world.sleep(3 * SECOND).await;
                 self.require(
@@ -291,7 +290,7 @@ impl ByzantineRun {
     /// Repeats a step until it succeeds, for as long as a cluster may take to heal.
     async fn persist<T>(&self, step: impl AsyncFn() -> Outcome<T>) -> Outcome<T> {
         let world = &self.cluster.world;
-        let end = world.now() + HEALING_LIMIT;
+        let end = world.now() + self.cluster.plan.focus.healing_limit.unwrap_or(HEALING_LIMIT);
         loop {
             match step().await {
                 Err(error) if world.now() < end => {

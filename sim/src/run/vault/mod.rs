@@ -155,8 +155,8 @@ impl Sites {
         self.catch_up(SECOND_SITE).await.blame(LIVE)?;
         self.restore().await.blame(EXACT)?;
         let mut as_of_ms = None;
-        // The lies would replace a planted bug in the tap.
-        if self.draws.chance(500_000) && options.plant.is_none() {
+        // The lies would replace a planted bug in the tap, and its control has to be the same run.
+        if self.draws.chance(500_000) && options.chosen_recipe().is_none() {
             self.phase(4, "attack");
             as_of_ms = self.keeps_long.then(|| self.now_ms());
             self.attack().await?;

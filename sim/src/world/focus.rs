@@ -1,0 +1,62 @@
+//! Choices that a run usually draws as it goes, and that a [recipe](super::recipe) can make for it.
+
+use std::time::Duration;
+
+use clap::ValueEnum;
+use proto::Level;
+
+/// The default leaves every choice to the seed.
+#[derive(Clone, Debug, Default)]
+pub struct Focus {
+    /// The level at which the cluster begins.
+    pub(crate) first_level: Option<Level>,
+    /// The run ends with its storm.
+    pub(crate) ends_with_storm: bool,
+    /// A shorter time limit for healing.
+    pub(crate) healing_limit: Option<Duration>,
+    /// Operators ask which daemons can stop.
+    pub(crate) stops_daemons: bool,
+    /// The last scrub is slow, and shards are reconstructed beside wrong ones before it.
+    pub(crate) has_hard_scrub: bool,
+    /// Each ambush kills the process of a node when it has created a segment.
+    pub(crate) ambushes_new_segments: bool,
+    /// The lies of a Byzantine server, in their order.
+    pub(crate) lies: Vec<Lie>,
+    /// The orders among which operators choose during an attack.
+    pub(crate) orders: Vec<Order>,
+    /// How full the disks are before an attack. With this choice, operators do not choose `purge-early`.
+    pub(crate) full_percent: Option<u64>,
+    /// The longest pause of an intruder.
+    pub(crate) intruder_pause_ms_max: Option<u64>,
+    /// The number of versions to which operators limit losses during an attack.
+    pub(crate) loss_limit: Option<u64>,
+}
+
+/// A lie of a compromised metadata server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Lie {
+    FalseDrops,
+    EmptyPages,
+    FalseRebuilds,
+    FalseCodes,
+    FutureTimes,
+    Deletions,
+    TimeSource,
+    ForgedClocks,
+    ForgedApprovals,
+    ForgedFullness,
+    RemovedMembers,
+    Snapshot,
+}
+
+/// An order of operators during an attack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Order {
+    Freeze,
+    Thaw,
+    LimitTenant,
+    LimitKey,
+    Purge,
+    DeleteBucket,
+    Restore,
+}
