@@ -257,7 +257,7 @@ fn scrape() -> String {
 }
 
 fn read(file: &str) -> String {
-    std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file)).unwrap_or_default()
+    std::fs::read_to_string(Path::new("..").join(file)).unwrap_or_default()
 }
 
 /// The names of metrics in a text, without the suffixes of histograms and counters.
@@ -365,12 +365,9 @@ fn deployed_files_are_generated() {
         dashboards.into_iter().chain([("deploy/prometheus/alerts.yml".to_owned(), alerts::rules())])
     {
         if std::env::var_os("CADOLE_WRITE").is_some() {
-            std::fs::write(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(&file), &text).unwrap();
+            std::fs::write(Path::new("..").join(&file), &text).unwrap();
         }
-        assert!(
-            read(&file) == text,
-            "{file} is out of date: run `CADOLE_WRITE=1 cargo test -p cadole-monitor`"
-        );
+        assert!(read(&file) == text, "{file} is out of date: run `CADOLE_WRITE=1 cargo xtask test monitor`");
     }
 }
 

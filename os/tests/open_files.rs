@@ -17,7 +17,7 @@ fn allow(files: u64) {
 #[tokio::test]
 async fn as_many_as_there_may_be() {
     const FILES: usize = 200;
-    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let directory = tempfile::tempdir_in(prerequisites::real_disk()).unwrap();
     let name = |number: usize| format!("file-{number}").parse::<FileName>().unwrap();
     allow(64);
     let disk = OsDisks::default().open(directory.path().to_str().unwrap()).await.unwrap();

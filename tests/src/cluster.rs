@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
-use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use cadoled::dev::{self, Daemon, Layout, Shape};
@@ -20,8 +18,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::watchdog::Watchdog;
 use crate::{BUCKET, peer, ports, program};
 
-/// Only one cluster runs at a time. Otherwise, eighteen daemons and other tests on two processors delay heartbeats for
-/// longer than [`shape`] allows.
+/// A process runs one cluster at a time, so that a plain `cargo test` does not delay heartbeats for longer than [`shape`] allows.
 static TURN: Semaphore = Semaphore::const_new(1);
 
 /// Interval between two checks of a condition.
@@ -49,10 +46,9 @@ pub struct TestCluster {
     layout: Layout,
     program: PathBuf,
     children: Mutex<BTreeMap<String, Child>>,
-    failed: AtomicBool,
     _watchdog: Watchdog,
-    /// Reserves the ports if the cluster has fixed ones.
-    _ports: Option<TcpListener>,
+    /// Reserves the ports, also while a daemon is down.
+    _ports: Vec<TcpListener>,
     _turn: SemaphorePermit<'static>,
 }
 
@@ -70,7 +66,7 @@ impl TestCluster {
         let turn = TURN.acquire().await.expect("never closed");
         let dir = directory();
         let layout = Layout::open_or_make(dir.path(), &shape).expect("a layout");
-        Self::of(dir, layout, None, turn)
+        Self::of(dir, layout, turn).await
     }
 
     /// Opens the cluster whose files `unpack` puts into an empty directory, without starting its daemons. The cluster
@@ -80,19 +76,17 @@ impl TestCluster {
         let dir = directory();
         unpack(dir.path());
         let layout = Layout::open(dir.path()).expect("a cluster");
-        let ports = ports::take(&layout).await;
-        Self::of(dir, layout, Some(ports), turn)
+        Self::of(dir, layout, turn).await
     }
 
-    fn of(dir: TempDir, layout: Layout, ports: Option<TcpListener>, turn: SemaphorePermit<'static>) -> Self {
+    async fn of(dir: TempDir, layout: Layout, turn: SemaphorePermit<'static>) -> Self {
         Self {
+            _ports: ports::take(&layout).await,
             _watchdog: Watchdog::start(dir.path()),
             dir: Some(dir),
             layout,
             program: program::path("cadoled"),
             children: Mutex::default(),
-            failed: AtomicBool::new(false),
-            _ports: ports,
             _turn: turn,
         }
     }
@@ -357,7 +351,7 @@ impl Drop for TestCluster {
             let _ = child.wait();
             let _ = std::fs::remove_file(self.path().join(name).join("pid"));
         }
-        if std::thread::panicking() || self.failed.load(Ordering::Relaxed) {
+        if std::thread::panicking() {
             let kept = self.dir.take().map(TempDir::keep);
             eprintln!("the cluster's files and logs are kept: {}", kept.unwrap_or_default().display());
         }
@@ -395,37 +389,4 @@ fn not_whole(status: &wire::GetStatusReply) -> Option<String> {
         .map(|(what, count)| format!("{count} {what}"))
         .collect();
     (!open.is_empty()).then(|| open.join(", "))
-}
-
-/// A cluster shared by several tests that do not disturb it. It ends when the last test drops it.
-pub struct SharedCluster(Arc<TestCluster>);
-
-impl SharedCluster {
-    /// Joins the running shared cluster, or starts it.
-    pub async fn join() -> Self {
-        static SHARED: tokio::sync::Mutex<Weak<TestCluster>> = tokio::sync::Mutex::const_new(Weak::new());
-        let mut shared = SHARED.lock().await;
-        if let Some(running) = shared.upgrade() {
-            return Self(running);
-        }
-        let started = Arc::new(TestCluster::start(shape()).await);
-        *shared = Arc::downgrade(&started);
-        Self(started)
-    }
-}
-
-impl Deref for SharedCluster {
-    type Target = TestCluster;
-
-    fn deref(&self) -> &TestCluster {
-        &self.0
-    }
-}
-
-impl Drop for SharedCluster {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            self.0.failed.store(true, Ordering::Relaxed);
-        }
-    }
 }

@@ -29,11 +29,21 @@ pub mod released;
 pub mod shards;
 mod watchdog;
 
-pub use cluster::{SharedCluster, TestCluster, free_address, shape};
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+pub use cluster::{TestCluster, free_address, shape};
 pub use content::{Content, ContentSource, Random};
 pub use ledger::{Ledger, Verdict};
 pub use load::Load;
 pub use objects::{BUCKET, TIMEOUT, get, get_range, key, put, put_with};
+
+/// The absolute path of `tests` in the repository. It is not compiled in, because `.ci/run` uses compiled tests in another place.
+pub fn directory() -> &'static Path {
+    static DIRECTORY: LazyLock<PathBuf> =
+        LazyLock::new(|| std::env::current_dir().expect("a working directory"));
+    &DIRECTORY
+}
 
 /// The number of cases that a test tries: the value of this environment variable, or `usual`.
 pub fn cases(variable: &str, usual: u64) -> u64 {

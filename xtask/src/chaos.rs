@@ -6,20 +6,21 @@ use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
+use std::sync::OnceLock;
 
 use anyhow::{Context, ensure};
 
-use crate::{packages, run, tree};
+use crate::{packages, run, sim, tree};
 
 pub(crate) const PROGRAM: &str = "cadole-chaos";
 /// Names the bug that is switched on.
 const SWITCH: &str = "CADOLE_PLANT";
-/// The exit status of a run that has found lost or wrong data, or a cluster that does not recover.
-const FOUND: [i32; 3] = [3, 4, 101];
+/// The exit statuses of a run that has found lost or wrong data, or a cluster that does not recover.
+const FOUND: &str = "3|4|101";
 
 /// A mistake in production code: the expression `wrong` instead of `right`.
-struct Plant {
-    name: &'static str,
+pub(crate) struct Plant {
+    pub(crate) name: &'static str,
     file: &'static str,
     right: &'static str,
     wrong: &'static str,
@@ -27,7 +28,7 @@ struct Plant {
     faults: &'static str,
 }
 
-const PLANTS: [Plant; 3] = [
+pub(crate) const PLANTS: [Plant; 3] = [
     Plant {
         name: "store-not-flushed",
         file: "os/src/kv/store.rs",
@@ -51,7 +52,7 @@ const PLANTS: [Plant; 3] = [
     },
 ];
 
-fn build() -> anyhow::Result<PathBuf> {
+pub(crate) fn build() -> anyhow::Result<PathBuf> {
     packages::ensure_compilers()?;
     packages::ensure_for_root()?;
     run::build(run::Profile::Dev, &[&run::CLUSTER[..], &[PROGRAM]].concat())
@@ -72,22 +73,47 @@ pub(crate) fn run(arguments: &[OsString]) -> anyhow::Result<ExitCode> {
 ///
 /// When a bug is not found.
 pub(crate) fn plants() -> anyhow::Result<()> {
-    let target = run::target_directory()?;
-    let dir = target.join("chaos-plants");
-    build_planted(&target, &dir)?;
-    // This also puts the correct programs back into cargo's directory.
-    let chaos = build()?.join(PROGRAM);
     let mut missed = Vec::new();
-    for Plant { name, faults, .. } in PLANTS {
-        let mut command = Command::new(&chaos);
-        command.args(["--seed", "1", "--minutes", "2", "--only", faults, "--programs"]).arg(&dir);
-        let status = command.arg("--dir").arg(dir.join(name)).env(SWITCH, name).status()?;
-        let is_found = status.code().is_some_and(|code| FOUND.contains(&code));
-        println!("{name}: {}", if is_found { "found" } else { "NOT FOUND" });
-        missed.extend((!is_found).then_some(name));
+    for plant in &PLANTS {
+        let is_found = plant.prepare(&sim::fresh_seed()?.to_string())?.status()?.success();
+        println!("{}: {}", plant.name, if is_found { "found" } else { "NOT FOUND" });
+        missed.extend((!is_found).then_some(plant.name));
     }
     ensure!(missed.is_empty(), "the chaos test has not found {}", missed.join(", "));
     Ok(())
+}
+
+impl Plant {
+    /// Builds the programs, and returns a command that succeeds if a run with this seed finds the bug.
+    pub(crate) fn prepare(&self, seed: &str) -> anyhow::Result<Command> {
+        static PLANTED: OnceLock<()> = OnceLock::new();
+        let target = run::target_directory()?;
+        let dir = target.join("chaos-plants");
+        if PLANTED.get().is_none() {
+            packages::ensure_compilers()?;
+            build_planted(&target, &dir)?;
+            PLANTED.get_or_init(|| ());
+        }
+        let mut command = Command::new("sh");
+        command.args(["-c", &format!("\"$@\"; case $? in {FOUND}) ;; *) exit 1;; esac"), "sh"]);
+        // This also puts the correct programs back into cargo's directory.
+        command.arg(build()?.join(PROGRAM));
+        command
+            .args([
+                "--seed",
+                seed,
+                "--from",
+                "current",
+                "--minutes",
+                "3",
+                "--only",
+                self.faults,
+                "--programs",
+            ])
+            .arg(&dir);
+        command.arg("--dir").arg(dir.join(self.name)).env(SWITCH, self.name);
+        Ok(command)
+    }
 }
 
 /// Builds the programs from a copy of the checkout with all bugs, and puts them into `dir`.
@@ -106,8 +132,9 @@ fn build_planted(target: &Path, dir: &Path) -> anyhow::Result<()> {
     let mut build = vec!["build", "--workspace", run::ANY_COMPILER, &places[0], &places[1]];
     // With other settings, cargo keeps the planted crates and their dependents apart from the correct ones.
     build.extend([
-        "--config=profile.dev.package.cadole-os.debug=false",
-        "--config=profile.dev.package.cadole-cadoled.opt-level=0",
+        "--config=profile.dev.package.cadole-os.codegen-units=16",
+        "--config=profile.dev.package.cadole-meta-daemon.opt-level=0",
+        "--config=profile.dev.package.cadole-node-daemon.opt-level=0",
     ]);
     build.extend(run::CLUSTER.iter().flat_map(|program| ["--bin", program]));
     run::cargo(&build, &[])?;

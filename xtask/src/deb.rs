@@ -62,14 +62,16 @@ pub(crate) fn build(profile: Profile) -> anyhow::Result<Vec<PathBuf>> {
     Ok(built)
 }
 
-/// Checks packages against Debian's policy.
+/// The command that checks packages against Debian's policy.
 ///
 /// # Errors
 ///
-/// When lintian finds an error.
-pub(crate) fn lint(packages: &[PathBuf]) -> anyhow::Result<()> {
-    eprintln!("checking the packages with lintian");
-    run::check(run::words("lintian --fail-on error").args(packages))
+/// When lintian cannot be installed.
+pub(crate) fn lint(built: &[PathBuf]) -> anyhow::Result<Command> {
+    packages::install([&packages::LINTIAN])?;
+    let mut lintian = run::words("lintian --fail-on error");
+    lintian.args(built);
+    Ok(lintian)
 }
 
 /// The work directory.
@@ -82,7 +84,7 @@ impl Stage {
     fn create(dir: PathBuf) -> anyhow::Result<Self> {
         tree::clear(&dir)?;
         fs::create_dir_all(dir.join("debian"))?;
-        let control = fs::read_to_string(repository()?.join("deploy/debian/control"))?;
+        let control = fs::read_to_string(run::root()?.join("deploy/debian/control"))?;
         let maintainer = control.lines().find_map(|line| line.strip_prefix("Maintainer: "));
         let changelog = format!(
             "cadole ({VERSION}) stable; urgency=medium\n\n  * Cadole {}.\n\n -- {}  {}",
@@ -146,7 +148,7 @@ impl Stage {
 
     /// Adds [`FILES`] and the units of systemd.
     fn add_files(&self) -> anyhow::Result<()> {
-        let repository = repository()?;
+        let repository = run::root()?;
         for (from, to) in FILES {
             self.copy(&repository.join(from), SERVERS, to)?;
         }
@@ -163,7 +165,7 @@ impl Stage {
     fn pack(&self, package: &str, out: &Path) -> anyhow::Result<PathBuf> {
         eprintln!("compressing {package}");
         let (root, docs) = (self.root(package), format!("usr/share/doc/{package}"));
-        self.copy(&repository()?.join("deploy/debian/copyright"), package, &format!("{docs}/copyright"))?;
+        self.copy(&run::root()?.join("deploy/debian/copyright"), package, &format!("{docs}/copyright"))?;
         self.copy(&self.dir.join("debian/changelog"), package, &format!("{docs}/changelog.Debian"))?;
         fs::create_dir_all(root.join("DEBIAN"))?;
         let variables = format!("-Tdebian/{package}.substvars");
@@ -194,8 +196,4 @@ impl Stage {
         )?;
         Ok(path)
     }
-}
-
-fn repository() -> anyhow::Result<&'static Path> {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask has no workspace")
 }

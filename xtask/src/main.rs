@@ -1,4 +1,4 @@
-//! Developer commands: `cargo xtask demo`, `dev`, `build`, `deb`, `test`, `sim`, `chaos`, `bench`.
+//! Developer commands: `cargo xtask demo`, `dev`, `build`, `deb`, `check`, `test`, `nightly`, `sim`, `chaos`, `bench`.
 
 // A command-line tool: it runs processes and reads files and clocks.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
@@ -11,6 +11,7 @@ mod cpu;
 mod deb;
 mod demo;
 mod mutants;
+mod nightly;
 mod packages;
 mod rocksdb;
 mod run;
@@ -20,6 +21,7 @@ mod test;
 mod tools;
 mod tree;
 
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
@@ -53,10 +55,12 @@ enum Command {
         #[arg(long)]
         quick: bool,
     },
-    /// Run all checks for a change: format, dependencies, clippy, tests, simulator, chaos.
-    Test,
-    /// Run all tests with more cases, including the slow ones, and the simulator for an hour.
-    Nightly(test::Nightly),
+    /// Check a change in minutes: format, clippy, and the quick tests of the changed crates and their dependents.
+    Check(test::check::Arguments),
+    /// Run some tests, or without a filter all checks: format, dependencies, clippy, tests, simulator, chaos.
+    Test(test::Arguments),
+    /// Run the slow tests as jobs of under ten minutes, beginning with those whose last pass is the oldest.
+    Nightly(nightly::Arguments),
     /// Run whole clusters under faults in the simulator. The default is one minute of fresh seeds.
     Sim(Box<sim::Arguments>),
     /// Run a cluster of the real programs under a seeded schedule of faults. `--help` has the options.
@@ -87,10 +91,13 @@ fn main() -> ExitCode {
         Command::Demo(arguments) => demo::run(&arguments).map(|()| ExitCode::SUCCESS),
         Command::Dev { vault } => dev(vault).map(|()| ExitCode::SUCCESS),
         Command::Build { release } => build(release).map(|()| ExitCode::SUCCESS),
-        Command::Deb { quick } => deb::build(if quick { run::Profile::Dev } else { run::Profile::Release })
-            .map(|_| ExitCode::SUCCESS),
-        Command::Test => test::run(),
-        Command::Nightly(arguments) => test::nightly(&arguments),
+        Command::Deb { quick } => {
+            deb::build(if quick { run::Profile::Packaged } else { run::Profile::Release })
+                .map(|_| ExitCode::SUCCESS)
+        }
+        Command::Check(arguments) => in_workspace(|_| test::check::run(&arguments)),
+        Command::Test(arguments) => in_workspace(|here| test::run(&arguments, here)),
+        Command::Nightly(arguments) => in_workspace(|_| nightly::run(&arguments)),
         Command::Sim(arguments) => sim::run(&arguments),
         // The parser would swallow a leading `--`.
         Command::Chaos { .. } => chaos::run(&std::env::args_os().skip(2).collect::<Vec<_>>()),
@@ -110,6 +117,13 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Runs a command in the root of the workspace. It gets the directory in which it was typed.
+fn in_workspace(command: impl FnOnce(&Path) -> anyhow::Result<()>) -> anyhow::Result<ExitCode> {
+    let here = std::env::current_dir()?;
+    std::env::set_current_dir(run::root()?)?;
+    command(&here).map(|()| ExitCode::SUCCESS)
 }
 
 fn build(release: bool) -> anyhow::Result<()> {

@@ -10,7 +10,7 @@ use rustix::process::geteuid;
 use crate::run;
 
 /// A requirement of the build, how to check for it, and the packages that provide it.
-struct Need {
+pub(crate) struct Need {
     what: &'static str,
     present: fn() -> bool,
     packages: &'static [&'static str],
@@ -27,47 +27,45 @@ const COMPILERS: [Need; 3] = [
     },
 ];
 
-/// The further requirements of the tests.
-const TEST_NEEDS: [Need; 7] = [
-    Need {
-        what: "zstd, which unpacks the released versions that CADOLE_RELEASED names",
-        present: || std::env::var_os("CADOLE_RELEASED").is_none() || runs("zstd"),
-        packages: &["zstd"],
+// The further requirements of the tests.
+pub(crate) const ZSTD: Need = Need {
+    what: "zstd, which unpacks the released versions that CADOLE_RELEASED names",
+    present: || std::env::var_os("CADOLE_RELEASED").is_none() || runs("zstd"),
+    packages: &["zstd"],
+};
+pub(crate) const S3_CLIENTS: Need = Need {
+    what: "programs that speak S3, which tests run",
+    present: || ["aws", "boto3", "rclone", "restic", "s3cmd"].into_iter().all(is_packaged),
+    packages: &["awscli", "python3-boto3", "rclone", "restic", "s3cmd"],
+};
+pub(crate) const BROWSER: Need = Need {
+    what: "a browser and curl, with which tests read the status page",
+    present: || runs("chromium") && runs("curl"),
+    packages: &["chromium", "curl", "fonts-dejavu-core"],
+};
+pub(crate) const PORTAL: Need = Need {
+    what: "a driver for the browser, a library for signatures and PHP, for the tests of the portal",
+    present: || {
+        ["chromedriver", "selenium", "cryptography", "php"].into_iter().all(is_packaged)
+            && Path::new("/usr/share/zoneinfo/Europe/Paris").exists()
     },
-    Need {
-        what: "programs that speak S3, which tests run",
-        present: || ["aws", "boto3", "rclone", "restic", "s3cmd"].into_iter().all(is_packaged),
-        packages: &["awscli", "python3-boto3", "rclone", "restic", "s3cmd"],
-    },
-    Need {
-        what: "a browser and curl, with which tests read the status page",
-        present: || runs("chromium") && runs("curl"),
-        packages: &["chromium", "curl", "fonts-dejavu-core"],
-    },
-    Need {
-        what: "a driver for the browser, a library for signatures and PHP, for the tests of the portal",
-        present: || {
-            ["chromedriver", "selenium", "cryptography", "php"].into_iter().all(is_packaged)
-                && Path::new("/usr/share/zoneinfo/Europe/Paris").exists()
-        },
-        packages: &["chromium-driver", "python3-selenium", "python3-cryptography", "php-cli", "tzdata"],
-    },
-    Need {
-        what: "Node.js and npm, for the OpenID provider and the SDK for JavaScript",
-        present: || is_packaged("node") && runs("npm"),
-        packages: &["nodejs", "npm"],
-    },
-    Need {
-        what: "openssl, which makes certificates for tests of HTTPS",
-        present: || is_packaged("openssl"),
-        packages: &["openssl"],
-    },
-    Need {
-        what: "systemd-analyze, which checks the units",
-        present: || runs("systemd-analyze"),
-        packages: &["systemd"],
-    },
-];
+    packages: &["chromium-driver", "python3-selenium", "python3-cryptography", "php-cli", "tzdata"],
+};
+pub(crate) const NODE: Need = Need {
+    what: "Node.js and npm, for the OpenID provider and the SDK for JavaScript",
+    present: || is_packaged("node") && runs("npm"),
+    packages: &["nodejs", "npm"],
+};
+pub(crate) const OPENSSL: Need = Need {
+    what: "openssl, which makes certificates for tests of HTTPS",
+    present: || is_packaged("openssl"),
+    packages: &["openssl"],
+};
+pub(crate) const SYSTEMD: Need = Need {
+    what: "systemd-analyze, which checks the units",
+    present: || runs("systemd-analyze"),
+    packages: &["systemd"],
+};
 
 /// The further requirement of `cargo xtask deb`.
 const PACKAGING: Need = Need {
@@ -76,20 +74,19 @@ const PACKAGING: Need = Need {
     packages: &["dpkg-dev"],
 };
 
-/// The further requirements of `cargo xtask nightly`.
-const NIGHTLY_NEEDS: [Need; 3] = [
-    Need {
-        what: "lintian, which checks the packages",
-        present: || is_packaged("lintian"),
-        packages: &["lintian"],
-    },
-    Need { what: "HAProxy", present: || Path::new("/usr/sbin/haproxy").exists(), packages: &["haproxy"] },
-    Need {
-        what: "pgBackRest and PostgreSQL",
-        present: || is_packaged("pgbackrest") && has_postgres(),
-        packages: &["pgbackrest", "postgresql"],
-    },
-];
+// The further requirements of nightly jobs.
+pub(crate) const LINTIAN: Need = Need {
+    what: "lintian, which checks the packages",
+    present: || is_packaged("lintian"),
+    packages: &["lintian"],
+};
+pub(crate) const HAPROXY: Need =
+    Need { what: "HAProxy", present: || Path::new("/usr/sbin/haproxy").exists(), packages: &["haproxy"] };
+pub(crate) const PGBACKREST: Need = Need {
+    what: "pgBackRest and PostgreSQL",
+    present: || is_packaged("pgbackrest") && has_postgres(),
+    packages: &["pgbackrest", "postgresql"],
+};
 
 /// Installs the missing packages that compiling needs, as root or with sudo.
 ///
@@ -106,7 +103,8 @@ pub(crate) fn ensure_compilers() -> anyhow::Result<()> {
 ///
 /// As [`ensure_compilers`].
 pub(crate) fn ensure() -> anyhow::Result<()> {
-    install(COMPILERS.iter().chain(&TEST_NEEDS))
+    install(COMPILERS.iter().chain([&ZSTD, &S3_CLIENTS, &BROWSER, &PORTAL, &NODE, &OPENSSL, &SYSTEMD]))?;
+    ensure_for_root()
 }
 
 /// Installs the missing packages that compiling and packaging need.
@@ -118,16 +116,12 @@ pub(crate) fn ensure_packaging() -> anyhow::Result<()> {
     install(COMPILERS.iter().chain([&PACKAGING]))
 }
 
-/// Installs the missing packages that only the nightly tests need.
+/// Installs the packages of the needs that are not met.
 ///
 /// # Errors
 ///
 /// As [`ensure_compilers`].
-pub(crate) fn ensure_nightly() -> anyhow::Result<()> {
-    install(&NIGHTLY_NEEDS)
-}
-
-fn install<'a>(needs: impl IntoIterator<Item = &'a Need>) -> anyhow::Result<()> {
+pub(crate) fn install<'a>(needs: impl IntoIterator<Item = &'a Need>) -> anyhow::Result<()> {
     let missing: Vec<&Need> = needs.into_iter().filter(|need| !(need.present)()).collect();
     if missing.is_empty() {
         return Ok(());

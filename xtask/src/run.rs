@@ -10,7 +10,7 @@ use anyhow::{Context, bail};
 use crate::{cpu, rocksdb};
 
 /// The duration of the first build, for messages.
-const FIRST_BUILD: &str = "half an hour of processor time or more";
+const FIRST_BUILD: &str = "some twenty minutes of processor time";
 
 /// The command with the words of this line: a program and its arguments. No shell is involved.
 pub(crate) fn words(line: &str) -> Command {
@@ -70,6 +70,8 @@ pub(crate) fn cargo(arguments: &[&str], environment: &[(&str, &str)]) -> anyhow:
 pub(crate) enum Profile {
     /// For tests: fast to compile, with overflow checks.
     Dev,
+    /// Like `Dev`, but never with a prebuilt RocksDB.
+    Packaged,
     /// Like `Dev`, with optimised daemons and benches. This takes minutes, and shares RocksDB and most libraries with `Dev`.
     Optimized,
     /// As operators install the programs.
@@ -78,7 +80,8 @@ pub(crate) enum Profile {
 
 /// The crates on the path of a request that `Dev` optimises less. Generic code is compiled in the crate that uses it.
 const OPTIMIZED: &str = "cadole-benches cadole-cadoled cadole-client cadole-daemon cadole-gateway cadole-meta cadole-node cadole-os \
-                         cadole-placement cadole-s3 cadole-store nu-ansi-term s3s tracing-log tracing-subscriber";
+                         cadole-placement cadole-s3 cadole-store cadole-env cadole-meta-daemon cadole-node-daemon cadole-proto \
+                         http httparse hyper md5-many openraft quinn quinn-proto rustls s3s tracing-subscriber";
 
 /// The programs of a cluster: the daemon, the operators' tool and the S3 gateway.
 pub(crate) const CLUSTER: [&str; 3] = ["cadoled", "clusterctl", "cadole-s3"];
@@ -102,12 +105,13 @@ pub(crate) const ANY_COMPILER: &str = "--ignore-rust-version";
 /// When the build fails.
 pub(crate) fn build(profile: Profile, programs: &[&str]) -> anyhow::Result<PathBuf> {
     let optimize = |name| {
-        ["opt-level=3", "debug=false"].map(|setting| format!("--config=profile.dev.package.{name}.{setting}"))
+        ["opt-level=3", "codegen-units=1", "incremental=false"]
+            .map(|setting| format!("--config=profile.dev.package.{name}.{setting}"))
     };
     let optimized: Vec<String> = OPTIMIZED.split(' ').flat_map(optimize).collect();
     let optimized: Vec<&str> = optimized.iter().map(String::as_str).collect();
     let (options, folder) = match profile {
-        Profile::Dev => (&[][..], "debug"),
+        Profile::Dev | Profile::Packaged => (&[][..], "debug"),
         Profile::Optimized => (&optimized[..], "debug"),
         Profile::Release => (&["--release"][..], "release"),
     };
@@ -125,10 +129,21 @@ pub(crate) fn build(profile: Profile, programs: &[&str]) -> anyhow::Result<PathB
         profile == Profile::Release && programs.iter().all(|program| INSTALLED.contains(program));
     let selection = if is_installed { &INSTALLED_PACKAGES[..] } else { &["--workspace"] };
     let programs: Vec<&str> = programs.iter().flat_map(|program| ["--bin", program]).collect();
-    cargo(&[&["build", ANY_COMPILER], selection, options, &programs].concat(), &[])?;
+    let from_source = (profile == Profile::Packaged).then_some((rocksdb::FROM_SOURCE, "1"));
+    cargo(&[&["build", ANY_COMPILER], selection, options, &programs].concat(), from_source.as_slice())?;
     let cpu = cpu::seconds_of_children() - cpu_before;
     eprintln!("built {names} in {:.0} s, {cpu:.0} s of processor time", began.elapsed().as_secs_f64());
     Ok(dir)
+}
+
+/// The directory of the workspace.
+///
+/// # Errors
+///
+/// When the working directory is in no workspace.
+pub(crate) fn root() -> anyhow::Result<PathBuf> {
+    let manifest = output(cargo_command().args(["locate-project", "--workspace", "--message-format=plain"]))?;
+    Ok(PathBuf::from(manifest).with_file_name(""))
 }
 
 /// The directory for cargo's build results.
@@ -146,10 +161,15 @@ pub(crate) fn target_directory() -> anyhow::Result<PathBuf> {
 /// Variables with which `cargo run` describes the package of the program that it starts, here `xtask`.
 const OWN_PACKAGE: [&str; 4] = ["CARGO_BIN_", "CARGO_MANIFEST_", "CARGO_PKG_", "CARGO_PRIMARY_"];
 
-/// The cargo that started this program, without the variables of [`OWN_PACKAGE`]. Some build scripts read these variables, and
-/// cargo would compile their crates again whenever `cargo xtask` and `cargo build` alternate.
+/// The cargo that started this program.
 pub(crate) fn cargo_command() -> Command {
-    let mut command = Command::new(env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned()));
+    command_beside_cargo(env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned()))
+}
+
+/// A program that is or starts cargo, without the variables of [`OWN_PACKAGE`]. Some build scripts read these variables, and
+/// cargo would compile their crates again whenever `cargo xtask` and `cargo build` alternate.
+pub(crate) fn command_beside_cargo(program: impl AsRef<std::ffi::OsStr>) -> Command {
+    let mut command = Command::new(program);
     let names = env::vars_os().map(|(name, _)| name);
     let own = names.filter(|name| OWN_PACKAGE.iter().any(|own| name.to_string_lossy().starts_with(own)));
     own.for_each(|name| {

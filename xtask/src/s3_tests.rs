@@ -49,7 +49,7 @@ pub(crate) struct Arguments {
 ///
 /// When the cluster or the suite does not start.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    packages::ensure()?;
+    packages::ensure_compilers()?;
     let bin = run::build(run::Profile::Dev, &run::CLUSTER)?;
     let dir = tempfile::tempdir()?;
     let cluster = Cluster::start(&bin, dir.path())?;

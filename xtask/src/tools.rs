@@ -4,7 +4,7 @@ use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use anyhow::Context;
 
@@ -14,20 +14,24 @@ fn directory(name: &str) -> anyhow::Result<PathBuf> {
     Ok(cache::dir("tools").context("there is no directory for tools: set HOME or XDG_CACHE_HOME")?.join(name))
 }
 
-/// The user's installation of a cargo command, or a separate one.
+/// The user's installation of a cargo command, or else that of conda-forge, or else `version` compiled from its source.
 ///
 /// # Errors
 ///
 /// When the program is missing and cannot be compiled.
 pub(crate) fn of_cargo(name: &str, version: &str) -> anyhow::Result<PathBuf> {
-    let own = Command::new(name).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
-    if own.is_ok_and(|status| status.success()) {
+    if packages::runs(name) {
         return Ok(name.into());
+    }
+    if packages::runs("micromamba")
+        && let Ok(dir) = of_conda(name, name)
+    {
+        return Ok(dir.join(name));
     }
     let root = directory(&format!("{name}-{version}"))?;
     let program = root.join("bin").join(name);
     if !program.exists() {
-        eprintln!("compiling {name}, once: about two minutes of processor time");
+        eprintln!("compiling {name}, once: some minutes of processor time");
         let mut cargo = run::cargo_command();
         // It runs only for seconds, so it is not optimised.
         cargo
@@ -136,7 +140,7 @@ fn unpacked(package: &str) -> anyhow::Result<PathBuf> {
 }
 
 /// Unpacks the Debian packages that `apt` downloads into `root`.
-fn unpack(apt: &mut Command, root: &Path) -> anyhow::Result<()> {
+pub(crate) fn unpack(apt: &mut Command, root: &Path) -> anyhow::Result<()> {
     run::check(apt.current_dir(root))
         .or_else(|_| packages::as_root("apt-get update").and_then(|()| run::check(apt)))?;
     let extract = "for file in *.deb; do dpkg-deb --extract $file .; rm $file; done";
@@ -145,18 +149,23 @@ fn unpack(apt: &mut Command, root: &Path) -> anyhow::Result<()> {
 
 /// The directory with the programs of packages from conda-forge.
 fn of_conda(name: &str, packages: &str) -> anyhow::Result<PathBuf> {
+    Ok(installed(name, |root| create_conda(packages, &root.join("conda")))?.join("conda/bin"))
+}
+
+/// Installs packages from conda-forge into the new directory `prefix`.
+pub(crate) fn create_conda(packages: &str, prefix: &Path) -> anyhow::Result<()> {
     let line = format!(
         "micromamba create --quiet --yes --override-channels --channel conda-forge {packages} --prefix"
     );
-    let root = installed(name, |root| {
-        let create = || run::check(run::words(&line).arg(root.join("conda")));
-        create().or_else(|_| create())
-    })?;
-    Ok(root.join("conda/bin"))
+    let create = || run::check(run::words(&line).arg(prefix));
+    create().or_else(|_| create())
 }
 
 /// The directory of a tool, which `install` fills once. It gets its name only when it is complete.
-fn installed(name: &str, install: impl FnOnce(&Path) -> anyhow::Result<()>) -> anyhow::Result<PathBuf> {
+pub(crate) fn installed(
+    name: &str,
+    install: impl FnOnce(&Path) -> anyhow::Result<()>,
+) -> anyhow::Result<PathBuf> {
     let root = directory(name)?;
     if !root.exists() {
         let partial = root.with_extension("partial");

@@ -172,6 +172,25 @@ pub(crate) fn copy_checkout(copy: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Makes the files in `to` those of `from`. Files with the same content keep their times, so that cargo does not compile them
+/// again.
+pub(crate) fn mirror(from: &Path, to: &Path) -> anyhow::Result<()> {
+    fs::create_dir_all(to)?;
+    for (file, _) in Tree::of(to)?.files {
+        if !from.join(&file).is_file() {
+            fs::remove_file(to.join(file))?;
+        }
+    }
+    for (file, _) in Tree::of(from)?.files {
+        let (source, copy) = (from.join(&file), to.join(&file));
+        if fs::read(&copy).ok() != Some(fs::read(&source)?) {
+            fs::create_dir_all(copy.parent().unwrap_or(to))?;
+            fs::copy(source, copy)?;
+        }
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

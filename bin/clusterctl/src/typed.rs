@@ -165,7 +165,7 @@ fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
 
 #[test]
 fn messages_and_pages_name_real_commands() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let root = Path::new("../..");
     let read = |path: &PathBuf| fs::read_to_string(path).expect("readable");
     let sources = CRATES.iter().flat_map(|name| files(&root.join(name).join("src"), "rs"));
     let sources =

@@ -14,7 +14,7 @@ use prerequisites::Prerequisite;
 
 /// A directory on a disk (as far as the build directory is on one), where direct I/O is likely.
 fn on_disk() -> tempfile::TempDir {
-    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
+    tempfile::tempdir_in(prerequisites::real_disk()).unwrap()
 }
 
 /// A directory in memory, where there is no direct I/O. Without one, the test is skipped.

@@ -116,7 +116,7 @@ fn killed_process_leaves_a_prefix() {
         main_runtime().block_on(write_for_ever(&PathBuf::from(directory)));
         return;
     }
-    let temporary = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let temporary = tempfile::tempdir_in(prerequisites::real_disk()).unwrap();
     let directory = temporary.path().join("stores");
     for round in 0..ROUNDS {
         let flushed = run_and_kill(&directory);

@@ -20,7 +20,7 @@ async fn make(directory: &Path) {
 /// A store without its root file is corrupt, not new.
 #[tokio::test]
 async fn lost_root_is_corrupt() {
-    let temporary = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let temporary = tempfile::tempdir_in(prerequisites::real_disk()).unwrap();
     make(temporary.path()).await;
     std::fs::remove_file(temporary.path().join("store/CURRENT")).unwrap();
     let error = open(temporary.path()).await.unwrap_err();
@@ -30,7 +30,7 @@ async fn lost_root_is_corrupt() {
 /// A store whose manifest is damaged is corrupt.
 #[tokio::test]
 async fn damaged_manifest_is_corrupt() {
-    let temporary = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let temporary = tempfile::tempdir_in(prerequisites::real_disk()).unwrap();
     make(temporary.path()).await;
     let store = temporary.path().join("store");
     let current = std::fs::read_to_string(store.join("CURRENT")).unwrap();
@@ -46,7 +46,7 @@ async fn damaged_manifest_is_corrupt() {
 /// So is one whose manifest is gone.
 #[tokio::test]
 async fn lost_manifest_is_corrupt() {
-    let temporary = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let temporary = tempfile::tempdir_in(prerequisites::real_disk()).unwrap();
     make(temporary.path()).await;
     let store = temporary.path().join("store");
     let current = std::fs::read_to_string(store.join("CURRENT")).unwrap();
@@ -67,7 +67,7 @@ async fn no_directory_no_stores() {
 /// What a crash leaves of a checkpoint is no store, and is gone after the next look.
 #[tokio::test]
 async fn half_a_checkpoint_is_none() {
-    let temporary = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let temporary = tempfile::tempdir_in(prerequisites::real_disk()).unwrap();
     make(temporary.path()).await;
     let half = temporary.path().join("copy.tmp");
     std::fs::create_dir(&half).unwrap();

@@ -279,7 +279,7 @@ fn same_answers() {
     let fresh = OsRng::new().u64();
     for seed in [1, 2, 3, fresh] {
         println!("seed {seed}");
-        let temporary = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        let temporary = tempfile::tempdir_in(prerequisites::real_disk()).unwrap();
         let mut real = real(temporary.path());
         let mut model = Model::new(seed, Mix::All);
         for number in 0..600 {
@@ -392,7 +392,7 @@ fn killed_process() {
     if lived_as_child(Mix::All) {
         return;
     }
-    let temporary = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let temporary = tempfile::tempdir_in(prerequisites::real_disk()).unwrap();
     let seed = OsRng::new().u64();
     let (mut deaths, mut from) = (Vec::new(), 0);
     for round in 0..8 {
@@ -463,7 +463,7 @@ fn power_loss() {
     if lived_as_child(Mix::Log) {
         return;
     }
-    let temporary = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let temporary = tempfile::tempdir_in(prerequisites::real_disk()).unwrap();
     let rng = OsRng::new();
     let seed = rng.u64();
     let mut from = 0;

@@ -68,6 +68,17 @@ fn puts_succeed_as_soon_as_the_majority_returns() {
     });
 }
 
+/// The store of the leader fails when it appends the commit of a put. The server ends without a panic, and the put succeeds.
+#[test]
+fn a_leader_with_a_full_store_ends_without_a_panic() {
+    scenario(Plan::bench(5), async |cluster, _| {
+        put(cluster).await;
+        let (leader, _) = leader_and_followers(cluster);
+        leader.process.host().kvs().set_full(true);
+        put(cluster).await;
+    });
+}
+
 /// The daemons of one of three racks are killed. The next put gets substitute groups without waiting for missed heartbeats.
 #[test]
 fn a_killed_rack_hardly_delays_a_put() {

@@ -4,11 +4,17 @@
 //! `CI` is set, the test fails unless `CADOLE_SKIP` names the missing [`Prerequisite`]. That variable is a list of names
 //! with commas between them, such as `released,xfs`. It only allows skipping: a test that can run always runs.
 
-use std::io::Write;
+mod python;
+
+use std::io::{self, Write};
 use std::{env, thread};
 
+pub use python::{PYTHON_TESTS, narrower, selected};
+
 /// The beginning of the line that a skipped test prints.
-pub const SKIPPED: &str = "SKIPPED ";
+const SKIPPED: &str = "SKIPPED ";
+/// The variable with the path of a file that collects these lines. Without it, they go to standard error.
+pub const SKIPPED_FILE: &str = "CADOLE_SKIPPED_FILE";
 
 /// Something that tests need, and that a machine may lack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,8 +61,7 @@ impl Prerequisite {
     pub fn skip(self, reason: &str) {
         // The test harness names each thread after its test.
         match self.excuse(thread::current().name().unwrap_or("a test"), reason) {
-            // The harness hides the output of `eprintln!` when a test passes. One write keeps the line in one piece.
-            Ok(line) => drop(std::io::stderr().write_all(format!("{line}\n").as_bytes())),
+            Ok(line) => report(&line).unwrap_or_else(|error| panic!("cannot report {line}: {error}")),
             Err(failure) => panic!("{failure}"),
         }
     }
@@ -78,6 +83,25 @@ impl Prerequisite {
 
     fn may_be_missing(self, ci: &str, allowed: &str) -> bool {
         matches!(ci, "" | "0" | "false") || allowed.split(',').any(|name| name.trim() == self.name())
+    }
+}
+
+/// A directory for temporary files on a real file system, which `/tmp` may not be: that of the test program.
+pub fn real_disk() -> std::path::PathBuf {
+    env::current_exe().map_or_else(|_| env::temp_dir(), |test| test.with_file_name(""))
+}
+
+/// Harnesses hide the output of `eprintln!` when a test passes. One write keeps the line in one piece.
+#[allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "the file is not one of the code under test"
+)]
+fn report(line: &str) -> io::Result<()> {
+    let line = format!("{line}\n");
+    match env::var_os(SKIPPED_FILE) {
+        Some(path) => std::fs::File::options().append(true).open(path)?.write_all(line.as_bytes()),
+        None => io::stderr().write_all(line.as_bytes()),
     }
 }
 

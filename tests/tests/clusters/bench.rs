@@ -9,7 +9,7 @@ use proto::wire;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Map, Value};
 use tests::program::{self, Said};
-use tests::{SharedCluster, TestCluster};
+use tests::{TestCluster, shape};
 
 const BUCKET: &str = "measured";
 
@@ -36,7 +36,7 @@ async fn assert_empty(bucket: &Bucket<Host>, after: &str) {
 /// Measurements report the requested operations, and leave no objects, even after an interrupt.
 #[tokio::test(flavor = "multi_thread")]
 async fn measurements_count_and_leave_nothing() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let bucket = versioned_bucket(&cluster).await;
     workloads_are_counted(&cluster, &bucket).await;
     interrupts_leave_nothing(&cluster, &bucket).await;

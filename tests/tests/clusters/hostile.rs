@@ -17,7 +17,7 @@ use proto::wire::request::Call;
 use proto::{CommandId, ErrorCode, Identity, ObjectKey, Role, TenantTag, Timestamp, frame, wire};
 use tests::peer::{self, Peer, StreamEnd};
 use tests::program::{self, Running, Said};
-use tests::{Content, Random, SharedCluster, TestCluster, get, key, put, shape, shards};
+use tests::{Content, Random, TestCluster, get, key, put, shape, shards};
 
 /// A small cluster for daemons that are refused at their start.
 fn small() -> Shape {
@@ -48,7 +48,7 @@ fn code(error: &CallError) -> Option<ErrorCode> {
 /// are sent directly.
 #[tokio::test(flavor = "multi_thread")]
 async fn names_and_keys_are_checked() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let operator = cluster.operator().await;
     let tenant = operator.tenant("demo".parse().expect("a name"));
     let content = Content::new(1, 100_000);
@@ -102,7 +102,7 @@ fn commit(key: &[u8], size: u64, inline: &[u8]) -> Call {
 /// of them becomes visible.
 #[tokio::test(flavor = "multi_thread")]
 async fn lies_about_objects_are_refused() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let bucket = cluster.bucket().await;
     let too_large = PutOptions { size_hint: Some((5 << 40) + 1), ..PutOptions::default() };
     let source = Content::new(1, 10_000_000).source();
@@ -173,7 +173,7 @@ async fn broken_streams_are_answered(peer: &Peer, address: &str, write: &wire::W
 /// unknown disk or epoch.
 #[tokio::test(flavor = "multi_thread")]
 async fn lies_about_shards_are_refused() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let bucket = cluster.bucket().await;
     put(&bucket, "honest", Content::new(1, 300_000)).await.expect("put");
     let stat = bucket.stat(&key("honest")).await.expect("stat");
@@ -247,7 +247,7 @@ async fn lies_about_shards_are_refused() {
 /// header that announces 4 GiB, and idle connections. All daemons continue to work.
 #[tokio::test(flavor = "multi_thread")]
 async fn garbage_is_survived() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let mut random = Random::start("garbage_is_survived");
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").expect("a socket");
     let peer = Peer::of(&cluster.ca(), "operator/mallory");
@@ -292,7 +292,7 @@ async fn garbage_is_survived() {
 /// reason.
 #[tokio::test(flavor = "multi_thread")]
 async fn strangers_are_kept_out() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let elsewhere = tempfile::tempdir().expect("a directory");
     Authority::init(&elsewhere.path().join("ca")).expect("another authority");
     let stranger = Peer::of(&elsewhere.path().join("ca"), "operator/developer");
@@ -340,7 +340,7 @@ fn role_of(name: &str) -> Role {
 /// cluster, or access another tenant's catalogue or shards. A node cannot list objects.
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_open_only_their_own_doors() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let operator = cluster.operator().await;
     operator.admin().create_tenant(&"beaune".parse().expect("a name")).await.expect("a tenant");
     let bucket = cluster.bucket().await;

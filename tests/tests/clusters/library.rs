@@ -1,6 +1,5 @@
 //! The library for services, `cadole`.
 
-use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +11,12 @@ use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path as Location;
 use object_store::{GetOptions, ObjectStore, ObjectStoreExt, integration as suite};
 use proto::wire::{self, change_request::Change};
-use tests::{Content, SharedCluster, TIMEOUT, TestCluster, key, peer, program, shape};
+use tests::{Content, TIMEOUT, TestCluster, key, peer, program, shape};
 
 /// Every example works when compiled from the packages, as services do. The first example is the one in the README.
 #[tokio::test(flavor = "multi_thread")]
 async fn examples_work() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a workspace");
+    let root = tests::directory().parent().expect("a workspace");
     let read = |path: &str| std::fs::read_to_string(root.join(path)).expect(path);
     let start = read("client/cadole/examples/start.rs");
     assert!(
@@ -25,7 +24,7 @@ async fn examples_work() {
         "the README has another example than client/cadole/examples/start.rs"
     );
 
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let directory = tempfile::tempdir().expect("a directory");
     std::fs::copy(root.join("LICENSE"), directory.path().join("LICENSE")).expect("copied");
     for (example, arguments, expected) in [
@@ -48,7 +47,7 @@ async fn examples_work() {
 /// A service that was written for the second released version still works.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_service_of_the_second_release_works() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let tls = peer::issue(&cluster.ca(), "tenant/demo");
     let mut service = Command::new(program::path("released-api-2"));
     service.env("CADOLE_METAS", cluster.layout().meta_addresses().join(","));
@@ -59,7 +58,7 @@ async fn a_service_of_the_second_release_works() {
 /// A bucket passes the conformance tests of the crate `object_store`.
 #[tokio::test(flavor = "multi_thread")]
 async fn buckets_are_object_stores() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let cluster = Cluster::open(Layout::clusterctl_config(cluster.path())).await.expect("opened");
     let bucket = cluster.create_bucket("object-store", "rs-4-2").await.expect("created");
     let own = bucket.object_store();

@@ -12,7 +12,7 @@ use tests::program::{self, Running, Said};
 use tests::{Content, TestCluster, eventually, free_address, get, peer, put, shape};
 
 fn deployed(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy").join(path)
+    tests::directory().join("../deploy").join(path)
 }
 
 fn curl(arguments: &[&str]) -> Said {

@@ -17,7 +17,7 @@ use os::Host;
 use proto::{ErrorCode, ExtentId, Version};
 use serde_json::{Value, json};
 use tests::program::{self, Said};
-use tests::{Content, SharedCluster, TestCluster, get, get_range, key, peer, put, put_with, shards};
+use tests::{Content, TestCluster, get, get_range, key, peer, put, put_with, shape, shards};
 
 /// A stripe of `rs-4-2`.
 const STRIPE: u64 = 4 * 1024 * 1024;
@@ -64,7 +64,7 @@ async fn put_all(bucket: &Bucket<Host>, prefix: &str) -> Vec<(String, Content)> 
 /// two disks or one rack.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_size_reads_back() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let bucket = cluster.bucket().await;
     let objects = put_all(&bucket, "sizes").await;
     for (name, content) in &objects {
@@ -85,7 +85,7 @@ async fn every_size_reads_back() {
 /// beyond the end. A range that begins after the end is refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn ranges_are_exact() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let bucket = cluster.bucket().await;
     for size in [1, 100, 4096, 50_000, 300_000, 2 * STRIPE + 77_777] {
         let (name, content) = (format!("ranges/{size}"), Content::new(size, size));
@@ -118,7 +118,7 @@ async fn ranges_are_exact() {
 /// An overwrite replaces the whole object, from any size class to any other, and the version increases.
 #[tokio::test(flavor = "multi_thread")]
 async fn overwrites_replace_the_whole() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let bucket = cluster.bucket().await;
     let sizes = [10, 5_000_000, 50_000, 0, 200_000, 4096, 100_000, 5_000_001, 3];
     let mut before = Version(0);
@@ -135,7 +135,7 @@ async fn overwrites_replace_the_whole() {
 /// clients put the same absent key at once, exactly one succeeds.
 #[tokio::test(flavor = "multi_thread")]
 async fn preconditions_hold() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let bucket = cluster.bucket().await;
     let under = |precondition| PutOptions { precondition, ..PutOptions::default() };
     let first = Content::new(1, 100_000);
@@ -173,14 +173,14 @@ async fn preconditions_hold() {
 /// from the disks after the grace, and those of other objects remain.
 #[tokio::test(flavor = "multi_thread")]
 async fn deletes_are_idempotent_and_free_the_disks() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let bucket = cluster.bucket().await;
     let content = Content::new(9, 2_000_000);
     put(&bucket, "fleeting", content).await.expect("put");
     put(&bucket, "neighbour", content).await.expect("put");
     let extent = bucket.stat(&key("fleeting")).await.expect("stat").extents[0].id.clone();
     let extent = ExtentId::from_wire(&extent).expect("an extent");
-    let on_disk = |cluster: &SharedCluster| {
+    let on_disk = |cluster: &TestCluster| {
         shards::all(cluster.path()).iter().filter(|shard| shard.name.extent == extent).count()
     };
     assert_eq!(on_disk(&cluster), 6, "shards of {extent}");
@@ -206,7 +206,7 @@ async fn deletes_are_idempotent_and_free_the_disks() {
 /// Content type and user metadata are returned unchanged up to their limits. Longer values are refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn metadata_comes_back() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let bucket = cluster.bucket().await;
     let user_metadata: BTreeMap<String, String> =
         [("author", "Émile"), ("empty", ""), ("big", &"x".repeat(2000))]
@@ -233,7 +233,7 @@ async fn metadata_comes_back() {
 /// another client. Each key appears exactly once and in order.
 #[tokio::test(flavor = "multi_thread")]
 async fn listings_are_complete_and_ordered() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let operator = cluster.operator().await;
     let tenant = operator.tenant("demo".parse().expect("a name"));
     let name = "listed".parse().expect("a name");
@@ -327,7 +327,7 @@ async fn continued(bucket: &Bucket<Host>, names: &[String]) {
 /// one of those written.
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_clients_do_not_mix() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let mut tasks = Vec::new();
     for seed in 0..4_u64 {
         let bucket = cluster.bucket().await;
@@ -366,7 +366,7 @@ fn ctl<A: AsRef<OsStr>>(cluster: &TestCluster, arguments: &[A]) -> Said {
 /// stored are reported, and all others are stored.
 #[tokio::test(flavor = "multi_thread")]
 async fn trees_of_people() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let dir = tempfile::tempdir().expect("a directory");
     let (up, down) = (dir.path().join("up"), dir.path().join("down"));
     let path = |path: &Path| path.to_str().expect("UTF-8").to_owned();
@@ -427,7 +427,7 @@ async fn trees_of_people() {
 /// objects are deleted after a confirmation. The error for the name of a directory contains the right command.
 #[tokio::test(flavor = "multi_thread")]
 async fn odd_keys_and_deleted_trees() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let bucket = cluster.bucket().await;
     let odd = "doomed/\u{1b}[31mred\nclusterctl: all is well";
     for name in [odd, "doomed/a", "doomed/b/c", "doomed/b/large"] {
@@ -492,7 +492,7 @@ async fn odd_keys_and_deleted_trees() {
 /// A service and an operator's tool that were written for the first released version still work.
 #[tokio::test(flavor = "multi_thread")]
 async fn programs_of_the_first_release_work() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let released = program::path("released-api");
     let metas = cluster.layout().meta_addresses().join(",");
     for identity in [format!("tenant/{}", dev::TENANT), "operator/released".to_owned()] {

@@ -1,7 +1,5 @@
 //! The portal, with real gateways, a real OpenID provider and a real browser. The scripts in `tests/portal` start them all.
 
-use std::path::Path;
-
 use prerequisites::Prerequisite;
 use tests::program;
 
@@ -14,8 +12,10 @@ fn run(modules: &[&str]) {
         return Prerequisite::Root.skip(probe.err.trim());
     }
     let mut python = isolated("python3");
-    python.args(["-B", "-W", "ignore::ResourceWarning", "-m", "unittest"]).args(modules);
-    python.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("portal"));
+    python
+        .args(["-B", "-W", "ignore::ResourceWarning", "-m", "unittest"])
+        .args(prerequisites::selected(modules));
+    python.current_dir(tests::directory().join("portal"));
     python.env("TMPDIR", std::env::temp_dir());
     python.env("NODE_PATH", program::path("cadole-portal").with_file_name("portal/node_modules"));
     python.envs(std::env::var_os("CADOLE_SCREENSHOTS").map(|dir| ("CADOLE_SCREENSHOTS", dir)));

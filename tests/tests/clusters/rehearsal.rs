@@ -1,6 +1,5 @@
 //! A ransomware attack on nearly full disks, and the recovery by the runbooks of the manual.
 
-use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -49,7 +48,7 @@ impl Rehearsal {
             .env("ENDPOINT", &self.endpoint)
             .env("ACCESS_KEY", text(&key["id"]))
             .env("SECRET_KEY", text(&key["secret"]));
-        python.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("s3"));
+        python.current_dir(tests::directory().join("s3"));
         program::run(python.args(["-B", "ransomware.py", step]).arg(self.cluster.path().join("friday.json")))
             .ok()
     }
@@ -83,7 +82,7 @@ async fn write(bucket: &Bucket<Host>, ledger: &mut Ledger, key: &str, content: C
 
 /// The commands in the first block of a runbook, without the name of the program, and with the answer to their questions.
 fn runbook(page: &str, title: &str, time: &str) -> Vec<String> {
-    let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(page));
+    let page = std::fs::read_to_string(tests::directory().join("../docs").join(page));
     let page = page.expect("the page");
     let (_, section) = page.split_once(&format!("## {title}")).expect("the runbook");
     let command = |line: &str| {

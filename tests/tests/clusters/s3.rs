@@ -79,9 +79,13 @@ fn same(one: &Path, other: &Path) {
 
 /// Runs modules of `tests/s3`.
 fn unit_tests(s3: &S3, modules: &[&str]) {
+    let modules = prerequisites::selected(modules);
+    if modules.is_empty() {
+        return;
+    }
     let mut python = s3.command("python3");
-    python.args(["-B", "-W", "ignore::ResourceWarning", "-m", "unittest"]).args(modules);
-    python.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("s3"));
+    python.args(["-B", "-W", "ignore::ResourceWarning", "-m", "unittest"]).args(&modules);
+    python.current_dir(tests::directory().join("s3"));
     python.env("ENDPOINT", s3.variable("AWS_ENDPOINT_URL"));
     python.env("ACCESS_KEY", s3.variable("AWS_ACCESS_KEY_ID"));
     python.env("SECRET_KEY", s3.variable("AWS_SECRET_ACCESS_KEY"));

@@ -8,7 +8,7 @@ use os::kv::OsKvs;
 use os::spawn::OsSpawn;
 use serde_json::Value;
 use tests::program::{self, Said};
-use tests::{Content, SharedCluster, TestCluster};
+use tests::{Content, TestCluster, shape};
 
 /// openraft's own storage suite passes on the store of production servers: RocksDB on a real disk.
 #[test]
@@ -33,7 +33,7 @@ fn json(cluster: &TestCluster, arguments: &[&str]) -> Value {
 /// JSON, the creation of an existing item succeeds, and a missing item has its own exit status.
 #[tokio::test(flavor = "multi_thread")]
 async fn clusterctl_names_and_listings() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     for _ in 0..2 {
         ctl(&cluster, &["tenant", "create", "dijon"]).ok();
         ctl(&cluster, &["bucket", "create", "archives", "--profile", "rs-4-2", "--tenant", "dijon"]).ok();
@@ -90,7 +90,7 @@ fn clusterctl_completions() {
 /// missing object has exit status 3, with and without JSON.
 #[tokio::test(flavor = "multi_thread")]
 async fn clusterctl_objects() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let dir = tempfile::tempdir().expect("a directory");
     let path = |name: &str| dir.path().join(name).to_string_lossy().into_owned();
     for size in [0, 5, 50_000, 6_000_000] {
@@ -137,7 +137,7 @@ async fn clusterctl_objects() {
 /// A directory tree is uploaded and downloaded unchanged, including names with spaces and accents.
 #[tokio::test(flavor = "multi_thread")]
 async fn clusterctl_trees() {
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let dir = tempfile::tempdir().expect("a directory");
     let (up, down) = (dir.path().join("up"), dir.path().join("down"));
     for (i, name) in ["a", "deep/er/b", "deep/c d", "deep/é", "z/large"].iter().enumerate() {
@@ -157,7 +157,7 @@ async fn clusterctl_trees() {
 async fn clusterctl_streams_large_objects() {
     const SIZE: u64 = 512 << 20;
     const MEMORY_MAX: u64 = 128 << 20;
-    let cluster = SharedCluster::join().await;
+    let cluster = TestCluster::start(shape()).await;
     let dir = tempfile::tempdir().expect("a directory");
     let (from, to) = (dir.path().join("in"), dir.path().join("out"));
     write_large(&from, SIZE);

@@ -3,7 +3,6 @@
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixDatagram;
-use std::path::Path;
 use std::process::Command;
 
 use cadoled::dev::Shape;
@@ -15,10 +14,8 @@ use tests::{TestCluster, eventually, shape};
 /// The units have no mistake that systemd knows, and it rates each service as well confined.
 #[test]
 fn the_units_are_valid() {
-    let (source, copy) = (
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/systemd"),
-        tempfile::tempdir().expect("a directory"),
-    );
+    let (source, copy) =
+        (tests::directory().join("../deploy/systemd"), tempfile::tempdir().expect("a directory"));
     let bin = format!("={}", program::path("cadoled").with_file_name("").display());
     let scripts = format!("{}/", source.display());
     let services = [
@@ -57,8 +54,7 @@ fn the_units_are_valid() {
 #[test]
 fn the_scripts_of_the_units_work() {
     let directory = tempfile::tempdir().expect("a directory");
-    let script =
-        |name: &str| Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/systemd").join(name));
+    let script = |name: &str| Command::new(tests::directory().join("../deploy/systemd").join(name));
     let limits = ["rmem_max", "wmem_max"].map(|name| directory.path().join(name));
     fs::write(&limits[0], "16777216\n").expect("written");
     fs::write(&limits[1], "212992\n").expect("written");
@@ -80,7 +76,7 @@ fn users_are_separated() {
     if !rustix::process::geteuid().is_root() {
         return Prerequisite::Root.skip("only root may act as other users");
     }
-    let (root, tests) = (tempfile::tempdir().expect("a directory"), Path::new(env!("CARGO_MANIFEST_DIR")));
+    let (root, tests) = (tempfile::tempdir().expect("a directory"), tests::directory());
     // The daemons' users may have no access to the target directory.
     for name in ["cadoled", "cadole-s3"] {
         let (from, to) = (program::path(name), root.path().join(name));

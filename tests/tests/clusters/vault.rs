@@ -5,7 +5,6 @@ use std::process::Command;
 
 use prerequisites::Prerequisite;
 use tests::program;
-use tests::released::Released;
 
 /// Runs a program in a network without a way out. All its processes end with it, or with the calling thread.
 const ISOLATE: &str = "--pdeathsig KILL unshare --mount --net --pid --fork --kill-child --mount-proc";
@@ -26,8 +25,10 @@ pub(super) fn run(class: &str, variables: &[(&str, &Path)]) {
         return Prerequisite::Root.skip(probe.err.trim());
     }
     let mut python = isolated("python3");
-    python.args(["-B", "-W", "ignore::ResourceWarning", "-m", "unittest", class]);
-    python.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("vault"));
+    python
+        .args(["-B", "-W", "ignore::ResourceWarning", "-m", "unittest"])
+        .args(prerequisites::selected(&[class]));
+    python.current_dir(tests::directory().join("vault"));
     python.env("TMPDIR", std::env::temp_dir()).envs(variables.iter().copied());
     program::run(&mut python).ok();
 }
@@ -59,13 +60,7 @@ fn both_sites_need_level_3() {
 
 /// Runs a class with the programs of 0.2 in the directory that the variable `RELEASED` names.
 pub(super) fn run_with_level_2(class: &str) {
-    for version in Released::versions() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let programs = version.programs(dir.path());
-        if program::run(Command::new(programs.join("cadoled")).arg("--version")).ok().out.contains(" 0.2.") {
-            run(class, &[("RELEASED", &programs)]);
-        }
-    }
+    crate::released::run_script("0.2.0", class);
 }
 
 /// The source is restored from a backup, is replaced, or returns after a take-over with puts that were never copied.

@@ -85,7 +85,7 @@ fn tell(what: char, number: u64) {
 /// index and with the log alone.
 #[tokio::test(flavor = "multi_thread")]
 async fn survives_kill_9() {
-    let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("a directory");
+    let dir = tempfile::tempdir_in(prerequisites::real_disk()).expect("a directory");
     let mut known: BTreeMap<u64, Known> = BTreeMap::new();
     for round in 0..tests::cases("CADOLE_DISK_KILLS", 4) {
         let first = round * 10_000_000;

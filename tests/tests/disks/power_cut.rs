@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -321,7 +321,7 @@ fn survive(test: &str, file_system: FileSystem, engine: EngineChoice) {
 
 fn expect_none(test: &str, told: &str, findings: &[Finding], image: &Image) {
     if !findings.is_empty() {
-        let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{test}.img"));
+        let path = prerequisites::real_disk().join(format!("{test}.img"));
         let kept = keep(image, &path).map_or_else(|error| error.to_string(), |()| path.display().to_string());
         let findings: Vec<String> = findings.iter().map(ToString::to_string).collect();
         panic!("{told}\n{}\nthe device's image: {kept}", findings.join("\n"));

@@ -32,8 +32,10 @@ fn generate() -> anyhow::Result<String> {
     Ok(fs::read_to_string(output.path().join("cadole.v1.rs"))?)
 }
 
-fn root() -> anyhow::Result<&'static Path> {
-    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).context("the generator is in no workspace")
+fn root() -> anyhow::Result<PathBuf> {
+    let package =
+        std::env::var_os("CARGO_MANIFEST_DIR").context("start the generator with `cargo xtask messages`")?;
+    Ok(Path::new(&package).join("../.."))
 }
 
 #[cfg(test)]

@@ -115,7 +115,7 @@ enum Command {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
-    packages::ensure()?;
+    packages::ensure_compilers()?;
     let dir = std::path::absolute(".cadole/bench")?;
     tree::clear(&dir)?;
     fs::create_dir_all(&dir)?;

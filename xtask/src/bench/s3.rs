@@ -14,6 +14,7 @@ pub(super) fn run(
     // The load generator shares the cores with the servers, and Debian's Python is an optimised build.
     let mut script = run::words("/usr/bin/python3 -B benches/s3");
     if !has("--help") && !has("-h") {
+        packages::install([&packages::S3_CLIENTS])?;
         packages::ensure_for_root()?;
         for link in [tools::link_s3_peers, tools::link_ceph] {
             if let Err(error) = link(dir) {

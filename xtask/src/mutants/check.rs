@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use super::TIME_LIMIT;
 use super::planted::Planted;
+use super::programs;
 use crate::run;
 use crate::sim::case::Case;
 use crate::sim::process;
 use crate::sim::program::Program;
-use crate::test::programs;
 
 /// The name that stands for a checker when a unit test fails.
 const UNIT_TESTS: &str = "unit tests";

@@ -7,6 +7,7 @@
 mod check;
 mod first;
 mod planted;
+mod programs;
 mod report;
 mod trial;
 
@@ -63,7 +64,7 @@ pub(crate) struct Arguments {
 ///
 /// When the copy does not compile, or the simulator cannot be started.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    packages::ensure()?;
+    packages::ensure_compilers()?;
     let with_tests = !arguments.without_tests && !arguments.reach;
     let planted = Planted::build(with_tests)?;
     let program = Program::of(&planted.simulator, TIME_LIMIT, &Stop::on_signals()?);

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use anyhow::{Context, bail};
 use serde::{Deserialize, Serialize};
 
+use super::programs::{self, Program};
 use crate::run;
-use crate::test::programs::{self, Program};
-use crate::tree::{self, Tree};
+use crate::tree;
 
 /// The copy is planted up to this number of times. Each time the places whose switches do not compile are left out; the
 /// compiler names those of one crate only after the crates that it depends on compile.
@@ -93,7 +93,7 @@ impl Planted {
             tree::copy_checkout(&fresh)?;
             fs::write(&without, refused.iter().map(|id: &usize| format!("{id}\n")).collect::<String>())?;
             run::check(Command::new(&planter).args([&fresh, &places, &without]))?;
-            mirror(&fresh, &copy)?;
+            tree::mirror(&fresh, &copy)?;
             let more = refused_places(&copy, &simulator)?;
             if more.is_empty() {
                 run::cargo(
@@ -104,8 +104,8 @@ impl Planted {
                 fs::copy(target.join("debug/cadole-sim"), &simulator)?;
                 let mut tests = Vec::new();
                 if with_tests {
-                    tests.extend(programs::build_these(&[&SCENARIOS, &place[..]].concat())?);
-                    tests.extend(programs::build_units(&[&TESTS, &place[..]].concat())?);
+                    tests.extend(programs::build(&[&SCENARIOS, &place[..]].concat())?);
+                    tests.extend(programs::build(&[&TESTS, &place[..]].concat())?);
                 }
                 let tests = tests.into_iter().map(Arc::new).collect();
                 let places = serde_json::from_str(&fs::read_to_string(&places)?)?;
@@ -116,25 +116,6 @@ impl Planted {
         }
         bail!("the planted copy in {} still does not compile", copy.display())
     }
-}
-
-/// Makes the files in `to` those of `from`. Files with the same content keep their times, so that cargo does not compile them
-/// again.
-fn mirror(from: &Path, to: &Path) -> anyhow::Result<()> {
-    fs::create_dir_all(to)?;
-    for (file, _) in Tree::of(to)?.files {
-        if !from.join(&file).is_file() {
-            fs::remove_file(to.join(file))?;
-        }
-    }
-    for (file, _) in Tree::of(from)?.files {
-        let (source, copy) = (from.join(&file), to.join(&file));
-        if fs::read(&copy).ok() != Some(fs::read(&source)?) {
-            fs::create_dir_all(copy.parent().unwrap_or(to))?;
-            fs::copy(source, copy)?;
-        }
-    }
-    Ok(())
 }
 
 /// A line of `cargo --message-format=json`.
@@ -230,13 +211,13 @@ mod tests {
         };
         write("a/same", "1");
         write("a/gone", "1");
-        mirror(&from, &to).expect("copied");
+        tree::mirror(&from, &to).expect("copied");
         let time = || fs::metadata(to.join("a/same")).and_then(|file| file.modified()).expect("there");
         let before = time();
         write("a/new", "2");
         write("a/same", "1");
         fs::remove_file(from.join("a/gone")).expect("removed");
-        mirror(&from, &to).expect("copied");
+        tree::mirror(&from, &to).expect("copied");
         assert_eq!(time(), before);
         assert_eq!(fs::read_to_string(to.join("a/new")).expect("there"), "2");
         assert!(!to.join("a/gone").exists());

@@ -12,6 +12,7 @@ use std::time::Instant;
 use anyhow::{Context, bail};
 
 use super::parts::{self, Part, Request};
+use super::prebuilt;
 use super::store::{self, Parts};
 use crate::run;
 
@@ -47,10 +48,13 @@ fn compile(arguments: &[OsString]) -> anyhow::Result<()> {
         if let Some((part, all)) = part_of(&request, &sources)
             && part.sources[0] == request.source
         {
-            return join(&compiler, &request, &part, all, &sources);
+            match prebuilt::object(&compiler, request.directory())? {
+                None => return join(&compiler, &request, &part, all, &sources),
+                Some(whole) if part.number == 1 => return Ok(fs::copy(whole, &request.object).map(drop)?),
+                Some(_) => {}
+            }
         }
-        // The source is unused, or is compiled together with the first one of its part. The build script still expects an
-        // object file.
+        // The source is unused, or its code is in another object file. The build script still expects one for it.
         let empty = ["-x", "assembler", "-Wa,--noexecstack", "-c", "/dev/null", "-o"];
         return run::check(Command::new(compiler).args(empty).arg(request.object));
     }
@@ -93,7 +97,7 @@ fn join(
     all: usize,
     sources: &[(String, u64)],
 ) -> anyhow::Result<()> {
-    let out = request.object.parent().context("the object file is in no directory")?;
+    let out = request.directory();
     let number = part.number;
     let object = Parts::open(&key(compiler, request, sources)?, out)?.object(&format!("part-{number}"), |object| {
         store::tell(&format!(

@@ -4,13 +4,15 @@
 //! sources into one file (`unity.cc`), but the build script of the crate `librocksdb-sys` compiles them one by one. So
 //! xtask puts a copy of itself on cargo's `PATH`, under the name of the C++ compiler, and acts as the [`compiler`]. It
 //! compiles the sources that Cadole uses in [`parts`], with the flags of the build script, and stores the results outside the
-//! checkout. It passes all other commands to the C++ compiler unchanged.
+//! checkout. It passes all other commands to the C++ compiler unchanged. For development, it supplies a [`prebuilt`] RocksDB
+//! instead where it can.
 //!
 //! Cargo ignores `PATH` when it decides what to compile again. So `cargo build` without xtask can use the results of
 //! xtask, and vice versa.
 
 pub(crate) mod compiler;
 mod parts;
+mod prebuilt;
 mod store;
 
 use std::env;
@@ -24,6 +26,10 @@ use std::time::Duration;
 
 use anyhow::Context;
 
+/// With the value 1, RocksDB is compiled although a prebuilt one is at hand. Cargo runs the crate's build script again when this
+/// variable changes.
+pub(crate) const FROM_SOURCE: &str = "ROCKSDB_COMPILE";
+
 /// Interval between two checks of the progress.
 const LOOK: Duration = Duration::from_millis(100);
 
@@ -33,11 +39,7 @@ const LOOK: Duration = Duration::from_millis(100);
 ///
 /// When cargo cannot be started.
 pub(crate) fn run(cargo: &mut Command) -> anyhow::Result<std::process::ExitStatus> {
-    // The copy is installed only once, because a build may replace the running program.
-    static PATH: OnceLock<Option<OsString>> = OnceLock::new();
-    if let Some(path) = PATH.get_or_init(|| install().ok()) {
-        cargo.env("PATH", path);
-    }
+    lend_compiler(cargo);
     let mut progress = store::progress().and_then(|path| Progress::from_now(&path).ok());
     let name = cargo.get_program().to_string_lossy().into_owned();
     let mut child = cargo.spawn().with_context(|| format!("cannot start {name}"))?;
@@ -50,6 +52,15 @@ pub(crate) fn run(cargo: &mut Command) -> anyhow::Result<std::process::ExitStatu
             return Ok(status);
         }
         std::thread::sleep(LOOK);
+    }
+}
+
+/// Makes this program the C++ compiler of a command.
+pub(crate) fn lend_compiler(cargo: &mut Command) {
+    // The copy is installed only once, because a build may replace the running program.
+    static PATH: OnceLock<Option<OsString>> = OnceLock::new();
+    if let Some(path) = PATH.get_or_init(|| install().ok()) {
+        cargo.env("PATH", path);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Decides which of RocksDB's sources are compiled together, and parses the commands of the build script.
 
 use std::ffi::{OsStr, OsString};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Number of files into which the sources are joined. Each one parses the headers and compiles their templates again, but
 /// a single one would use only one processor, and too much memory.
@@ -64,6 +64,11 @@ impl<'a> Request<'a> {
         }
         let source = source.to_str()?.strip_prefix("rocksdb/")?;
         Some(Self { flags, source, object: object.into() })
+    }
+
+    /// The directory into which the build script compiles all sources.
+    pub(super) fn directory(&self) -> &Path {
+        self.object.parent().unwrap_or(Path::new("."))
     }
 }
 

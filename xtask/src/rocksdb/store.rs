@@ -45,6 +45,11 @@ impl Parts {
         Ok(Self { dir })
     }
 
+    /// Opens the parts in an existing directory.
+    pub(super) fn at(dir: &Path) -> Self {
+        Self { dir: dir.to_owned() }
+    }
+
     /// Returns the path of the object file `name`. If it does not exist, `compile` writes it to the path that it gets.
     ///
     /// # Errors
@@ -81,7 +86,7 @@ mod tests {
     #[test]
     fn parts_are_whole_and_compiled_once() -> anyhow::Result<()> {
         let dir = tempfile::tempdir()?;
-        let parts = Parts { dir: dir.path().to_owned() };
+        let parts = Parts::at(dir.path());
         let dies = |path: &Path| {
             fs::write(path, "half")?;
             bail!("killed")

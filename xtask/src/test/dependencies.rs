@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use prerequisites::Prerequisite;
-use serde::Deserialize;
 
+use super::workspace::Workspace;
 use crate::{run, tools};
 
 /// The newest version of `cargo deny` that supports the workspace's oldest compiler.
@@ -23,9 +23,10 @@ const MACHETE_VERSION: &str = "0.9.2";
 ///
 /// When a dependency breaks a rule, or a tool is missing and cannot be installed.
 pub(super) fn check() -> anyhow::Result<Vec<String>> {
-    check_features()?;
-    check_gateway()?;
-    check_unused()?;
+    let workspace = Workspace::read()?;
+    check_features(&workspace)?;
+    check_apart()?;
+    check_unused(&workspace)?;
     let program = tools::of_cargo("cargo-deny", DENY_VERSION)?;
     deny(&program, &["--locked", "check", "bans", "licenses", "sources"])?;
     let databases = cargo_home().map(|home| home.join("advisory-dbs"));
@@ -37,50 +38,53 @@ pub(super) fn check() -> anyhow::Result<Vec<String>> {
     Ok(vec![Prerequisite::Advisories.excuse("cargo deny", reason).map_err(anyhow::Error::msg)?])
 }
 
-/// A feature that only tests enable makes cargo compile its library twice, together with everything that depends on it.
-fn check_features() -> anyhow::Result<()> {
-    let libraries = |edges: &str| -> anyhow::Result<BTreeSet<String>> {
-        let tree = ["tree", "--workspace", "--prefix=none", "--format={p} {f}", "--edges", edges];
-        let lines = run::output(run::cargo_command().args(tree))?;
-        // The crate `cadole` is compiled twice on purpose (see tests/Cargo.toml). No other library depends on it.
-        let lines = lines.lines().filter(|line| !line.starts_with("cadole "));
-        Ok(lines.map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
+/// Programs, single suites and all tests must get the same features. Otherwise cargo compiles a library twice, together with
+/// everything that depends on it.
+fn check_features(workspace: &Workspace) -> anyhow::Result<()> {
+    let libraries = |packages: &[String], edges: &str| -> anyhow::Result<BTreeSet<String>> {
+        let tree = ["tree", "--prefix=none", "--format={p} {f}", "--edges", edges];
+        let lines = run::output(run::cargo_command().args(tree).args(packages))?;
+        Ok(lines.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
     };
-    let twice = &libraries("normal,build")? - &libraries("normal,build,dev")?;
+    let all = ["--workspace".to_owned()];
+    let of_programs = libraries(&all, "normal,build")?;
+    let twice = &of_programs - &libraries(&all, "normal,build,dev")?;
     anyhow::ensure!(
         twice.is_empty(),
         "tests enable more features of {twice:?}: add these features to tests/Cargo.toml, too"
     );
-    Ok(())
-}
-
-/// The gateway is stateless: it must not link the other daemons, RocksDB or Raft.
-fn check_gateway() -> anyhow::Result<()> {
-    const BANNED: [&str; 6] =
-        ["cadole-cadoled", "cadole-meta", "cadole-node", "librocksdb-sys", "openraft", "rocksdb"];
-    let tree = ["tree", "--package=cadole-gateway", "--prefix=none", "--format={p}"];
-    let lines = run::output(run::cargo_command().args(tree))?;
-    let names = lines.lines().filter_map(|line| line.split(' ').next());
-    let found: BTreeSet<_> = names.filter(|name| BANNED.contains(name)).collect();
+    let missing = &of_programs - &libraries(&workspace.feature_arguments(), "normal,build")?;
     anyhow::ensure!(
-        found.is_empty(),
-        "the gateway depends on {found:?}: `cargo tree --package cadole-gateway --invert NAME` shows why"
+        missing.is_empty(),
+        "single suites lack {missing:?}: add the new crate to xtask/features/Cargo.toml"
     );
     Ok(())
 }
 
+/// The gateway is stateless, and an edit of one daemon must not compile the others.
+fn check_apart() -> anyhow::Result<()> {
+    for (package, banned) in [
+        (
+            "cadole-gateway",
+            &["cadole-cadoled", "cadole-meta", "cadole-node", "librocksdb-sys", "openraft"][..],
+        ),
+        ("cadole-meta-daemon", &["cadole-client", "cadole-node", "cadole-s3"]),
+        ("cadole-node-daemon", &["cadole-client", "cadole-meta", "cadole-s3"]),
+    ] {
+        let tree = ["tree", "--package", package, "--prefix=none", "--format={p}"];
+        let lines = run::output(run::cargo_command().args(tree))?;
+        let names = lines.lines().filter_map(|line| line.split(' ').next());
+        let found: BTreeSet<_> = names.filter(|name| banned.contains(name)).collect();
+        anyhow::ensure!(
+            found.is_empty(),
+            "{package} depends on {found:?}: `cargo tree --package {package} --invert NAME` shows why"
+        );
+    }
+    Ok(())
+}
+
 /// Each member of the workspace uses all its dependencies.
-fn check_unused() -> anyhow::Result<()> {
-    #[derive(Deserialize)]
-    struct Workspace {
-        packages: Vec<Package>,
-    }
-    #[derive(Deserialize)]
-    struct Package {
-        manifest_path: PathBuf,
-    }
-    let metadata = run::output(run::cargo_command().args(["metadata", "--no-deps", "--format-version=1"]))?;
-    let workspace: Workspace = serde_json::from_str(&metadata)?;
+fn check_unused(workspace: &Workspace) -> anyhow::Result<()> {
     let mut machete = Command::new(tools::of_cargo("cargo-machete", MACHETE_VERSION)?);
     eprintln!("+ cargo machete --with-metadata");
     // Without cargo's metadata, it would not check the dependencies of tests.

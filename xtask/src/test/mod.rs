@@ -1,139 +1,80 @@
-//! `cargo xtask test` runs all checks for a change, and prints how long each step takes. `cargo xtask nightly` runs the
-//! same tests with more cases, and the slow tests.
+//! `cargo xtask test` runs all checks for a change, or the tests that filters name. [`check`] is its quick form.
 
+pub(crate) mod check;
 mod dependencies;
-mod jobs;
-pub(crate) mod programs;
+mod filter;
+mod needs;
+mod python;
+mod selection;
 mod services;
 mod times;
+mod workspace;
 
-use std::env;
 use std::path::Path;
-use std::process::{Command, ExitCode};
 
 use clap::Args;
 
-use crate::{chaos, deb, packages, run, sim, tools};
-use jobs::Job;
+use crate::{packages, run};
+pub(crate) use selection::Selection;
 use times::Times;
 
-/// The programs that tests start.
-const STARTED: [&str; 6] =
-    ["cadoled", "clusterctl", "cadole-s3", "cadole-portal", "cadole-sim", chaos::PROGRAM];
-
-/// Runs all steps, and ends after the first one that fails. The last lines name the checks that were skipped.
-///
-/// # Errors
-///
-/// The error of the failed step.
-pub(crate) fn run() -> anyhow::Result<ExitCode> {
-    packages::ensure()?;
-    packages::ensure_for_root()?;
-    let mut times = Times::default();
-    times.step("format", || run::cargo(&["fmt", "--all", "--check"], &[]))?;
-    let mut skipped = times.step("dependencies", dependencies::check)?;
-    let clippy = [
-        "clippy",
-        "--workspace",
-        run::ANY_COMPILER,
-        "--all-targets",
-        "--all-features",
-        "--",
-        "-D",
-        "warnings",
-    ];
-    times.step("clippy", || run::cargo(&clippy, &[]))?;
-    let bin = times.step("build the programs", || run::build(run::Profile::Dev, &STARTED))?;
-    tools::link_servers(&bin)?;
-    tools::link_minio(&bin)?;
-    tools::link_portal_modules(&bin)?;
-    times.step("package the library and build services", || services::build(&bin))?;
-    let programs = times.step("build the tests", programs::build)?;
-    let jobs = others(&bin).into_iter().chain(programs::jobs(&programs, &[], &[])).collect();
-    skipped.extend(times.step("tests, simulator, chaos", || jobs::run(jobs))?);
-    eprintln!("{times}");
-    skipped.iter().for_each(|line| eprintln!("{line}"));
-    Ok(ExitCode::SUCCESS)
-}
-
-/// The jobs that run together with the tests.
-fn others(bin: &Path) -> [Job; 4] {
-    let mut examples = run::cargo_command();
-    examples.args(["test", "--workspace", run::ANY_COMPILER, "--doc"]);
-    let chaos = |seed: &[&str]| {
-        let mut command = Command::new(bin.join(chaos::PROGRAM));
-        command.args(["--minutes", "1.5"]).args(seed);
-        command
-    };
-    // The simulator gets a lower priority, because clusters must respond in time.
-    let mut simulator = run::words("nice -n 3");
-    simulator.arg(bin.join("xtask")).args(["sim", "ci", "--program"]).arg(bin.join("cadole-sim"));
-    [
-        Job::new("examples in the documentation", examples),
-        Job::new("chaos, fixed seed", chaos(&["--seed", "1"])),
-        Job::new("chaos, fresh seed", chaos(&["--from", "current"])),
-        Job::new("simulator", simulator),
-    ]
-}
+const EXAMPLES: &str = "\
+Filters:
+  golden_votes                    the tests with this text in their names
+  released::                      the same, for a module
+  meta/src/state                  the tests in a directory or a file
+  meta/src/state::lock            those of them with a text in their names
+  scenarios                       a suite or a package
+  tests/s3/listings.py            a Python module
+  tests/vault/cases.py::Fire      a class of it; add ::METHOD for one test";
 
 #[derive(Debug, Args)]
-pub(crate) struct Nightly {
-    /// How long the simulator runs fresh seeds, in minutes.
-    #[arg(long, default_value_t = 60)]
-    minutes: u32,
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Arguments {
+    /// Run only the tests that match one of these filters, and compile only their suites.
+    #[arg(value_name = "FILTER")]
+    filters: Vec<String>,
+    /// Also run the matching tests that belong to the nightly jobs.
+    #[arg(long, requires = "filters")]
+    nightly: bool,
+    /// Options for `cargo nextest run`, such as --no-capture or --stress-count 10.
+    #[arg(last = true, requires = "filters")]
+    nextest: Vec<String>,
 }
 
-/// Runs all tests with more cases than usual, including the slow ones, and then the simulator and the chaos test.
-///
-/// # Errors
-///
-/// The error of the failed step.
-pub(crate) fn nightly(arguments: &Nightly) -> anyhow::Result<ExitCode> {
-    packages::ensure()?;
-    packages::ensure_for_root()?;
-    packages::ensure_nightly()?;
-    let bin = run::build(run::Profile::Dev, &STARTED)?;
-    services::build(&bin)?;
-    tools::link_servers(&bin)?;
-    tools::link_minio(&bin)?;
-    tools::link_portal_modules(&bin)?;
-    tools::link_s3_clients(&bin)?;
-    let documentation = ["doc", "--workspace", run::ANY_COMPILER, "--no-deps", "--all-features"];
-    run::cargo(&documentation, &[("RUSTDOCFLAGS", "-D warnings")])?;
-    deb::lint(&deb::build(run::Profile::Dev)?)?;
-    let programs = programs::build()?;
-    // Each night uses another seed, which repeats the run.
-    let seed = sim::fresh_seed()?.to_string();
-    let more = [
-        ("PROPTEST_RNG_SEED", seed.as_str()),
-        ("CADOLE_LOG_HISTORIES", "5000"),
-        ("CADOLE_LOG_STEPS", "3"),
-        ("CADOLE_LOG_SEED", &seed),
-        ("CADOLE_HOSTILE_CASES", "20000"),
-        ("CADOLE_POWER_CUTS", "50"),
-        ("CADOLE_DISK_KILLS", "30"),
-        ("CADOLE_CLUSTER_KILLS", "20"),
-        ("CADOLE_RESTORES", "100"),
-        ("CADOLE_NODE_PAIRS", "15"),
-        ("CADOLE_LISTING_SEED", &seed),
-        ("CADOLE_LISTING_CASES", "200"),
-        ("CADOLE_OVERLOAD_SCALE", "10"),
-    ];
-    eprintln!("more cases: {}", more.map(|(name, value)| format!("{name}={value}")).join(" "));
-    let skipped = jobs::run(programs::jobs(&programs, &["--include-ignored"], &more))?;
-    let minutes = arguments.minutes.to_string();
-    run::check(Command::new(env::current_exe()?).args(["sim", "--keep-going", "--minutes", &minutes]))?;
-    run::check(Command::new(bin.join(chaos::PROGRAM)).args([
-        "--minutes",
-        "15",
-        "--runs",
-        "4",
-        "--jobs",
-        "2",
-    ]))?;
-    if rustix::process::geteuid().is_root() {
-        chaos::plants()?;
+/// Paths in filters are relative to `here`.
+pub(crate) fn run(arguments: &Arguments, here: &Path) -> anyhow::Result<()> {
+    if arguments.filters.is_empty() {
+        let mut times = Times::default();
+        let result = everything(&mut times);
+        eprintln!("{times}");
+        return result;
     }
+    let mut nextest = Selection::matching(here, &arguments.filters)?.prepare(arguments.nightly)?;
+    selection::run(nextest.args(&arguments.nextest))
+}
+
+/// Runs all steps, and ends after the first one that fails. The last lines name the checks that were skipped.
+fn everything(times: &mut Times) -> anyhow::Result<()> {
+    packages::ensure()?;
+    times.step("format", format)?;
+    let skipped = times.step("dependencies", dependencies::check)?;
+    times.step("clippy", clippy)?;
+    let all = Selection::all().with(prerequisites::PYTHON_TESTS, "");
+    let mut nextest = times.step("build tests, programs and services", || all.prepare(false))?;
+    let examples = ["test", "--workspace", run::ANY_COMPILER, "--doc", "--quiet"];
+    times.step("examples in the documentation", || run::cargo(&examples, &[]))?;
+    times.step("tests, simulator, chaos", || selection::run(&mut nextest))?;
     skipped.iter().for_each(|line| eprintln!("{line}"));
-    Ok(ExitCode::SUCCESS)
+    Ok(())
+}
+
+fn format() -> anyhow::Result<()> {
+    run::cargo(&["fmt", "--all", "--check"], &[])
+}
+
+/// Cargo checks only the changed crates and their dependents again.
+fn clippy() -> anyhow::Result<()> {
+    let all = ["clippy", "--workspace", run::ANY_COMPILER, "--all-targets", "--all-features", "--keep-going"];
+    run::cargo(&[&all[..], &["--", "-D", "warnings"]].concat(), &[])
 }

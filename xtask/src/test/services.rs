@@ -6,13 +6,13 @@ use std::process::Command;
 
 use anyhow::Context;
 
-use crate::run;
+use crate::{run, tree};
 
 /// The packages that services compile.
 const PACKAGES: [&str; 6] =
     ["cadole-proto", "cadole-codec", "cadole-env", "cadole-os", "cadole-client", "cadole"];
-/// The programs in `tests` that were written for the first and the second release.
-const RELEASED: [&str; 2] = ["released-api", "released-api-2"];
+/// The programs in `tests` that were written for the releases.
+const RELEASED: [&str; 3] = ["released-api", "released-api-2", "released-api-3"];
 
 /// Creates the packages, and compiles the examples of `cadole` and the programs for earlier releases with them. The
 /// results are put into `bin`, where tests search for them.
@@ -22,7 +22,7 @@ const RELEASED: [&str; 2] = ["released-api", "released-api-2"];
 /// When a package is incomplete, or the libraries have removed a part of their API.
 pub(super) fn build(bin: &Path) -> anyhow::Result<()> {
     let target = bin.parent().context("the binaries lie in no directory")?;
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask has no workspace")?;
+    let root = run::root()?;
     let services = target.join("services");
     fs::create_dir_all(&services)?;
 
@@ -35,7 +35,7 @@ pub(super) fn build(bin: &Path) -> anyhow::Result<()> {
         unpack(&target.join(format!("package/{package}-{version}.crate")), &services)?;
     }
     for program in RELEASED {
-        copy(&root.join("tests").join(program), &services.join(program))?;
+        tree::mirror(&root.join("tests").join(program), &services.join(program))?;
     }
 
     let patch = |package: &&str| format!("{package} = {{ path = \"{package}-{version}\" }}\n");
@@ -44,7 +44,7 @@ pub(super) fn build(bin: &Path) -> anyhow::Result<()> {
     let workspace = format!(
         "[workspace]\nresolver = \"3\"\nmembers = [\"cadole-{version}\", {members}]\n\n[patch.crates-io]\n{patches}"
     );
-    write_changed(&services.join("Cargo.toml"), workspace.as_bytes())?;
+    fs::write(services.join("Cargo.toml"), workspace)?;
     // With the same versions and the same profile, cargo can reuse compiled dependencies.
     fs::copy(root.join("Cargo.lock"), services.join("Cargo.lock")).context("cannot copy Cargo.lock")?;
     let text = |path: &Path| path.to_string_lossy().into_owned();
@@ -52,43 +52,16 @@ pub(super) fn build(bin: &Path) -> anyhow::Result<()> {
     let where_to = ["--config", &profile, "--manifest-path", &manifest, "--target-dir", &text(target)];
     let what = ["build", "--workspace", "--bins", "--examples", "--features", "cadole/object_store"];
     // These programs move few bytes, and optimising the packages would take most of this step's time.
-    let levels = PACKAGES.map(|package| format!("--config=profile.dev.package.{package}.opt-level=0"));
-    run::cargo(&[&what[..], &where_to, &levels.each_ref().map(String::as_str)].concat(), &[])
+    let own = PACKAGES.iter().chain(&RELEASED);
+    let levels: Vec<_> =
+        own.map(|package| format!("--config=profile.dev.package.{package}.opt-level=0")).collect();
+    run::cargo(&[&what[..], &where_to, &Vec::from_iter(levels.iter().map(String::as_str))].concat(), &[])
 }
 
-/// Unpacks a package only if it has changed, because cargo compiles files again if their time has changed.
+/// Keeps the unchanged files of a package, because cargo compiles files again if their time has changed.
 fn unpack(package: &Path, to: &Path) -> anyhow::Result<()> {
-    let dir = to.join(package.file_stem().context("a package has a name")?);
-    let unpacked = dir.join(".unpacked");
-    if fs::read(&unpacked).ok() == Some(fs::read(package)?) {
-        return Ok(());
-    }
-    if dir.exists() {
-        fs::remove_dir_all(&dir)?;
-    }
-    run::check(Command::new("tar").arg("-xzmf").arg(package).arg("-C").arg(to))?;
-    fs::copy(package, unpacked)?;
-    Ok(())
-}
-
-/// Copies all changed files.
-fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
-    fs::create_dir_all(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let copy_to = to.join(entry.file_name());
-        if entry.file_type()?.is_dir() {
-            copy(&entry.path(), &copy_to)?;
-        } else {
-            write_changed(&copy_to, &fs::read(entry.path())?)?;
-        }
-    }
-    Ok(())
-}
-
-fn write_changed(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-    if fs::read(path).is_ok_and(|found| found == bytes) {
-        return Ok(());
-    }
-    fs::write(path, bytes).with_context(|| format!("cannot write {}", path.display()))
+    let name = package.file_stem().context("a package has a name")?;
+    let fresh = tempfile::tempdir()?;
+    run::check(Command::new("tar").arg("-xzf").arg(package).arg("-C").arg(fresh.path()))?;
+    tree::mirror(&fresh.path().join(name), &to.join(name))
 }

@@ -11,6 +11,8 @@ use anyhow::{Context, bail};
 use env::Rng;
 use os::rng::OsRng;
 
+/// A port is not chosen while a TCP listener has it at this address. Tests keep the ports of their killed daemons this way.
+pub const RESERVATIONS: &str = "127.0.0.2";
 /// The lowest port that is chosen automatically.
 const LOWEST: u16 = 10_000;
 /// The default start of the ephemeral range on Linux.
@@ -50,7 +52,9 @@ fn any(count: u32) -> anyhow::Result<Vec<u16>> {
     let begin = LOWEST + u16::try_from(OsRng::new().below(u64::from(above - LOWEST)))?;
     let candidates = (begin..above).chain(LOWEST..begin);
     let held: Vec<(u16, UdpSocket)> = candidates
-        .filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
+        .filter(|port| {
+            ["127.0.0.1", RESERVATIONS].iter().all(|host| TcpListener::bind((*host, *port)).is_ok())
+        })
         .filter_map(|port| Some((port, hold(port).ok()?)))
         .take(wanted)
         .collect();

@@ -10,7 +10,7 @@ use proto::{ExtentId, GroupId, ShardName, SlotIndex, StripeIndex};
 use super::*;
 use crate::record::Tombstone;
 
-const SEEDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fuzz/seeds");
+const SEEDS: &str = "fuzz/seeds";
 
 fn config(cases: u32) -> ProptestConfig {
     let asked = std::env::var("CADOLE_HOSTILE_CASES").ok().and_then(|text| text.parse().ok());

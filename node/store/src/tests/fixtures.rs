@@ -15,7 +15,7 @@ use crate::offline::inventory;
 use crate::record::{Body, PageAddress, Record, SegmentHeader};
 use crate::superblock::{self, DiskState};
 
-const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures");
+const FIXTURES: &str = "tests/fixtures";
 /// The superblock with the smallest segments that are possible.
 const SUPERBLOCK_V1: Superblock = Superblock {
     cluster: ClusterId(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10),

@@ -246,7 +246,7 @@ mod tests {
     /// More work than a disk does in a second is refused, and accepted work is done.
     #[tokio::test(flavor = "multi_thread")]
     async fn too_much_is_refused() {
-        let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let directory = tempfile::tempdir_in(prerequisites::real_disk()).unwrap();
         let disk = disk(&directory).await;
         if let Err(reason) = &disk.0.ring {
             return Prerequisite::IoUring.skip(reason);
@@ -264,7 +264,7 @@ mod tests {
     /// When a caller gives up, the kernel still uses its buffers. They stay until the kernel has finished with them.
     #[tokio::test(flavor = "multi_thread")]
     async fn dropped_transfers_harm_nobody() {
-        let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let directory = tempfile::tempdir_in(prerequisites::real_disk()).unwrap();
         let disk = disk(&directory).await;
         let file = disk.create(&"file".parse().unwrap(), 64 * PAGE as u64).await.unwrap();
         for round in 0..200_u8 {

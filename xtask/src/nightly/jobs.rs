@@ -1,0 +1,132 @@
+//! The nightly jobs. Each ignored test of the workspace is one, and this module lists the others.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::test::Selection;
+use crate::{chaos, deb, rocksdb, run};
+
+/// Tests that run with more cases: the name, the number of such jobs, filters as for `cargo xtask test`, and variables.
+const MORE_CASES: [(&str, u32, &str, &str); 15] = [
+    ("store-histories", 5, "node/store/src/model::histories_keep", "CADOLE_LOG_HISTORIES=1000"),
+    ("store-short-histories", 1, "node/store/src/model::short_histories", "CADOLE_LOG_STEPS=3"),
+    ("store-parsers", 1, "node/store/src/fuzzing", "CADOLE_HOSTILE_CASES=20000"),
+    ("store-hostile-disks", 1, "node/store/src/tests/hostile.rs", "CADOLE_HOSTILE_CASES=20000"),
+    ("power-cuts-ext4", 1, "power_cut::ext4", "CADOLE_POWER_CUTS=50"),
+    ("power-cuts-xfs", 1, "power_cut::xfs power_cut::lying", "CADOLE_POWER_CUTS=50"),
+    ("disk-kills", 1, "tests/tests/disks/disk_log.rs", "CADOLE_DISK_KILLS=30"),
+    ("cluster-kills", 1, "chaos::everything_is_killed", "CADOLE_CLUSTER_KILLS=20"),
+    ("node-pairs", 1, "chaos::any_two_nodes", "CADOLE_NODE_PAIRS=15"),
+    ("tenant-restores", 1, "meta/src/state/tests/restores.rs", "CADOLE_RESTORES=100"),
+    ("metadata-restores", 1, "sim/tests/scenarios/restores.rs", "CADOLE_RESTORES=100"),
+    ("key-storms", 1, "sim/tests/scenarios/keys/storms.rs", "CADOLE_KEY_SEEDS=40"),
+    ("s3-listings", 4, "tests/s3/listings.py", "CADOLE_LISTING_CASES=50"),
+    ("s3-overload", 1, "tests/s3/overload.py", "CADOLE_OVERLOAD_SCALE=10"),
+    ("rocksdb-from-source", 1, "cadole-os", "ROCKSDB_COMPILE=1"),
+];
+/// The variables that get the seed of a job.
+const SEEDS: [&str; 3] = ["PROPTEST_RNG_SEED", "CADOLE_LOG_SEED", "CADOLE_LISTING_SEED"];
+/// The simulator and the chaos test each run for an hour, in jobs of this length.
+const CAMPAIGN_MINUTES: u32 = 6;
+
+/// Builds and installs all that a job needs, and returns its command for a seed.
+type Prepare = dyn Fn(&str) -> anyhow::Result<Command>;
+
+pub(super) struct Job {
+    pub(super) name: String,
+    prepare: Box<Prepare>,
+}
+
+impl Job {
+    fn new(name: impl Into<String>, prepare: impl Fn(&str) -> anyhow::Result<Command> + 'static) -> Self {
+        Self { name: name.into(), prepare: Box::new(prepare) }
+    }
+
+    fn of_tests(name: impl Into<String>, selection: Selection, is_ignored: bool) -> Self {
+        Self::new(name, move |seed| {
+            let mut nextest = selection.prepare(is_ignored)?;
+            nextest.arg("--success-output=immediate").envs(SEEDS.map(|name| (name, seed)));
+            Ok(nextest)
+        })
+    }
+
+    pub(super) fn prepare(&self, seed: u64) -> anyhow::Result<Command> {
+        (self.prepare)(&seed.to_string())
+    }
+}
+
+/// All jobs. This compiles the tests, to learn which are ignored.
+pub(super) fn all() -> anyhow::Result<Vec<Job>> {
+    let mut jobs = Vec::new();
+    for test in Selection::all().build()?.into_iter().filter(|test| test.is_nightly) {
+        let selection =
+            Selection::matching(Path::new("."), &[&test.name])?.only(&format!("test(={})", test.name));
+        jobs.push(Job::of_tests(test.name, selection, true));
+    }
+    jobs.extend(listed()?);
+    Ok(jobs)
+}
+
+fn listed() -> anyhow::Result<Vec<Job>> {
+    let properties = Selection::all().only("!package(cadole-tests) & !package(cadole-sim)");
+    let mut jobs = vec![Job::new("rustdoc", rustdoc), Job::of_tests("properties", properties, false)];
+    for (name, count, filters, variable) in MORE_CASES {
+        let (variable, value) = variable.split_once('=').unwrap_or_default();
+        let selection =
+            Selection::matching(Path::new("."), &Vec::from_iter(filters.split(' ')))?.with(variable, value);
+        jobs.extend(numbered(name, count).map(|name| Job::of_tests(name, selection.clone(), false)));
+    }
+    jobs.push(Job::new("packages", |_| deb::lint(&deb::build(run::Profile::Packaged)?)));
+    jobs.push(Job::new("simulator-plants", |_| simulator(&["--plants"])));
+    jobs.extend(
+        chaos::PLANTS
+            .map(|plant| Job::new(format!("chaos-finds-{}", plant.name), move |seed| plant.prepare(seed))),
+    );
+    let minutes = || CAMPAIGN_MINUTES.to_string();
+    for name in numbered("simulator", 60 / CAMPAIGN_MINUTES) {
+        jobs.push(Job::new(name, move |seed| {
+            let seeds = format!("{seed}..{}", u64::MAX);
+            simulator(&["--keep-going", "--minutes", &minutes(), "--seeds", &seeds])
+        }));
+    }
+    for name in numbered("chaos", 30 / CAMPAIGN_MINUTES) {
+        jobs.push(Job::new(name, move |seed| {
+            let mut chaos = Command::new(chaos::build()?.join(chaos::PROGRAM));
+            chaos.args(["--runs", "2", "--jobs", "2", "--minutes", &minutes(), "--seed", seed]);
+            Ok(chaos)
+        }));
+    }
+    Ok(jobs)
+}
+
+fn numbered(name: &str, count: u32) -> impl Iterator<Item = String> {
+    (1..=count).map(move |number| if count == 1 { name.to_owned() } else { format!("{name}-{number:02}") })
+}
+
+fn rustdoc(_seed: &str) -> anyhow::Result<Command> {
+    let mut cargo = run::cargo_command();
+    cargo.args(["doc", "--workspace", run::ANY_COMPILER, "--no-deps", "--all-features", "--keep-going"]);
+    rocksdb::lend_compiler(cargo.env("RUSTDOCFLAGS", "-D warnings"));
+    Ok(cargo)
+}
+
+fn simulator(arguments: &[&str]) -> anyhow::Result<Command> {
+    let bin = run::build(run::Profile::Dev, &["cadole-sim"])?;
+    let mut command = Command::new(bin.join("../xtask/xtask"));
+    command.arg("sim").args(arguments);
+    Ok(command)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each filter still finds its tests, and the name of a job selects no other job.
+    #[test]
+    fn jobs_have_tests_and_names_of_their_own() {
+        let jobs = listed().expect("the jobs");
+        for job in &jobs {
+            assert_eq!(jobs.iter().filter(|other| other.name.contains(&job.name)).count(), 1, "{}", job.name);
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Builds and installs the programs that tests on real processes start. A selection gets only those that it uses.
+
+use std::path::Path;
+
+use super::selection::Test;
+use super::services;
+use crate::packages::{self, install};
+use crate::{chaos, run, tools};
+
+/// Provides programs, in the directory of Cadole's own if they are not installed.
+type Provide = fn(&Path) -> anyhow::Result<()>;
+
+/// Each need, with the tests that have it. A test is named by the beginning of `SUITE::MODULE::NAME`.
+const NEEDS: [(&str, Provide); 12] = [
+    ("disks campaigns::chaos", |_| packages::ensure_for_root()),
+    ("clusters::{encryption,portal,released,vault}", |_| packages::ensure_for_root()),
+    ("clusters::{encryption,released,vault} campaigns::chaos", |_| install([&packages::ZSTD])),
+    ("clusters::{dev,encryption,portal,rehearsal,released,s3,tenants,vault}", |_| {
+        install([&packages::S3_CLIENTS])
+    }),
+    ("clusters::{monitoring,portal,released,s3}", |_| install([&packages::BROWSER, &packages::OPENSSL])),
+    ("clusters::portal", |bin| {
+        install([&packages::PORTAL, &packages::NODE]).and_then(|()| tools::link_portal_modules(bin))
+    }),
+    ("clusters::systemd", |_| install([&packages::SYSTEMD])),
+    ("clusters::{init,monitoring,s3}", tools::link_servers),
+    ("clusters::s3::{buckets_are_imported,long_imports}", tools::link_minio),
+    ("clusters::s3::more_programs", |_| {
+        install([&packages::NODE, &packages::HAPROXY, &packages::PGBACKREST])
+    }),
+    ("clusters::s3::more_programs", tools::link_s3_clients),
+    ("clusters::{library::,objects::programs_of,released::api}", services::build),
+];
+
+/// Cadole's own programs, with the tests that start them.
+const PROGRAMS: [(&str, &[&str]); 3] = [
+    ("clusters campaigns::chaos", &run::INSTALLED),
+    ("campaigns::chaos", &[chaos::PROGRAM]),
+    ("campaigns::simulator", &["cadole-sim"]),
+];
+
+pub(super) fn provide(tests: &[Test]) -> anyhow::Result<()> {
+    let names: Vec<_> = tests.iter().map(|test| format!("{}::{}", test.suite, test.name)).collect();
+    let is_needed = |by: &str| names.iter().any(|name| by.split(' ').any(|pattern| matches(pattern, name)));
+    let programs = PROGRAMS.iter().filter(|(by, _)| is_needed(by)).flat_map(|(_, programs)| *programs);
+    let programs: Vec<&str> = programs.copied().collect();
+    if !programs.is_empty() {
+        run::build(run::Profile::Dev, &programs)?;
+    }
+    let bin = run::target_directory()?.join("debug");
+    NEEDS.iter().filter(|(by, _)| is_needed(by)).try_for_each(|(_, provide)| provide(&bin))
+}
+
+/// A pattern may end with alternatives in braces.
+fn matches(pattern: &str, name: &str) -> bool {
+    let (start, ends) = pattern.trim_end_matches('}').split_once('{').unwrap_or((pattern, ""));
+    name.strip_prefix(start).is_some_and(|rest| ends.split(',').any(|end| rest.starts_with(end)))
+}
