@@ -34,13 +34,14 @@ impl<E: DaemonEnv> RaftNode<E> {
 async fn append<E: DaemonEnv>(core: Core<E>, commands: Vec<Measured>) -> Vec<Written> {
     let (proposals, counts): (Vec<_>, Vec<_>) =
         entries(commands).iter().map(|first| (Proposal::new(first), 1 + first.following.len())).unzip();
-    let results = match core
-        .ask(|raft| raft.client_write_many(proposals, openraft::raft::WriteOption::default()))
-        .await
-    {
-        Ok(results) => results.collect().await,
-        Err(fatal) => vec![Err(fatal)],
-    };
+    // The stream of results needs the host's clock, too, when openraft stops.
+    let writing = core.ask(|raft| async move {
+        match raft.client_write_many(proposals, openraft::raft::WriteOption::default()).await {
+            Ok(results) => results.collect().await,
+            Err(fatal) => vec![Err(fatal)],
+        }
+    });
+    let results = writing.await;
     let of_entry = results.into_iter().zip(counts).flat_map(|(result, count)| match result {
         Ok(Ok(written)) => written.response.0.into_iter().map(Ok).collect(),
         Ok(Err(error)) => vec![Err(RaftError::APIError(error)); count],
