@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use env::{Clock, DaemonEnv, Rng};
-use openraft::metrics::RaftServerMetrics;
+use openraft::raft::VoteProgress;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Config, Raft, RaftMetrics};
 
@@ -60,10 +60,10 @@ impl<E: DaemonEnv> Core<E> {
         self.raft.metrics()
     }
 
-    /// The part of the metrics that changes only with elections and memberships. Its channel closes when openraft has ended. By
+    /// This server's vote, which changes only with elections. Its channel closes when openraft has ended. By
     /// then, [`metrics`](Self::metrics) have the reason.
-    pub(crate) fn server_metrics(&self) -> WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>> {
-        self.raft.server_metrics()
+    pub(crate) fn votes(&self) -> VoteProgress<TypeConfig> {
+        self.raft.watch_vote_progress()
     }
 
     /// The host's clock, for comparison with times in [`metrics`](Self::metrics).

@@ -57,6 +57,10 @@ impl<E: DaemonEnv> RaftNode<E> {
                 "a change of voters waits for the entries before it",
             ));
         }
+        // openraft answers a heartbeat without waiting for the disk. But a leader counts on each server that answers.
+        if admitted == 0 && matches!(reply, Ok(Ok(_))) && self.flush_times.running_for() > self.silence_max {
+            return Err(flush_hangs());
+        }
         let wall_ms = self.own_wall().as_millis();
         let Report { certificate_end_ms, flush_ms, unapplied_entries } = self.report();
         let reply = reply.map(|reply| wire::RaftAppendReply {
@@ -137,12 +141,10 @@ impl<E: DaemonEnv> RaftNode<E> {
     /// waited for its flush, openraft would next look for the first entry to apply, find none, and panic.
     async fn log_flushed(&self) -> Result<(), Failure> {
         let flushed = self.env.clock().timeout(FLUSH_TIMEOUT, self.log.flushed()).await;
-        let unavailable = |reason: String| Failure::new(ErrorCode::Unavailable, reason);
-        flushed
-            .map_err(|Elapsed| {
-                unavailable("this metadata server takes too long to flush its log".to_owned())
-            })?
-            .map_err(|error| unavailable(format!("this metadata server is stopping: {error}")))?;
+        let stopping = |error| {
+            Failure::new(ErrorCode::Unavailable, format!("this metadata server is stopping: {error}"))
+        };
+        flushed.map_err(|Elapsed| flush_hangs())?.map_err(stopping)?;
         self.env.clock().sleep(FLUSH_KNOWN).await;
         Ok(())
     }
@@ -179,4 +181,8 @@ impl<E: DaemonEnv> RaftNode<E> {
 
 fn raft_stopped(error: &RaftError<TypeConfig>) -> Failure {
     Failure::new(ErrorCode::Unavailable, format!("this metadata server is stopping: {error}"))
+}
+
+fn flush_hangs() -> Failure {
+    Failure::new(ErrorCode::Unavailable, "this metadata server takes too long to flush its log")
 }

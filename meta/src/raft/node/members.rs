@@ -213,13 +213,13 @@ impl<E: DaemonEnv> RaftNode<E> {
 
     /// Hands leadership to `to`, and waits at most `timeout` until `to` leads.
     ///
-    /// As soon as `to` has the request, this server accepts no changes and sends no heartbeats. This holds even if `to` does not
-    /// take over, since openraft cannot undo the transfer. In that case the other servers elect a leader.
+    /// As soon as `to` has the request, this server accepts no changes and sends no heartbeats. If `to` does not take
+    /// over, there is an election, which this server may win again.
     ///
     /// # Errors
     ///
     /// `NotLeader`; `InvalidRequest` when `to` is not a voter; `MembershipRefused` when it does not answer; `Unavailable` when it
-    /// has not taken over: then another server leads or will be elected.
+    /// has not taken over: then some server leads or will be elected.
     pub async fn transfer_leader(&self, to: MetaId, timeout: Duration) -> Result<(), Failure> {
         if !self.leadership().leads {
             return Err(self.not_leader_now());
@@ -238,6 +238,7 @@ impl<E: DaemonEnv> RaftNode<E> {
             let sentence = format!("meta-{to} does not answer, and cannot lead: start it first");
             return Err(Failure::new(ErrorCode::MembershipRefused, sentence));
         }
+        let term = self.leadership().term;
         let transferred = self.core.ask(|raft| async { raft.trigger().transfer_leader(to.0).await });
         transferred.await.map_err(|fatal| stopped(&fatal))?;
         let failed = |then: &str| {
@@ -246,7 +247,7 @@ impl<E: DaemonEnv> RaftNode<E> {
                 format!("meta-{to} has not taken over, {then}; look at its log"),
             )
         };
-        match self.env.clock().timeout(timeout, self.successor()).await {
+        match self.env.clock().timeout(timeout, self.successor(term)).await {
             Ok(Some(leader)) if leader == to => Ok(()),
             Ok(Some(leader)) => Err(failed(&format!("meta-{leader} leads now"))),
             Ok(None) => Err(failed("and this server is stopping")),
@@ -254,13 +255,13 @@ impl<E: DaemonEnv> RaftNode<E> {
         }
     }
 
-    /// Waits until another server leads. `None` when this server stops before that.
-    async fn successor(&self) -> Option<MetaId> {
+    /// Waits for the leader of a later term. `None` when this server stops before that.
+    async fn successor(&self, term: u64) -> Option<MetaId> {
         let mut metrics = self.core.metrics();
         loop {
-            let leader = metrics.borrow_watched().current_leader.map(MetaId);
-            if let Some(leader) = leader.filter(|leader| *leader != self.id) {
-                return Some(leader);
+            let vote = metrics.borrow_and_update().vote;
+            if vote.committed && vote.leader_id.term > term {
+                return Some(MetaId(vote.leader_id.voted_for));
             }
             metrics.changed().await.ok()?;
         }

@@ -20,7 +20,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{
     ChangeMembershipError, ClientWriteError, Fatal, ForwardToLeader, LinearizableReadError, RaftError,
 };
-use openraft::metrics::RaftServerMetrics;
+use openraft::raft::VoteProgress;
 use openraft::raft::linearizable_read::Linearizer;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Config, Instant, RaftMetrics, ReadPolicy, SnapshotPolicy};
@@ -126,7 +126,7 @@ pub struct Leadership {
 pub(crate) struct Ending {
     metrics: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
     /// Closed when openraft ends. The metrics themselves would wake a waiting task at each entry of the log.
-    open: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    open: VoteProgress<TypeConfig>,
 }
 
 impl Ending {
@@ -362,13 +362,12 @@ impl<E: DaemonEnv> RaftNode<E> {
 
     /// Ends this server's part; returns when openraft has ended.
     pub(crate) async fn shutdown(&self) {
-        // An error says that openraft's task was cancelled. The task has ended in that case, too.
         drop(self.core.ask(|raft| raft.shutdown()).await);
     }
 
     /// Waits for the end of openraft without holding a store open.
     pub(crate) fn ending(&self) -> Ending {
-        Ending { metrics: self.core.metrics(), open: self.core.server_metrics() }
+        Ending { metrics: self.core.metrics(), open: self.core.votes() }
     }
 
     fn write_failed(&self, error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> Failure {
@@ -450,8 +449,7 @@ fn config(timings: &RaftTimings) -> Config {
         api_channel_size: Some(CORE_QUEUE),
         notification_channel_size: Some(CORE_QUEUE),
         enable_pre_vote: Some(true),
-        // The commit mark is not flushed. So a leader that restarts must be elected again, and commit an entry of its own, before
-        // it answers a read.
+        // A leader that restarts waits like any follower, instead of beginning an election at once.
         enable_leader_restore: Some(false),
         ..Config::default()
     }

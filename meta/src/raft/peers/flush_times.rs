@@ -1,7 +1,6 @@
 //! The time that this server takes to flush its log.
 //!
-//! A follower answers its leader when its log is flushed, and heartbeats wait behind that answer. Slow flushes delay every
-//! change. Very slow flushes cause elections although the leader is alive.
+//! A follower acknowledges entries when its log is flushed, so slow flushes delay every change.
 
 use std::fmt;
 use std::sync::{Arc, MutexGuard};
@@ -34,7 +33,9 @@ impl FlushTimes {
     /// Times one flush, and logs a warning when flushes are slow.
     pub(crate) async fn time<T>(&self, flush: impl Future<Output = T>) -> T {
         let began = (self.now)();
+        self.times().running_since = Some(began);
         let output = flush.await;
+        self.times().running_since = None;
         let now = (self.now)();
         let slow = self.times().note(now, now.since(began));
         if let Some(mean) = slow {
@@ -45,6 +46,11 @@ impl FlushTimes {
             );
         }
         output
+    }
+
+    /// The time for which the present flush has run; zero when none runs.
+    pub(crate) fn running_for(&self) -> Duration {
+        self.times().running_since.map_or(Duration::ZERO, |began| (self.now)().since(began))
     }
 
     /// Mean time of a flush in the last minute, in milliseconds; 0 when there were too few.
@@ -66,6 +72,7 @@ impl fmt::Debug for FlushTimes {
 
 #[derive(Debug, Default)]
 struct Times {
+    running_since: Option<Monotonic>,
     /// Start of the present period.
     began: Monotonic,
     flushes: u32,

@@ -202,6 +202,27 @@ fn members_tell_how_they_do() {
     });
 }
 
+/// A follower whose disk hangs can commit nothing, so the only other follower may not stop.
+#[test]
+fn a_follower_with_a_hung_disk_does_not_count() {
+    Scene::new(1).run(async |scene: &mut Scene| {
+        scene.found().await;
+        let hung = scene.all_answer().await.leader_id % 3 + 1;
+        let may_stop = async || {
+            let daemons = Some(wire::can_stop::Daemons::Meta(hung % 3 + 1));
+            let reply = scene.ask(Call::CanStop(wire::CanStop { daemons })).await;
+            let Ok(Reply::CanStop(reply)) = reply else { panic!("{reply:?}") };
+            reply.obstacles.is_empty()
+        };
+        for (number, is_stuck) in [(1, true), (2, false)] {
+            scene.hosts[at(hung)].kvs().set_stuck(is_stuck);
+            scene.write(number).await;
+            scene.world.sleep(Duration::from_secs(6)).await;
+            assert_eq!(may_stop().await, !is_stuck);
+        }
+    });
+}
+
 /// A server whose disk is slow falls behind the log, gets the whole state, and goes on.
 #[test]
 fn a_server_falls_behind() {
