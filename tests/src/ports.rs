@@ -8,7 +8,7 @@ use cadoled::dev::Layout;
 use cadoled::dev::ports::RESERVATIONS;
 
 /// Longest time that another cluster on the same ports may run.
-const TIMEOUT: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(900);
 const POLL: Duration = Duration::from_millis(200);
 
 /// Waits until the ports of all daemons are free. No other test can take the ports while the returned TCP listeners

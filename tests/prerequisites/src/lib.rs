@@ -38,7 +38,8 @@ pub enum Prerequisite {
 }
 
 impl Prerequisite {
-    fn name(self) -> &'static str {
+    /// The name in `CADOLE_SKIP`.
+    pub fn name(self) -> &'static str {
         match self {
             Self::ReleasedVersions => "released",
             Self::Root => "root",
@@ -79,6 +80,11 @@ impl Prerequisite {
         } else {
             Err(format!("{check} cannot run: {reason}. To skip it in CI, add `{name}` to CADOLE_SKIP"))
         }
+    }
+
+    /// Whether `CADOLE_SKIP` names this prerequisite.
+    pub fn is_waived(self) -> bool {
+        self.may_be_missing("true", &env::var("CADOLE_SKIP").unwrap_or_default())
     }
 
     fn may_be_missing(self, ci: &str, allowed: &str) -> bool {

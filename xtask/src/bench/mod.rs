@@ -119,12 +119,11 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let dir = std::path::absolute(".cadole/bench")?;
     tree::clear(&dir)?;
     fs::create_dir_all(&dir)?;
-    let profile = if arguments.release { Profile::Release } else { Profile::Dev };
-    let optimized = if arguments.release { profile } else { Profile::Optimized };
+    let profile = if arguments.release { Profile::Release } else { Profile::Optimized };
     let programs = || run::build(profile, &run::CLUSTER);
     match &arguments.command {
         Command::Meta { options } => {
-            let programs = run::build(optimized, &["bench-meta", "cadoled"])?;
+            let programs = run::build(profile, &["bench-meta", "cadoled"])?;
             println!("{}", machine());
             let mut bench = Process::new(programs.join("bench-meta"));
             run::check(
@@ -132,6 +131,8 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
             )?;
         }
         Command::Vault { options } => {
+            packages::install([&packages::S3_CLIENTS])?;
+            packages::ensure_for_root()?;
             println!("{}", machine());
             run::check(
                 run::words("python3 -u benches/vault.py --bin")
@@ -152,9 +153,12 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
             object(&cluster, &dir, *mebibytes)?;
         }
         Command::Cluster(load) => cluster::run(*load, &programs()?, &dir)?,
-        Command::Network(load) => network::run(*load, &programs()?, &dir)?,
+        Command::Network(load) => {
+            packages::ensure_for_root()?;
+            network::run(*load, &programs()?, &dir)?;
+        }
         Command::Costs => costs::run(&programs()?, &dir)?,
-        Command::S3 { options } => s3::run(options, || run::build(optimized, &run::CLUSTER), &dir)?,
+        Command::S3 { options } => s3::run(options, programs, &dir)?,
         Command::Rack => rack::run(&programs()?, &dir)?,
         Command::Idle => idle::run(&programs()?, &dir)?,
         Command::Codec(arguments) => codec::run(arguments)?,

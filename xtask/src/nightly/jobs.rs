@@ -1,7 +1,12 @@
 //! The nightly jobs. Each ignored test of the workspace is one, and this module lists the others.
 
+use std::env;
 use std::path::Path;
 use std::process::Command;
+
+use anyhow::ensure;
+use prerequisites::Prerequisite;
+use rustix::process::geteuid;
 
 use crate::test::Selection;
 use crate::{chaos, deb, rocksdb, run};
@@ -77,11 +82,17 @@ fn listed() -> anyhow::Result<Vec<Job>> {
         jobs.extend(numbered(name, count).map(|name| Job::of_tests(name, selection.clone(), false)));
     }
     jobs.push(Job::new("packages", |_| deb::lint(&deb::build(run::Profile::Packaged)?)));
-    jobs.push(Job::new("simulator-plants", |_| simulator(&["--plants"])));
-    jobs.extend(
-        chaos::PLANTS
-            .map(|plant| Job::new(format!("chaos-finds-{}", plant.name), move |seed| plant.prepare(seed))),
-    );
+    jobs.push(Job::new("simulator-plants", |seed| {
+        let seeds = format!("{seed}..{}", seed.parse::<u64>()?.saturating_add(3));
+        simulator(&["--plants", "--seeds", &seeds])
+    }));
+    if geteuid().is_root() || !Prerequisite::Root.is_waived() {
+        jobs.extend(
+            chaos::PLANTS.map(|plant| {
+                Job::new(format!("chaos-finds-{}", plant.name), move |seed| plant.prepare(seed))
+            }),
+        );
+    }
     let minutes = || CAMPAIGN_MINUTES.to_string();
     for name in numbered("simulator", 60 / CAMPAIGN_MINUTES) {
         jobs.push(Job::new(name, move |seed| {
@@ -91,12 +102,24 @@ fn listed() -> anyhow::Result<Vec<Job>> {
     }
     for name in numbered("chaos", 30 / CAMPAIGN_MINUTES) {
         jobs.push(Job::new(name, move |seed| {
+            require(Prerequisite::Root, geteuid().is_root())?;
+            require(Prerequisite::ReleasedVersions, env::var_os("CADOLE_RELEASED").is_some())?;
             let mut chaos = Command::new(chaos::build()?.join(chaos::PROGRAM));
             chaos.args(["--runs", "2", "--jobs", "2", "--minutes", &minutes(), "--seed", seed]);
             Ok(chaos)
         }));
     }
     Ok(jobs)
+}
+
+/// The chaos test leaves out the faults that it cannot make, and passes all the same.
+fn require(prerequisite: Prerequisite, is_met: bool) -> anyhow::Result<()> {
+    let name = prerequisite.name();
+    ensure!(
+        is_met || prerequisite.is_waived(),
+        "the prerequisite `{name}` is missing: provide it, or add it to CADOLE_SKIP"
+    );
+    Ok(())
 }
 
 fn numbered(name: &str, count: u32) -> impl Iterator<Item = String> {

@@ -11,14 +11,15 @@ use crate::{chaos, run, tools};
 type Provide = fn(&Path) -> anyhow::Result<()>;
 
 /// Each need, with the tests that have it. A test is named by the beginning of `SUITE::MODULE::NAME`.
-const NEEDS: [(&str, Provide); 12] = [
+const NEEDS: [(&str, Provide); 13] = [
     ("disks campaigns::chaos", |_| packages::ensure_for_root()),
     ("clusters::{encryption,portal,released,vault}", |_| packages::ensure_for_root()),
     ("clusters::{encryption,released,vault} campaigns::chaos", |_| install([&packages::ZSTD])),
     ("clusters::{dev,encryption,portal,rehearsal,released,s3,tenants,vault}", |_| {
         install([&packages::S3_CLIENTS])
     }),
-    ("clusters::{monitoring,portal,released,s3}", |_| install([&packages::BROWSER, &packages::OPENSSL])),
+    ("clusters::{monitoring,portal,s3}", |_| install([&packages::BROWSER])),
+    ("clusters::{encryption,monitoring,portal,released,s3,vault}", |_| install([&packages::OPENSSL])),
     ("clusters::portal", |bin| {
         install([&packages::PORTAL, &packages::NODE]).and_then(|()| tools::link_portal_modules(bin))
     }),

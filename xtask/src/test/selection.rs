@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use serde::Deserialize;
 
 use super::filter::{self, Part};
@@ -126,6 +126,12 @@ impl Selection {
         tests.retain(|test| test.is_real);
         needs::provide(&tests)?;
         let mut command = self.nextest("run")?;
+        // Each test runs in the directory of its package.
+        if let Some(released) = std::env::var_os("CADOLE_RELEASED") {
+            let absolute = fs::canonicalize(&released)
+                .with_context(|| format!("CADOLE_RELEASED={}", released.display()))?;
+            command.env("CADOLE_RELEASED", absolute);
+        }
         command.args(with_nightly.then_some("--run-ignored=all"));
         Ok(command)
     }

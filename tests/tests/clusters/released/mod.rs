@@ -1,7 +1,7 @@
 //! Data of released versions remains readable, and released programs work together with current ones.
 //!
-//! A released cluster has fixed ports. A test that opens one in the machine's network has its release in its name, such as
-//! `0_1`, so that the test runner can make these tests take turns. The scripts have networks of their own.
+//! A released cluster has fixed ports. So the tests that open one wait for one another, and `.config/nextest.toml` starts them at
+//! different times. The scripts have networks of their own.
 
 mod gateways;
 mod mixed;

@@ -402,5 +402,4 @@ impl ObjectName {
 }
 
 #[cfg(test)]
-#[path = "plan_tests.rs"]
 pub(super) mod tests;
