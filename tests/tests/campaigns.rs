@@ -27,10 +27,11 @@ fn chaos_with_a_fresh_seed() {
     chaos(["--from", "current"]);
 }
 
-/// The simulator gets a lower priority, because the clusters of other tests must respond in time.
+/// The simulator gets a lower priority, because the clusters of other tests must respond in time. It then has about a tenth
+/// of a core for each seed, so a seed counts as hung only after a longer time than usual.
 #[test]
 fn simulator() {
     let mut xtask = Command::new("nice");
     xtask.args(["-n", "3"]).arg(program::path("../xtask/xtask"));
-    passes(xtask.args(["sim", "ci", "--program"]).arg(program::path("cadole-sim")));
+    passes(xtask.args(["sim", "ci", "--time-limit=900", "--program"]).arg(program::path("cadole-sim")));
 }
