@@ -39,7 +39,9 @@ impl Failure {
     pub(crate) fn of(run: &Run, program: &Program, commit: &Commit) -> anyhow::Result<Option<Self>> {
         let Some(finding) = run.report.worst() else { return Ok(None) };
         let told = if run.story.is_empty() { program.tell(&run.case)? } else { Some(run.clone()) };
-        let doubt = told.as_ref().and_then(|told| {
+        // A run that was killed has no hash.
+        let has_hash = |run: &Run| !run.report.trace_hash.is_empty();
+        let doubt = told.as_ref().filter(|told| has_hash(told) && has_hash(run)).and_then(|told| {
             (told.report.trace_hash != run.report.trace_hash)
                 .then_some("a second run of the seed went differently: the simulator is not deterministic")
         });
