@@ -150,6 +150,7 @@ fn check_versions(restore: &Restore, bucket: u32, old: &State, new: &State) -> C
 /// A bucket at one time.
 #[derive(Clone, Default)]
 struct Contents {
+    level: u32,
     row: BucketRow,
     settings: wire::BucketSettings,
     versions: BTreeMap<(Bytes, u64), Version>,
@@ -160,6 +161,7 @@ type Buckets = BTreeMap<String, Contents>;
 impl Contents {
     fn of_tenant(state: &State, tenant: &str) -> Buckets {
         let contents = |row: &BucketRow| Self {
+            level: state.level,
             row: row.clone(),
             settings: state.settings.get(&row.id).cloned().unwrap_or_default(),
             versions: state
@@ -245,12 +247,15 @@ impl Past {
 
 fn compare_settings(restore: &Restore, then: &Contents, now: &Contents) -> Checked {
     same("name and settings", (&now.row.name, &now.settings), (&then.row.name, &then.settings))?;
+    // Below level 4, another restore may have enabled versioning without a row in the history.
+    let may_lack_history = then.level < 4 && then.row.versioning() == Versioning::Never;
     let (then, now) = (&then.row, &now.row);
     let is_enabled = |row: &BucketRow| row.versioning() == Versioning::Enabled;
     let is_restored = (now.quota == then.quota || has_quota_of_operator(now))
         && (default_of(now) == default_of(then)
             || !restore.unlocks && is_weaker(default_of(then), default_of(now)))
-        && (now.lock.is_some() || then.lock.is_none() && is_enabled(now) == is_enabled(then));
+        && (now.lock.is_some()
+            || then.lock.is_none() && (may_lack_history || is_enabled(now) == is_enabled(then)));
     ensure!(is_restored, "it was {then:?}, and is {now:?}");
     Ok(())
 }

@@ -325,3 +325,36 @@ fn an_upload_does_not_bring_object_lock_back() {
     cluster.freeze(false);
     assert_eq!(cluster.send("THIEF", complete), Some(ErrorCode::WrongBucketState));
 }
+
+/// A restore enables versioning for versions that are older than the history. The next restore knows that it was not enabled.
+#[test]
+fn the_history_has_the_versioning_that_a_restore_has_replaced() {
+    let mut cluster = Cluster::protected();
+    let (id, enabled) = (cluster.command_id(), i32::from(wire::Versioning::Enabled));
+    cluster.done(Action::SetBucket(
+        message!(SetBucket, tenant: "t", bucket: "b", command_id: id, versioning: enabled),
+    ));
+    let commit = cluster.inline("x", b"old");
+    let version = cluster.commit(commit).version;
+    let to_versioned = message!(Restore, tenant: "t", as_of_ms: cluster.now_ms);
+    cluster.pass(10);
+    let id = cluster.command_id();
+    cluster.done(Action::DeleteObject(
+        message!(DeleteObject, tenant: "t", bucket: "b", key: "x", version: version, command_id: id),
+    ));
+    let id = cluster.command_id();
+    cluster.done(Action::DeleteBucket(message!(DeleteBucket, tenant: "t", bucket: "b", command_id: id)));
+    let create = cluster.bucket("b", "rs-2-1");
+    cluster.done(create);
+    cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: Level::SOUND_RESTORES.number() }));
+    cluster.done(Action::Purge(wire::Purge::default()));
+    cluster.pass(10);
+    let plain = cluster.view();
+    let to_plain = message!(Restore, tenant: "t", as_of_ms: cluster.now_ms, removes_newer: true);
+    cluster.pass(10);
+
+    assert_eq!(cluster.restore_as(&to_versioned, 0).objects, 1);
+    cluster.freeze(true);
+    cluster.restore_as(&to_plain, 0);
+    assert_eq!(cluster.view(), plain);
+}

@@ -387,7 +387,7 @@ impl Journey<'_> {
 
     /// Names any level, which must never lower that of the cluster, and begins protection.
     fn upgrade(&mut self) -> Checked {
-        self.propose(Action::RaiseLevel(wire::RaiseLevel { level: self.draw().one_of(&[2, 2, 3]) }))?;
+        self.propose(Action::RaiseLevel(wire::RaiseLevel { level: self.draw().one_of(&[2, 2, 3, 4]) }))?;
         self.propose(Action::BeginProtection(message!(BeginProtection { grace_ms: 3 * DAY_MS })))?;
         let (Replica { machine, rows, index, state, .. }, mut pending) = (&mut self.replica, Pending::new());
         if state.protection.voters.is_empty() {

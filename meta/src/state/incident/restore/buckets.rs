@@ -4,7 +4,7 @@
 //! last, and only if the tenant was frozen all the time, since a client could otherwise have added such a version.
 
 use env::KeyRange;
-use proto::{BucketId, wire};
+use proto::{BucketId, Level, wire};
 use wire::Versioning;
 
 use super::{Step, raise};
@@ -138,7 +138,11 @@ impl MetaState {
         })?;
         let id = BucketId(row.id);
         if needs_versions && row.versioning() == Versioning::Never {
+            let before = self.bucket_state(tx, tenant, name)?;
             self.count(tx, id, |row| row.set_versioning(Versioning::Enabled))?;
+            if self.level() >= Level::SOUND_RESTORES {
+                self.remember_restored(tx, step, before)?;
+            }
         }
         Ok(id)
     }
@@ -181,11 +185,16 @@ impl MetaState {
                 wire::DeleteBucket { tenant: tenant.clone(), bucket: name.to_owned(), ..Default::default() },
             )?;
         }
+        self.remember_restored(tx, step, now)
+    }
+
+    /// Keeps the earlier state of the step's target, so that another restore can return to it.
+    fn remember_restored(&mut self, tx: &mut Tx<'_>, step: &Step<'_>, before: BucketState) -> Result<()> {
         let actor = wire::Actor { identity: "a restore".to_owned(), ..Default::default() };
         let detail =
             wire::Restore { bucket: step.progress.bucket.clone(), ..step.restore.clone() }.to_string();
         let event = history::event(tx, actor, "restore", &detail);
-        self.remember_bucket_state(tx, tenant, name, now, &event).map(drop)
+        self.remember_bucket_state(tx, &step.restore.tenant, step.target(), before, &event).map(drop)
     }
 }
 
