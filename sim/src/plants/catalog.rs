@@ -41,7 +41,8 @@ pub const ALL: &[Plant] = &[
         "canary",
         "all that one disk keeps vanishes in the middle of the storm: this must always be found",
         Mechanism::Hardware(hardware::canary),
-        PLAIN,
+        // Each seed has to find this bug, so the run has many objects, and its final checks.
+        "small,keys=60,storm-s=8,healing-s=30",
     ),
     plant(
         "shard-flush-skipped",
