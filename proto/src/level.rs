@@ -10,7 +10,7 @@
 //! | 1 | 0.1.0 | everything before levels existed |
 //! | 2 | 0.2.0 | levels themselves, removal of buckets and tenants, S3 properties, packs of small shards, protection, growth of profiles |
 //! | 3 | 0.3.0 | checks of gateways' decisions in `apply`, rate limits of tenants, bounded audit of tenants' settings, recovery from attacks and wrong clocks, shared entries of the log, vaults, keys of tenants, the portal |
-//! | 4 | 0.4.0 | restores that can undo each change of versioning |
+//! | 4 | 0.4.0 | restores that keep object lock and versioning together, bounds on settings, markers and uploads, counted extensions of locks |
 
 use std::fmt;
 
@@ -45,8 +45,10 @@ impl Level {
     pub const TENANT_KEYS: Self = Self(3);
     /// The first level at which tenants have members, who use the portal.
     pub const PORTAL: Self = Self(3);
-    /// The first level at which the history has each change that a restore makes to a bucket.
+    /// The first level at which each bucket with object lock has versioning, and the history has all changes by restores.
     pub const SOUND_RESTORES: Self = Self(4);
+    /// The first level with limits on settings, buckets, markers, uploads and the work of a command, and counted extensions of locks.
+    pub const BOUNDS: Self = Self(4);
     /// The newest level that this software knows.
     pub const NEWEST: Self = Self(4);
 

@@ -6,7 +6,7 @@ use proto::wire::{CopyRow, RowName};
 
 /// The batches of one collection that are on their way at once.
 pub(crate) const BATCHES_AT_ONCE: usize = 8;
-/// A command may have 1 MiB.
+/// A larger row has a batch of its own. The metadata service takes a command with the largest row that a source can have.
 const COMMAND_BYTES_MAX: u64 = 640 << 10;
 /// The versions of a batch wait for each other, so a larger version has a batch of its own.
 const OBJECT_BYTES_MAX: u64 = 16 << 20;

@@ -104,7 +104,10 @@ impl Healer {
         conditions: &DiskConditions,
     ) -> Result<Vec<Action>, StorageError> {
         let mut actions = Vec::new();
-        if state.has_expired_commands(now) || state.has_expired_uploads(now) {
+        if state.has_expired_commands(now)
+            || state.has_expired_uploads(now)
+            || state.has_extensions_to_record(now)
+        {
             actions.push(Action::Tick(wire::Tick {}));
         }
         actions.extend(judge::verdicts(state, now, conditions));

@@ -29,7 +29,7 @@ impl MetaState {
     /// # Errors
     ///
     /// Those of the store. `Corrupt` or `Invalid` when rows contradict each other or the command would break an
-    /// [invariant](invariants). Memory may then be changed only in part: the process must end, and start again from the store.
+    /// [invariant](invariants). Memory may then be changed only in part: the caller must drop this copy of the state, and `pending`.
     pub fn apply(
         &mut self,
         kv: &dyn KvRead,
@@ -65,6 +65,7 @@ impl MetaState {
         let version = index.saturating_add(self.totals.version_base);
         let mut tx = Tx::new(kv, pending, version, self.cluster_time());
         (tx.caller, tx.access_key, tx.lacks_room) = (command.caller, command.access_key, command.lacks_room);
+        tx.gaps = std::mem::take(&mut self.gaps).into();
         self.keep_group_bytes(&mut tx);
         self.sample_tenants(&mut tx, totals.cluster_time_ms)?;
         let drops = match &command.action {
@@ -82,6 +83,7 @@ impl MetaState {
         if self.totals != totals {
             tx.put(t::TOTALS, t::totals_key(), &self.totals);
         }
+        self.gaps = tx.gaps.take().trimmed();
         Ok(outcome)
     }
 
@@ -163,6 +165,7 @@ impl MetaState {
     }
 
     fn tick(&mut self, tx: &mut Tx<'_>, _: wire::Tick) -> Result<Outcome> {
+        self.record_extensions(tx)?;
         self.expire_uploads(tx).map(|()| Outcome::Done(true))
     }
 

@@ -26,6 +26,7 @@
 //! Left to others: agreeing on the order of commands, waiting, and access rights.
 
 mod apply;
+mod bounds;
 pub mod cluster;
 pub mod db;
 mod error;
@@ -37,8 +38,10 @@ pub mod objects;
 mod parse;
 pub mod portal;
 pub mod protect;
+mod repairs;
 pub mod restore;
 pub mod sites;
+mod subject;
 pub mod tasks;
 pub mod tenants;
 pub mod work;
@@ -63,11 +66,14 @@ pub use cluster::profiles::SUBSTITUTES_MAX;
 pub use db::pending::{Overlay, Pending};
 pub use error::{Error, Result};
 pub use invariants::Invariant;
+pub use subject::Subject;
 pub use work::report::REPORT_ITEMS_MAX;
 
+pub(crate) use bounds::command_bytes_max;
 pub(crate) use cluster::admin_state::damage_is_old;
 pub(crate) use cluster::moves::{leftover_disks, to_placement_with_kept};
 pub(crate) use cluster::register::shortened;
+pub(crate) use error::catch_panic;
 
 use crate::state::cluster::group_bytes::GroupBytes;
 use crate::state::cluster::moves::leftovers;
@@ -103,6 +109,8 @@ pub struct MetaState {
     oldest_command: Option<CommandId>,
     /// No upload older than this has a row.
     oldest_upload: Option<CommandId>,
+    /// Ranges without rows, which the scans of commands skip.
+    gaps: db::gaps::Gaps,
 }
 
 impl MetaState {

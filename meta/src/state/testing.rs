@@ -43,8 +43,12 @@ impl KvRead for TestKv {
         order: Order,
         limit: usize,
     ) -> Result<Vec<Row>, StorageError> {
-        let rows = self.tables.get(table).into_iter().flatten();
-        let found = rows.filter(|(key, _)| range.contains(key)).map(|(k, v)| (k.clone(), v.clone()));
+        let rows = self
+            .tables
+            .get(table)
+            .into_iter()
+            .flat_map(|rows| rows.range(Bytes::from(range.start.clone())..));
+        let found = rows.take_while(|(key, _)| range.contains(key)).map(|(k, v)| (k.clone(), v.clone()));
         Ok(match order {
             Order::Ascending => found.take(limit).collect(),
             Order::Descending => found.collect::<Vec<_>>().into_iter().rev().take(limit).collect(),

@@ -123,10 +123,11 @@ impl Step<'_> {
             }
             return self.check_calls(action, records);
         }
+        self.check_counts(action, records)?;
         let mut own =
             self.act_of(action).filter(|_| self.refusal().is_none() || self.command.caller.is_some());
         if let Some(payer) = payer
-            && !self.charge(payer, records, has_effect)?
+            && !self.charge(action, payer, records, has_effect)?
         {
             own = None;
         }
@@ -138,8 +139,9 @@ impl Step<'_> {
         );
         // An open alarm follows the actor with the most losses.
         let had_alarm = self.before.ledger(&self.notes.tenant).is_some_and(|ledger| ledger.alarm.is_some());
-        let found =
-            records.iter().filter(|it| it.act != "continued" && !(had_alarm && it.act == "mass-deletion"));
+        let found = records.iter().filter(|it| {
+            it.act != "continued" && it.act != "extend-locks" && !(had_alarm && it.act == "mass-deletion")
+        });
         let mut found =
             Vec::from_iter(found.map(|it| (it.act.as_str(), it.actor.as_ref(), it.refusal.as_str())));
         found.sort_by_key(|record| record.0);
@@ -158,17 +160,30 @@ impl Step<'_> {
     }
 
     /// Returns whether the tenant's command leaves a record, and counts that record.
-    fn charge(&mut self, mut payer: Payer, records: &[AuditRecord], has_effect: bool) -> Checked<bool> {
+    fn charge(
+        &mut self,
+        action: &Action,
+        mut payer: Payer,
+        records: &[AuditRecord],
+        has_effect: bool,
+    ) -> Checked<bool> {
         let is_refused = self.refusal().is_some();
+        let is_counted = self.count_extension(action);
         let is_recorded = if is_refused { payer.usage.refusal_bytes < REFUSAL_BYTES } else { has_effect };
         let Some(row) = self.state.tenants.get_mut(&payer.tenant).filter(|_| is_recorded) else {
             return Ok(false);
         };
-        let bytes: u64 = records
+        let mut bytes: u64 = records
             .iter()
             .filter(|it| it.actor.is_some())
             .map(|it| it.detail.len() as u64 + RECORD_BYTES)
             .sum();
+        if is_counted {
+            // The extension costs as much as the record that it does not get.
+            let found =
+                self.found.tenants.get(&payer.tenant).and_then(|row| row.audit_usage).unwrap_or_default();
+            bytes = found.lock_bytes.saturating_sub(payer.usage.lock_bytes).max(RECORD_BYTES);
+        }
         if is_refused {
             payer.usage.refusal_bytes += bytes;
             self.notes.acts.extend((payer.usage.refusal_bytes >= REFUSAL_BYTES).then_some("omit-refusals"));
@@ -178,7 +193,7 @@ impl Step<'_> {
             ensure!(*used <= limit, "the tenant has added {used} bytes to the audit log on one day");
         }
         row.audit_usage = Some(payer.usage);
-        Ok(true)
+        Ok(!is_counted)
     }
 
     /// The calls that a daemon has counted are recorded. Those of tenants may exceed their allowance.

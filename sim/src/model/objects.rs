@@ -113,7 +113,7 @@ impl Step<'_> {
                 self.state.find(bucket.id, &delete.key, delete.version).is_some(),
             )?;
         }
-        self.delete_version(&bucket, &delete.key, delete.version);
+        self.delete_for_client(&bucket, &delete.key, delete.version);
         Ok(())
     }
 
@@ -133,10 +133,20 @@ impl Step<'_> {
                 is_locked,
             )?;
             if !is_locked {
-                self.delete_version(&bucket, key, id);
+                self.delete_for_client(&bucket, key, id);
             }
         }
         Ok(())
+    }
+
+    /// From level 4 on, a marker that hides no object needs room in the quotas. The delete succeeds without it.
+    fn delete_for_client(&mut self, bucket: &BucketRow, key: &Bytes, id: u64) {
+        let needs_room = self.state.level >= 4 && id == 0 && self.state.find(bucket.id, key, 0).is_none();
+        if !needs_room
+            || !self.state.exceeds_quota(bucket, Quantity::version(0), self.state.freed_by_put(bucket, key))
+        {
+            self.delete_version(bucket, key, id);
+        }
     }
 
     /// A lock belongs to a version, so a delete of its key succeeds.
@@ -163,6 +173,7 @@ impl Step<'_> {
         let bucket = self.bucket(&set.tenant, &set.bucket)?;
         self.refuse_if(bucket.lock.is_none(), WrongBucketState, "the bucket has no object lock");
         let (name, mut version) = self.object(bucket.id, &set.key, set.version)?;
+        let before = version.lock;
         if let Some(new) = set.retention {
             let old = self.state.retention(&version);
             let (is_final, was_final) =
@@ -192,6 +203,9 @@ impl Step<'_> {
             None => {}
         }
         self.decide()?;
+        let retentions = before.retention.zip(version.lock.retention);
+        self.notes.only_extends = before.hold == version.lock.hold
+            && retentions.is_some_and(|(old, new)| old.mode == new.mode && old.until_ms < new.until_ms);
         self.state.store(name, version);
         Ok(())
     }

@@ -42,6 +42,8 @@ impl Step<'_> {
         self.writes(&create.tenant);
         let bucket = self.bucket(&create.tenant, &create.bucket)?;
         self.check_attributes(&bucket, &create.s3);
+        let is_known = self.state.level >= 4 && self.state.uploads.contains_key(&create.command_id);
+        self.refuse_if(is_known, InvalidRequest, "another upload has this id");
         self.decide()?;
         let object = Version::new(0, &create.content_type, &create.s3);
         let upload = Upload { bucket: bucket.id, key: create.key.clone(), object, completed_ms: None };

@@ -170,6 +170,10 @@ impl Times {
         self.ended.windows(2).map(|pair| pair[1].0 - pair[0].0).max().unwrap_or_default()
     }
 
+    pub(crate) fn all_succeed_within(&self, limit: Duration) -> bool {
+        self.failures.is_empty() && self.ended.iter().all(|(_, took)| *took < limit)
+    }
+
     /// The rate, and the longest gap.
     pub(crate) fn pace(&self) -> String {
         let length = self

@@ -11,6 +11,7 @@
 mod fill;
 mod load;
 mod model;
+mod one_key;
 mod parts;
 mod peers;
 mod replies;
@@ -40,7 +41,7 @@ struct Arguments {
     /// The number of objects, such as 1e7. Each takes about 250 bytes of the disk.
     #[arg(long, default_value = "1e6", value_parser = number)]
     objects: u64,
-    /// The measurements; without this, all but `restore` and `versions`.
+    /// The measurements; without this, all but `restore`, `one-key` and `versions`.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Part>,
     /// The length of each measurement under load.
@@ -55,6 +56,9 @@ struct Arguments {
     /// The grace in seconds for `deletion`. Without this, versions are purged after 5 s, beside the deletion itself.
     #[arg(long)]
     grace: Option<u32>,
+    /// The larger number of versions for `one-key`.
+    #[arg(long, default_value_t = 300_000, value_parser = clap::value_parser!(u32).range(10..))]
+    key_versions: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -71,6 +75,8 @@ enum Part {
     Deletion,
     /// A client deletes a tenth of the objects, and their tenant is restored under load.
     Restore,
+    /// A client deletes all versions of one key under load.
+    OneKey,
     /// The sizes of replies at 290, 1800 and 18 000 disks.
     Replies,
     /// Listings beside older versions, and an upload of 10 000 parts.
@@ -81,7 +87,8 @@ enum Part {
 
 impl Arguments {
     fn wants(&self, part: Part) -> bool {
-        self.only.contains(&part) || self.only.is_empty() && ![Part::Restore, Part::Versions].contains(&part)
+        self.only.contains(&part)
+            || self.only.is_empty() && ![Part::Restore, Part::OneKey, Part::Versions].contains(&part)
     }
 
     fn length(&self) -> Duration {

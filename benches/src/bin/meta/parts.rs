@@ -20,18 +20,25 @@ use crate::load::{COMMITS_PER_S, Client, milliseconds};
 use crate::model::{self, Objects};
 use crate::peers::{Certificates, Peer};
 use crate::server::{self, SECOND_ADDRESS, Server};
-use crate::{Arguments, Part, fill};
+use crate::{Arguments, Part, fill, one_key};
 
 /// The parts in their order. A part may leave the server with more to do, so the larger changes come last.
-pub(crate) const WITH_SERVER: [Part; 6] =
-    [Part::Load, Part::Connections, Part::Questions, Part::Restore, Part::Deletion, Part::CatchUp];
+pub(crate) const WITH_SERVER: [Part; 7] = [
+    Part::Load,
+    Part::Connections,
+    Part::Questions,
+    Part::Restore,
+    Part::OneKey,
+    Part::Deletion,
+    Part::CatchUp,
+];
 /// Commits at a time, when their highest rate is measured.
-const COMMITS_AT_ONCE: usize = 64;
+pub(crate) const COMMITS_AT_ONCE: usize = 64;
 const CONNECTIONS: usize = 2_000;
 /// The most keys that are deleted for the listing across them.
 const DELETED_MAX: u64 = 300_000;
 /// A tenant's deletion and the load beside it are measured with this rate of commits.
-const COMMITS_BESIDE_DELETION: u32 = 200;
+pub(crate) const COMMITS_BESIDE_DELETION: u32 = 200;
 
 /// A server with its callers.
 struct Bench<'a> {
@@ -83,6 +90,12 @@ pub(crate) async fn run(arguments: &Arguments) -> anyhow::Result<()> {
             Part::Connections => bench.connections(&server).await?,
             Part::Questions => bench.questions().await?,
             Part::Restore => bench.restore(&server).await?,
+            Part::OneKey => {
+                // Otherwise only the longer deletion would have purges beside it.
+                bench.set_grace(DAY_MS).await?;
+                one_key::run(&bench.client, arguments.key_versions as usize).await?;
+                bench.set_grace(model::GRACE_MS).await?;
+            }
             Part::Deletion => bench.deletion().await?,
             Part::CatchUp => bench.catch_up().await?,
             Part::Replies | Part::Versions | Part::Volume => {}

@@ -83,38 +83,67 @@ impl KvRead for Overlay<'_> {
         order: Order,
         limit: usize,
     ) -> Result<Vec<Row>, StorageError> {
-        let changed = self.changed(table, range);
-        if changed.is_empty() {
-            return self.kv.scan(table, range, order, limit);
+        let mut rows = Vec::new();
+        let mut rest = range.clone();
+        // Each round reads no more changes and no more stored rows than are still wanted.
+        while rows.len() < limit {
+            let wanted = limit - rows.len();
+            let changed = self.changed(table, &rest, order, wanted);
+            if changed.is_empty() {
+                rows.extend(self.kv.scan(table, &rest, order, wanted)?);
+                break;
+            }
+            let last = changed.get(wanted - 1).map(|(key, _)| *key);
+            let stored = self.kv.scan(table, &split(&rest, last, order).0, order, wanted)?;
+            let (known, behind) = split(&rest, stored.get(wanted - 1).map(|(key, _)| key).or(last), order);
+            let mut merged = BTreeMap::from_iter(stored);
+            for (key, value) in changed.into_iter().filter(|(key, _)| known.contains(key)) {
+                match value {
+                    Some(value) => merged.insert(key.clone(), value.clone()),
+                    None => merged.remove(key),
+                };
+            }
+            rows.extend(first(merged.into_iter(), order, wanted));
+            let Some(behind) = behind else { break };
+            rest = behind;
         }
-        // At most `hidden` rows of the store are replaced or removed. With that many more, `limit` rows are left, or the range is
-        // read out.
-        let hidden = changed.len();
-        let mut merged: BTreeMap<Bytes, Bytes> =
-            self.kv.scan(table, range, order, limit.saturating_add(hidden))?.into_iter().collect();
-        for (key, value) in changed {
-            match value {
-                Some(value) => merged.insert(key.clone(), value.clone()),
-                None => merged.remove(key),
-            };
-        }
-        let rows = merged.into_iter();
-        Ok(match order {
-            Order::Ascending => rows.take(limit).collect(),
-            Order::Descending => rows.rev().take(limit).collect(),
-        })
+        Ok(rows)
     }
 }
 
 impl Overlay<'_> {
-    fn changed(&self, table: Table, range: &KeyRange) -> Vec<(&Bytes, &Option<Bytes>)> {
+    /// The first changes in a range.
+    fn changed(
+        &self,
+        table: Table,
+        range: &KeyRange,
+        order: Order,
+        limit: usize,
+    ) -> Vec<(&Bytes, &Option<Bytes>)> {
         let Some(rows) = self.pending.tables.get(table) else { return Vec::new() };
         let end = match range.end.as_deref() {
             Some(end) if end <= range.start.as_slice() => return Vec::new(),
             Some(end) => Bound::Excluded(end),
             None => Bound::Unbounded,
         };
-        rows.range::<[u8], _>((Bound::Included(range.start.as_slice()), end)).collect()
+        first(rows.range::<[u8], _>((Bound::Included(range.start.as_slice()), end)), order, limit)
+    }
+}
+
+fn first<T>(items: impl DoubleEndedIterator<Item = T>, order: Order, limit: usize) -> Vec<T> {
+    match order {
+        Order::Ascending => items.take(limit).collect(),
+        Order::Descending => items.rev().take(limit).collect(),
+    }
+}
+
+/// The part of a range that a scan has read when it has reached the key `last`, and the rest. Without a key, it has read all.
+fn split(range: &KeyRange, last: Option<&Bytes>, order: Order) -> (KeyRange, Option<KeyRange>) {
+    let Some(last) = last else { return (range.clone(), None) };
+    let before = |end| KeyRange { start: range.start.clone(), end: Some(end) };
+    match order {
+        Order::Ascending => (before([last, &[0][..]].concat()), Some(range.clone().after(last))),
+        Order::Descending => (range.clone().from(last), Some(before(last.to_vec()))),
     }
 }
 

@@ -1,11 +1,14 @@
 //! Typed rows over a store and its pending changes.
 
+use std::cell::RefCell;
+
 use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, Row, StorageError, Table};
 use proto::prost::Message;
 use proto::{Timestamp, Version, wire};
 
-use crate::state::db::pending::{Overlay, Pending};
+use crate::state::db::gaps::{Gaps, SkippingView};
+use crate::state::db::pending::Pending;
 use crate::state::db::touched_rows::{self, Before, TouchedRows};
 use crate::state::error::corrupt;
 use crate::state::incident::Tally;
@@ -18,6 +21,8 @@ pub(crate) struct Tx<'a> {
     kv: &'a dyn KvRead,
     pending: &'a mut Pending,
     touched: TouchedRows,
+    /// `apply` lends the gaps of the state to its transaction.
+    pub(in crate::state) gaps: RefCell<Gaps>,
     /// The version that the command creates, which is its place in the log plus `Totals::version_base`.
     pub(crate) version: Version,
     /// Cluster time.
@@ -33,6 +38,10 @@ pub(crate) struct Tx<'a> {
     pub(crate) tally: Tally,
     /// The number of contents that the command has made.
     pub(crate) contents: u64,
+    /// The work of the command so far, in extents. It decides where a batch ends, so it may change only with a new level.
+    pub(crate) work: usize,
+    /// The bucket and the new end of a retention, if the command has only made it longer.
+    pub(crate) extension: Option<(String, u64)>,
 }
 
 impl<'a> Tx<'a> {
@@ -47,6 +56,7 @@ impl<'a> Tx<'a> {
             kv,
             pending,
             touched: TouchedRows::default(),
+            gaps: RefCell::default(),
             version: Version(index),
             now,
             caller: None,
@@ -55,12 +65,14 @@ impl<'a> Tx<'a> {
             lacks_room: false,
             tally: Tally::default(),
             contents: 0,
+            work: 0,
+            extension: None,
         }
     }
 
     /// The store with all pending changes.
-    pub(crate) fn view(&self) -> Overlay<'_> {
-        self.pending.over(self.kv)
+    pub(crate) fn view(&self) -> SkippingView<'_> {
+        SkippingView { rows: self.pending.over(self.kv), gaps: &self.gaps }
     }
 
     pub(crate) fn row<M: Message + Default>(
@@ -81,11 +93,18 @@ impl<'a> Tx<'a> {
     }
 
     pub(crate) fn put_bytes(&mut self, table: Table, key: Bytes, value: Bytes) {
+        self.gaps.get_mut().split(table, &key);
         self.set(table, key, Some(value));
     }
 
     pub(crate) fn delete(&mut self, table: Table, key: Bytes) {
         self.set(table, key, None);
+    }
+
+    /// Notes the gap at the beginning of a range, where a row was just deleted. Neighbouring gaps join, so that no later scan meets
+    /// a long run of tombstones, whatever the order of the deletions.
+    pub(crate) fn note_gap(&self, table: Table, range: &KeyRange) -> Result<(), StorageError> {
+        self.view().scan(table, range, Order::Ascending, 1).map(drop)
     }
 
     fn set(&mut self, table: Table, key: Bytes, value: Option<Bytes>) {

@@ -24,6 +24,7 @@ struct BucketRows {
     bytes: i128,
     older_versions: i128,
     older_bytes: i128,
+    upload_objects: i128,
 }
 
 /// The changes by all rows of the command. They are negative when rows are removed.
@@ -53,23 +54,26 @@ fn sides<M>(before: Option<M>, after: Option<M>) -> impl Iterator<Item = (i128, 
 /// Checks all changed rows, and that both sides of the books agree.
 pub(super) fn check(state: &MetaState, before: &wire::Totals, tx: &Tx<'_>) -> Result<(), StorageError> {
     let mut books = Books::default();
-    books.enter_objects(tx)?;
+    books.enter_objects(state, tx)?;
     books.enter_parts(tx)?;
-    tx.for_each_change(t::UPLOADS, |key, before, after| rows::check_upload(tx, key, before, after))?;
+    books.enter_uploads(tx)?;
     books.enter_contents(tx)?;
     books.enter_extents(state, tx)?;
     books.enter_garbage(state, tx)?;
     books.settle_owners()?;
-    books.settle_buckets(tx)?;
+    books.settle_buckets(state, tx)?;
     books.settle_totals(before, &state.totals)
 }
 
 impl Books {
-    fn enter_objects(&mut self, tx: &Tx<'_>) -> Result<(), StorageError> {
+    fn enter_objects(&mut self, state: &MetaState, tx: &Tx<'_>) -> Result<(), StorageError> {
         for table in [t::OBJECTS, t::VERSIONS, t::DELETED, t::COPIES, t::ARRIVALS] {
             tx.for_each_change(table, |key, before: Option<wire::ObjectRow>, after| {
                 if let Some(row) = &after {
                     rows::check_object(tx, key, row)?;
+                    if table == t::OBJECTS || table == t::VERSIONS {
+                        rows::check_lock(state, key, row)?;
+                    }
                 }
 
                 for (sign, row) in sides(before, after) {
@@ -99,6 +103,16 @@ impl Books {
             })?;
         }
         Ok(())
+    }
+
+    fn enter_uploads(&mut self, tx: &Tx<'_>) -> Result<(), StorageError> {
+        tx.for_each_change(t::UPLOADS, |key, before: Option<wire::UploadRow>, after| {
+            for (sign, row) in sides(before.as_ref(), after.as_ref()) {
+                self.buckets.entry(BucketId(row.bucket)).or_default().upload_objects +=
+                    sign * i128::from(row.quota_objects);
+            }
+            rows::check_upload(tx, key, before, after)
+        })
     }
 
     fn enter_parts(&mut self, tx: &Tx<'_>) -> Result<(), StorageError> {
@@ -172,7 +186,7 @@ impl Books {
     }
 
     /// Checks the counters of the changed buckets. A removed bucket has no counters any more.
-    fn settle_buckets(&mut self, tx: &Tx<'_>) -> Result<(), StorageError> {
+    fn settle_buckets(&mut self, state: &MetaState, tx: &Tx<'_>) -> Result<(), StorageError> {
         let (mut parts_before, mut parts_after) = (0_u64, 0_u64);
         tx.for_each_change(t::BUCKETS, |key, before: Option<wire::BucketRow>, after| {
             let id = BucketId(t::number_of(key)?);
@@ -181,12 +195,14 @@ impl Books {
             // One step of a restore may abort the uploads of a bucket, and remove it.
             parts_before = parts_before.saturating_add(before.upload_bytes);
             let Some(after) = after else { return Ok(()) };
+            rows::check_bucket(state, &before, &after)?;
             parts_after = parts_after.saturating_add(after.upload_bytes);
             let counters = [
                 ("objects", before.objects, rows.objects, after.objects),
                 ("bytes", before.bytes, rows.bytes, after.bytes),
                 ("older versions", before.older_versions, rows.older_versions, after.older_versions),
                 ("bytes of older versions", before.older_bytes, rows.older_bytes, after.older_bytes),
+                ("objects of uploads", before.upload_objects, rows.upload_objects, after.upload_objects),
             ];
             check_counters(format_args!("bucket {id}"), &counters)
         })?;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use env::{KvRead, Order, StorageError};
 use proto::{Level, wire};
 
+use crate::state::bounds::work_of;
 use crate::state::db::tables as t;
 use crate::state::db::tx::decode;
 use crate::state::error::{Result, corrupt};
@@ -62,6 +63,7 @@ impl MetaState {
     /// Moves the extents of a version that is no longer reachable to the garbage, unless another object shares them. Returns the
     /// number of extents that were moved.
     pub(crate) fn discard(&mut self, tx: &mut Tx<'_>, object: &wire::ObjectRow) -> Result<usize> {
+        tx.work += work_of(object);
         self.retire_extents(tx, &object.extents)?;
         let mut retired = object.extents.len();
         if object.content.is_empty() {

@@ -3,6 +3,7 @@
 use proto::{BucketId, ErrorCode, ObjectKey, wire};
 use wire::outcome::Outcome;
 
+use crate::state::bounds::Sharing;
 use crate::state::db::tables as t;
 use crate::state::error::{Result, refuse};
 use crate::state::objects::commit::check_attributes;
@@ -43,6 +44,7 @@ impl MetaState {
         if !is_coded_alike && old.inline.is_empty() && old.size > 0 {
             return Ok(Outcome::CopyObject(wire::CopyObjectReply { object: None }));
         }
+        self.check_counted_bytes(&copy.tenant, Sharing::Copy)?;
         self.check_quota(bucket, Usage::object(old.size), || {
             self.replaced(&tx.view(), bucket, key.as_bytes(), found.row.as_ref())
         })?;

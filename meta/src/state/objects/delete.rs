@@ -7,6 +7,7 @@ use wire::outcome::Outcome;
 use crate::state::error::{Error, Result, invalid};
 use crate::state::objects::ObjectEntry;
 use crate::state::parse::check_precondition;
+use crate::state::tenants::quota::Usage;
 use crate::state::{MetaState, Tx};
 
 /// A batch deletion stops after the object with which it reaches this number of extents.
@@ -19,7 +20,7 @@ impl MetaState {
         let bucket = BucketId(self.bucket(&delete.tenant, &delete.bucket)?.id);
         let found = ObjectEntry::read(tx, bucket, key.as_bytes())?;
         check_precondition(delete.precondition.as_ref(), found.version())?;
-        let (reply, _) = self.delete_version(tx, bucket, key.as_bytes(), delete.version, delete.bypass)?;
+        let (reply, _) = self.delete_for_client(tx, bucket, key.as_bytes(), delete.version, delete.bypass)?;
         Ok(Outcome::DeleteObject(reply))
     }
 
@@ -35,11 +36,11 @@ impl MetaState {
         let versions = delete.versions.into_iter().chain(std::iter::repeat(0));
         let (mut reply, mut extents) = (wire::DeleteObjectsReply::default(), 0);
         for (key, version) in keys.into_iter().zip(versions) {
-            if extents >= EXTENTS_PER_COMMAND {
+            if extents >= EXTENTS_PER_COMMAND || self.is_spent(tx) {
                 break;
             }
             let (deleted, retired) =
-                match self.delete_version(tx, bucket, key.as_bytes(), version, delete.bypass) {
+                match self.delete_for_client(tx, bucket, key.as_bytes(), version, delete.bypass) {
                     Err(Error::Refused(failure)) if failure.code == ErrorCode::Locked => (
                         wire::DeleteObjectReply {
                             is_locked: true,
@@ -57,5 +58,28 @@ impl MetaState {
             }
         }
         Ok(Outcome::DeleteObjects(reply))
+    }
+
+    /// Like [`delete_version`](Self::delete_version), but a marker that hides no object is left out if a quota has no room for it.
+    /// So a delete never fails for a quota, and adds at most one marker for each object beyond it.
+    fn delete_for_client(
+        &mut self,
+        tx: &mut Tx<'_>,
+        bucket: BucketId,
+        key: &[u8],
+        version: u64,
+        bypass: bool,
+    ) -> Result<(wire::DeleteObjectReply, usize)> {
+        if version == 0 && self.has_bounds() && ObjectEntry::read(tx, bucket, key)?.row.is_none() {
+            match self.check_quota(bucket, Usage::object(0), || self.replaced(&tx.view(), bucket, key, None))
+            {
+                Err(Error::Refused(_)) => {
+                    let versioning = self.versioning(bucket).into();
+                    return Ok((wire::DeleteObjectReply { versioning, ..Default::default() }, 0));
+                }
+                checked => checked?,
+            }
+        }
+        self.delete_version(tx, bucket, key, version, bypass)
     }
 }

@@ -16,6 +16,7 @@ use proto::{BucketId, CommandId, InvalidInput, Timestamp, wire};
 use wire::ExpiryRule;
 use wire::outcome::Outcome;
 
+use crate::state::bounds::{ROW_BYTES_PER_EXTENT, work_of};
 use crate::state::db::tables as t;
 use crate::state::db::tx::{decode, row};
 use crate::state::error::Result;
@@ -100,17 +101,14 @@ impl VersionPosition {
             )
     }
 
-    /// The place of a row of `versions`. The count of newer versions stops above `kept_max`.
+    /// The place of a row of `versions`, before which its key has `newer` rows in that table.
     fn in_versions(
         kv: &dyn KvRead,
         bucket: BucketId,
         key: &[u8],
-        version: u64,
-        kept_max: usize,
+        newer: usize,
     ) -> Result<Self, StorageError> {
         let all = t::versions_of(bucket, key);
-        let newer = KeyRange { end: Some(t::version_key(bucket, key, version).to_vec()), ..all.clone() };
-        let newer = kv.scan(t::VERSIONS, &newer, Order::Descending, kept_max.saturating_add(1))?.len();
         if kv.get(t::OBJECTS, &t::object_key(bucket, key))?.is_some() {
             return Ok(Self::Older { newer });
         }
@@ -119,6 +117,36 @@ impl VersionPosition {
             Some(newer) => Self::Older { newer },
             None => Self::Newest { is_alone: kv.scan(t::VERSIONS, &all, Order::Ascending, 2)?.len() == 1 },
         })
+    }
+}
+
+/// The number of rows that a key has in `versions` before the row `before`.
+#[derive(Default)]
+struct NewerRows {
+    before: Bytes,
+    count: usize,
+}
+
+impl NewerRows {
+    /// Counts at most `limit` rows before a version. For a version that is older than the last one, the count goes on from there.
+    fn count_to(
+        &mut self,
+        tx: &mut Tx<'_>,
+        bucket: BucketId,
+        key: &[u8],
+        version: u64,
+        limit: usize,
+    ) -> Result<usize, StorageError> {
+        let before = t::version_key(bucket, key, version);
+        let newer = KeyRange { end: Some(before.to_vec()), ..t::versions_of(bucket, key) };
+        if !newer.contains(&self.before) {
+            *self = Self::default();
+        }
+        let rows =
+            tx.view().scan(t::VERSIONS, &newer.from(&self.before), Order::Ascending, limit - self.count)?;
+        tx.work += rows.iter().map(|(_, row)| row.len() / ROW_BYTES_PER_EXTENT).sum::<usize>();
+        *self = Self { before, count: self.count + rows.len() };
+        Ok(self.count)
     }
 }
 
@@ -151,18 +179,23 @@ impl MetaState {
         let rules = rules_of(&tx.view(), bucket)?;
         let kept_max = rules.iter().map(|rule| rule.older_kept as usize).max().unwrap_or_default();
         let mut extents = 0;
+        let mut newer = NewerRows::default();
         for wire::VersionName { key, version } in expire.versions {
-            if rules.is_empty() || extents >= EXTENTS_PER_COMMAND {
+            if rules.is_empty() || extents >= EXTENTS_PER_COMMAND || self.is_spent(tx) {
                 break;
             }
             let latest: Option<wire::ObjectRow> = tx.row(t::OBJECTS, &t::object_key(bucket, &key))?;
             let is_latest = latest.as_ref().is_some_and(|latest| latest.version == version);
             let (found, position) = if is_latest {
+                // The key may get further rows in `versions`.
+                newer = NewerRows::default();
                 (latest, VersionPosition::Newest { is_alone: false })
             } else {
-                let position = VersionPosition::in_versions(&tx.view(), bucket, &key, version, kept_max)?;
+                let newer = newer.count_to(tx, bucket, &key, version, kept_max + 1)?;
+                let position = VersionPosition::in_versions(&tx.view(), bucket, &key, newer)?;
                 (tx.row(t::VERSIONS, &t::version_key(bucket, &key, version))?, position)
             };
+            tx.work += found.as_ref().map_or(0, work_of);
             let now_ms = self.retention_time().as_millis();
             let is_due = |row: &_| rules.iter().any(|rule| position.has_expired(rule, &key, row, now_ms));
             let Some(row) = found.filter(is_due) else { continue };
@@ -178,6 +211,9 @@ impl MetaState {
             extents += self.delete_version(tx, bucket, &key, version, false)?.1;
         }
         for id in uploads {
+            if self.is_spent(tx) {
+                break;
+            }
             let found: Option<wire::UploadRow> = tx.row(t::UPLOADS, &t::command_key(id))?;
             let found = found.filter(|found| found.bucket == bucket.0 && found.completed.is_none());
             if let Some(found) = found.filter(|found| upload_has_expired(&rules, &found.key, id, tx.now)) {

@@ -6,7 +6,8 @@
 use bytes::Bytes;
 use env::kv::successor_of_prefix;
 use env::{KeyRange, KvRead, Order, Row, StorageError, Table};
-use proto::limits::{KEY_BYTES_MAX, LIST_PAGE_MAX};
+use proto::limits::{HEADER_BYTES_MAX, KEY_BYTES_MAX, LIST_PAGE_MAX};
+use proto::prost::Message;
 use proto::{BucketId, wire};
 
 use crate::state::MetaState;
@@ -17,6 +18,10 @@ use crate::state::objects::{describe, page_limit};
 
 /// Rows that one scan reads when the next row may be folded away.
 pub(crate) const FOLDING_CHUNK: usize = 32;
+/// The most rows that a cursor reads at once, since the row of an object with many parts has hundreds of kilobytes.
+pub(crate) const CHUNK_MAX: usize = 128;
+/// A page ends when its entries have this many bytes. Only user metadata with hundreds of names makes them so large.
+pub(crate) const PAGE_BYTES: usize = HEADER_BYTES_MAX - (128 << 10);
 
 /// One page of the keys that begin with a prefix, in byte order.
 ///
@@ -65,18 +70,22 @@ pub fn list_objects(
     };
     let mut reply = wire::ListObjectsReply::default();
     let mut last = Bytes::new();
+    let mut bytes = 0;
     while let Some((key, value)) = cursor.next(chunk)? {
-        if reply.objects.len().saturating_add(reply.prefixes.len()) >= limit {
+        if reply.objects.len().saturating_add(reply.prefixes.len()) >= limit || bytes >= PAGE_BYTES {
             reply.next_token = last;
             break;
         }
         let object = t::object_of(&key)?;
         if let Some(folded) = fold.of(&object) {
             cursor.skip(&t::object_key(bucket, &folded));
+            bytes += folded.len();
             reply.prefixes.push(folded.clone());
             last = folded;
         } else {
-            reply.objects.push(briefly(describe(&object, &decode(t::OBJECTS, value)?)));
+            let entry = briefly(describe(&object, &decode(t::OBJECTS, value)?));
+            bytes += entry.encoded_len();
+            reply.objects.push(entry);
             last = object;
         }
     }
@@ -129,10 +138,13 @@ impl Cursor<'_> {
 
     /// The row that [`next`](Self::next) will return.
     pub(in crate::state) fn peek(&mut self, chunk: usize) -> Result<Option<&Row>, StorageError> {
-        if self.rows.as_slice().is_empty() {
+        if self.rows.as_slice().is_empty() && self.range.contains(&self.range.start) {
+            let chunk = chunk.min(CHUNK_MAX);
             let rows = self.kv.scan(self.table, &self.range, Order::Ascending, chunk)?;
-            if let Some((last, _)) = rows.last() {
-                self.range = std::mem::take(&mut self.range).after(last);
+            match rows.last().filter(|_| rows.len() == chunk) {
+                Some((last, _)) => self.range = std::mem::take(&mut self.range).after(last),
+                // The rest has no rows. Each further scan would cross its tombstones again.
+                None => self.range.end = Some(Vec::new()),
             }
             self.rows = rows.into_iter();
         }

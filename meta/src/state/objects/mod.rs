@@ -75,6 +75,7 @@ impl MetaState {
 
     /// Moves extents that are no longer reachable to the garbage.
     pub(super) fn retire_extents(&mut self, tx: &mut Tx<'_>, extents: &[wire::ExtentRef]) -> Result<()> {
+        tx.work += extents.len();
         for extent in extents {
             self.retire_extent(tx, GroupId(extent.group), extent_id(extent)?)?;
         }

@@ -11,14 +11,16 @@ use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, StorageError};
 use proto::checksum::Joined;
 use proto::limits::{COMPLETED_MS, LIST_PAGE_MAX, OBJECT_BYTES_MAX, PARTS_EXTENTS_MAX, PARTS_MAX, UPLOAD_MS};
+use proto::prost::Message;
 use proto::{BucketId, CommandId, ErrorCode, Level, ObjectKey, ProfileId, Timestamp, wire};
 use wire::outcome::Outcome;
 
+use crate::state::bounds::ROW_BYTES_PER_EXTENT;
 use crate::state::db::tables as t;
 use crate::state::db::tx::{decode, row};
 use crate::state::error::{Error, Result, invalid, refuse};
 use crate::state::objects::commit::{check_attributes, check_content};
-use crate::state::objects::list::Cursor;
+use crate::state::objects::list::{Cursor, PAGE_BYTES};
 use crate::state::objects::{ObjectEntry, page_limit, rechecks, s3_metadata};
 use crate::state::parse::{check_precondition, command_id};
 use crate::state::tenants::quota::Usage;
@@ -26,6 +28,10 @@ use crate::state::{MetaState, Tx};
 
 /// Uploads that one command aborts.
 const EXPIRED_PER_TICK: usize = 16;
+/// S3 allows a smaller part only at the end of an upload. Its bytes do not pay for its row, so it counts for quotas on objects.
+const SMALL_PART_BYTES: u64 = 5 << 20;
+/// This many bytes in the S3 metadata of a part count as an extent of its upload. Gateways send far fewer.
+const FACTS_BYTES_PER_EXTENT: usize = 1 << 10;
 
 /// Value of a row in `open_uploads` that listings skip.
 const HIDDEN: &[u8] = b"h";
@@ -49,6 +55,24 @@ macro_rules! asked {
     };
 }
 
+/// The share of one part in the counts of its upload.
+#[derive(Default)]
+pub(crate) struct PartCounts {
+    pub(crate) objects: u64,
+    pub(crate) extents: u64,
+}
+
+impl PartCounts {
+    pub(crate) fn of(part: &wire::PartRow) -> Self {
+        Self::new(part.size, part.extents.len(), part.s3.as_ref())
+    }
+
+    fn new(size: u64, extents: usize, facts: Option<&wire::S3Facts>) -> Self {
+        let extents = extents + facts.map_or(0, Message::encoded_len) / FACTS_BYTES_PER_EXTENT;
+        Self { objects: (size < SMALL_PART_BYTES).into(), extents: extents as u64 }
+    }
+}
+
 impl MetaState {
     /// Whether there are uploads to abort or to forget at `now`.
     pub fn has_expired_uploads(&self, now: Timestamp) -> bool {
@@ -68,6 +92,18 @@ impl MetaState {
         self.check_encryption(&create.tenant, create.s3.as_ref())?;
         let bucket = bucket.id;
         let id = command_id(&create.command_id)?;
+        // An id can come again after operators have set cluster time back. Below level 4, the new upload replaces the old one,
+        // unless that is open under another name.
+        if let Some(old) = tx.row::<wire::UploadRow>(t::UPLOADS, &t::command_key(id))?
+            && (self.has_bounds()
+                || old.completed.is_none() && (old.bucket, &old.key) != (bucket, key.as_bytes()))
+        {
+            return Err(invalid("another upload has this id: make a new id for each command"));
+        }
+        if self.has_bounds() {
+            self.check_upload_quota(BucketId(bucket))?;
+            self.count(tx, BucketId(bucket), |row| row.upload_objects += 1)?;
+        }
         let row = wire::UploadRow {
             bucket,
             key: key.as_bytes().clone(),
@@ -76,6 +112,8 @@ impl MetaState {
             s3: rechecks::stored(create.s3),
             completed: None,
             is_hidden: create.is_hidden,
+            quota_objects: self.has_bounds().into(),
+            extents: 0,
         };
         tx.put(t::UPLOADS, t::command_key(id), &row);
         let hidden = if create.is_hidden { HIDDEN } else { b"" };
@@ -110,10 +148,14 @@ impl MetaState {
         self.check_encryption(&commit.tenant, upload.s3.as_ref())?;
         let profile = ProfileId(self.bucket(&commit.tenant, &commit.bucket)?.profile);
         let (extents, tolerance) = self.check_extents(tx, commit, profile)?;
-        let key = ObjectKey::parse(upload.key)?;
+        let key = ObjectKey::parse(upload.key.clone())?;
         let (bucket, part_key) = (BucketId(upload.bucket), t::part_key(id, part.number));
-        let before = tx.row::<wire::PartRow>(t::PARTS, &part_key)?.unwrap_or_default();
-        self.check_quota(bucket, Usage::part(commit.size), || Ok(Usage::part(before.size)))?;
+        let before = tx.row::<wire::PartRow>(t::PARTS, &part_key)?;
+        self.check_quota(bucket, Usage::part(commit.size), || {
+            Ok(Usage::part(before.as_ref().map_or(0, |part| part.size)))
+        })?;
+        self.count_part(tx, id, upload, before.as_ref(), commit)?;
+        let before = before.unwrap_or_default();
         self.retire_extents(tx, &before.extents)?;
         self.count(tx, bucket, |row| {
             row.upload_bytes = row.upload_bytes.saturating_sub(before.size).saturating_add(commit.size);
@@ -133,6 +175,38 @@ impl MetaState {
             tolerance,
             ..Default::default()
         }))
+    }
+
+    /// Counts a part in its upload, or refuses it. An upload that began below level 4 has no counts.
+    fn count_part(
+        &mut self,
+        tx: &mut Tx<'_>,
+        id: CommandId,
+        mut upload: wire::UploadRow,
+        before: Option<&wire::PartRow>,
+        commit: &wire::CommitObject,
+    ) -> Result<()> {
+        if upload.quota_objects == 0 {
+            return Ok(());
+        }
+        let bucket = BucketId(upload.bucket);
+        let old = before.map(PartCounts::of).unwrap_or_default();
+        let new =
+            PartCounts::new(commit.size, commit.extents.len(), rechecks::stored(commit.s3.clone()).as_ref());
+        upload.extents = (upload.extents + new.extents).saturating_sub(old.extents);
+        if upload.extents > PARTS_EXTENTS_MAX as u64 {
+            return Err(invalid(format!(
+                "the parts of an upload may have {PARTS_EXTENTS_MAX} extents together: make the extents larger"
+            )));
+        }
+        // Each upload has room for its last part.
+        if new.objects > old.objects && upload.quota_objects > 1 {
+            self.check_upload_quota(bucket)?;
+        }
+        let changed = |objects: u64| (objects + new.objects).saturating_sub(old.objects);
+        upload.quota_objects = changed(upload.quota_objects);
+        tx.put(t::UPLOADS, t::command_key(id), &upload);
+        Ok(self.count(tx, bucket, |row| row.upload_objects = changed(row.upload_objects))?)
     }
 
     pub(crate) fn complete_upload(
@@ -172,7 +246,7 @@ impl MetaState {
             Ok(self.replaced(&tx.view(), bucket, &upload.key, found.row.as_ref())?.plus(Usage::part(held)))
         })?;
 
-        self.count(tx, bucket, |row| row.upload_bytes = row.upload_bytes.saturating_sub(held))?;
+        self.close_upload(tx, id, &upload, held)?;
         for number in parts.keys().copied().chain(complete.parts.iter().map(|part| part.number)) {
             tx.delete(t::PARTS, t::part_key(id, number));
         }
@@ -191,12 +265,13 @@ impl MetaState {
         };
         self.list_extents(tx, &mut row, named.extents);
         let object = self.place(tx, bucket, &upload.key, found, row)?;
-        tx.delete(t::OPEN_UPLOADS, t::open_upload_key(upload.bucket, &upload.key, id));
         let completed = wire::CompleteUploadReply { object: Some(object), s3: Some(facts) };
         let kept = wire::UploadRow {
             completed: Some(completed.clone()),
             s3: None,
             user_metadata: BTreeMap::new(),
+            quota_objects: 0,
+            extents: 0,
             ..upload
         };
         tx.put(t::UPLOADS, t::command_key(id), &kept);
@@ -221,7 +296,7 @@ impl MetaState {
         self.oldest_upload = None;
         for (place, (key, value)) in rows.into_iter().enumerate() {
             let id = t::command_of(&key)?;
-            if place >= EXPIRED_PER_TICK || !is_old(id, tx.now, UPLOAD_MS) {
+            if place >= EXPIRED_PER_TICK || self.is_spent(tx) || !is_old(id, tx.now, UPLOAD_MS) {
                 self.oldest_upload = Some(id);
                 break;
             }
@@ -237,19 +312,35 @@ impl MetaState {
         upload: &wire::UploadRow,
     ) -> Result<()> {
         let parts = parts_of(tx, id)?;
-        if !parts.is_empty() {
-            let held = bytes_of_parts(&parts);
-            self.count(tx, BucketId(upload.bucket), |row| {
-                row.upload_bytes = row.upload_bytes.saturating_sub(held);
-            })?;
+        if upload.completed.is_none() {
+            self.close_upload(tx, id, upload, bytes_of_parts(&parts))?;
         }
         for (number, part) in parts {
+            tx.work += 1 + part.encoded_len() / ROW_BYTES_PER_EXTENT;
             self.retire_extents(tx, &part.extents)?;
             tx.delete(t::PARTS, t::part_key(id, number));
         }
-        tx.delete(t::OPEN_UPLOADS, t::open_upload_key(upload.bucket, &upload.key, id));
         tx.delete(t::UPLOADS, t::command_key(id));
         Ok(())
+    }
+
+    /// Takes an upload whose parts have `bytes` out of the list and the counters of its bucket.
+    fn close_upload(
+        &mut self,
+        tx: &mut Tx<'_>,
+        id: CommandId,
+        upload: &wire::UploadRow,
+        bytes: u64,
+    ) -> Result<()> {
+        if bytes > 0 || upload.quota_objects > 0 {
+            self.count(tx, BucketId(upload.bucket), |row| {
+                row.upload_bytes = row.upload_bytes.saturating_sub(bytes);
+                row.upload_objects = row.upload_objects.saturating_sub(upload.quota_objects);
+            })?;
+        }
+        let place = t::open_upload_key(upload.bucket, &upload.key, id);
+        tx.delete(t::OPEN_UPLOADS, place.clone());
+        Ok(tx.note_gap(t::OPEN_UPLOADS, &t::rows_of(upload.bucket).from(&place))?)
     }
 
     fn open_upload(
@@ -448,6 +539,12 @@ pub fn list_parts(
     let range = t::rows_of_id(&id.to_bytes()).after(&t::part_key(id, list.after));
     let limit = page_limit(list.limit, LIST_PAGE_MAX);
     let mut rows = kv.scan(t::PARTS, &range, Order::Ascending, limit.saturating_add(1))?;
+    let mut bytes = upload.encoded_len();
+    let fits = |(_, value): &&env::Row| {
+        bytes += value.len();
+        bytes <= PAGE_BYTES
+    };
+    let limit = rows.iter().take(limit).take_while(fits).count();
     let more = rows.len() > limit;
     rows.truncate(limit);
     let part = |(key, value): (Bytes, Bytes)| {

@@ -2,19 +2,21 @@
 //!
 //! The table `objects` has the latest version of each key that is an object, so that listings never step over older versions or
 //! markers. The table `versions` has all others: **a key has a row in `objects` if and only if its newest version is no marker.**
-//! Each step reads and writes a fixed number of rows.
+//! Each step reads and writes a fixed number of rows, and skips the tombstones of deleted versions.
 
 use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, StorageError};
 use proto::limits::{KEY_BYTES_MAX, LIST_PAGE_MAX, NULL_VERSION, TAGS_MAX};
+use proto::prost::Message;
 use proto::{BucketId, ObjectKey, wire};
 use wire::Versioning;
 use wire::outcome::Outcome;
 
+use crate::state::bounds::work_of;
 use crate::state::db::tables as t;
 use crate::state::db::tx::{decode, row};
 use crate::state::error::{Result, invalid};
-use crate::state::objects::list::{Cursor, FOLDING_CHUNK, Fold, briefly};
+use crate::state::objects::list::{Cursor, FOLDING_CHUNK, Fold, PAGE_BYTES, briefly};
 use crate::state::objects::{ObjectEntry, describe, no_such_object, page_limit, s3_metadata};
 use crate::state::protect::lock::Released;
 use crate::state::{MetaState, Tx};
@@ -115,6 +117,7 @@ impl MetaState {
         let versioning = self.versioning(bucket);
         let found = ObjectEntry::read(tx, bucket, key)?;
         let mut reply = wire::DeleteObjectReply { versioning: versioning.into(), ..Default::default() };
+        tx.work += found.row.as_ref().map_or(0, work_of);
         let mut retired = 0;
         if version == 0 {
             reply.existed = found.row.is_some();
@@ -156,9 +159,12 @@ impl MetaState {
             latest => {
                 let older = older_version(&tx.view(), bucket, key, version)?;
                 if let Some(older) = older {
+                    tx.work += work_of(&older);
                     reply.existed = true;
                     reply.marker = if older.is_marker { older.version } else { 0 };
                     retired = self.drop_older(tx, bucket, key, &self.release(&older, bypass)?)?;
+                    let place = t::version_key(bucket, key, older.version);
+                    tx.note_gap(t::VERSIONS, &t::versions_of(bucket, key).from(&place))?;
                 }
                 if latest.is_none() {
                     self.promote(tx, bucket, key)?;
@@ -264,6 +270,7 @@ impl MetaState {
             tx.delete(t::NULLS, t::object_key(bucket, key));
         }
         tx.delete(t::VERSIONS, t::version_key(bucket, key, row.version));
+        tx.work += work_of(row);
         self.count_older(tx, bucket, |versions, bytes| {
             (versions.saturating_sub(1), bytes.saturating_sub(row.size))
         })
@@ -400,13 +407,15 @@ pub fn list_versions(
     let mut last = (Bytes::new(), 0);
     // The key of the last version in the reply. Further versions of this key are not the latest.
     let mut listed_key = Bytes::new();
+    let mut bytes = 0;
     while let Some((key, is_latest)) = rows.peek()? {
-        if reply.versions.len().saturating_add(reply.prefixes.len()) >= limit {
+        if reply.versions.len().saturating_add(reply.prefixes.len()) >= limit || bytes >= PAGE_BYTES {
             (reply.next_key, reply.next_version) = last;
             break;
         }
         if let Some(folded) = fold.of(&key) {
             rows.skip(&folded);
+            bytes += folded.len();
             reply.prefixes.push(folded.clone());
             last = (folded, 0);
             continue;
@@ -414,6 +423,7 @@ pub fn list_versions(
         let Some(row) = rows.next(is_latest)? else { break };
         let mut object = briefly(describe(&key, &row));
         object.is_latest = is_latest || listed_key != key && !has_latest(kv, bucket, &key, &row)?;
+        bytes += object.encoded_len();
         reply.versions.push(object);
         last = (key.clone(), row.version);
         listed_key = key;

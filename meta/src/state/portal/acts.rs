@@ -210,7 +210,11 @@ impl MetaState {
         }
         self.check_bucket_count(tenant)?;
         let (row, source) = (self.tenant(tenant)?, self.bucket(tenant, &restore.bucket));
-        let copy = source.map_or(Usage::default(), |it| Usage { objects: it.objects, bytes: it.bytes });
+        let copy = source.map_or(Usage::default(), |it| Usage {
+            objects: it.objects,
+            bytes: it.bytes,
+            upload_objects: 0,
+        });
         let after = self.usage.get(&TenantId(row.id)).copied().unwrap_or_default().plus(copy);
         let wire::Quota { bytes, objects } = row.quota.unwrap_or_default();
         if bytes.is_some_and(|most| after.bytes > most) || objects.is_some_and(|most| after.objects > most) {

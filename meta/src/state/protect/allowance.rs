@@ -1,7 +1,7 @@
 //! Limits the bytes that a tenant adds to the audit on one day, from level 3 on.
 //!
 //! A tenant has three allowances, so that a flood of one kind takes no room from the others. A change that does not fit is
-//! refused, so nothing is carried out without a record. A refusal that does not fit is not recorded, and the audit says so once.
+//! refused, so nothing is carried out without a trace. A refusal that does not fit is not recorded, and the audit says so once.
 
 use env::StorageError;
 use proto::commands::Allowance;
@@ -86,6 +86,10 @@ impl MetaState {
             return Ok(());
         }
         self.put_audit_usage(tx, &allowance.tenant, usage);
+        // A counted extension uses the allowance, too, since it leaves a row in the history for the grace period.
+        if self.count_extension(tx, &allowance.tenant)? {
+            return Ok(());
+        }
         self.record(tx, tx.caller.clone(), act)
     }
 

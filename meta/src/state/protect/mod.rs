@@ -9,6 +9,7 @@
 //! | [`revocations`] | one operator can stop a client, but no server, node or other operator |
 //! | [`audit`] | administrative acts leave a chain of records |
 //! | [`allowance`] | a tenant adds a limited number of bytes to the audit on one day |
+//! | [`extensions`] | retentions that only become longer are counted |
 //! | [`drops`] | a node learns from each server which shards are still needed |
 //! | [`successor`] | a snapshot achieves nothing that commands could not |
 //!
@@ -19,6 +20,7 @@ pub mod audit;
 pub mod changes;
 pub mod deleted;
 pub mod drops;
+mod extensions;
 pub(super) mod lock;
 pub mod purge;
 pub(super) mod revocations;

@@ -13,6 +13,7 @@ use wire::outcome::Outcome;
 
 use super::audit::Act;
 use super::deleted::row_bytes;
+use crate::state::bounds::ROW_BYTES_PER_EXTENT;
 use crate::state::db::tables as t;
 use crate::state::db::tx::row;
 use crate::state::error::{Result, corrupt, invalid, refuse};
@@ -129,7 +130,7 @@ impl MetaState {
 
     /// Takes the tenant with the oldest row first, so that no tenant waits for the backlog of another.
     fn purge_tenants(&mut self, tx: &mut Tx<'_>, full_ms: Option<u64>, purged: &mut Purged) -> Result<()> {
-        while purged.has_room() {
+        while purged.has_room() && !self.is_spent(tx) {
             let due = self.ledgers().filter(|ledger| self.is_due(ledger, ledger.oldest_ms, tx.now));
             let due = due.min_by_key(|ledger| ledger.oldest_ms).map(|ledger| (ledger, None));
             let early = || {
@@ -160,7 +161,7 @@ impl MetaState {
             let (time_ms, key) = t::purge_of(&place, tenant)?;
             let is_early = !self.is_due(ledger, time_ms, tx.now);
             reached_ms = time_ms;
-            if !purged.has_room() || is_early && full_ms < Some(time_ms) {
+            if !purged.has_room() || self.is_spent(tx) || is_early && full_ms < Some(time_ms) {
                 break;
             }
             if kind.is_empty() {
@@ -170,7 +171,9 @@ impl MetaState {
                 purged.early_to_ms = purged.early_to_ms.max(if is_early { time_ms } else { 0 });
                 self.take_deleted(tx, tenant, key, &row);
             } else {
-                let bytes = row_bytes(&key, tx.get(t::HISTORY, &key)?.unwrap_or_default().len());
+                let value_bytes = tx.get(t::HISTORY, &key)?.unwrap_or_default().len();
+                tx.work += value_bytes / ROW_BYTES_PER_EXTENT;
+                let bytes = row_bytes(&key, value_bytes);
                 self.change_ledger(tx, tenant, |ledger| {
                     ledger.row_bytes = ledger.row_bytes.saturating_sub(bytes)
                 });

@@ -11,6 +11,7 @@ use proto::limits::{KEY_BYTES_MAX, WORK_PAGE_MAX};
 use proto::{BucketId, BucketName, ErrorCode, ObjectKey, TenantName, wire};
 use wire::outcome::Outcome;
 
+use crate::state::bounds::Sharing;
 use crate::state::db::tables as t;
 use crate::state::db::tx::{decode, row};
 use crate::state::error::{Result, invalid, refuse};
@@ -165,6 +166,7 @@ impl MetaState {
             )));
         }
         let bucket = BucketId(self.bucket(&undelete.tenant, &undelete.bucket)?.id);
+        self.check_counted_bytes(&undelete.tenant, Sharing::Restore)?;
         let mut restored = 0;
         for history in History::of(self, &undelete.tenant, &undelete.bucket) {
             for wire::Restorable { key, version, replaces, .. } in &undelete.versions {
@@ -180,6 +182,7 @@ impl MetaState {
                 Self::share(tx, &mut old, &mut new)?;
                 tx.put(history.table, place, &old);
                 self.place(tx, bucket, key, found, new)?;
+                self.tell_restore(tx, &undelete.tenant, &undelete.bucket)?;
                 restored += 1;
             }
         }

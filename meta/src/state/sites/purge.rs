@@ -62,7 +62,8 @@ impl MetaState {
     pub(super) fn purge_copies(&mut self, tx: &mut Tx<'_>, rows_max: usize) -> Result<()> {
         let (now, extents) = (self.retention_time(), self.totals.extents);
         for _ in 0..rows_max.div_ceil(CHUNK) {
-            let has_room = extents.saturating_sub(self.totals.extents) < EXTENTS_PER_COMMAND as u64;
+            let has_room = extents.saturating_sub(self.totals.extents) < EXTENTS_PER_COMMAND as u64
+                && !self.is_spent(tx);
             let Some((head, step)) = self.next_copy_to_purge(now).filter(|_| has_room) else { break };
             let mut head = head.clone();
             match step {
@@ -84,6 +85,10 @@ impl MetaState {
         let rows = tx.scan(t::DEPARTURES, &keys::between(&head.purged_to, &end), CHUNK)?;
         head.purged_to = rows.get(CHUNK - 1).map(|(key, _)| key.clone()).unwrap_or_default();
         for (key, _) in rows {
+            if self.is_spent(tx) {
+                head.purged_to = key;
+                break;
+            }
             let (_, name) = keys::departure_of(head.collection(), &key)?;
             tx.delete(t::DEPARTURES, key);
             self.purge_row(tx, head, &name)?;
@@ -98,7 +103,7 @@ impl MetaState {
         for (key, _) in tx.scan(t::DEPARTURES, &keys::between(&start, &end), CHUNK)? {
             let name;
             (head.locked_until_ms, name) = keys::departure_of(head.collection(), &key)?;
-            if head.locked_until_ms > self.retention_time().as_millis() {
+            if head.locked_until_ms > self.retention_time().as_millis() || self.is_spent(tx) {
                 break;
             }
             tx.delete(t::DEPARTURES, key);

@@ -17,7 +17,7 @@ use crate::state::objects::get::get_object;
 use crate::state::objects::list::Cursor;
 use crate::state::objects::versions::{Versions, numbered_version};
 
-/// A page ends when its rows have this many bytes without their content. No row is larger.
+/// A page ends when its rows have this many bytes without their content. Only the settings of a bucket can be larger.
 pub(super) const PAGE_BYTES: usize = 1 << 20;
 /// The rows that one read takes from the store.
 const READ_ROWS: usize = 128;
@@ -215,7 +215,9 @@ fn list_own(
     let mut records = state.records(kv, of)?.into_iter().filter(|record| Some(&record.name()) > after);
     let (mut rows, mut next) =
         page(CHUNK, || Ok(records.next().map(|record| (record.name().key, from_copy(&record)))))?;
-    if let Ok(bucket) = state.bucket(&of.tenant, &of.bucket) {
+    if next.is_none()
+        && let Ok(bucket) = state.bucket(&of.tenant, &of.bucket)
+    {
         let versions;
         (versions, next) = own_versions(kv, BucketId(bucket.id), after, CHUNK)?;
         rows.extend(versions);

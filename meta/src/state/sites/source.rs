@@ -163,7 +163,9 @@ pub fn read_changes(
         return Ok(wire::ReadChangesReply { is_gap: true, ..reply });
     }
     (reply.rows, reply.position) = (records, after);
-    let (mut seen, mut bytes) = (BTreeSet::new(), 0);
+    let mut seen = BTreeSet::new();
+    // Large settings shorten the page, but leave room for changes.
+    let mut bytes = reply.rows.iter().map(Message::encoded_len).sum::<usize>().min(PAGE_BYTES / 2);
     for name in names {
         reply.position += 1;
         if seen.insert(name.clone()) {

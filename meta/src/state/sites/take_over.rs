@@ -146,7 +146,7 @@ impl MetaState {
                 row.lock =
                     record.lock.map(|lock| wire::BucketLock { retained_until_ms: 0, holds: 0, ..lock });
             })?;
-            Self::put_settings(tx, id.0, &record.settings.unwrap_or_default());
+            self.put_settings(tx, id, &record.settings.unwrap_or_default())?;
         } else if key.is_empty() {
             let wire::TenantRecord {
                 created_ms,

@@ -4,15 +4,18 @@
 //! rows, a limited number with each command, so that no command takes long.
 
 use bytes::Bytes;
+use env::Table;
 use proto::limits::DELETE_KEYS_MAX;
 use proto::{BucketId, TaskId, TenantId, wire};
 use wire::outcome::Outcome;
 use wire::{TaskKind, TaskState};
 
+use crate::state::bounds::work_of;
 use crate::state::db::tables as t;
 use crate::state::db::tx::decode;
 use crate::state::error::Result;
 use crate::state::objects::delete::EXTENTS_PER_COMMAND;
+use crate::state::objects::list::CHUNK_MAX;
 use crate::state::objects::row_of;
 use crate::state::tasks::Ending;
 use crate::state::tenants::next_id;
@@ -100,8 +103,8 @@ impl MetaState {
         };
         let (bucket, mut clearing) = (BucketId(row.id), row.clearing.clone().unwrap_or_default());
         let mut deleted = Deleted::default();
-        self.clear_objects(tx, bucket, &mut clearing.objects_to, &mut deleted)?;
-        self.clear_versions(tx, bucket, &mut clearing.versions_to, &mut deleted)?;
+        self.clear_rows(tx, t::OBJECTS, bucket, &mut clearing.objects_to, &mut deleted)?;
+        self.clear_rows(tx, t::VERSIONS, bucket, &mut clearing.versions_to, &mut deleted)?;
         let uploads = if deleted.versions == 0 { self.clear_uploads(tx, bucket)? } else { 0 };
         if deleted.versions == 0 && uploads == 0 {
             tx.delete(t::BUCKETS, t::number_key(bucket.0));
@@ -117,41 +120,35 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    fn clear_objects(
+    /// Deletes rows of `objects` or `versions` behind the key `to`, while the command has room.
+    fn clear_rows(
         &mut self,
         tx: &mut Tx<'_>,
+        table: Table,
         bucket: BucketId,
         to: &mut Bytes,
         deleted: &mut Deleted,
     ) -> Result<()> {
-        for (key, value) in tx.scan(t::OBJECTS, &t::rows_of(bucket.0).after(to), DELETE_KEYS_MAX)? {
-            if deleted.extents >= EXTENTS_PER_COMMAND {
-                break;
+        let mut rows = Vec::new().into_iter();
+        while deleted.versions < DELETE_KEYS_MAX as u64
+            && deleted.extents < EXTENTS_PER_COMMAND
+            && !self.is_spent(tx)
+        {
+            if rows.as_slice().is_empty() {
+                rows = tx.scan(table, &t::rows_of(bucket.0).after(to), CHUNK_MAX)?.into_iter();
             }
-            let row: wire::ObjectRow = decode(t::OBJECTS, value)?;
-            self.count_object(tx, bucket, Some(row.size), None)?;
-            tx.delete(t::OBJECTS, key.clone());
-            deleted.add(&row, self.retire(tx, bucket, &t::object_of(&key)?, &self.release_unlocked(&row)?)?);
-            *to = key;
-        }
-        Ok(())
-    }
-
-    fn clear_versions(
-        &mut self,
-        tx: &mut Tx<'_>,
-        bucket: BucketId,
-        to: &mut Bytes,
-        deleted: &mut Deleted,
-    ) -> Result<()> {
-        let most = DELETE_KEYS_MAX.saturating_sub(usize::try_from(deleted.versions).unwrap_or(usize::MAX));
-        for (key, value) in tx.scan(t::VERSIONS, &t::rows_of(bucket.0).after(to), most)? {
-            if deleted.extents >= EXTENTS_PER_COMMAND {
-                break;
-            }
-            let row: wire::ObjectRow = decode(t::VERSIONS, value)?;
-            let object = t::versioned_object_of(&key)?;
-            deleted.add(&row, self.drop_older(tx, bucket, &object, &self.release_unlocked(&row)?)?);
+            let Some((key, value)) = rows.next() else { break };
+            let row: wire::ObjectRow = decode(table, value)?;
+            let released = self.release_unlocked(&row)?;
+            let extents = if table == t::OBJECTS {
+                self.count_object(tx, bucket, Some(row.size), None)?;
+                tx.delete(t::OBJECTS, key.clone());
+                tx.work += work_of(&row);
+                self.retire(tx, bucket, &t::object_of(&key)?, &released)?
+            } else {
+                self.drop_older(tx, bucket, &t::versioned_object_of(&key)?, &released)?
+            };
+            deleted.add(&row, extents);
             *to = key;
         }
         Ok(())
@@ -160,6 +157,9 @@ impl MetaState {
     pub(crate) fn clear_uploads(&mut self, tx: &mut Tx<'_>, bucket: BucketId) -> Result<usize> {
         let rows = tx.scan(t::OPEN_UPLOADS, &t::rows_of(bucket.0), UPLOADS_PER_COMMAND)?;
         for (key, _) in &rows {
+            if self.is_spent(tx) {
+                break;
+            }
             let (_, id) = t::open_upload_of(key)?;
             let row: Option<wire::UploadRow> = tx.row(t::UPLOADS, &t::command_key(id))?;
             self.drop_upload(tx, id, &row.unwrap_or_default())?;

@@ -50,6 +50,8 @@ pub fn get_cors_rules(
                 .extend(settings.map_or_else(Vec::new, |settings: wire::BucketSettings| settings.cors));
         }
     }
+    // Empty rules allow nothing, and the limit on CORS rules does not count them.
+    reply.rules.retain(|rule| *rule != wire::CorsRule::default());
     Ok(reply)
 }
 

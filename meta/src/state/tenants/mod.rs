@@ -3,6 +3,7 @@
 pub mod access_keys;
 mod list;
 pub mod quota;
+pub mod shares;
 
 use proto::limits::{BUCKET_TAGS_MAX, CORS_BYTES_MAX};
 use proto::prost::Message;
@@ -52,6 +53,7 @@ impl MetaState {
                 return Err(refuse(ErrorCode::AlreadyExists, sentence));
             }
             Err(_) => {
+                self.check_room_for_bucket(self.tenant(&create.tenant)?)?;
                 let row = wire::BucketRow {
                     name: name.to_string(),
                     profile: profile.0,
@@ -125,6 +127,26 @@ impl MetaState {
             return Err(invalid(format!("the CORS rules have more than {CORS_BYTES_MAX} bytes")));
         }
         let before: wire::BucketSettings = tx.row(t::BUCKET_SETTINGS, &key)?.unwrap_or_default();
+        let bytes_before = before.encoded_len();
+        let sets_lists = tags.is_some() || rules.is_some() || cors.is_some();
+        let no_access = wire::PublicAccess::default();
+        let settings = wire::BucketSettings {
+            tags: tags.unwrap_or(before.tags),
+            expiry: rules.unwrap_or(before.expiry),
+            cors: cors.unwrap_or(before.cors),
+            encrypts: set.encrypts.unwrap_or(before.encrypts),
+            public_access: set
+                .public_access
+                .map_or(before.public_access, |access| Some(access).filter(|access| *access != no_access)),
+            is_owner_enforced: set.is_owner_enforced.unwrap_or(before.is_owner_enforced),
+        };
+        if sets_lists {
+            self.check_settings_bytes(
+                self.bucket(&set.tenant, &set.bucket)?,
+                bytes_before,
+                settings.encoded_len(),
+            )?;
+        }
         let versioning = set.versioning.map(wire::Versioning::try_from).transpose();
         let versioning = versioning.map_err(|_| invalid("there is no such versioning"))?;
         let by_tenant = self.has_ledgers() && tx.caller.as_ref().is_some_and(|caller| !caller.is_operator());
@@ -150,27 +172,25 @@ impl MetaState {
             row.is_quota_of_tenant = by_tenant && row.quota.is_some();
         }
         tx.put(t::BUCKETS, key, row);
-        let no_access = wire::PublicAccess::default();
-        let settings = wire::BucketSettings {
-            tags: tags.unwrap_or(before.tags),
-            expiry: rules.unwrap_or(before.expiry),
-            cors: cors.unwrap_or(before.cors),
-            encrypts: set.encrypts.unwrap_or(before.encrypts),
-            public_access: set
-                .public_access
-                .map_or(before.public_access, |access| Some(access).filter(|access| *access != no_access)),
-            is_owner_enforced: set.is_owner_enforced.unwrap_or(before.is_owner_enforced),
-        };
-        Self::put_settings(tx, id.0, &settings);
+        self.put_settings(tx, id, &settings)?;
         Ok(Outcome::Done(true))
     }
 
-    pub(super) fn put_settings(tx: &mut Tx<'_>, bucket: u32, settings: &wire::BucketSettings) {
+    pub(super) fn put_settings(
+        &mut self,
+        tx: &mut Tx<'_>,
+        bucket: BucketId,
+        settings: &wire::BucketSettings,
+    ) -> Result<()> {
         if *settings == wire::BucketSettings::default() {
-            tx.delete(t::BUCKET_SETTINGS, t::number_key(bucket));
+            tx.delete(t::BUCKET_SETTINGS, t::number_key(bucket.0));
         } else {
-            tx.put(t::BUCKET_SETTINGS, t::number_key(bucket), settings);
+            tx.put(t::BUCKET_SETTINGS, t::number_key(bucket.0), settings);
         }
+        if self.has_bounds() {
+            self.count(tx, bucket, |row| row.settings_bytes = settings.encoded_len() as u64)?;
+        }
+        Ok(())
     }
 
     pub(super) fn set_tenant(&mut self, tx: &mut Tx<'_>, set: wire::SetTenant) -> Result<Outcome> {
@@ -252,8 +272,10 @@ impl MetaState {
         row: &wire::BucketRow,
         settings: wire::BucketSettings,
     ) -> wire::Bucket {
-        let wire::BucketSettings { tags, expiry, cors, encrypts, public_access, is_owner_enforced } =
+        let wire::BucketSettings { tags, expiry, mut cors, encrypts, public_access, is_owner_enforced } =
             settings;
+        // Empty rules allow nothing, and below level 4 no limit counts them.
+        cors.retain(|rule| rule.encoded_len() > 0);
         wire::Bucket {
             tags,
             expiry,

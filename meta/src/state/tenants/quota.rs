@@ -19,26 +19,35 @@ use crate::state::objects::versions::{is_kept, older_version};
 use crate::state::parse::command_id;
 use crate::state::{Invariant, MetaState, Tx};
 
+/// Open uploads may count as this many objects beyond a quota, so that a tenant at its quota can still replace large objects.
+pub(crate) const UPLOAD_OBJECTS_SPARE: u64 = 1_000;
+
 /// The number of objects with their older versions and markers, and all their bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Usage {
     pub(crate) objects: u64,
     pub(crate) bytes: u64,
+    /// Open uploads and their small parts.
+    pub(crate) upload_objects: u64,
 }
 
 impl Usage {
     pub(crate) fn of(bucket: &wire::BucketRow) -> Self {
         let bytes = bucket.bytes.saturating_add(bucket.older_bytes).saturating_add(bucket.upload_bytes);
-        Self { objects: bucket.objects.saturating_add(bucket.older_versions), bytes }
+        Self {
+            objects: bucket.objects.saturating_add(bucket.older_versions),
+            bytes,
+            upload_objects: bucket.upload_objects,
+        }
     }
 
     pub(crate) fn object(bytes: u64) -> Self {
-        Self { objects: 1, bytes }
+        Self { objects: 1, bytes, upload_objects: 0 }
     }
 
     /// A part of an upload is not an object yet.
     pub(crate) fn part(bytes: u64) -> Self {
-        Self { objects: 0, bytes }
+        Self { objects: 0, bytes, upload_objects: 0 }
     }
 
     #[must_use]
@@ -46,6 +55,7 @@ impl Usage {
         Self {
             objects: self.objects.saturating_add(other.objects),
             bytes: self.bytes.saturating_add(other.bytes),
+            upload_objects: self.upload_objects.saturating_add(other.upload_objects),
         }
     }
 
@@ -53,6 +63,7 @@ impl Usage {
         Self {
             objects: self.objects.saturating_sub(other.objects),
             bytes: self.bytes.saturating_sub(other.bytes),
+            upload_objects: self.upload_objects.saturating_sub(other.upload_objects),
         }
     }
 }
@@ -150,6 +161,22 @@ impl MetaState {
                 && let Some(limit) = quota.objects.filter(|limit| after.objects > *limit)
             {
                 return Err(exceeded(&name, &format!("{} objects", used.objects), &limit));
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses a further upload or small part, if open uploads have taken all room that a quota on objects leaves to them.
+    pub(crate) fn check_upload_quota(&self, bucket: BucketId) -> Result<()> {
+        for (name, used, quota) in self.quotas(bucket) {
+            let room = quota.objects.unwrap_or(NO_QUOTA).saturating_sub(used.objects);
+            if used.upload_objects >= room.saturating_add(UPLOAD_OBJECTS_SPARE) {
+                let sentence = format!(
+                    "the quota of {name} has no room for it: open uploads and their small parts count as {} objects; complete or \
+                     abort uploads, or ask an operator for a larger quota",
+                    used.upload_objects
+                );
+                return Err(refuse(ErrorCode::QuotaExceeded, sentence));
             }
         }
         Ok(())

@@ -9,6 +9,7 @@ macro_rules! message {
 }
 
 mod allowances;
+mod bounds;
 mod can_stop;
 mod clocks;
 mod commands;

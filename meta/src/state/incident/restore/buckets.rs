@@ -75,7 +75,8 @@ impl MetaState {
         else {
             return Ok(true);
         };
-        if restore.removes_newer && self.abort_newer_uploads(tx, row.id, restore.as_of_ms)? {
+        // A plan counts no uploads, and each of its pages would find the same ones again.
+        if restore.removes_newer && !step.is_plan && self.abort_newer_uploads(tx, step, row.id)? {
             return Ok(false);
         }
         let now = self.bucket_state(tx, &restore.tenant, &name)?;
@@ -108,17 +109,26 @@ impl MetaState {
         self.put_bucket_state(tx, step, now, wanted).map(|()| true)
     }
 
-    /// Returns whether there was such an upload.
-    fn abort_newer_uploads(&mut self, tx: &mut Tx<'_>, bucket: u32, as_of_ms: u64) -> Result<bool> {
-        let rows = tx.scan(t::OPEN_UPLOADS, &t::rows_of(bucket), UPLOADS_READ)?;
-        let mut ids =
-            rows.iter().map(|(key, _)| Ok(t::open_upload_of(key)?.1)).collect::<Result<Vec<_>>>()?;
-        ids.retain(|id| id.made().as_millis() > as_of_ms);
-        for id in ids.iter().take(UPLOADS_ABORTED) {
-            let row = tx.row(t::UPLOADS, &t::command_key(*id))?.unwrap_or_default();
-            self.drop_upload(tx, *id, &row)?;
+    /// Returns whether further newer uploads may be left. Below level 4, each step reads the first uploads of the bucket.
+    fn abort_newer_uploads(&mut self, tx: &mut Tx<'_>, step: &mut Step<'_>, bucket: u32) -> Result<bool> {
+        let rows =
+            tx.scan(t::OPEN_UPLOADS, &t::rows_of(bucket).after(&step.progress.uploads_to), UPLOADS_READ)?;
+        let mut aborted = 0;
+        for (key, _) in &rows {
+            let (_, id) = t::open_upload_of(key)?;
+            if id.made().as_millis() > step.restore.as_of_ms {
+                if aborted >= UPLOADS_ABORTED || self.is_spent(tx) {
+                    return Ok(true);
+                }
+                let row = tx.row(t::UPLOADS, &t::command_key(id))?.unwrap_or_default();
+                self.drop_upload(tx, id, &row)?;
+                aborted += 1;
+            }
+            if self.has_bounds() {
+                step.progress.uploads_to = key.clone();
+            }
         }
-        Ok(ids.len() > UPLOADS_ABORTED)
+        Ok(self.has_bounds() && rows.len() == UPLOADS_READ)
     }
 
     /// The bucket that gets a restored version. If the version is older than the history of its bucket, the bucket may be
@@ -138,11 +148,7 @@ impl MetaState {
         })?;
         let id = BucketId(row.id);
         if needs_versions && row.versioning() == Versioning::Never {
-            let before = self.bucket_state(tx, tenant, name)?;
             self.count(tx, id, |row| row.set_versioning(Versioning::Enabled))?;
-            if self.level() >= Level::SOUND_RESTORES {
-                self.remember_restored(tx, step, before)?;
-            }
         }
         Ok(id)
     }
@@ -159,7 +165,11 @@ impl MetaState {
         if now == wanted {
             return Ok(());
         }
-        if let Some(wanted_row) = wanted.row {
+        if let Some(mut wanted_row) = wanted.row {
+            // The history may have a bucket from before its repair.
+            if wanted_row.lock.is_some() && self.level() >= Level::SOUND_RESTORES {
+                wanted_row.set_versioning(Versioning::Enabled);
+            }
             if now.row.is_none() {
                 self.add_bucket(
                     tx,
@@ -178,7 +188,7 @@ impl MetaState {
                 (row.versioning, row.quota) = (wanted_row.versioning, wanted_row.quota);
                 row.is_quota_of_tenant = wanted_row.is_quota_of_tenant;
             })?;
-            Self::put_settings(tx, id, &wanted.settings.unwrap_or_default());
+            self.put_settings(tx, BucketId(id), &wanted.settings.unwrap_or_default())?;
         } else {
             self.delete_bucket(
                 tx,
@@ -189,7 +199,12 @@ impl MetaState {
     }
 
     /// Keeps the earlier state of the step's target, so that another restore can return to it.
-    fn remember_restored(&mut self, tx: &mut Tx<'_>, step: &Step<'_>, before: BucketState) -> Result<()> {
+    pub(super) fn remember_restored(
+        &mut self,
+        tx: &mut Tx<'_>,
+        step: &Step<'_>,
+        before: BucketState,
+    ) -> Result<()> {
         let actor = wire::Actor { identity: "a restore".to_owned(), ..Default::default() };
         let detail =
             wire::Restore { bucket: step.progress.bucket.clone(), ..step.restore.clone() }.to_string();

@@ -12,10 +12,12 @@ mod versions;
 
 use bytes::Bytes;
 use env::{KeyRange, KvRead};
+use proto::prost::Message;
 use proto::{BucketName, ErrorCode, TaskId, Timestamp, wire};
 use wire::outcome::Outcome;
 use wire::{TaskKind, TaskState};
 
+use crate::state::bounds::Sharing;
 use crate::state::db::tables as t;
 use crate::state::error::{Error, Result, invalid, refuse};
 use crate::state::tasks::{Ending, describe};
@@ -26,6 +28,8 @@ use crate::state::{MetaState, Pending, Tx};
 const VERSIONS_PER_STEP: usize = 1_024;
 /// A bucket counts as this many versions.
 const VERSIONS_PER_BUCKET: usize = 128;
+/// A page of a plan ends with the bucket at which its settings reach this size. That bucket may add 2.5 MiB.
+const PLAN_PAGE_BYTES: usize = 1 << 20;
 
 /// One step of a restore.
 struct Step<'a> {
@@ -36,12 +40,29 @@ struct Step<'a> {
     counts: wire::RestoreCounts,
     /// The buckets that this step has entered, and found changed.
     changes: Vec<wire::BucketChange>,
+    /// The step runs on a copy of the state.
+    is_plan: bool,
 }
 
 impl MetaState {
     /// The task that is restoring a tenant.
     pub(crate) fn restore_of(&self, tenant: &str) -> Option<&wire::Task> {
         self.tasks.active().find(|task| task.kind() == TaskKind::Restore && task.tenant == tenant)
+    }
+
+    /// An undelete passes the freeze, and may add a version behind the position of a restore. That restore must then keep the
+    /// versioning and the object lock that the version needs.
+    pub(crate) fn tell_restore(&mut self, tx: &mut Tx<'_>, tenant: &str, bucket: &str) -> Result<()> {
+        if self.level() >= proto::Level::SOUND_RESTORES
+            && let Some(mut task) = self.restore_of(tenant).cloned()
+            && let Some(progress) = task.restored.as_mut().filter(|progress| progress.bucket == bucket)
+        {
+            let row = self.bucket(tenant, bucket)?;
+            progress.has_named |= row.versioning() == wire::Versioning::Enabled;
+            progress.has_lock |= row.lock.is_some_and(|lock| lock.default_retention.is_some());
+            self.put_task(tx, task);
+        }
+        Ok(())
     }
 
     /// Commands that continue the running restores.
@@ -138,6 +159,7 @@ impl MetaState {
             );
             return Err(refuse(ErrorCode::WrongBucketState, sentence));
         }
+        self.check_counted_bytes(tenant, Sharing::Restore)?;
         self.check_ledgers_complete()
     }
 
@@ -175,7 +197,7 @@ impl MetaState {
     fn take_step(&mut self, tx: &mut Tx<'_>, step: &mut Step<'_>, versions_max: u32) -> Result<bool> {
         let mut budget =
             if versions_max == 0 { VERSIONS_PER_STEP } else { VERSIONS_PER_STEP.min(versions_max as usize) };
-        while budget > 0 {
+        while budget > 0 && !self.is_spent(tx) && !step.has_full_page() {
             let is_new = step.progress.bucket.is_empty() || step.progress.is_bucket_done;
             if is_new {
                 let Some(bucket) = self.bucket_after(tx, step)? else { return Ok(true) };
@@ -185,7 +207,12 @@ impl MetaState {
             self.open_bucket(tx, step, &then, is_new)?;
             // The versions of a deleted bucket are deleted one by one, after the bucket.
             let was_deleted = then.row.is_none() && Self::has_earlier_history(tx, step)?;
+            let opened = self.bucket_state(tx, &step.restore.tenant, step.target())?;
             let read = self.restore_versions(tx, step, budget, was_deleted)?;
+            // Versions that return may switch on versioning or object lock.
+            if self.level() >= proto::Level::SOUND_RESTORES {
+                self.remember_restored(tx, step, opened)?;
+            }
             if read < budget {
                 step.progress.is_bucket_done = self.close_bucket(tx, step, &then)?;
             }
@@ -222,11 +249,15 @@ impl<'a> Step<'a> {
     fn new(restore: &'a wire::Restore, began_ms: u64, progress: Option<wire::RestoreProgress>) -> Self {
         let mut progress = progress.unwrap_or_default();
         let counts = progress.counts.take().unwrap_or_default();
-        Self { restore, began_ms, progress, counts, changes: Vec::new() }
+        Self { restore, began_ms, progress, counts, changes: Vec::new(), is_plan: false }
     }
 
     fn into_progress(self) -> wire::RestoreProgress {
         wire::RestoreProgress { counts: Some(self.counts), ..self.progress }
+    }
+
+    fn has_full_page(&self) -> bool {
+        self.is_plan && self.changes.iter().map(Message::encoded_len).sum::<usize>() >= PLAN_PAGE_BYTES
     }
 
     /// The bucket that the restore changes.
@@ -261,8 +292,8 @@ pub fn plan_restore(
     // The versions that the step creates are newer than all others.
     let mut tx = Tx::new(kv, &mut pending, u64::MAX >> 1, now);
     copy.check_new_restore(&tx, &restore)?;
-    let mut step = Step::new(&restore, now.as_millis(), plan.progress);
-    let is_done = copy.take_step(&mut tx, &mut step, 0)?;
+    let mut step = Step { is_plan: true, ..Step::new(&restore, now.as_millis(), plan.progress) };
+    let is_done = crate::state::catch_panic(|| copy.take_step(&mut tx, &mut step, 0))?;
     Ok(wire::PlanRestoreReply {
         is_done,
         buckets: std::mem::take(&mut step.changes),
