@@ -65,20 +65,21 @@ impl<S: Source> Reader<S> {
     /// When the file is damaged, or does not follow the earlier ones. Then the restore must not be finished.
     pub async fn restore_into<K: Kvs>(mut self, restore: &mut Restore<K>) -> Result<(), Error> {
         if self.head.after_index > 0 {
-            self.check_follows(restore.next_index()?.saturating_sub(1))?;
+            self.check_follows(restore.next_unread()?.saturating_sub(1))?;
         }
         while let Some(page) = self.next_page().await? {
             restore.add(page)?;
         }
-        let is_same = match restore.next_index()?.checked_sub(1) {
-            Some(last) if last == self.head.index => {
+        let is_whole = restore.next_index()? == restore.next_unread()?;
+        let is_same = match restore.next_unread()?.checked_sub(1) {
+            Some(last) if last == self.head.index && is_whole => {
                 // A `clusterctl` of 0.2.0 drops the fields of the head that it does not know.
                 let known = |totals| wire::Totals { moved_to_ms: 0, ..totals };
                 let restored = restore.replica()?.read_memory(|state| state.totals().clone());
                 Some(known(restored)) == self.head.totals.map(known)
             }
-            // Two backups ran at once, and the other one got further.
-            last => last > Some(self.head.index),
+            // Two backups ran at once, and the other one got further; or the restore has ended before an entry.
+            last => last >= Some(self.head.index),
         };
         if is_same { Ok(()) } else { Err(invalid("it leads to another state than the cluster had")) }
     }

@@ -6,6 +6,8 @@
 //!
 //! The members may keep their ids, although they have forgotten their votes: the term leaps beyond all terms in which they can
 //! have voted.
+//!
+//! A restore can end before an entry that cannot be applied. It then [describes](Discarded) the later entries instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,11 +17,13 @@ use env::{Batch, KeyRange, Kv, Kvs, Purpose};
 use proto::limits::VERSIONS_PER_MS_MAX;
 use proto::{ClusterId, Level, MetaId, Timestamp, wire};
 
+use super::discarded::Discarded;
 use super::handle::{Handle, User, corrupt, io_error};
 use super::log::{COMMITTED, PURGED, VOTE};
 use super::replica::{Live, Replica, TABLES, put_meta, store_name};
 use super::root::{CLUSTER, INVITED, LOG, META, RaftStore, STATE};
 use super::snapshot::place_of;
+use super::trial::TrialError;
 use super::types::{CommittedLeaderId, Entry, LogId, Membership, RaftPeer, StoredMembership};
 use super::{encoding, inspect};
 use crate::raft::snapshot::transfer::known_table;
@@ -36,6 +40,7 @@ pub struct Restore<S: Kvs> {
     kv: Handle<S::Kv>,
     /// Loaded when all rows are there.
     replica: Option<Replica<S::Kv>>,
+    discarded: Option<Discarded>,
 }
 
 impl<S: Kvs> Restore<S> {
@@ -56,12 +61,12 @@ impl<S: Kvs> Restore<S> {
     }
 
     /// Begins with the state of the server `id` after all entries of its log. The last entries may not have been committed. Their
-    /// senders had no answer, so they may take effect.
+    /// senders had no answer, so they may take effect. `end` is as in [`end_before`](Self::end_before).
     ///
     /// # Errors
     ///
     /// When the server runs, or has no data; those of the stores.
-    pub async fn survivor(stores: S, id: MetaId) -> io::Result<Self> {
+    pub async fn survivor(stores: S, id: MetaId, end: Option<u64>) -> io::Result<Self> {
         let (root, user, number) = prepare(&stores, id).await?;
         if root.cluster().map_err(io::Error::other)?.is_none() {
             return Err(io::Error::other(format!(
@@ -72,14 +77,59 @@ impl<S: Kvs> Restore<S> {
             stores.open_for(Purpose::State, &store_name(number - 1), &TABLES).await.map_err(io_error)?;
         state.checkpoint(&store_name(number)).await.map_err(io_error)?;
         let mut restore = Self::open(stores, id, root, &user, number).await?;
+        restore.end_before(end);
+        restore.replay_log()?;
+        Ok(restore)
+    }
+
+    fn replay_log(&mut self) -> io::Result<()> {
         loop {
-            let next = restore.next_index()?;
-            let entries = inspect::entries(&**restore.root.kv(), next, APPLY_ENTRIES)?;
-            if entries.is_empty() {
-                return Ok(restore);
+            let next = self.next_unread()?;
+            let read = |limit| inspect::entries(&**self.root.kv(), next, limit);
+            // The entries in front of a damaged one are read one by one.
+            match (read(APPLY_ENTRIES).or_else(|_| read(1)), &mut self.discarded) {
+                (Ok(entries), _) if entries.is_empty() => return Ok(()),
+                (Ok(entries), _) => self.apply(entries)?,
+                (Err(_), Some(discarded)) if next >= discarded.first_index => {
+                    discarded.has_unreadable_rest = true;
+                    return Ok(());
+                }
+                (Err(error), _) => {
+                    return Err(with_way_out(
+                        next,
+                        format!("entry {next} of the log is unreadable: {error}"),
+                    ));
+                }
             }
-            restore.apply(entries)?;
         }
+    }
+
+    /// Leaves out the entry `end`, if there is one, and all later entries. Call this before the first entry is added.
+    pub fn end_before(&mut self, end: Option<u64>) {
+        self.discarded = end.map(|first_index| Discarded { first_index, ..Discarded::default() });
+    }
+
+    /// The entries that were left out; `None` without an end. Call this after the last entry was added.
+    ///
+    /// # Errors
+    ///
+    /// When the state does not end just before the named entry, or there is no such entry.
+    pub fn discarded(&mut self) -> io::Result<Option<Discarded>> {
+        let Some(discarded) = self.discarded.clone() else { return Ok(None) };
+        let end = discarded.first_index;
+        let last = self.next_index()?.saturating_sub(1);
+        let problem = if last >= end {
+            format!(
+                "this state has applied the entries up to {last}, and cannot go back before entry {end}: use another server, or an earlier full backup"
+            )
+        } else if discarded.entries == 0 && !discarded.has_unreadable_rest {
+            format!(
+                "there is no entry {end} here, the last one is {last}: check the number, or leave out --before-entry"
+            )
+        } else {
+            return Ok(Some(discarded));
+        };
+        Err(io::Error::other(problem))
     }
 
     async fn open(
@@ -90,7 +140,7 @@ impl<S: Kvs> Restore<S> {
         number: u64,
     ) -> io::Result<Self> {
         let kv = stores.open_for(Purpose::State, &store_name(number), &TABLES).await.map_err(io_error)?;
-        Ok(Self { stores, id, root, number, kv: user.holding(kv), replica: None })
+        Ok(Self { stores, id, root, number, kv: user.holding(kv), replica: None, discarded: None })
     }
 
     /// Adds a page of a backup. All rows come before the first entry. Entries that the state has already are passed over.
@@ -114,13 +164,25 @@ impl<S: Kvs> Restore<S> {
     }
 
     fn apply(&mut self, mut entries: Vec<Entry>) -> io::Result<()> {
-        let next = self.next_index()?;
+        let next = self.next_unread()?;
         entries.retain(|entry| entry.log_id.index >= next);
         if let Some((missing, _)) = (next..).zip(&entries).find(|(index, entry)| *index != entry.log_id.index)
         {
             return Err(io::Error::other(format!("entry {missing} of the log is missing")));
         }
-        self.replica()?.apply(entries).map(drop)
+        let end = self.discarded.as_ref().map_or(u64::MAX, |discarded| discarded.first_index);
+        let later = entries.split_off(entries.partition_point(|entry| entry.log_id.index < end));
+        let replica = self.replica()?;
+        replica.apply(entries).map_err(|error| {
+            match error.get_ref().and_then(|cause| cause.downcast_ref::<TrialError>()) {
+                Some(failed) if !failed.is_of_store => with_way_out(failed.index, failed),
+                _ => error,
+            }
+        })?;
+        if let Some(discarded) = &mut self.discarded {
+            replica.read_memory(|state| later.iter().for_each(|entry| discarded.add(state, entry)));
+        }
+        Ok(())
     }
 
     /// The state so far, loaded as a server loads it.
@@ -143,6 +205,15 @@ impl<S: Kvs> Restore<S> {
     /// As [`replica`](Self::replica).
     pub fn next_index(&mut self) -> io::Result<u64> {
         Ok(self.replica()?.live().meta().last_log_id.map_or(0, |applied| applied.index + 1))
+    }
+
+    /// The index of the first entry that was neither applied nor left out.
+    ///
+    /// # Errors
+    ///
+    /// As [`replica`](Self::replica).
+    pub fn next_unread(&mut self) -> io::Result<u64> {
+        Ok(self.next_index()? + self.discarded.as_ref().map_or(0, |discarded| discarded.entries))
     }
 
     /// The members that the cluster will have: the `named` ones, or without names the voters of the state.
@@ -218,6 +289,13 @@ impl<S: Kvs> Restore<S> {
         self.root.write_at(level, batch).map_err(io_error)?;
         self.root.kv().flush().await.map_err(io_error)
     }
+}
+
+fn with_way_out(index: u64, problem: impl std::fmt::Display) -> io::Error {
+    io::Error::other(format!(
+        "{problem}. As a last resort, `clusterctl meta recover` and `meta restore` discard this entry and all later ones with \
+         --before-entry {index}: see docs/recovery.md"
+    ))
 }
 
 /// Opens the store `raft`, which no running server has open. Returns it with the number of a state store that does not exist.

@@ -139,7 +139,7 @@ async fn try_to_restore(cluster: &Cluster, meta: &MetaHost, file: Option<Bytes>)
             Reader::open(file, &key).await?.restore_into(&mut restore).await?;
             restore
         }
-        None => Restore::survivor(env.kvs().clone(), meta.id).await?,
+        None => Restore::survivor(env.kvs().clone(), meta.id, None).await?,
     };
     let now_ms = env.clock().wall().as_millis().saturating_add_signed(-lock(&cluster.faults.clocks).error_ms);
     Ok(restore.finish(&[], Timestamp::from_millis(now_ms)).await?)

@@ -87,7 +87,7 @@ async fn restore(cluster: &Arc<Cluster>, meta: &MetaHost, files: &[Bytes]) -> u6
         let attempt = async {
             let stores = env.kvs().clone();
             let begun = if files.is_empty() {
-                Restore::survivor(stores, meta.id).await
+                Restore::survivor(stores, meta.id, None).await
             } else {
                 Restore::empty(stores, meta.id).await
             };

@@ -7,7 +7,11 @@ use std::process::Command;
 use bytes::Bytes;
 use cadoled::dev::Shape;
 use client::{Bucket, Precondition};
+use env::{Batch, Kv, Kvs, Purpose};
+use meta::raft::{encoding, inspect};
 use os::Host;
+use os::kv::OsKvs;
+use proto::prost::Message;
 use proto::{CommandId, wire};
 use tests::{Content, TestCluster, eventually, get, key, program, put, shape};
 
@@ -232,5 +236,82 @@ async fn backups_in_the_cluster_are_salvaged() {
     cluster.run("meta restore saved/demo/files/backups --server meta-1/meta.toml --key-file key --yes").ok();
     go_on(&cluster);
     cluster.run("object rm --recursive --yes files/backups/").ok();
+    check(&cluster, &[1, 2]).await;
+}
+
+/// Appends a command that no version knows, 1001 deletes and a damaged entry to the log of `meta-1`. Returns the first index.
+async fn spoil_log(cluster: &TestCluster) -> u64 {
+    let stores = OsKvs::new(Some(cluster.path().join("meta-1/data")));
+    let raft = stores.open_for(Purpose::Log, "raft", &["log", "meta"]).await.expect("a store");
+    let mut log_id = inspect::entries(&raft, 0, usize::MAX).expect("a log").pop().expect("an entry").log_id;
+    let first = log_id.index + 1;
+    let delete = |key: &'static str| {
+        let delete = wire::DeleteObject {
+            tenant: "demo".into(),
+            bucket: "files".into(),
+            key: key.into(),
+            ..Default::default()
+        };
+        Some(wire::command::Action::DeleteObject(delete))
+    };
+    let mut batch = Batch::new();
+    for action in [None, delete("\u{1b}[2J\n")].into_iter().chain(vec![delete("1/100"); 1000]) {
+        log_id.index += 1;
+        let command = wire::Command { action, ..Default::default() }.encode_to_vec();
+        let payload = Some(wire::entry::Payload::Command(command.into()));
+        let entry = wire::Entry { log_id: Some(encoding::log_id(&log_id)), payload };
+        batch.put("log", log_id.index.to_be_bytes().to_vec(), entry.encode_to_vec());
+    }
+    batch.put("log", (log_id.index + 1).to_be_bytes().to_vec(), vec![0xff]);
+    raft.write(batch).expect("written");
+    raft.flush().await.expect("flushed");
+    first
+}
+
+/// A recovery names the entry that it cannot apply. A recovery and a restore end before an entry, and list what that discards.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_ends_before_an_entry() {
+    let cluster = TestCluster::start(Shape { metas: 1, disks: 1, ..shape() }).await;
+    cluster.run("meta backup-key key").ok();
+    fs::create_dir(cluster.path().join("backups")).expect("made");
+    let mut ends = Vec::new();
+    for round in 1..=4 {
+        put_round(&cluster, round).await;
+        let made = cluster.run("--json meta backup backups --key-file key").ok().json();
+        ends.push(made["index"].as_u64().expect("an index") + 1);
+    }
+    cluster.kill("meta-1");
+    let first = spoil_log(&cluster).await;
+    let recover = |end: u64, flags: &str| {
+        cluster.run(&format!("meta recover --server meta-1/meta.toml --before-entry {end} {flags}"))
+    };
+    let way_out = format!("--before-entry {first}:");
+    cluster.run("meta recover --server meta-1/meta.toml --yes").failed_with(&["cannot be applied", &way_out]);
+    recover(first + 1, "--yes").failed_with(&[&way_out]);
+    recover(ends[0], "--yes").failed_with(&["cannot go back"]);
+    let discarded = &recover(first, "--dry-run --json").ok().json()["discarded"];
+    assert_eq!([&discarded["commands"], &discarded["tenants"]["demo"]], [1002, 1001]);
+    assert_eq!(discarded["listed"].as_array().map(Vec::len), Some(1000));
+    assert_eq!(discarded["listed"][1]["key"], "\u{1b}[2J\n");
+    let text = recover(first, "--yes").ok().out;
+    println!("{text}");
+    for part in ["1002 commands", "demo    files   \\u{1b}[2J\\n", "982 more", "the log is unreadable"] {
+        assert!(text.contains(part), "{part}");
+    }
+    go_on(&cluster);
+    put_round(&cluster, 5).await;
+    check(&cluster, &[1, 2, 3, 4, 5]).await;
+
+    lose_disks(&cluster, &["meta-1"]);
+    let restore = |end: u64| {
+        cluster.run(&format!(
+            "--json meta restore backups --server meta-1/meta.toml --key-file key --yes --before-entry {end}"
+        ))
+    };
+    restore(ends[0] - 1).failed_with(&["earlier full backup"]);
+    restore(ends[3]).failed_with(&["there is no entry"]);
+    let listed = restore(ends[1]).ok().json()["discarded"]["listed"].to_string();
+    assert_eq!(["2/100", "3/100", "4/100"].map(|key| listed.contains(key)), [false, true, true], "{listed}");
+    go_on(&cluster);
     check(&cluster, &[1, 2]).await;
 }

@@ -1,5 +1,6 @@
 //! `clusterctl meta backup`, `restore`, `recover` and `drill`, and `clusterctl salvage`.
 
+mod discarded;
 mod drill;
 mod place;
 mod restore;

@@ -19,8 +19,8 @@ use proto::{ClusterId, MetaId, wire};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::KeyFile;
 use super::place::Chain;
+use super::{KeyFile, discarded};
 use crate::offline::new_file::parent;
 use crate::output::{Format, count, line, size};
 use crate::question::ask;
@@ -45,6 +45,9 @@ pub(crate) struct Server {
     /// All future members as ID=HOST:PORT, this server included. Default: the former members, at their former addresses.
     #[arg(value_parser = names::parse_member)]
     members: Vec<wire::Member>,
+    /// Discard this entry of the log and all later ones. This is the last resort when no server can apply the entry.
+    #[arg(long, value_name = "INDEX")]
+    before_entry: Option<u64>,
     /// Only show what would be lost.
     #[arg(long)]
     dry_run: bool,
@@ -72,8 +75,10 @@ pub(super) async fn restore(session: &Session, arguments: &FromBackup) -> anyhow
         .server
         .run(session, async |stores, id| {
             let mut restore = Restore::empty(stores, id).await?;
+            let end = arguments.server.before_entry;
+            restore.end_before(end);
             let time_ms = chain.restore_into(&mut restore, &key).await?;
-            Ok((restore, time_ms))
+            Ok((restore, end.is_none().then_some(time_ms)))
         })
         .await
 }
@@ -81,19 +86,17 @@ pub(super) async fn restore(session: &Session, arguments: &FromBackup) -> anyhow
 pub(super) async fn recover(session: &Session, server: &Server) -> anyhow::Result<()> {
     server
         .run(session, async |stores, id| {
-            let mut restore = Restore::survivor(stores, id).await?;
-            let time_ms = restore.replica()?.read_memory(|state| state.cluster_time().as_millis());
-            Ok((restore, time_ms))
+            Ok((Restore::survivor(stores, id, server.before_entry).await?, None))
         })
         .await
 }
 
 impl Server {
-    /// `prepare` builds the state, and returns it with the time up to which it has all changes.
+    /// `prepare` builds the state, and returns it with the time up to which it has all changes, if that is not its cluster time.
     async fn run(
         &self,
         session: &Session,
-        prepare: impl AsyncFnOnce(OsKvs, MetaId) -> anyhow::Result<(Restore<OsKvs>, u64)>,
+        prepare: impl AsyncFnOnce(OsKvs, MetaId) -> anyhow::Result<(Restore<OsKvs>, Option<u64>)>,
     ) -> anyhow::Result<()> {
         let Config { tls, meta: Meta { id, data } } = self.config()?;
         let host = Host::start(HostOptions::new(tls.credentials()?))?;
@@ -140,9 +143,11 @@ impl Server {
         host: &Host,
         id: MetaId,
         mut restore: Restore<OsKvs>,
-        time_ms: u64,
+        time_ms: Option<u64>,
     ) -> anyhow::Result<()> {
         let (members, state) = (restore.members(&self.members)?, restore.replica()?);
+        let discarded = restore.discarded()?;
+        let time_ms = time_ms.unwrap_or_else(|| state.read_memory(|state| state.cluster_time().as_millis()));
         let totals = state.read_memory(|state| state.totals().clone());
         let caller = Caller::new(host.clone(), Local::new());
         caller.local().join(ClusterId::from_wire(&totals.cluster_id)?)?;
@@ -153,6 +158,9 @@ impl Server {
             members.iter().map(|member| format!("{}={}", member.id, member.address)).collect();
         if session.format == Format::Text {
             line(&plan(&totals, time_ms, &listed, &losses));
+            if let Some(discarded) = &discarded {
+                line(&discarded::text(discarded));
+            }
         }
         if !self.dry_run {
             for member in members.iter().filter(|member| member.id != id.0) {
@@ -165,6 +173,7 @@ impl Server {
             "cluster_id": hex(&totals.cluster_id), "time_ms": time_ms, "objects": totals.objects, "members": listed,
             "extents_lost": losses.extents, "bytes_lost": losses.bytes, "map_changed": losses.has_map_changed,
             "silent_nodes": losses.silent_nodes, "groups_unknown": losses.groups_unknown, "done": !self.dry_run,
+            "discarded": discarded.as_ref().map(discarded::json),
         });
         session.format.print(&json, || match self.dry_run {
             true => "nothing was changed".to_owned(),
