@@ -9,9 +9,10 @@ const ANSWER_MS_MAX: u64 = 5_000;
 /// A gateway that has not called the leader for this many milliseconds is unresponsive.
 const GATEWAY_SILENCE_MS_MAX: u64 = 60_000;
 
-/// Whether a metadata server leads, or answers the leader.
+/// Whether a metadata server leads, or answers the leader and is not stalled.
 pub fn is_member_up(member: &wire::MemberStatus) -> bool {
-    member.is_leader || member.answered_ms_ago.is_some_and(|ms| ms <= ANSWER_MS_MAX)
+    member.is_leader
+        || (member.stalled_ms == 0 && member.answered_ms_ago.is_some_and(|ms| ms <= ANSWER_MS_MAX))
 }
 
 /// The number of metadata servers that are up, and of all metadata servers.

@@ -32,6 +32,26 @@ pub enum End {
     Failed,
 }
 
+impl End {
+    /// The exit status of the process.
+    pub fn exit_status(self) -> u8 {
+        match self {
+            Self::Stopped => 0,
+            Self::Failed => 3,
+        }
+    }
+
+    /// Ends the process after [`STOP_TIMEOUT`]. A hung disk can block each step of a clean stop: the stores, the runtime, and even
+    /// `exit`, in which RocksDB waits for its threads. So a thread of its own calls `_exit`.
+    fn enforce(self) {
+        std::thread::spawn(move || {
+            std::thread::sleep(STOP_TIMEOUT);
+            error!("the shutdown timed out; exiting now, which loses no acknowledged data");
+            signal_hook::low_level::exit(self.exit_status().into());
+        });
+    }
+}
+
 /// Runs a metadata server until a signal or a failure ends it.
 ///
 /// # Errors
@@ -62,7 +82,8 @@ pub fn run_meta(file: &Path) -> anyhow::Result<End> {
         let server = metadaemon::start(host.clone(), meta.options()?).await?;
         monitoring.serve(&host, server.observer().local(), ObservedMeta::new(server.observer()));
         info!(id = %meta.id, address = server.address(), "metadata server started");
-        let mut signals = Signals::ready()?;
+        let observer = server.observer();
+        let mut signals = Signals::ready_and_watched(move || observer.is_stalled_alone())?;
         let anchor = || anchor_audit(&*server, meta.syslog.as_deref().unwrap_or(Path::new("/dev/log")));
         let end = tokio::select! {
             biased;
@@ -73,8 +94,9 @@ pub fn run_meta(file: &Path) -> anyhow::Result<End> {
                 End::Failed
             }
         };
-        if end == End::Stopped && tokio::time::timeout(STOP_TIMEOUT, server.stop()).await.is_err() {
-            error!("the shutdown timed out; exiting now, which loses no acknowledged data");
+        end.enforce();
+        if end == End::Stopped {
+            server.stop().await;
         }
         Ok(end)
     })
@@ -132,9 +154,8 @@ pub fn run_node(file: &Path) -> anyhow::Result<End> {
             never = renewals.run(&host, config.network.authority.as_deref(), || {}) => match never {},
             never = power::follow(&config.power, node.disks.len(), |power| server.set_power(power)) => match never {},
         }
-        if tokio::time::timeout(STOP_TIMEOUT, server.stop()).await.is_err() {
-            error!("the shutdown timed out; exiting now, which loses no acknowledged data");
-        }
+        End::Stopped.enforce();
+        server.stop().await;
         Ok(End::Stopped)
     })
 }

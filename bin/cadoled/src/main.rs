@@ -18,13 +18,9 @@ use proto::text::with_causes;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Exit status when the machine does not allow the daemon to continue.
-const EXIT_FAILED: u8 = 3;
-
 fn main() -> ExitCode {
     match run(Arguments::parse().command) {
-        Ok(End::Stopped) => ExitCode::SUCCESS,
-        Ok(End::Failed) => ExitCode::from(EXIT_FAILED),
+        Ok(end) => ExitCode::from(end.exit_status()),
         Err(error) => {
             daemon::logging::print_fatal(&format!("cadoled: {}", with_causes(error.as_ref())));
             ExitCode::FAILURE

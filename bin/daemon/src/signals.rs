@@ -1,4 +1,6 @@
-//! The start and the end of a daemon, as its service manager sees them.
+//! The start, the life and the end of a daemon, as its service manager sees them.
+
+use std::time::Duration;
 
 use anyhow::Context;
 use sd_notify::NotifyState;
@@ -15,16 +17,29 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Starts to listen for the signals, and tells systemd that the daemon is ready.
+    /// Starts to listen for the signals, and tells systemd that the daemon is ready. From now on, a task feeds systemd's watchdog.
+    /// So systemd restarts a daemon whose worker threads are all blocked.
     ///
     /// # Errors
     ///
     /// When the system refuses a signal handler.
     pub fn ready() -> anyhow::Result<Self> {
+        Self::ready_and_watched(|| false)
+    }
+
+    /// Like [`ready`](Self::ready), but the watchdog is not fed while the daemon `needs_restart`.
+    ///
+    /// # Errors
+    ///
+    /// When the system refuses a signal handler.
+    pub fn ready_and_watched(needs_restart: impl Fn() -> bool + Send + 'static) -> anyhow::Result<Self> {
         let of = |kind| signal(kind).context("cannot listen for signals");
         let signals =
             Self { interrupt: of(SignalKind::interrupt())?, terminate: of(SignalKind::terminate())? };
         notify(&[NotifyState::Ready]);
+        if let Some(period) = sd_notify::watchdog_enabled() {
+            tokio::spawn(feed_watchdog(period, needs_restart));
+        }
         Ok(signals)
     }
 
@@ -37,6 +52,16 @@ impl Signals {
         }
         info!(target: LOG, "told to stop");
         notify(&[NotifyState::Stopping]);
+    }
+}
+
+async fn feed_watchdog(period: Duration, needs_restart: impl Fn() -> bool) {
+    loop {
+        tokio::time::sleep(period / 4).await;
+        if !needs_restart() {
+            // The call blocks while the socket of systemd is full.
+            drop(tokio::task::spawn_blocking(|| notify(&[NotifyState::Watchdog])).await);
+        }
     }
 }
 

@@ -35,6 +35,11 @@ impl<E: DaemonEnv> Observer<E> {
         self.service.shared().map(|shared| (shared.raft.leadership(), shared.raft.applied_index()))
     }
 
+    /// Whether the server is stalled while another one leads. Then a restart may help, and interrupts nothing.
+    pub fn is_stalled_alone(&self) -> bool {
+        self.service.shared().is_some_and(|shared| shared.raft.is_stalled_alone())
+    }
+
     /// The status of the cluster and its tenants, as the leader sees them.
     ///
     /// # Errors

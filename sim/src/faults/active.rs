@@ -100,6 +100,7 @@ fn settle(cluster: &Cluster, changed: &ActiveFault) {
         ActiveFault::DiskFull { disk, capacity_bytes, .. } => settle_capacity(disk, *capacity_bytes, &same),
         ActiveFault::Kv { host, .. } => settle_kv(cluster, host),
         ActiveFault::KvStuck(host) => host.kvs().set_stuck(!same.is_empty()),
+        ActiveFault::KvReadsStuck(host) => host.kvs().set_reads_stuck(!same.is_empty()),
         ActiveFault::KvFull(host) => host.kvs().set_full(!same.is_empty()),
         ActiveFault::Pause(host) => match (same.is_empty(), host.is_paused()) {
             (false, false) if host.is_alive() => host.pause(),

@@ -32,9 +32,29 @@ pub(super) fn slow(fault: &Fault<'_>) -> Outcome {
     affect_store(fault, &format!("slow: {rates:?}"), |host| ActiveFault::Kv { host, rates })
 }
 
-/// Flushes hang.
+/// Flushes of any store hang, or the disk of a metadata server does.
 pub(super) fn stuck(fault: &Fault<'_>) -> Outcome {
-    affect_store(fault, "stuck", ActiveFault::KvStuck)
+    if fault.draws.chance(500_000) {
+        affect_store(fault, "stuck", ActiveFault::KvStuck)
+    } else {
+        hang_meta(fault)
+    }
+}
+
+/// A metadata server, mostly the leader, applies nothing, mostly for so long that it is stalled. Its flushes may hang, too.
+fn hang_meta(fault: &Fault<'_>) -> Outcome {
+    let leader = fault.cluster.leader().filter(|_| fault.draws.chance(600_000));
+    let Some(meta) = leader.or_else(|| fault.pick(&victims::metas(fault.cluster))) else {
+        return Outcome::Nobody;
+    };
+    let host = meta.process.host();
+    let mut effects = vec![ActiveFault::KvReadsStuck(host.clone())];
+    effects.extend(fault.draws.chance(500_000).then(|| ActiveFault::KvStuck(host.clone())));
+    let calls = if effects.len() == 1 { "reads" } else { "reads and flushes" };
+    let lasting = fault.lasting(4_000, LASTING_MS_MAX);
+    let outcome = fault.hits(Some(host), || format!("{calls} of its stores hang, for {lasting:?}"));
+    fault.begin_effects(effects, lasting);
+    outcome
 }
 
 /// The store is full.

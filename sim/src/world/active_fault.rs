@@ -79,6 +79,8 @@ pub(crate) enum ActiveFault {
     Kv { host: Host, rates: FaultRates },
     /// A store does not flush.
     KvStuck(Host),
+    /// Reads of a store hang, so that no entry is applied.
+    KvReadsStuck(Host),
     /// A store is full.
     KvFull(Host),
     /// A process is paused.
@@ -100,6 +102,7 @@ pub(crate) enum Subject {
     DiskLimited(HostId, String),
     Kv(HostId),
     KvStuck(HostId),
+    KvReadsStuck(HostId),
     KvFull(HostId),
     Pause(HostId),
     Drift(HostId),
@@ -124,6 +127,7 @@ impl ActiveFault {
             Self::DiskLimited(disk) => Subject::DiskLimited(at(disk).0, at(disk).1),
             Self::Kv { host, .. } => Subject::Kv(host.id()),
             Self::KvStuck(host) => Subject::KvStuck(host.id()),
+            Self::KvReadsStuck(host) => Subject::KvReadsStuck(host.id()),
             Self::KvFull(host) => Subject::KvFull(host.id()),
             Self::Pause(host) => Subject::Pause(host.id()),
             Self::Drift { host, .. } => Subject::Drift(host.id()),

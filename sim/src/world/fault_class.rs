@@ -79,7 +79,7 @@ classes! {
     NodeLost = "node-lost",
     /// A store of a server flushes slowly.
     KvSlow = "kv-slow",
-    /// A store of a server does not flush for a while.
+    /// A store of a server does not flush for a while, or the disk of a metadata server hangs.
     KvStuck = "kv-stuck",
     /// A store of a server is full for a while.
     KvFull = "kv-full",

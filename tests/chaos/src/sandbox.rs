@@ -14,7 +14,7 @@ use anyhow::{Context, ensure};
 use crate::arguments::Arguments;
 use crate::journal::{NO_VERDICT, worst};
 use crate::schedule::Kind;
-use crate::system::{libfaketime, lock, run, words};
+use crate::system::{has_compiler, libfaketime, lock, run, words};
 
 /// Tells the process of a run its seed, and whether it has namespaces.
 pub(crate) const VARIABLE: &str = "CADOLE_CHAOS_RUN";
@@ -31,7 +31,11 @@ pub(crate) struct Abilities {
 
 impl Abilities {
     pub(crate) fn allow(self, kind: Kind) -> bool {
-        if kind == Kind::ClockJump { libfaketime().is_some() } else { self.is_isolated || !kind.needs_root() }
+        match kind {
+            Kind::ClockJump => libfaketime().is_some(),
+            Kind::DataHangs => has_compiler(),
+            _ => self.is_isolated || !kind.needs_root(),
+        }
     }
 }
 
@@ -80,8 +84,9 @@ fn examine(arguments: &Arguments) -> anyhow::Result<Abilities> {
     if let (Err(reason), [_, ..]) = (isolation, &of_root[..]) {
         eprintln!("these faults are left out, because {reason:#}: {}", Kind::list(&of_root));
     }
-    if !others.is_empty() {
-        eprintln!("these faults are left out, because libfaketime is not installed: {}", Kind::list(&others));
+    for kind in others {
+        let tool = if kind == Kind::ClockJump { "libfaketime" } else { "cc" };
+        eprintln!("these faults are left out, because {tool} is not installed: {kind}");
     }
     if arguments.released.is_none() && arguments.only.is_empty() && arguments.command.is_empty() {
         eprintln!(

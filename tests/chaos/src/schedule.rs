@@ -34,6 +34,7 @@ pub(crate) enum Kind {
     DataFull,
     ClockJump,
     CertExpires,
+    DataHangs,
     DiskRot,
     DiskLost,
     CertRevoked,
@@ -154,6 +155,7 @@ impl Schedule {
             | Kind::ReplaceDisk => {
                 vec![node]
             }
+            Kind::DataHangs => vec![Leader, Leader, meta, Metas],
             Kind::ReplaceMeta => vec![Leader, meta],
             Kind::Rebalance => vec![Nodes],
             Kind::Restore => vec![Metas],

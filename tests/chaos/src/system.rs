@@ -45,6 +45,11 @@ pub(crate) fn libfaketime() -> Option<PathBuf> {
     places.iter().map(|dir| PathBuf::from(dir).join("faketime/libfaketimeMT.so.1")).find(|path| path.exists())
 }
 
+/// Whether the library `hang.c` can be compiled.
+pub(crate) fn has_compiler() -> bool {
+    run(&mut words("cc --version")).is_ok()
+}
+
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

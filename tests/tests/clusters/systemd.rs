@@ -31,6 +31,7 @@ fn the_units_are_valid() {
     fs::create_dir(copy.path().join("cadole-.service.d")).expect("made");
     for name in services.iter().chain(&timers).chain(&["cadole-.service.d/hardening.conf"]) {
         let text = fs::read_to_string(source.join(name)).expect("a unit");
+        assert_eq!(text.contains("WatchdogSec="), text.contains("Type=notify"), "{name}");
         fs::write(
             copy.path().join(name),
             text.replace("=/usr/bin/", &bin).replace("/usr/libexec/cadole/", &scripts),

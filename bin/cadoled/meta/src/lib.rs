@@ -30,6 +30,7 @@ pub trait Server: Send + Sync {
 pub trait Observer: Send + Sync {
     fn local(&self) -> &Local;
     fn leadership(&self) -> Option<(Leadership, u64)>;
+    fn is_stalled_alone(&self) -> bool;
     fn overview(&self) -> Pending<'_, Result<(wire::GetStatusReply, Vec<wire::Tenant>), Failure>>;
 }
 
@@ -68,6 +69,10 @@ impl Observer for meta::Observer<Host> {
 
     fn leadership(&self) -> Option<(Leadership, u64)> {
         self.leadership()
+    }
+
+    fn is_stalled_alone(&self) -> bool {
+        self.is_stalled_alone()
     }
 
     fn overview(&self) -> Pending<'_, Result<(wire::GetStatusReply, Vec<wire::Tenant>), Failure>> {

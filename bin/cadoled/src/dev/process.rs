@@ -82,11 +82,19 @@ impl Daemon {
     ///
     /// When the process cannot be started.
     pub fn start(&self, program: &Path) -> anyhow::Result<Option<Child>> {
-        self.spawn(program, None)
+        self.start_with(program, |_| {})
     }
 
-    /// Like [`Self::start`]. The daemon notifies `socket` as it would notify systemd.
-    pub(super) fn spawn(&self, program: &Path, socket: Option<&Path>) -> anyhow::Result<Option<Child>> {
+    /// Like [`Self::start`]. `adapt` may change the command.
+    ///
+    /// # Errors
+    ///
+    /// When the process cannot be started.
+    pub fn start_with(
+        &self,
+        program: &Path,
+        adapt: impl FnOnce(&mut Command),
+    ) -> anyhow::Result<Option<Child>> {
         if self.pid().is_some() {
             return Ok(None);
         }
@@ -98,9 +106,8 @@ impl Daemon {
             let sharers = if self.name.starts_with(GATEWAY) { 1 } else { DAEMONS };
             available_parallelism().map_or(1, |processors| processors.get().div_ceil(sharers)).to_string()
         });
+        adapt(command.env(THREADS, threads));
         let child = command
-            .env(THREADS, threads)
-            .envs(socket.map(|socket| ("NOTIFY_SOCKET", socket)))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)

@@ -25,7 +25,10 @@ pub(super) fn start(daemons: &[Daemon], program: &Path) -> anyhow::Result<()> {
         let path = sockets.path().join(number.to_string());
         let socket =
             UnixDatagram::bind(&path).with_context(|| format!("cannot listen on {}", path.display()))?;
-        starting.extend(daemon.spawn(program, Some(&path))?.map(|child| (daemon, child, socket)));
+        let started = daemon.start_with(program, |command| {
+            command.env("NOTIFY_SOCKET", &path);
+        });
+        starting.extend(started?.map(|child| (daemon, child, socket)));
     }
     let mut failures = Vec::new();
     for (daemon, child, socket) in &mut starting {

@@ -77,6 +77,7 @@ impl<E: DaemonEnv> RaftNode<E> {
                 answered_ms_ago: if own { Some(0) } else { answered(member.id) },
                 certificate_end_ms: report.certificate_end_ms,
                 flush_ms: report.flush_ms,
+                stalled_ms: report.stalled_ms,
                 unapplied_entries: report.unapplied_entries,
                 volumes: self.peers.volumes.of(member.id),
                 snapshot: self.peers.catch_ups.progress(member.id),
@@ -155,10 +156,10 @@ impl<E: DaemonEnv> RaftNode<E> {
         .await
     }
 
-    /// Whether the member has answered this leader lately.
+    /// Whether the member has answered this leader lately, and is not stalled.
     fn answers(&self, status: &wire::MemberStatus) -> bool {
         let silence_max = u64::try_from(self.silence_max.as_millis()).unwrap_or(u64::MAX);
-        status.answered_ms_ago.is_some_and(|ago| ago <= silence_max)
+        status.stalled_ms == 0 && status.answered_ms_ago.is_some_and(|ago| ago <= silence_max)
     }
 
     /// Checks that a majority of the remaining voters answers. A change of membership that cannot be committed would block all
@@ -233,6 +234,10 @@ impl<E: DaemonEnv> RaftNode<E> {
         };
         if to == self.id {
             return Ok(());
+        }
+        if target.stalled_ms > 0 {
+            let sentence = format!("meta-{to} is stalled, and cannot lead: look at its disk");
+            return Err(Failure::new(ErrorCode::MembershipRefused, sentence));
         }
         if !self.answers(target) {
             let sentence = format!("meta-{to} does not answer, and cannot lead: start it first");

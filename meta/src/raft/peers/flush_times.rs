@@ -2,13 +2,14 @@
 //!
 //! A follower acknowledges entries when its log is flushed, so slow flushes delay every change.
 
-use std::fmt;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use env::{Lock, Monotonic};
 use proto::limits::SLOW_FLUSH_MS;
 use tracing::warn;
+
+use crate::raft::progress::{Progress, Store};
 
 /// Flushes are judged by their mean over this period.
 const PERIOD: Duration = Duration::from_secs(60);
@@ -18,25 +19,30 @@ const FLUSHES_MIN: u32 = 10;
 const TELL_EVERY: Duration = Duration::from_secs(60 * 60);
 
 /// Times of flushes. Clones share one set.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct FlushTimes {
-    now: Arc<dyn Fn() -> Monotonic + Send + Sync>,
+    progress: Progress,
     times: Arc<Lock<Times>>,
 }
 
 impl FlushTimes {
     /// Times flushes by this clock.
     pub fn new(now: impl Fn() -> Monotonic + Send + Sync + 'static) -> Self {
-        Self { now: Arc::new(now), times: Arc::default() }
+        Self { progress: Progress::new(now), times: Arc::default() }
+    }
+
+    /// The steps of work that are under way. Each flush is one of them.
+    pub(crate) fn progress(&self) -> &Progress {
+        &self.progress
     }
 
     /// Times one flush, and logs a warning when flushes are slow.
     pub(crate) async fn time<T>(&self, flush: impl Future<Output = T>) -> T {
-        let began = (self.now)();
-        self.times().running_since = Some(began);
+        let began = self.progress.now();
+        let busy = self.progress.begin_on(Store::Log);
         let output = flush.await;
-        self.times().running_since = None;
-        let now = (self.now)();
+        drop(busy);
+        let now = self.progress.now();
         let slow = self.times().note(now, now.since(began));
         if let Some(mean) = slow {
             warn!(
@@ -48,14 +54,9 @@ impl FlushTimes {
         output
     }
 
-    /// The time for which the present flush has run; zero when none runs.
-    pub(crate) fn running_for(&self) -> Duration {
-        self.times().running_since.map_or(Duration::ZERO, |began| (self.now)().since(began))
-    }
-
     /// Mean time of a flush in the last minute, in milliseconds; 0 when there were too few.
     pub(crate) fn mean_ms(&self) -> u64 {
-        let mean = self.times().mean((self.now)());
+        let mean = self.times().mean(self.progress.now());
         u64::try_from(mean.as_millis()).unwrap_or(u64::MAX)
     }
 
@@ -64,15 +65,8 @@ impl FlushTimes {
     }
 }
 
-impl fmt::Debug for FlushTimes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FlushTimes").field("times", &*self.times()).finish_non_exhaustive()
-    }
-}
-
 #[derive(Debug, Default)]
 struct Times {
-    running_since: Option<Monotonic>,
     /// Start of the present period.
     began: Monotonic,
     flushes: u32,

@@ -16,6 +16,8 @@ pub(crate) struct Report {
     pub(crate) flush_ms: u64,
     /// Entries of the log that the member has not applied.
     pub(crate) unapplied_entries: u64,
+    /// The age of the step at which the member is stalled, in milliseconds.
+    pub(crate) stalled_ms: u64,
 }
 
 /// The last report of each member. Clones share one set.
@@ -25,8 +27,14 @@ pub struct Reports(Arc<Lock<BTreeMap<u64, Report>>>);
 impl Reports {
     /// Takes the report from a member's answer.
     pub(crate) fn heard(&self, member: u64, reply: &wire::RaftAppendReply) {
-        let wire::RaftAppendReply { certificate_end_ms, flush_ms, unapplied_entries, .. } = *reply;
-        self.0.lock().insert(member, Report { certificate_end_ms, flush_ms, unapplied_entries });
+        let wire::RaftAppendReply { certificate_end_ms, flush_ms, unapplied_entries, stalled_ms, .. } =
+            *reply;
+        self.0.lock().insert(member, Report { certificate_end_ms, flush_ms, unapplied_entries, stalled_ms });
+    }
+
+    /// Forgets the stall of a member that has not answered, since its process may have ended.
+    pub(crate) fn unanswered(&self, member: u64) {
+        self.0.lock().entry(member).and_modify(|report| report.stalled_ms = 0);
     }
 
     /// The last report of a member. All values are 0 when there is none.

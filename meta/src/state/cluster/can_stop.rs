@@ -216,6 +216,7 @@ pub fn majority_without(
     }
     let is_ready = |status: &wire::MemberStatus| {
         status.answered_ms_ago.is_some_and(|ago| ago <= silence_max_ms)
+            && status.stalled_ms == 0
             && status.matched_index.saturating_add(ENTRIES_BEHIND_MAX) >= last_index
     };
     let voters = members().count();

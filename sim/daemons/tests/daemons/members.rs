@@ -16,10 +16,10 @@ use simhost::{Death, Host, SimEnv, World, WorldOptions};
 const SECONDS: Duration = Duration::from_secs(30);
 
 /// The servers and an operator, in a world of their own.
-struct Scene {
-    world: World,
-    hosts: Vec<Host>,
-    servers: Vec<Option<Arc<dyn MetaServer>>>,
+pub(crate) struct Scene {
+    pub(crate) world: World,
+    pub(crate) hosts: Vec<Host>,
+    pub(crate) servers: Vec<Option<Arc<dyn MetaServer>>>,
     ports: [u16; 3],
     /// Entries between two snapshots, and kept behind one.
     entries: Option<u64>,
@@ -27,7 +27,7 @@ struct Scene {
 }
 
 impl Scene {
-    fn new(seed: u64) -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         println!("seed {seed}");
         let world = World::new(WorldOptions::new(seed));
         let host = |id| world.add_host(&format!("meta-{id}"), Identity::Meta(MetaId(id)));
@@ -45,7 +45,7 @@ impl Scene {
         (1..=3).map(|id| self.address(id)).collect()
     }
 
-    async fn start(&mut self, id: u64) {
+    pub(crate) async fn start(&mut self, id: u64) {
         self.start_with(id, Vec::new()).await;
     }
 
@@ -58,13 +58,13 @@ impl Scene {
             Some(simdaemons::start_meta(self.hosts[at(id)].boot(), options).await.unwrap());
     }
 
-    fn kill(&mut self, id: u64) {
+    pub(crate) fn kill(&mut self, id: u64) {
         self.hosts[at(id)].kill(Death::Process);
         self.servers[at(id)] = None;
     }
 
     /// Starts all three and makes them a cluster.
-    async fn found(&mut self) {
+    pub(crate) async fn found(&mut self) {
         for id in 1..=3 {
             self.start(id).await;
         }
@@ -74,12 +74,12 @@ impl Scene {
         self.operator.call(&target, call, Vec::new(), SECONDS).await.unwrap();
     }
 
-    async fn ask(&self, call: Call) -> Result<Reply, CallError> {
+    pub(crate) async fn ask(&self, call: Call) -> Result<Reply, CallError> {
         let leader = Leader::new(self.operator.clone(), self.addresses());
         leader.call(call, SECONDS).await.map(|reply| reply.result)
     }
 
-    async fn status(&self) -> Result<wire::GetStatusReply, CallError> {
+    pub(crate) async fn status(&self) -> Result<wire::GetStatusReply, CallError> {
         match self.ask(Call::GetStatus(wire::GetStatus::default())).await? {
             Reply::GetStatus(status) => Ok(status),
             other => panic!("{other:?}"),
@@ -93,7 +93,7 @@ impl Scene {
     }
 
     /// Waits until all three answer the leader, and the membership has them where they are.
-    async fn all_answer(&self) -> wire::GetStatusReply {
+    pub(crate) async fn all_answer(&self) -> wire::GetStatusReply {
         let until = self.world.now() + Duration::from_secs(60);
         let answers = |member: &wire::MemberStatus| member.answered_ms_ago.is_some_and(|ago| ago < 1000);
         let address = |member: &wire::MemberStatus| member.member.clone().unwrap_or_default().address;
@@ -111,14 +111,14 @@ impl Scene {
         }
     }
 
-    fn run(mut self, test: impl AsyncFnOnce(&mut Self)) {
+    pub(crate) fn run(mut self, test: impl AsyncFnOnce(&mut Self)) {
         let world = self.world.clone();
         world.run(Duration::from_secs(3600), test(&mut self)).unwrap();
         world.end_of_days();
     }
 }
 
-fn at(id: u64) -> usize {
+pub(crate) fn at(id: u64) -> usize {
     usize::try_from(id).unwrap() - 1
 }
 
@@ -223,6 +223,82 @@ fn a_follower_with_a_hung_disk_does_not_count() {
     });
 }
 
+/// A leader whose flush or `apply` hangs is replaced within ten seconds, and reported. It leads again only when its disk is back.
+#[test]
+fn a_stalled_leader_gives_way() {
+    for (seed, (flushes, reads)) in
+        (0..12).zip([(true, false), (false, true), (true, true)].into_iter().cycle())
+    {
+        Scene::new(seed).run(async |scene: &mut Scene| {
+            scene.found().await;
+            let hung = scene.all_answer().await.leader_id;
+            let disk = scene.hosts[at(hung)].kvs().clone();
+            disk.set_stuck(flushes);
+            disk.set_reads_stuck(reads);
+            let deadline = scene.world.now() + Duration::from_secs(10);
+            scene.write(0).await;
+            while scene.status().await.unwrap().leader_id == hung && scene.world.now() < deadline {
+                scene.world.sleep(Duration::from_millis(200)).await;
+            }
+            assert!(scene.world.now() < deadline);
+
+            let hand_back = || Call::TransferLeader(wire::TransferLeader { to: hung });
+            for number in 1..5 {
+                scene.world.sleep(Duration::from_secs(2)).await;
+                let status = scene.status().await.unwrap();
+                let stalled = status.members.iter().map(|member| member.stalled_ms >= 5_000);
+                assert!(stalled.eq([1, 2, 3].map(|id| id == hung)), "{:?}", status.members);
+                assert!(scene.ask(hand_back()).await.unwrap_err().to_string().contains("is stalled"));
+                let daemons = Some(wire::can_stop::Daemons::Meta(status.leader_id));
+                let reply = scene.ask(Call::CanStop(wire::CanStop { daemons })).await;
+                assert!(matches!(reply, Ok(Reply::CanStop(reply)) if !reply.obstacles.is_empty()));
+                scene.kill(status.leader_id);
+                scene.world.sleep(Duration::from_secs(3)).await;
+                let own = scene.servers[at(hung)].as_ref().unwrap().leadership().unwrap();
+                assert!(!own.leads || own.term < status.term, "{own:?}");
+                scene.start(status.leader_id).await;
+                scene.write(number).await;
+            }
+
+            disk.set_stuck(false);
+            disk.set_reads_stuck(false);
+            scene.world.sleep(Duration::from_secs(2)).await;
+            scene.ask(hand_back()).await.unwrap();
+            scene.write(5).await;
+        });
+    }
+}
+
+/// No election begins while all servers are stalled, and the next commands that are as slow depose no leader.
+#[test]
+fn a_stall_of_all_servers_causes_few_elections() {
+    for seed in 0..4 {
+        Scene::new(seed).run(async |scene: &mut Scene| {
+            scene.found().await;
+            for number in 0..3 {
+                let term = scene.all_answer().await.term;
+                scene.world.sleep(Duration::from_secs(1)).await;
+                scene.hosts.iter().for_each(|host| host.kvs().set_reads_stuck(true));
+                assert!(
+                    scene
+                        .operator
+                        .env()
+                        .clock()
+                        .timeout(Duration::from_secs(20), scene.write(number))
+                        .await
+                        .is_err()
+                );
+                assert!(
+                    scene.servers.iter().flatten().all(|server| server.leadership().unwrap().term == term)
+                );
+                scene.hosts.iter().for_each(|host| host.kvs().set_reads_stuck(false));
+                scene.world.sleep(Duration::from_secs(3)).await;
+                assert!(number == 0 || scene.all_answer().await.term == term);
+            }
+        });
+    }
+}
+
 /// A server whose disk is slow falls behind the log, gets the whole state, and goes on.
 #[test]
 fn a_server_falls_behind() {
@@ -245,7 +321,7 @@ fn a_server_falls_behind() {
 }
 
 /// 48 bits of time, then what makes it another one.
-fn command_id(scene: &Scene, number: u64) -> bytes::Bytes {
+pub(crate) fn command_id(scene: &Scene, number: u64) -> bytes::Bytes {
     let now = scene.operator.env().clock().wall().as_millis();
     let mut id = now.to_be_bytes()[2..].to_vec();
     id.extend([0; 2]);

@@ -16,7 +16,7 @@ use super::network;
 use super::volume::Volume;
 use crate::journal::Promise;
 use crate::schedule::DISKS;
-use crate::system::{libfaketime, lock, retry};
+use crate::system::{has_compiler, libfaketime, lock, retry, run, words};
 
 /// The time that systemd gives a daemon after SIGTERM.
 const STOP: Duration = Duration::from_secs(90);
@@ -62,6 +62,10 @@ impl Machine {
         };
         let home = dir.join(&name);
         fs::create_dir_all(&home)?;
+        if role == Role::Meta && has_compiler() {
+            fs::write(home.join("hang.c"), include_str!("../hang.c"))?;
+            run(words("cc -shared -fPIC -o hang.so hang.c").current_dir(&home))?;
+        }
         let volume = |folder: String| Volume {
             image: images.map(|images| images.join(format!("{name}-{folder}"))),
             path: home.join(folder),
@@ -147,8 +151,12 @@ impl Machine {
 
     fn spawn(&self) -> anyhow::Result<Child> {
         let mut command = network::within(self.is_isolated.then_some(&self.name));
+        // Daemons have the threads of a server, also on a small machine.
+        command.env("TOKIO_WORKER_THREADS", if self.role == Role::Meta { "16" } else { "4" });
+        let mut libraries =
+            Vec::from_iter(self.home.join("hang.so").exists().then(|| "./hang.so".to_owned()));
         if let Some(library) = libfaketime() {
-            command.arg(format!("LD_PRELOAD={}", library.display()));
+            libraries.push(library.display().to_string());
             command.args([
                 "FAKETIME_TIMESTAMP_FILE=clock",
                 "FAKETIME_CACHE_DURATION=1",
@@ -156,6 +164,7 @@ impl Machine {
                 "NO_FAKE_STAT=1",
             ]);
         }
+        command.arg(format!("LD_PRELOAD={}", libraries.join(":")));
         let programs = lock(&self.programs);
         match self.role {
             Role::Meta => command.arg(programs.join("cadoled")).arg("meta"),

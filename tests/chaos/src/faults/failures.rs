@@ -1,7 +1,7 @@
 //! Failures that destroy no flushed data, and end after their duration.
 
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use rustix::process::Signal;
 
@@ -90,6 +90,20 @@ impl Injection<'_> {
         }
         self.last()?;
         volumes.iter().try_for_each(|volume| volume.free())
+    }
+
+    pub(super) fn hang(&self) -> anyhow::Result<()> {
+        let _claims = self.claim();
+        let hangs = [
+            ("f /data/", ", flushes"),
+            ("rf /data/", ", reads and flushes"),
+            ("rwf /data/state-", ", all calls on the state"),
+        ];
+        let (order, details) = hangs[self.draws.index(hangs.len())];
+        self.begin(details);
+        self.each(|machine| Ok(fs::write(machine.home.join("hang"), order)?))?;
+        self.last()?;
+        self.each(|machine| Ok(fs::remove_file(machine.home.join("hang"))?))
     }
 
     pub(super) fn break_disk(&self) -> anyhow::Result<()> {

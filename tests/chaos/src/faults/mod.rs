@@ -63,6 +63,7 @@ impl<'a> Injection<'a> {
             Kind::Reset => self.reset(),
             Kind::DiskFull | Kind::DataFull => self.fill(),
             Kind::DiskErrors | Kind::DiskVanishes => self.break_disk(),
+            Kind::DataHangs => self.hang(),
             Kind::ClockJump => self.jump(),
             Kind::CertExpires => self.expire(),
             Kind::DiskRot => self.rot(),
