@@ -37,49 +37,8 @@ impl Request {
 
     /// Whether the request stays after it has lapsed, as proof for servers that catch up.
     pub(super) fn is_proof(&self) -> bool {
-        self.signed.is_done()
-            && match self.change {
-                Change::NeedsTwoPersons(_)
-                | Change::NeedsGrants(_)
-                | Change::GraceMs(_)
-                | Change::ReleaseTimeMs(_)
-                | Change::SetTimeBackMs(_)
-                | Change::OnFullDisks(_)
-                | Change::PurgeDeleted(_)
-                | Change::AddMember(_)
-                | Change::Follow(_)
-                | Change::TakeOver(_)
-                | Change::RetireSealingKeys(_)
-                | Change::EraseTenant(_)
-                | Change::RemoveMember(_) => true,
-                Change::LongestRetentionMs(_)
-                | Change::Revoke(_)
-                | Change::RevokeHolder(_)
-                | Change::DeleteTenant(_)
-                | Change::DeleteBucket(_)
-                | Change::SetBucketLock(_)
-                | Change::SetLock(_)
-                | Change::Restore(_)
-                | Change::AcceptChanges(_)
-                | Change::ForgetVault(_)
-                | Change::UndoErasure(_)
-                | Change::AddAccessKey(_) => false,
-            }
+        self.signed.is_done() && self.change.is_proof()
     }
-}
-
-/// The number of operators who have to sign a change.
-pub(super) fn signatures_needed(change: &Change, now: wire::Safeguards) -> usize {
-    let needs_two = match change {
-        Change::NeedsTwoPersons(true) | Change::NeedsGrants(true) => false,
-        Change::NeedsGrants(false) => now.needs_grants,
-        Change::GraceMs(ms) if *ms >= now.grace_ms => false,
-        Change::OnFullDisks(choice) if *choice == i32::from(wire::OnFullDisks::RefuseWrites) => false,
-        Change::Follow(follow) if follow.if_empty => false,
-        Change::EraseTenant(_) | Change::UndoErasure(_) => true,
-        _ => now.needs_two_persons,
-    };
-    1 + usize::from(needs_two)
 }
 
 fn approval_needed(act: &str) -> Failure {
@@ -243,7 +202,7 @@ impl MetaState {
                 1 + usize::from(!self.may_revoke_alone(change, signer))
             }
             Change::RetireSealingKeys(_) if self.retires_protected_wraps() => 2,
-            _ => signatures_needed(change, self.safeguards()),
+            _ => change.signatures_needed(self.safeguards()),
         }
     }
 
@@ -360,7 +319,14 @@ impl MetaState {
             Change::EraseTenant(erase) => self.erase_tenant(tx, erase)?,
             Change::UndoErasure(undo) => self.undo_erasure(tx, undo)?,
             // The signed request has the id, and is applied only once.
-            change => {
+            Change::AddMember(_)
+            | Change::RemoveMember(_)
+            | Change::DeleteTenant(_)
+            | Change::DeleteBucket(_)
+            | Change::SetBucketLock(_)
+            | Change::SetLock(_)
+            | Change::AddAccessKey(_)
+            | Change::Restore(_) => {
                 let command =
                     change.command(Bytes::new()).ok_or_else(|| invalid("the change has no command"))?;
                 self.handle(tx, command)?;

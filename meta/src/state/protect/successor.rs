@@ -21,7 +21,7 @@ use proto::{BucketId, ErrorCode, GroupId, Statement, Timestamp, wire};
 use wire::change_request::Change;
 use wire::{ChangeRequest, LockMode, ObjectRow};
 
-use super::changes::{Request, signatures_needed};
+use super::changes::Request;
 use crate::state::db::tables as t;
 use crate::state::db::tx::{CHUNK, decode, row};
 use crate::state::error::{Result, refuse};
@@ -459,7 +459,7 @@ fn signed_changes(
     done.sort_by_key(|(_, request)| request.signed.done_index);
     let (mut weakest, mut released_ms) = (own.safeguards(), None::<u64>);
     for (id, Request { change, signed }) in done {
-        let is_signed = own.operators(&signed.signatures, then).len() >= signatures_needed(change, weakest);
+        let is_signed = own.operators(&signed.signatures, then).len() >= change.signatures_needed(weakest);
         require(is_signed && then <= ChangeRequest::lapses(*id), format!("it lacks signatures to {change}"))?;
         match change {
             Change::NeedsTwoPersons(is_on) => weakest.needs_two_persons &= is_on,
