@@ -37,7 +37,7 @@ struct Arguments {
 enum Command {
     /// Runs a seed.
     Run(Run),
-    /// Compares the metadata service with the model of its rules, without a network, disks or faults.
+    /// Checks random commands against the invariants of the metadata and the model of its rules, without a network, disks or faults.
     Journeys {
         #[command(flatten)]
         run: Run,

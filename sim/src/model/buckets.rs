@@ -120,7 +120,12 @@ impl Step<'_> {
                 InvalidRequest,
                 "versioning is only suspended",
             );
-            self.refuse_if(row.lock.is_some(), WrongBucketState, "object lock needs versioning");
+            let ends_versioning = change.versioning() != Versioning::Enabled;
+            self.refuse_if(
+                row.lock.is_some() && ends_versioning,
+                WrongBucketState,
+                "object lock needs versioning",
+            );
             row.set_versioning(change.versioning());
         }
         if change.quota.is_some() {

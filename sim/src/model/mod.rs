@@ -39,6 +39,13 @@ macro_rules! call {
     };
 }
 
+/// The command with such a message.
+macro_rules! action {
+    ($name:ident $fields:tt) => {
+        proto::wire::command::Action::$name($crate::model::message!($name $fields))
+    };
+}
+
 /// Returns an error with this text unless the condition holds.
 macro_rules! ensure {
     ($holds:expr, $($text:tt)+) => {{
@@ -55,7 +62,8 @@ mod approvals;
 mod audit;
 mod buckets;
 mod disks;
-mod draw;
+pub(crate) mod draw;
+mod extensions;
 mod incidents;
 mod keys;
 mod lifetime;
@@ -71,8 +79,8 @@ mod uploads;
 
 use std::fmt::Debug;
 
-pub(crate) use draw::{Draft, Draw, HOLDERS, Target};
-pub(crate) use replica::Replica;
+pub(crate) use draw::{Draft, Draw, Focus, HOLDERS, Target};
+pub(crate) use replica::{Replica, refusal_of};
 pub(crate) use state::{State, made_ms, same_entries};
 
 /// The tenants for which commands are drawn. Other tenants also send malformed commands, which the model does not recognise.

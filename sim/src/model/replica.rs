@@ -6,6 +6,7 @@ use bytes::Bytes;
 use env::kv::Change;
 use env::{Batch, Kv, KvRead};
 use meta::state::db::tables as t;
+use meta::state::invariants::verify::verify;
 use meta::state::{MetaState, Pending};
 use proto::ErrorCode::*;
 use proto::prost::Message;
@@ -30,6 +31,8 @@ pub(crate) struct Replica {
     version_base: u64,
     /// The state of the model.
     pub(crate) state: State,
+    /// Whether the model judges the commands. Otherwise `state` only follows the rows.
+    pub(crate) has_model: bool,
     /// The outcome of each command that must not be carried out again.
     pub(crate) outcomes: BTreeMap<Bytes, Outcome>,
     /// The restores whose results were compared with the past.
@@ -47,6 +50,8 @@ struct Written {
     buckets: BTreeSet<u32>,
     /// Rows have changed besides those of the time, of the outcomes and of the portal, which samples usage.
     has_changes: bool,
+    /// The tables with changes that a refused command must not make.
+    effects: BTreeSet<env::Table>,
 }
 
 impl Replica {
@@ -65,6 +70,7 @@ impl Replica {
             rows,
             index,
             state: stored.clone(),
+            has_model: true,
             outcomes,
             restores_compared: 0,
             stored,
@@ -85,12 +91,13 @@ impl Replica {
         self.restart()
     }
 
-    /// Applies the next command. An error describes the first difference between the product and the model.
-    pub(crate) fn apply(&mut self, command: &wire::Command) -> Checked<Outcome> {
-        self.apply_within(0, command)
+    /// Checks all invariants from all rows, and that the memory of the product follows from them.
+    pub(crate) fn verify(&self) -> Checked {
+        same("contradictions", verify(&self.machine, &self.rows)?, Vec::new())?;
+        self.stored.check_versions()
     }
 
-    /// Like [`apply`](Self::apply), for the command at `position` within its entry.
+    /// Applies the command at `position` within its entry. An error describes the first difference between the product and the model.
     pub(crate) fn apply_within(&mut self, position: usize, command: &wire::Command) -> Checked<Outcome> {
         *if position == 0 { &mut self.index } else { &mut self.version_base } += 1;
         let (before, mut pending, index) = (self.machine.clone(), Pending::new(), self.index);
@@ -121,6 +128,9 @@ impl Replica {
                 continue;
             }
             written.has_changes |= ![t::TOTALS, t::COMMANDS, t::PORTAL].contains(&table);
+            written
+                .effects
+                .extend((effect(table, &key, &old)? != effect(table, &key, &new)?).then_some(table));
             if [t::BUCKETS, t::BUCKET_SETTINGS, t::OBJECTS, t::VERSIONS, t::OPEN_UPLOADS].contains(&table) {
                 written.buckets.insert(u32::from_be_bytes(key[2..6].try_into()?));
             } else if table == t::AUDIT {
@@ -151,6 +161,19 @@ impl Replica {
         written: &Written,
     ) -> Checked {
         let action = command.action.as_ref().ok_or("a command has no action")?;
+        if refusal_of(outcome).is_some() {
+            // The portal counts a member's refused act, and shows it to the tenant.
+            let is_record = |table| table == t::PORTAL && matches!(outcome, Outcome::PortalAct(_));
+            ensure!(
+                written.effects.iter().copied().all(is_record),
+                "a refusal has changed {:?}",
+                written.effects
+            );
+        }
+        if !self.has_model {
+            self.state = self.stored.clone();
+            return Ok(());
+        }
         if self.stored.now_ms != self.state.now_ms {
             self.past.remember(&self.state);
         }
@@ -285,6 +308,39 @@ impl Step<'_> {
         self.count_losses();
         self.check_records(action, payer, &written.records, !written.buckets.is_empty())
     }
+}
+
+/// The message of a refusal.
+pub(crate) fn refusal_of(outcome: &Outcome) -> Option<&str> {
+    match outcome {
+        Outcome::Failure(failure) => Some(&failure.message),
+        Outcome::PortalAct(reply) => Some(&reply.refusal.as_ref()?.message),
+        _ => None,
+    }
+}
+
+/// A row without the parts that follow from the time, the place in the log and the audit.
+fn effect(table: env::Table, key: &[u8], row: &Option<Bytes>) -> Checked<Option<Bytes>> {
+    let Some(row) = row.clone() else { return Ok(None) };
+    Ok(match table {
+        t::COMMANDS | t::AUDIT => None,
+        t::PORTAL if key.starts_with(&t::tenant_key("usage", &[])) => None,
+        t::TENANTS => {
+            Some(wire::TenantRow { audit_usage: None, ..Message::decode(row)? }.encode_to_vec().into())
+        }
+        t::TOTALS => {
+            let rest = wire::Totals {
+                cluster_time_ms: 0,
+                version_base: 0,
+                audit_dropped: 0,
+                audit_newest: 0,
+                audit_hash: Bytes::new(),
+                ..Message::decode(row)?
+            };
+            Some(rest.encode_to_vec().into())
+        }
+        _ => Some(row),
+    })
 }
 
 fn outcomes_in(rows: &ScratchKv) -> BTreeMap<Bytes, Outcome> {

@@ -66,6 +66,20 @@ impl Step<'_> {
             check_bucket(&restore, was_frozen, row, new.buckets.get(&row.id))?;
             check_versions(&restore, row.id, old, new)?;
         }
+        for row in new.buckets.values().filter(|row| ids.contains(&row.id) && row.lock.is_some()) {
+            // Below level 4, a version that returns with a lock gives its bucket object lock. The leader then repairs the bucket.
+            let brings_lock = |(name, _)| {
+                old.deleted.get(&new.path(name)).is_some_and(|it| it.lock != wire::Lock::default())
+            };
+            // A deleted bucket may also return as it was before that repair.
+            let is_back = !old.buckets.contains_key(&row.id);
+            let is_excused = old.level < 4 && (is_back || new.versions_in(row.id).any(brings_lock));
+            let is_unchanged = old.buckets.get(&row.id) == Some(row);
+            ensure!(
+                row.versioning() == Versioning::Enabled || is_excused || is_unchanged,
+                "the restore of {restore} has left {row:?}"
+            );
+        }
         for path in old.deleted.keys().filter(|path| !new.deleted.contains_key(*path)) {
             let is_back = new
                 .bucket(&path.0, &path.1)
@@ -118,7 +132,6 @@ fn check_bucket(restore: &Restore, was_frozen: bool, old: &BucketRow, new: Optio
     let is_harmless = keeps_lock
         && (restore.unlocks || !is_weaker(default_of(new), default_of(old)))
         && (was_frozen || new.versioning() != Versioning::Never || old.versioning == new.versioning)
-        && (new.lock.is_none() || new.versioning() == Versioning::Enabled)
         && (!has_quota_of_operator(old) || has_quota_of_operator(new) && old.quota == new.quota);
     ensure!(is_harmless, "the restore of {restore} has changed {old:?} to {new:?}");
     Ok(())

@@ -80,6 +80,8 @@ pub(crate) struct State {
     pub(crate) parts: BTreeMap<(Bytes, u32), (u64, Bytes)>,
     pub(crate) requests: BTreeMap<Bytes, wire::SignedChange>,
     pub(crate) revoked: BTreeSet<Bytes>,
+    /// The extensions of locks that are counted, and not recorded yet.
+    pub(crate) extensions: BTreeMap<String, wire::LockExtensions>,
     /// The deletions and restores that have not ended.
     pub(crate) tasks: BTreeMap<u32, wire::Task>,
 }
@@ -198,6 +200,16 @@ impl State {
         self.usage(|row| Some(row.tenant) == id)
     }
 
+    /// Checks the facts about versions that later commands rely on.
+    pub(super) fn check_versions(&self) -> Checked {
+        let mut nulls = BTreeSet::new();
+        for (name @ (bucket, key, _), version) in &self.versions {
+            ensure!(version.is_named || nulls.insert((bucket, key)), "{name:?} is a second version null");
+            ensure!(!self.deleted.contains_key(&self.path(name)), "{name:?} is both present and deleted");
+        }
+        Ok(())
+    }
+
     /// Describes the first difference from the state that the model expects.
     pub(super) fn compare(&self, expected: &Self) -> Checked {
         same("level and cluster time", (self.level, self.now_ms), (expected.level, expected.now_ms))?;
@@ -214,6 +226,7 @@ impl State {
         same_entries("settings of bucket", &self.settings, &expected.settings)?;
         same_entries("upload", &self.uploads, &expected.uploads)?;
         same_entries("part", &self.parts, &expected.parts)?;
+        same_entries("count", &self.extensions, &expected.extensions)?;
         same_entries("request", &self.requests, &expected.requests)?;
         same_entries("task", &self.tasks, &expected.tasks)
     }
@@ -256,6 +269,7 @@ impl State {
                 let mut row = wire::BucketRow::decode(value)?;
                 (row.objects, row.bytes, row.older_versions, row.older_bytes, row.upload_bytes) =
                     (0, 0, 0, 0, 0);
+                (row.upload_objects, row.settings_bytes) = (0, 0);
                 row.lock.iter_mut().for_each(|lock| lock.holds = 0);
                 row.clearing = row.clearing.map(|it| message!(Clearing { task: it.task }));
                 set(&mut self.buckets, row.id, row, adds);
@@ -270,6 +284,10 @@ impl State {
                 Message::decode(value)?,
                 adds,
             ),
+            t::ACTIVITY if key[0] == 0 => {
+                let row = Message::decode(value)?;
+                set(&mut self.extensions, super::extensions::name_of(&row), row, adds);
+            }
             t::CHANGES => set(&mut self.requests, key, Message::decode(value)?, adds),
             _ => self.read_setting(table, value, adds)?,
         }

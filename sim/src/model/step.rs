@@ -56,6 +56,8 @@ pub(super) struct Notes {
     pub(super) permitted: Vec<ErrorCode>,
     /// The model has no rule on whether the command is accepted.
     pub(super) is_free: bool,
+    /// The command makes a retention longer, and changes nothing else.
+    pub(super) only_extends: bool,
     /// The acts that the command adds to the audit log, besides its own.
     pub(super) acts: Vec<&'static str>,
 }
@@ -157,9 +159,7 @@ impl Step<'_> {
             Action::RejectChange(reject) => self.reject(reject.number),
             Action::WitnessTime(witness) => self.witness(witness),
             Action::AddMember(_) | Action::RemoveMember(_) => self.decide(),
-            Action::RaiseLevel(raise) => {
-                self.decide().map(|()| self.state.level = self.state.level.max(raise.level))
-            }
+            Action::RaiseLevel(raise) => self.raise_level(raise.level),
             Action::BeginProtection(begin) if !self.state.is_protected() => self.begin_protection(begin),
             // The other commands are about disks and groups. They must not change the state of the model.
             _ => {
@@ -167,6 +167,15 @@ impl Step<'_> {
                 Ok(())
             }
         }
+    }
+
+    /// From level 4 on, each bucket with object lock has versioning.
+    fn raise_level(&mut self, level: u32) -> Ruled {
+        self.decide()?;
+        self.state.level = self.state.level.max(level);
+        let locked = self.state.buckets.values_mut().filter(|row| level >= 4 && row.lock.is_some());
+        locked.for_each(|row| row.set_versioning(wire::Versioning::Enabled));
+        Ok(())
     }
 
     fn begin_protection(&mut self, begin: &wire::BeginProtection) -> Ruled {

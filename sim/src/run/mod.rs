@@ -73,7 +73,7 @@ pub fn run(options: &RunOptions, story: simhost::TraceOutput) -> Report {
     report
 }
 
-/// Founds the cluster of a seed, and makes only these journeys through the rules from its first state.
+/// Founds the cluster of a seed, and makes only these journeys. Most of them hunt for commands that stop the servers.
 pub fn journeys(options: &RunOptions, numbers: std::ops::Range<u64>, story: simhost::TraceOutput) -> Report {
     let (plan, seed) = (plan_of(options), options.seed);
     let world = World::new(WorldOptions { seed, schedule: plan.schedule, story, varied: Default::default() });
@@ -86,7 +86,7 @@ pub fn journeys(options: &RunOptions, numbers: std::ops::Range<u64>, story: simh
     };
     judge_end(&cluster, world.run(RUN_LIMIT, founding));
     if let Some(rows) = oracle::rows(&cluster).first() {
-        numbers.for_each(|number| checkers::rules::journey(&cluster, rows, number));
+        checkers::rules::journeys(&cluster, rows, numbers);
     }
     let report = report(&cluster, options);
     world.end_of_days();

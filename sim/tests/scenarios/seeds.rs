@@ -1,6 +1,6 @@
 //! Tests of the simulator itself. They hold for any seed.
 
-use sim::run::{RunOptions, run};
+use sim::run::{RunOptions, journeys, run};
 use sim::world::fault_class::FaultClass;
 use sim::world::verdict::{Kind, Report};
 use simhost::TraceOutput;
@@ -24,6 +24,13 @@ fn seeds_repeat() {
     let [once, again, other] = [7, 7, 8].map(|seed| run_seed(seed, None));
     assert_eq!((&once.trace_hash, once.events), (&again.trace_hash, again.events));
     assert_ne!(once.trace_hash, other.trace_hash);
+}
+
+/// Journeys carry out every command and every signed change, and none of them breaks an invariant.
+#[test]
+fn journeys_reach_every_command() {
+    let report = journeys(&RunOptions { seed: 1, ..RunOptions::default() }, 0..300, TraceOutput::Off);
+    assert!(report.findings.is_empty(), "{:#?}", report.findings);
 }
 
 /// Skipped faults and operations do not occur.

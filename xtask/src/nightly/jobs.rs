@@ -86,6 +86,11 @@ fn listed() -> anyhow::Result<Vec<Job>> {
         let seeds = format!("{seed}..{}", seed.parse::<u64>()?.saturating_add(3));
         simulator(&["--plants", "--seeds", &seeds])
     }));
+    jobs.push(Job::new("journeys", |seed| {
+        let mut journeys = Command::new(run::build(run::Profile::Dev, &["cadole-sim"])?.join("cadole-sim"));
+        journeys.args(["journeys", "--count", "2000", "--seed", seed]);
+        Ok(journeys)
+    }));
     if geteuid().is_root() || !Prerequisite::Root.is_waived() {
         jobs.extend(
             chaos::PLANTS.map(|plant| {

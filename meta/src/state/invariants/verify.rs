@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use env::{KvRead, StorageError};
+use env::{KvRead, Order, StorageError};
 use placement::{AdminState, check_group};
-use proto::{BucketId, ExtentId, GroupId, TenantId, wire};
+use proto::{BucketId, ExtentId, GroupId, Level, TenantId, wire};
 
 use crate::state::db::tables as t;
 use crate::state::db::tx::{decode, for_each_row, row};
 use crate::state::error::corrupt;
 use crate::state::objects::contents::bytes_of;
 use crate::state::objects::extent_id;
+use crate::state::objects::uploads::PartCounts;
 use crate::state::protect::deleted::{deleted_row_bytes, row_bytes};
+use crate::state::repairs::lacks_versioning;
 use crate::state::{Invariant, MetaState, sites};
 
 /// Recomputes every counter, follows every reference both ways, and compares memory with the rows. Each discrepancy is a
@@ -22,7 +24,7 @@ use crate::state::{Invariant, MetaState, sites};
 ///
 /// Those of the store, and `Corrupt` when rows do not parse.
 pub fn verify(state: &MetaState, kv: &dyn KvRead) -> Result<Vec<String>, StorageError> {
-    let mut check = Check { state, wrong: Vec::new() };
+    let mut check = Check { state, wrong: Vec::new(), locks: BTreeMap::new() };
     check.memory(&MetaState::load(kv)?);
     check.groups();
     check.duties();
@@ -33,8 +35,16 @@ pub fn verify(state: &MetaState, kv: &dyn KvRead) -> Result<Vec<String>, Storage
     check.audit(kv)?;
     let counted = check.uploads(kv, &mut claims)?;
     check.objects(kv, &mut claims, contents, counted)?;
+    check.locks();
     check.extents(kv, claims)?;
     check.garbage(kv)?;
+    for (table, gap) in state.gaps.ranges() {
+        check.expect(
+            || format!("rows in a gap of {table}"),
+            kv.scan(table, &gap, Order::Ascending, 1)?,
+            Vec::new(),
+        );
+    }
     Ok(check.wrong)
 }
 
@@ -60,11 +70,14 @@ struct Counted {
     older: u64,
     older_bytes: u64,
     upload_bytes: u64,
+    upload_objects: u64,
 }
 
 struct Check<'a> {
     state: &'a MetaState,
     wrong: Vec<String>,
+    /// The sums over the locks of each bucket that has a version with a lock.
+    locks: BTreeMap<BucketId, wire::BucketLock>,
 }
 
 impl Check<'_> {
@@ -309,6 +322,10 @@ impl Check<'_> {
         let mut open = BTreeMap::new();
         for_each_row(kv, t::UPLOADS, t::whole_table(), |key, value| {
             let row: wire::UploadRow = decode(t::UPLOADS, value)?;
+            if row.quota_objects > 0 {
+                counted.entry(BucketId(row.bucket)).or_default().upload_objects += row.quota_objects;
+                self.upload_counts(kv, &key, &row)?;
+            }
             if row.completed.is_none() {
                 open.insert(t::command_of(&key)?, (BucketId(row.bucket), row.key));
             }
@@ -339,6 +356,24 @@ impl Check<'_> {
             self.claim(claims, row.extents, Some(owner), u64::MAX)
         })?;
         Ok(counted)
+    }
+
+    /// An upload counts itself and its parts, whose keys begin with its own.
+    fn upload_counts(
+        &mut self,
+        kv: &dyn KvRead,
+        key: &Bytes,
+        upload: &wire::UploadRow,
+    ) -> Result<(), StorageError> {
+        let mut found = (1, 0);
+        for_each_row(kv, t::PARTS, env::KeyRange::prefix(key), |_, value| {
+            let part = PartCounts::of(&decode(t::PARTS, value)?);
+            found = (found.0 + part.objects, found.1 + part.extents);
+            Ok(())
+        })?;
+        let counts = (upload.quota_objects, upload.extents);
+        self.expect_held(Invariant::Counters, || format!("counts of upload {key:x}"), counts, found);
+        Ok(())
     }
 
     /// Counts objects, and collects the rows that their extents must have.
@@ -406,6 +441,7 @@ impl Check<'_> {
                 older: bucket.older_versions,
                 older_bytes: bucket.older_bytes,
                 upload_bytes: bucket.upload_bytes,
+                upload_objects: bucket.upload_objects,
             };
             self.expect_held(Invariant::Counters, || format!("counters of bucket {id}"), counts, found);
             objects = objects.saturating_add(found.objects);
@@ -416,8 +452,12 @@ impl Check<'_> {
         }
         self.expect(|| "buckets without a row".into(), counted.len(), 0);
         for_each_row(kv, t::BUCKET_SETTINGS, t::whole_table(), |key, value| {
+            let bytes = value.len() as u64;
             decode::<wire::BucketSettings>(t::BUCKET_SETTINGS, value)?;
             let id = BucketId(t::number_of(&key)?);
+            if let Some(bucket) = self.state.buckets.get(&id).filter(|bucket| bucket.settings_bytes > 0) {
+                self.expect(|| format!("bytes of the settings of bucket {id}"), bucket.settings_bytes, bytes);
+            }
             self.expect(|| format!("bucket {id} of settings"), self.state.buckets.contains_key(&id), true);
             Ok(())
         })?;
@@ -425,6 +465,23 @@ impl Check<'_> {
         let counts = (totals.objects, totals.object_bytes);
         self.expect_held(Invariant::Counters, || "objects and bytes".into(), counts, (objects, bytes));
         Ok(())
+    }
+
+    /// A bucket knows the locks of its versions, since that keeps it from being deleted. Object lock needs versioning.
+    fn locks(&mut self) {
+        for (id, bucket) in self.state.buckets.iter() {
+            if let Some(sums) = self.locks.remove(id) {
+                let covers = |lock: wire::BucketLock| {
+                    lock.holds >= sums.holds && lock.retained_until_ms >= sums.retained_until_ms
+                };
+                let what = || format!("the object lock of bucket {id} covers {sums:?}");
+                self.expect_held(Invariant::LockedBucket, what, bucket.lock.is_some_and(covers), true);
+            }
+            if self.state.level() >= Level::SOUND_RESTORES {
+                let what = || format!("bucket {id} has object lock, and no versioning");
+                self.expect_held(Invariant::LockedBucket, what, lacks_versioning(bucket), false);
+            }
+        }
     }
 
     /// Counts one version of an object, and claims its extents.
@@ -435,6 +492,12 @@ impl Check<'_> {
         (bucket, object): (Option<BucketId>, Bytes),
         row: wire::ObjectRow,
     ) -> Result<(), StorageError> {
+        if let Some(bucket) = bucket.filter(|_| row.lock() != wire::Lock::default()) {
+            let sums = self.locks.entry(bucket).or_default();
+            sums.holds += u64::from(row.lock().is_held());
+            sums.retained_until_ms =
+                sums.retained_until_ms.max(row.lock().retention.unwrap_or_default().until_ms);
+        }
         let mut content = bytes_of(&row.extents);
         if !row.content.is_empty() {
             match contents.get_mut(&row.content) {

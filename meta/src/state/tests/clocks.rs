@@ -179,3 +179,23 @@ fn a_deletion_waits_for_retentions_that_apply_again() {
     cluster.done(Action::Clear(clear));
     assert_eq!((cluster.state.totals.objects, cluster.state.deletions().len()), (0, 1));
 }
+
+/// An upload outlives the outcome under its id, and that id is accepted again after cluster time has gone back.
+#[test]
+fn the_id_of_an_open_upload_is_not_used_again() {
+    for level in [3, 4] {
+        let mut cluster = Cluster::protected();
+        cluster.done(Action::RaiseLevel(wire::RaiseLevel { level }));
+        cluster.pass(MINUTE_MS);
+        let create =
+            message!(CreateUpload, tenant: "t", bucket: "b", key: "x", command_id: cluster.command_id());
+        cluster.done(Action::CreateUpload(create.clone()));
+        cluster.step_clocks(DAY_MS, DAY_MS);
+        cluster.done(Action::Tick(wire::Tick {}));
+        cluster.ask_for(Change::SetTimeBackMs(START_MS));
+        assert_eq!(cluster.set_clocks(START_MS), START_MS);
+        let other = Action::CreateUpload(wire::CreateUpload { key: "y".into(), ..create });
+        assert_eq!(cluster.refusal(other), ErrorCode::InvalidRequest.number());
+        cluster.verify();
+    }
+}

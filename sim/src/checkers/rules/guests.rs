@@ -15,7 +15,7 @@ use proto::{ErrorCode, Identity, SlotIndex, Statement, StripeIndex, wire};
 use simhost::{SimEnv, Stream};
 
 use super::{Follower, NAME, action_of, changes_voters, report};
-use crate::model::{Checked, Draft, Draw, GUESTS, HOLDERS, call, ensure, rights};
+use crate::model::{Checked, Draft, Draw, Focus, GUESTS, HOLDERS, call, ensure, rights};
 use crate::world::cluster::Cluster;
 use crate::world::oracle::{self, Rows};
 use crate::world::process::lock;
@@ -34,7 +34,7 @@ pub(crate) struct Guests {
     cluster: Arc<Cluster>,
     follower: Arc<Mutex<Follower>>,
     draws: Stream,
-    mixture: Vec<usize>,
+    focus: Focus,
     cluster_id: Vec<u8>,
     /// The certificate and the connections of each of [`HOLDERS`].
     certificates: Vec<wire::Holder>,
@@ -53,7 +53,7 @@ impl Guests {
         let draws = cluster.world.stream("guests");
         let guests = Arc::new(Self {
             cluster: cluster.clone(),
-            mixture: Draw::mixture(&draws),
+            focus: Focus::wide(&draws),
             cluster_id: oracle::latest(cluster)
                 .map(|it| it.machine.cluster_id().to_vec())
                 .unwrap_or_default(),
@@ -82,6 +82,8 @@ impl Guests {
         Some(read(&Draw {
             state,
             draws: &self.draws,
+            focus: &self.focus,
+            times_ms: &[],
             certificates: &self.certificates,
             now_ms: state.now_ms,
             group: None,
@@ -90,7 +92,7 @@ impl Guests {
 
     /// Sends one command. With `is_settled`, every server knows that the log has to name the sender.
     async fn act(&self, is_settled: bool) -> Checked {
-        let Some(draft) = self.look(|draw| draw.command(&self.mixture)) else { return Ok(()) };
+        let Some(draft) = self.look(|draw| draw.command()) else { return Ok(()) };
         // The operators who replace servers work alone.
         if let Call::SignChange(sign) = &draft.call
             && changes_voters(&self.cluster)

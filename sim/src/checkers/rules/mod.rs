@@ -29,7 +29,7 @@ use crate::world::process::lock;
 use crate::world::verdict::Kind;
 
 pub(crate) use guests::Guests;
-pub(crate) use journey::journey;
+pub(crate) use journey::{journey, journeys};
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "rules";

@@ -1,16 +1,27 @@
 //! Random commands of tenants and operators. Most values lie at a limit of the present state, or one step beside it.
 
+pub(crate) mod disks;
+pub(crate) mod distort;
+mod focus;
 mod keys;
 mod operators;
+pub(crate) mod portal;
+pub(crate) mod prepare;
+pub(crate) mod sites;
 mod tenants;
 
 use bytes::Bytes;
+use proto::prost::Message;
+use proto::wire::change_request::Change;
+use proto::wire::command::Action;
 use proto::wire::request::Call;
 use proto::{CommandId, Timestamp, wire};
 use simhost::Stream;
 
 use super::state::Name;
 use super::{DAY_MS, GUESTS, HOUR_MS, State};
+
+pub(crate) use focus::{Focus, Subject};
 
 /// The holders of certificates. The first operator has two certificates.
 pub(crate) const HOLDERS: [&str; 10] = [
@@ -33,30 +44,30 @@ const WRITERS: usize = 7;
 const BUCKETS: [&str; 3] = ["vault", "files", "files-old"];
 const KEYS: [&str; 3] = ["a/1", "a/10", "b"];
 
-/// A kind of command: its weight, whether only operators may send it, and the function that draws it.
-type Kind = (u32, bool, fn(&Draw<'_>, Target) -> Call);
+/// A kind of command: its weight, its subject, whether only operators may send it, and the function that draws it.
+type Kind = (usize, Subject, bool, fn(&Draw<'_>, Target) -> Call);
 
 const KINDS: &[Kind] = &[
-    (16, false, tenants::put),
-    (4, false, tenants::copy),
-    (10, false, tenants::delete),
-    (3, false, tenants::delete_many),
-    (3, false, tenants::set_tags),
-    (12, false, tenants::set_lock),
-    (12, false, tenants::upload),
-    (7, false, tenants::set_bucket),
-    (3, false, tenants::set_bucket_lock),
-    (2, false, tenants::create_or_delete_bucket),
-    (3, true, operators::set_tenant),
-    (1, true, operators::delete_all),
-    (5, true, operators::access_key),
-    (5, true, operators::freeze_or_thaw),
-    (2, true, operators::set_loss_rules),
-    (3, true, operators::undelete),
-    (3, true, operators::restore),
-    (9, true, operators::request),
-    (7, true, operators::approve),
-    (7, true, keys::command),
+    (16, Subject::Objects, false, tenants::put),
+    (4, Subject::Objects, false, tenants::copy),
+    (10, Subject::Objects, false, tenants::delete),
+    (3, Subject::Objects, false, tenants::delete_many),
+    (3, Subject::Objects, false, tenants::set_tags),
+    (12, Subject::Locks, false, tenants::set_lock),
+    (12, Subject::Uploads, false, tenants::upload),
+    (7, Subject::Objects, false, tenants::set_bucket),
+    (3, Subject::Locks, false, tenants::set_bucket_lock),
+    (2, Subject::Objects, false, tenants::create_or_delete_bucket),
+    (3, Subject::Limits, true, operators::set_tenant),
+    (1, Subject::Objects, true, operators::delete_all),
+    (5, Subject::Limits, true, operators::access_key),
+    (5, Subject::Recovery, true, operators::freeze_or_thaw),
+    (2, Subject::Limits, true, operators::set_loss_rules),
+    (3, Subject::Recovery, true, operators::undelete),
+    (3, Subject::Recovery, true, operators::restore),
+    (9, Subject::Approvals, true, operators::request),
+    (7, Subject::Approvals, true, operators::approve),
+    (7, Subject::Keys, true, keys::command),
 ];
 
 /// A call and its sender. The signature of a change is still missing.
@@ -83,6 +94,9 @@ pub(crate) struct Target {
 pub(crate) struct Draw<'a> {
     pub(crate) state: &'a State,
     pub(crate) draws: &'a Stream,
+    pub(crate) focus: &'a Focus,
+    /// The times of earlier commands that were carried out.
+    pub(crate) times_ms: &'a [u64],
     /// The certificates of [`HOLDERS`].
     pub(crate) certificates: &'a [wire::Holder],
     /// The cluster time that the command will probably have.
@@ -93,17 +107,11 @@ pub(crate) struct Draw<'a> {
 }
 
 impl Draw<'_> {
-    /// The kinds of commands of one run, each as often as its weight. Some kinds are left out, so that the others meet more often.
-    pub(crate) fn mixture(draws: &Stream) -> Vec<usize> {
-        let times =
-            |kind: usize| KINDS[kind].0 as usize * [usize::from(kind == 0), 1, 1, 1, 1, 3][draws.index(6)];
-        (0..KINDS.len()).flat_map(|kind| std::iter::repeat_n(kind, times(kind))).collect()
-    }
-
-    /// A command of one of these kinds. Missing tenants and buckets are usually created first.
-    pub(crate) fn command(&self, mixture: &[usize]) -> Draft {
-        let target = self.target();
-        let (_, is_for_operators, make) = KINDS[self.one_of(mixture)];
+    /// A command of a kind in the focus. Missing tenants and buckets are usually created first.
+    pub(crate) fn command(&self) -> Draft {
+        let known = self.maybe(self.focus.aimed_percent, || self.any(self.state.versions.keys())).flatten();
+        let target = known.map_or_else(|| self.target(), |name| self.target_at(name));
+        let (_, _, is_for_operators, make) = KINDS[self.one_of(&self.focus.kinds)];
         if !self.state.tenants.contains_key(&target.tenant) && self.chance(60) {
             self.by_operator(call!(CreateTenant { tenant: target.tenant, command_id: target.command_id }))
         } else if self.state.bucket(&target.tenant, &target.bucket).is_none() && self.chance(50) {
@@ -128,12 +136,33 @@ impl Draw<'_> {
         }
     }
 
+    /// Deletes some versions of the target's bucket, or the bucket, or the tenant.
+    pub(crate) fn loss(&self, target: Target) -> Draft {
+        let make = if self.chance(70) { operators::delete_all } else { tenants::delete_many };
+        self.by_operator(make(self, target))
+    }
+
+    /// Undeletes a version of the target, or restores its bucket or its tenant to a time.
+    pub(crate) fn recovery(&self, target: Target, as_of_ms: u64) -> Draft {
+        let make = if self.chance(85) { operators::restore } else { operators::undelete };
+        let mut call = make(self, Target { command_id: self.id(), ..target });
+        if let Call::BeginRestore(wire::BeginRestore { restore: Some(restore), .. }) = &mut call {
+            restore.as_of_ms = as_of_ms;
+        }
+        self.by_operator(call)
+    }
+
+    /// A new request for a change, without its signature.
+    pub(crate) fn signed(&self, change: Change) -> Action {
+        action!(SignChange { request: message!(ChangeRequest { id: self.id(), change }).encode_to_vec() })
+    }
+
     pub(crate) fn by_operator(&self, call: Call) -> Draft {
         Draft { sender: self.draws.index(GATEWAY), access_key: "", call }
     }
 
     fn by_user(&self, call: Call) -> Draft {
-        let action = wire::command::Action::from_call(call.clone());
+        let action = Action::from_call(call.clone());
         let names = action.as_ref().and_then(|(action, _)| super::rights::bucket_of(action));
         let guest = usize::from(names.is_some_and(|(tenant, _)| tenant == GUESTS[1]));
         let sender = match self.draws.below(20) {
@@ -151,8 +180,8 @@ impl Draw<'_> {
     }
 
     pub(crate) fn target(&self) -> Target {
-        let (tenant, bucket) =
-            (GUESTS[usize::from(self.chance(25))], BUCKETS[self.one_of(&[0, 0, 0, 1, 1, 2])]);
+        let tenant = self.one_of(self.focus.tenants);
+        let bucket = self.one_of(self.focus.buckets);
         let key = self.key();
         let id = self.state.bucket(tenant, bucket).map_or(0, |row| row.id);
         let version = match self.draws.below(12) {
@@ -190,7 +219,7 @@ impl Draw<'_> {
     }
 
     fn key(&self) -> Bytes {
-        self.one_of(&KEYS).into()
+        self.one_of(self.focus.keys).into()
     }
 
     pub(super) fn key_id(&self) -> &'static str {
@@ -211,12 +240,17 @@ impl Draw<'_> {
             _ => self.maybe(5, || self.one_of(&[0, 0, 1 << 29, 1 << 30])),
         };
         let freed = self.state.freed_by_put(&row, &target.key).bytes;
-        let size = room.map_or_else(|| self.draws.below(8), |room| self.near(room + freed));
+        let size = room.map_or_else(|| self.draws.below(8), |room| self.near(room.saturating_add(freed)));
         size.min(if self.is_live() { 64 } else { 1 << 30 })
     }
 
-    /// A recent time, which is often that of a change.
+    /// An earlier time, which is often that of a change.
     pub(crate) fn past_ms(&self) -> u64 {
+        if let Some(time_ms) = self.draws.pick(self.times_ms).filter(|_| self.chance(70)) {
+            // At the time of its put, a deleted version and its bucket had none of their later changes.
+            let deleted = self.any(self.state.deleted.values()).filter(|_| self.chance(60));
+            return deleted.map_or(*time_ms, |version| version.modified_ms);
+        }
         let all = self.state.versions.values().chain(self.state.deleted.values());
         let times = Vec::from_iter(all.map(|version| version.modified_ms.max(version.deleted_ms)));
         let latest = (0..self.draws.below(12)).filter_map(|_| self.draws.pick(&times)).max();
@@ -225,7 +259,7 @@ impl Draw<'_> {
 
     pub(crate) fn period_ms(&self) -> u64 {
         let periods = [20, 1_000, 3_000, 10_000, HOUR_MS, HOUR_MS, DAY_MS, 3 * DAY_MS, 30 * DAY_MS];
-        self.one_of(if self.is_live() { &periods[..4] } else { &periods })
+        self.one_of(if self.is_live() { &periods[..4] } else { &periods }).min(self.focus.period_ms_max)
     }
 
     fn row(&self, target: &Target) -> wire::BucketRow {
@@ -246,6 +280,10 @@ impl Draw<'_> {
 
     fn maybe<T>(&self, percent: u32, make: impl FnOnce() -> T) -> Option<T> {
         self.chance(percent).then(make)
+    }
+
+    fn several<T>(&self, make: impl Fn() -> T) -> Vec<T> {
+        (0..self.one_of(&[1, 1, 1, 2, 3])).map(|_| make()).collect()
     }
 
     pub(crate) fn one_of<T: Copy>(&self, values: &[T]) -> T {

@@ -6,7 +6,7 @@ use proto::wire::change_request::Change;
 use proto::wire::request::Call;
 use proto::wire::{self, OnFullDisks, Right, TaskKind, TaskState};
 
-use super::{BUCKETS, Draw, Target, tenants};
+use super::{Draw, Target, tenants};
 use crate::model::approvals::issued_ms;
 use crate::model::time::LEAD_MS_MAX;
 use crate::model::{DAY_MS, HOUR_MS};
@@ -30,24 +30,27 @@ pub(super) fn access_key(draw: &Draw<'_>, Target { tenant, command_id, .. }: Tar
     let id = draw.key_id();
     let known = draw.state.keys.get(id);
     if draw.chance(if known.is_some() { 10 } else { 85 }) {
-        let grant = |right: Right| message!(Grant { rights: vec![i32::from(Right::Read), right.into()] });
-        let grants = Vec::from_iter(
-            (0..2).map(|_| grant(draw.one_of(&[Right::Write, Right::Lock, Right::Delete, Right::Bypass]))),
-        );
-        let key = message!(AccessKey {
-            id,
-            tenant,
-            grants,
-            sealed_secret: super::keys::sealed(draw),
-            expires_ms: draw.now_ms + 365 * DAY_MS
-        });
-        return call!(AddAccessKey { key, command_id });
+        return call!(AddAccessKey { key: new_key(draw, id, tenant), command_id });
     }
     if draw.chance(12) {
         return call!(DeleteAccessKey { id, command_id });
     }
     let limit = draw.maybe(50, || limit(draw, known.map_or(&[], |key| &key.losses), 60));
     call!(SetAccessKey { id, command_id, limit, is_suspended: draw.maybe(70, || draw.chance(20)) })
+}
+
+pub(super) fn new_key(draw: &Draw<'_>, id: &str, tenant: String) -> wire::AccessKey {
+    let grant = |right: Right| message!(Grant { rights: vec![i32::from(Right::Read), right.into()] });
+    let grants = Vec::from_iter(
+        (0..2).map(|_| grant(draw.one_of(&[Right::Write, Right::Lock, Right::Delete, Right::Bypass]))),
+    );
+    message!(AccessKey {
+        id,
+        tenant,
+        grants,
+        sealed_secret: super::keys::sealed(draw),
+        expires_ms: draw.now_ms + 365 * DAY_MS
+    })
 }
 
 pub(super) fn freeze_or_thaw(draw: &Draw<'_>, Target { tenant, command_id, .. }: Target) -> Call {
@@ -96,7 +99,7 @@ pub(super) fn restore(draw: &Draw<'_>, Target { tenant, bucket, command_id, .. }
             draw.one_of(&[TaskState::Running, TaskState::Running, TaskState::Paused, TaskState::Cancelled]);
         return call!(SetTask { id: task.id, state, command_id });
     }
-    let into = draw.maybe(15, || draw.one_of(&["copy-1", "copy-2", BUCKETS[2]]));
+    let into = draw.maybe(15, || draw.one_of(&["copy-1", "copy-2", draw.one_of(draw.focus.buckets)]));
     let restore = message!(Restore {
         tenant,
         bucket: draw.maybe(if into.is_some() { 90 } else { 30 }, || bucket).unwrap_or_default(),

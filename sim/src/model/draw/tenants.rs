@@ -142,7 +142,7 @@ fn complete(draw: &Draw<'_>, target: Target) -> Call {
 }
 
 pub(super) fn create_bucket(draw: &Draw<'_>, Target { tenant, bucket, command_id, .. }: Target) -> Call {
-    let with_lock = draw.chance(if bucket == BUCKETS[0] { 85 } else { 5 });
+    let with_lock = draw.chance(if bucket == BUCKETS[0] { draw.focus.locked_percent } else { 5 });
     call!(CreateBucket {
         tenant,
         bucket,
@@ -203,7 +203,7 @@ pub(super) fn quota(draw: &Draw<'_>, used: wire::Quantity) -> wire::Quota {
     }
 }
 
-fn rule(draw: &Draw<'_>, number: u64) -> wire::ExpiryRule {
+pub(super) fn rule(draw: &Draw<'_>, number: u64) -> wire::ExpiryRule {
     let period = |percent| draw.maybe(percent, || draw.period_ms()).unwrap_or_default();
     let (after_ms, older_after_ms, uploads_after_ms) = (period(40), period(60), period(30));
     message!(ExpiryRule {
@@ -222,18 +222,22 @@ fn rule(draw: &Draw<'_>, number: u64) -> wire::ExpiryRule {
     })
 }
 
-fn facts(draw: &Draw<'_>, target: &Target) -> Option<wire::S3Facts> {
-    let lock = draw.maybe(if draw.row(target).lock.is_some() { 50 } else { 4 }, || wire::Lock {
+pub(super) fn facts(draw: &Draw<'_>, target: &Target) -> Option<wire::S3Facts> {
+    let lock = draw.maybe(if draw.row(target).lock.is_some() { 50 } else { 4 }, || lock(draw, target));
+    draw.maybe(80, || {
+        let encryption = super::keys::encryption(draw, &target.tenant);
+        message!(S3Facts { lock, encryption, tags: tags(draw).tags, assumes_plain_bucket: draw.chance(15) })
+    })
+}
+
+pub(super) fn lock(draw: &Draw<'_>, target: &Target) -> wire::Lock {
+    wire::Lock {
         retention: draw.maybe(80, || retention(draw, target)),
         hold: draw
             .maybe(20, || draw.one_of(&[Hold::Set, Hold::Set, Hold::SetByOperator]))
             .unwrap_or_default()
             .into(),
-    });
-    draw.maybe(80, || {
-        let encryption = super::keys::encryption(draw, &target.tenant);
-        message!(S3Facts { lock, encryption, tags: tags(draw).tags, assumes_plain_bucket: draw.chance(15) })
-    })
+    }
 }
 
 fn retention(draw: &Draw<'_>, target: &Target) -> wire::Retention {
@@ -241,14 +245,14 @@ fn retention(draw: &Draw<'_>, target: &Target) -> wire::Retention {
     let old =
         draw.state.find(row.id, &target.key, target.version).and_then(|(_, version)| version.lock.retention);
     let until_ms = match (draw.draws.below(12), old) {
-        (0, _) => draw.near(draw.now_ms + draw.state.longest_retention_ms(row.lock)),
+        (0, _) => draw.near(draw.now_ms.saturating_add(draw.state.longest_retention_ms(row.lock))),
         (1..6, Some(old)) => draw.near(old.until_ms),
         _ => draw.now_ms + draw.period_ms(),
     };
     message!(Retention { mode: mode(draw), until_ms })
 }
 
-fn mode(draw: &Draw<'_>) -> LockMode {
+pub(super) fn mode(draw: &Draw<'_>) -> LockMode {
     if draw.chance(2) { LockMode::None } else { draw.one_of(&[LockMode::Governance, LockMode::Compliance]) }
 }
 

@@ -4,26 +4,29 @@
 //! retention, a grace period or an approval, and the command that this date decides comes a millisecond before it, at it, and
 //! after it. The leader also proposes expiries and purges that are not due, clocks jump, and the server restarts.
 
+mod hunt;
+
 use bytes::Bytes;
 use env::Batch;
 use env::rpc::Trust;
 use meta::state::Pending;
 use meta::state::db::tables;
-use meta::state::invariants::verify::verify;
 use proto::prost::Message;
 use proto::wire::command::Action;
-use proto::wire::outcome::Outcome;
 use proto::wire::request::Call;
-use proto::{Serial, Timestamp, calls, wire};
+use proto::{CommandId, Serial, Timestamp, calls, wire};
 use simhost::{Stream, World};
 
 use super::{action_of, report};
+use crate::model::draw::Subject;
 use crate::model::{
-    Checked, DAY_MS, Draft, Draw, GUESTS, HOLDERS, HOUR_MS, MINUTE_MS, Replica, call, made_ms, message,
-    rights, same,
+    Checked, DAY_MS, Draft, Draw, Focus, GUESTS, HOLDERS, HOUR_MS, MINUTE_MS, Replica, call, made_ms,
+    message, refusal_of, rights, same,
 };
 use crate::world::cluster::{Cluster, PROFILE};
 use crate::world::oracle::Rows;
+
+pub(crate) use hunt::journeys;
 
 /// The turns of one journey. A turn has one command or a few.
 const TURNS: usize = 1_000;
@@ -34,7 +37,7 @@ struct Journey<'a> {
     world: &'a World,
     replica: Replica,
     draws: Stream,
-    mixture: Vec<usize>,
+    focus: Focus,
     certificates: Vec<wire::Holder>,
     /// The leader's clock.
     clock_ms: u64,
@@ -42,36 +45,56 @@ struct Journey<'a> {
     has_jumps: bool,
     /// The commands that may come again.
     sent: Vec<wire::Command>,
+    /// The times of the commands that were carried out.
+    times_ms: Vec<u64>,
+    /// Present on a [hunt].
+    missing: Option<&'a mut hunt::Missing>,
 }
 
 /// Makes a journey from the rows of a server. Each `number` gives another one.
 pub(crate) fn journey(cluster: &Cluster, from: &Rows, number: u64) {
     let draws = cluster.world.stream("journeys").fork(&number.to_string());
-    let travelled = Replica::new(from.kv.scratch(), from.applied).and_then(|replica| {
-        let (clock_ms, mixture, has_jumps) =
-            (replica.state.now_ms, Draw::mixture(&draws), draws.chance(400_000));
-        let (world, certificates, sent) = (&cluster.world, Vec::new(), Vec::new());
-        Journey { world, replica, draws, mixture, certificates, clock_ms, has_jumps, sent }.run()
-    });
+    let travelled = Replica::new(from.kv.scratch(), from.applied)
+        .and_then(|replica| Journey::new(&cluster.world, replica, Focus::wide(&draws), draws).run());
     report(cluster, travelled.map_err(|error| format!("on journey {number}: {error}").into()));
 }
 
-impl Journey<'_> {
+impl<'a> Journey<'a> {
+    fn new(world: &'a World, replica: Replica, focus: Focus, draws: Stream) -> Self {
+        Self {
+            clock_ms: replica.state.now_ms,
+            has_jumps: draws.chance(400_000),
+            world,
+            replica,
+            draws,
+            focus,
+            certificates: Vec::new(),
+            sent: Vec::new(),
+            times_ms: Vec::new(),
+            missing: None,
+        }
+    }
+
+    fn issue_certificates(&mut self) -> Checked {
+        self.certificates =
+            HOLDERS.into_iter().chain(DAEMONS).map(|it| self.issue(it)).collect::<Checked<_>>()?;
+        Ok(())
+    }
+
     fn run(&mut self) -> Checked {
         // After a power loss, a server may be back at the time before the profile.
         if self.draw().group.is_none() {
             return Ok(());
         }
-        for identity in HOLDERS.into_iter().chain(DAEMONS) {
-            self.certificates.push(self.issue(identity)?);
-        }
+        self.issue_certificates()?;
+        self.repair()?;
         check_rights()?;
         for _ in 0..TURNS {
             self.turn()?;
         }
         (0..self.replica.restores_compared)
             .for_each(|_| self.world.probe("the model compared a restore with the past"));
-        same("contradictions", verify(&self.replica.machine, &self.replica.rows)?, Vec::new())
+        self.replica.verify()
     }
 
     fn turn(&mut self) -> Checked {
@@ -82,7 +105,7 @@ impl Journey<'_> {
             11..15 => self.expire(),
             15..18 => self.purge(),
             18..22 => self.repeat(),
-            22..30 => self.replica.check_queries(&self.draw()),
+            22..30 if self.replica.has_model => self.replica.check_queries(&self.draw()),
             30..32 => self.replica.restart(),
             32..34 => self.upgrade(),
             34..38 => self.renew_certificates(),
@@ -92,7 +115,12 @@ impl Journey<'_> {
             48 => self.maintain_node(),
             _ => {
                 let tasks = self.replica.state.tasks.len();
-                self.send(self.draw().command(&self.mixture))?;
+                let draft = self.draw().command();
+                if self.missing.is_some() && self.draws.chance(700_000) {
+                    self.insist(draft)?;
+                } else {
+                    self.send(draft)?;
+                }
                 if self.replica.state.tasks.len() > tasks { self.continue_tasks() } else { Ok(()) }
             }
         }
@@ -109,19 +137,72 @@ impl Journey<'_> {
         Draw {
             state,
             draws: &self.draws,
+            focus: &self.focus,
+            times_ms: &self.times_ms,
             certificates: &self.certificates,
             now_ms: state.time_of(self.clock_ms),
             group,
         }
     }
 
+    /// Applies a command, and the repairs that the leader proposes after it.
     fn apply(&mut self, command: &wire::Command) -> Checked {
-        self.world.tell(None, || format!("journey, entry {}: {command:?}", self.replica.index + 1));
-        if let Outcome::Failure(failure) = self.replica.apply(command)? {
-            self.world.tell(None, || format!("journey, refused: {}", failure.message));
-            self.world.probe("the model predicted a refusal on a journey");
-        } else {
-            self.world.probe("the model predicted a success on a journey");
+        self.apply_one(command)?;
+        self.repair()?;
+        if self.missing.is_some() {
+            self.replica.verify().map_err(|error| format!("{error}, after {command:?}"))?;
+        }
+        Ok(())
+    }
+
+    /// A restore at level 3 may leave a bucket with object lock and without versioning. The leader does not repair a frozen
+    /// tenant, so an operator does that here, or finalizes the upgrade.
+    fn repair(&mut self) -> Checked {
+        let now = self.replica.machine.cluster_time();
+        let new_id = |draws: &Stream| CommandId::new(now, draws.u128()).to_wire();
+        for action in self.replica.machine.repairs(|| new_id(&self.draws)) {
+            self.apply_one(&message!(Command { action }))?;
+        }
+        let versioning = i32::from(wire::Versioning::Enabled);
+        let rows = self
+            .replica
+            .state
+            .buckets
+            .values()
+            .filter(|row| row.lock.is_some() && row.versioning != versioning);
+        for id in Vec::from_iter(rows.filter(|_| self.replica.state.level == 3).map(|row| row.id)) {
+            let (tenant, bucket) = self.replica.state.names(id);
+            let action = if self.draws.chance(500_000) {
+                Action::RaiseLevel(wire::RaiseLevel { level: 4 })
+            } else {
+                Action::SetBucket(message!(SetBucket {
+                    tenant,
+                    bucket,
+                    versioning,
+                    command_id: new_id(&self.draws)
+                }))
+            };
+            self.apply_one(&message!(Command { action, caller: self.certificates[0].clone() }))?;
+        }
+        Ok(())
+    }
+
+    fn apply_one(&mut self, command: &wire::Command) -> Checked {
+        let shares_entry =
+            command.is_of_one_object() && self.replica.state.level >= 3 && self.draws.chance(200_000);
+        self.world.tell(None, || {
+            format!("journey, entry {}: {command:?}", self.replica.index + u64::from(!shares_entry))
+        });
+        let outcome = self.replica.apply_within(usize::from(shares_entry), command)?;
+        if let Some(message) = refusal_of(&outcome) {
+            self.world.tell(None, || format!("journey, refused: {message}"));
+            self.world.probe("a command of a journey was refused");
+            return Ok(());
+        }
+        self.world.probe("a command of a journey was carried out");
+        self.times_ms.push(self.replica.state.now_ms);
+        if let (Some(missing), Some(action)) = (&mut self.missing, &command.action) {
+            missing.remove(action, &outcome);
         }
         Ok(())
     }
@@ -340,7 +421,9 @@ impl Journey<'_> {
 
     /// Takes a step of each deletion and restore, or all steps. Also claims that some task is done.
     fn continue_tasks(&mut self) -> Checked {
-        let (steps, versions_max) = (self.draw().one_of(&[1, 100, 100]), self.draw().one_of(&[0, 0, 3, 10]));
+        let is_slow = self.focus.has(Subject::SlowTasks);
+        let steps = if is_slow { 1 } else { self.draw().one_of(&[1, 100, 100]) };
+        let versions_max = self.draw().one_of(if is_slow { &[1, 1, 2, 10] } else { &[0, 0, 3, 10] });
         for _ in 0..steps {
             let tasks = self
                 .replica
@@ -387,8 +470,12 @@ impl Journey<'_> {
 
     /// Names any level, which must never lower that of the cluster, and begins protection.
     fn upgrade(&mut self) -> Checked {
-        self.propose(Action::RaiseLevel(wire::RaiseLevel { level: self.draw().one_of(&[2, 2, 3, 4]) }))?;
-        self.propose(Action::BeginProtection(message!(BeginProtection { grace_ms: 3 * DAY_MS })))?;
+        self.propose(Action::RaiseLevel(wire::RaiseLevel { level: self.draw().one_of(&[2, 3, 3, 4]) }))?;
+        self.begin_protection(3 * DAY_MS)
+    }
+
+    fn begin_protection(&mut self, grace_ms: u64) -> Checked {
+        self.propose(Action::BeginProtection(message!(BeginProtection { grace_ms })))?;
         let (Replica { machine, rows, index, state, .. }, mut pending) = (&mut self.replica, Pending::new());
         if state.protection.voters.is_empty() {
             machine.follow_voters(rows, *index, vec![1, 2, 3], &mut pending)?;

@@ -1,0 +1,183 @@
+//! The commands of vaults, their sources and imports. The copied rows may contradict each other and the cluster's own past.
+
+use bytes::Bytes;
+use meta::state::sites;
+use proto::limits::{OPEN_POINT, VERSIONS_PER_MS_MAX};
+use proto::wire::change_request::Change;
+use proto::wire::command::Action;
+use proto::wire::{self, Collection, CopyHead, CopyRow, SitePhase};
+use proto::{ExtentId, Timestamp};
+
+use super::{Draw, Target, operators, tenants};
+use crate::model::{DAY_MS, Replica};
+use crate::world::cluster::PROFILE;
+
+/// A command that usually fits the phase of the cluster.
+pub(crate) fn command(draw: &Draw<'_>, replica: &Replica) -> Action {
+    let any_phase = draw.maybe(10, || draw.one_of(&[SitePhase::Serving, SitePhase::Following]));
+    match any_phase.unwrap_or(replica.machine.phase()) {
+        SitePhase::Serving if draw.chance(85) => at_source(draw, replica),
+        SitePhase::Following if draw.chance(85) => at_vault(draw, replica),
+        _ => action!(TendSites { rows_max: draw.one_of(&[0_u32, 0, 1, 3]) }),
+    }
+}
+
+fn at_source(draw: &Draw<'_>, replica: &Replica) -> Action {
+    let Target { tenant, bucket, command_id, .. } = draw.target();
+    let of = Collection::new(&tenant, &bucket);
+    let vault = draw.one_of(&["north", "north", "south"]);
+    match draw.draws.below(16) {
+        0..2 => follow(draw),
+        2..5 => action!(NoteVault { vault, report: message!(VaultReport { time_ms: draw.past_ms() }) }),
+        5 => draw.signed(Change::ForgetVault(vault.to_owned())),
+        6..9 => piece(draw, replica, of, false),
+        _ => {
+            let added = draw.several(|| arrival(draw, replica, &of, version(draw)));
+            action!(ImportVersions { tenant, bucket, command_id, added, is_restore: draw.chance(40) })
+        }
+    }
+}
+
+fn at_vault(draw: &Draw<'_>, replica: &Replica) -> Action {
+    let Target { tenant, bucket, command_id, .. } = draw.target();
+    let of = match draw.draws.below(20) {
+        0 => Collection::default(),
+        1..5 => Collection::new(&tenant, ""),
+        _ => Collection::new(&tenant, &bucket),
+    };
+    let vault = sites::get_vault(&replica.machine, &replica.rows, &Default::default(), Timestamp::ZERO);
+    let head =
+        vault.into_iter().flat_map(|it| it.copies).flat_map(|it| it.head).find(|it| *it.collection() == of);
+    let Some(head) = head.filter(|_| draw.chance(95)) else {
+        let changed = vec![message!(Lag { collection: of })];
+        return action!(NotePull { command_id, changed, time_ms: draw.now_ms });
+    };
+    match draw.draws.below(24) {
+        0 => follow(draw),
+        1 => action!(NoteVaultDrill {}),
+        2 => draw.signed(Change::AcceptChanges(wire::AcceptChanges {
+            tenant,
+            alarm_percent: draw.maybe(50, || 0),
+        })),
+        3..6 => draw.signed(Change::TakeOver(wire::TakeOver {
+            as_of_ms: draw.one_of(&[draw.now_ms, draw.past_ms()]),
+            without_access_keys: draw.chance(20),
+        })),
+        6..8 => piece(draw, replica, of, true),
+        8..13 => {
+            let source = replica.machine.vault().follow.clone().and_then(|follow| follow.source);
+            let completion = wire::Completion { summary: head.open, source, time_ms: draw.past_ms() };
+            action!(MarkCopy { command_id, collection: of, completion })
+        }
+        _ => copy(draw, replica, &head),
+    }
+}
+
+fn follow(draw: &Draw<'_>) -> Action {
+    draw.signed(Change::Follow(message!(Follow {
+        source: message!(Lineage { cluster_id: vec![draw.one_of(&[8_u8, 9]); 16] }),
+        profile: PROFILE,
+        keep_ms: draw.period_ms(),
+        tenant_budget: draw.maybe(10, || message!(Quantity { versions: draw.draws.below(8) })),
+        if_empty: draw.chance(5),
+    })))
+}
+
+/// Adds new rows to the open point, or removes, changes or brings back a row of some point.
+fn copy(draw: &Draw<'_>, replica: &Replica, head: &CopyHead) -> Action {
+    let of = head.collection();
+    let point = draw.one_of(&[OPEN_POINT, draw.draws.between(1, head.open_point())]);
+    let list = message!(ListRows { collection: of.clone(), point });
+    let listed = sites::list_rows(&replica.machine, &replica.rows, &list).unwrap_or_default();
+    let mut copy = message!(CopyRows { command_id: draw.id(), collection: of.clone() });
+    match (draw.draws.below(8), draw.any(listed.rows.into_iter())) {
+        (0..2, Some(known)) => copy.removed.push(known.name()),
+        (2..4, Some(known)) if !known.is_record() => {
+            let mut object = known.object().clone();
+            object.s3.iter_mut().filter(|_| draw.chance(50)).for_each(|facts| facts.lock = lock(draw));
+            copy.added.push(arrival(draw, replica, of, object));
+        }
+        (..7, _) if of.is_bucket() => copy.added = draw.several(|| arrival(draw, replica, of, version(draw))),
+        _ => copy.added.push(message!(Arrival { row: record(draw, of) })),
+    }
+    Action::CopyRows(copy)
+}
+
+fn record(draw: &Draw<'_>, of: &Collection) -> CopyRow {
+    if of.is_audit() {
+        CopyRow::of_record(draw.key(), &message!(AuditRecord { time_ms: draw.now_ms }))
+    } else if of.is_bucket() {
+        let default =
+            || message!(DefaultRetention { mode: tenants::mode(draw), period_ms: draw.period_ms() });
+        let record = message!(BucketRecord {
+            versioning: draw.one_of(&[0_i32, 1, 2]),
+            lock: draw.maybe(30, || message!(BucketLock { default_retention: draw.maybe(50, default) })),
+            settings: draw.maybe(50, || message!(BucketSettings { expiry: vec![tenants::rule(draw, 0)] })),
+        });
+        CopyRow::of_record("", &record)
+    } else if draw.chance(40) {
+        let key = operators::new_key(draw, draw.key_id(), of.tenant.clone());
+        CopyRow::of_record(key.id.clone(), &wire::AccessKey { created_ms: draw.past_ms(), ..key })
+    } else {
+        let keys = draw.any(draw.state.tenant_keys.values()).filter(|_| draw.chance(70));
+        let record = message!(TenantRecord {
+            created_ms: draw.past_ms(),
+            keys: keys.map(|keys| wire::TenantKeys { tenant: of.tenant.clone(), ..keys.clone() }),
+            sealing: wire::Sealing { changed_ms: draw.past_ms(), ..draw.state.sealing.clone() },
+        });
+        CopyRow::of_record("", &record)
+    }
+}
+
+/// A version of another cluster. Its number may be that of a version that this cluster has deleted.
+fn version(draw: &Draw<'_>) -> wire::Object {
+    let deleted = draw.any(draw.state.deleted.keys()).map_or(1, |path| path.3);
+    let highest = draw.near((draw.now_ms + DAY_MS) * VERSIONS_PER_MS_MAX);
+    let is_marker = draw.chance(20);
+    let facts =
+        || wire::S3Facts { lock: lock(draw), ..tenants::facts(draw, &draw.target()).unwrap_or_default() };
+    message!(Object {
+        key: draw.key(),
+        version: draw.one_of(&[1, 2, 3, deleted, deleted, highest]),
+        size: if is_marker { 0 } else { draw.one_of(&[0_u64, 1, 2, 40]) },
+        modified_ms: draw.one_of(&[0, draw.past_ms(), draw.past_ms(), draw.now_ms + DAY_MS]),
+        s3: draw.maybe(if is_marker { 0 } else { 70 }, facts),
+        named: draw.chance(50),
+        is_marker,
+    })
+}
+
+fn lock(draw: &Draw<'_>) -> Option<wire::Lock> {
+    draw.maybe(35, || tenants::lock(draw, &draw.target()))
+}
+
+/// Gives a version new extents, or the staged ones.
+fn arrival(draw: &Draw<'_>, replica: &Replica, of: &Collection, object: wire::Object) -> wire::Arrival {
+    let (staged, size) = staged(draw, replica, of);
+    if size > 0 && !object.is_marker && draw.chance(50) {
+        return message!(Arrival { staged, row: CopyRow::from(wire::Object { size, ..object }) });
+    }
+    message!(Arrival { extents: extents(draw, object.size), row: CopyRow::from(object) })
+}
+
+fn piece(draw: &Draw<'_>, replica: &Replica, collection: Collection, for_vault: bool) -> Action {
+    let (id, size) = staged(draw, replica, &collection);
+    let offset = draw.one_of(&[0, size, size, draw.near(size)]);
+    let extents = extents(draw, draw.draws.below(3));
+    action!(StagePiece { command_id: draw.id(), collection, id, offset, extents, for_vault })
+}
+
+/// An id for staged bytes, and the number of bytes that it has.
+fn staged(draw: &Draw<'_>, replica: &Replica, of: &Collection) -> (Bytes, u64) {
+    let get = message!(GetStaged { collection: of.clone(), id: vec![draw.one_of(&[1_u8, 1, 2]); 32] });
+    let size = sites::get_staged(&replica.rows, &get).unwrap_or_default().size;
+    (get.id, size)
+}
+
+/// A few small versions have an extent for each byte, and so more extents than their row can list.
+fn extents(draw: &Draw<'_>, size: u64) -> Vec<wire::Extent> {
+    let (group, epoch) = draw.group.unwrap_or_default();
+    let length = if size < 64 && draw.chance(15) { 1 } else { size.max(1) };
+    let id = || ExtentId::new(Timestamp::from_millis(draw.now_ms), draw.draws.u128()).to_wire();
+    (0..size / length).map(|_| message!(Extent { id: id(), group, epoch, length })).collect()
+}
