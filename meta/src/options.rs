@@ -58,7 +58,7 @@ pub struct RaftTimings {
     pub election_max: Duration,
     /// Number of log entries between two snapshots.
     pub snapshot_every_entries: u64,
-    /// Number of log entries kept behind a snapshot. A server that lags further behind receives the whole state, and
+    /// Number of log entries kept behind a snapshot, if they fit. A server that lags further behind receives the whole state, and
     /// later entries are kept until it has them.
     pub entries_kept: u64,
 }

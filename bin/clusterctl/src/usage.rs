@@ -173,12 +173,15 @@ struct Usage {
     upload_bytes: u64,
     quota: wire::Quota,
     deleted: Deleted,
+    /// Absent for a bucket, and if the leader has an older version.
+    metadata: Option<wire::MetadataShare>,
 }
 
 impl Usage {
     fn of_tenant(tenant: wire::Tenant) -> Self {
         Self {
             deleted: Deleted::of(&tenant),
+            metadata: tenant.metadata,
             tenant: tenant.name,
             bucket: None,
             objects: tenant.objects,
@@ -201,6 +204,7 @@ impl Usage {
             upload_bytes: bucket.upload_bytes,
             quota: bucket.quota.unwrap_or_default(),
             deleted: Deleted::default(),
+            metadata: None,
         }
     }
 
@@ -235,6 +239,8 @@ impl Usage {
             "older_versions": self.older_versions, "older_bytes": self.older_bytes,
             "upload_bytes": self.upload_bytes, "total_objects": total_objects, "total_bytes": total_bytes,
             "quota_objects": self.quota.objects, "quota_bytes": self.quota.bytes, "percent": self.percent(),
+            "metadata_bytes": self.metadata.map(|share| share.bytes),
+            "metadata_bytes_max": self.metadata.and_then(|share| share.bytes_max),
         }))
     }
 
@@ -274,6 +280,9 @@ impl Usage {
             self.quota.bytes.map(|bytes| TypedSize::of_limit(bytes).to_string()).unwrap_or_default(),
             self.percent().map(|percent| format!("{percent} %")).unwrap_or_default(),
         ]);
+        if let Some(share) = self.metadata {
+            row.extend([size(share.bytes), share.bytes_max.map(size).unwrap_or_default()]);
+        }
         row.extend(self.deleted.cells());
         row
     }
@@ -337,12 +346,19 @@ fn to_text(all: &[Usage], with_bucket: bool) -> String {
         "quota",
         "used",
     ]);
+    if all.iter().any(|usage| usage.metadata.is_some()) {
+        header.extend(["metadata", "metadata, max"]);
+    }
     if all.iter().any(|usage| usage.deleted.versions.is_some()) {
         header.extend(Deleted::HEADER);
     }
     let numbers: Vec<usize> = (names..header.len()).collect();
     let mut text = table(&header, &numbers, all.iter().map(|usage| usage.row(with_bucket)).collect());
     for usage in all {
+        if usage.metadata.is_some_and(|share| share.bytes_max.is_some_and(|max| share.bytes >= max)) {
+            let tenant = &usage.tenant;
+            text.push_str(&format!("\ntenant {tenant} has no room for more metadata: run clusterctl health"));
+        }
         let Some((percent, flag)) = usage.fullest().filter(|(percent, _)| *percent >= NEARLY_FULL) else {
             continue;
         };
@@ -378,6 +394,7 @@ mod tests {
             upload_bytes: 100,
             quota,
             deleted: Deleted::default(),
+            metadata: None,
         };
         assert_eq!(usage.csv(), "dijon,'2026-01,2,300,1,200,100,3,600,4,1000,,,,,");
         assert_eq!(usage.percent(), Some(75));

@@ -220,6 +220,36 @@ pub trait Kv: KvRead + Clone + Send + Sync + 'static {
     ///
     /// `AlreadyExists`, `Full`, `Io`.
     fn checkpoint(&self, name: &str) -> impl Future<Output = Result<(), StorageError>> + Send;
+
+    /// Waits while reads are known to hang. A real store cannot know that, and blocks the thread that reads. A simulated
+    /// store has no thread to block, and holds the task here instead.
+    fn readable(&self) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
+
+    /// Estimates the space that a range takes. Removed rows may count until their space is [reclaimed](Kv::reclaim). The default
+    /// reads all rows, and suits only stores in memory.
+    ///
+    /// # Errors
+    ///
+    /// `Corrupt`, `Io`.
+    fn bytes_of(&self, table: Table, range: &KeyRange) -> Result<u64, StorageError> {
+        let rows = self.scan(table, range, Order::Ascending, usize::MAX)?;
+        Ok(rows.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum())
+    }
+
+    /// Returns the space of removed rows to the file system, unless a checkpoint holds it. This may rewrite the other rows of the
+    /// ranges. So a range is left out if few of its rows were removed, or if the others do not fit the free space.
+    ///
+    /// # Errors
+    ///
+    /// `Corrupt`, `Full`, `Io`.
+    fn reclaim(
+        &self,
+        _ranges: Vec<(Table, KeyRange)>,
+    ) -> impl Future<Output = Result<(), StorageError>> + Send {
+        async { Ok(()) }
+    }
 }
 
 /// A store whose rows of one point in time can be read during later writes.

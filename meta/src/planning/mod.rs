@@ -1,5 +1,7 @@
 //! Plans, progress and forecasts of long-running work. Nothing here changes the state.
 
+pub mod demand;
+pub mod metadata_room;
 pub mod pace;
 pub mod plan;
 pub mod room;

@@ -3,7 +3,7 @@
 //! A tenant may have deleted versions until the disks are [`PURGE_PERCENT`] full. Beyond that, it may have as many bytes as are
 //! still free. So the tenant that fills the disks is stopped first, and leaves as much space to the others as it holds. A tenant
 //! with few deleted versions is refused only when the disks are nearly full anyway. This is the dynamic threshold of
-//! shared-memory switches (Choudhury and Hahne, 1998). The same rule applies to the volumes of the metadata servers.
+//! shared-memory switches (Choudhury and Hahne, 1998). [`metadata_room`](super::metadata_room) has the rule for rows.
 
 use std::collections::BTreeMap;
 
@@ -40,24 +40,21 @@ impl Space {
     }
 }
 
-/// The space that nodes and metadata servers have reported.
+/// The space that nodes have reported.
 #[derive(Debug, Default, PartialEq)]
 pub struct Reports {
     /// The bytes on each disk.
     pub used: BTreeMap<DiskId, u64>,
     /// The bytes that each disk can take at most.
     pub usable: BTreeMap<DiskId, u64>,
-    /// The data volume of each metadata server.
-    pub volumes: Vec<wire::Volume>,
 }
 
 /// The leader's latest look at the free space. The default limits nothing.
 #[derive(Clone, Debug, Default)]
 pub struct Room {
     disks: Option<Space>,
-    volumes: Option<Space>,
-    /// The deleted bytes and the bytes of rows that each tenant had at that look.
-    held: BTreeMap<String, (u64, u64)>,
+    /// The deleted bytes that each tenant had at that look.
+    held: BTreeMap<String, u64>,
 }
 
 impl Room {
@@ -68,41 +65,20 @@ impl Room {
         {
             return Self::default();
         }
-        let space = |volume: &wire::Volume| {
-            let capacity = i128::from(volume.capacity_bytes);
-            (capacity > 0)
-                .then(|| Space::new(capacity - i128::from(volume.available_bytes), capacity, capacity))
-        };
-        let mut volumes: Vec<Space> = reports.volumes.iter().filter_map(space).collect();
-        volumes.sort_by_key(|space| space.until_full);
         Self {
             disks: disk_space(state, reports, full_percent),
-            // One server with a full volume stops no tenant.
-            volumes: volumes.get(1).or(volumes.first()).copied(),
-            held: state.ledgers().map(|it| (it.tenant.clone(), (it.deleted_bytes, it.row_bytes))).collect(),
+            held: state.ledgers().map(|it| (it.tenant.clone(), it.deleted_bytes)).collect(),
         }
-    }
-
-    /// Adds the limits to the status of a ledger.
-    pub fn limit(&self, status: &mut wire::LedgerStatus) {
-        (status.deleted_bytes_max, status.row_bytes_max) =
-            self.allowances(status.ledger.as_ref().map_or("", |it| &it.tenant));
     }
 
     /// Whether the tenant has more deleted versions than it may.
     pub fn is_exceeded(&self, ledger: &wire::Ledger) -> bool {
-        let (bytes, rows) = self.allowances(&ledger.tenant);
-        bytes.is_some_and(|max| ledger.deleted_bytes > max) || rows.is_some_and(|max| ledger.row_bytes > max)
+        self.allowance(&ledger.tenant).is_some_and(|max| ledger.deleted_bytes > max)
     }
 
-    /// Whether the volumes of the metadata servers are past the middle between short and full.
-    pub fn is_short_of_rows(&self) -> bool {
-        self.volumes.is_some_and(|space| space.until_full < -space.until_short)
-    }
-
-    fn allowances(&self, tenant: &str) -> (Option<u64>, Option<u64>) {
-        let (bytes, rows) = self.held.get(tenant).copied().unwrap_or_default();
-        (self.disks.map(|space| space.allowance(bytes)), self.volumes.map(|space| space.allowance(rows)))
+    /// The most deleted bytes that the tenant may have.
+    pub fn allowance(&self, tenant: &str) -> Option<u64> {
+        self.disks.map(|space| space.allowance(self.held.get(tenant).copied().unwrap_or_default()))
     }
 }
 

@@ -19,6 +19,7 @@ use super::encoding;
 use super::flusher::Flusher;
 use super::handle::{Handle, corrupt, io_error};
 use super::level;
+use super::progress::{Progress, Store};
 use super::recent::RecentEntries;
 use super::root::{LOG, META, RaftStore};
 use super::types::{Entry, LogId, TypeConfig, Vote};
@@ -41,6 +42,7 @@ pub struct LogStore<K> {
     kv: Handle<K>,
     root: RaftStore<K>,
     flusher: Flusher,
+    progress: Progress,
     ends: Arc<Lock<Ends>>,
     recent: Arc<Lock<RecentEntries>>,
 }
@@ -50,6 +52,8 @@ pub struct LogStore<K> {
 struct Ends {
     purged: Option<LogId>,
     last: Option<LogId>,
+    /// The index of the last entry that was committed since the start.
+    committed: u64,
 }
 
 impl<K: Kv> LogStore<K> {
@@ -59,9 +63,17 @@ impl<K: Kv> LogStore<K> {
         let purged = read_log_id(&*kv, PURGED)?;
         let last = kv.scan(LOG, &KeyRange::all(), Order::Descending, 1).map_err(io_error)?.pop();
         let last = last.map(|(_, value)| parse(value)).transpose()?.map(|entry| entry.log_id);
-        let ends = Ends { last: last.or(purged), purged };
+        let ends = Ends { last: last.or(purged), purged, committed: 0 };
+        let progress = times.progress().clone();
         let flusher = Flusher::start(spawn, kv.clone(), times);
-        Ok(Self { kv, root: root.clone(), flusher, ends: Arc::new(Lock::new(ends)), recent: Arc::default() })
+        Ok(Self {
+            kv,
+            root: root.clone(),
+            flusher,
+            progress,
+            ends: Arc::new(Lock::new(ends)),
+            recent: Arc::default(),
+        })
     }
 
     /// Returns when all earlier writes are durable.
@@ -70,11 +82,31 @@ impl<K: Kv> LogStore<K> {
         self.flusher.wait(room).await
     }
 
+    /// The last entry that was purged; 0 for none.
+    pub(super) fn purged_index(&self) -> u64 {
+        self.ends().purged.map_or(0, |purged| purged.index)
+    }
+
+    pub(super) fn committed_index(&self) -> u64 {
+        self.ends().committed
+    }
+
+    /// Estimates the bytes of the entries behind `after`, up to `last`.
+    pub(super) fn bytes_between(&self, after: u64, last: u64) -> io::Result<u64> {
+        self.kv.bytes_of(LOG, &up_to(last).after(&key(after))).map_err(io_error)
+    }
+
+    /// Returns the space of the purged entries to the file system.
+    pub(super) async fn reclaim(&self, purged: u64) -> io::Result<()> {
+        self.kv.reclaim(vec![(LOG, up_to(purged))]).await.map_err(io_error)
+    }
+
     fn ends(&self) -> MutexGuard<'_, Ends> {
         self.ends.lock()
     }
 
     fn write(&self, batch: Batch) -> io::Result<()> {
+        let _busy = self.progress.begin_on(Store::Log);
         self.kv.write(batch).map_err(io_error)
     }
 
@@ -83,6 +115,7 @@ impl<K: Kv> LogStore<K> {
         if let Some(page) = self.recent.lock().page(start, end, PAGE_ENTRIES) {
             return Ok(page);
         }
+        let _busy = self.progress.begin_on(Store::Log);
         let range = KeyRange { start: key(start).to_vec(), end: Some(key(end).to_vec()) };
         let rows = self.kv.scan(LOG, &range, Order::Ascending, PAGE_ENTRIES).map_err(io_error)?;
         let mut entries = Vec::with_capacity(rows.len());
@@ -137,6 +170,10 @@ impl<K: Kv> LogStore<K> {
 
 fn key(index: u64) -> [u8; 8] {
     index.to_be_bytes()
+}
+
+fn up_to(last: u64) -> KeyRange {
+    KeyRange { start: Vec::new(), end: last.checked_add(1).map(|next| key(next).to_vec()) }
 }
 
 fn parse(value: bytes::Bytes) -> io::Result<Entry> {
@@ -209,6 +246,7 @@ impl<K: Kv> RaftLogStorage<TypeConfig> for LogStore<K> {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        self.ends().committed = committed.map_or(0, |id| id.index);
         let mut batch = Batch::new();
         match committed {
             Some(id) => batch.put(META, COMMITTED, encoding::bytes(&encoding::log_id(&id))),
@@ -243,6 +281,7 @@ impl<K: Kv> RaftLogStorage<TypeConfig> for LogStore<K> {
             added.push((entry, size));
         }
         let room = self.flusher.room(bytes).await?;
+        let _busy = self.progress.begin_on(Store::Log);
         self.root.write_at(needed, batch).map_err(io_error)?;
         let last = added.last().map(|(entry, _)| entry.log_id);
         self.recent.lock().extend(added);
@@ -269,8 +308,7 @@ impl<K: Kv> RaftLogStorage<TypeConfig> for LogStore<K> {
         self.recent.lock().clear();
         let mut batch = Batch::new();
         batch.put(META, PURGED, encoding::bytes(&encoding::log_id(&log_id)));
-        let end = log_id.index.checked_add(1).map(|next| key(next).to_vec());
-        batch.delete_range(LOG, KeyRange { start: Vec::new(), end });
+        batch.delete_range(LOG, up_to(log_id.index));
         self.write(batch)?;
         let mut ends = self.ends();
         if ends.last.as_ref().is_none_or(|last| last.index <= log_id.index) {

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::pin::pin;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use env::rpc::{CallError, Caller, Target};
@@ -19,6 +20,7 @@ use proto::{Identity, InvalidInput, MetaId, Request, Timestamp, wire};
 
 use super::encoding;
 use super::peers::Peers;
+use super::progress::Progress;
 use super::snapshot::SnapshotData;
 use super::types::{RaftPeer, Snapshot, TypeConfig, Vote};
 use crate::raft::snapshot::send::Outbox;
@@ -33,6 +35,7 @@ pub struct Network<E: DaemonEnv> {
     env: E,
     caller: Caller<E>,
     peers: Peers,
+    progress: Progress,
     /// Timeout of appends with entries, which wait for the peer's disk.
     append_timeout: Duration,
 }
@@ -48,8 +51,15 @@ pub struct Peer<E: DaemonEnv> {
 impl<E: DaemonEnv> Network<E> {
     /// The network of the server `id`. `peers` learn from the answers of other members. An append with entries may take
     /// `append_timeout`, and other calls as long as openraft says.
-    pub fn new(id: MetaId, env: E, caller: Caller<E>, peers: Peers, append_timeout: Duration) -> Self {
-        Self { id, env, caller, peers, append_timeout }
+    pub(crate) fn new(
+        id: MetaId,
+        env: E,
+        caller: Caller<E>,
+        peers: Peers,
+        progress: Progress,
+        append_timeout: Duration,
+    ) -> Self {
+        Self { id, env, caller, peers, progress, append_timeout }
     }
 }
 
@@ -68,6 +78,10 @@ impl<E: DaemonEnv> Peer<E> {
         request: R,
         timeout: Duration,
     ) -> Result<R::Reply, RPCError<TypeConfig>> {
+        // Without its heartbeats a stalled leader is replaced, and without its requests for votes it is not elected again.
+        if let Some(stall) = self.network.progress.stall() {
+            return Err(Unreachable::new(&stall).into());
+        }
         let target = self.target();
         let reply = self.network.caller.ask(&target, request, timeout).await;
         self.note(&target, reply.as_ref().err());
@@ -85,7 +99,10 @@ impl<E: DaemonEnv> Peer<E> {
         let (addresses, now) = (&self.network.peers.addresses, self.network.env.clock().now());
         match error {
             None | Some(CallError::Failed(_)) => addresses.answered(self.id, &target.address, now),
-            Some(_) => addresses.silent(self.id, &self.listed, &target.address, now),
+            Some(_) => {
+                addresses.silent(self.id, &self.listed, &target.address, now);
+                self.network.peers.reports.unanswered(self.id);
+            }
         }
     }
 
@@ -144,6 +161,10 @@ impl<E: DaemonEnv> RaftNetworkV2<TypeConfig> for Peer<E> {
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let timeout =
             if request.entries.is_empty() { option.soft_ttl() } else { self.network.append_timeout };
+        let withheld = 1..=self.network.peers.withheld_to.load(Ordering::Relaxed);
+        if request.entries.first().is_some_and(|first| withheld.contains(&first.log_id.index)) {
+            return Err(broken(InvalidInput::new("the follower is too far behind, and needs a snapshot")));
+        }
         let last = request.entries.last().map(|entry| entry.log_id.index);
         let append = encoding::append_request(self.id, &request);
         let mut reply = self.ask(RPCTypes::AppendEntries, append, timeout).await?;

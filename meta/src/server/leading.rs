@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use env::{Clock, DaemonEnv, Monotonic, StorageError};
+use env::{Clock, DaemonEnv, StorageError};
 use futures_util::future;
 use placement::Health;
 use proto::wire::command::Action;
@@ -15,7 +15,6 @@ use crate::heal::{DiskConditions, Healer};
 use crate::health::liveness::OutDisks;
 use crate::options::Options;
 use crate::planning::scrub::ScrubRecorder;
-use crate::raft::node::retention::Retention;
 use crate::server::attestations::SIGN_AFTER_MS;
 use crate::state::objects::expiry::Search;
 
@@ -25,10 +24,6 @@ const ROUND_MAX: Duration = Duration::from_secs(1);
 /// took, since planning looks at all of a large cluster.
 const ROUND_MIN: Duration = Duration::from_millis(50);
 const REST: u32 = 4;
-/// Time between two checks of the file systems that this server needs.
-const VOLUMES_EVERY: Duration = Duration::from_secs(10);
-/// How long a check may take. The last result counts until then.
-const VOLUMES_WITHIN: Duration = Duration::from_secs(1);
 
 /// The state that a leader keeps from round to round.
 #[derive(Default)]
@@ -46,11 +41,7 @@ struct Memory {
 pub(super) async fn lead<E: DaemonEnv>(service: Service<E>) {
     let (mut term, mut trusted) = (None, None);
     let mut memory = Memory::default();
-    let mut volumes_due = Monotonic::default();
-    let mut retention = Retention::default();
     while let Some(shared) = service.shared() {
-        shared.raft.bound_log(&mut retention, &shared.options.raft).await;
-        volumes_due = check_volumes(&shared, volumes_due).await;
         shared.since_attested();
         shared.raft.backups().remove_idle(shared.env.clock().now()).await;
         let version = shared.info_version();
@@ -92,18 +83,6 @@ pub(super) async fn lead<E: DaemonEnv>(service: Service<E>) {
 /// The pause between two rounds when there is nothing to do.
 pub(super) fn round_pause(options: &Options) -> Duration {
     ROUND_MAX.min(options.detection.suspect_after / 4)
-}
-
-/// Checks how full the file systems are that this server needs, if a check is due. Returns when the next one is due.
-async fn check_volumes<E: DaemonEnv>(shared: &ServerState<E>, due: Monotonic) -> Monotonic {
-    let clock = shared.env.clock();
-    if clock.now() < due {
-        return due;
-    }
-    if let Ok(volumes) = clock.timeout(VOLUMES_WITHIN, shared.env.volumes()).await {
-        shared.raft.set_volumes(volumes.into_iter().map(wire::Volume::from).collect());
-    }
-    clock.now().after(VOLUMES_EVERY)
 }
 
 /// One round over the whole cluster. Returns whether there may be more to do at once.
@@ -149,7 +128,11 @@ async fn round<E: DaemonEnv>(
         shared.read_long(|state, kv| healer.next(state, kv, wall, &conditions)).map_err(unreadable)?;
     let noted = shared.read_local(|state| scrubs.next(state, &shared.leader_state(term).liveness, now));
     let every = shared.options.expiry_every;
-    let expired = shared.read_long(|state, kv| expiry.next(kv, state.retention_time_at(wall), now, every));
+    let expired = if expiry.is_under_way() && !shared.admits_bulk_step() {
+        Ok(None)
+    } else {
+        shared.read_long(|state, kv| expiry.next(kv, state.retention_time_at(wall), now, every))
+    };
     let expired =
         expired.map_err(unreadable)?.filter(|expire| shared.read_local(|state| state.may_expire(expire)));
     let (moves, others): (Vec<_>, Vec<_>) = actions

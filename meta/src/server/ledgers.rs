@@ -11,11 +11,9 @@ use crate::state::{MetaState, tenants};
 impl<E: DaemonEnv> ServerState<E> {
     /// Looks at the free space again, if anything has changed. This visits all slots.
     pub(super) fn measure_room(&self, term: u64) {
-        let volumes =
-            self.raft.member_status().into_iter().filter_map(|it| it.volumes.into_iter().next()).collect();
         let used = self.leader_state(term).liveness.used_bytes().collect();
         let usable = self.leader_state(term).liveness.usable_bytes().collect();
-        let basis = (self.raft.applied_index(), Reports { used, usable, volumes });
+        let basis = (self.raft.applied_index(), Reports { used, usable });
         if self.leader_state(term).room_basis == basis {
             return;
         }
@@ -32,7 +30,10 @@ impl<E: DaemonEnv> ServerState<E> {
 
     /// Adds the limits that follow from the free space.
     pub(super) fn add_room(&self, status: &mut wire::LedgerStatus) {
-        self.leader_state(self.raft.leadership().term).room.limit(status);
+        let tenant = status.ledger.as_ref().map_or("", |ledger| &ledger.tenant);
+        status.deleted_bytes_max = self.leader_state(self.raft.leadership().term).room.allowance(tenant);
+        // The rows of deleted versions are a part of the tenant's metadata, and have no limit of their own.
+        status.row_bytes_max = status.deleted_bytes_max.and(self.space.room.lock().share(tenant).bytes_max);
     }
 
     /// The ledgers that operators should look at.
@@ -49,11 +50,11 @@ impl<E: DaemonEnv> ServerState<E> {
 
     pub(super) async fn list_tenants(&self) -> Result<wire::ListTenantsReply, Failure> {
         let mut reply = self.read_linearized(tenants::list_tenants).await?;
-        reply
-            .tenants
-            .iter_mut()
-            .flat_map(|tenant| &mut tenant.ledger)
-            .for_each(|status| self.add_room(status));
+        self.measure_shares();
+        for tenant in &mut reply.tenants {
+            tenant.ledger.iter_mut().for_each(|status| self.add_room(status));
+            tenant.metadata = Some(self.space.room.lock().share(&tenant.name));
+        }
         Ok(reply)
     }
 

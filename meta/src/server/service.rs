@@ -15,6 +15,7 @@ use tracing::{info, warn};
 
 use super::changes::Sender;
 use super::completions::Gates;
+use super::space::SpaceWatch;
 use crate::health::duplicate_nodes::DuplicateNodes;
 use crate::health::key_reports::KeyReports;
 use crate::health::liveness::Liveness;
@@ -68,6 +69,7 @@ pub(super) struct ServerState<E: DaemonEnv> {
     pub(super) changing_members: Arc<tokio::sync::RwLock<()>>,
     pub(super) gates: Gates,
     pub(super) timekeeping: Timekeeping,
+    pub(super) space: SpaceWatch,
     /// Notified when nodes report finished work.
     pub(super) work_done: Arc<Notify>,
     /// The rounds in which this server, as a follower, asks its leader for the read index.
@@ -187,6 +189,7 @@ impl<E: DaemonEnv> ServerState<E> {
             changing_members: Arc::default(),
             gates: Gates::new(),
             timekeeping: Timekeeping::default(),
+            space: SpaceWatch::default(),
             read_indexes: Rounds::new("read-index", usize::MAX),
             map_source: env.rng().u64(),
             leader_state,

@@ -32,9 +32,7 @@ impl<E: DaemonEnv> ServerState<E> {
         };
         let reply = self.scan(query).await?;
         // Full disks refuse shards by themselves, but rows would fill the volumes that the Raft log needs.
-        if matches!(call, Call::FindMissing(_))
-            && self.leader_state(self.raft.leadership().term).room.is_short_of_rows()
-        {
+        if matches!(call, Call::FindMissing(_)) && self.space.room.lock().check_rows("").is_err() {
             let sentence = "the volumes of the vault's metadata servers are nearly full: enlarge them";
             return Err(Failure::new(ErrorCode::ClusterFull, sentence));
         }

@@ -74,7 +74,33 @@ pub(super) fn mass_deletions(status: &wire::GetStatusReply) -> impl Iterator<Ite
 pub(super) fn restrictions(status: &wire::GetStatusReply) -> Vec<Problem> {
     let of_tenants = ledgers(status).flat_map(|(ledger, of)| [frozen(ledger), deleted(ledger, of)]);
     let of_keys = keys(status).flat_map(|key| [suspended(key), ending(key, status.cluster_time_ms)]);
-    of_tenants.chain(of_keys).chain([unlisted_keys(status)]).flatten().collect()
+    of_tenants
+        .chain(of_keys)
+        .chain([unlisted_keys(status), status.metadata_shortage.as_ref().map(metadata)])
+        .flatten()
+        .collect()
+}
+
+fn metadata(shortage: &wire::MetadataShortage) -> Problem {
+    let (code, effect) = match shortage.tenants_refused {
+        0 => ("METADATA_NEAR_FULL", "the largest tenant will be refused first".to_owned()),
+        refused => ("METADATA_FULL", format!("the writes of {} are refused", count(refused, "tenant"))),
+    };
+    let largest = match shortage.largest_tenant.as_str() {
+        "" => String::new(),
+        tenant => format!(", of which tenant {tenant} has {}", size(shortage.largest_tenant_bytes)),
+    };
+    Problem {
+        code,
+        subject: Subject::Cluster,
+        text: format!(
+            "the volumes of the metadata servers have {} free, and need a reserve of {}; the metadata takes {}{largest}: {effect}",
+            size(shortage.available_bytes),
+            size(shortage.reserve_bytes),
+            size(shortage.row_bytes)
+        ),
+        next: "enlarge the volumes, or delete other files there; or delete objects, then clusterctl purge TENANT".to_owned(),
+    }
 }
 
 fn frozen(ledger: &wire::Ledger) -> Option<Problem> {

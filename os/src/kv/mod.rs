@@ -19,6 +19,7 @@ mod files;
 mod names;
 mod options;
 mod reclaim;
+mod space;
 mod store;
 mod threads;
 mod wal;

@@ -2,7 +2,7 @@
 
 use std::ffi::c_int;
 
-use env::Purpose;
+use env::{Purpose, Space};
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLevel, Options,
 };
@@ -19,6 +19,7 @@ const MEMTABLES_BYTES: usize = 32 * MIB;
 const STATE_MEMTABLES_BYTES: usize = 64 * MIB;
 /// The longest log that a start has to replay. Beyond this length, all tables are written to files.
 const WAL_BYTES_MAX: u64 = 64 << 20;
+const WAL_BYTES_MIN: u64 = 256 << 10;
 /// The default memory for blocks of files, which all stores of a process share.
 const CACHE_BYTES: usize = 64 * MIB;
 const BLOCK_BYTES: usize = 16 * KIB;
@@ -128,6 +129,24 @@ impl Limits {
         blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
         blocks
     }
+}
+
+/// Shrinks the files of a store on a small or nearly full file system. RocksDB allocates a whole write-ahead log in advance, and a
+/// compaction needs room for about a dozen files. Returns whether the file system is such a one.
+pub(super) fn fit(options: &mut Options, space: Space) -> bool {
+    let wal_bytes = (space.capacity_bytes / 64).min(space.available_bytes / 8).max(WAL_BYTES_MIN);
+    if wal_bytes < WAL_BYTES_MAX {
+        options.set_max_total_wal_size(wal_bytes);
+        options.set_target_file_size_base(wal_bytes / 2);
+        options.set_max_bytes_for_level_base(4 * wal_bytes);
+        let small_bytes = usize::try_from(wal_bytes / 8).unwrap_or(MIB);
+        options.set_manifest_preallocation_size(small_bytes.min(MIB));
+        options.set_max_manifest_file_size(small_bytes);
+        options.set_max_log_file_size(small_bytes.min(INFO_LOG_BYTES_MAX));
+        // Obsolete files are removed at once.
+        options.set_avoid_unnecessary_blocking_io(false);
+    }
+    wal_bytes < WAL_BYTES_MAX
 }
 
 /// The most compactions that a store runs at a time. RocksDB runs more than one only while a table falls behind.

@@ -11,20 +11,29 @@ use env::{
     Batch, KeyRange, Kv, KvRead, Order, Purpose, Row, Snapshots, StorageError, StorageErrorKind, Table,
 };
 use rocksdb::checkpoint::Checkpoint;
-use rocksdb::{ColumnFamily, ColumnFamilyDescriptor, DB, Options, ReadOptions, Snapshot, WriteBatch};
+use rocksdb::{
+    BottommostLevelCompaction, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, FlushOptions,
+    Options, Range, ReadOptions, ReadTier, Snapshot, WriteBatch,
+};
 
 use super::errors;
 use super::names::{self, Directory, NameLock};
-use super::options::Limits;
-use super::reclaim;
+use super::options::{self, Limits};
 use super::threads::PoolShare;
 use super::wal::WalSyncer;
 use super::worker::Worker;
+use super::{reclaim, space};
 use crate::flush::{self, Broken, GroupFlush};
 use crate::flush_times;
 
 /// The column family that RocksDB always has. It is not used as a table.
 const DEFAULT_TABLE: &str = "default";
+/// Estimates take this key for the end of a table.
+const LAST_KEY: &[u8] = &[u8::MAX; 32];
+/// A table is rewritten to reclaim space if at least one of this many rows is a tombstone.
+const ROWS_PER_TOMBSTONE: u64 = 32;
+/// So is a table with more files in level 0. They pile up while automatic compactions are suspended.
+const L0_FILES_MAX: usize = 12;
 
 /// An open store.
 #[derive(Clone)]
@@ -33,6 +42,7 @@ pub struct OsKv(Arc<OpenStore>);
 struct OpenStore {
     name: String,
     purpose: Purpose,
+    tables: Vec<Table>,
     /// Its thread keeps the database open, so this field has to be dropped before `_lock`.
     syncer: Option<WalSyncer>,
     db: Arc<DB>,
@@ -43,6 +53,9 @@ struct OpenStore {
     broken: Arc<Broken>,
     _pool_share: PoolShare,
     _reclaimer: Option<Worker>,
+    _ballast: Option<Worker>,
+    /// Keeps the database open, like `syncer`.
+    _compaction_guard: Option<Worker>,
     _lock: NameLock,
 }
 
@@ -56,7 +69,16 @@ impl OsKv {
         limits: &Limits,
         purpose: Purpose,
     ) -> Result<Self, StorageError> {
-        let options = &limits.options(purpose);
+        // A metadata server opens its log first.
+        let ballast = (purpose == Purpose::Log).then(|| space::keep_ballast(directory.path())).transpose();
+        let options = &mut limits.options(purpose);
+        let is_state = purpose == Purpose::State;
+        let space = space::of(&directory.path()).filter(|_| purpose != Purpose::Index);
+        let is_small = space.is_some_and(|space| options::fit(options, space));
+        let suspends = is_state && space.is_some_and(|space| space::suspends_compactions(space, true));
+        if suspends {
+            options.set_disable_auto_compactions(true);
+        }
         let path = directory.store(name);
         let what = || format!("cannot open the store {name}");
         let pool_share = PoolShare::new(purpose);
@@ -72,13 +94,15 @@ impl OsKv {
                 (Arc::clone(&db), flush.clone(), Arc::clone(&broken), name.to_owned());
             move || flush.flush_ahead(&broken, || sync_wal(&db, &name))
         };
-        let is_state = purpose == Purpose::State;
+        let guard = is_state
+            .then(|| space::guard_compactions(directory.path(), Arc::clone(&db), tables.to_vec(), suspends));
         let syncer = is_state.then(|| WalSyncer::start(sync)).transpose();
-        // The one thread serves the log and the snapshots of a metadata server, too.
-        let reclaimer = is_state.then(|| reclaim::start(directory.path())).transpose();
+        // The one thread serves the log and the snapshots of a metadata server, too. A small volume needs its space at once.
+        let reclaimer = (is_state && !is_small).then(|| reclaim::start(directory.path())).transpose();
         Ok(Self(Arc::new(OpenStore {
             name: name.to_owned(),
             purpose,
+            tables: tables.to_vec(),
             syncer: syncer.map_err(|e| errors::from_io(e, what()))?,
             db,
             directory,
@@ -87,6 +111,8 @@ impl OsKv {
             broken,
             _pool_share: pool_share,
             _reclaimer: reclaimer.map_err(|e| errors::from_io(e, what()))?,
+            _ballast: ballast.map_err(|e| errors::from_io(e, what()))?,
+            _compaction_guard: guard.transpose().map_err(|e| errors::from_io(e, what()))?,
             _lock: lock,
         })))
     }
@@ -206,6 +232,8 @@ impl OpenStore {
         {
             rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
             match order {
+                // A further step would cross all tombstones behind the last row.
+                _ if rows.len() == limit => break,
                 Order::Ascending => at.next(),
                 Order::Descending => at.prev(),
             }
@@ -269,6 +297,69 @@ impl OpenStore {
         let last = put.chain(last.as_ref().map(|(key, _)| key)).max();
         // The smallest key above the last one. For an empty table this is the empty key, and no key is below it.
         Ok(last.map_or_else(Vec::new, |key| [key.as_ref(), &[0]].concat()))
+    }
+
+    /// The bytes of a range in the SST files, by their indexes.
+    fn file_bytes(&self, table: Table, range: &KeyRange) -> Result<u64, StorageError> {
+        let keys = Range::new(&range.start, range.end.as_deref().unwrap_or(LAST_KEY));
+        Ok(self.db.get_approximate_sizes_cf(self.family(table)?, &[keys]).iter().sum())
+    }
+
+    /// Adds up the rows of a range, until they exceed `bytes_max`.
+    fn row_bytes(
+        &self,
+        table: Table,
+        range: &KeyRange,
+        tier: ReadTier,
+        bytes_max: u64,
+    ) -> Result<u64, StorageError> {
+        let mut options = ReadOptions::default();
+        options.fill_cache(false);
+        options.set_read_tier(tier);
+        options.set_iterate_upper_bound(range.end.as_deref().unwrap_or(LAST_KEY));
+        let mut at = self.db.raw_iterator_cf_opt(self.family(table)?, options);
+        at.seek(&range.start);
+        let mut bytes = 0;
+        while bytes <= bytes_max
+            && let Some((key, value)) = at.item()
+        {
+            bytes += (key.len() + value.len()) as u64;
+            at.next();
+        }
+        at.status().map(|()| bytes).map_err(|e| errors::from(e, self.what("measure", table)))
+    }
+
+    fn reclaim(&self, ranges: &[(Table, KeyRange)]) -> Result<(), StorageError> {
+        let failed = |e| errors::from(e, format!("cannot compact the store {}", self.name));
+        let families = self.tables.iter().map(|table| self.family(table)).collect::<Result<Vec<_>, _>>()?;
+        self.db.flush_cfs_opt(&families, &FlushOptions::default()).map_err(failed)?;
+        let files = self.db.live_files().map_err(failed)?;
+        let mut options = CompactOptions::default();
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
+        for (table, range) in ranges.iter().filter(|(_, range)| !is_empty(range)) {
+            let of_table = || files.iter().filter(|file| file.column_family_name == *table);
+            let rows: u64 = of_table().map(|file| file.num_entries).sum();
+            let tombstones: u64 = of_table().map(|file| file.num_deletions).sum();
+            let has_at_most =
+                |max| self.row_bytes(table, range, ReadTier::All, max).map(|bytes| bytes <= max);
+            let is_due = tombstones * ROWS_PER_TOMBSTONE >= rows
+                || of_table().filter(|file| file.level == 0).count() > L0_FILES_MAX;
+            // One tombstone may remove a whole range.
+            if rows == 0 || !is_due && !has_at_most(0)? {
+                continue;
+            }
+            // A snapshot holds the old files, and the rows may be written once for each of two levels.
+            let room = space::of(&self.directory.path()).map_or(u64::MAX, |space| space.available_bytes / 3);
+            if self.file_bytes(table, range)? <= room || has_at_most(room)? {
+                self.db.compact_range_cf_opt(
+                    self.family(table)?,
+                    Some(&range.start),
+                    range.end.as_ref(),
+                    &options,
+                );
+            }
+        }
+        Ok(())
     }
 
     fn checkpoint(&self, name: &str) -> Result<(), StorageError> {
@@ -381,6 +472,19 @@ impl Kv for OsKv {
         let (shared, name) = (Arc::clone(&self.0), name.to_owned());
         flush::run(move || shared.checkpoint(&name)).await
     }
+
+    fn bytes_of(&self, table: Table, range: &KeyRange) -> Result<u64, StorageError> {
+        if is_empty(range) {
+            return Ok(0);
+        }
+        Ok(self.0.row_bytes(table, range, ReadTier::Memtable, u64::MAX)? + self.0.file_bytes(table, range)?)
+    }
+
+    /// When this future is dropped, the work goes on.
+    async fn reclaim(&self, ranges: Vec<(Table, KeyRange)>) -> Result<(), StorageError> {
+        let shared = Arc::clone(&self.0);
+        flush::run(move || shared.reclaim(&ranges)).await
+    }
 }
 
 impl std::fmt::Debug for OsKv {
@@ -436,6 +540,38 @@ mod tests {
         let newest = files.filter(|path| path.to_string_lossy().contains("/OPTIONS-")).max().unwrap();
         let settings = fs::read_to_string(newest).unwrap();
         assert!(settings.contains("recycle_log_file_num=0"), "{settings}");
+    }
+
+    /// A range is measured in memory and in files. Its files shrink after its rows are removed, one by one or all at once.
+    #[tokio::test]
+    async fn removed_rows_return_their_space() {
+        for purpose in [Purpose::Log, Purpose::State] {
+            let temporary = tempfile::tempdir().unwrap();
+            let store = OsKvs::new(Some(temporary.path().to_owned()))
+                .open_for(purpose, "store", &[TABLE])
+                .await
+                .unwrap();
+            let key = |number: u32| number.to_be_bytes().to_vec();
+            let mut batch = Batch::new();
+            (0..1000).for_each(|number| batch.put(TABLE, key(number), vec![7; 3996]));
+            store.write(batch).unwrap();
+            let mut range = KeyRange { start: Vec::new(), end: Some(key(250)) };
+            assert_eq!(store.bytes_of(TABLE, &range).unwrap(), 1_000_000);
+            store.reclaim(Vec::new()).await.unwrap();
+            assert!(store.bytes_of(TABLE, &range).unwrap().abs_diff(1_000_000) < 50_000);
+
+            let mut batch = Batch::new();
+            if purpose == Purpose::Log {
+                batch.delete_range(TABLE, range.clone());
+            } else {
+                (0..250).for_each(|number| batch.delete(TABLE, key(number)));
+                range = KeyRange::all();
+            }
+            store.write(batch).unwrap();
+            store.reclaim(vec![(TABLE, range)]).await.unwrap();
+            let bytes: usize = store.0.db.live_files().unwrap().iter().map(|file| file.size).sum();
+            assert!(bytes.abs_diff(3_000_000) < 50_000, "{purpose:?}: {bytes}");
+        }
     }
 
     /// The stores of a process share more than one thread for each kind of work.

@@ -20,6 +20,7 @@ mod seeds;
 mod seeks;
 mod small;
 mod uploads;
+mod volumes;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -13,6 +13,7 @@ use proto::{ErrorCode, Failure, InvalidInput, wire};
 use super::{RaftNode, stopped};
 use crate::raft::encoding;
 use crate::raft::peers::reports::Report;
+use crate::raft::progress::{STALL_AFTER, Store};
 use crate::raft::snapshot::{SnapshotData, Source};
 use crate::raft::types::TypeConfig;
 
@@ -48,7 +49,14 @@ impl<E: DaemonEnv> RaftNode<E> {
         let mut request = encoding::parse_append_request(request)?;
         let admitted = self.guard.admit(request.vote.leader_id.voted_for, &request.entries)?;
         *self.heard_at.lock() = Some(self.env.clock().now());
+        // openraft may wait for the log, too, and the leader would not learn why this server does not answer.
+        if self.progress.running_for(Store::Log) >= STALL_AFTER {
+            return Ok(self.with_report(wire::RaftAppendReply::default()));
+        }
         let end = encoding::end_of(&request);
+        if admitted > 0 {
+            self.check_backlog()?;
+        }
         request.entries.truncate(admitted);
         let reply = self.core.ask(|raft| raft.append_entries(request)).await;
         if admitted == 0 && matches!(reply, Ok(Ok(matching)) if matching != end) {
@@ -58,20 +66,28 @@ impl<E: DaemonEnv> RaftNode<E> {
             ));
         }
         // openraft answers a heartbeat without waiting for the disk. But a leader counts on each server that answers.
-        if admitted == 0 && matches!(reply, Ok(Ok(_))) && self.flush_times.running_for() > self.silence_max {
+        if admitted == 0
+            && matches!(reply, Ok(Ok(_)))
+            && self.progress.running_for(Store::Log) > self.silence_max
+        {
             return Err(flush_hangs());
         }
+        let reply = reply.map_err(|error| raft_stopped(&error))?;
+        Ok(self.with_report(encoding::append_reply(&reply, end)))
+    }
+
+    fn with_report(&self, reply: wire::RaftAppendReply) -> wire::RaftAppendReply {
         let wall_ms = self.own_wall().as_millis();
-        let Report { certificate_end_ms, flush_ms, unapplied_entries } = self.report();
-        let reply = reply.map(|reply| wire::RaftAppendReply {
+        let Report { certificate_end_ms, flush_ms, unapplied_entries, stalled_ms } = self.report();
+        wire::RaftAppendReply {
             wall_ms,
             certificate_end_ms,
             flush_ms,
             unapplied_entries,
+            stalled_ms,
             volumes: self.peers.volumes.of(self.id.0),
-            ..encoding::append_reply(&reply, end)
-        });
-        reply.map_err(|error| raft_stopped(&error))
+            ..reply
+        }
     }
 
     /// Says how this server takes a snapshot, and how much of it has arrived.
@@ -159,6 +175,9 @@ impl<E: DaemonEnv> RaftNode<E> {
         request: wire::RaftHandOver,
     ) -> Result<wire::RaftHandOverReply, Failure> {
         self.check_target(request.target)?;
+        if request.to == self.id.0 {
+            self.check_progress()?;
+        }
         let from = encoding::require_vote(request.from_leader)?;
         let last = request.last_log_id.as_ref().map(encoding::parse_log_id);
         let request = TransferLeaderRequest::new(from, request.to, last);

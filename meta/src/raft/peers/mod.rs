@@ -7,7 +7,7 @@ pub mod reports;
 pub mod volumes;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 
 use crate::raft::peers::addresses::Addresses;
 use crate::raft::peers::clocks::Clocks;
@@ -28,15 +28,7 @@ pub struct Peers {
     pub addresses: Addresses,
     /// The members that catch up from a snapshot.
     pub catch_ups: CatchUps,
-    /// The last entry that was due to be purged, by the count of entries or of commands.
-    pub(crate) purge_due: Arc<AtomicU64>,
-}
-
-impl Peers {
-    /// Whether a member that catches up needs the entries up to `purged`, and the server `own` has the space to keep them.
-    pub(super) fn keep_log(&self, own: u64, purged: u64, now: env::Monotonic) -> bool {
-        // The more generous count must not release a member whose entries the other count purges next.
-        let purged = self.purge_due.fetch_max(purged, Ordering::Relaxed).max(purged);
-        self.catch_ups.need_log(purged, now) && !self.volumes.is_short(own)
-    }
+    /// Entries up to this index are no longer sent, because the log is too long. openraft purges no entry while it sends it, so a slow
+    /// follower would keep the log for ever. That follower receives a snapshot instead. 0 for none.
+    pub(crate) withheld_to: Arc<AtomicU64>,
 }

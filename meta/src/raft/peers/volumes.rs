@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use env::Lock;
+use env::{Lock, Space};
 use proto::wire;
 
 /// The last report of each member, this server included. Clones share one set.
@@ -16,13 +16,19 @@ impl Volumes {
         self.0.lock().insert(member, volumes);
     }
 
-    /// Whether less than a tenth of the file system with the member's stores is free.
-    pub(crate) fn is_short(&self, member: u64) -> bool {
-        self.of(member).first().is_some_and(|volume| volume.available_bytes < volume.capacity_bytes / 10)
+    /// The file system with the member's stores, if it is known.
+    pub(crate) fn space_of(&self, member: u64) -> Option<Space> {
+        space_of_stores(&self.of(member))
     }
 
     /// The last report of a member. Empty when there is none.
     pub(crate) fn of(&self, member: u64) -> Vec<wire::Volume> {
         self.0.lock().get(&member).cloned().unwrap_or_default()
     }
+}
+
+/// A report names the file system of the stores first.
+pub(crate) fn space_of_stores(report: &[wire::Volume]) -> Option<Space> {
+    let &wire::Volume { capacity_bytes, available_bytes, .. } = report.first()?;
+    (capacity_bytes > 0).then_some(Space { capacity_bytes, available_bytes })
 }

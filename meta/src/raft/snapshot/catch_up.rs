@@ -67,7 +67,8 @@ impl CatchUps {
         all.retain(|_, known| {
             let is_idle = known.attempts == 0 && now.since(*known.idle_since.get_or_insert(now)) >= IDLE_MAX;
             let is_behind = known.progress.is_some() || known.needs_after < purged;
-            let is_hopeless = std::mem::take(&mut known.refusals) >= REFUSALS_MAX;
+            let is_hopeless = known.refusals >= REFUSALS_MAX;
+            known.refusals %= REFUSALS_MAX;
             let needs = is_behind && !is_idle && !is_hopeless;
             is_needed |= needs;
             needs || known.attempts > 0
