@@ -20,6 +20,15 @@ groups:
           summary: "{{ $labels.place }}: One of the servers that keep the list of files does not answer."
           command: "clusterctl meta ls"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#meta_silent"
+      - alert: CadoleMetaStalled
+        expr: "max by (code, id, place) (cadole_problem{code=\"META_STALLED\"})"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.place }}: One of the servers that keep the list of files is stuck. Its disk may have failed."
+          command: "clusterctl health"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#meta_stalled"
       - alert: CadoleMetaSlow
         expr: "max by (code, id, place) (cadole_problem{code=\"META_SLOW\"})"
         for: 15m
@@ -29,6 +38,15 @@ groups:
           summary: "{{ $labels.place }}: One of the servers that keep the list of files is slow."
           command: "clusterctl meta ls"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#meta_slow"
+      - alert: CadoleCommandFailed
+        expr: "max by (code, id, place) (cadole_problem{code=\"COMMAND_FAILED\"})"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.place }}: A change was refused because of a fault in the software. Stored files are not affected."
+          command: "clusterctl health"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#command_failed"
       - alert: CadoleNodeSilent
         expr: "max by (code, id, place) (cadole_problem{code=\"NODE_SILENT\"})"
         for: 2m
@@ -272,6 +290,24 @@ groups:
           summary: "{{ $labels.place }}: An organisation is frozen: it can read its files, but cannot change or delete them."
           command: "clusterctl health"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#tenant_frozen"
+      - alert: CadoleMetadataFull
+        expr: "max by (code, id, place) (cadole_problem{code=\"METADATA_FULL\"})"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.place }}: Some organisations cannot store new files, because the list of files has no more room."
+          command: "clusterctl usage"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#metadata_full"
+      - alert: CadoleMetadataNearFull
+        expr: "max by (code, id, place) (cadole_problem{code=\"METADATA_NEAR_FULL\"})"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: The servers that keep the list of files will need more space."
+          command: "clusterctl usage"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#metadata_near_full"
       - alert: CadoleDeletedOverLimit
         expr: "max by (code, id, place) (cadole_problem{code=\"DELETED_OVER_LIMIT\"})"
         for: 1m

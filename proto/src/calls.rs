@@ -231,6 +231,7 @@ with_commands!({
     RaftOffer -> RaftOfferReply, "raft-offer", Meta, nobody, [Meta];
     RaftFile -> RaftFileReply, "raft-file", Meta, nobody, [Meta];
     RaftReadIndex -> RaftReadIndexReply, "raft-read-index", Meta, nobody, [Meta];
+    RaftTry -> RaftTryReply, "raft-try", Meta, nobody, [Meta];
 });
 
 /// The options of calls that fewer roles may use than the call itself, with these roles.

@@ -199,6 +199,9 @@ pub struct RestoreProgress {
     pub has_lock: bool,
     #[prost(message, optional, tag = "10")]
     pub counts: ::core::option::Option<RestoreCounts>,
+    /// From level 4 on: the last row of `open_uploads` that was handled in this bucket.
+    #[prost(bytes = "bytes", tag = "20")]
+    pub uploads_to: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreCounts {
@@ -3351,6 +3354,9 @@ pub struct Tenant {
     /// By the tenant's own setting, or by that of the cluster.
     #[prost(bool, tag = "13")]
     pub requires_encryption: bool,
+    /// Only in a listing.
+    #[prost(message, optional, tag = "20")]
+    pub metadata: ::core::option::Option<MetadataShare>,
 }
 /// The limits that each gateway enforces for one tenant. An absent field means no limit. In `SetTenant`, an absent field is left
 /// unchanged, and `NO_QUOTA` removes the limit.
@@ -3600,6 +3606,12 @@ pub struct GetStatusReply {
     /// Absent until the cluster has a sealing key with an id.
     #[prost(message, optional, tag = "37")]
     pub keys: ::core::option::Option<KeysStatus>,
+    /// The commands of the last day that were refused because of a bug, as far as this leader has met them since its start.
+    #[prost(message, repeated, tag = "45")]
+    pub breaches: ::prost::alloc::vec::Vec<Breach>,
+    /// Absent while the volumes of the metadata servers have enough free space.
+    #[prost(message, optional, tag = "38")]
+    pub metadata_shortage: ::core::option::Option<MetadataShortage>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GatewayStatus {
@@ -3648,6 +3660,9 @@ pub struct MemberStatus {
     /// The number of log entries that the member has not applied yet; 0 when unknown.
     #[prost(uint64, tag = "9")]
     pub unapplied_entries: u64,
+    /// The time for which the member has waited for its log or its state; 0 unless it is stalled.
+    #[prost(uint64, tag = "20")]
+    pub stalled_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotProgress {
@@ -4013,6 +4028,47 @@ pub struct FinalizeUpgradeReply {
     /// The new level of the cluster.
     #[prost(uint32, tag = "1")]
     pub level: u32,
+}
+/// The estimated space of a tenant's rows on each metadata server.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MetadataShare {
+    #[prost(uint64, tag = "1")]
+    pub bytes: u64,
+    /// From this size on, new rows of the tenant are refused. Absent if the free space is unknown.
+    #[prost(uint64, optional, tag = "2")]
+    pub bytes_max: ::core::option::Option<u64>,
+}
+/// The volumes of the metadata servers are short of space.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MetadataShortage {
+    #[prost(uint64, tag = "1")]
+    pub available_bytes: u64,
+    /// The part of the available bytes that new rows never get.
+    #[prost(uint64, tag = "2")]
+    pub reserve_bytes: u64,
+    /// The estimated space of all rows.
+    #[prost(uint64, tag = "3")]
+    pub row_bytes: u64,
+    /// Empty if there is no tenant.
+    #[prost(string, tag = "4")]
+    pub largest_tenant: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub largest_tenant_bytes: u64,
+    /// The number of tenants whose new rows are refused. These are the largest ones.
+    #[prost(uint64, tag = "6")]
+    pub tenants_refused: u64,
+}
+/// Commands of one kind and one bucket that have panicked in their trial, or would have broken an invariant.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Breach {
+    /// Empty if the commands concern no tenant.
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// The last command with its tenant, bucket and key, and the invariant or the message of the panic.
+    #[prost(string, tag = "2")]
+    pub text: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub last_ms_ago: u64,
 }
 /// Determines what happens to an object that is overwritten or deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -4986,6 +5042,10 @@ pub struct RaftAppendReply {
     /// The number of log entries that the follower has not applied yet.
     #[prost(uint64, tag = "11")]
     pub unapplied_entries: u64,
+    /// The time for which the follower has waited for its log or its state; 0 unless it is stalled. If its log is stalled, the reply
+    /// has no outcome, which leaders of all versions take for a failure.
+    #[prost(uint64, tag = "20")]
+    pub stalled_ms: u64,
 }
 /// Nested message and enum types in `RaftAppendReply`.
 pub mod raft_append_reply {
@@ -5146,6 +5206,25 @@ pub struct RaftReadIndexReply {
     pub index: u64,
     #[prost(uint64, tag = "2")]
     pub cluster_time_ms: u64,
+}
+/// The trial of a command has failed on the leader. A follower tries it, too, on a copy of its state after the same entry.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaftTry {
+    #[prost(message, optional, tag = "1")]
+    pub vote: ::core::option::Option<Vote>,
+    #[prost(message, optional, tag = "2")]
+    pub after: ::core::option::Option<LogId>,
+    /// An encoded `Command`.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub command: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaftTryReply {
+    #[prost(bool, tag = "1")]
+    pub has_failed: bool,
+    /// The name and version of the follower's software.
+    #[prost(string, tag = "2")]
+    pub software: ::prost::alloc::string::String,
 }
 /// Transfers leadership to the member `to`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6643,6 +6722,26 @@ pub struct AuditUsage {
     #[prost(uint64, tag = "5")]
     pub versions_max: u64,
 }
+/// From level 4 on: the retentions that one sender has extended in one bucket and hour, after the first one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LockExtensions {
+    /// Hours of cluster time since 1970.
+    #[prost(uint64, tag = "1")]
+    pub hour: u64,
+    #[prost(string, tag = "2")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "4")]
+    pub caller: ::core::option::Option<Holder>,
+    #[prost(string, tag = "5")]
+    pub access_key: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "6")]
+    pub count: u64,
+    /// The latest end of these retentions.
+    #[prost(uint64, tag = "7")]
+    pub until_ms: u64,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BucketRow {
     #[prost(uint32, tag = "1")]
@@ -6678,6 +6777,12 @@ pub struct BucketRow {
     pub is_quota_of_tenant: bool,
     #[prost(message, optional, tag = "17")]
     pub feed: ::core::option::Option<Feed>,
+    /// From level 4 on: the sum of `UploadRow.quota_objects` over the bucket's uploads.
+    #[prost(uint64, tag = "30")]
+    pub upload_objects: u64,
+    /// From level 4 on: the size of the bucket's row in `bucket_settings`; 0 if that row was written at a lower level.
+    #[prost(uint64, tag = "31")]
+    pub settings_bytes: u64,
 }
 /// The settings of a bucket, as a vault copies them.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6860,6 +6965,11 @@ pub struct UploadRow {
     pub completed: ::core::option::Option<CompleteUploadReply>,
     #[prost(bool, tag = "7")]
     pub is_hidden: bool,
+    /// Only in an open upload that began at level 4 or later: the objects as which it counts for quotas, and the extents of its parts.
+    #[prost(uint64, tag = "8")]
+    pub quota_objects: u64,
+    #[prost(uint64, tag = "9")]
+    pub extents: u64,
 }
 /// Keyed by (upload, part).
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6982,6 +7092,9 @@ pub struct Totals {
     /// take-over raises it.
     #[prost(uint64, tag = "25")]
     pub version_base: u64,
+    /// From level 4 on: the hour of the first row of `LockExtensions`, if there is one.
+    #[prost(uint64, optional, tag = "40")]
+    pub extensions_hour: ::core::option::Option<u64>,
 }
 /// The single row with the protection state, from level 2 on.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7237,7 +7350,7 @@ pub struct Request {
     pub access_key: ::prost::alloc::string::String,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -7380,6 +7493,8 @@ pub mod request {
         RaftFile(super::RaftFile),
         #[prost(message, tag = "107")]
         RaftReadIndex(super::RaftReadIndex),
+        #[prost(message, tag = "108")]
+        RaftTry(super::RaftTry),
         /// Protection of stored data.
         #[prost(message, tag = "140")]
         SetLock(super::SetLock),
@@ -7508,7 +7623,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "10, 20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -7648,6 +7763,8 @@ pub mod response {
         RaftFile(super::RaftFileReply),
         #[prost(message, tag = "107")]
         RaftReadIndex(super::RaftReadIndexReply),
+        #[prost(message, tag = "108")]
+        RaftTry(super::RaftTryReply),
         #[prost(message, tag = "140")]
         SetLock(super::SetLockReply),
         #[prost(message, tag = "141")]

@@ -140,6 +140,8 @@ class Site:
         for name in reversed(list(self.processes)):
             print(f"--- the end of the log of {name}", *self.log(name).splitlines()[-8:], sep="\n")
             self.stop(name)
+        for log in self.dir.glob("*/meta-*/log"):
+            assert "refused because of a bug" not in log.read_text(), log
         shutil.rmtree(self.dir, ignore_errors=True)
 
     def make_certificates(self):

@@ -23,6 +23,8 @@ static TURN: Semaphore = Semaphore::const_new(1);
 
 /// Interval between two checks of a condition.
 const POLL: Duration = Duration::from_millis(50);
+/// The only key whose commands may fail their trial, since a test has damaged its row.
+pub const PLANTED_KEY: &str = "planted-breach";
 
 /// The cluster of most tests: three metadata servers, and three racks of two nodes with two disks each. An unresponsive
 /// node is marked as out sooner than in production, so that tests wait less.
@@ -325,11 +327,30 @@ impl TestCluster {
         self.spawn_as(name, &self.program);
     }
 
-    /// Starts a daemon with another `cadoled` program.
+    /// Starts a daemon with another `cadoled` program. A development cluster on a small machine has one worker thread in each
+    /// daemon, which hides some faults and shows others. So daemons with odd numbers get four.
     pub fn spawn_as(&self, name: &str, program: &Path) {
-        if let Some(child) = self.daemon(name).start(program).expect("started") {
+        self.spawn_with(name, program, |command| {
+            if name.ends_with(['1', '3', '5', '7', '9']) {
+                command.env("TOKIO_WORKER_THREADS", "4");
+            }
+        });
+    }
+
+    /// Starts a daemon whose command `adapt` has changed.
+    pub fn spawn_with(&self, name: &str, program: &Path, adapt: impl FnOnce(&mut std::process::Command)) {
+        if let Some(child) = self.daemon(name).start_with(program, adapt).expect("started") {
             self.children().insert(name.to_owned(), child);
         }
+    }
+
+    /// A metadata server survives a bug in a command, but the test has failed.
+    fn breach(&self) -> Option<String> {
+        let daemons = std::fs::read_dir(self.path()).ok()?.flatten();
+        let mut logs = daemons.flat_map(|daemon| std::fs::read_to_string(daemon.path().join("log")));
+        let is_breach =
+            |line: &&str| line.contains("refused because of a bug") && !line.contains(PLANTED_KEY);
+        logs.find_map(|log| log.lines().find(is_breach).map(str::to_owned))
     }
 
     fn reap(&self, name: &str) -> Option<ExitStatus> {
@@ -351,10 +372,12 @@ impl Drop for TestCluster {
             let _ = child.wait();
             let _ = std::fs::remove_file(self.path().join(name).join("pid"));
         }
-        if std::thread::panicking() {
+        let breach = self.breach();
+        if std::thread::panicking() || breach.is_some() {
             let kept = self.dir.take().map(TempDir::keep);
             eprintln!("the cluster's files and logs are kept: {}", kept.unwrap_or_default().display());
         }
+        assert!(std::thread::panicking() || breach.is_none(), "{breach:?}");
     }
 }
 

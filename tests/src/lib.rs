@@ -32,7 +32,7 @@ mod watchdog;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-pub use cluster::{TestCluster, free_address, shape};
+pub use cluster::{PLANTED_KEY, TestCluster, free_address, shape};
 pub use content::{Content, ContentSource, Random};
 pub use ledger::{Ledger, Verdict};
 pub use load::Load;

@@ -98,6 +98,8 @@ class ArchivedSite:
         self.stop()
         for log in self.dir.glob("*.log"):
             print(f"--- the end of {log}", *log.read_text().splitlines()[-8:], sep="\n")
+        for log in self.dir.glob("**/meta-*/log"):
+            assert "refused because of a bug" not in log.read_text(), log
 
     def compare_objects(self):
         """Reads all objects that the release stored, through the library and through the gateway."""

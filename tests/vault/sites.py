@@ -105,6 +105,7 @@ class Site:
         self.kill()
         for log in self.dir.glob("*.log"):
             print(f"--- the end of {log}", *log.read_text().splitlines()[-15:], sep="\n")
+            assert "refused because of a bug" not in log.read_text(), log
         if self.dir.exists():
             shutil.rmtree(self.dir)
 

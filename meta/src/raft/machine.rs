@@ -11,6 +11,7 @@ use proto::prost::Message;
 use proto::wire;
 
 use super::handle::{User, io_error};
+use super::progress::Progress;
 use super::replica::{Live, Replica, number_of};
 use super::root::RaftStore;
 use super::runtime;
@@ -19,11 +20,11 @@ use super::types::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeC
 use crate::raft::snapshot::spares::{Spare, Spares};
 
 /// Entries applied as one batch.
-const APPLY_ENTRIES_MAX: usize = 64;
+pub(super) const APPLY_ENTRIES_MAX: usize = 64;
 /// Bytes of entries applied as one batch, unless one entry alone is larger.
-const APPLY_BYTES_MAX: usize = 1024 * 1024;
+pub(super) const APPLY_BYTES_MAX: usize = 1024 * 1024;
 /// This many puts and deletes of single objects take about two milliseconds.
-const QUICK_COMMANDS_MAX: usize = 24;
+pub(super) const QUICK_COMMANDS_MAX: usize = 24;
 
 type SnapshotOf<S> = Snapshot<SnapshotData<S>>;
 
@@ -34,8 +35,7 @@ pub struct StateMachine<S: Kvs> {
     replica: Replica<S::Kv>,
     snapshots: Arc<SnapshotStore<S>>,
     spares: Spares<S>,
-    /// Whether a snapshot at this index has to wait.
-    has_to_wait: Arc<dyn Fn(u64) -> bool + Send + Sync>,
+    progress: Progress,
 }
 
 impl<S: Kvs> StateMachine<S> {
@@ -58,13 +58,13 @@ impl<S: Kvs> StateMachine<S> {
             replica: Replica::new(live),
             snapshots: Arc::new(snapshots),
             spares,
-            has_to_wait: Arc::new(|_| false),
+            progress: Progress::new(env::Monotonic::default),
         })
     }
 
-    /// Puts off each snapshot, and so the purge of the log, while `has_to_wait` says so for the index of the snapshot.
-    pub(crate) fn putting_off(self, has_to_wait: impl Fn(u64) -> bool + Send + Sync + 'static) -> Self {
-        Self { has_to_wait: Arc::new(has_to_wait), ..self }
+    /// Counts each batch of entries as a step of `progress`.
+    pub(crate) fn reporting_to(self, progress: Progress) -> Self {
+        Self { progress, ..self }
     }
 
     /// The state, for questions.
@@ -134,6 +134,9 @@ impl<S: Kvs> RaftStateMachine<TypeConfig> for StateMachine<S> {
             if batch.is_empty() {
                 return Ok(());
             }
+            let _busy = self.progress.begin();
+            let kv = self.replica.live().kv.clone();
+            kv.readable().await;
             let outcomes = if is_quick(&batch) {
                 self.replica.apply(batch)?
             } else {
@@ -151,10 +154,6 @@ impl<S: Kvs> RaftStateMachine<TypeConfig> for StateMachine<S> {
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder<S>> {
         if force {
             return Some(self.get_snapshot_builder().await);
-        }
-        let applied = self.replica.live().applied_index();
-        if (self.has_to_wait)(applied) {
-            return None;
         }
         // A builder that fails answers with the previous snapshot, so there has to be one. The first snapshot is small.
         if self.current().is_none() {

@@ -12,6 +12,7 @@
 
 mod backup;
 mod core;
+mod discarded;
 pub mod encoding;
 mod flusher;
 pub(crate) mod guard;
@@ -23,6 +24,7 @@ pub mod machine;
 pub mod network;
 pub(crate) mod node;
 pub mod peers;
+mod progress;
 mod recent;
 pub mod replica;
 mod restore;
@@ -34,8 +36,11 @@ mod standalone;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+pub(crate) mod trial;
 pub mod types;
 
+pub use discarded::Discarded;
+pub use node::breaches::BREACH_LOGGED;
 pub use node::{Leadership, RaftNode};
 pub use replica::Replica;
 pub use restore::Restore;

@@ -15,15 +15,14 @@ use std::sync::{Arc, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWri
 
 use bytes::Bytes;
 use env::{Batch, Kv, KvRead, Kvs, Lock, Purpose, Snapshots, StorageError, StorageErrorKind, Table};
-use openraft::EntryPayload;
 use proto::{Level, wire};
 
 use super::encoding;
 use super::handle::{Handle, User, corrupt, io_error};
-use super::level;
+use super::trial::Trial;
 use super::types::{Applied, Entry, LogId, SnapshotMeta, StoredMembership};
+use crate::state::MetaState;
 use crate::state::db::tables;
-use crate::state::{MetaState, Pending};
 
 /// The last entry that the state has applied, and the membership at that entry.
 pub(crate) const RAFT: Table = "raft";
@@ -47,7 +46,11 @@ pub struct Replica<K> {
     live: Arc<RwLock<Live<K>>>,
     /// Locked while the store may be a batch ahead of the memory. `live` is not locked for that time, since every request needs it.
     writing: Arc<Lock<()>>,
+    tried: Arc<Lock<Option<Tried<K>>>>,
 }
+
+/// The entries that the leader is appending, with the result of their trial.
+type Tried<K> = (Vec<Entry>, Trial<K>);
 
 /// A store, and the memory that is loaded from it.
 #[derive(Clone, Debug)]
@@ -58,9 +61,9 @@ pub(crate) struct Live<K> {
     /// The number of commands that were applied since the store was loaded.
     pub(crate) commands: u64,
     /// The newest level that this software knows.
-    knows: Level,
-    state: MetaState,
-    meta: SnapshotMeta,
+    pub(super) knows: Level,
+    pub(super) state: MetaState,
+    pub(super) meta: SnapshotMeta,
 }
 
 /// The name of the state store with this number.
@@ -116,51 +119,11 @@ impl<K: Kv> Live<K> {
     pub(crate) fn applied_index(&self) -> u64 {
         self.meta.last_log_id.map_or(0, |applied| applied.index)
     }
-
-    /// Changes the memory. Returns the outcomes, and the batch that changes the store likewise.
-    fn apply(&mut self, entries: Vec<Entry>) -> Result<(Vec<Applied>, Batch), StorageError> {
-        let mut pending = Pending::new();
-        let mut outcomes = Vec::with_capacity(entries.len());
-        let mut last_log_id = self.meta.last_log_id;
-        let mut membership = None;
-        for Entry { log_id, payload } in entries {
-            let changes_voters = matches!(payload, EntryPayload::Membership(_)) || !self.state.is_protected();
-            let mut applied = Applied::default();
-            match payload {
-                EntryPayload::Blank => {}
-                EntryPayload::Normal(proposal) => {
-                    let first = level::parse_command(log_id.index, proposal.0, self.knows)?;
-                    for (position, command) in first.into_commands().enumerate() {
-                        let outcome =
-                            self.state.apply_within(&*self.kv, log_id.index, position, command, &mut pending);
-                        applied.0.push(outcome?);
-                    }
-                }
-                EntryPayload::Membership(changed) => {
-                    membership = Some(StoredMembership::new(Some(log_id), changed))
-                }
-            }
-            self.commands += applied.0.len() as u64;
-            if changes_voters {
-                let voters = voters_of(membership.as_ref().unwrap_or(&self.meta.last_membership));
-                self.state.follow_voters(&*self.kv, log_id.index, voters, &mut pending)?;
-            }
-            last_log_id = Some(log_id);
-            outcomes.push(applied);
-        }
-        let mut batch = pending.into_batch();
-        put_meta(&mut batch, last_log_id.as_ref(), membership.as_ref());
-        self.meta.last_log_id = last_log_id;
-        if let Some(membership) = membership {
-            self.meta.last_membership = membership;
-        }
-        Ok((outcomes, batch))
-    }
 }
 
 impl<K: Snapshots> Replica<K> {
     pub(crate) fn new(live: Live<K>) -> Self {
-        Self { live: Arc::new(RwLock::new(live)), writing: Arc::default() }
+        Self { live: Arc::new(RwLock::new(live)), writing: Arc::default(), tried: Arc::default() }
     }
 
     /// Asks the machine and the store, both in the state after the same entry. The question rarely waits for a write of the
@@ -205,13 +168,24 @@ impl<K: Snapshots> Replica<K> {
     /// Applies entries that follow the last one applied, as one batch. They are applied to a clone, so questions go on meanwhile.
     /// Only one task may apply entries or replace the store.
     pub(crate) fn apply(&self, entries: Vec<Entry>) -> io::Result<Vec<Applied>> {
-        let mut next = self.live().clone();
-        let (outcomes, batch) = next.apply(entries).map_err(io_error)?;
+        let tried = self.tried.lock().take().filter(|(tried, _)| *tried == entries);
+        let Trial { live: mut next, outcomes, batch } = match tried {
+            Some((_, trial)) => trial,
+            None => {
+                let live = self.live().clone();
+                Trial::of_committed(&live, &entries).map_err(io::Error::other)?
+            }
+        };
         let _settled = self.settle();
         next.kv.write(batch).map_err(io_error)?;
         // The old memory is freed after the locks.
         std::mem::swap(&mut *self.live_mut(), &mut next);
         Ok(outcomes)
+    }
+
+    /// Keeps the result of a trial, so that [`apply`](Self::apply) need not compute it again. `None` drops it.
+    pub(crate) fn keep_trial(&self, tried: Option<Tried<K>>) {
+        *self.tried.lock() = tried;
     }
 
     /// Replaces the store by another one. Returns the number of the old store.

@@ -50,13 +50,6 @@ impl fmt::Display for Proposal {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Applied(pub Vec<wire::Outcome>);
 
-impl Applied {
-    /// The outcome of an entry with one command.
-    pub(crate) fn into_single(mut self) -> wire::Outcome {
-        self.0.pop().unwrap_or_default()
-    }
-}
-
 openraft::declare_raft_types!(
     /// The configuration of openraft. Tasks and time are those of the host, and randomness comes from a seed, so that the
     /// simulator controls them.

@@ -60,9 +60,6 @@ impl<E: DaemonEnv> ServerState<E> {
         let _permit = self.proposals.try_acquire().map_err(|_| {
             Failure::new(ErrorCode::Overloaded, "too many changes wait for their commit: ask again later")
         })?;
-        if matches!(action, Action::DeleteObjects(_)) && self.raft.leadership().leads {
-            self.try_out(&action);
-        }
         let action = self.known_to_all(action).await?;
         let by_operator = matches!(sender.identity, Identity::Operator(_));
         let is_audited = action.audit(AuditContext { by_operator, level: Level::FIRST }).is_some();
@@ -80,6 +77,11 @@ impl<E: DaemonEnv> ServerState<E> {
             }
             command
         });
+        self.refuse_restricted(&action, &command).await?;
+        self.admit_rows(&action, sender).await?;
+        if matches!(action, Action::DeleteObjects(_)) && self.raft.leadership().leads {
+            self.try_out(&action);
+        }
         self.propose_as(action, command).await
     }
 

@@ -4,7 +4,7 @@
 //! part of the upload is committed between its reading of the parts and the command:
 //!
 //! 1. It closes the upload's gate, which each commit of a part holds while it is proposed.
-//! 2. It [settles](crate::raft::RaftNode::settle) its log. A part whose caller has gone has left the gate, but is applied now.
+//! 2. It commits a tick. A part whose caller has gone has left the gate, but is now either applied or dropped.
 //! 3. It reads the parts, and proposes the command only in the same term, since the gate does not hold other leaders back.
 //!
 //! A completion whose caller goes away opens the gate. Its command is then either in front of all later parts, or never proposed.
@@ -42,18 +42,17 @@ impl<E: DaemonEnv> ServerState<E> {
         match &mut command.action {
             Some(Action::CommitObject(wire::CommitObject { part: Some(part), .. })) if is_early() => {
                 let _passing = self.gates.of(&part.upload).read().await;
-                self.raft.propose(&command).await
+                self.raft.propose(command, None).await
             }
             Some(Action::CompleteUpload(complete)) if is_encrypted(complete) && is_early() => {
                 let _closed = self.gates.of(&complete.upload).write().await;
-                let settled = self.raft.settle().await?;
+                let term = Some(self.raft.leadership().term);
+                let tick = Some(Action::Tick(wire::Tick::default()));
+                self.raft.propose(wire::Command { action: tick, ..Default::default() }, term).await?;
                 self.read_long(|state, kv| uploads::correct(state, kv, complete)).map_err(failed)?;
-                self.raft.propose_after(settled, &command).await
+                self.raft.propose(command, term).await
             }
-            Some(Action::CommitObject(_) | Action::DeleteObject(_)) => {
-                self.raft.propose_shared(command).await
-            }
-            _ => self.raft.propose(&command).await,
+            _ => self.raft.propose(command, None).await,
         }
     }
 }

@@ -5,14 +5,15 @@
 
 use std::time::Duration;
 
-use env::{Clock, DaemonEnv};
+use env::{Clock, DaemonEnv, Rng};
 use proto::wire::command::Action;
-use proto::{Failure, wire};
+use proto::{CommandId, Failure, wire};
 use tracing::debug;
 
 use super::leading::{propose, round_pause};
+use super::preview::Preview;
 use super::service::{ServerState, Service};
-use crate::state::{MetaState, Pending};
+use crate::state::MetaState;
 
 /// The shortest pause between two turns.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -42,19 +43,26 @@ async fn turn<E: DaemonEnv>(shared: &ServerState<E>) -> Result<Option<Duration>,
     }
     shared.measure_room(leadership.term);
     let restored = restore(shared).await?;
+    repair(shared).await?;
     let deletions = shared.read_local(MetaState::deletions);
     let purge = shared.next_purge(leadership.term).await?;
     // An early purge does not hurry, since disks need time to report the space that it frees.
     let hurries = purge.as_ref().map_or(!deletions.is_empty(), |purge| purge.full.is_empty());
-    let mut cleared = 0;
-    for clear in deletions {
-        cleared += carry_out(shared, Action::Clear(clear)).await?;
+    let mut cleared = None;
+    for clear in deletions.into_iter().filter(|_| shared.admits_bulk_step()) {
+        if let Some(versions) = carry_out(shared, Action::Clear(clear)).await? {
+            *cleared.get_or_insert(0) += versions;
+        }
     }
     let purged = match purge {
         Some(purge) => carry_out(shared, Action::Purge(purge)).await?,
-        None => 0,
+        None => None,
     };
-    let removed = cleared.max(purged);
+    // A refused command is not repeated in a hurry.
+    let hurries = hurries && cleared.max(purged).is_some();
+    // Tombstones take space, too, so compactions need time while only the reserve is left.
+    let hurries = hurries && shared.space.room.lock().check_rows("").is_ok();
+    let removed = cleared.max(purged).unwrap_or(0);
     // Drops are not held back while disks are short of space, since an early purge would go on until their space is free.
     let has_room = |state: &MetaState| shared.full_nodes(state, leadership.term).is_empty();
     let batches_drops = hurries && removed >= BULK_VERSIONS && shared.read_local(has_room);
@@ -82,37 +90,37 @@ async fn restore<E: DaemonEnv>(shared: &ServerState<E>) -> Result<bool, Failure>
         if steps.is_empty() || shared.env.clock().now() >= end {
             return Ok(!steps.is_empty());
         }
+        // A step that is refused does not hold up the restores of other tenants.
+        let mut has_moved = false;
         for action in steps {
-            shared.try_out(&action);
-            if !propose(shared, action).await? {
-                return Ok(false);
+            if matches!(action, Action::ContinueRestore(_)) && !shared.admits_bulk_step() {
+                continue;
             }
+            shared.try_out(&action);
+            has_moved |= propose(shared, action).await?;
+        }
+        if !has_moved {
+            return Ok(false);
         }
     }
 }
 
-/// Returns about how many versions the action has removed.
-async fn carry_out<E: DaemonEnv>(shared: &ServerState<E>, action: Action) -> Result<u64, Failure> {
-    let versions = shared.try_out(&action);
-    propose(shared, action).await.map(|_| versions)
+/// Repairs the buckets that a restore at level 3 has left with object lock and no versioning.
+async fn repair<E: DaemonEnv>(shared: &ServerState<E>) -> Result<(), Failure> {
+    let command_id = || CommandId::new(shared.raft.wall(), shared.env.rng().u128()).to_wire();
+    for action in shared.read_local(|state| state.repairs(command_id)) {
+        propose(shared, action).await?;
+    }
+    Ok(())
 }
 
-impl<E: DaemonEnv> ServerState<E> {
-    /// Applies an action to a copy of the state, which brings its rows into the cache. So the real `apply` does not wait for
-    /// thousands of reads of the disk. Returns the number of versions that were cleared or purged.
-    pub(super) fn try_out(&self, action: &Action) -> u64 {
-        let proposed_ms = self.raft.wall().as_millis();
-        let command = wire::Command { proposed_ms, action: Some(action.clone()), ..Default::default() };
-        let index = self.raft.applied_index() + 1;
-        self.read_long(|state, kv| {
-            let mut copy = state.clone();
-            // The real `apply` meets the same error.
-            drop(copy.apply(kv, index, command, &mut Pending::new()));
-            let cleared = |state: &MetaState| {
-                state.tasks().all().map(|task| task.slots_done).fold(0, u64::saturating_add)
-            };
-            let purged = state.totals().deleted_versions.saturating_sub(copy.totals().deleted_versions);
-            cleared(&copy).saturating_sub(cleared(state)).max(purged)
-        })
-    }
+/// Returns about how many versions the action has cleared or purged; `None` if it was refused.
+async fn carry_out<E: DaemonEnv>(shared: &ServerState<E>, action: Action) -> Result<Option<u64>, Failure> {
+    let cleared =
+        |state: &MetaState| state.tasks().all().map(|task| task.slots_done).fold(0, u64::saturating_add);
+    let versions = shared.try_out(&action).map_or(0, |Preview { before, after, .. }| {
+        let purged = before.totals().deleted_versions.saturating_sub(after.totals().deleted_versions);
+        cleared(&after).saturating_sub(cleared(&before)).max(purged)
+    });
+    Ok(propose(shared, action).await?.then_some(versions))
 }

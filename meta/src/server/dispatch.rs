@@ -163,6 +163,7 @@ impl<E: DaemonEnv> ServerState<E> {
                 self.raft.on_snapshot(snapshot, &mut payload).await.map(Reply::RaftSnapshot)
             }
             Call::RaftHandOver(over) => self.raft.on_hand_over(over).await.map(Reply::RaftHandOver),
+            Call::RaftTry(request) => self.raft.on_try(request).await.map(Reply::RaftTry),
             Call::RaftReadIndex(_) => self.read_index().await.map(Reply::RaftReadIndex),
             Call::RaftJoin(_) => self.join(peer_cluster).await.map(Reply::RaftJoin),
 
@@ -186,8 +187,13 @@ impl<E: DaemonEnv> ServerState<E> {
         }
         match call {
             Call::Bootstrap(_) | Call::ClusterInfo(_) | Call::RaftJoin(_) => Ok(()),
-            Call::Witness(_) | Call::ConfirmDrops(_) | Call::Heartbeat(_) => self.bootstrapped(),
+            Call::Witness(_) | Call::Heartbeat(_) => self.bootstrapped(),
+            Call::ConfirmDrops(_) => self.raft.check_progress().and_then(|()| self.bootstrapped()),
             _ => {
+                // The only voter serves what it can. Its status might wait for ever, so the error reports the stall.
+                if self.raft.gives_way() || matches!(call, Call::GetStatus(_)) {
+                    self.raft.check_progress()?;
+                }
                 self.bootstrapped()?;
                 self.keep_time(UNWITNESSED_MS_MAX).await
             }
@@ -200,6 +206,7 @@ fn vote_of(call: &Call) -> Option<Option<wire::Vote>> {
     match call {
         Call::RaftVote(wire::RaftVote { vote, .. })
         | Call::RaftAppend(wire::RaftAppend { vote, .. })
+        | Call::RaftTry(wire::RaftTry { vote, .. })
         | Call::RaftOffer(wire::RaftOffer { vote, .. })
         | Call::RaftFile(wire::RaftFile { vote, .. })
         | Call::RaftSnapshot(wire::RaftSnapshot { vote, .. })

@@ -7,7 +7,8 @@
 //! tokens and reports of calls. [`backups`] serves backups, and [`observer`] the metrics and the status page. [`status`] joins
 //! the state with the reports of nodes, [`deleting`] empties deleted buckets, and [`follower`] answers reads on followers.
 //! [`completions`] corrects the salts of encrypted uploads below level 3, and [`ledgers`] adds the free space to ledgers.
-//! [`probes`] checks the nodes for which a put waits.
+//! [`probes`] checks the nodes for which a put waits, and [`space`] keeps the volumes from filling up. [`preview`] applies a
+//! command to a copy of the state before its turn.
 
 mod access;
 mod attestations;
@@ -24,10 +25,12 @@ mod ledgers;
 mod moved;
 mod observer;
 mod operations;
+mod preview;
 mod probes;
 mod queries;
 mod service;
 mod sites;
+mod space;
 mod status;
 mod tasks;
 mod upgrade;
@@ -148,6 +151,9 @@ impl<E: DaemonEnv> Server<E> {
             env.spawn().spawn("meta-lead", leading::lead(service.clone())),
             env.spawn().spawn("meta-failover", failover::watch_leader(service.clone())),
             env.spawn().spawn("meta-delete", deleting::run(service.clone())),
+            env.spawn().spawn("meta-space", space::watch(service.clone())),
+            env.spawn().spawn("meta-log", space::bound_log(service.clone())),
+            env.spawn().spawn("meta-compact", space::compact(service.clone())),
             env.spawn().spawn("meta-audit", access::report_calls(service.clone())),
             env.spawn().spawn("meta-moved", moved::follow_members(service.clone())),
         ];

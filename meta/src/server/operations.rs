@@ -40,7 +40,13 @@ impl<E: DaemonEnv> ServerState<E> {
             revoked_holders: self.read_local(|state| state.protection().revoked_holders.clone()),
             former_members,
             cluster_id: self.local.cluster().map(ClusterId::to_wire).unwrap_or_default(),
-            leader_id: self.raft.leadership().leader.map_or(0, |leader| leader.0),
+            // A stalled server may not have heard of an election, and would call clients back from the new leader.
+            leader_id: self
+                .raft
+                .leadership()
+                .leader
+                .filter(|_| !self.raft.gives_way())
+                .map_or(0, |leader| leader.0),
             members: self.raft.members(),
             follower_reads: self.options.follower_reads,
         }

@@ -60,6 +60,9 @@ impl<E: DaemonEnv> ServerState<E> {
     /// Answers from the rows as they are now. A client may list a whole bucket page after page, across all its deleted keys, so
     /// listings have a low priority.
     pub(super) fn read_objects(&self, query: &Call) -> Result<Reply, Failure> {
+        // A hung disk is noticed also while nothing is written. Listings do not count, since they may wait long for a processor.
+        let _busy =
+            matches!(query, Call::GetObject(_) | Call::GetObjects(_)).then(|| self.raft.progress().begin());
         let read = match query {
             Call::GetObject(get) => {
                 self.raft.replica().read(|state, kv| self.look_up(state, kv, get)).map(Reply::GetObject)
@@ -198,6 +201,7 @@ impl<E: DaemonEnv> ServerState<E> {
             self.read_local(|state| {
                 state.check_writable(&request.tenant, self.lacks_room(state, &request.tenant))
             })?;
+            self.space.room.lock().check_rows(&request.tenant)?;
         }
         if self.read_local(|state| state.is_limited(request)) {
             let checked = self.raft.replica().read(|state, kv| quota::check_open(state, kv, request));

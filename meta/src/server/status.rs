@@ -48,9 +48,11 @@ impl<E: DaemonEnv> ServerState<E> {
             term,
             applied_index: self.raft.applied_index(),
             members: self.raft.member_status(),
+            breaches: self.raft.breaches(),
             keys: keys::queries::status(state),
             ..status::get_status(state, kv)?
         };
+        reply.metadata_shortage = self.space.room.lock().shortage();
         for node in &mut reply.nodes {
             add_heartbeat(&self.leader_state(term), self.env.clock().now(), node);
         }

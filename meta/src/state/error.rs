@@ -1,5 +1,7 @@
 //! Errors of commands and queries.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
 use env::{StorageError, StorageErrorKind};
 use proto::{ErrorCode, Failure, InvalidInput};
 
@@ -50,10 +52,19 @@ pub(crate) fn corrupt(what: impl Into<String>) -> StorageError {
     StorageError::new(StorageErrorKind::Corrupt, what)
 }
 
-/// The error for a change that was checked and is refused all the same. Memory may be changed only in part, so the process must
-/// not go on.
+/// The error for a change that was checked and is refused all the same. Memory may be changed only in part, so the caller
+/// must drop its copy of the state.
 pub(crate) fn broken(error: InvalidInput) -> Error {
     Error::Storage(
         StorageError::new(StorageErrorKind::Invalid, "a checked change was refused").because(error),
     )
+}
+
+/// Turns a panic into an error. `work` may change only a copy of the state, which the caller drops after an error.
+pub(crate) fn catch_panic<T, E: From<StorageError>>(work: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<&str>().copied();
+        let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+        Err(corrupt(format!("panic: {}", text.unwrap_or("no message"))).into())
+    })
 }

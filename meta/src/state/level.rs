@@ -34,8 +34,11 @@ impl MetaState {
         Err(Failure::new(ErrorCode::UpgradeNeeded, sentence))
     }
 
-    pub(super) fn raise_level(&mut self, _: &mut Tx<'_>, raise: wire::RaiseLevel) -> Result<Outcome> {
+    pub(super) fn raise_level(&mut self, tx: &mut Tx<'_>, raise: wire::RaiseLevel) -> Result<Outcome> {
         let level = Level::from_wire(raise.level).max(self.level());
+        if level >= Level::SOUND_RESTORES {
+            self.repair_buckets(tx)?;
+        }
         // The first level is stored as 0, since a state from before levels has no such field.
         self.totals.level = if level == Level::FIRST { 0 } else { level.number() };
         Ok(Outcome::Done(true))

@@ -67,9 +67,15 @@ codes! {
     META_SILENT, Storage, Critical, "5m", "clusterctl meta ls",
         "One of the servers that keep the list of files does not answer.",
         "Un des serveurs qui tiennent la liste des fichiers ne répond pas.";
+    META_STALLED, Storage, Critical, "1m", "clusterctl health",
+        "One of the servers that keep the list of files is stuck. Its disk may have failed.",
+        "Un des serveurs qui tiennent la liste des fichiers est bloqué. Son disque est peut-être en panne.";
     META_SLOW, Storage, Warning, "15m", "clusterctl meta ls",
         "One of the servers that keep the list of files is slow.",
         "Un des serveurs qui tiennent la liste des fichiers est lent.";
+    COMMAND_FAILED, Tenant, Critical, "1m", "clusterctl health",
+        "A change was refused because of a fault in the software. Stored files are not affected.",
+        "Une modification a été refusée à cause d’un défaut du logiciel. Les fichiers stockés ne sont pas touchés.";
     NODE_SILENT, Storage, Warning, "2m", "clusterctl node ls",
         "A storage server does not answer.",
         "Un serveur de stockage ne répond pas.";
@@ -151,6 +157,12 @@ codes! {
     TENANT_FROZEN, Tenant, Warning, "0s", "clusterctl health",
         "An organisation is frozen: it can read its files, but cannot change or delete them.",
         "Un organisme est gelé : il peut lire ses fichiers, mais ni les modifier ni les supprimer.";
+    METADATA_FULL, Tenant, Critical, "1m", "clusterctl usage",
+        "Some organisations cannot store new files, because the list of files has no more room.",
+        "Certains organismes ne peuvent plus enregistrer de fichiers, car la liste des fichiers manque de place.";
+    METADATA_NEAR_FULL, Tenant, Warning, "15m", "clusterctl usage",
+        "The servers that keep the list of files will need more space.",
+        "Les serveurs qui tiennent la liste des fichiers vont avoir besoin de plus de place.";
     DELETED_OVER_LIMIT, Tenant, Critical, "1m", "clusterctl purge {id} --dry-run",
         "An organisation cannot store new files, because its deleted files take too much space.",
         "Un organisme ne peut plus enregistrer de fichiers, car ses fichiers supprimés occupent trop de place.";

@@ -29,6 +29,7 @@ pub fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {
     list.0.extend(super::vault::alarms(status));
     list.0.extend(super::protection::protection(status));
     members(status, &mut list);
+    breaches(status, &mut list);
     nodes(status, &mut list);
     twins(status, &mut list);
     volumes(status, &mut list);
@@ -67,10 +68,35 @@ fn redundancy(status: &wire::GetStatusReply, list: &mut List) {
     }
 }
 
+fn breaches(status: &wire::GetStatusReply, list: &mut List) {
+    for wire::Breach { tenant, text, last_ms_ago } in &status.breaches {
+        let subject = if tenant.is_empty() { Subject::Cluster } else { Subject::Tenant(tenant.clone()) };
+        let at = proto::Timestamp::from_millis(status.cluster_time_ms.saturating_sub(*last_ms_ago));
+        let text = format!("a command has met a bug, last at {at}, and has changed nothing: {text}");
+        list.add(
+            "COMMAND_FAILED",
+            subject,
+            text,
+            "other commands go on; report this message, as docs/invariants.md describes",
+        );
+    }
+}
+
 fn members(status: &wire::GetStatusReply, list: &mut List) {
     for member in &status.members {
-        if !is_member_up(member) {
-            let id = member.member.as_ref().map_or(0, |member| member.id);
+        let id = member.member.as_ref().map_or(0, |member| member.id);
+        if member.stalled_ms > 0 {
+            let seconds = member.stalled_ms / 1000;
+            let text = format!(
+                "metadata server {id} is stalled: a flush, a read or a command has not ended for {seconds} s"
+            );
+            list.add(
+                "META_STALLED",
+                Subject::Meta(id),
+                text,
+                "check its disk and the kernel's log; if the disk has failed, replace the server",
+            );
+        } else if !is_member_up(member) {
             let text = format!("metadata server {id} does not answer the leader");
             list.add(
                 "META_SILENT",
@@ -569,6 +595,7 @@ mod tests {
         all.members =
             vec![wire::MemberStatus { flush_ms: SLOW_FLUSH_MS, certificate_end_ms: 1, ..Default::default() }];
         all.members[0].member = Some(wire::Member::default());
+        all.members.push(wire::MemberStatus { stalled_ms: 5_000, ..Default::default() });
         all.nodes[0] = node(1, wire::Health::Down);
         all.disks_held_back = vec![1];
         all.cluster_time_ms = 1;
@@ -607,6 +634,7 @@ mod tests {
         short.disks = [1, 2, 3].map(|id| disk(id, 60)).to_vec();
         codes.extend(self::codes(&short));
         let mut daemons = status();
+        daemons.breaches = vec![wire::Breach::default()];
         daemons.nodes[0].rival = Some(wire::Rival { is_beside: true, ..Default::default() });
         daemons.nodes[0].volumes = vec![wire::Volume { capacity_bytes: 1, ..Default::default() }];
         disk_of(&mut daemons, 1).reason = "not mounted".into();
@@ -624,6 +652,10 @@ mod tests {
             cluster_time_ms: DAMAGE_MS,
             ..status()
         }));
+        for tenants_refused in [0, 1] {
+            let metadata_shortage = Some(wire::MetadataShortage { tenants_refused, ..Default::default() });
+            codes.extend(self::codes(&wire::GetStatusReply { metadata_shortage, ..status() }));
+        }
         let troubled = crate::tests::troubled();
         codes.extend(self::codes(&troubled));
         codes.extend(self::codes(&crate::tests::alarmed_vault()));

@@ -65,6 +65,11 @@ macro_rules! columns {
                 vec![$(Self::$name(wire::$name::default()),)*]
             }
 
+            /// The name of the command in the schema.
+            pub fn name(&self) -> &'static str {
+                match self { $(Self::$name(_) => stringify!($name),)* }
+            }
+
             /// The id by which a repeat of the command is recognised.
             pub fn command_id(&self) -> Option<&bytes::Bytes> {
                 match self { $(Self::$name($command) => $id,)* }

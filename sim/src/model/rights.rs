@@ -22,7 +22,7 @@ const ENCRYPTS: &str = "get-tenant-keys add-tenant-key";
 const ONLY_NODES: &str =
     "register-node heartbeat get-node-map take-work report-work confirm-drops doubt-shard";
 const ONLY_SERVERS: &str = "witness witness-disks raft-vote raft-append raft-snapshot raft-hand-over raft-join raft-offer \
-    raft-file raft-read-index";
+    raft-file raft-try raft-read-index";
 const ONLY_DAEMONS: &str = "note-calls";
 const REPAIRS: &str = "read-shard list-shards node-info get-placement list-group-extents";
 /// Backups, drills and monitoring use the certificate of a metadata server.

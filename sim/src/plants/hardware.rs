@@ -84,7 +84,7 @@ pub(super) fn canary(cluster: &Arc<Cluster>) {
 
 /// Described in [`ALL`](super::ALL).
 pub(super) fn snapshot_flush_skipped(cluster: &Arc<Cluster>) {
-    let bugs = KvBugs { flush_lies: true, flush_lies_of: "state-" };
+    let bugs = KvBugs { flush_lies: true, flush_lies_of: "state-", ..KvBugs::default() };
     bug_in_stores(cluster, bugs);
 }
 

@@ -81,7 +81,7 @@ pub(super) fn index_keeps_deleted(cluster: &Arc<Cluster>) {
 
 /// Described in [`ALL`](super::ALL).
 pub(super) fn index_flush_skipped(cluster: &Arc<Cluster>) {
-    let bugs = KvBugs { flush_lies: true, flush_lies_of: "index-" };
+    let bugs = KvBugs { flush_lies: true, flush_lies_of: "index-", ..KvBugs::default() };
     in_indexes(cluster, move |kvs| kvs.set_bugs(bugs));
 }
 

@@ -85,6 +85,10 @@ impl Subscriber for ToWorld {
         let fields = self.0.wants_story().then(String::new);
         let mut line = Line { message: String::new(), fields };
         event.record(&mut line);
+        if line.message == meta::raft::BREACH_LOGGED {
+            // The cluster survives a breach, but the run has found a bug.
+            unreachable!("{event:?}");
+        }
         if let Some(probe) = probes::of_log(&line.message) {
             self.0.probe(probe);
         }

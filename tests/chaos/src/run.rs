@@ -104,11 +104,12 @@ fn directory(parent: &Path, seed: u64) -> anyhow::Result<(PathBuf, File)> {
     Ok((dir, lock))
 }
 
-/// Finds the panics of tasks, and of daemons that a fault has killed before their end was noticed.
+/// Finds failed trials of commands, and the panics of tasks and of daemons that a fault has killed before their end was noticed.
 fn report_panics(cluster: &Cluster) {
     for machine in &cluster.machines {
         let log = machine.log();
-        let lines: Vec<&str> = log.lines().skip_while(|line| !line.contains("panicked")).take(2).collect();
+        let is_bug = |line: &str| line.contains("panicked") || line.contains("refused because of a bug");
+        let lines: Vec<&str> = log.lines().skip_while(|line| !is_bug(line)).take(2).collect();
         if !lines.is_empty() {
             cluster.journal.report(Promise::NO_CRASH.broken(format!(
                 "{}: {}",

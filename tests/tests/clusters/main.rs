@@ -5,6 +5,7 @@
 
 mod backups;
 mod bench;
+mod breaches;
 mod catch_up;
 mod certificates;
 mod chaos;
@@ -25,8 +26,10 @@ mod rehearsal;
 mod released;
 mod rights;
 mod s3;
+mod stalls;
 mod stores;
 mod systemd;
 mod tables;
 mod tenants;
 mod vault;
+mod volumes;

@@ -1,21 +1,23 @@
 //! One server's part in Raft, in the terms of this crate.
 //!
-//! This module proposes commands and confirms reads. [`members`] changes the membership and the leader, and [`incoming`] answers the
-//! other servers. [`ordered`] has the proposals that rely on what the leader has read, and [`shared`] those that share an entry.
-//! [`retention`] bounds a log with such entries.
+//! This module confirms reads. [`members`] changes the membership and the leader, and [`incoming`] answers the
+//! other servers. [`sequencer`] proposes commands, [`shared`] puts them into entries, and [`breaches`] refuses those that fail.
+//! [`retention`] bounds the log.
 
+pub(super) mod breaches;
 mod incoming;
 mod members;
-mod ordered;
 pub(crate) mod retention;
+mod sequencer;
 mod shared;
+mod stalls;
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use env::rpc::Caller;
-use env::{Clock, DaemonEnv, Lock, Monotonic, Net, Rounds};
+use env::{Clock, DaemonEnv, Lock, Monotonic, Net, Rounds, Spawn};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{
     ChangeMembershipError, ClientWriteError, Fatal, ForwardToLeader, LinearizableReadError, RaftError,
@@ -35,9 +37,10 @@ use super::log::LogStore;
 use super::machine::StateMachine;
 use super::network::Network;
 use super::peers::Peers;
+use super::progress::Progress;
 use super::replica::Replica;
 use super::root::RaftStore;
-use super::types::{Proposal, TypeConfig};
+use super::types::TypeConfig;
 use crate::options::RaftTimings;
 use crate::raft::peers::clocks::SteadyClock;
 use crate::raft::peers::flush_times::FlushTimes;
@@ -46,12 +49,6 @@ use crate::raft::snapshot::receive::Inbox;
 
 /// Most entries of one append. The log's reader also limits their bytes.
 const PAYLOAD_ENTRIES_MAX: u64 = 512;
-/// Largest command that is proposed. The command of the largest object has a quarter of this size. An entry that is too large for
-/// a message to the other servers would be sent to them for ever, and block all later entries.
-const COMMAND_BYTES_MAX: usize = 1024 * 1024;
-const _: () = assert!(COMMAND_BYTES_MAX * 2 <= proto::limits::HEADER_BYTES_MAX);
-/// Most commands that wait for a shared append.
-const SHARED_COMMANDS_MAX: usize = 64;
 /// Requests that may wait in openraft's queue. Further requests wait before they enter it.
 const CORE_QUEUE: u64 = 4096;
 /// A new member becomes a voter when it has at most this many entries left to apply. From then on, commits may have to wait for
@@ -70,13 +67,17 @@ pub struct RaftNode<E: DaemonEnv> {
     machine: StateMachine<E::Kvs>,
     peers: Peers,
     flush_times: FlushTimes,
+    progress: Progress,
     /// How long a leader considers itself the leader without answers from a majority.
     silence_max: Duration,
     /// [`LAG_ENTRIES_MAX`], or less where snapshots are frequent.
     lag_max: u64,
     /// The leader asks all followers for each confirmation, so concurrent reads share one.
     confirmations: Rounds<(), Confirmed>,
-    appends: shared::Appends,
+    requests: tokio::sync::mpsc::Sender<sequencer::Request>,
+    breaches: Arc<Lock<breaches::Breaches>>,
+    /// Why this server has stopped openraft, if it has found itself damaged.
+    damage: Arc<Lock<Option<String>>>,
     /// When the last append of a leader arrived.
     heard_at: Arc<Lock<Option<Monotonic>>>,
     /// Held during both steps of a change of membership.
@@ -97,10 +98,13 @@ impl<E: DaemonEnv> Clone for RaftNode<E> {
             machine: self.machine.clone(),
             peers: self.peers.clone(),
             flush_times: self.flush_times.clone(),
+            progress: self.progress.clone(),
             silence_max: self.silence_max,
             lag_max: self.lag_max,
             confirmations: self.confirmations.clone(),
-            appends: self.appends.clone(),
+            requests: self.requests.clone(),
+            breaches: self.breaches.clone(),
+            damage: self.damage.clone(),
             heard_at: self.heard_at.clone(),
             changing: self.changing.clone(),
             inbox: self.inbox.clone(),
@@ -127,6 +131,7 @@ pub(crate) struct Ending {
     metrics: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
     /// Closed when openraft ends. The metrics themselves would wake a waiting task at each entry of the log.
     open: VoteProgress<TypeConfig>,
+    damage: Arc<Lock<Option<String>>>,
 }
 
 impl Ending {
@@ -134,6 +139,9 @@ impl Ending {
     pub(crate) async fn reason(&self) -> String {
         let mut open = self.open.clone();
         while open.changed().await.is_ok() {}
+        if let Some(damage) = self.damage.lock().clone() {
+            return damage;
+        }
         match &self.metrics.borrow_watched().running_state {
             Err(fatal) => fatal.to_string(),
             Ok(()) => "its task is gone".to_owned(),
@@ -155,22 +163,23 @@ impl<E: DaemonEnv> RaftNode<E> {
         let config = config(timings).validate().map_err(io::Error::other)?;
         let clock = env.clock().clone();
         let flush_times = FlushTimes::new(move || clock.now());
+        let progress = flush_times.progress().clone();
         let log = LogStore::open(env.spawn(), &root, flush_times.clone())?;
-        let machine = StateMachine::open(env.kvs().clone(), root.clone(), user).await?;
-        let (clock, known, kept) = (env.clock().clone(), peers.clone(), timings.entries_kept);
         let machine =
-            machine.putting_off(move |index| known.keep_log(id.0, index.saturating_sub(kept), clock.now()));
+            StateMachine::open(env.kvs().clone(), root.clone(), user).await?.reporting_to(progress.clone());
         let inbox = Arc::new(Inbox::new(env.kvs().clone(), machine.spares().clone()));
         let backups =
             Arc::new(Backups::new(env.kvs().clone(), user.clone(), root.clone(), machine.replica().clone()));
         let guard = Arc::new(Guard::new(env.clone(), id, root, machine.replica().clone()));
         let steady = SteadyClock::start(env.clock(), machine.replica().live().state().cluster_time());
         let append_timeout = timings.election_min.max(Duration::from_secs(1));
-        let network = Network::new(id, env.clone(), caller, peers.clone(), append_timeout);
+        let network =
+            Network::new(id, env.clone(), caller.clone(), peers.clone(), progress.clone(), append_timeout);
         let core = Core::start(env.clone(), id.0, config, network, log.clone(), machine.clone()).await?;
         // Followers elect another leader after a shorter time than this.
         let silence_max = timings.election_max.saturating_mul(2);
-        Ok(Self {
+        let (requests, queue) = tokio::sync::mpsc::channel(sequencer::QUEUE_MAX);
+        let node = Self {
             env,
             id,
             core,
@@ -178,17 +187,22 @@ impl<E: DaemonEnv> RaftNode<E> {
             machine,
             peers,
             flush_times,
+            progress,
             silence_max,
             lag_max: timings.snapshot_every_entries.saturating_mul(2).min(LAG_ENTRIES_MAX),
             confirmations: Rounds::new("confirm", usize::MAX),
-            appends: Rounds::new("propose", SHARED_COMMANDS_MAX),
+            requests,
+            breaches: Arc::default(),
+            damage: Arc::default(),
             heard_at: Arc::default(),
             changing: Arc::default(),
             inbox,
             guard,
             backups,
             steady,
-        })
+        };
+        node.env.spawn().spawn("meta-sequence", node.clone().sequence(queue, caller));
+        Ok(node)
     }
 
     /// The state, for questions.
@@ -273,21 +287,6 @@ impl<E: DaemonEnv> RaftNode<E> {
         self.core.ask(|raft| raft.is_initialized()).await.map_err(|fatal| stopped(&fatal))
     }
 
-    /// Proposes a command, and waits until it is committed and applied here. Dropping this future leaves open whether that will
-    /// happen.
-    ///
-    /// # Errors
-    ///
-    /// `NotLeader` with the leader, if known. The command may have been committed nevertheless, if leadership was lost meanwhile.
-    /// `TooLarge`; `Unavailable` when this server is stopping.
-    pub async fn propose(&self, command: &wire::Command) -> Result<wire::Outcome, Failure> {
-        let proposal = proposal(command)?;
-        match self.core.ask(|raft| raft.client_write(proposal)).await {
-            Ok(written) => Ok(written.data.into_single()),
-            Err(error) => Err(self.write_failed(error)),
-        }
-    }
-
     /// Returns when the state here has all entries that were committed before the call. A majority has to confirm this.
     ///
     /// # Errors
@@ -328,6 +327,12 @@ impl<E: DaemonEnv> RaftNode<E> {
         applied.await.map(drop).map_err(|_| stopped(&Fatal::Stopped))
     }
 
+    /// Returns when the state here has all entries that were in the log before the call, also the uncommitted ones.
+    pub(crate) async fn applied_whole_log(&self) -> Result<(), Failure> {
+        let last = self.core.metrics().borrow_watched().last_log_index;
+        self.applied(last.unwrap_or(0)).await
+    }
+
     async fn confirm(&self) -> Result<Linearizer<TypeConfig>, Failure> {
         let round = |core: Core<E>, reads: Vec<()>| async move {
             vec![core.ask(|raft| raft.get_read_linearizer(ReadPolicy::ReadIndex)).await; reads.len()]
@@ -351,6 +356,10 @@ impl<E: DaemonEnv> RaftNode<E> {
         Report {
             certificate_end_ms: certificate_end.map_or(0, Timestamp::as_millis),
             flush_ms: self.flush_times.mean_ms(),
+            stalled_ms: self
+                .progress
+                .stall()
+                .map_or(0, |stall| u64::try_from(stall.lasted.as_millis()).unwrap_or(u64::MAX)),
             unapplied_entries: last.unwrap_or(0).saturating_sub(self.applied_index()),
         }
     }
@@ -367,7 +376,7 @@ impl<E: DaemonEnv> RaftNode<E> {
 
     /// Waits for the end of openraft without holding a store open.
     pub(crate) fn ending(&self) -> Ending {
-        Ending { metrics: self.core.metrics(), open: self.core.votes() }
+        Ending { metrics: self.core.metrics(), open: self.core.votes(), damage: self.damage.clone() }
     }
 
     fn write_failed(&self, error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> Failure {
@@ -414,14 +423,11 @@ impl<E: DaemonEnv> RaftNode<E> {
     }
 }
 
-fn proposal(command: &wire::Command) -> Result<Proposal, Failure> {
-    checked_size(command).map(|_| Proposal::new(command))
-}
-
 fn checked_size(command: &wire::Command) -> Result<usize, Failure> {
     let bytes = command.encoded_len();
-    if bytes > COMMAND_BYTES_MAX {
-        let text = format!("a change of {bytes} bytes: at most {COMMAND_BYTES_MAX} are taken");
+    let bytes_max = crate::state::command_bytes_max(command);
+    if bytes > bytes_max {
+        let text = format!("a change of {bytes} bytes: at most {bytes_max} are taken");
         return Err(Failure::new(ErrorCode::TooLarge, text));
     }
     Ok(bytes)
@@ -443,9 +449,9 @@ fn config(timings: &RaftTimings) -> Config {
         election_timeout_max: millis(timings.election_max),
         install_snapshot_timeout: proto::limits::SNAPSHOT_TIMEOUT_MS_MAX,
         max_payload_entries: PAYLOAD_ENTRIES_MAX,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(timings.snapshot_every_entries),
-        max_in_snapshot_log_to_keep: timings.entries_kept,
-        purge_batch_size: 256,
+        // `retention` decides on snapshots and purges.
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: u64::MAX,
         api_channel_size: Some(CORE_QUEUE),
         notification_channel_size: Some(CORE_QUEUE),
         enable_pre_vote: Some(true),

@@ -157,6 +157,17 @@ impl MetaState {
         Ok(outcome)
     }
 
+    /// The tenant that an action changes.
+    pub(crate) fn changed_tenant<'a>(&'a self, action: &'a Action) -> Option<&'a str> {
+        self.effect(action).map(|(tenant, _)| tenant)
+    }
+
+    /// Whether a freeze, or the suspension of the access key, may refuse the action.
+    pub(crate) fn is_restricted(&self, action: &Action, access_key: &str) -> bool {
+        self.changed_tenant(action).is_some_and(|tenant| self.is_frozen(tenant))
+            || self.access_keys.get(access_key).is_some_and(|key| key.suspended_ms != 0)
+    }
+
     fn effect<'a>(&'a self, action: &'a Action) -> Option<(&'a str, Effect<'a>)> {
         match action {
             Action::Expire(expire) => Some((self.names_of(BucketId(expire.bucket))?.0, Effect::Removes)),

@@ -3,9 +3,9 @@
 //! [`check`] reads only the rows that a command has changed, as they were before and as they are now. Its cost grows with the
 //! command, never with the cluster. `MetaState::put_group` checks the changes of groups when they are made.
 //!
-//! A command that would break an invariant is a bug and not a refusal, since every server would store the same contradiction. So
-//! the error is the same as for a damaged store. The server stops and writes nothing of the command. The message has the number
-//! of the invariant and the values. `docs/invariants.md` explains each number.
+//! A command that would break an invariant is a bug, or has met a damaged store. Nothing of it is written. The leader finds that in
+//! the [trial](crate::raft::trial), and does not propose the command. The message has the number of the invariant and the values.
+//! `docs/invariants.md` explains each number.
 //!
 //! [`verify`] checks the same invariants from all rows, for tests and the simulator.
 
@@ -68,7 +68,7 @@ invariants! {
     Counters = 12;
     /// An upload is listed among the open uploads of its bucket, under its key, until it is completed or aborted.
     UploadListed = 13;
-    /// A bucket with locked versions keeps older versions, and is not being deleted.
+    /// A bucket with locked versions has object lock, and is not being deleted. A bucket with object lock has versioning.
     LockedBucket = 14;
     /// The keys of a tenant have different ids. Each has a wrap, unless it is erased, and then it has none.
     TenantKeys = 15;
@@ -80,12 +80,14 @@ impl Invariant {
         self as u8
     }
 
-    /// The error that stops this server.
+    /// The error of a command that would break the invariant.
     pub(crate) fn broken(self, values: impl fmt::Display) -> StorageError {
-        corrupt(format!(
-            "{self} does not hold: {values}. This metadata server stops before it stores a contradiction; docs/invariants.md says \
-             what to do"
-        ))
+        corrupt(format!("{self} does not hold: {values}"))
+    }
+
+    /// Whether [`broken`](Self::broken) has made this error.
+    pub(crate) fn has_caused(self, error: &StorageError) -> bool {
+        error.to_string().starts_with(&format!("{self} "))
     }
 }
 

@@ -3,13 +3,14 @@
 use bytes::Bytes;
 use env::{KvRead, Order, StorageError};
 use placement::Slot;
-use proto::{DiskId, wire};
+use proto::{BucketId, DiskId, Level, wire};
 
 use crate::state::cluster::wrong_map;
 use crate::state::db::tables as t;
 use crate::state::error::corrupt;
 use crate::state::invariants::Invariant;
 use crate::state::objects::contents::bytes_of;
+use crate::state::repairs::lacks_versioning;
 use crate::state::{MetaState, Tx};
 
 /// Checks the size of an object, an older version or a marker.
@@ -22,6 +23,35 @@ pub(super) fn check_object(tx: &Tx<'_>, key: &Bytes, row: &wire::ObjectRow) -> R
         found = found.saturating_add(end);
     }
     check_size(found, row.size, || format!("the object {:?} of version {}", key.escape_ascii(), row.version))
+}
+
+/// Checks that a version with a lock is in a bucket with object lock.
+pub(super) fn check_lock(state: &MetaState, key: &Bytes, row: &wire::ObjectRow) -> Result<(), StorageError> {
+    if row.lock() == wire::Lock::default() || state.level() < Level::SOUND_RESTORES {
+        return Ok(());
+    }
+    let bucket = BucketId(t::number_of(key)?);
+    if state.buckets.get(&bucket).is_some_and(|bucket| bucket.lock.is_some()) {
+        return Ok(());
+    }
+    let values = format_args!("version {} has a lock, and bucket {bucket} has no object lock", row.version);
+    Err(Invariant::LockedBucket.broken(values))
+}
+
+/// Checks the object lock of a bucket that a command has added or changed.
+pub(super) fn check_bucket(
+    state: &MetaState,
+    before: &wire::BucketRow,
+    after: &wire::BucketRow,
+) -> Result<(), StorageError> {
+    if lacks_versioning(after) && state.level() >= Level::SOUND_RESTORES {
+        let values = format_args!("bucket {} has object lock, and no versioning", after.name);
+        return Err(Invariant::LockedBucket.broken(values));
+    }
+    if before.clearing.is_none() && after.clearing.is_some() {
+        state.check_unlocked(after).map_err(|error| Invariant::LockedBucket.broken(error))?;
+    }
+    Ok(())
 }
 
 /// Checks the size of a part of an upload.

@@ -242,12 +242,13 @@ fn counters_follow_the_rows() {
     });
     assert_names(&text, Invariant::Counters);
     type Break = fn(&mut wire::BucketRow);
-    let cases: [Break; 5] = [
+    let cases: [Break; 6] = [
         |row| row.objects += 1,
         |row| row.bytes -= 1,
         |row| row.older_versions += 1,
         |row| row.older_bytes += 1,
         |row| row.upload_bytes += 1,
+        |row| row.upload_objects += 1,
     ];
     for spoil in cases {
         let text = stopped_by(|_, tx| {

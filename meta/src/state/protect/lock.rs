@@ -5,6 +5,7 @@ use proto::{BucketId, ErrorCode, ObjectKey, Timestamp, wire};
 use wire::outcome::Outcome;
 use wire::{Hold, LockMode, Retention};
 
+use super::extensions::extended_until_ms;
 use crate::state::error::{Error, Result, invalid, refuse};
 use crate::state::objects::no_such_object;
 use crate::state::objects::versions::find_version;
@@ -112,6 +113,7 @@ impl MetaState {
         if let Some(is_wanted) = set.hold {
             after.set_hold(next_hold(before.hold(), is_wanted, by_operator, set.bypass)?);
         }
+        tx.extension = extended_until_ms(before, after).map(|until_ms| (set.bucket, until_ms));
         let mut row = found.clone();
         row.s3.get_or_insert_default().lock = Some(after);
         self.change_version(tx, bucket, key.as_bytes(), &found, &row)?;
@@ -178,7 +180,12 @@ impl MetaState {
         if before == after {
             return Ok(());
         }
+        // A version that returns with a lock may give its bucket object lock.
+        let enables_versioning = self.level() >= proto::Level::SOUND_RESTORES;
         Ok(self.count(tx, bucket, |row| {
+            if enables_versioning {
+                row.set_versioning(wire::Versioning::Enabled);
+            }
             let sums = row.lock.get_or_insert_default();
             sums.holds =
                 sums.holds.saturating_add(after.is_held().into()).saturating_sub(before.is_held().into());

@@ -358,3 +358,107 @@ fn the_history_has_the_versioning_that_a_restore_has_replaced() {
     cluster.restore_as(&to_plain, 0);
     assert_eq!(cluster.view(), plain);
 }
+
+/// The only object of the bucket gets a lock for a second, and is deleted with its bucket. Returns the earlier view and time.
+fn lock_and_delete(cluster: &mut Cluster) -> (View, wire::Restore) {
+    let commit = cluster.inline("x", b"deed");
+    cluster.commit(commit);
+    let earlier = (cluster.view(), message!(Restore, tenant: "t", as_of_ms: cluster.now_ms));
+    cluster.pass(10);
+    let retention = message!(Retention, mode: LockMode::Governance, until_ms: cluster.now_ms + 1_000);
+    macro_rules! change {
+        ($kind:ident $(, $field:ident: $value:expr)*) => {
+            let id = cluster.command_id();
+            cluster.done(Action::$kind(message!($kind, tenant: "t", bucket: "b", command_id: id $(, $field: $value)*)));
+        };
+    }
+    change!(SetBucket, versioning: i32::from(wire::Versioning::Enabled));
+    change!(SetBucketLock);
+    change!(SetLock, key: "x", retention: retention);
+    change!(DeleteObject, key: "x", version: NULL_VERSION, bypass: true);
+    change!(DeleteBucket);
+    earlier
+}
+
+fn lock_and_versioning(cluster: &Cluster) -> (bool, wire::Versioning) {
+    let row = cluster.state.bucket("t", "b").unwrap();
+    (row.lock.is_some(), row.versioning())
+}
+
+/// A lock that has ended leaves no trace. A lock that still applies brings object lock and versioning with it.
+#[test]
+fn a_restored_lock_has_versioning() {
+    for has_ended in [false, true] {
+        let mut cluster = Cluster::with_ledgers();
+        cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: Level::SOUND_RESTORES.number() }));
+        let (view, restore) = lock_and_delete(&mut cluster);
+        cluster.pass(if has_ended { 2_000 } else { 10 });
+        cluster.restore_as(&restore, 0);
+        if has_ended {
+            assert_eq!(cluster.view(), view);
+        } else {
+            assert_eq!(lock_and_versioning(&cluster), (true, wire::Versioning::Enabled));
+        }
+    }
+}
+
+/// Level 3 stores the rows of 0.3.0. Level 4 repairs them, and a restore to the time before the repair keeps the versioning.
+#[test]
+fn level_4_repairs_a_lock_without_versioning() {
+    let mut cluster = Cluster::with_ledgers();
+    let (_, restore) = lock_and_delete(&mut cluster);
+    cluster.pass(2_000);
+    cluster.restore_as(&restore, 0);
+    assert_eq!(lock_and_versioning(&cluster), (true, wire::Versioning::Never));
+    assert_eq!(cluster.state.repairs(Bytes::new).len(), 1);
+    let before_repair = message!(Restore, tenant: "t", as_of_ms: cluster.now_ms);
+    cluster.pass(10);
+    let id = cluster.command_id();
+    cluster.done(Action::SetBucket(
+        message!(SetBucket, tenant: "t", bucket: "b", command_id: id, encrypts: true),
+    ));
+
+    cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: Level::SOUND_RESTORES.number() }));
+    assert_eq!(lock_and_versioning(&cluster), (true, wire::Versioning::Enabled));
+    let id = cluster.command_id();
+    cluster.done(Action::DeleteObject(
+        message!(DeleteObject, tenant: "t", bucket: "b", key: "x", version: NULL_VERSION, command_id: id),
+    ));
+    let id = cluster.command_id();
+    cluster.done(Action::DeleteBucket(message!(DeleteBucket, tenant: "t", bucket: "b", command_id: id)));
+    cluster.restore_as(&before_repair, 0);
+    assert_eq!(lock_and_versioning(&cluster), (true, wire::Versioning::Enabled));
+}
+
+/// An undelete adds a locked version behind the position of a restore. Level 3 switches object lock off, as 0.3.0 does.
+#[test]
+fn a_restore_keeps_the_lock_of_an_undeleted_version() {
+    for level in [3, 4] {
+        let mut cluster = Cluster::protected();
+        macro_rules! done {
+            ($kind:ident $(, $field:ident: $value:expr)*) => {
+                let id = cluster.command_id();
+                let action = Action::$kind(message!($kind, command_id: id $(, $field: $value)*));
+                let caller = message!(Holder, identity: "operator/alice");
+                let outcome = cluster.apply_command(message!(Command, action: action, caller: caller));
+                assert!(!matches!(outcome, Outcome::Failure(_)), "{outcome:?}");
+            };
+        }
+        cluster.done(Action::RaiseLevel(wire::RaiseLevel { level }));
+        let restore = exactly(cluster.now_ms);
+        cluster.pass(MINUTE_MS);
+        let put = cluster.inline("x", b"1");
+        let version = message!(Restorable, key: "x", version: cluster.commit(put).version);
+        done!(Freeze, tenant: "t");
+        done!(BeginRestore, restore: restore);
+        cluster.done(Action::ContinueRestore(cluster.state.restores(1)[0]));
+        let default = message!(DefaultRetention, mode: LockMode::Compliance, period_ms: DAY_MS);
+        done!(SetBucket, tenant: "t", bucket: "b", versioning: i32::from(wire::Versioning::Enabled));
+        done!(SetBucketLock, tenant: "t", bucket: "b", default_retention: default);
+        done!(Undelete, tenant: "t", bucket: "b", versions: [version]);
+        cluster.done(Action::ContinueRestore(cluster.state.restores(0)[0]));
+        let wrong = verify(&cluster.state, &cluster.pending.over(&cluster.kv)).unwrap();
+        assert_eq!(wrong.iter().any(|text| text.starts_with("INV-14")), level == 3, "{wrong:?}");
+        assert_eq!(cluster.state.bucket("t", "b").unwrap().lock.is_some(), level == 4);
+    }
+}

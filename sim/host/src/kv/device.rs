@@ -25,7 +25,7 @@ pub struct KvDevice(Arc<Device>);
 struct Device {
     stream: Stream,
     state: Mutex<State>,
-    /// Notifies waiting flushes when they may continue.
+    /// Notifies waiting flushes and reads when they may continue.
     unstuck: Notify,
 }
 
@@ -41,6 +41,9 @@ struct State {
     witness: Option<KvWitness>,
     full: bool,
     stuck: bool,
+    reads_stuck: bool,
+    /// The size of the file system, and the bytes of other files on it, if rows take space.
+    volume: Option<(u64, u64)>,
     damaged: BTreeMap<String, KvDamage>,
 }
 
@@ -86,6 +89,30 @@ impl KvDevice {
         lock(&self.0.state).full = full;
     }
 
+    /// Puts the stores on a file system of this size, of which other files take `other_bytes`. From now on its free space follows
+    /// the rows. Snapshots take no space, and only [`set_full`](Self::set_full) makes writes fail.
+    pub fn set_volume(&self, capacity_bytes: u64, other_bytes: u64) {
+        lock(&self.0.state).volume = Some((capacity_bytes, other_bytes));
+    }
+
+    /// The bytes of the rows in all stores whose names have this prefix.
+    pub fn row_bytes(&self, prefix: &str) -> u64 {
+        let of_store = |store: ForensicKv| -> u64 {
+            store
+                .0
+                .all()
+                .flat_map(|(_, rows)| rows)
+                .map(|(key, value)| (key.len() + value.len()) as u64)
+                .sum()
+        };
+        self.stores()
+            .iter()
+            .filter(|name| name.starts_with(prefix))
+            .filter_map(|name| self.forensic(name))
+            .map(of_store)
+            .sum()
+    }
+
     /// Damages a store until it is removed.
     pub fn damage(&self, name: &str, damage: KvDamage) {
         lock(&self.0.state).damaged.insert(name.to_owned(), damage);
@@ -97,6 +124,12 @@ impl KvDevice {
         if !stuck {
             self.0.unstuck.notify_waiters();
         }
+    }
+
+    /// Makes the callers of [`env::Kv::readable`] wait, or lets them continue.
+    pub fn set_reads_stuck(&self, stuck: bool) {
+        lock(&self.0.state).reads_stuck = stuck;
+        self.0.unstuck.notify_waiters();
     }
 
     /// Sets the planted bugs.
@@ -213,8 +246,13 @@ impl KvDevice {
 
     /// The file system of the stores.
     pub(crate) fn volume(&self) -> Volume {
-        let available_bytes = if self.is_full() { 0 } else { VOLUME_BYTES / 2 };
-        Volume { path: "data".to_owned(), space: Space { capacity_bytes: VOLUME_BYTES, available_bytes } }
+        let volume = lock(&self.0.state).volume;
+        let (capacity_bytes, used_bytes) = volume
+            .map_or((VOLUME_BYTES, VOLUME_BYTES / 2), |(capacity, other)| {
+                (capacity, other + self.row_bytes("raft") + self.row_bytes("state-"))
+            });
+        let available_bytes = if self.is_full() { 0 } else { capacity_bytes.saturating_sub(used_bytes) };
+        Volume { path: "data".to_owned(), space: Space { capacity_bytes, available_bytes } }
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -278,9 +316,18 @@ impl KvDevice {
 
     /// Waits while flushes are stuck. Cancelling this has no effect.
     pub(super) async fn wait_unstuck(&self) {
+        self.wait_while(|state| state.stuck).await;
+    }
+
+    /// Waits while reads are stuck. Cancelling this has no effect.
+    pub(super) async fn wait_readable(&self) {
+        self.wait_while(|state| state.reads_stuck).await;
+    }
+
+    async fn wait_while(&self, is_stuck: fn(&State) -> bool) {
         loop {
             let unstuck = self.0.unstuck.notified();
-            if !lock(&self.0.state).stuck {
+            if !is_stuck(&lock(&self.0.state)) {
                 return;
             }
             unstuck.await;

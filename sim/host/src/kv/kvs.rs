@@ -317,6 +317,8 @@ impl Opening {
 impl KvRead for SimKv {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
         self.0.device.check(self.0.name(), KvDamage::Rows)?;
+        let trap = self.0.device.bugs().panics_at;
+        assert!(!trap.is_some_and(|end| key.ends_with(end.as_bytes())), "a planted panic");
         self.0.with_store("read", |store| store.tables().get(table, key))
     }
 
@@ -386,6 +388,10 @@ impl Kv for SimKv {
         self.0.flush().await?;
         step(&self.0.life, "kv.flush", true).await;
         Ok(())
+    }
+
+    async fn readable(&self) {
+        self.0.device.wait_readable().await;
     }
 
     /// If this is cancelled, no checkpoint is created.

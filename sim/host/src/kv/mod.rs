@@ -88,4 +88,6 @@ pub struct KvBugs {
     pub flush_lies: bool,
     /// Restricts `flush_lies` to stores whose names have this prefix.
     pub flush_lies_of: &'static str,
+    /// The reader of a row panics if its key has this end.
+    pub panics_at: Option<&'static str>,
 }

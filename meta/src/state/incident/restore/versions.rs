@@ -14,9 +14,11 @@ use proto::{BucketId, GroupId, wire};
 use wire::{Hold, LockMode};
 
 use super::{Step, raise};
+use crate::state::bounds::work_of;
 use crate::state::db::tables as t;
 use crate::state::db::tx::decode;
 use crate::state::error::Result;
+use crate::state::objects::delete::EXTENTS_PER_COMMAND;
 use crate::state::objects::list::Cursor;
 use crate::state::objects::versions::{Versions, find_version, newest_older, rewrite_version};
 use crate::state::objects::{ObjectEntry, extent_id};
@@ -42,7 +44,8 @@ fn id_of(row: &wire::ObjectRow) -> u64 {
 }
 
 impl MetaState {
-    /// Handles at most `limit` versions behind the position of the step, and returns their number.
+    /// Handles at most `limit` versions behind the position of the step, and returns their number. Returns `limit` if large rows
+    /// have ended the step early.
     pub(super) fn restore_versions(
         &mut self,
         tx: &mut Tx<'_>,
@@ -50,9 +53,11 @@ impl MetaState {
         limit: usize,
         was_deleted: bool,
     ) -> Result<usize> {
-        let found = self.read_versions(&tx.view(), step, limit)?;
-        let (count, has_history) = (found.len(), has_history(tx, step, &found)?);
+        let (found, is_full) = self.read_versions(&tx.view(), step, limit)?;
+        let count = if is_full { limit } else { found.len() };
+        let has_history = has_history(tx, step, &found)?;
         for found in found {
+            tx.work += work_of(&found.row);
             let position = &mut step.progress;
             if position.key != found.key {
                 position.key = found.key.clone();
@@ -93,16 +98,17 @@ impl MetaState {
         })
     }
 
-    /// Merges the versions in the bucket with its deleted ones.
+    /// Merges the versions in the bucket with its deleted ones. Also returns whether more may follow.
     fn read_versions(
         &self,
         kv: &dyn KvRead,
         step: &Step<'_>,
-        limit: usize,
-    ) -> Result<Vec<Found>, StorageError> {
+        mut limit: usize,
+    ) -> Result<(Vec<Found>, bool), StorageError> {
         let (tenant, wire::RestoreProgress { bucket, key, version, .. }) =
             (&step.restore.tenant, &step.progress);
         let mut found = Vec::new();
+        let is_enough = |work: usize| self.has_bounds() && work >= EXTENTS_PER_COMMAND / 2;
         if let Ok(row) = self.bucket(tenant, bucket) {
             let mut versions = Versions::new(kv, BucketId(row.id), &[], limit);
             if !key.is_empty() {
@@ -112,22 +118,34 @@ impl MetaState {
                     find_version(kv, BucketId(row.id), key, 0)?.filter(|latest| latest.version < *version);
                 found.extend(latest.map(|row| Found { key: key.clone(), row, table: t::OBJECTS }));
             }
+            let mut work = 0;
             while let Some((key, is_latest)) = versions.peek()?.filter(|_| found.len() < limit) {
                 let table = if is_latest { t::OBJECTS } else { t::VERSIONS };
                 found.extend(versions.next(is_latest)?.map(|row| Found { key, row, table }));
+                work += found.last().map_or(0, |last| work_of(&last.row));
+                if is_enough(work) {
+                    limit = found.len();
+                }
             }
         }
         let base = t::deleted_of(tenant, bucket);
         let range = KeyRange::prefix(&base).after(&t::deleted_key(tenant, bucket, key, *version));
         let mut deleted = Cursor { kv, table: t::DELETED, range, rows: Vec::new().into_iter() };
-        for _ in 0..limit {
+        let mut work = 0;
+        for count in 1..=limit {
             let Some((key, value)) = deleted.next(limit)? else { break };
             let key = t::deleted_object_of(&key, base.len())?;
             found.push(Found { key, row: decode(t::DELETED, value)?, table: t::DELETED });
+            work += found.last().map_or(0, |last| work_of(&last.row));
+            if is_enough(work) {
+                limit = count;
+                break;
+            }
         }
         found.sort_by(|a, b| (&a.key, b.row.version).cmp(&(&b.key, a.row.version)));
         found.truncate(limit);
-        Ok(found)
+        let is_full = found.len() == limit;
+        Ok((found, is_full))
     }
 
     /// Keeps or deletes a version that did not exist at the time of the restore.
@@ -212,7 +230,7 @@ impl MetaState {
         if was_current && found.table == t::DELETED && !row.named && !step.restore.removes_newer {
             return Ok(());
         }
-        let is_back = found.table == t::DELETED && self.put_back(tx, step, bucket, found, is_top)?;
+        let is_back = found.table == t::DELETED && self.put_back(tx, step, bucket, found, earlier, is_top)?;
         if is_back || found.table != t::DELETED {
             self.restore_properties(tx, step, bucket, found, earlier)?;
         }
@@ -239,6 +257,7 @@ impl MetaState {
         step: &mut Step<'_>,
         bucket: BucketId,
         found: &Found,
+        earlier: &wire::ObjectRow,
         is_top: bool,
     ) -> Result<bool> {
         let Found { key, row, .. } = found;
@@ -252,7 +271,14 @@ impl MetaState {
         self.take_deleted(tx, &step.restore.tenant, place, row);
         self.remember_version(tx, bucket, key, row)?;
         name_bucket(tx, bucket, &row.extents)?;
-        self.insert_version(tx, bucket, key, &wire::ObjectRow { deleted_ms: 0, ..row.clone() }).map(|()| true)
+        // A later lock that has ended must not give the bucket object lock.
+        let drops_lock = self.level() >= proto::Level::SOUND_RESTORES
+            && earlier.lock() == wire::Lock::default()
+            && row.lock() != wire::Lock::default()
+            && self.release(row, false).is_ok();
+        raise(&mut step.counts.locks, drops_lock);
+        let row = if drops_lock { with(row, None, None) } else { row.clone() };
+        self.insert_version(tx, bucket, key, &wire::ObjectRow { deleted_ms: 0, ..row }).map(|()| true)
     }
 
     fn restore_properties(
