@@ -82,9 +82,10 @@ impl<K: Kv> LogStore<K> {
         self.flusher.wait(room).await
     }
 
-    /// The last entry that was purged; 0 for none.
-    pub(super) fn purged_index(&self) -> u64 {
-        self.ends().purged.map_or(0, |purged| purged.index)
+    /// The last entry that was purged, and the last entry of the log; 0 for none.
+    pub(super) fn purged_and_last(&self) -> (u64, u64) {
+        let ends = self.ends();
+        (ends.purged.map_or(0, |id| id.index), ends.last.map_or(0, |id| id.index))
     }
 
     pub(super) fn committed_index(&self) -> u64 {

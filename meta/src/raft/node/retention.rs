@@ -108,13 +108,13 @@ impl<E: DaemonEnv> RaftNode<E> {
     /// A snapshot holds the files that compactions have replaced. So it is also renewed if `is_compacted`, or after a quarter of the
     /// free space has gone.
     pub(crate) async fn bound_log(&self, retention: &mut Retention, is_compacted: bool) -> io::Result<()> {
-        let purged = self.log.purged_index();
+        let (purged, last_logged) = self.log.purged_and_last();
         if std::mem::replace(&mut retention.reclaimed, purged) < purged {
             self.log.reclaim(purged).await?;
         }
         let volume = self.volume().unwrap_or(Space { capacity_bytes: u64::MAX, available_bytes: u64::MAX });
         retention.fit(volume);
-        self.measure_log(retention, purged)?;
+        self.measure_log(retention, purged, last_logged)?;
 
         let snapshot = self.core.metrics().borrow_watched().snapshot.map_or(0, |last| last.index);
         let bytes = retention.after(0).bytes;
@@ -149,10 +149,11 @@ impl<E: DaemonEnv> RaftNode<E> {
     }
 
     /// Forgets the purged entries, and adds those that were applied since the last call.
-    fn measure_log(&self, retention: &mut Retention, purged: u64) -> io::Result<()> {
+    fn measure_log(&self, retention: &mut Retention, purged: u64, last_logged: u64) -> io::Result<()> {
         let (applied, count) = {
             let live = self.replica().live();
-            (live.applied_index(), live.commands)
+            // A snapshot from the leader is ahead of the log until the log is purged. After a restore, it is ahead by trillions.
+            (live.applied_index().min(last_logged), live.commands)
         };
         retention.spans.retain(|span| span.last > purged);
         let mut measured = retention.spans.back().map_or(purged, |span| span.last);
