@@ -25,14 +25,16 @@ pub fn reserve_bytes(volume: Space) -> u64 {
     RESERVE_BYTES_MAX.min(volume.capacity_bytes / 4)
 }
 
-/// The fullest volume that the cluster needs. One full volume stops no tenant, if a majority answers without its server.
+/// The fullest volume that the cluster needs. One full volume stops no tenant, if a majority answers without its server, and has
+/// space beyond the reserve.
 pub fn deciding_volume(members: &[wire::MemberStatus]) -> Option<Space> {
     let voters = members.iter().filter(|status| status.member.as_ref().is_some_and(|member| member.voter));
     let majority = voters.clone().count() / 2 + 1;
     let answering = voters.filter(|status| status.answered_ms_ago.is_some_and(|ms| ms < SILENT_MS));
     let mut volumes: Vec<Space> = answering.filter_map(|status| space_of_stores(&status.volumes)).collect();
     volumes.sort_by_key(|volume| spare_bytes(*volume));
-    volumes.get(usize::from(volumes.len() > majority)).copied()
+    let second = volumes.get(1).filter(|second| volumes.len() > majority && spare_bytes(**second) > 0);
+    second.or(volumes.first()).copied()
 }
 
 /// The free space beyond the reserve. It is negative while the reserve is in use.
@@ -226,5 +228,6 @@ mod tests {
             deciding_volume(&[(500, 0), (1, 0), (900, silent_ms)].map(member)).unwrap().available_bytes
         };
         assert_eq!([0, SILENT_MS].map(decide), [500, 1]);
+        assert_eq!(deciding_volume(&[(250, 0), (1, 0), (900, 0)].map(member)).unwrap().available_bytes, 1);
     }
 }

@@ -334,6 +334,7 @@ impl OpenStore {
         let families = self.tables.iter().map(|table| self.family(table)).collect::<Result<Vec<_>, _>>()?;
         self.db.flush_cfs_opt(&families, &FlushOptions::default()).map_err(failed)?;
         let files = self.db.live_files().map_err(failed)?;
+        let all = KeyRange::all();
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         for (table, range) in ranges.iter().filter(|(_, range)| !is_empty(range)) {
@@ -341,16 +342,17 @@ impl OpenStore {
             let rows: u64 = of_table().map(|file| file.num_entries).sum();
             let tombstones: u64 = of_table().map(|file| file.num_deletions).sum();
             let has_at_most =
-                |max| self.row_bytes(table, range, ReadTier::All, max).map(|bytes| bytes <= max);
+                |range, max| self.row_bytes(table, range, ReadTier::All, max).map(|bytes| bytes <= max);
             let is_due = tombstones * ROWS_PER_TOMBSTONE >= rows
                 || of_table().filter(|file| file.level == 0).count() > L0_FILES_MAX;
             // One tombstone may remove a whole range.
-            if rows == 0 || !is_due && !has_at_most(0)? {
+            if rows == 0 || !is_due && !has_at_most(range, 0)? {
                 continue;
             }
             // A snapshot holds the old files, and the rows may be written once for each of two levels.
             let room = space::of(&self.directory.path()).map_or(u64::MAX, |space| space.available_bytes / 3);
-            if self.file_bytes(table, range)? <= room || has_at_most(room)? {
+            // A compaction also rewrites rows outside its range, if they share files with it.
+            if self.file_bytes(table, &all)? <= room || has_at_most(&all, room)? {
                 self.db.compact_range_cf_opt(
                     self.family(table)?,
                     Some(&range.start),
