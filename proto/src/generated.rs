@@ -6649,6 +6649,7 @@ pub mod outcome {
     pub enum Outcome {
         #[prost(message, tag = "1")]
         Failure(super::OutcomeFailure),
+        /// False if the command has done a part of its work, and has to be proposed again. Only from level 4 on.
         #[prost(bool, tag = "2")]
         Done(bool),
         #[prost(message, tag = "11")]
@@ -6970,6 +6971,9 @@ pub struct UploadRow {
     pub quota_objects: u64,
     #[prost(uint64, tag = "9")]
     pub extents: u64,
+    /// From level 4 on: an abort has dropped some of the parts. The upload takes no further request but an abort.
+    #[prost(bool, tag = "10")]
+    pub is_aborted: bool,
 }
 /// Keyed by (upload, part).
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -82,6 +82,11 @@ impl<E: DaemonEnv> ServerState<E> {
         if matches!(action, Action::DeleteObjects(_)) && self.raft.leadership().leads {
             self.try_out(&action);
         }
+        // A long upload is aborted in steps, between which other commands are applied.
+        if matches!(action, Action::AbortUpload(_)) {
+            while self.propose_as(action.clone(), command.clone()).await? == Outcome::Done(false) {}
+            return Ok(Outcome::Done(true));
+        }
         self.propose_as(action, command).await
     }
 

@@ -102,6 +102,8 @@ impl MetaState {
         self.check_command_age(id)?;
         let result = self.audited(tx, action);
         let outcome = match &result {
+            // The command is not finished, and comes again under the same id.
+            Ok(Outcome::Done(false)) => return result,
             Ok(result) => wire::Outcome { outcome: Some(result.clone()) },
             // The caller takes this refusal for the end of the command, so an earlier attempt that arrives late must not find the
             // condition true.

@@ -323,7 +323,8 @@ impl Check<'_> {
         for_each_row(kv, t::UPLOADS, t::whole_table(), |key, value| {
             let row: wire::UploadRow = decode(t::UPLOADS, value)?;
             if row.quota_objects > 0 {
-                counted.entry(BucketId(row.bucket)).or_default().upload_objects += row.quota_objects;
+                let counted = counted.entry(BucketId(row.bucket)).or_default();
+                counted.upload_objects = counted.upload_objects.saturating_add(row.quota_objects);
                 self.upload_counts(kv, &key, &row)?;
             }
             if row.completed.is_none() {

@@ -28,6 +28,8 @@ use crate::state::{MetaState, Tx};
 
 /// Uploads that one command aborts.
 const EXPIRED_PER_TICK: usize = 16;
+/// Parts of one upload that a command drops, from level 4 on.
+pub(crate) const PARTS_PER_COMMAND: usize = 1_024;
 /// S3 allows a smaller part only at the end of an upload. Its bytes do not pay for its row, so it counts for quotas on objects.
 const SMALL_PART_BYTES: u64 = 5 << 20;
 /// This many bytes in the S3 metadata of a part count as an extent of its upload. Gateways send far fewer.
@@ -114,6 +116,7 @@ impl MetaState {
             is_hidden: create.is_hidden,
             quota_objects: self.has_bounds().into(),
             extents: 0,
+            is_aborted: false,
         };
         tx.put(t::UPLOADS, t::command_key(id), &row);
         let hidden = if create.is_hidden { HIDDEN } else { b"" };
@@ -215,6 +218,9 @@ impl MetaState {
         complete: wire::CompleteUpload,
     ) -> Result<Outcome> {
         let (id, upload) = find(self, &tx.view(), &asked!(complete))?;
+        if upload.is_aborted {
+            return Err(missing(id));
+        }
         if let Some(completed) = upload.completed {
             let modified_ms = completed.object.as_ref().map_or(0, |object| object.modified_ms);
             if tx.now.since(Timestamp::from_millis(modified_ms)) > Duration::from_millis(COMPLETED_MS) {
@@ -233,7 +239,7 @@ impl MetaState {
         }
         let found = ObjectEntry::read(tx, bucket, &upload.key)?;
         check_precondition(complete.precondition.as_ref(), found.version())?;
-        let mut parts = parts_of(tx, id)?;
+        let mut parts = parts_of(tx, id, usize::MAX)?;
         let mut made = complete.s3.clone().unwrap_or_default();
         if self.level() >= Level::RECHECKS {
             made = rechecked(&upload, &parts, &complete.parts, made)?;
@@ -279,9 +285,11 @@ impl MetaState {
     }
 
     pub(crate) fn abort_upload(&mut self, tx: &mut Tx<'_>, abort: wire::AbortUpload) -> Result<Outcome> {
-        let (id, upload) = self.open_upload(&tx.view(), &asked!(abort))?;
-        self.drop_upload(tx, id, &upload)?;
-        Ok(Outcome::Done(true))
+        let (id, upload) = find(self, &tx.view(), &asked!(abort))?;
+        if upload.completed.is_some() {
+            return Err(missing(id));
+        }
+        self.drop_upload(tx, id, &upload).map(Outcome::Done)
     }
 
     /// Aborts open uploads that are a week old, and removes the rows of completed ones.
@@ -296,32 +304,57 @@ impl MetaState {
         self.oldest_upload = None;
         for (place, (key, value)) in rows.into_iter().enumerate() {
             let id = t::command_of(&key)?;
-            if place >= EXPIRED_PER_TICK || self.is_spent(tx) || !is_old(id, tx.now, UPLOAD_MS) {
+            let is_due = place < EXPIRED_PER_TICK && !self.is_spent(tx) && is_old(id, tx.now, UPLOAD_MS);
+            if !is_due || !self.drop_upload(tx, id, &decode(t::UPLOADS, value)?)? {
                 self.oldest_upload = Some(id);
                 break;
             }
-            self.drop_upload(tx, id, &decode(t::UPLOADS, value)?)?;
         }
         Ok(())
     }
 
+    /// Drops an upload, or the first parts of a long one. Returns whether the upload is gone.
     pub(crate) fn drop_upload(
         &mut self,
         tx: &mut Tx<'_>,
         id: CommandId,
         upload: &wire::UploadRow,
-    ) -> Result<()> {
-        let parts = parts_of(tx, id)?;
+    ) -> Result<bool> {
+        let limit = if self.has_bounds() { PARTS_PER_COMMAND } else { usize::MAX };
+        let parts = parts_of(tx, id, limit)?;
+        for (number, part) in &parts {
+            tx.work += 1 + part.encoded_len() / ROW_BYTES_PER_EXTENT;
+            self.retire_extents(tx, &part.extents)?;
+            tx.delete(t::PARTS, t::part_key(id, *number));
+        }
+        if parts.len() == limit {
+            return self.shorten_upload(tx, id, upload, &parts).map(|()| false);
+        }
         if upload.completed.is_none() {
             self.close_upload(tx, id, upload, bytes_of_parts(&parts))?;
         }
-        for (number, part) in parts {
-            tx.work += 1 + part.encoded_len() / ROW_BYTES_PER_EXTENT;
-            self.retire_extents(tx, &part.extents)?;
-            tx.delete(t::PARTS, t::part_key(id, number));
-        }
         tx.delete(t::UPLOADS, t::command_key(id));
-        Ok(())
+        Ok(true)
+    }
+
+    /// Takes dropped parts out of the counters of their upload and its bucket.
+    fn shorten_upload(
+        &mut self,
+        tx: &mut Tx<'_>,
+        id: CommandId,
+        upload: &wire::UploadRow,
+        parts: &BTreeMap<u32, wire::PartRow>,
+    ) -> Result<()> {
+        let mut rest = wire::UploadRow { is_aborted: true, ..upload.clone() };
+        for part in parts.values().map(PartCounts::of) {
+            rest.quota_objects = rest.quota_objects.saturating_sub(part.objects);
+            rest.extents = rest.extents.saturating_sub(part.extents);
+        }
+        tx.put(t::UPLOADS, t::command_key(id), &rest);
+        Ok(self.count(tx, BucketId(upload.bucket), |row| {
+            row.upload_bytes = row.upload_bytes.saturating_sub(bytes_of_parts(parts));
+            row.upload_objects = row.upload_objects.saturating_sub(upload.quota_objects - rest.quota_objects);
+        })?)
     }
 
     /// Takes an upload whose parts have `bytes` out of the list and the counters of its bucket.
@@ -349,7 +382,7 @@ impl MetaState {
         asked: &UploadRequest<'_>,
     ) -> Result<(CommandId, wire::UploadRow)> {
         let (id, upload) = find(self, kv, asked)?;
-        if upload.completed.is_some() { Err(missing(id)) } else { Ok((id, upload)) }
+        if upload.completed.is_some() || upload.is_aborted { Err(missing(id)) } else { Ok((id, upload)) }
     }
 
     /// Whether a bucket has uploads that are not completed.
@@ -381,8 +414,8 @@ fn find(
     found.map(|upload| (id, upload)).ok_or_else(|| missing(id))
 }
 
-fn parts_of(tx: &Tx<'_>, id: CommandId) -> Result<BTreeMap<u32, wire::PartRow>, StorageError> {
-    by_number(tx.scan(t::PARTS, &t::rows_of_id(&id.to_bytes()), usize::MAX)?)
+fn parts_of(tx: &Tx<'_>, id: CommandId, limit: usize) -> Result<BTreeMap<u32, wire::PartRow>, StorageError> {
+    by_number(tx.scan(t::PARTS, &t::rows_of_id(&id.to_bytes()), limit)?)
 }
 
 fn by_number(rows: Vec<env::Row>) -> Result<BTreeMap<u32, wire::PartRow>, StorageError> {

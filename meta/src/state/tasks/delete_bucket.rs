@@ -162,8 +162,9 @@ impl MetaState {
             }
             let (_, id) = t::open_upload_of(key)?;
             let row: Option<wire::UploadRow> = tx.row(t::UPLOADS, &t::command_key(id))?;
-            self.drop_upload(tx, id, &row.unwrap_or_default())?;
-            tx.delete(t::OPEN_UPLOADS, key.clone());
+            if self.drop_upload(tx, id, &row.unwrap_or_default())? {
+                tx.delete(t::OPEN_UPLOADS, key.clone());
+            }
         }
         Ok(rows.len())
     }

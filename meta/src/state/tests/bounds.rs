@@ -341,6 +341,43 @@ fn a_command_aborts_one_large_upload() {
     }
 }
 
+/// Each way of aborting an upload drops its parts in steps, and the rest of the upload never becomes an object.
+#[test]
+fn a_long_upload_is_aborted_in_steps() {
+    for work in ["abort", "tick", "expiry", "deletion", "restore"] {
+        let mut run = Run::new(Level::BOUNDS);
+        let empty_ms = run.moment();
+        let upload = run.upload("k").unwrap();
+        let last = u32::try_from(3 * uploads::PARTS_PER_COMMAND).unwrap();
+        (1..=last).for_each(|number| drop(run.part(&upload, number, usize::from(number % 8 == 0)).unwrap()));
+        run.moment();
+        let id = run.cluster.command_id();
+        let abort = Action::AbortUpload(
+            message!(AbortUpload, tenant: "t", bucket: "b", key: "k", upload: upload, command_id: id),
+        );
+        assert_eq!(run.send(abort.clone()), Ok(Outcome::Done(false)));
+        assert_eq!(run.rows(tables::PARTS), 2 * uploads::PARTS_PER_COMMAND);
+        run.cluster.verify();
+        let completed =
+            ask!(run, CompleteUpload, key: "k", upload: upload, parts: [message!(NamedPart, number: last)]);
+        assert_eq!([completed.err(), run.part(&upload, 1, 1).err()], [Some(ErrorCode::NoSuchUpload); 2]);
+        let rules = message!(ExpiryRules, rules: [message!(ExpiryRule, uploads_after_ms: 1_u64)]);
+        match work {
+            "abort" => while run.send(abort.clone()).unwrap() == Outcome::Done(false) {},
+            "tick" => run.cluster.step_clocks(8 * DAY_MS, 8 * DAY_MS),
+            "expiry" => drop(ask!(run, SetBucket, expiry: rules)),
+            "deletion" => drop(ask!(run, BeginTask, kind: wire::TaskKind::DeleteBucket)),
+            _ => assert_eq!(run.begin_restore(empty_ms), 0),
+        }
+        run.settle();
+        assert_eq!(
+            [tables::UPLOADS, tables::PARTS, tables::EXTENTS].map(|it| run.rows(it)),
+            [0; 3],
+            "{work}"
+        );
+    }
+}
+
 /// An upload has no more extents than the largest object.
 #[test]
 fn the_extents_of_an_upload_are_bounded() {

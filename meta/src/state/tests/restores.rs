@@ -460,5 +460,14 @@ fn a_restore_keeps_the_lock_of_an_undeleted_version() {
         let wrong = verify(&cluster.state, &cluster.pending.over(&cluster.kv)).unwrap();
         assert_eq!(wrong.iter().any(|text| text.starts_with("INV-14")), level == 3, "{wrong:?}");
         assert_eq!(cluster.state.bucket("t", "b").unwrap().lock.is_some(), level == 4);
+
+        // These are the steps of docs/invariants.md.
+        cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: 4 }));
+        let retention =
+            message!(Retention, mode: LockMode::Compliance, until_ms: cluster.now_ms + DAY_MS + 1_000);
+        done!(SetBucket, tenant: "t", bucket: "b", versioning: i32::from(wire::Versioning::Enabled));
+        done!(SetBucketLock, tenant: "t", bucket: "b");
+        done!(SetLock, tenant: "t", bucket: "b", key: "x", retention: retention);
+        cluster.verify();
     }
 }

@@ -121,7 +121,9 @@ impl MetaState {
                     return Ok(true);
                 }
                 let row = tx.row(t::UPLOADS, &t::command_key(id))?.unwrap_or_default();
-                self.drop_upload(tx, id, &row)?;
+                if !self.drop_upload(tx, id, &row)? {
+                    return Ok(true);
+                }
                 aborted += 1;
             }
             if self.has_bounds() {
