@@ -338,6 +338,54 @@ impl<E: Env> Admin<E> {
         self.session.ask(wire::ForgetNode { node: node.0, command_id }).await.map(drop)
     }
 
+    /// Gives a profile a larger failure domain. The cluster then moves the slots that break the new policy.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`]; `NoLegalPlace` when the hardware does not allow this domain.
+    pub async fn set_failure_domain(
+        &self,
+        profile: &proto::ProfileName,
+        domain: wire::Domain,
+    ) -> Result<(), Error> {
+        let command_id = self.session.command_id().to_wire();
+        self.session
+            .ask(wire::SetProfile { name: profile.to_string(), failure_domain: domain.into(), command_id })
+            .await
+            .map(drop)
+    }
+
+    /// Removes a profile with its groups.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`]; `NotEmpty` while a bucket or any data has this profile.
+    pub async fn delete_profile(&self, profile: &proto::ProfileName) -> Result<(), Error> {
+        let command_id = self.session.command_id().to_wire();
+        self.session.ask(wire::DeleteProfile { name: profile.to_string(), command_id }).await.map(drop)
+    }
+
+    /// Sets the profile of the objects that are put into a bucket from now on.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`].
+    pub async fn set_bucket_profile(
+        &self,
+        tenant: &TenantName,
+        bucket: &proto::BucketName,
+        profile: &proto::ProfileName,
+    ) -> Result<(), Error> {
+        let command_id = self.session.command_id().to_wire();
+        let set = wire::SetBucketProfile {
+            tenant: tenant.to_string(),
+            bucket: bucket.to_string(),
+            profile: profile.to_string(),
+            command_id,
+        };
+        self.session.ask(set).await.map(drop)
+    }
+
     /// Checks whether every object could still be read, and new objects written, while `daemons` are stopped.
     ///
     /// # Errors

@@ -37,6 +37,10 @@ pub struct Options {
     pub delete_objects_per_s: u64,
     /// Whether followers answer lookups and listings, and clients are told to ask them.
     pub follower_reads: bool,
+    /// The site of the server's rack. It is needed only if several sites have a rack of that name.
+    pub site: Option<proto::Label>,
+    /// The rack of the server. Without it, the server is in the rack of the storage nodes on its host, if there are any.
+    pub rack: Option<proto::Label>,
     /// The bytes of a page of the map or of the status. Simulations set a small number, since their clusters would otherwise have a
     /// single page.
     pub page_bytes: usize,
@@ -161,6 +165,8 @@ impl Options {
             first_grace: Duration::from_hours(7 * 24),
             delete_objects_per_s: 5_000,
             follower_reads: false,
+            site: None,
+            rack: None,
             page_bytes: crate::state::cluster::maps::PAGE_BYTES,
             proposals_in_flight_max: 1024,
             knows: Level::NEWEST,
@@ -178,7 +184,8 @@ impl Options {
         let [suspect, down, out] = [suspect_after, down_after, out_after].map(|time| time.as_millis());
         let Fullness { near_full_percent: near, backfill_full_percent: backfill, full_percent: full } =
             self.fullness;
-        let rules: [(bool, &str); 11] = [
+        let rules: [(bool, &str); 12] = [
+            (self.site.is_none() || self.rack.is_some(), "meta.site is set without meta.rack: add the rack"),
             (self.id.0 > 0, "meta.id is 0: expected a number from 1 on"),
             (heartbeat >= Duration::from_millis(5), "raft.heartbeat is below 5 ms"),
             (election_min >= heartbeat * 2, "raft.election_min must be at least twice raft.heartbeat"),

@@ -76,7 +76,7 @@ fn cluster() -> Vec<Panel> {
             "Fullest disks",
             "percentunit",
             &[(
-                "topk(10, max by (node, bay) (cadole_disk_used_bytes / cadole_disk_capacity_bytes))",
+                "topk(10, max by (node, bay) (cadole_disk_used_bytes / cadole_disk_size_bytes))",
                 "node {{node}}, {{bay}}",
             )],
         ),

@@ -1,104 +1,159 @@
-//! Used and free space, exact to the byte, and its growth.
+//! Used and free space, and its growth. The leader computes the room of each profile with [`placement::Layout`].
 
-use std::collections::BTreeMap;
-
+use placement::DiskSpace;
 use proto::limits::DAY_MS;
 use proto::wire;
 use serde_json::{Value, json};
 
-use crate::summary::served_disks;
+use crate::summary::{racks, served_disks};
 use crate::text::size;
 
 /// The space of all disks except retired and failed disks.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Space {
+#[derive(Clone, Debug)]
+pub struct Space<'a> {
     /// Bytes on the disks, parity included.
     pub used_bytes: u64,
-    /// The size of the disks.
+    /// The capacity of the disks.
     pub capacity_bytes: u64,
-    /// The name of the rack with the most capacity.
-    pub largest: String,
-    /// The capacity of that rack.
-    pub largest_bytes: u64,
+    status: &'a wire::GetStatusReply,
+    profiles: &'a [wire::ProfileSpace],
 }
 
-impl Space {
-    /// Computes the space from the reports of the disks.
-    pub fn of(status: &wire::GetStatusReply) -> Self {
-        Self::then(status, &wire::WhatIfReply::default())
+impl<'a> Space<'a> {
+    /// The present space.
+    pub fn of(status: &'a wire::GetStatusReply) -> Self {
+        Self::with(status, &status.profiles)
     }
 
-    /// The space without the failed disks of an answer, and with its new nodes.
-    pub fn then(status: &wire::GetStatusReply, changed: &wire::WhatIfReply) -> Self {
-        let rack_of = |node: u32| {
-            let nodes = status.nodes.iter().filter_map(|status| status.node.as_ref());
-            let mut found = nodes.filter(|known| known.id == node);
-            found.next().map(|node| (node.site.clone(), node.rack.clone())).unwrap_or_default()
-        };
-        let mut space = Self::default();
-        let mut racks: BTreeMap<(String, String), u64> = BTreeMap::new();
-        for (disk, status) in served_disks(status) {
-            let used = status.report.as_ref().map_or(0, |report| report.used_bytes);
-            space.used_bytes = space.used_bytes.saturating_add(used);
-            if disk.duty() == wire::Duty::Failed || changed.failed_disks.contains(&disk.id) {
-                continue;
-            }
-            space.capacity_bytes = space.capacity_bytes.saturating_add(disk.capacity_bytes);
-            let rack = racks.entry(rack_of(disk.node)).or_default();
-            *rack = rack.saturating_add(disk.capacity_bytes);
+    /// The space if the profiles had this room.
+    pub fn with(status: &'a wire::GetStatusReply, profiles: &'a [wire::ProfileSpace]) -> Self {
+        let used =
+            served_disks(status).filter_map(|(_, of)| of.report.as_ref()).map(|report| report.used_bytes);
+        Self {
+            used_bytes: used.fold(0, u64::saturating_add),
+            capacity_bytes: capacity_where(status, |_| true),
+            status,
+            profiles,
         }
-        for node in &changed.new_nodes {
-            let (site, rack) = node.rack.split_once('/').unwrap_or_default();
-            let bytes = node.disk_bytes.saturating_mul(node.disks.into());
-            space.capacity_bytes = space.capacity_bytes.saturating_add(bytes);
-            let rack = racks.entry((site.to_owned(), rack.to_owned())).or_default();
-            *rack = rack.saturating_add(bytes);
-        }
-        if racks.len() > 1
-            && let Some(((_, rack), bytes)) = racks.into_iter().max_by_key(|(_, bytes)| *bytes)
-        {
-            (space.largest, space.largest_bytes) = (format!("rack {rack}"), bytes);
-        }
-        space
     }
 
-    /// The bytes that the disks may store up to this percentage after the loss of the largest rack.
-    pub fn without_largest(&self, percent: u32) -> u64 {
-        let left = u128::from(self.capacity_bytes.saturating_sub(self.largest_bytes));
-        u64::try_from(left * u128::from(percent) / 100).unwrap_or(u64::MAX)
+    /// The profiles in use, or all profiles before the first bucket.
+    fn counted(&self) -> impl Iterator<Item = &'a wire::ProfileSpace> {
+        let is_any_used = self.profiles.iter().any(|profile| profile.is_used);
+        self.profiles.iter().filter(move |profile| profile.is_used || !is_any_used)
     }
 
-    /// The bytes, including parity, that can still be written so that all data fits below `percent` without the largest rack.
-    pub fn free_bytes(&self, percent: u32) -> u64 {
-        self.without_largest(percent).saturating_sub(self.used_bytes)
+    /// The largest rack, and the bytes that the other disks may store up to this level. `None` if no profile could be rebuilt there.
+    pub fn without_largest_rack(&self, percent: u32) -> Option<(&'a str, u64)> {
+        let least = self
+            .counted()
+            .filter(|profile| !profile.reserve_rack.is_empty())
+            .min_by_key(|profile| profile.size_without_rack_bytes)?;
+        Some((
+            &least.reserve_rack,
+            DiskSpace { used_bytes: 0, size_bytes: least.size_without_rack_bytes }.room_bytes(percent),
+        ))
     }
 
-    /// `1.2 GiB used of 40 GiB; 20 GiB can still be written, parity included, with room to rebuild rack r2`.
-    pub fn text(&self, full_percent: u32) -> String {
-        let after = match self.largest.as_str() {
-            "" => String::new(),
-            largest => format!(", with room to rebuild {largest}"),
-        };
+    /// The bytes, parity included, that each profile in use can still write, with room left to rebuild the largest rack where the
+    /// policy allows that. Without the figures of profiles, this is the room on all disks, which is only an upper bound.
+    pub fn free_bytes(&self) -> u64 {
+        let full_percent = self.status.fullness.unwrap_or_default().full_percent;
+        let reserved =
+            self.without_largest_rack(full_percent).map(|(_, bytes)| bytes.saturating_sub(self.used_bytes));
+        self.counted().map(|profile| profile.raw_bytes).chain(reserved).min().unwrap_or_else(|| {
+            let serving =
+                served_disks(self.status).filter(|(disk, _)| disk.duty() == wire::Duty::Unspecified);
+            serving
+                .map(|(_, of)| disk_space(self.status, of).room_bytes(full_percent))
+                .fold(0, u64::saturating_add)
+        })
+    }
+
+    /// The used bytes at which no free bytes are left.
+    pub fn usable_bytes(&self) -> u64 {
+        let reserved = self.without_largest_rack(self.status.fullness.unwrap_or_default().full_percent);
+        self.used_bytes.saturating_add(self.free_bytes()).min(reserved.map_or(u64::MAX, |(_, bytes)| bytes))
+    }
+
+    /// `1.2 GiB used of 40 GiB; 20 GiB can still be written, parity included, with room to rebuild rack dijon/r2`.
+    pub fn text(&self) -> String {
         format!(
-            "{} used of {}; {} can still be written, parity included{after}",
+            "{} used of {}; {}{} can still be written, parity included{}",
             size(self.used_bytes),
             size(self.capacity_bytes),
-            size(self.free_bytes(full_percent))
+            if self.profiles.is_empty() { "at most " } else { "" },
+            size(self.free_bytes()),
+            self.without_largest_rack(100)
+                .map(|(rack, _)| format!(", with room to rebuild {rack}"))
+                .unwrap_or_default()
         )
     }
 
     /// The space as JSON.
-    pub fn to_json(&self, fullness: wire::Fullness) -> Value {
+    pub fn to_json(&self) -> Value {
+        let fullness = self.status.fullness.unwrap_or_default();
+        let racks = racks(self.status);
+        let sizes = racks.iter().map(|((_, rack), nodes)| {
+            (
+                capacity_where(self.status, |disk| nodes.iter().any(|node| node.id == disk.node)),
+                format!("rack {rack}"),
+            )
+        });
+        let (largest_bytes, largest) = sizes.max().filter(|_| racks.len() > 1).unwrap_or_default();
         json!({
             "used_bytes": self.used_bytes, "capacity_bytes": self.capacity_bytes,
-            "largest_domain": self.largest, "largest_domain_bytes": self.largest_bytes,
-            "usable_bytes": self.without_largest(fullness.full_percent),
-            "free_bytes": self.free_bytes(fullness.full_percent),
+            "largest_domain": largest, "largest_domain_bytes": largest_bytes,
+            "usable_bytes": self.usable_bytes(), "free_bytes": self.free_bytes(),
             "near_full_percent": fullness.near_full_percent,
             "backfill_full_percent": fullness.backfill_full_percent,
             "full_percent": fullness.full_percent,
+            "profiles": profiles_json(self.profiles),
         })
     }
+}
+
+fn capacity_where(status: &wire::GetStatusReply, holds: impl Fn(&wire::Disk) -> bool) -> u64 {
+    let disks = served_disks(status).filter(|(disk, _)| disk.duty() != wire::Duty::Failed && holds(disk));
+    disks.map(|(disk, _)| disk.capacity_bytes).fold(0, u64::saturating_add)
+}
+
+/// The space of one disk. Until its node reports, its size is its capacity.
+pub fn disk_space(status: &wire::GetStatusReply, of: &wire::DiskStatus) -> DiskSpace {
+    match &of.report {
+        Some(report) if report.capacity_bytes > 0 => {
+            DiskSpace::of(report, status.fullness.unwrap_or_default().full_percent)
+        }
+        report => DiskSpace {
+            used_bytes: report.as_ref().map_or(0, |report| report.used_bytes),
+            size_bytes: of.disk.as_ref().map_or(0, |disk| disk.capacity_bytes),
+        },
+    }
+}
+
+/// `rs-4-2: 12 GiB of objects until rack dijon/r3 is full`.
+pub fn profile_text(profile: &wire::ProfileSpace) -> String {
+    let wire::ProfileSpace { name, writable_bytes, degraded_bytes, limit, .. } = profile;
+    if *writable_bytes == 0 && !profile.shortage.is_empty() {
+        return format!("{name}: no room within its policy");
+    }
+    let full = if limit.is_empty() { "the disks are".to_owned() } else { format!("{limit} is") };
+    let mut text = format!("{name}: {} of objects until {full} full", size(*writable_bytes));
+    if *degraded_bytes > writable_bytes / 20 {
+        text += &format!(", then {} with missing shards", size(*degraded_bytes));
+    }
+    text
+}
+
+/// The room of profiles as JSON.
+pub fn profiles_json(profiles: &[wire::ProfileSpace]) -> Value {
+    let one = |profile: &wire::ProfileSpace| {
+        json!({
+            "name": profile.name, "writable_bytes": profile.writable_bytes, "degraded_bytes": profile.degraded_bytes,
+            "limit": Some(&profile.limit).filter(|limit| !limit.is_empty()),
+        })
+    };
+    profiles.iter().map(one).collect()
 }
 
 /// The mean growth of the used space between the first and the last daily sample; 0 if it shrinks. `None` without two samples.
@@ -159,22 +214,21 @@ mod tests {
         }
     }
 
-    /// The free space is computed without the largest rack. Retired and failed disks add no capacity, and the data on a failed
-    /// disk needs space on other disks.
+    /// The profile in use with the least room counts, and so does its reserve. Retired and failed disks add no capacity.
     #[test]
-    fn without_the_largest_rack() {
+    fn the_least_room_is_free() {
         use wire::Duty::{Draining, Failed, Retired, Unspecified};
-        let space = Space::of(&status(&[
-            (1, Unspecified),
-            (2, Unspecified),
-            (2, Draining),
-            (3, Failed),
-            (3, Retired),
-        ]));
-        assert_eq!((space.used_bytes, space.capacity_bytes), (404, 3000));
-        assert_eq!((space.largest.as_str(), space.largest_bytes), ("rack r2", 2000));
-        assert_eq!((space.without_largest(95), space.free_bytes(95)), (950, 546));
-        let one = Space::of(&status(&[(1, Unspecified)]));
-        assert_eq!((one.largest.as_str(), one.free_bytes(95)), ("", 849));
+        let mut status =
+            status(&[(1, Unspecified), (2, Unspecified), (2, Draining), (3, Failed), (3, Retired)]);
+        status.fullness = Some(wire::Fullness { full_percent: 95, ..Default::default() });
+        let space = Space::of(&status);
+        assert_eq!((space.used_bytes, space.capacity_bytes, space.free_bytes()), (404, 3000, 2 * 849));
+        assert_eq!(space.to_json()["largest_domain"], "rack r2");
+        let profile = |(is_used, raw_bytes)| wire::ProfileSpace { is_used, raw_bytes, ..Default::default() };
+        status.profiles = [(true, 900), (true, 800), (false, 1)].map(profile).to_vec();
+        assert_eq!(Space::of(&status).free_bytes(), 800);
+        status.profiles[0].reserve_rack = "rack r2".into();
+        status.profiles[0].size_without_rack_bytes = 1000;
+        assert_eq!((Space::of(&status).usable_bytes(), Space::of(&status).free_bytes()), (950, 546));
     }
 }

@@ -92,7 +92,8 @@ pub fn awaited_disks(status: &wire::GetStatusReply) -> Vec<&wire::Disk> {
 
 /// The number of nodes that are up, and of all nodes that count.
 pub fn nodes_up(status: &wire::GetStatusReply) -> (usize, usize) {
-    let up = counted_nodes(status).filter(|(node, _)| node.health() == wire::Health::Up);
+    let up =
+        counted_nodes(status).filter(|(node, of)| node.health() == wire::Health::Up && !of.is_unreachable);
     (up.count(), counted_nodes(status).count())
 }
 

@@ -58,6 +58,15 @@ fn status() -> wire::GetStatusReply {
         nodes: [1, 2, 3].map(node).into(),
         disks: [1, 2, 3].map(disk).into(),
         fullness: Some(wire::Fullness { near_full_percent: 85, backfill_full_percent: 90, full_percent: 95 }),
+        profiles: vec![wire::ProfileSpace {
+            name: "mirror-2".into(),
+            is_used: true,
+            writable_bytes: 97 * TB,
+            raw_bytes: 194 * TB,
+            reserve_rack: "rack r3".into(),
+            size_without_rack_bytes: 200 * TB,
+            ..Default::default()
+        }],
         bytes_by_disks_tolerated: vec![0, 10 * TB, 50 * TB],
         bytes_rebuilding: 3 * TB,
         slots_rebuilding: 1,
@@ -135,6 +144,14 @@ pub(crate) fn healthy() -> wire::GetStatusReply {
             ..Default::default()
         }),
         fullness: status().fullness,
+        profiles: vec![wire::ProfileSpace {
+            name: "rs-4-2".into(),
+            writable_bytes: 1900 * TB,
+            raw_bytes: 2850 * TB,
+            reserve_rack: "rack dijon/r5".into(),
+            size_without_rack_bytes: 4640 * TB,
+            ..Default::default()
+        }],
         ..Default::default()
     }
 }
@@ -429,4 +446,23 @@ fn energy_is_summed() {
         (total.watt_hours_per_tb_month().map(f64::round), total.source_name()),
         (Some(4870.0), "rapl+model")
     );
+}
+
+/// A cluster with each mistake in its topology.
+pub(crate) fn mislabelled() -> wire::GetStatusReply {
+    let mut status = wire::GetStatusReply { groups_crowded: 7, ..healthy() };
+    status.nodes[0].node.get_or_insert_default().site = "site-1".into();
+    status.nodes[2].is_unreachable = true;
+    status.disks[0].disk.get_or_insert_default().duty_reason = placement::labels::UNCONFIRMED.into();
+    status.disks[1].report.get_or_insert_default().shard_bytes_max = Some(1 << 19);
+    status.profiles[0].shard_bytes = 1 << 20;
+    status.profiles[0].safer_domain = "rack".into();
+    let member = |(id, rack): (u64, &str)| wire::MemberStatus {
+        member: Some(wire::Member { id, voter: true, ..Default::default() }),
+        rack: rack.into(),
+        answered_ms_ago: Some(0),
+        ..Default::default()
+    };
+    status.members = [(1, "dijon/r2"), (2, "dijon/r2"), (3, "")].map(member).to_vec();
+    status
 }

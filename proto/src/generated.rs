@@ -735,6 +735,40 @@ pub struct Tolerance {
     #[prost(uint32, tag = "3")]
     pub racks: u32,
 }
+/// The room for new objects of a profile, if no other profile gets any, and how the profile fits the hardware.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProfileSpace {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// A bucket or a vault writes with this profile.
+    #[prost(bool, tag = "2")]
+    pub is_used: bool,
+    /// The bytes of objects that can be written with all their shards, and the space that they take on the disks.
+    #[prost(uint64, tag = "3")]
+    pub writable_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub raw_bytes: u64,
+    /// The further bytes of objects that are accepted then, without their shards for the full disks.
+    #[prost(uint64, tag = "5")]
+    pub degraded_bytes: u64,
+    /// The site, rack, node or disk that fills up while others still have room; empty if all disks fill up together.
+    #[prost(string, tag = "6")]
+    pub limit: ::prost::alloc::string::String,
+    /// The name of the largest rack, and the size of the other disks as far as the profile can use them. Empty if the other racks
+    /// cannot keep the policy.
+    #[prost(string, tag = "7")]
+    pub reserve_rack: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "8")]
+    pub size_without_rack_bytes: u64,
+    #[prost(uint32, tag = "9")]
+    pub shard_bytes: u32,
+    /// The largest kind of failure domain that the hardware allows, if that is larger than the profile's.
+    #[prost(string, tag = "10")]
+    pub safer_domain: ::prost::alloc::string::String,
+    /// What the healthy disks lack to keep the policy; empty if they can keep it.
+    #[prost(string, tag = "11")]
+    pub shortage: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Health {
@@ -1377,6 +1411,9 @@ pub struct DiskReport {
     /// The `used_bytes` at which the disk refuses the writes of clients. Like `trouble`, it is never stored. Older nodes omit it.
     #[prost(uint64, optional, tag = "22")]
     pub usable_bytes: ::core::option::Option<u64>,
+    /// The largest shard that fits a segment. It is never stored. Older nodes omit it.
+    #[prost(uint64, optional, tag = "30")]
+    pub shard_bytes_max: ::core::option::Option<u64>,
 }
 /// A file system that a daemon itself needs: the one with its `data` directory, or the one with its log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3612,6 +3649,12 @@ pub struct GetStatusReply {
     /// Absent while the volumes of the metadata servers have enough free space.
     #[prost(message, optional, tag = "38")]
     pub metadata_shortage: ::core::option::Option<MetadataShortage>,
+    /// Without the profiles for small objects. Leaders before 0.4.0 send none.
+    #[prost(message, repeated, tag = "46")]
+    pub profiles: ::prost::alloc::vec::Vec<ProfileSpace>,
+    /// Groups that a rebalance would spread more widely.
+    #[prost(uint64, tag = "47")]
+    pub groups_crowded: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GatewayStatus {
@@ -3663,6 +3706,9 @@ pub struct MemberStatus {
     /// The time for which the member has waited for its log or its state; 0 unless it is stalled.
     #[prost(uint64, tag = "20")]
     pub stalled_ms: u64,
+    /// SITE/RACK, or the configured name if no storage node stands there. Empty when unknown.
+    #[prost(string, tag = "21")]
+    pub rack: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotProgress {
@@ -3689,6 +3735,9 @@ pub struct NodeStatus {
     /// Absent if the node does not report its power.
     #[prost(message, optional, tag = "6")]
     pub power: ::core::option::Option<Power>,
+    /// The node sends heartbeats, but does not answer the leader at its address.
+    #[prost(bool, tag = "7")]
+    pub is_unreachable: bool,
 }
 /// A duplicate node: a daemon that uses the id of another, registered daemon.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3816,7 +3865,7 @@ pub struct BeginTask {
     #[prost(string, tag = "13")]
     pub bucket: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BeginTaskReply {
     /// After a dry run, this is present only if the task is already running.
     #[prost(message, optional, tag = "1")]
@@ -3826,7 +3875,7 @@ pub struct BeginTaskReply {
     pub plan: ::core::option::Option<TaskPlan>,
 }
 /// The predicted effect of a task on the cluster in its current state.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TaskPlan {
     #[prost(uint64, tag = "1")]
     pub slots: u64,
@@ -3856,7 +3905,7 @@ pub struct TaskPlan {
     pub receivers: u32,
 }
 /// The usage of the disks that accept slots, in thousandths of their capacity.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Imbalance {
     #[prost(uint32, tag = "1")]
     pub mean_permille: u32,
@@ -3868,6 +3917,13 @@ pub struct Imbalance {
     pub emptiest_disk: u32,
     #[prost(uint32, tag = "5")]
     pub emptiest_permille: u32,
+    /// Groups that could be spread more widely, and groups that do not tolerate the failure of each rack with a further disk.
+    #[prost(uint64, tag = "6")]
+    pub groups_crowded: u64,
+    #[prost(uint64, tag = "7")]
+    pub groups_without_spare: u64,
+    #[prost(message, repeated, tag = "8")]
+    pub profiles: ::prost::alloc::vec::Vec<ProfileSpace>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListTasks {}
@@ -3936,6 +3992,42 @@ pub struct ForgetNode {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForgetNodeReply {}
+/// Gives a profile a larger failure domain. The cluster then moves the slots that break the new policy.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetProfile {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "Domain", tag = "2")]
+    pub failure_domain: i32,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub command_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetProfileReply {}
+/// Removes a profile that has no bucket and no data, with its groups.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteProfile {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub command_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteProfileReply {}
+/// Sets the profile of the objects that are put into a bucket from now on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetBucketProfile {
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub bucket: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub profile: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub command_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetBucketProfileReply {}
 /// Asks whether all objects stay readable, and new ones writable, while these daemons are stopped. Changes nothing. An older
 /// server refuses the call, which leaves the answer unknown.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3967,6 +4059,11 @@ pub struct CanStopReply {
     /// The storage nodes that the request selected.
     #[prost(uint32, repeated, tag = "3")]
     pub nodes: ::prost::alloc::vec::Vec<u32>,
+    /// For a rack: the metadata servers that stand in it, and those whose rack is not known.
+    #[prost(uint64, repeated, tag = "4")]
+    pub members: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "5")]
+    pub members_without_rack: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddMember {
@@ -5046,6 +5143,9 @@ pub struct RaftAppendReply {
     /// has no outcome, which leaders of all versions take for a failure.
     #[prost(uint64, tag = "20")]
     pub stalled_ms: u64,
+    /// The key `rack` of the follower; empty if it has none.
+    #[prost(string, tag = "21")]
+    pub rack: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `RaftAppendReply`.
 pub mod raft_append_reply {
@@ -6315,7 +6415,7 @@ pub struct Command {
     pub following: ::prost::alloc::vec::Vec<Command>,
     #[prost(
         oneof = "command::Action",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 150, 151, 152, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
     )]
     pub action: ::core::option::Option<command::Action>,
 }
@@ -6356,6 +6456,12 @@ pub mod command {
         Undrain(super::Undrain),
         #[prost(message, tag = "25")]
         ForgetNode(super::ForgetNode),
+        #[prost(message, tag = "150")]
+        SetProfile(super::SetProfile),
+        #[prost(message, tag = "151")]
+        DeleteProfile(super::DeleteProfile),
+        #[prost(message, tag = "152")]
+        SetBucketProfile(super::SetBucketProfile),
         #[prost(message, tag = "26")]
         EndTask(super::EndTask),
         #[prost(message, tag = "27")]
@@ -6784,6 +6890,11 @@ pub struct BucketRow {
     /// From level 4 on: the size of the bucket's row in `bucket_settings`; 0 if that row was written at a lower level.
     #[prost(uint64, tag = "31")]
     pub settings_bytes: u64,
+    /// From level 4 on: the profile before the last change, and the time until which running puts may go on with it.
+    #[prost(uint32, tag = "32")]
+    pub former_profile: u32,
+    #[prost(uint64, tag = "33")]
+    pub former_profile_until_ms: u64,
 }
 /// The settings of a bucket, as a vault copies them.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7314,6 +7425,20 @@ pub struct WhatIfReply {
     pub repair_limit_bytes_per_s: u64,
     #[prost(uint64, tag = "16")]
     pub rebalance_limit_bytes_per_s: u64,
+    /// The room after the repair, or after a rebalance onto the new nodes.
+    #[prost(message, repeated, tag = "17")]
+    pub profiles: ::prost::alloc::vec::Vec<ProfileSpace>,
+    /// The room after a rebalance without the new nodes. Empty unless the query only adds nodes.
+    #[prost(message, repeated, tag = "18")]
+    pub profiles_without_new_nodes: ::prost::alloc::vec::Vec<ProfileSpace>,
+    /// The metadata servers that would fail, and those whose rack is not known.
+    #[prost(uint64, repeated, tag = "19")]
+    pub failed_members: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "20")]
+    pub members_without_rack: ::prost::alloc::vec::Vec<u64>,
+    /// Why the metadata service would stop; empty if a majority is left.
+    #[prost(string, tag = "21")]
+    pub no_majority: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Amount {
@@ -7354,7 +7479,7 @@ pub struct Request {
     pub access_key: ::prost::alloc::string::String,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -7460,6 +7585,12 @@ pub mod request {
         Undrain(super::Undrain),
         #[prost(message, tag = "93")]
         ForgetNode(super::ForgetNode),
+        #[prost(message, tag = "250")]
+        SetProfile(super::SetProfile),
+        #[prost(message, tag = "251")]
+        DeleteProfile(super::DeleteProfile),
+        #[prost(message, tag = "252")]
+        SetBucketProfile(super::SetBucketProfile),
         #[prost(message, tag = "94")]
         CanStop(super::CanStop),
         #[prost(message, tag = "95")]
@@ -7627,7 +7758,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 94, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "10, 20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -7731,6 +7862,12 @@ pub mod response {
         Undrain(super::UndrainReply),
         #[prost(message, tag = "93")]
         ForgetNode(super::ForgetNodeReply),
+        #[prost(message, tag = "250")]
+        SetProfile(super::SetProfileReply),
+        #[prost(message, tag = "251")]
+        DeleteProfile(super::DeleteProfileReply),
+        #[prost(message, tag = "252")]
+        SetBucketProfile(super::SetBucketProfileReply),
         #[prost(message, tag = "94")]
         CanStop(super::CanStopReply),
         #[prost(message, tag = "95")]

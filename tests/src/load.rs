@@ -38,6 +38,11 @@ struct Progress {
 impl Load {
     /// Starts `count` clients, each with its own connection and keys.
     pub async fn start(cluster: &TestCluster, count: u64) -> Self {
+        Self::paced(cluster, count, Duration::ZERO).await
+    }
+
+    /// Like [`start`](Self::start), with a pause before each operation.
+    pub async fn paced(cluster: &TestCluster, count: u64, pause: Duration) -> Self {
         let shared = Arc::new(Progress::default());
         let mut clients = Vec::new();
         for number in 0..count {
@@ -48,7 +53,7 @@ impl Load {
                 shared: shared.clone(),
                 versions: BTreeMap::new(),
             };
-            clients.push(tokio::spawn(client.work()));
+            clients.push(tokio::spawn(client.work(pause)));
         }
         Self { shared, clients }
     }
@@ -101,8 +106,9 @@ struct Client {
 }
 
 impl Client {
-    async fn work(mut self) {
+    async fn work(mut self, pause: Duration) {
         while !self.shared.stop.load(Ordering::Relaxed) {
+            tokio::time::sleep(pause).await;
             let name = format!("{}{}", self.prefix, self.random.below(KEYS));
             let start = Instant::now();
             let (what, outcome) = match self.random.below(10) {

@@ -89,6 +89,8 @@ pub struct Meta {
     pub advertise: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<String>,
+    pub site: Option<Label>,
+    pub rack: Option<Label>,
     pub data: PathBuf,
     /// The socket of syslog, if it is not `/dev/log`.
     pub syslog: Option<PathBuf>,
@@ -377,6 +379,8 @@ impl Meta {
         };
         (options.delete_objects_per_s, options.follower_reads) =
             (self.delete_objects_per_s, self.follower_reads);
+        options.site.clone_from(&self.site);
+        options.rack.clone_from(&self.rack);
         options.fullness = meta::Fullness {
             near_full_percent: self.near_full_percent,
             backfill_full_percent: self.backfill_full_percent,

@@ -20,7 +20,7 @@ pub(crate) enum Command {
         /// Id of the node.
         id: u32,
     },
-    /// All storage nodes of a rack. Check the metadata servers of the rack one by one.
+    /// All storage nodes and metadata servers of a rack.
     Rack {
         /// RACK, or SITE/RACK if several sites have a rack of this name.
         rack: String,
@@ -36,12 +36,29 @@ pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<b
     let (name, daemons) = match command {
         Command::Meta { id } => (format!("metadata server {id}"), Daemons::Meta(id)),
         Command::Node { id } => (format!("node {id}"), Daemons::Node(id)),
-        Command::Rack { rack } => (format!("the nodes of rack {rack}"), Daemons::Rack(rack)),
+        Command::Rack { rack } => (format!("rack {rack}"), Daemons::Rack(rack)),
     };
     let answer = answer(session.admin().await?.can_stop(daemons).await)?;
-    let json = json!({ "can_stop": answer.yes, "obstacles": answer.obstacles, "nodes": answer.nodes });
+    let json = json!({
+        "can_stop": answer.yes, "obstacles": answer.obstacles, "nodes": answer.nodes,
+        "metas": answer.members, "metas_without_rack": answer.members_without_rack,
+    });
     session.format.print(&json, || text(&name, &answer));
+    if let Some(warning) = not_counted(&answer.members_without_rack) {
+        crate::output::note(&warning);
+    }
     Ok(answer.yes)
+}
+
+/// `meta-1, meta-2`.
+pub(crate) fn servers(ids: &[u64]) -> String {
+    Vec::from_iter(ids.iter().map(|id| format!("meta-{id}"))).join(", ")
+}
+
+/// The warning about metadata servers whose rack is not known.
+pub(crate) fn not_counted(ids: &[u64]) -> Option<String> {
+    (!ids.is_empty())
+        .then(|| format!("assumed to stand elsewhere, since no `rack` is known for them: {}", servers(ids)))
 }
 
 /// An older leader does not know the question. Its refusal counts as "no".
@@ -50,7 +67,7 @@ fn answer(answer: Result<wire::CanStopReply, client::Error>) -> Result<wire::Can
         Err(error) if error.code() == Some(ErrorCode::UpgradeNeeded) => {
             let text = "the leader runs an older version that cannot tell: make sure that `clusterctl status` finds \
                         nothing wrong, and upgrade the metadata servers first";
-            Ok(wire::CanStopReply { yes: false, obstacles: vec![text.to_owned()], nodes: Vec::new() })
+            Ok(wire::CanStopReply { yes: false, obstacles: vec![text.to_owned()], ..Default::default() })
         }
         answer => answer,
     }

@@ -18,6 +18,7 @@ mod offline;
 mod output;
 mod part;
 mod portal;
+mod profile;
 mod progress;
 mod protect;
 mod prove;
@@ -141,7 +142,7 @@ enum Command {
     Upgrade(upgrade::Command),
     /// Erasure-code profiles.
     #[command(subcommand)]
-    Profile(ProfileCommand),
+    Profile(profile::Command),
     /// Tenants.
     #[command(subcommand)]
     Tenant(TenantCommand),
@@ -223,6 +224,11 @@ enum NodeCommand {
         node: u32,
         #[command(flatten)]
         options: MoveOptions,
+    },
+    /// Confirm the site and rack of a node that waits for this, so that its disks take slots.
+    Confirm {
+        /// Id of the node.
+        node: u32,
     },
     /// Return the disks of a drained node to service.
     Undrain {
@@ -363,14 +369,6 @@ enum MetaCommand {
 }
 
 #[derive(Debug, Subcommand)]
-enum ProfileCommand {
-    /// Create a profile and its placement groups.
-    Create(names::NewProfile),
-    /// List the profiles.
-    Ls,
-}
-
-#[derive(Debug, Subcommand)]
 enum TenantCommand {
     /// Create a tenant.
     Create {
@@ -427,6 +425,14 @@ enum BucketCommand {
         /// Name of the bucket.
         name: BucketName,
         /// The profile that encodes its objects.
+        #[arg(long)]
+        profile: ProfileName,
+    },
+    /// Set the profile of its new objects. Stored objects keep theirs.
+    Set {
+        /// Name of the bucket.
+        name: BucketName,
+        /// The profile that encodes its objects from now on.
         #[arg(long)]
         profile: ProfileName,
     },
@@ -665,8 +671,7 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         Command::Prove(arguments) => return prove::run(session, arguments).await,
         Command::Energy => energy::run(session).await?,
         Command::Upgrade(command) => upgrade::run(session, command).await?,
-        Command::Profile(ProfileCommand::Create(new)) => names::create_profile(session, &new).await?,
-        Command::Profile(ProfileCommand::Ls) => names::list_profiles(session).await?,
+        Command::Profile(command) => profile::run(session, command).await?,
         Command::Tenant(TenantCommand::Create { name }) => names::create_tenant(session, &name).await?,
         Command::Tenant(TenantCommand::Quota { name, limits }) => {
             usage::limit_tenant(session, &name, limits).await?;
@@ -684,6 +689,9 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         Command::Tenant(TenantCommand::Ls) => names::list_tenants(session).await?,
         Command::Bucket(BucketCommand::Create { name, profile }) => {
             names::create_bucket(session, &name, &profile).await?;
+        }
+        Command::Bucket(BucketCommand::Set { name, profile }) => {
+            names::set_bucket_profile(session, &name, &profile).await?
         }
         Command::Bucket(BucketCommand::Quota { name, limits }) => {
             usage::limit_bucket(session, &name, limits).await?;
@@ -737,6 +745,7 @@ async fn node(session: &Session, command: NodeCommand) -> anyhow::Result<()> {
     match command {
         NodeCommand::Ls => topology::nodes(session).await,
         NodeCommand::Drain { node, options } => task::drain_node(session, NodeId(node), &options).await,
+        NodeCommand::Confirm { node } => task::confirm_node(session, NodeId(node)).await,
         NodeCommand::Undrain { node } => task::undrain_node(session, NodeId(node)).await,
         NodeCommand::Rm { node, yes } => task::remove_node(session, NodeId(node), yes).await,
     }

@@ -1,11 +1,10 @@
-//! Tenants, buckets, profiles and metadata servers.
+//! Tenants, buckets and metadata servers.
 
-use anyhow::Context;
 use proto::wire::change_request::Change;
-use proto::{BucketName, ByteSize, ErrorCode, ProfileName, TenantName, check_address, wire};
+use proto::{BucketName, ErrorCode, ProfileName, TenantName, check_address, wire};
 use serde_json::{Value, json};
 
-use crate::output::{count, domain, note, size, table};
+use crate::output::{note, size, table};
 use crate::protect::approval;
 use crate::status::time;
 use crate::task::{self, Deletion};
@@ -78,6 +77,24 @@ pub(crate) async fn create_bucket(
     Ok(())
 }
 
+/// Sets the profile of a bucket's new objects.
+///
+/// # Errors
+///
+/// When the bucket or the profile does not exist.
+pub(crate) async fn set_bucket_profile(
+    session: &Session,
+    name: &BucketName,
+    profile: &ProfileName,
+) -> anyhow::Result<()> {
+    let tenant = session.tenant().await?;
+    session.admin().await?.set_bucket_profile(tenant.name(), name, profile).await?;
+    session.format.print(&json!({ "name": name.as_str(), "profile": profile.as_str() }), || {
+        format!("new objects of bucket {name} get profile {profile}; stored objects keep theirs")
+    });
+    Ok(())
+}
+
 /// Prints the tenant's buckets.
 ///
 /// # Errors
@@ -100,77 +117,6 @@ pub(crate) async fn list_buckets(session: &Session) -> anyhow::Result<()> {
 
 fn bucket_json(b: &wire::Bucket) -> Value {
     json!({ "id": b.id, "name": b.name, "profile": b.profile, "objects": b.objects, "bytes": b.bytes, "created_ms": b.created_ms })
-}
-
-/// The arguments of `profile create`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct NewProfile {
-    /// Its name, for example rs-8-4.
-    name: ProfileName,
-    /// Data shards of a stripe.
-    #[arg(long)]
-    k: u32,
-    /// Parity shards of a stripe: the number of shards that can be lost.
-    #[arg(long)]
-    m: u32,
-    /// Number of local groups: groups of data shards that have their own parity shard. They repair a single lost shard with
-    /// fewer reads, but the profile tolerates one arbitrary loss less. Only 2, with m = 4: lrc-12-2-2 is --k 12 --m 4
-    /// --local-groups 2.
-    #[arg(long, default_value_t = 0)]
-    local_groups: u32,
-    /// Bytes of a shard: a multiple of 64KiB.
-    #[arg(long, default_value = "1MiB")]
-    shard: ByteSize,
-    /// The failure domain. At most m slots of a group are placed in one failure domain.
-    #[arg(long, default_value = "rack")]
-    failure_domain: DomainName,
-    /// Refuse puts, instead of storing objects below policy, while a failure domain is down.
-    #[arg(long)]
-    refuse_below_policy: bool,
-}
-
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
-enum DomainName {
-    Disk,
-    Node,
-    Rack,
-    Site,
-}
-
-impl From<DomainName> for wire::Domain {
-    fn from(name: DomainName) -> Self {
-        match name {
-            DomainName::Disk => Self::Disk,
-            DomainName::Node => Self::Node,
-            DomainName::Rack => Self::Rack,
-            DomainName::Site => Self::Site,
-        }
-    }
-}
-
-/// Creates a profile with its groups. An existing profile with the same settings is not changed.
-///
-/// # Errors
-///
-/// When the topology cannot satisfy the profile. The error names what is missing.
-pub(crate) async fn create_profile(session: &Session, new: &NewProfile) -> anyhow::Result<()> {
-    let request = wire::CreateProfile {
-        name: new.name.to_string(),
-        k: new.k,
-        m: new.m,
-        local_groups: new.local_groups,
-        shard_bytes: u32::try_from(new.shard.0)
-            .with_context(|| format!("--shard {} is too large: the default is 1MiB", new.shard))?,
-        failure_domain: wire::Domain::from(new.failure_domain).into(),
-        refuse_below_policy: new.refuse_below_policy,
-        ..Default::default()
-    };
-    let made = session.admin().await?.create_profile(request).await?;
-    let profile = made.profile.unwrap_or_default();
-    session.format.print(&profile_json(&profile), || {
-        format!("profile {} exists, with {}", profile.name, count(made.groups.into(), "group"))
-    });
-    Ok(())
 }
 
 /// Removes a tenant without buckets, or a tenant with all its buckets.
@@ -249,43 +195,6 @@ pub(crate) async fn remove_bucket(
     Ok(())
 }
 
-/// Prints the profiles.
-///
-/// # Errors
-///
-/// When no metadata server answers.
-pub(crate) async fn list_profiles(session: &Session) -> anyhow::Result<()> {
-    let map = session.admin().await?.map().await?;
-    session.format.print(&map.profiles.iter().map(profile_json).collect::<Value>(), || {
-        let groups = |id: u32| map.groups.iter().filter(|group| group.profile == id).count();
-        let row = |p: &wire::Profile| {
-            vec![
-                p.name.clone(),
-                p.k.to_string(),
-                p.m.to_string(),
-                p.local_groups.to_string(),
-                size(p.shard_bytes.into()),
-                domain(p.failure_domain).to_owned(),
-                p.min_durable.to_string(),
-                groups(p.id).to_string(),
-            ]
-        };
-        let header =
-            ["profile", "k", "m", "local groups", "shard", "failure domain", "durable shards, min", "groups"];
-        table(&header, &[1, 2, 3, 4, 6, 7], map.profiles.iter().map(row).collect())
-    });
-    Ok(())
-}
-
-fn profile_json(p: &wire::Profile) -> Value {
-    json!({
-        "id": p.id, "name": p.name, "k": p.k, "m": p.m, "local_groups": p.local_groups,
-        "shard_bytes": p.shard_bytes,
-        "failure_domain": domain(p.failure_domain), "min_durable": p.min_durable,
-        "small_bytes_max": p.small_bytes_max, "refuse_below_policy": p.refuse_below_policy,
-    })
-}
-
 /// Parses `1=10.0.0.1:7101`.
 ///
 /// # Errors
@@ -326,6 +235,7 @@ pub(crate) async fn list_members(session: &Session) -> anyhow::Result<()> {
         json!({
             "id": member.id, "address": member.address, "voter": member.voter, "leader": status.is_leader,
             "matched_index": status.matched_index, "answered_ms_ago": status.answered_ms_ago,
+            "rack": Some(&status.rack).filter(|rack| !rack.is_empty()),
         })
     };
     session.format.print(&members.iter().map(to_json).collect::<Value>(), || {
@@ -342,10 +252,11 @@ pub(crate) async fn list_members(session: &Session) -> anyhow::Result<()> {
                 role.to_owned(),
                 status.matched_index.to_string(),
                 answered,
+                status.rack.clone(),
             ]
         };
         let table = table(
-            &["meta", "address", "role", "log", "answered"],
+            &["meta", "address", "role", "log", "answered", "rack"],
             &[0, 3],
             members.iter().map(row).collect(),
         );

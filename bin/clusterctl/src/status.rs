@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use monitor::energy::Energy;
 use monitor::health::{Kind, Problem, not_known, notices};
-use monitor::space::{Space, days_until_full, growth_bytes_per_day};
+use monitor::space::{Space, days_until_full, growth_bytes_per_day, profile_text};
 use monitor::summary::{disks_up, gateways_up, made_bytes_per_s, members_up, nodes_up};
 use proto::text::hex;
 use proto::{Timestamp, wire};
@@ -53,7 +53,6 @@ fn is_whole(problems: &[Problem]) -> bool {
 }
 
 fn to_text(status: &wire::GetStatusReply, tasks: &wire::ListTasksReply, problems: &[Problem]) -> String {
-    let full_percent = status.fullness.unwrap_or_default().full_percent;
     let (nodes_up, nodes) = nodes_up(status);
     let (disks_up, disks) = disks_up(status);
     let ((members_up, members), (gateways_up, gateways)) = (members_up(status), gateways_up(status));
@@ -73,9 +72,10 @@ fn to_text(status: &wire::GetStatusReply, tasks: &wire::ListTasksReply, problems
         ),
         ("nodes", format!("{nodes_up} of {nodes} up")),
         ("disks", format!("{disks_up} of {disks} up")),
-        ("space", Space::of(status).text(full_percent)),
-        ("objects", objects),
+        ("space", Space::of(status).text()),
     ];
+    rows.extend(status.profiles.iter().map(|profile| ("", profile_text(profile))));
+    rows.push(("objects", objects));
     rows.extend(
         losses(status)
             .into_iter()
@@ -151,7 +151,7 @@ fn healing(status: &wire::GetStatusReply) -> Option<String> {
 
 /// The growth, the backup and the power, as far as they are known.
 fn upkeep(status: &wire::GetStatusReply) -> impl Iterator<Item = (&'static str, String)> {
-    let free_bytes = Space::of(status).free_bytes(status.fullness.unwrap_or_default().full_percent);
+    let free_bytes = Space::of(status).free_bytes();
     let growth = growth_bytes_per_day(status).map(|growth| match days_until_full(free_bytes, Some(growth)) {
         Some(days) => format!("{} a day; full in {}", size(growth), count(days, "day")),
         None => "none lately".to_owned(),
@@ -196,7 +196,7 @@ fn to_json(status: &wire::GetStatusReply, tasks: &wire::ListTasksReply, problems
         "disks_up": disks_up,
         "disks": disks,
         "disks_held_back": status.disks_held_back, "disks_out": status.disks_out,
-        "space": Space::of(status).to_json(status.fullness.unwrap_or_default()),
+        "space": Space::of(status).to_json(),
         "tenants": status.tenants,
         "buckets": status.buckets,
         "objects": status.objects,
@@ -218,6 +218,7 @@ fn redundancy_json(status: &wire::GetStatusReply) -> Value {
         "bytes_by_disks_tolerated": status.bytes_by_disks_tolerated,
         "bytes_unreadable": status.bytes_unreadable,
         "groups_below_policy": status.groups_below_policy,
+        "groups_crowded": status.groups_crowded,
         "slots_rebuilding": status.slots_rebuilding,
         "bytes_rebuilding": status.bytes_rebuilding,
         "made_bytes_per_s": made_bytes_per_s(status),
@@ -287,7 +288,7 @@ view of  metadata server 2, the leader of term 3
 servers  0 of 0 metadata servers and 0 of 0 gateways up
 nodes    1 of 1 up
 disks    1 of 1 up
-space    1 GiB used of 10 GiB; 8.5 GiB can still be written, parity included
+space    1 GiB used of 10 GiB; at most 8.5 GiB can still be written, parity included
 objects  0 in 0 buckets of 0 tenants, 0 B
 losses   1 group             7 B  cannot be read completely now
          2 groups          1 MiB  tolerate no further failure

@@ -28,7 +28,7 @@ pub(crate) async fn nodes(session: &Session) -> anyhow::Result<()> {
         json!({
             "id": node.id, "site": node.site, "rack": node.rack, "address": node.address,
             "health": health_of(node), "disks": disks(node.id), "heard_ms_ago": status.heard_ms_ago,
-            "volumes": volumes(&status.volumes),
+            "unreachable": status.is_unreachable, "volumes": volumes(&status.volumes),
             "other_daemon": status.rival.as_ref().map(|rival| rival.address.clone()),
         })
     };
@@ -39,7 +39,7 @@ pub(crate) async fn nodes(session: &Session) -> anyhow::Result<()> {
                 node.site.clone(),
                 node.rack.clone(),
                 node.address.clone(),
-                health_of(node).to_owned(),
+                format!("{}{}", health_of(node), if status.is_unreachable { ", unreachable" } else { "" }),
                 disks(node.id).to_string(),
                 heard(status.heard_ms_ago),
             ]
@@ -65,16 +65,23 @@ fn is_removed(status: &wire::GetStatusReply, node: &wire::Node) -> bool {
 /// When no metadata server answers.
 pub(crate) async fn disks(session: &Session) -> anyhow::Result<()> {
     let status = session.admin().await?.status().await?;
-    let disks: Vec<(wire::Disk, wire::DiskReport, u32)> = status
+    let disks: Vec<(wire::Disk, wire::DiskReport, u32, u32)> = status
         .disks
         .iter()
-        .filter_map(|d| Some((d.disk.clone()?, d.report.clone().unwrap_or_default(), d.slots)))
+        .filter_map(|d| {
+            Some((
+                d.disk.clone()?,
+                d.report.clone().unwrap_or_default(),
+                d.slots,
+                monitor::space::disk_space(&status, d).percent(),
+            ))
+        })
         .collect();
     // A disk is out when it has been down so long that its slots move to other disks.
     let health_of = |disk: &wire::Disk| {
         if status.disks_out.contains(&disk.id) { "out" } else { health(disk.health) }
     };
-    let to_json = |(disk, report, slots): &(wire::Disk, wire::DiskReport, u32)| {
+    let to_json = |(disk, report, slots, percent): &(wire::Disk, wire::DiskReport, u32, u32)| {
         json!({
             "id": disk.id, "uuid": hex(&disk.uuid), "node": disk.node, "name": disk.name,
             "health": health_of(disk), "reason": disk.reason, "trouble": trouble(report.trouble()), "slots": slots,
@@ -83,12 +90,12 @@ pub(crate) async fn disks(session: &Session) -> anyhow::Result<()> {
             "made_bytes_per_s": report.made_bytes_per_s, "stripes_set_aside": report.set_aside_total,
             "set_aside": report.set_aside.iter().map(aside_json).collect::<Value>(),
             "capacity_bytes": disk.capacity_bytes, "used_bytes": report.used_bytes, "shards": report.shards,
-            "damaged_blocks": report.damaged_blocks, "full": report.full,
+            "damaged_blocks": report.damaged_blocks, "full": report.full, "fill_percent": percent,
             "groups_without_room": report.groups_without_room, "engine": report.engine,
         })
     };
     session.format.print(&disks.iter().map(to_json).collect::<Value>(), || {
-        let row = |(disk, report, slots): &(wire::Disk, wire::DiskReport, u32)| {
+        let row = |(disk, report, slots, percent): &(wire::Disk, wire::DiskReport, u32, u32)| {
             vec![
                 disk.id.to_string(),
                 disk.node.to_string(),
@@ -104,6 +111,7 @@ pub(crate) async fn disks(session: &Session) -> anyhow::Result<()> {
                 report.shards.to_string(),
                 size(report.used_bytes),
                 size(disk.capacity_bytes),
+                format!("{percent} %"),
                 report.damaged_blocks.to_string(),
                 time(report.verified_since_ms),
                 report.engine.clone(),
@@ -119,11 +127,12 @@ pub(crate) async fn disks(session: &Session) -> anyhow::Result<()> {
             "shards",
             "used",
             "capacity",
+            "fill",
             "damaged",
             "read since",
             "engine",
         ];
-        view(&status, table(&header, &[0, 1, 5, 6, 7, 8, 9], disks.iter().map(row).collect()))
+        view(&status, table(&header, &[0, 1, 5, 6, 7, 8, 9, 10], disks.iter().map(row).collect()))
     });
     Ok(())
 }

@@ -2,11 +2,12 @@
 
 use std::str::FromStr;
 
-use monitor::space::{Space, days_until_full, growth_bytes_per_day};
+use monitor::space::{Space, days_until_full, growth_bytes_per_day, profile_text, profiles_json};
 use proto::{ByteSize, wire};
 use serde_json::{Value, json};
 
 use crate::Session;
+use crate::can_stop::{not_counted, servers};
 use crate::output::{count, duration, size};
 use crate::task::Rate;
 
@@ -105,8 +106,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     let outlook = Outlook {
         repair: speed(answer.repair_limit_bytes_per_s),
         rebalance: speed(answer.rebalance_limit_bytes_per_s),
-        free_bytes: Space::then(&status, &answer)
-            .free_bytes(status.fullness.unwrap_or_default().full_percent),
+        free_bytes: free_bytes(&status, &answer),
         growth: growth_bytes_per_day(&status),
         answer,
     };
@@ -119,6 +119,15 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         )
     });
     Ok(())
+}
+
+/// An older leader names no profiles. The room on all remaining disks is then an upper bound.
+fn free_bytes(status: &wire::GetStatusReply, answer: &wire::WhatIfReply) -> u64 {
+    if answer.profiles.is_empty() {
+        let all = placement::DiskSpace { used_bytes: answer.used_bytes, size_bytes: answer.capacity_bytes };
+        return all.room_bytes(status.fullness.unwrap_or_default().full_percent);
+    }
+    Space::with(status, &answer.profiles).free_bytes()
 }
 
 /// The highest rate that the leader has seen, or that a finished task has reached.
@@ -173,7 +182,14 @@ impl Outlook {
         if !answer.failed_disks.is_empty() || answer.degraded.is_some() {
             lines.extend([
                 ("failed", count(answer.failed_disks.len() as u64, "disk")),
-                ("unreadable", amount(answer.unreadable)),
+                (
+                    "unreadable",
+                    if answer.no_majority.is_empty() {
+                        amount(answer.unreadable)
+                    } else {
+                        format!("everything; once the metadata is back, {}", amount(answer.unreadable))
+                    },
+                ),
                 ("degraded", amount(answer.degraded)),
                 ("below policy", amount(answer.below_policy)),
             ]);
@@ -183,6 +199,7 @@ impl Outlook {
                         .map(|(n, noun)| count(n.into(), noun));
                 ("tolerates", format!("{disks}, {nodes} or {racks} more, until the repair"))
             }));
+            lines.extend(self.metadata().map(|line| ("metadata", line)));
             lines.push((
                 "writes",
                 match answer.unwritable_profiles.join(", ") {
@@ -216,11 +233,24 @@ impl Outlook {
             "space",
             format!("{} used of {}{fullest}", size(answer.used_bytes), size(answer.capacity_bytes)),
         ));
-        let free = size(self.free_bytes);
+        lines.extend(answer.profiles.iter().map(|profile| ("", profile_text(profile))));
+        lines.extend(self.gains().map(|(name, bytes)| {
+            ("gain", format!("{name}: {} of objects more than a rebalance alone allows", size(bytes)))
+        }));
+        let mut free = format!(
+            "{}{} with parity",
+            if answer.profiles.is_empty() { "at most " } else { "" },
+            size(self.free_bytes)
+        );
+        if answer.profiles.iter().any(|profile| profile.is_used && !profile.reserve_rack.is_empty()) {
+            free += " (beside the room to rebuild a rack)";
+        }
         lines.push((
             "full",
             match (days_until_full(self.free_bytes, self.growth), self.growth) {
-                (Some(0), _) => "now: there would be no room to rebuild one more rack".to_owned(),
+                (Some(0), _) => {
+                    "now: no room would be left within the policy and the reserve for repairs".to_owned()
+                }
                 (Some(days), Some(growth)) => format!(
                     "in {}: {free} can be written, and the disks fill by {} a day",
                     count(days, "day"),
@@ -231,6 +261,26 @@ impl Outlook {
             },
         ));
         lines
+    }
+
+    fn metadata(&self) -> impl Iterator<Item = String> {
+        let wire::WhatIfReply { failed_members, no_majority, members_without_rack, .. } = &self.answer;
+        let failed = (!failed_members.is_empty()).then(|| match no_majority.as_str() {
+            "" => format!("goes on without {}", servers(failed_members)),
+            reason => format!(
+                "stops without {}, so nothing can be read or written: {reason}",
+                servers(failed_members)
+            ),
+        });
+        failed.into_iter().chain(not_counted(members_without_rack))
+    }
+
+    /// The bytes of objects that the new nodes add to each profile.
+    fn gains(&self) -> impl Iterator<Item = (&str, u64)> {
+        let pairs = self.answer.profiles.iter().zip(&self.answer.profiles_without_new_nodes);
+        pairs.map(|(with, without)| {
+            (with.name.as_str(), with.writable_bytes.saturating_sub(without.writable_bytes))
+        })
     }
 
     fn to_json(&self) -> Value {
@@ -251,6 +301,8 @@ impl Outlook {
             "shortage": Some(&answer.shortage).filter(|shortage| !shortage.is_empty()),
             "repair": transfer(answer.repair_bytes, self.repair), "rebalance": transfer(answer.rebalance_bytes, self.rebalance),
             "used_bytes": answer.used_bytes, "capacity_bytes": answer.capacity_bytes, "free_bytes": self.free_bytes,
+            "profiles": profiles_json(&answer.profiles), "gain_bytes": self.gains().collect::<Value>(),
+            "failed_metas": answer.failed_members, "metas_without_rack": answer.members_without_rack, "metadata_stops": !answer.no_majority.is_empty(),
             "fullest_permille": answer.fullest_permille, "days_until_full": days_until_full(self.free_bytes, self.growth),
         })
     }

@@ -37,11 +37,33 @@ pub fn create_groups(
     count: u32,
     first_id: GroupId,
 ) -> Result<Vec<Group>, NoLegalPlace> {
-    let rule = legal_rule(profile);
-    if let Some(shortage) = shortage(map, profile, rule.domain) {
-        return Err(refuse(map, profile, shortage));
-    }
-    form(map, profile, count, first_id, rule)
+    check_hardware(map, profile)?;
+    form(Pool::new(map, profile.id()), profile, count, first_id, legal_rule(profile))
+}
+
+/// Like [`create_groups`], and the groups spread over sites, racks and nodes as widely as their capacity allows.
+///
+/// # Errors
+///
+/// Those of [`create_groups`].
+pub fn create_spread_groups(
+    map: &ClusterMap,
+    profile: &Profile,
+    count: u32,
+    first_id: GroupId,
+) -> Result<Vec<Group>, NoLegalPlace> {
+    check_hardware(map, profile)?;
+    form(Pool::with_shares(map, profile), profile, count, first_id, legal_rule(profile))
+}
+
+/// Checks that the healthy disks can keep the policy of a profile.
+///
+/// # Errors
+///
+/// The missing domains or disks.
+pub fn check_hardware(map: &ClusterMap, profile: &Profile) -> Result<(), NoLegalPlace> {
+    shortage(map, profile, profile.failure_domain())
+        .map_or(Ok(()), |shortage| Err(refuse(map, profile, shortage)))
 }
 
 /// Forms `count` substitute groups on the remaining disks when the failure domain cannot be kept. Their slots are on different
@@ -68,7 +90,13 @@ pub fn create_substitutes(
         };
         kind = inner;
     }
-    form(map, profile, count, first_id, Rule { domain: kind, even_racks: true, ..legal_rule(profile) })
+    form(
+        Pool::new(map, profile.id()),
+        profile,
+        count,
+        first_id,
+        Rule { domain: kind, even_racks: true, ..legal_rule(profile) },
+    )
 }
 
 /// The rule of a group that keeps the policy.
@@ -83,7 +111,7 @@ fn sort_slots(group: GroupId, disks: &mut [DiskId]) {
 }
 
 fn form(
-    map: &ClusterMap,
+    mut pool: Pool<'_>,
     profile: &Profile,
     count: u32,
     first_id: GroupId,
@@ -91,7 +119,7 @@ fn form(
 ) -> Result<Vec<Group>, NoLegalPlace> {
     let ids_used_up = || NoLegalPlace::new(profile, Shortage::GroupIds, Rejected::default());
     let end = first_id.0.checked_add(count).ok_or_else(ids_used_up)?;
-    let mut pool = Pool::new(map, profile.id());
+    let map = pool.map;
     (first_id.0..end)
         .map(|id| {
             let id = GroupId(id);

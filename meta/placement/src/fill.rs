@@ -43,7 +43,7 @@ impl fmt::Display for Imbalance {
 }
 
 /// `52.5 %`.
-pub(crate) fn percent(permille: u32) -> String {
+fn percent(permille: u32) -> String {
     format!("{}.{} %", permille / 10, permille % 10)
 }
 
@@ -71,12 +71,6 @@ impl Fill {
         u32::try_from(permille).unwrap_or(u32::MAX)
     }
 
-    /// The load that fills `capacity` to this level, rounded down.
-    pub(crate) fn load(self, capacity: u64) -> u64 {
-        let load = u128::from(self.0) * u128::from(capacity) / u128::from(ONE);
-        u64::try_from(load).unwrap_or(u64::MAX)
-    }
-
     pub(crate) fn plus(self, other: Self) -> Self {
         Self(self.0.saturating_add(other.0))
     }
@@ -87,16 +81,6 @@ impl Fill {
 
     pub(crate) fn divided(self, by: u64) -> Self {
         Self(self.0 / by.max(1))
-    }
-
-    /// The middle between `low` and `high`; `None` when no value is between them.
-    pub(crate) fn between(low: Self, high: Self) -> Option<Self> {
-        (high.0.saturating_sub(low.0) > 1).then(|| Self(low.0 + (high.0 - low.0) / 2))
-    }
-
-    /// True when `self` is at most `n / d` of `other`.
-    pub(crate) fn is_within(self, n: u64, d: u64, other: Self) -> bool {
-        u128::from(self.0) * u128::from(d) <= u128::from(other.0) * u128::from(n)
     }
 
     /// Whether the fill is farther from `mean` than `points`, above or below.

@@ -14,7 +14,7 @@ use crate::usage::{DiskUse, NodeUse, Writable, count};
 /// Nodes, disks, profiles and groups, and the indexes over them.
 ///
 /// Rows are added with the four `put_` methods, which insert or replace. The rows to which a row refers must exist first: a
-/// disk's node, and a group's disks and profile. No row is ever removed. The answers of the map depend on the rows alone, never
+/// disk's node, and a group's disks and profile. Only profiles are ever removed, with their groups. The answers of the map depend on the rows alone, never
 /// on the order in which they were added.
 ///
 /// A change of a group costs time logarithmic in the size of the map. A change of a disk's health or duty also visits each group
@@ -204,6 +204,22 @@ impl ClusterMap {
         self.groups.insert(id, group);
         self.file_group(id);
         Ok(())
+    }
+
+    /// Removes a profile and its groups.
+    pub fn remove_profile(&mut self, id: ProfileId) {
+        let groups = Vec::from_iter(self.groups.values().filter(|group| group.profile == id).cloned());
+        for group in groups {
+            for disk in group.disks() {
+                self.disk_use.entry(disk).or_default().groups.remove(&group.id);
+            }
+            self.count_slots(&group, false);
+            self.groups.remove(&group.id);
+        }
+        self.profiles.remove(&id);
+        self.writable.remove(&id);
+        // Each node fetches its whole map again.
+        self.revisions = Revisions { known_after: self.next_version(), ..Revisions::default() };
     }
 
     /// The profile with this name.

@@ -44,20 +44,10 @@ pub enum Legalize {
 /// one, if each moved slot is rebuilt before it moves again. That takes one move for each slot above the limits, and never more
 /// than `k + m` moves.
 pub fn legalize(map: &ClusterMap, group: &Group) -> Legalize {
-    legalize_except(map, group, &[])
-}
-
-/// Like [`legalize`], but never moves a slot to one of the disks `barred`, for example full ones.
-pub fn legalize_except(map: &ClusterMap, group: &Group, barred: &[DiskId]) -> Legalize {
-    let leaving = |from| {
-        let mut leaving = leaving(group, from);
-        leaving.extend(barred);
-        leaving
-    };
     let stuck = |violations, profile: Option<&Profile>| {
         let rejected = profile.map(|profile| {
             let slots: Vec<DiskId> = group.slots.iter().map(|slot| slot.disk).collect();
-            Rejected::collect(map, profile, &slots, &leaving(None))
+            Rejected::collect(map, profile, &slots, &leaving(group, None))
         });
         Legalize::Stuck { violations, rejected: rejected.unwrap_or_default() }
     };
@@ -66,7 +56,7 @@ pub fn legalize_except(map: &ClusterMap, group: &Group, barred: &[DiskId]) -> Le
     let mut pool = Pool::new(map, profile.id());
     for slot in movers(map, &pool, group, &violations) {
         let Some(from) = group.slots.get(usize::from(slot.0)).map(|slot| slot.disk) else { continue };
-        let (others, leaving) = (others(group, slot), leaving(Some(from)));
+        let (others, leaving) = (others(group, slot), leaving(group, Some(from)));
         let mut draft = pool.draft(group.id, &others, &leaving);
         if let Some(to) = pool.pick(&mut draft, legal_rule(profile)) {
             return Legalize::Move(Move { slot, from, to });
@@ -75,7 +65,7 @@ pub fn legalize_except(map: &ClusterMap, group: &Group, barred: &[DiskId]) -> Le
     stuck(violations, Some(profile))
 }
 
-/// Finds the new disk of `slot` when the slot has to leave its disk, which is drained or down for good.
+/// Finds another disk for `slot` by the map alone. [`Layout::relocate`](crate::Layout::relocate) also knows the space of the disks.
 ///
 /// The new place is legal if possible. If there is no legal place, a slot of a group below policy moves to another disk of the
 /// same failure domain, which makes the group no worse. If the slot's new disk is down and its source is not, the slot returns to
@@ -86,21 +76,6 @@ pub fn legalize_except(map: &ClusterMap, group: &Group, barred: &[DiskId]) -> Le
 /// When no disk can take the slot, the slot is still being filled on a disk that is not down, the group has no such slot, or its
 /// profile is unknown.
 pub fn relocate(map: &ClusterMap, group: &Group, slot: SlotIndex) -> Result<Move, RelocateError> {
-    relocate_except(map, group, slot, &[])
-}
-
-/// Like [`relocate`], but never moves the slot to one of the disks `barred`, for example disks that still keep an older copy of
-/// the slot.
-///
-/// # Errors
-///
-/// Those of [`relocate`].
-pub fn relocate_except(
-    map: &ClusterMap,
-    group: &Group,
-    slot: SlotIndex,
-    barred: &[DiskId],
-) -> Result<Move, RelocateError> {
     let Some(profile) = map.profiles().get(&group.profile) else {
         let text = format!("group {}: its profile {} is unknown", group.id, group.profile);
         return Err(InvalidInput::new(text).into());
@@ -113,8 +88,7 @@ pub fn relocate_except(
     if let Some(to) = way_back(map, current) {
         return Ok(Move { slot, from, to });
     }
-    let (others, mut leaving) = (others(group, slot), leaving(group, Some(from)));
-    leaving.extend(barred);
+    let (others, leaving) = (others(group, slot), leaving(group, Some(from)));
     let mut pool = Pool::new(map, profile.id());
     let legal = legal_rule(profile);
     let same_domain = Rule { beside: Some(from), ..legal };
@@ -224,7 +198,7 @@ fn still_filling(disk: DiskId) -> InvalidInput {
 }
 
 /// The source of a slot whose own disk is down, if the source is not.
-fn way_back(map: &ClusterMap, slot: &Slot) -> Option<DiskId> {
+pub(crate) fn way_back(map: &ClusterMap, slot: &Slot) -> Option<DiskId> {
     let source = slot.source()?;
     let lost = map.disk_health(slot.disk) == Health::Down;
     (lost && map.disk_health(source) != Health::Down).then_some(source)

@@ -2,14 +2,16 @@
 //! of its vectors, and of the choice on which servers of different versions must agree.
 
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use proto::{DiskId, GroupId, Label, NodeId, ProfileId};
 
 use crate::domain::FailureDomain;
 use crate::hash::{Purpose, rank};
 use crate::map::ClusterMap;
-use crate::topology::Disk;
+use crate::profile::Profile;
+use crate::shares::{Bounds, Shares};
+use crate::tree::Tree;
 
 /// Slots per byte of capacity, as a fraction that is never divided. So there are no floats, and nothing is rounded.
 #[derive(Clone, Copy, Debug)]
@@ -71,17 +73,17 @@ struct PoolNode {
     load: Load,
     /// The usable disks, listed when they are first needed.
     disks: Option<Vec<PoolDisk>>,
+    /// The bounds of its site, its rack and itself, in a pool with shares.
+    bounds: Option<[Bounds; 3]>,
 }
 
 /// The loads of one profile on all nodes. They are kept up to date while slots are assigned.
 pub(crate) struct Pool<'a> {
-    map: &'a ClusterMap,
+    pub(crate) map: &'a ClusterMap,
     profile: ProfileId,
     nodes: Vec<PoolNode>,
     racks: usize,
     sites: usize,
-    /// Usable disks that take no slot.
-    closed: BTreeSet<DiskId>,
 }
 
 /// A group that is being formed, with the number of its slots in each domain.
@@ -114,30 +116,31 @@ impl<'a> Pool<'a> {
                 usable: totals.map_or(0, |totals| totals.usable),
                 load: Load { slots, capacity: totals.map_or(0, |totals| totals.capacity) },
                 disks: None,
+                bounds: None,
             }
         });
         let nodes = nodes.collect();
-        Self { map, profile, nodes, racks: racks.len(), sites: sites.len(), closed: BTreeSet::new() }
+        Self { map, profile, nodes, racks: racks.len(), sites: sites.len() }
     }
 
-    /// Treats the disk as not usable from now on.
-    pub(crate) fn close(&mut self, disk: DiskId) {
-        let Some(row) = self.map.disks().get(&disk).filter(|row| self.is_open(row)) else { return };
-        self.closed.insert(disk);
-        let (map, profile) = (self.map, self.profile);
-        let Some(node) = self.node_of(disk).and_then(|at| self.nodes.get_mut(at)) else { return };
-        let listed = node.disks.as_mut().and_then(|disks| {
-            let at = disks.iter().position(|candidate| candidate.id == disk)?;
-            Some(disks.remove(at).load)
-        });
-        let load = listed.unwrap_or_else(|| disk_load(map, profile, disk));
-        node.usable = node.usable.saturating_sub(1);
-        node.load.slots = node.load.slots.saturating_sub(load.slots);
-        node.load.capacity = node.load.capacity.saturating_sub(u128::from(row.capacity_bytes));
-    }
-
-    fn is_open(&self, disk: &Disk) -> bool {
-        self.map.is_usable(disk) && !self.closed.contains(&disk.id)
+    /// Like [`new`](Self::new), for groups that keep the [shares](crate::shares) of their profile. The share of each disk then stands
+    /// for its capacity. This visits each disk.
+    pub(crate) fn with_shares(map: &'a ClusterMap, profile: &Profile) -> Self {
+        let mut pool = Self::new(map, profile.id());
+        let tree = Tree::new(map);
+        let sizes = Vec::from_iter(
+            map.disks().values().map(|disk| if map.is_usable(disk) { disk.capacity_bytes } else { 0 }),
+        );
+        let Some(shares) = Shares::new(&tree, &sizes, profile, profile.failure_domain()) else { return pool };
+        pool.nodes.iter_mut().for_each(|node| node.load.capacity = 0);
+        for (at, id) in tree.ids.iter().copied().enumerate().filter(|(at, _)| sizes[*at] > 0) {
+            let Some(node) = pool.node_of(id).and_then(|node| pool.nodes.get_mut(node)) else { continue };
+            let load = Load { capacity: shares.disks[at].max(1).into(), ..disk_load(map, profile.id(), id) };
+            node.load.capacity += load.capacity;
+            node.bounds = Some(tree.paths[at].map(|domain| shares.bounds[domain]));
+            node.disks.get_or_insert_default().push(PoolDisk { id, load });
+        }
+        pool
     }
 
     /// A draft of `group` that has slots on `kept`, and may not use the disks `barred`.
@@ -171,6 +174,12 @@ impl<'a> Pool<'a> {
     fn pick_node(&self, draft: &Draft, rule: Rule) -> Option<usize> {
         let beside = rule.beside.and_then(|disk| self.node_of(disk));
         let crowding = |at: usize, node: &PoolNode| {
+            if let Some(bounds) = node.bounds {
+                return urgency(
+                    bounds,
+                    [get(&draft.in_site, node.site), get(&draft.in_rack, node.rack), get(&draft.on_node, at)],
+                );
+            }
             let in_rack = if rule.even_racks { get(&draft.in_rack, node.rack) } else { 0 };
             (get(&draft.on_node, at), in_rack)
         };
@@ -224,12 +233,11 @@ impl<'a> Pool<'a> {
     }
 
     fn pick_disk(&mut self, draft: &Draft, node: usize) -> Option<DiskId> {
-        let (map, profile, closed) = (self.map, self.profile, &self.closed);
+        let (map, profile) = (self.map, self.profile);
         let node = self.nodes.get_mut(node)?;
         let disks = node.disks.get_or_insert_with(|| {
             let usable = map.disks_of(node.id).filter(|disk| map.is_usable(disk));
-            let open = usable.filter(|disk| !closed.contains(&disk.id));
-            open.map(|disk| PoolDisk { id: disk.id, load: disk_load(map, profile, disk.id) }).collect()
+            usable.map(|disk| PoolDisk { id: disk.id, load: disk_load(map, profile, disk.id) }).collect()
         });
         let free = || disks.iter().filter(|disk| !draft.taken.contains(&disk.id));
         let lowest = lowest(free().map(|disk| disk.load))?;
@@ -252,7 +260,7 @@ impl<'a> Pool<'a> {
         draft.taken.push(disk);
         let Some(at) = self.node_of(disk) else { return };
         let Some(node) = self.nodes.get(at) else { return };
-        if !known && self.map.disks().get(&disk).is_some_and(|disk| self.is_open(disk)) {
+        if !known && self.map.disks().get(&disk).is_some_and(|disk| self.map.is_usable(disk)) {
             bump(&mut draft.usable_taken, at);
         }
         if slot {
@@ -268,6 +276,16 @@ impl Draft {
     pub(crate) fn slots_beside(&self, pool: &Pool<'_>, disk: DiskId) -> usize {
         pool.node_of(disk).map_or(0, |at| get(&self.on_node, at))
     }
+}
+
+/// The order of nodes whose site, rack and own disks have these slots: first those with the fewest domains that have enough slots,
+/// then those with the innermost domain that lacks slots.
+fn urgency(bounds: [Bounds; 3], slots: [usize; 3]) -> (usize, usize) {
+    let crowding = bounds
+        .iter()
+        .zip(slots)
+        .map(|(bounds, slots)| bounds.crowding(i8::try_from(slots).unwrap_or_default()));
+    (crowding.clone().filter(|harm| *harm > 0).count(), crowding.rev().take_while(|harm| *harm >= 0).count())
 }
 
 /// The load of one disk. An unknown disk or one without capacity counts as one byte, so that loads always have a total order.

@@ -98,6 +98,12 @@ impl Profile {
         Self { slots_per_disk, ..self }
     }
 
+    /// The same profile with another failure domain.
+    #[must_use]
+    pub fn with_failure_domain(self, failure_domain: FailureDomain) -> Self {
+        Self { failure_domain, ..self }
+    }
+
     /// The number of slots that the average disk should keep; `None` when the profile does not say.
     pub fn slots_per_disk(&self) -> Option<u32> {
         self.slots_per_disk
@@ -184,7 +190,7 @@ impl Profile {
     }
 
     /// Whether data that was written under `other` can be read under this profile, since both have the same code.
-    pub(crate) fn same_code(&self, other: &Self) -> bool {
+    pub fn same_code(&self, other: &Self) -> bool {
         (self.k, self.m, self.local_groups, self.shard_bytes)
             == (other.k, other.m, other.local_groups, other.shard_bytes)
     }

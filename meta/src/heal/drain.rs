@@ -5,12 +5,14 @@
 //! is whole. A slot that is still rebuilding on the disk is completed there first. Disks that are not up give no slots now: they
 //! return, or they are out and [`replace`](super::replace) moves their slots. Only a few slots leave one disk at a time, so that
 //! it can still serve clients. All disks are emptied at the same time.
+//!
+//! Each slot goes to the disk that the plan of the drain has chosen. If that disk has no room by then, the slot goes elsewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use env::StorageError;
-use placement::{Group, Health, Slot, SlotState, tolerance};
+use placement::{Cause, Group, Health, Slot, SlotState, tolerance};
 use proto::{DiskId, GroupId, SlotIndex, wire};
 use wire::TaskState;
 
@@ -31,7 +33,13 @@ const LEAVING_MAX: usize = 8;
 pub(super) struct Drainer {
     failed: Cursor,
     draining: Cursor,
+    /// The disks for which `targets` were planned.
+    planned: BTreeSet<DiskId>,
+    targets: Targets,
 }
+
+/// The planned disk of each slot.
+type Targets = BTreeMap<(GroupId, SlotIndex), DiskId>;
 
 /// For each disk, the last group of the last search that found no possible move.
 #[derive(Clone, Debug, Default)]
@@ -56,13 +64,25 @@ impl Drainer {
         let up = disks.filter(|disk| map.disk_health(*disk) == Health::Up);
         let (failed, draining): (BTreeSet<DiskId>, BTreeSet<DiskId>) =
             up.partition(|disk| map.disk_duty(*disk).is_given_up());
-        self.failed.next(round, &failed)?;
-        self.draining.next(round, &draining)
+        let all = &failed | &draining;
+        if all != self.planned && round.conditions.unheard.is_empty() {
+            let moves = round.layout().clone().drain(&all).moves;
+            self.targets =
+                moves.iter().map(|planned| ((planned.group, planned.step.slot), planned.step.to)).collect();
+            self.planned = all;
+        }
+        self.failed.next(round, &failed, &self.targets)?;
+        self.draining.next(round, &draining, &self.targets)
     }
 }
 
 impl Cursor {
-    fn next(&mut self, round: &mut Round<'_>, disks: &BTreeSet<DiskId>) -> Result<(), StorageError> {
+    fn next(
+        &mut self,
+        round: &mut Round<'_>,
+        disks: &BTreeSet<DiskId>,
+        targets: &Targets,
+    ) -> Result<(), StorageError> {
         let state = round.state;
         self.after.retain(|disk, _| disks.contains(disk));
         let (mut candidates, mut leaves) = (Vec::new(), BTreeMap::new());
@@ -90,7 +110,7 @@ impl Cursor {
                 continue;
             }
             tries += 1;
-            if round.relocate(group, slot)?.is_some() {
+            if round.relocate(group, slot, Cause::Drain(targets.get(&(group.id, slot)).copied()))?.is_some() {
                 moved.insert(disk);
                 *leaves += 1;
             }

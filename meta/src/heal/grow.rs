@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use env::Monotonic;
-use placement::Growth;
+use placement::{Growth, check_hardware};
 use proto::{Level, ProfileId, wire};
 use tracing::info;
 
@@ -23,7 +23,7 @@ pub(super) struct Grower {
 }
 
 impl Grower {
-    /// The next step of the growth. A step that is refused for lack of legal places is tried again in the next round.
+    /// The next step of the growth. A profile without legal places waits.
     pub(super) fn next(
         &mut self,
         state: &MetaState,
@@ -50,6 +50,10 @@ impl Grower {
         growing.retain(|id| {
             map.profiles().get(id).is_some_and(|profile| Growth::of(map, profile).lacking() > 0)
         });
-        growing.iter().map(|id| wire::GrowProfile { profile: id.0 }).collect()
+        growing
+            .iter()
+            .filter(|id| check_hardware(map, &map.profiles()[id]).is_ok())
+            .map(|id| wire::GrowProfile { profile: id.0 })
+            .collect()
     }
 }

@@ -7,7 +7,7 @@
 //! - Slots leave drained and failed disks ([`drain`]).
 //! - Slots that miss shards for which their disk has no room leave the disk ([`relieve`]).
 //! - Groups that were formed below their policy return to legal places, one slot at a time, once there are such places.
-//! - Slots move from full disks to empty ones ([`rebalance`]).
+//! - Slots move until groups are well spread and disks equally full ([`rebalance`]).
 //!
 //! It also finds tasks that are finished and disks that are unreliable ([`judge`]), and
 //! adds groups as the cluster grows ([`grow`]). Each round is bounded. It uses the state and
@@ -26,7 +26,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use env::{KvRead, Monotonic, StorageError};
-use placement::{Group, Health, Legalize, Move, Slot, SlotState, legalize_except, relocate_except};
+use placement::{Cause, Fills, Group, Health, Layout, Legalize, Move, Slot, SlotState, legalize};
 use proto::{DiskId, GroupId, SlotIndex, Timestamp, wire};
 use wire::command::Action;
 
@@ -36,6 +36,7 @@ use rebalance::Rebalancer;
 use relieve::Reliever;
 use replace::Replacer;
 
+use crate::planning::capacity::layout;
 use crate::state::work::assign::can_be_made;
 use crate::state::{MetaState, leftover_disks};
 
@@ -65,9 +66,9 @@ pub struct DiskConditions {
     pub at: Monotonic,
     /// Disks that have been down for long. Their slots move to other disks.
     pub out: BTreeSet<DiskId>,
-    /// Full disks, which get no slots.
-    pub full: BTreeSet<DiskId>,
-    /// Disks that have not reported to this leader yet. They may be full, so they get no slots either.
+    /// The space of the disks.
+    pub fills: Fills,
+    /// Disks that have not reported to this leader yet. They may be full, so they get no slots.
     pub unheard: BTreeSet<DiskId>,
     /// Disks without room for shards that they should reconstruct, with the groups of these shards.
     pub without_room: BTreeSet<(DiskId, GroupId)>,
@@ -75,13 +76,6 @@ pub struct DiskConditions {
     pub share_max_percent: u8,
     /// Profiles grow when the number of usable disks has not changed for this long; `None` for never.
     pub settled_after: Option<Duration>,
-}
-
-impl DiskConditions {
-    /// Disks that get no slots.
-    fn closed(&self) -> impl Iterator<Item = DiskId> {
-        self.full.union(&self.unheard).copied()
-    }
 }
 
 impl Healer {
@@ -111,25 +105,31 @@ impl Healer {
             actions.push(Action::Tick(wire::Tick {}));
         }
         actions.extend(judge::verdicts(state, now, conditions));
-        actions.extend(
-            self.grower
-                .next(state, conditions.at, conditions.settled_after)
-                .into_iter()
-                .map(Action::GrowProfile),
-        );
-        let conditions = &judge::with_given_up(state, conditions);
+        // An operator who begins a rebalance has added all nodes. The rebalance then plans with the new groups.
+        let is_rebalancing = rebalance::running(state).is_some();
+        let settled_after =
+            conditions.settled_after.map(|wait| if is_rebalancing { Duration::ZERO } else { wait });
+        let growth = self.grower.next(state, conditions.at, settled_after);
+        let mut conditions = judge::with_given_up(state, conditions);
+        conditions.fills.closed.extend(&conditions.unheard);
+        let conditions = &conditions;
         let budget = MoveBudget::of(state, &conditions.out);
-        let mut round = Round { state, kv, conditions, moves: Vec::new(), limit: budget.repairs };
+        let mut round =
+            Round { state, kv, conditions, layout: None, moves: Vec::new(), limit: budget.repairs };
         self.replacer.next(&mut round)?;
         round.limit = MOVES_MAX.min(round.moves.len().saturating_add(budget.copies));
-        let end = if round.left() > 0 { self.copies(&mut round)? } else { None };
+        if round.left() > 0 {
+            self.copies(&mut round)?;
+        }
+        let end = if growth.is_empty() { self.rebalancer.next(&mut round)? } else { None };
+        actions.extend(growth.into_iter().map(Action::GrowProfile));
         actions.extend(round.moves.into_iter().map(Action::MoveSlot));
         actions.extend(end.map(Action::EndTask));
         Ok(actions)
     }
 
-    /// Adds moves of slots that are not lost. Returns the end of a rebalance.
-    fn copies(&mut self, round: &mut Round<'_>) -> Result<Option<wire::EndTask>, StorageError> {
+    /// Adds moves of slots that are not lost.
+    fn copies(&mut self, round: &mut Round<'_>) -> Result<(), StorageError> {
         self.drainer.next(round)?;
         self.reliever.next(round)?;
         for group in self.to_check(round.state) {
@@ -141,7 +141,7 @@ impl Healer {
                 round.legalize(group)?;
             }
         }
-        self.rebalancer.next(round)
+        Ok(())
     }
 
     /// Groups below policy: those behind the last checked one, then those before it.
@@ -190,12 +190,13 @@ struct Round<'a> {
     state: &'a MetaState,
     kv: &'a dyn KvRead,
     conditions: &'a DiskConditions,
+    layout: Option<Layout<'a>>,
     moves: Vec<wire::MoveSlot>,
     /// The largest number of moves.
     limit: usize,
 }
 
-impl Round<'_> {
+impl<'a> Round<'a> {
     fn left(&self) -> usize {
         self.limit.saturating_sub(self.moves.len())
     }
@@ -204,9 +205,21 @@ impl Round<'_> {
         self.moves.iter().any(|to| to.group == group.0)
     }
 
-    /// Plans the move of a slot to another disk, if a legal one is free. Returns that disk.
-    fn relocate(&mut self, group: &Group, slot: SlotIndex) -> Result<Option<DiskId>, StorageError> {
-        let found = relocate_except(self.state.map(), group, slot, &self.barred(group)?).ok();
+    /// The layout with the moves of this round. Most rounds have nothing to move, and need none.
+    fn layout(&mut self) -> &mut Layout<'a> {
+        self.layout.get_or_insert_with(|| layout(self.state, &self.conditions.fills))
+    }
+
+    /// Plans the move of a slot to another disk, if a legal one has room. Returns that disk.
+    fn relocate(
+        &mut self,
+        group: &Group,
+        slot: SlotIndex,
+        cause: Cause,
+    ) -> Result<Option<DiskId>, StorageError> {
+        // These disks drop their shards of the group only once the slot is whole, and the slot would wait for that.
+        let barred = Vec::from_iter(leftover_disks(self.kv, group.id)?);
+        let found = self.layout().relocate(group.id, slot, &barred, cause);
         self.moves.extend(found.map(|to| move_slot(group, to)));
         Ok(found.map(|to| to.to))
     }
@@ -215,19 +228,13 @@ impl Round<'_> {
     fn legalize(&mut self, group: &Group) -> Result<(), StorageError> {
         let map = self.state.map();
         if group.slots.iter().all(|slot| slot.state == SlotState::Whole)
-            && let Legalize::Move(to) = legalize_except(map, group, &self.barred(group)?)
+            && let Legalize::Move(Move { slot, from, .. }) = legalize(map, group)
             // Nothing can be copied from a disk that is down.
-            && (map.disk_health(to.from) != Health::Down || can_be_made(self.state, self.kv, group)?)
+            && (map.disk_health(from) != Health::Down || can_be_made(self.state, self.kv, group)?)
         {
-            self.moves.push(move_slot(group, to));
+            self.relocate(group, slot, Cause::Policy)?;
         }
         Ok(())
-    }
-
-    /// Disks that can take no slot of the group now: disks that are or may be full, and disks that still have to drop shards of the
-    /// group. The latter drop them only once the slot is whole, and the slot would wait for the disk.
-    fn barred(&self, group: &Group) -> Result<Vec<DiskId>, StorageError> {
-        Ok(leftover_disks(self.kv, group.id)?.into_iter().chain(self.conditions.closed()).collect())
     }
 }
 

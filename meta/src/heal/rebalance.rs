@@ -1,67 +1,113 @@
-//! A rebalance: slots move from full disks to empty ones, as the planner finds on the present map.
+//! Carries out a rebalance.
 //!
-//! No plan is kept. The planner reads every slot of the cluster, so it runs again only when most of the moves that it began are
-//! complete. The task ends when the planner has no more moves and none is under way. If some disks stay away from the mean, the
-//! task's reason says why. Groups with a slot on a disk that is not up do not move. The task waits for them, but not for ever.
+//! The leader keeps the plan in memory. It plans again when the plan is done or stands still, and when disks come or go. The task
+//! ends when a plan has no moves. If some disks stay away from the mean, the task's reason says why. Groups with a slot on a disk
+//! that is not up do not move. The task waits for them, but not for ever.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use env::{Monotonic, StorageError};
-use placement::{Goal, Group, Health, MoveLimits, PerDisk, PlannedMove, Rebalance};
+use placement::{Group, Health, MoveLimits, PerDisk, PlannedMove, Schedule, Stuck};
 use proto::{DiskId, GroupId, TaskId, wire};
 use wire::{TaskKind, TaskState};
 
 use super::{Round, move_slot};
 use crate::state::{MetaState, leftover_disks};
 
-/// The planner does not run while at least this many slots of a rebalance are under way.
+/// No move begins while at least this many slots of a rebalance are under way.
 const UNDER_WAY_MAX: u64 = 64;
 /// After this time without any move to begin, a rebalance ends in any case.
 const IDLE_MAX: Duration = Duration::from_mins(10);
 /// Slots that leave one disk, or arrive at one disk, at a time. Moves of small slots take long not because of their bytes, but
 /// because all nodes must learn of each move.
 const PER_DISK: PerDisk = PerDisk { slots: 4, small_slots: 64, small_bytes: 1 << 30 };
+/// A plan whose moves cannot begin for this long is made again.
+const REPLAN_AFTER: Duration = Duration::from_secs(10);
+/// The task ends when it has completed this many plans, since clients may go on changing the balance.
+const PLANS_MAX: u32 = 3;
 
-/// The rebalance of a leader. It remembers since when there was no move to begin.
+/// The rebalance of a leader.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rebalancer {
+    task: u32,
+    schedule: Schedule,
+    /// The disks that were usable for the plan.
+    usable: Vec<DiskId>,
+    stuck: Option<Stuck>,
+    plans_done: u32,
+    /// The time of the plan, or of its last move.
+    active_at: Monotonic,
     idle_since: Option<Monotonic>,
 }
 
 impl Rebalancer {
-    /// Plans the next moves of the running rebalance, or returns its end.
+    /// Begins the next moves of the running rebalance, or returns its end.
     pub(super) fn next(&mut self, round: &mut Round<'_>) -> Result<Option<wire::EndTask>, StorageError> {
         let Round { state, conditions, .. } = *round;
-        let Some(task) = running(state) else {
-            *self = Self::default();
+        let task = running(state);
+        let id = task.map_or(0, |task| task.id);
+        if id != self.task {
+            *self = Self { task: id, ..Self::default() };
+        }
+        let under_way = state.work().moving(TaskId(id));
+        let Some(task) = task.filter(|_| round.left() > 0 && under_way < UNDER_WAY_MAX) else {
             return Ok(None);
         };
-        let under_way = state.work().moving(TaskId(task.id));
-        if round.left() == 0 || under_way >= UNDER_WAY_MAX {
-            return Ok(None);
-        }
-        let bytes = |group: GroupId| state.slot_bytes(group);
-        let barred = conditions.closed().collect();
-        let rebalance = Rebalance { map: state.map(), bytes: &bytes, barred: &barred, goal: Goal::default() };
-        let (moves, blocked) = next_moves(round, &rebalance)?;
+        self.update_plan(round, under_way == 0);
+        let (moves, away) = next_moves(round, &mut self.schedule)?;
         if !moves.is_empty() || under_way > 0 {
             self.idle_since = None;
+            self.active_at = conditions.at;
+            self.plans_done += u32::from(!moves.is_empty() && self.schedule.0.is_empty());
             round.moves.extend(moves.iter().filter_map(|planned| move_of(state, task, planned)));
             return Ok(None);
         }
         let idle = conditions.at.since(*self.idle_since.get_or_insert(conditions.at));
-        // Slots that are rebuilding, or shards that must be dropped, may block other moves. The task does not wait for them for
-        // ever.
-        let is_quiet =
-            state.slots_rebuilding() == 0 && blocked == Blocked::default() && conditions.unheard.is_empty();
-        if !is_quiet && idle < IDLE_MAX {
+        // Slots that are rebuilding may need a move later.
+        let is_done = self.schedule.0.is_empty()
+            && round.moves.is_empty()
+            && state.slots_rebuilding() == 0
+            && conditions.unheard.is_empty();
+        if !is_done && idle < IDLE_MAX {
             return Ok(None);
         }
-        let stuck = || rebalance.plan().stuck.map(|stuck| stuck.to_string());
-        let reason = blocked.away.map(|disk| away(state, disk)).or_else(stuck).unwrap_or_default();
-        Ok(Some(wire::EndTask { id: task.id, state: TaskState::Done.into(), reason }))
+        let reason = match (away, self.schedule.0.len()) {
+            (Some(disk), _) => format!(
+                "disk {disk} is {}, and groups with a slot on such a disk do not move: rebalance again when all disks are up",
+                state.map().disk_health(disk)
+            ),
+            (None, 0) => self.stuck.map(|stuck| stuck.to_string()).unwrap_or_default(),
+            (None, left) => format!(
+                "{left} moves could not begin, since their disks are too full or busy: see `clusterctl health`, and rebalance again"
+            ),
+        };
+        Ok(Some(wire::EndTask { id, state: TaskState::Done.into(), reason }))
+    }
+
+    fn update_plan(&mut self, round: &mut Round<'_>, is_idle: bool) {
+        let Round { state, conditions, .. } = *round;
+        let usable = state.map().disks().values().filter(|disk| state.map().is_usable(disk));
+        let usable = Vec::from_iter(usable.map(|disk| disk.id));
+        let is_old = conditions.at.since(self.active_at) >= REPLAN_AFTER;
+        let is_spent = if self.schedule.0.is_empty() {
+            self.plans_done < PLANS_MAX && (is_old || state.slots_rebuilding() == 0)
+        } else {
+            is_old
+        };
+        if (usable != self.usable || is_idle && is_spent)
+            && usable.iter().all(|disk| !conditions.unheard.contains(disk))
+        {
+            let plan = round.layout().clone().rebalance();
+            *self = Self {
+                schedule: Schedule(plan.moves),
+                usable,
+                stuck: plan.stuck,
+                active_at: conditions.at,
+                ..*self
+            };
+        }
     }
 }
 
@@ -70,51 +116,32 @@ fn move_of(state: &MetaState, task: &wire::Task, planned: &PlannedMove) -> Optio
     Some(wire::MoveSlot { task: task.id, ..move_slot(group, planned.step) })
 }
 
-fn running(state: &MetaState) -> Option<&wire::Task> {
+pub(super) fn running(state: &MetaState) -> Option<&wire::Task> {
     let mut running = state.tasks().active().filter(|task| task.state() == TaskState::Running);
     running.find(|task| task.kind() == TaskKind::Rebalance)
 }
 
-/// Why groups were left out that may move later.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Blocked {
-    /// Other tasks move them, or disks still have to drop their shards.
-    is_busy: bool,
-    /// A disk that is not up and has a slot of such a group.
-    away: Option<DiskId>,
-}
-
-fn away(state: &MetaState, disk: DiskId) -> String {
-    let health = state.map().disk_health(disk);
-    format!(
-        "disk {disk} is {health}, and groups with a slot on such a disk do not move: rebalance again when all disks are up"
-    )
-}
-
-/// The moves that can begin now, and why there are no more.
+/// The moves that can begin now, and a disk that keeps others from it because it is not up.
 fn next_moves(
-    round: &Round<'_>,
-    rebalance: &Rebalance<'_>,
-) -> Result<(Vec<PlannedMove>, Blocked), StorageError> {
+    round: &mut Round<'_>,
+    schedule: &mut Schedule,
+) -> Result<(Vec<PlannedMove>, Option<DiskId>), StorageError> {
     let Round { state, kv, .. } = *round;
-    let (failed, blocked) = (RefCell::new(None), Cell::new(Blocked::default()));
+    let moved = BTreeSet::from_iter(round.moves.iter().map(|to| GroupId(to.group)));
+    let failed = RefCell::new(None);
+    let away = Cell::new(None);
     let is_free = |group: &Group| {
         let kept = leftover_disks(kv, group.id).unwrap_or_else(|error| {
             failed.replace(Some(error));
             BTreeSet::new()
         });
+        away.set(
+            away.get().or_else(|| group.disks().find(|disk| state.map().disk_health(*disk) != Health::Up)),
+        );
         // A disk that answers will soon drop the shards that it keeps. A disk that does not answer gets no slot anyway.
-        let answers = |disk: &DiskId| state.map().disk_health(*disk) != Health::Down;
-        let is_busy = round.has_move(group.id) || kept.iter().any(answers);
-        let away = group.disks().find(|disk| state.map().disk_health(*disk) != Health::Up);
-        let before = blocked.get();
-        blocked.set(Blocked { is_busy: before.is_busy || is_busy, away: before.away.or(away) });
-        !is_busy
+        !moved.contains(&group.id) && kept.iter().all(|disk| state.map().disk_health(*disk) == Health::Down)
     };
-    let moves =
-        rebalance.next_moves(MoveLimits { moves: round.left(), per_disk: PER_DISK, is_free: &is_free });
-    match failed.take() {
-        Some(error) => Err(error),
-        None => Ok((moves, blocked.get())),
-    }
+    let limits = MoveLimits { moves: round.left(), per_disk: PER_DISK, is_free: &is_free };
+    let moves = schedule.next(round.layout(), limits);
+    failed.take().map_or(Ok((moves, away.get())), Err)
 }

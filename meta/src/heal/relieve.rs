@@ -8,9 +8,11 @@
 //! written since the move began. If the disk has no room for the rest of a slot without a source, its node reports the missing
 //! extents. The slot then counts as rebuilt, and may move.
 
+use std::cmp::Reverse;
+
 use env::StorageError;
-use placement::{Health, SlotState};
-use proto::{DiskId, GroupId, SlotIndex};
+use placement::{Cause, Health};
+use proto::{DiskId, GroupId};
 use tracing::info;
 
 use super::{DiskConditions, Round};
@@ -59,18 +61,27 @@ pub(super) fn leaving(state: &MetaState, disk: DiskId) -> usize {
     groups.filter(|group| group.slots.iter().any(|slot| slot.source() == Some(disk))).count()
 }
 
-/// Plans the move of the disk's slot in the group, if that slot still lacks shards. Returns whether a move was planned.
+/// Plans the move of the disk's slot in the group, if that slot still lacks shards. A slot that is being copied to the disk cannot
+/// move, so the largest other slot makes room for it. Returns whether a move was planned.
 fn relieve(round: &mut Round<'_>, disk: DiskId, group: GroupId) -> Result<bool, StorageError> {
-    let map = round.state.map();
+    let state = round.state;
+    let map = state.map();
     // The report may be older than the map. And nothing can be copied from a disk that is down.
-    if !round.state.work().misses(disk, group) || map.disk_health(disk) != Health::Up {
+    let Some(group) = map.groups().get(&group).filter(|_| map.disk_health(disk) == Health::Up) else {
         return Ok(false);
+    };
+    let mut groups = Vec::from_iter(state.work().misses(disk, group.id).then_some(group));
+    if leaving(state, disk) == 0 && group.slot_on(disk).is_some_and(|(_, slot)| slot.source().is_some()) {
+        groups.extend(
+            map.groups_on(disk).filter(|other| state.slot_bytes(other.id) > 0 && !round.has_move(other.id)),
+        );
+        groups.sort_by_cached_key(|other| Reverse(state.slot_bytes(other.id)));
     }
-    let Some(group) = map.groups().get(&group) else { return Ok(false) };
-    let whole = |slot: &placement::Slot| slot.disk == disk && slot.state == SlotState::Whole;
-    let place = group.slots.iter().position(whole).and_then(|place| u8::try_from(place).ok());
-    let Some(slot) = place.map(SlotIndex) else { return Ok(false) };
-    let Some(to) = round.relocate(group, slot)? else { return Ok(false) };
-    info!(group = %group.id, %slot, %disk, %to, "slot leaves a disk without room for its repair");
-    Ok(true)
+    for (group, (slot, _)) in groups.into_iter().filter_map(|group| Some((group, group.slot_on(disk)?))) {
+        if let Some(to) = round.relocate(group, slot, Cause::Drain(None))? {
+            info!(group = %group.id, %slot, %disk, %to, "slot leaves a disk without room for its repair");
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

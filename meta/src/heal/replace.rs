@@ -14,7 +14,7 @@
 use std::collections::BTreeSet;
 
 use env::StorageError;
-use placement::{Group, Health, Slot, tolerance};
+use placement::{Cause, Group, Health, Slot, tolerance};
 use proto::{DiskId, GroupId, SlotIndex, Timestamp};
 
 use super::Round;
@@ -63,7 +63,7 @@ impl Replacer {
             }
             // A group moves only once in a round: the first move raises the epoch, and a second one would name the old epoch.
             if !round.has_move(group.id) {
-                round.relocate(group, slot)?;
+                round.relocate(group, slot, Cause::Repair)?;
             }
         }
         self.after = slots.last().copied();

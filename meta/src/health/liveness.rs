@@ -10,6 +10,9 @@
 //! A node is suspect without any silence when there are two signs that its process has ended: the leader has lost its connection,
 //! and a client reports a failure. It is also suspect when a put waits for it, and it ignores a probe of the leader.
 //!
+//! A node that sends heartbeats but [does not answer](Reachability) is suspect and down after the same times as a silent one. That
+//! rule is off while the leader reaches no node at all, since its own firewall is then the likely cause.
+//!
 //! A node that flaps counts as up later each time ([`Flapping`]), so that clients and the healer need not follow each change.
 //! This rule is off while so many nodes are unresponsive that every node is needed. A disk that answers far later than its peers
 //! is suspect, too ([`Slowness`]).
@@ -18,14 +21,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use env::Monotonic;
-use placement::{AdminState, ClusterMap, Disk, Health, Node, REASON_BYTES_MAX, disks_in_outage};
+use placement::{
+    AdminState, ClusterMap, Disk, DiskSpace, Fills, Health, Node, REASON_BYTES_MAX, disks_in_outage,
+};
 use proto::limits::NAME_BYTES_MAX;
 use proto::{DiskId, ErrorCode, Failure, GroupId, Incarnation, NodeId, Timestamp, wire};
 use wire::DiskTrouble;
 
 use crate::health::flapping::Flapping;
+use crate::health::reachability::{Reach, Reachability};
 use crate::health::slowness::Slowness;
-use crate::options::Detection;
+use crate::options::{Detection, Fullness};
 use crate::state::shortened;
 
 /// Groups without room that are kept for one disk. Further groups are reported later.
@@ -45,6 +51,7 @@ pub struct Liveness {
     down_since: BTreeMap<DiskId, Monotonic>,
     returns: BTreeMap<NodeId, Returns>,
     slowness: Slowness,
+    pub(crate) reachability: Reachability,
     /// The result of the last call of [`Liveness::out_disks`].
     out_disks: OutDisks,
 }
@@ -112,6 +119,7 @@ impl Liveness {
             down_since: BTreeMap::new(),
             returns: BTreeMap::new(),
             slowness: Slowness::default(),
+            reachability: Reachability::default(),
             out_disks: OutDisks::default(),
         }
     }
@@ -258,9 +266,20 @@ impl Liveness {
         let unsteady = self.unsteady(now, map);
         let reports = self.nodes.values().filter_map(|heard| heard.disks.as_ref()).flatten();
         self.slowness.look(now, reports.map(|(disk, report)| (*disk, report)));
+        let reach =
+            self.reachability.of_leader(map.nodes().values().filter(|node| !self.is_silent(node, now)));
         for node in map.nodes().values() {
             let Some(heard) = self.nodes.get(&node.id) else { continue };
             let mut health = self.by_silence(heard, now);
+            if health != Health::Up {
+                self.reachability.forget_failures(node.id);
+            } else {
+                health = match reach {
+                    Reach::Wide => self.by_calls(node, now),
+                    Reach::Narrow => self.by_calls(node, now).min(node.health),
+                    Reach::Nothing => Health::Up,
+                };
+            }
             if heard.contact == Contact::Gone {
                 health = health.max(Health::Suspect);
             }
@@ -315,7 +334,23 @@ impl Liveness {
     }
 
     fn by_silence(&self, heard: &NodeReport, now: Monotonic) -> Health {
-        let silent = now.since(heard.at);
+        self.after(now.since(heard.at))
+    }
+
+    /// A new leader rates no node better than the map does before it has reached the node.
+    fn by_calls(&self, node: &Node, now: Monotonic) -> Health {
+        let health = self.reachability.failing_for(node, now).map_or(Health::Up, |time| self.after(time));
+        if self.reachability.is_unconfirmed(node) { health.max(node.health) } else { health }
+    }
+
+    /// Whether the node sends heartbeats, and has not answered the leader yet or for a while.
+    pub fn is_unreachable(&self, node: &Node, now: Monotonic) -> bool {
+        !self.is_silent(node, now)
+            && (self.reachability.is_unconfirmed(node) || self.by_calls(node, now) != Health::Up)
+    }
+
+    /// The health of a node that has been unresponsive for this time.
+    fn after(&self, silent: Duration) -> Health {
         if silent >= self.detection.down_after {
             Health::Down
         } else if silent >= self.detection.suspect_after {
@@ -410,16 +445,18 @@ impl Liveness {
         reports.filter(move |(_, report)| fill_percent(report) >= percent).map(|(disk, _)| *disk)
     }
 
-    /// The bytes on each disk, by its latest report.
-    pub fn used_bytes(&self) -> impl Iterator<Item = (DiskId, u64)> {
-        let reports = self.nodes.values().filter_map(|heard| heard.disks.as_ref()).flatten();
-        reports.map(|(disk, report)| (*disk, report.used_bytes))
-    }
-
-    /// The bytes that each disk can take at most, if its latest report says so.
-    pub fn usable_bytes(&self) -> impl Iterator<Item = (DiskId, u64)> {
-        let reports = self.nodes.values().filter_map(|heard| heard.disks.as_ref()).flatten();
-        reports.filter_map(|(disk, report)| Some((*disk, report.usable_bytes?)))
+    /// The space of the disks, by their latest reports.
+    pub fn fills(&self, map: &ClusterMap, fullness: Fullness) -> Fills {
+        let wire::Fullness { backfill_full_percent, full_percent, .. } = fullness.into();
+        let mut fills = Fills { backfill_full_percent, full_percent, ..Fills::default() };
+        for (disk, report) in map.disks().keys().filter_map(|disk| Some((*disk, self.report(map, *disk)?))) {
+            let space = DiskSpace::of(report, full_percent);
+            fills.disks.insert(disk, space);
+            if report.full || space.percent() >= backfill_full_percent {
+                fills.closed.insert(disk);
+            }
+        }
+        fills
     }
 
     /// Disks whose latest report says that they have no room for shards to reconstruct, with the groups of these shards.
@@ -873,6 +910,26 @@ mod tests {
         assert_eq!(heard(9, 1), Err(ErrorCode::StaleNode));
         assert_eq!(heard(1, 2), Ok(()));
         assert!(!liveness.has_just_started(&map, NodeId(1), at(20)));
+    }
+
+    /// A leader that reaches less than half of the nodes marks none of them as down.
+    #[test]
+    fn failed_calls_count_if_most_nodes_answer() {
+        let mut map = map(Health::Up);
+        map.put_node(Node { id: NodeId(3), ..map.nodes()[&NodeId(1)].clone() });
+        for (answering, down) in [(0, 0), (1, 0), (2, 1), (3, 0)] {
+            let mut liveness = liveness();
+            for node in map.nodes().values() {
+                liveness.reachability.expect(node);
+                liveness.reachability.called(node, node.id.0 <= answering, at(0));
+                liveness.heard(&map, node.id, node.incarnation, at(100_000), Vec::new()).unwrap();
+            }
+            assert_eq!(
+                liveness.changes(at(100_000), &map).unwrap_or_default().nodes.len(),
+                down,
+                "{answering}"
+            );
+        }
     }
 
     /// A disk is full when it reports so, and when it is filled to the allowed percentage, to the byte.

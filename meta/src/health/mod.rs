@@ -4,4 +4,5 @@ pub mod duplicate_nodes;
 pub(crate) mod flapping;
 pub(crate) mod key_reports;
 pub mod liveness;
+pub(crate) mod reachability;
 pub(crate) mod slowness;

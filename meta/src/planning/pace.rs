@@ -8,9 +8,10 @@ use placement::Health;
 use proto::{DiskId, NodeId, TaskId, wire};
 use tracing::warn;
 
+use crate::heal::DiskConditions;
 use crate::health::liveness::Liveness;
 use crate::options::Throttle;
-use crate::planning::plan::why_stuck;
+use crate::planning::obstacles::why_stuck;
 use crate::state::MetaState;
 
 /// Period over which progress is measured …
@@ -47,8 +48,14 @@ struct Sample {
 }
 
 impl Pace {
-    /// Measures the progress of all tasks. `full` disks take no slots.
-    pub fn note(&mut self, now: Monotonic, state: &MetaState, reports: &Liveness, full: &BTreeSet<DiskId>) {
+    /// Measures the progress of all tasks.
+    pub fn note(
+        &mut self,
+        now: Monotonic,
+        state: &MetaState,
+        reports: &Liveness,
+        conditions: &DiskConditions,
+    ) {
         let map = state.map();
         let serving = map.disks().keys().filter(|disk| map.disk_health(**disk) == Health::Up);
         let made =
@@ -62,7 +69,7 @@ impl Pace {
                 continue;
             }
             seen.made_bytes_per_s = made_bytes_per_s(state, reports, TaskId(task.id));
-            let stuck = why_stuck(state, task, full);
+            let stuck = why_stuck(state, task, conditions);
             if let Some(reason) = stuck.as_ref().filter(|_| seen.stuck.is_none()) {
                 warn!(task = task.id, reason, "a task stands still");
             }

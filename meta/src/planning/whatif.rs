@@ -2,18 +2,20 @@
 //!
 //! The answers come from the functions of `placement` that the status, the healer and the simulator use.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use env::KvRead;
 use placement::{
-    AdminState, ClusterMap, Disk, Goal, Health, Node, Rebalance, StopCheck, Tolerance, can_leave,
-    create_groups, disks_in_outage,
+    AdminState, ClusterMap, Disk, DiskSpace, Fills, Health, Layout, Node, StopCheck, Tolerance,
+    check_hardware, disks_in_outage,
 };
 use proto::wire::can_stop::Daemons;
 use proto::{DiskId, DiskUuid, GroupId, InvalidInput, NodeId, wire};
 
 use crate::options::Options;
-use crate::planning::plan::Fills;
+use crate::planning::capacity::{layout, leaving_disks, of_profiles};
+use crate::planning::voters::Voters;
 use crate::state::cluster::can_stop::nodes_meant;
 use crate::state::cluster::status::left_of;
 use crate::state::objects::open_put::stays_open;
@@ -32,6 +34,7 @@ pub fn what_if(
     kv: &dyn KvRead,
     question: &wire::WhatIf,
     fills: &Fills,
+    voters: &Voters,
     options: &Options,
 ) -> Result<wire::WhatIfReply, Error> {
     if question.new_nodes.len() > NEW_MAX {
@@ -49,7 +52,7 @@ pub fn what_if(
         present().map(|disk| disk.id).partition(|disk| map.disk_health(*disk) == Health::Down);
     let left = || present().filter(|disk| serving.contains(&disk.id));
     let nodes_left = BTreeSet::from_iter(left().map(|disk| disk.node)).len() as u64;
-    let standstill = StopCheck { map: &map, serving: &serving, full: &fills.full };
+    let standstill = StopCheck { map: &map, serving: &serving, full: &fills.closed };
     let unwritable = map.profiles().values().filter(|profile| !stays_open(&standstill, profile));
     let move_limits = question.new_nodes.iter().map(|new| options.throttle.moves_to(new.disks as usize));
     let mut reply = wire::WhatIfReply {
@@ -57,26 +60,114 @@ pub fn what_if(
         unwritable_profiles: unwritable.map(|profile| profile.name().to_string()).collect(),
         is_outage: !disks_in_outage(&map, options.detection.out_share_max_percent).is_empty(),
         capacity_bytes: left().map(|disk| disk.capacity_bytes).fold(0, u64::saturating_add),
-        used_bytes: present()
-            .filter_map(|disk| fills.used.get(&disk.id).copied())
-            .fold(0, u64::saturating_add),
         repair_limit_bytes_per_s: options.throttle.repair_bytes_per_s.saturating_mul(nodes_left),
         rebalance_limit_bytes_per_s: move_limits.fold(0, u64::saturating_add),
         new_nodes,
         ..Default::default()
     };
     let unreadable = judge_groups(state, kv, &map, &down, &mut reply)?;
-    let bytes = |group: GroupId| if unreadable.contains(&group) { 0 } else { state.slot_bytes(group) };
-    match can_leave(&map, &down, &BTreeSet::new(), &bytes, &fills.used, fills.full_permille) {
-        Ok(plan) => reply.fullest_permille = plan.fullest.map_or(0, |fullest| fullest.permille),
-        Err(shortage) => reply.shortage = shortage.to_string(),
+    let now = layout(state, fills);
+    reply.used_bytes = present().map(|disk| now.space(disk.id).used_bytes).fold(0, u64::saturating_add);
+    let fills = with_new_disks(state, &map, fills);
+    let change = Change {
+        state,
+        fills: &fills,
+        leaving: &down | &leaving_disks(state),
+        unreadable,
+        rebalances: failed.is_empty(),
+    };
+    if change.rebalances {
+        let mut without = wire::WhatIfReply::default();
+        change.settle(state.map(), &mut without);
+        reply.profiles_without_new_nodes = without.profiles;
     }
-    if !reply.new_nodes.is_empty() && down.is_empty() {
-        let plan = Rebalance { map: &map, bytes: &bytes, barred: &fills.full, goal: Goal::default() }.plan();
-        reply.rebalance_bytes = plan.bytes;
-        reply.fullest_permille = plan.after.fullest.map_or(0, |fullest| fullest.permille);
-    }
+    change.settle(&map, &mut reply);
+    judge_voters(state, question, voters, &mut reply)?;
     Ok(reply)
+}
+
+/// The work that follows a change of the hardware.
+struct Change<'a> {
+    state: &'a MetaState,
+    fills: &'a Fills,
+    leaving: BTreeSet<DiskId>,
+    unreadable: BTreeSet<GroupId>,
+    rebalances: bool,
+}
+
+impl Change<'_> {
+    /// Repairs and rebalances, and describes the space that is left then.
+    fn settle(&self, map: &ClusterMap, reply: &mut wire::WhatIfReply) {
+        let Self { state, fills, leaving, unreadable, rebalances } = self;
+        let map = if *rebalances { state.with_growth(map) } else { Cow::Borrowed(map) };
+        let mut layout = Layout::new(&map, fills, |group| {
+            if unreadable.contains(&group.id) { 0 } else { state.slot_bytes(group.id) }
+        });
+        let obstacle = layout.drain(leaving).obstacle;
+        if *rebalances {
+            reply.rebalance_bytes = layout.rebalance().bytes;
+        }
+        match obstacle {
+            None => reply.fullest_permille = layout.fullest().map_or(0, |fullest| fullest.permille),
+            Some(obstacle) => reply.shortage = obstacle.to_string(),
+        }
+        reply.profiles = of_profiles(state, &map, &layout);
+    }
+}
+
+/// A new disk can use the same part of its capacity as the best of the present disks that are nearest to it in size.
+fn with_new_disks(state: &MetaState, map: &ClusterMap, fills: &Fills) -> Fills {
+    let of_disk = |disk: &Disk| Some((disk.capacity_bytes, fills.disks.get(&disk.id)?.size_bytes));
+    let known = BTreeSet::from_iter(
+        state.map().disks().values().filter(|disk| map.is_usable(disk)).filter_map(of_disk),
+    );
+    let mut fills = fills.clone();
+    for new in map.disks().values().filter(|disk| !state.map().disks().contains_key(&disk.id)) {
+        let Some(&(capacity, size)) =
+            known.iter().rev().min_by_key(|(capacity, _)| capacity.abs_diff(new.capacity_bytes))
+        else {
+            break;
+        };
+        let size = u128::from(new.capacity_bytes) * u128::from(size) / u128::from(capacity);
+        fills
+            .disks
+            .insert(new.id, DiskSpace { used_bytes: 0, size_bytes: size.try_into().unwrap_or(u64::MAX) });
+    }
+    fills
+}
+
+/// Metadata servers fail with their site, their rack or their machine.
+fn judge_voters(
+    state: &MetaState,
+    question: &wire::WhatIf,
+    voters: &Voters,
+    reply: &mut wire::WhatIfReply,
+) -> Result<(), Error> {
+    let is_at_failed_site = |member: &wire::MemberStatus| {
+        member
+            .rack
+            .split_once('/')
+            .is_some_and(|(site, _)| question.failed_sites.iter().any(|failed| failed == site))
+    };
+    let mut failed = BTreeSet::from_iter(voters.ids(is_at_failed_site));
+    for rack in &question.failed_racks {
+        failed.extend(voters.in_racks_of(state.map(), &nodes_meant(state, &Daemons::Rack(rack.clone()))?));
+    }
+    failed.extend(
+        voters.on_hosts_of(state.map(), &question.failed_nodes.iter().copied().map(NodeId).collect()),
+    );
+    reply.failed_members = failed.into_iter().collect();
+    if !reply.failed_members.is_empty() {
+        reply.no_majority = voters.no_majority_without(&reply.failed_members).unwrap_or_default();
+    }
+    if !reply.no_majority.is_empty() {
+        reply.unwritable_profiles =
+            state.map().profiles().values().map(|profile| profile.name().to_string()).collect();
+    }
+    if !question.failed_racks.is_empty() || !question.failed_sites.is_empty() {
+        reply.members_without_rack = voters.without_rack();
+    }
+    Ok(())
 }
 
 /// Counts the groups with data by what the failures do to them. Returns the unreadable ones.
@@ -87,7 +178,7 @@ fn judge_groups(
     down: &BTreeSet<DiskId>,
     reply: &mut wire::WhatIfReply,
 ) -> Result<BTreeSet<GroupId>, Error> {
-    let has_places = |profile| create_groups(map, profile, 1, GroupId(u32::MAX - 1)).is_ok();
+    let has_places = |profile| check_hardware(map, profile).is_ok();
     let with_places = BTreeSet::from_iter(map.profiles().values().filter(|p| has_places(p)).map(|p| p.id()));
     let (mut unreadable, mut least) = (BTreeSet::new(), None::<Tolerance>);
     for group in map.groups().values().filter(|group| state.group_bytes(group.id) > 0) {

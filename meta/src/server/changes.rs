@@ -144,6 +144,7 @@ fn logged(mut register: wire::RegisterNode) -> wire::RegisterNode {
     for disk in &mut register.disks {
         disk.set_trouble(wire::DiskTrouble::Unspecified);
         disk.usable_bytes = None;
+        disk.shard_bytes_max = None;
     }
     register
 }

@@ -33,6 +33,10 @@ impl<E: DaemonEnv> ServerState<E> {
             Call::AddMember(add) => self.add_member(add, sender).await.map(Reply::AddMember),
             Call::RemoveMember(remove) => self.remove_member(remove, sender).await.map(Reply::RemoveMember),
             Call::ReportWork(_) => self.command(call, sender).await.inspect(|_| self.work_done.notify_one()),
+            Call::SetProfile(ref set) => {
+                self.check_room_for_domain(set).await?;
+                self.command(call, sender).await
+            }
             Call::NoteVault(note) => self.note_vault(note, sender).await,
             proto::any_command!() => self.command(call, sender).await,
 

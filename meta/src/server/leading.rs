@@ -113,7 +113,7 @@ async fn round<E: DaemonEnv>(
         DiskConditions {
             at: now,
             out: out.clone(),
-            full: liveness.full_disks(shared.options.fullness.backfill_full_percent).collect(),
+            fills: liveness.fills(state.map(), shared.options.fullness),
             unheard: liveness.unheard_disks(state.map()).collect(),
             without_room: liveness.without_room().collect(),
             share_max_percent: shared.options.detection.out_share_max_percent,
@@ -122,7 +122,7 @@ async fn round<E: DaemonEnv>(
     });
     shared.read_local(|state| {
         let LeaderState { liveness, pace, .. } = &mut *shared.leader_state(term);
-        pace.note(now, state, liveness, &conditions.full);
+        pace.note(now, state, liveness, &conditions);
     });
     let actions =
         shared.read_long(|state, kv| healer.next(state, kv, wall, &conditions)).map_err(unreadable)?;
@@ -155,7 +155,11 @@ async fn round<E: DaemonEnv>(
 pub(super) async fn update_health<E: DaemonEnv>(shared: &ServerState<E>, term: u64) -> Result<(), Failure> {
     let _alone = shared.updating_health.lock().await;
     let now = shared.env.clock().now();
-    let health = shared.read_local(|state| shared.leader_state(term).liveness.changes(now, state.map()));
+    let health = shared.read_local(|state| {
+        let liveness = &mut shared.leader_state(term).liveness;
+        state.map().nodes().values().for_each(|node| liveness.reachability.expect(node));
+        liveness.changes(now, state.map())
+    });
     if let Some(health) = health {
         tell(&health);
         propose(shared, Action::SetHealth(health)).await?;

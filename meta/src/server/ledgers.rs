@@ -1,25 +1,36 @@
 //! The leader's view of the room for each tenant's deleted versions. It follows from reports, so it is no part of the state.
 
-use env::DaemonEnv;
+use std::time::Duration;
+
+use env::{Clock, DaemonEnv};
 use proto::{Failure, wire};
 
 use super::service::ServerState;
-use crate::planning::room::{Reports, Room};
+use crate::planning::room::Room;
 use crate::state::incident::{history, restore};
 use crate::state::{MetaState, tenants};
 
+/// The next look at the free space waits this many times as long as the last one took, up to a limit.
+const REST: u32 = 20;
+const REST_MAX: Duration = Duration::from_secs(5);
+
 impl<E: DaemonEnv> ServerState<E> {
-    /// Looks at the free space again, if anything has changed. This visits all slots.
+    /// Looks at the free space again, if anything has changed. This visits all slots, so a large cluster does it less often.
     pub(super) fn measure_room(&self, term: u64) {
-        let used = self.leader_state(term).liveness.used_bytes().collect();
-        let usable = self.leader_state(term).liveness.usable_bytes().collect();
-        let basis = (self.raft.applied_index(), Reports { used, usable });
+        let began = self.env.clock().now();
+        if began < self.leader_state(term).room_due {
+            return;
+        }
+        let basis = (self.raft.applied_index(), self.read_local(|state| self.fills(state)));
         if self.leader_state(term).room_basis == basis {
             return;
         }
-        let room = self.read_local(|state| Room::new(state, &basis.1, self.options.fullness.full_percent));
+        let room = self.read_long(|state, _| Room::new(state, &basis.1));
         let mut leader_state = self.leader_state(term);
-        (leader_state.room, leader_state.room_basis) = (room, basis);
+        leader_state.room = room;
+        leader_state.room_basis = basis;
+        leader_state.room_due =
+            began.after(self.env.clock().now().since(began).saturating_mul(REST).min(REST_MAX));
     }
 
     /// Whether the tenant has so many deleted versions that its writes are refused.

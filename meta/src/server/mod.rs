@@ -28,6 +28,7 @@ mod operations;
 mod preview;
 mod probes;
 mod queries;
+mod reach;
 mod service;
 mod sites;
 mod space;
@@ -134,7 +135,9 @@ impl<E: DaemonEnv> Server<E> {
         let advertised = options.advertise.clone().unwrap_or_else(|| address.clone());
         let members = options.members.iter().map(|(id, address)| (id.0, address.clone()));
         let addresses = Addresses::new(moved::reachable(&advertised).unwrap_or_default(), members);
-        let peers = Peers { addresses, ..Peers::default() };
+        let rack =
+            Vec::from_iter(options.site.iter().chain(&options.rack).map(proto::Label::as_str)).join("/");
+        let peers = Peers { addresses, rack, ..Peers::default() };
         let (id, caller_of) = (options.id, caller.clone());
         let raft = RaftNode::start(env.clone(), id, peers, &options.raft, root.clone(), &user, caller_of);
         let raft = raft.await.map_err(StartError::Stores)?;
@@ -150,6 +153,7 @@ impl<E: DaemonEnv> Server<E> {
             env.spawn().spawn("meta-serve", serve(env.clone(), local, listener, service.clone())),
             env.spawn().spawn("meta-lead", leading::lead(service.clone())),
             env.spawn().spawn("meta-failover", failover::watch_leader(service.clone())),
+            env.spawn().spawn("meta-reach", reach::watch(service.clone())),
             env.spawn().spawn("meta-delete", deleting::run(service.clone())),
             env.spawn().spawn("meta-space", space::watch(service.clone())),
             env.spawn().spawn("meta-log", space::bound_log(service.clone())),

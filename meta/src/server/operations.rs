@@ -9,12 +9,13 @@ use env::{Clock, DaemonEnv, Rng, Spawn};
 use proto::limits::TIMEOUT_MS_MAX;
 use proto::wire::can_stop::Daemons;
 use proto::wire::command::Action;
-use proto::{ClusterId, ErrorCode, Failure, InvalidInput, Level, MetaId, Serial, wire};
+use proto::{ClusterId, DiskId, ErrorCode, Failure, InvalidInput, Level, MetaId, Serial, wire};
 use tokio::sync::{OwnedRwLockReadGuard, oneshot};
 use tracing::info;
 
 use super::changes::Sender;
 use super::service::{ServerState, failed};
+use crate::planning::voters::{Voters, with_racks};
 use crate::raft::types::RaftPeer;
 use crate::state::MetaState;
 use crate::state::cluster::can_stop;
@@ -147,34 +148,54 @@ impl<E: DaemonEnv> ServerState<E> {
         let daemons = request.daemons.ok_or_else(|| InvalidInput::new("the request names no daemon"))?;
         self.raft.linearize().await?;
         let (term, now) = (self.raft.leadership().term, self.env.clock().now());
-        let mut obstacles = Vec::new();
-        if let Daemons::Meta(id) = daemons {
-            let silence_max = self.options.detection.suspect_after.as_millis();
-            let silence_max_ms = u64::try_from(silence_max).unwrap_or(u64::MAX);
-            let members = self.raft.member_status();
-            let obstacle =
-                can_stop::majority_without(id, &members, self.raft.applied_index(), silence_max_ms);
-            obstacles.extend(obstacle.map_err(failed)?);
-            if self.raft.is_membership_changing() {
-                obstacles.push("the membership is being changed: wait until that is done".to_owned());
-            }
-        }
+        self.call_nodes(term, |_, node| node.health == placement::Health::Up).await;
         let answered = self.read_at_low_priority(|state, kv| {
+            let map = state.map();
             let nodes = can_stop::nodes_meant(state, &daemons)?;
+            let mut reply =
+                wire::CanStopReply { nodes: nodes.iter().map(|node| node.0).collect(), ..Default::default() };
+            let voters = self.voters(state);
+            match daemons {
+                Daemons::Meta(id) => reply.members.push(id),
+                Daemons::Rack(_) => {
+                    reply.members = voters.in_racks_of(map, &nodes).collect();
+                    reply.members_without_rack = voters.without_rack();
+                }
+                Daemons::Node(_) => {}
+            }
+            if !reply.members.is_empty() {
+                reply.obstacles.extend(voters.obstacle_to_stop(&reply.members)?);
+                if self.raft.is_membership_changing() {
+                    reply
+                        .obstacles
+                        .push("the membership is being changed: wait until that is done".to_owned());
+                }
+            }
             let heard = {
                 let liveness = &self.leader_state(term).liveness;
                 let full = liveness.full_disks(self.options.fullness.full_percent).collect();
-                can_stop::ReportedDisks { serving: liveness.serving(state.map(), now).collect(), full }
+                let is_reached = |disk: &DiskId| {
+                    liveness.reachability.answered_at(&map.nodes()[&map.disks()[disk].node]) >= Some(now)
+                };
+                can_stop::ReportedDisks {
+                    serving: liveness.serving(map, self.env.clock().now()).filter(is_reached).collect(),
+                    full,
+                }
             };
-            Ok::<_, crate::state::Error>((can_stop::obstacles(state, kv, &nodes, &heard)?, nodes))
+            reply.obstacles.extend(can_stop::obstacles(state, kv, &nodes, &heard)?);
+            Ok(wire::CanStopReply { yes: reply.obstacles.is_empty(), ..reply })
         });
-        let (others, nodes) = answered.map_err(failed)?;
-        obstacles.extend(others);
-        Ok(wire::CanStopReply {
-            yes: obstacles.is_empty(),
-            obstacles,
-            nodes: nodes.into_iter().map(|node| node.0).collect(),
-        })
+        answered.map_err(failed)
+    }
+
+    /// The metadata servers, as this leader sees them.
+    pub(super) fn voters(&self, state: &MetaState) -> Voters {
+        Voters {
+            members: with_racks(state.map(), self.raft.member_status()),
+            last_index: self.raft.applied_index(),
+            silence_max_ms: u64::try_from(self.options.detection.suspect_after.as_millis())
+                .unwrap_or(u64::MAX),
+        }
     }
 
     pub(super) async fn add_member(

@@ -103,11 +103,16 @@ impl<E: DaemonEnv> ServerState<E> {
             .collect()
     }
 
-    /// Returns the id of the node if it answers. Nodes of all versions refuse the listing of disk 0 without waiting for any disk.
-    async fn probe(&self, node: &Node, timeout: Duration) -> Option<NodeId> {
+    /// Asks for the listing of disk 0, which nodes of all versions answer without waiting for any disk.
+    pub(super) async fn call_node(&self, node: &Node, timeout: Duration) -> Result<(), CallError> {
         let target =
             Target { address: node.address.clone(), expect: Expect::Exactly(Identity::Node(node.id)) };
-        match self.caller.ask(&target, wire::ListShards::default(), timeout).await {
+        self.caller.ask(&target, wire::ListShards::default(), timeout).await.map(drop)
+    }
+
+    /// Returns the id of the node if it answers.
+    async fn probe(&self, node: &Node, timeout: Duration) -> Option<NodeId> {
+        match self.call_node(node, timeout).await {
             Err(CallError::TimedOut { .. } | CallError::Net { error: NetError::Unreachable { .. }, .. }) => {
                 None
             }

@@ -21,7 +21,7 @@ use crate::health::key_reports::KeyReports;
 use crate::health::liveness::Liveness;
 use crate::options::Options;
 use crate::planning::pace::Pace;
-use crate::planning::room::{Reports, Room};
+use crate::planning::room::Room;
 use crate::raft::RaftNode;
 use crate::raft::root::RaftStore;
 use crate::server::attestations::Timekeeping;
@@ -102,7 +102,8 @@ pub(super) struct LeaderState {
     pub(super) key_reports: KeyReports,
     pub(super) room: Room,
     /// The applied index and the reports from which `room` follows.
-    pub(super) room_basis: (u64, Reports),
+    pub(super) room_basis: (u64, placement::Fills),
+    pub(super) room_due: Monotonic,
 }
 
 impl<E: DaemonEnv> Service<E> {
@@ -327,6 +328,7 @@ impl LeaderState {
             key_reports: KeyReports::default(),
             room: Room::default(),
             room_basis: Default::default(),
+            room_due: Monotonic::default(),
         }
     }
 }

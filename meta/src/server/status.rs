@@ -4,11 +4,12 @@
 //! read.
 
 use env::{Clock, DaemonEnv, KvRead, Monotonic};
-use placement::ClusterMap;
+use placement::{ClusterMap, Node};
 use proto::limits::DAY_MS;
 use proto::{DiskId, Failure, Identity, NodeId, wire};
 
 use super::service::{LeaderState, ServerState, failed};
+use crate::planning::{capacity, voters};
 use crate::state::cluster::maps::fill_page;
 use crate::state::cluster::status;
 use crate::state::{Error, MetaState, keys};
@@ -17,6 +18,13 @@ impl<E: DaemonEnv> ServerState<E> {
     pub(super) async fn status(&self, get: wire::GetStatus) -> Result<wire::GetStatusReply, Failure> {
         self.raft.linearize().await?;
         let (term, after) = (self.raft.leadership().term, get.after_disk.unwrap_or(0));
+        if after == 0 {
+            let now = self.env.clock().now();
+            self.call_nodes(term, |known, node| {
+                known.is_unconfirmed(node) && known.failing_for(node, now).is_none()
+            })
+            .await;
+        }
         let reply = self.read_at_low_priority(|state, kv| {
             let mut reply =
                 if after == 0 { self.summary(state, kv, term)? } else { wire::GetStatusReply::default() };
@@ -47,14 +55,24 @@ impl<E: DaemonEnv> ServerState<E> {
             leader_id: self.raft.leadership().leader.map_or(0, |leader| leader.0),
             term,
             applied_index: self.raft.applied_index(),
-            members: self.raft.member_status(),
+            members: voters::with_racks(state.map(), self.raft.member_status()),
             breaches: self.raft.breaches(),
             keys: keys::queries::status(state),
             ..status::get_status(state, kv)?
         };
         reply.metadata_shortage = self.space.room.lock().shortage();
-        for node in &mut reply.nodes {
-            add_heartbeat(&self.leader_state(term), self.env.clock().now(), node);
+        let fills = self.fills(state);
+        let out = self.leader_state(term).liveness.last_out_disks().disks.clone();
+        let mut layout = capacity::layout(state, &fills);
+        layout.drain(&(&capacity::leaving_disks(state) | &out));
+        let shortages = capacity::legalize(state, &mut layout);
+        reply.profiles = capacity::of_profiles(state, state.map(), &layout);
+        for profile in reply.profiles.iter_mut().filter(|profile| profile.shortage.is_empty()) {
+            profile.shortage = shortages.get(&profile.name).map(ToString::to_string).unwrap_or_default();
+        }
+        reply.groups_crowded = layout.spread().crowded;
+        for (node, status) in state.map().nodes().values().zip(&mut reply.nodes) {
+            add_heartbeat(&self.leader_state(term), self.env.clock().now(), node, status);
         }
         let leader_state = self.leader_state(term);
         reply.gateways = gateways(&leader_state, self.env.clock().now());
@@ -80,8 +98,9 @@ pub(super) fn gateways(leader_state: &LeaderState, now: Monotonic) -> Vec<wire::
     leader_state.gateways.iter().filter_map(status).collect()
 }
 
-fn add_heartbeat(leader_state: &LeaderState, now: Monotonic, status: &mut wire::NodeStatus) {
-    let Some(id) = status.node.as_ref().map(|node| NodeId(node.id)) else { return };
+fn add_heartbeat(leader_state: &LeaderState, now: Monotonic, node: &Node, status: &mut wire::NodeStatus) {
+    let id = node.id;
+    status.is_unreachable = leader_state.liveness.is_unreachable(node, now);
     let heard = leader_state.liveness.heard_ago(id, now);
     status.heard_ms_ago = heard.map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX));
     status.volumes = leader_state.liveness.volumes(id).to_vec();

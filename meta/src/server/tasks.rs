@@ -1,6 +1,7 @@
 //! Requests about long-running tasks: drains, replacements, rebalances.
 
 use env::DaemonEnv;
+use placement::Fills;
 use proto::wire::TaskKind;
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
@@ -8,12 +9,21 @@ use proto::{DiskId, ErrorCode, Failure, wire};
 
 use super::changes::Sender;
 use super::service::{ServerState, failed};
-use crate::planning::plan::{Fills, plan};
+use crate::planning::capacity::shortage_for_domain;
+use crate::planning::plan::plan;
 use crate::planning::whatif::what_if;
 use crate::state::MetaState;
 use crate::state::tasks::ExistingTask;
 
 impl<E: DaemonEnv> ServerState<E> {
+    /// Refuses a larger failure domain if the moves that it needs could not end.
+    pub(super) async fn check_room_for_domain(&self, set: &wire::SetProfile) -> Result<(), Failure> {
+        self.raft.linearize().await?;
+        let shortage =
+            self.read_at_low_priority(|state, _| shortage_for_domain(state, set, &self.fills(state)));
+        shortage.map_or(Ok(()), |shortage| Err(shortage.into()))
+    }
+
     /// Begins a task, or returns the running task that does the same. A drain that could not end is refused, and the
     /// failure says what is missing.
     pub(super) async fn begin_task(
@@ -33,7 +43,7 @@ impl<E: DaemonEnv> ServerState<E> {
             return self.begin_deletion(begin, sender).await;
         }
         let mut planned =
-            self.read_at_low_priority(|state, _| plan(state, &begin, &self.fills())).map_err(failed)?;
+            self.read_at_low_priority(|state, _| plan(state, &begin, &self.fills(state))).map_err(failed)?;
         if let Some(plan) = &mut planned.plan {
             // Nodes have their own limit for the rate at which they read.
             let reads = begin.kind() == TaskKind::Scrub;
@@ -93,9 +103,10 @@ impl<E: DaemonEnv> ServerState<E> {
     pub(super) async fn what_if(&self, query: &wire::WhatIf) -> Result<wire::WhatIfReply, Failure> {
         let _turn = self.forecasting.lock().await;
         self.raft.linearize().await?;
-        let fills = self.fills();
-        self.read_at_low_priority(|state, kv| what_if(state, kv, query, &fills, &self.options))
-            .map_err(failed)
+        self.read_at_low_priority(|state, kv| {
+            what_if(state, kv, query, &self.fills(state), &self.voters(state), &self.options)
+        })
+        .map_err(failed)
     }
 
     async fn task_of(&self, begin: wire::BeginTask, sender: &Sender) -> Result<wire::Task, Failure> {
@@ -127,9 +138,8 @@ impl<E: DaemonEnv> ServerState<E> {
         })
     }
 
-    fn fills(&self) -> Fills {
-        let term = self.raft.leadership().term;
-        let percent = self.options.fullness.backfill_full_percent;
-        self.read_local(|state| Fills::of(state, &self.leader_state(term).liveness, percent))
+    /// The space that the disks have reported to this leader.
+    pub(super) fn fills(&self, state: &MetaState) -> Fills {
+        self.leader_state(self.raft.leadership().term).liveness.fills(state.map(), self.options.fullness)
     }
 }

@@ -79,6 +79,12 @@ codes! {
     NODE_SILENT, Storage, Warning, "2m", "clusterctl node ls",
         "A storage server does not answer.",
         "Un serveur de stockage ne répond pas.";
+    NODE_UNREACHABLE, Storage, Critical, "1m", "clusterctl health",
+        "A storage server is running, but cannot be reached over the network.",
+        "Un serveur de stockage fonctionne, mais reste injoignable par le réseau.";
+    LABEL_UNCONFIRMED, Storage, Warning, "15m", "clusterctl health",
+        "An operator has to confirm where a storage server stands.",
+        "Un exploitant doit confirmer l’emplacement d’un serveur de stockage.";
     OUTAGE, Storage, Critical, "1m", "clusterctl node ls",
         "Many disks stopped answering at once. The power or the network may have failed.",
         "De nombreux disques ne répondent plus. Il peut s’agir d’une panne d’électricité ou de réseau.";
@@ -214,6 +220,24 @@ codes! {
     ERASURE_UNFINISHED, Notice, Warning, "1d", "clusterctl s3 sealing-key status",
         "The key of an organisation was erased. The operators still have to replace the main encryption key.",
         "La clé d’un organisme a été effacée. Les exploitants doivent encore remplacer la clé de chiffrement principale.";
+    RACK_SPLIT, Notice, Warning, "1h", "clusterctl node ls",
+        "One rack seems to be known under two names. Its failure could then lose files.",
+        "Une armoire semble connue sous deux noms. Sa panne pourrait alors faire perdre des fichiers.";
+    META_IN_ONE_RACK, Notice, Warning, "1h", "clusterctl meta ls",
+        "Too many of the servers that keep the list of files stand in one rack.",
+        "Trop de serveurs qui tiennent la liste des fichiers se trouvent dans la même armoire.";
+    META_RACK_UNKNOWN, Notice, Info, "1d", "clusterctl meta ls",
+        "It is not known in which racks the servers stand that keep the list of files.",
+        "On ignore dans quelles armoires se trouvent les serveurs qui tiennent la liste des fichiers.";
+    SAFER_DOMAIN, Notice, Warning, "1d", "clusterctl health",
+        "The hardware would allow files to survive larger failures. An operator has to switch this on.",
+        "Le matériel permettrait aux fichiers de survivre à des pannes plus larges. Un exploitant doit l’activer.";
+    DISK_TOO_SMALL, Notice, Warning, "15m", "clusterctl health",
+        "A disk is too small for the parts of large files.",
+        "Un disque est trop petit pour les parties des gros fichiers.";
+    GROUPS_CROWDED, Notice, Info, "1d", "clusterctl rebalance --dry-run",
+        "Some files could be spread over more racks or servers. An operator has to rebalance the data.",
+        "Certains fichiers pourraient être répartis sur plus d’armoires ou de serveurs. Un exploitant doit rééquilibrer les données.";
     NO_SLOTS, Notice, Info, "1d", "clusterctl rebalance --dry-run",
         "New disks are not used yet. An operator has to rebalance the data.",
         "De nouveaux disques ne servent pas encore. Un exploitant doit rééquilibrer les données.";

@@ -25,7 +25,7 @@ pub fn not_known(status: &wire::GetStatusReply) -> Vec<String> {
     let unread = named(&unread).map(|disks| {
         format!(
             "whether {disks} whole: {} not verified yet, see `clusterctl scrub status`",
-            count(groups, "group")
+            count(groups, "slot")
         )
     });
     let late = named(&late).map(|disks| {
@@ -74,7 +74,7 @@ mod tests {
         assert_eq!(
             not_known(&status(1, 0)),
             [
-                "whether disk 4 (bay-1 of node 2) is whole: 3 groups not verified yet, see `clusterctl scrub status`"
+                "whether disk 4 (bay-1 of node 2) is whole: 3 slots not verified yet, see `clusterctl scrub status`"
             ]
         );
         let late = not_known(&status(1, 874_000));

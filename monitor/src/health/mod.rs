@@ -8,6 +8,7 @@ mod problems;
 mod protection;
 mod sealing;
 mod tenants;
+mod topology;
 mod vault;
 
 use proto::wire;
@@ -19,6 +20,7 @@ pub use known::not_known;
 pub use notices::notices;
 pub use problems::problems;
 pub(crate) use tenants::{alarms, before, keys, ledgers, recovery_commands};
+pub use topology::small_disks;
 
 /// A problem, or a notice.
 #[derive(Clone, Debug, PartialEq, Eq)]

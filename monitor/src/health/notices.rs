@@ -17,10 +17,15 @@ const QUOTA_NEAR_PERCENT: u64 = 90;
 pub fn notices(status: &wire::GetStatusReply, tenants: &[wire::Tenant]) -> Vec<Problem> {
     let of_cluster = [purges_held(status), undecided(status), backups(status)].into_iter().flatten();
     let gateways = status.gateways.iter().filter_map(silent_gateway).chain(super::sealing::notices(status));
-    of_cluster.chain(gateways).chain(tenants.iter().filter_map(quota)).chain(without_slots(status)).collect()
+    of_cluster
+        .chain(gateways)
+        .chain(tenants.iter().filter_map(quota))
+        .chain(without_slots(status))
+        .chain(super::topology::notices(status))
+        .collect()
 }
 
-fn of_cluster(code: &'static str, text: String, next: &str) -> Problem {
+pub(super) fn of_cluster(code: &'static str, text: String, next: &str) -> Problem {
     Problem { code, subject: Subject::Cluster, text, next: next.to_owned() }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use placement::DiskSpace;
 use proto::limits::{DAMAGE_MS, DAMAGED_EXTENTS_MAX, SLOW_FLUSH_MS};
 use proto::{ShardName, wire};
 use wire::{DiskTrouble, Duty};
@@ -32,6 +33,7 @@ pub fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {
     breaches(status, &mut list);
     nodes(status, &mut list);
     twins(status, &mut list);
+    list.0.extend(super::topology::unconfirmed(status));
     volumes(status, &mut list);
     outage(status, &mut list);
     list.0.extend(certificates(status));
@@ -118,13 +120,17 @@ fn members(status: &wire::GetStatusReply, list: &mut List) {
 
 fn nodes(status: &wire::GetStatusReply, list: &mut List) {
     let awaited: BTreeSet<u32> = awaited_disks(status).iter().map(|disk| disk.node).collect();
-    for (node, heard_ms_ago) in
-        status.nodes.iter().filter_map(|status| Some((status.node.as_ref()?, status.heard_ms_ago)))
-    {
+    for (node, of) in status.nodes.iter().filter_map(|status| Some((status.node.as_ref()?, status))) {
         // A node that was removed, or has no disk, stores nothing.
         let keeps = served_disks(status).any(|(disk, _)| disk.node == node.id);
-        let is_heard = heard_ms_ago.is_some_and(|ms| ms <= HEARD_MS_MAX);
-        if keeps && health(node.health) == "suspect" && is_heard {
+        let is_heard = of.heard_ms_ago.is_some_and(|ms| ms <= HEARD_MS_MAX);
+        if keeps && of.is_unreachable {
+            let text = format!(
+                "node {} in rack {} does not answer the leader at {}, though it has registered or sends heartbeats",
+                node.id, node.rack, node.address
+            );
+            list.add("NODE_UNREACHABLE", Subject::Node(node.id), text, "open that port in the firewalls, or correct `advertise` in the node's configuration and restart it");
+        } else if keeps && health(node.health) == "suspect" && is_heard {
             let text = format!(
                 "node {} in rack {} has just stopped answering, or stops again and again: clients avoid it for up to a minute",
                 node.id, node.rack
@@ -358,9 +364,8 @@ fn fullness(
     list: &mut List,
 ) {
     let fullness = status.fullness.unwrap_or_default();
-    let (used, capacity) = (u128::from(report.used_bytes), u128::from(report.capacity_bytes));
-    let filled = |percent: u32| percent > 0 && capacity > 0 && used * 100 >= capacity * u128::from(percent);
-    let percent = (used * 100).checked_div(capacity).unwrap_or_default();
+    let percent = DiskSpace::of(report, fullness.full_percent).percent();
+    let filled = |level: u32| level > 0 && percent >= level;
     let without_room = match report.groups_without_room.len() {
         0 => String::new(),
         groups => format!(", {} cannot be repaired there", count(groups as u64, "group")),
@@ -383,11 +388,10 @@ fn fullness(
 /// Checks whether the other racks have room for the data of the largest rack if it is lost.
 fn room(status: &wire::GetStatusReply, list: &mut List) {
     let (space, fullness) = (Space::of(status), status.fullness.unwrap_or_default());
-    let near = space.without_largest(fullness.near_full_percent);
+    let Some((rack, near)) = space.without_largest_rack(fullness.near_full_percent) else { return };
     if near < space.used_bytes && fullness.near_full_percent > 0 {
         let text = format!(
-            "if {} were lost, {} would not fit on the other disks below {} %",
-            space.largest,
+            "if {rack} were lost, {} would not fit on the other disks below {} %",
             size(space.used_bytes.saturating_sub(near)),
             fullness.near_full_percent
         );
@@ -414,11 +418,15 @@ fn healing(status: &wire::GetStatusReply, list: &mut List) {
     }
     if status.groups_below_policy > 0 {
         let groups = count(status.groups_below_policy, "group");
+        let shortage = status.profiles.iter().map(|profile| &profile.shortage).find(|text| !text.is_empty());
         list.add(
             "BELOW_POLICY",
             Subject::Cluster,
             format!("{groups} with slots on disks that the profile does not allow"),
-            HEALS,
+            &shortage.map_or(
+                "nothing to do: the cluster moves these slots; to watch it: clusterctl group ls".to_owned(),
+                |shortage| format!("bring back the nodes that are down, if there are any; {shortage}"),
+            ),
         );
     }
 }
@@ -449,6 +457,11 @@ mod tests {
             nodes: [1, 2, 3].map(|id| node(id, wire::Health::Up)).to_vec(),
             disks: [1, 2, 3].map(|id| disk(id, 10)).to_vec(),
             fullness: Some(fullness),
+            profiles: vec![wire::ProfileSpace {
+                reserve_rack: "rack r3".into(),
+                size_without_rack_bytes: 2000,
+                ..Default::default()
+            }],
             ..Default::default()
         }
     }
@@ -658,6 +671,7 @@ mod tests {
         }
         let troubled = crate::tests::troubled();
         codes.extend(self::codes(&troubled));
+        codes.extend(self::codes(&crate::tests::mislabelled()));
         codes.extend(self::codes(&crate::tests::alarmed_vault()));
         let keys = Some(wire::KeysStatus {
             sealing: None,
@@ -665,7 +679,7 @@ mod tests {
             gateways_behind: vec!["s3".into()],
             open_erasures: vec!["dijon".into()],
         });
-        for status in [troubled, wire::GetStatusReply { keys, ..status() }] {
+        for status in [troubled, crate::tests::mislabelled(), wire::GetStatusReply { keys, ..status() }] {
             let notices = crate::health::notices(&status, &crate::tests::towns());
             codes.extend(notices.iter().map(|notice| notice.code));
         }

@@ -8,7 +8,7 @@ use super::{Labels, Metrics, label, seconds};
 use crate::energy::Energy;
 use crate::health::{CODES, Subject, alarms, before, notices, problems};
 use crate::sites::{copies, following, lag_ms, vault_name};
-use crate::space::{Space, deleted_bytes, growth_bytes_per_day, tenant_bytes};
+use crate::space::{Space, deleted_bytes, disk_space, growth_bytes_per_day, tenant_bytes};
 use crate::summary::{
     counted_nodes, is_gateway_up, is_up, made_bytes_per_s, repair_bytes, repair_seconds, served_disks,
 };
@@ -121,7 +121,7 @@ impl Metrics {
     }
 
     fn add_space(&mut self, status: &wire::GetStatusReply, tenants: &[wire::Tenant]) {
-        let (space, full_percent) = (Space::of(status), status.fullness.unwrap_or_default().full_percent);
+        let space = Space::of(status);
         let deleted_bytes = status.protection.as_ref().map_or(0, |protection| protection.deleted_bytes);
         for (name, help, value) in [
             ("objects", "Objects, without older versions.", status.objects),
@@ -132,11 +132,19 @@ impl Metrics {
             (
                 "space_free_bytes",
                 "Bytes that can be written, with room left to rebuild the largest rack.",
-                space.free_bytes(full_percent),
+                space.free_bytes(),
             ),
         ] {
             self.gauge(name, help, Some(value as f64));
         }
+        self.gauges(
+            "profile_writable_bytes",
+            "Bytes of objects that can still be written with all their shards.",
+            status
+                .profiles
+                .iter()
+                .map(|profile| (vec![label("profile", &profile.name)], profile.writable_bytes as f64)),
+        );
         let growth = growth_bytes_per_day(status).map(|bytes| bytes as f64 / 86_400.0);
         self.gauge(
             "space_growth_bytes_per_second",
@@ -202,6 +210,9 @@ impl Metrics {
         };
         add("disk_up", "1 if the disk and its node are up.", &|disk, _| Some(f64::from(is_up(status, disk))));
         add("disk_capacity_bytes", "The size of the disk.", &|disk, _| Some(disk.capacity_bytes as f64));
+        add("disk_size_bytes", "The size to which the levels of fullness refer.", &|_, of| {
+            Some(disk_space(status, of).size_bytes as f64)
+        });
         add("disk_used_bytes", "Bytes on the disk.", &|_, of| Some(of.report.as_ref()?.used_bytes as f64));
         add("disk_slots", "Slots on the disk.", &|_, of| Some(f64::from(of.slots)));
         add(

@@ -10,7 +10,7 @@ use proto::{printable, wire};
 
 use super::{Language, Page};
 use crate::health::{Severity, Subject};
-use crate::space::percent;
+use crate::space::disk_space;
 use crate::summary::{is_down, is_rack_down, is_up, racks, served_disks};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,8 +84,7 @@ impl Page<'_> {
                 _ if of.slots == 0 => DiskState::Unused,
                 _ => DiskState::Working,
             };
-            let used_bytes = of.report.as_ref().map_or(0, |report| report.used_bytes);
-            let percent = percent(used_bytes, disk.capacity_bytes).min(100);
+            let percent = disk_space(self.status, of).percent().min(100).into();
             bays.entry(disk.node).or_default().push(Bay { name: &disk.name, state, percent });
         }
         bays

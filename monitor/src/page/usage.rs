@@ -25,12 +25,15 @@ impl Page<'_> {
         if space.capacity_bytes == 0 {
             return html! {};
         }
-        let usable = space.without_largest(self.status.fullness.unwrap_or_default().full_percent);
+        let usable = space.usable_bytes();
         let [percent, mark] =
             [space.used_bytes, usable].map(|bytes| percent(bytes, space.capacity_bytes).min(100));
         let [used, all, limit] =
             [space.used_bytes, space.capacity_bytes, usable].map(|bytes| language.size(bytes));
-        let meaning = if space.largest.is_empty() {
+        let meaning = if space
+            .without_largest_rack(self.status.fullness.unwrap_or_default().full_percent)
+            .is_none_or(|(_, bytes)| bytes > usable)
+        {
             language.pick(
                 format!("Beyond the mark, at {limit}, the disks accept no new files."),
                 format!("Au-delà du repère, à {limit}, les disques n’acceptent plus de fichiers."),

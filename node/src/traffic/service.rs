@@ -176,6 +176,10 @@ impl<E: DaemonEnv> ShardService<E> {
     }
 
     async fn list(&self, call: wire::ListShards, peer: &Identity) -> Result<Answer, Failure> {
+        if call.disk == 0 && peer.role() == Role::Meta {
+            // The leader tests whether it reaches this node. That must not count as a failed call.
+            return Ok(Answer::new(Reply::ListShards(wire::ListShardsReply::default())));
+        }
         let after = call.after.map(ShardName::try_from).transpose()?;
         let limit = match usize::try_from(call.limit).unwrap_or(usize::MAX) {
             0 => LIST_PAGE_MAX,

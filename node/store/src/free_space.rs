@@ -94,11 +94,20 @@ impl FreeSpace {
     ///
     /// Clients' writes leave a sixteenth of the room free, so that compaction always finds dead space. Repairs may
     /// take half of that sixteenth. Neither the spare segments nor the unused ends of segments count as room.
-    pub(super) fn usable_bytes(&self, priority: Priority) -> u64 {
+    fn usable_bytes(&self, priority: Priority) -> u64 {
         let usable = self.segment_bytes.saturating_sub(2 * PAGE_BYTES as u64);
         let all = self.segments_max().saturating_sub(SPARE).saturating_mul(usable);
         let free_share = if priority == Priority::Client { 16 } else { 32 };
         (all - all / free_share).saturating_sub(self.wasted_bytes)
+    }
+
+    /// The bytes at which clients will be refused, if later segments have unused ends like those that hold the `used` bytes.
+    pub(super) fn expected_usable_bytes(&self, used: u64) -> u64 {
+        let usable = self.usable_bytes(Priority::Client);
+        let ends = (u128::from(usable.saturating_sub(used)) * u128::from(self.wasted_bytes))
+            .checked_div(u128::from(used) + u128::from(self.wasted_bytes));
+        usable
+            - ends.filter(|_| used > self.wasted_bytes).and_then(|ends| u64::try_from(ends).ok()).unwrap_or(0)
     }
 
     /// Whether `incoming` more bytes fit beside `used` bytes.

@@ -358,6 +358,11 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
         self.report_with(silent)
     }
 
+    /// The largest shard that fits a segment, beside its header and those of the segment.
+    pub fn shard_bytes_max(&self) -> u64 {
+        self.inner.segment_bytes.saturating_sub(3 * crate::record::PAGE_BYTES as u64)
+    }
+
     /// Returns true, once, if the store was opened with a rebuilt index or a damaged log. Shards of any age may then be gone, and
     /// deleted ones may be back.
     pub fn take_may_have_changed(&self) -> bool {
@@ -383,7 +388,7 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
         StoreReport {
             capacity_bytes: free_space.capacity_bytes(),
             used_bytes,
-            usable_bytes: free_space.usable_bytes(Priority::Client),
+            usable_bytes: free_space.expected_usable_bytes(used_bytes),
             shards: inner.index.shards(),
             failure,
             trouble,

@@ -227,6 +227,13 @@ impl OsDisk {
     }
 
     fn space_now(&self) -> Result<Space, StorageError> {
+        // After a shutdown, ext4 and XFS go on reporting their space, but refuse to look for an attribute. They find the answer in
+        // memory, so an idle disk is not woken.
+        if let Err(error @ rustix::io::Errno::IO) =
+            fs::fgetxattr(&self.0.directory, "user.cadole", &mut [0_u8; 0])
+        {
+            return Err(errors::from(error, self.what("use the file system of", "")));
+        }
         let stat = fs::fstatvfs(&self.0.directory)
             .map_err(|e| errors::from(e, self.what("measure the space of", "")))?;
         Ok(Space {

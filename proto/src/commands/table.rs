@@ -295,6 +295,23 @@ commands! {
             audit: Some(record("create-profile", format!("{}, k {}, m {}", quoted(&create.name), create.k, create.m))),
             approval: Approval::None,
         }
+        SetProfile(set) {
+            call: "set-profile" -> SetProfileReply, nobody, [Operator],
+            handler: set_profile -> Done, id: Some(&set.command_id), level: Level::TOPOLOGY,
+            audit: Some(record("set-profile", format!("{}, {}", quoted(&set.name), set.failure_domain().as_str_name()))),
+            approval: Approval::None,
+        }
+        DeleteProfile(delete) {
+            call: "delete-profile" -> DeleteProfileReply, nobody, [Operator],
+            handler: delete_profile -> Done, id: Some(&delete.command_id), level: Level::TOPOLOGY,
+            audit: Some(record("delete-profile", quoted(&delete.name))), approval: Approval::None,
+        }
+        SetBucketProfile(set) {
+            call: "set-bucket-profile" -> SetBucketProfileReply, tenant, [Operator],
+            handler: set_bucket_profile -> Done, id: Some(&set.command_id), level: Level::TOPOLOGY,
+            audit: Some(record("set-bucket-profile", format!("{}, {}", path(&set.tenant, &set.bucket), quoted(&set.profile)))),
+            approval: Approval::None,
+        }
         BeginTask(begin) {
             call: "begin-task" -> BeginTaskReply, nobody, [Operator],
             handler: begin_task -> Task, id: Some(&begin.command_id),

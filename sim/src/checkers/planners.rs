@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use placement::{
-    AdminState, ClusterMap, Disk, FailureDomain, Goal, Group, Health, Legalize, Move, MoveLimits, Node,
-    PerDisk, Rebalance, Slot, SlotState, apply_move, can_leave, check_group, create_groups,
+    AdminState, ClusterMap, Disk, FailureDomain, Fills, Group, Health, Layout, Legalize, Move, MoveLimits,
+    Node, PerDisk, PlannedMove, Schedule, Slot, SlotState, apply_move, check_group, create_groups,
     create_substitutes, explain, legalize, relocate, slot_rebuilt, to_placement, tolerance,
 };
 use proto::prost::Message;
@@ -28,7 +28,7 @@ const GROUPS: u32 = 5;
 /// Number of maps and groups that are changed at a time.
 const ODD: usize = 20;
 /// The fullness up to which disks are filled.
-const FULL_PERMILLE: u32 = 900;
+const FULL_PERCENT: u32 = 90;
 
 /// Tests the planners, with a different question in each `turn`.
 pub(super) fn check(cluster: &Cluster, latest: &Metadata, turn: usize) {
@@ -121,7 +121,7 @@ fn form(map: &ClusterMap) -> Result<(), String> {
     for profile in map.profiles().values() {
         let beyond = create_groups(map, profile, GROUPS, GroupId(u32::MAX));
         has_words(beyond.err().ok_or("groups got ids that there are not")?)?;
-        let legal = create_groups(map, profile, GROUPS, next);
+        let legal = placement::create_spread_groups(map, profile, GROUPS, next);
         let is_legal = |group: &Group| check_group(map, profile, &group.slots).is_ok();
         if let Some(group) = legal.iter().flatten().find(|group| !is_legal(group)) {
             return Err(format!("a new group breaks its policy: {group:?}"));
@@ -177,53 +177,47 @@ fn mend(mut map: ClusterMap) -> Result<(), String> {
     Ok(())
 }
 
-/// A rebalance of groups of any sizes that together half fill the disks ends, and the disks are not less balanced than before.
+/// A rebalance of groups of any sizes that together half fill the disks ends. It makes the disks less even only for a wider spread.
 fn even_out(mut map: ClusterMap, draws: &Stream) -> Result<(), String> {
     let slots: u64 = map.disks().keys().map(|disk| map.slots_on(*disk)).sum();
     let capacity = map.disks().values().fold(0u64, |sum, disk| sum.saturating_add(disk.capacity_bytes));
     let most = capacity / slots.max(1);
     let sizes: BTreeMap<GroupId, u64> =
         map.groups().keys().map(|group| (*group, draws.skewed(most / 1_000, most))).collect();
-    let bytes = |group: GroupId| sizes.get(&group).copied().unwrap_or_default();
-    let barred = map.disks().keys().filter(|_| draws.chance(50_000)).copied().collect();
+    let bytes = |group: &Group| sizes.get(&group.id).copied().unwrap_or_default();
+    let closed = map.disks().keys().filter(|_| draws.chance(50_000)).copied().collect();
+    let fills = Fills { closed, backfill_full_percent: FULL_PERCENT, ..Fills::default() };
     let per_disk = PerDisk { slots: 1 + draws.index(3), small_slots: 4, small_bytes: most / 10 };
-    let room = MoveLimits { moves: draws.index(20), per_disk, is_free: &|_| true };
+    let limits = MoveLimits { moves: draws.index(20), per_disk, is_free: &|_| true };
     let left = map.disks().keys().filter(|_| draws.chance(100_000)).copied().collect();
-    can_leave(&map, &left, &barred, &bytes, &BTreeMap::new(), FULL_PERMILLE)
-        .err()
-        .map_or(Ok(()), has_words)?;
-    let before = question(&map, &bytes, &barred).plan();
-    has_words(before.before)?;
-    before.stuck.map_or(Ok(()), has_words)?;
+    let mut layout = Layout::new(&map, &fills, bytes);
+    layout.clone().drain(&left).obstacle.map_or(Ok(()), has_words)?;
+    let crowded = layout.spread().crowded;
+    let plan = layout.rebalance();
+    has_words(plan.before)?;
+    plan.stuck.map_or(Ok(()), has_words)?;
+    let permille = |fill: Option<placement::DiskFill>| fill.map_or(0, |fill| fill.permille);
+    let range = |of: placement::Imbalance| permille(of.fullest).saturating_sub(permille(of.emptiest));
+    if layout.spread().crowded > crowded || crowded == 0 && range(plan.after) > range(plan.before) {
+        return Err(format!("more crowded or less even than before: {}; {}", plan.before, plan.after));
+    }
+    // Each move passes the gate in any order, and in the order of the schedule.
+    let mut reversed = map.clone();
+    plan.moves.iter().rev().try_for_each(|planned| carry_out(&mut reversed, planned))?;
+    let mut schedule = Schedule(plan.moves);
     for _ in 0..ROUNDS_MAX {
-        let moves = question(&map, &bytes, &barred).next_moves(room);
+        let moves = schedule.next(&mut Layout::new(&map, &fills, bytes), limits);
         if moves.is_empty() {
-            let after = question(&map, &bytes, &barred).imbalance();
-            let permille = |fill: Option<placement::DiskFill>| fill.map_or(0, |fill| fill.permille);
-            let spread =
-                |of: placement::Imbalance| permille(of.fullest).saturating_sub(permille(of.emptiest));
-            let is_worse = spread(after) > spread(before.before);
-            return if is_worse {
-                Err(format!("less even than before: {}; {after}", before.before))
-            } else {
-                Ok(())
-            };
+            return Ok(());
         }
-        for planned in moves {
-            let Some(group) = map.groups().get(&planned.group) else { continue };
-            let group = make(&map, group, planned.step)?;
-            map.put_group(group).map_err(|error| error.to_string())?;
-        }
+        moves.iter().try_for_each(|planned| carry_out(&mut map, planned))?;
     }
     Err(format!("a rebalance does not end within {ROUNDS_MAX} rounds"))
 }
 
-fn question<'a>(
-    map: &'a ClusterMap,
-    bytes: &'a dyn Fn(GroupId) -> u64,
-    barred: &'a BTreeSet<DiskId>,
-) -> Rebalance<'a> {
-    Rebalance { map, bytes, barred, goal: Goal::default() }
+fn carry_out(map: &mut ClusterMap, planned: &PlannedMove) -> Result<(), String> {
+    let group = make(map, &map.groups()[&planned.group], planned.step)?;
+    map.put_group(group).map_err(|error| error.to_string())
 }
 
 /// The complete group after a move.

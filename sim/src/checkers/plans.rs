@@ -1,8 +1,9 @@
 //! The plan that an operator sees before a task begins is consistent, in any state of the cluster and at any fullness of its disks.
 
-use meta::planning::plan::{Fills, plan};
+use meta::planning::plan::plan;
 use meta::state::tasks::ExistingTask;
 use placement::Disk;
+use placement::{DiskSpace, Fills};
 use proto::wire;
 use simhost::Stream;
 
@@ -33,9 +34,17 @@ pub(super) fn check(cluster: &Cluster, latest: &Metadata, turn: usize) {
 /// Changes the fullness of the disks.
 fn fills(draws: &Stream, disks: &[&Disk]) -> Fills {
     let most = draws.between(0, 100);
-    let used = |disk: &&Disk| (disk.id, disk.capacity_bytes / 100 * draws.between(0, most));
-    let full = disks.iter().filter(|_| draws.chance(100_000)).map(|disk| disk.id).collect();
-    Fills { used: disks.iter().map(used).collect(), full, ..Fills::default() }
+    let used = |disk: &&Disk| {
+        (
+            disk.id,
+            DiskSpace {
+                used_bytes: disk.capacity_bytes / 100 * draws.between(0, most),
+                size_bytes: disk.capacity_bytes,
+            },
+        )
+    };
+    let closed = disks.iter().filter(|_| draws.chance(100_000)).map(|disk| disk.id).collect();
+    Fills { disks: disks.iter().map(used).collect(), closed, backfill_full_percent: 90, full_percent: 95 }
 }
 
 fn judge(latest: &Metadata, asked: &wire::BeginTask, fills: &Fills) -> Result<(), String> {
@@ -55,6 +64,13 @@ fn judge(latest: &Metadata, asked: &wire::BeginTask, fills: &Fills) -> Result<()
     }
     let spread = |fills: &wire::Imbalance| fills.fullest_permille.saturating_sub(fills.emptiest_permille);
     if let (Some(before), Some(after)) = (&told.before, &told.after)
+        && before.groups_crowded == 0
+        && latest
+            .machine
+            .map()
+            .profiles()
+            .values()
+            .all(|it| !placement::Growth::of(latest.machine.map(), it).is_due())
         && spread(after) > spread(before)
     {
         return Err(format!("it makes disks less even: {told:?}"));

@@ -30,6 +30,9 @@ impl Step<'_> {
             let is_right = match (disk.duty, duty, action) {
                 _ if returns => duty == InService,
                 _ if disk.duty == duty => true,
+                (Draining, InService, Action::RegisterNode(_)) => {
+                    disk.duty_reason == placement::labels::UNCONFIRMED
+                }
                 (Retired, ..) | (_, InService, _) => false,
                 (_, Retired, Action::ForgetNode(_)) => {
                     is_empty() && before.nodes()[&disk.node].health == Health::Down

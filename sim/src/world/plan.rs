@@ -384,7 +384,14 @@ fn draw_racks(stream: &Stream, profile: &ProfilePlan, disk_bytes_min: u64) -> Ve
         let disks_min = slots.div_ceil(racks * nodes_min) + u64::from(profile.domain == "disk");
         (0..nodes).map(|_| NodePlan::draw(stream, disks_min, disk_bytes_min)).collect()
     };
-    (0..racks).map(rack).collect()
+    let mut racks: Vec<Vec<NodePlan>> = (0..racks).map(rack).collect();
+    // Some clusters have grown by small racks, and have larger disks in one rack.
+    if stream.chance(300_000) {
+        racks.extend((0..stream.below(3)).map(|_| vec![NodePlan::draw(stream, 1, disk_bytes_min)]));
+        let large = stream.index(racks.len());
+        racks[large].iter_mut().flat_map(|node| &mut node.disks).for_each(|bytes| *bytes *= 3);
+    }
+    racks
 }
 
 impl NodePlan {

@@ -99,6 +99,13 @@ impl Attack {
             Call::CreateProfile(_) => {
                 vec![call!(CreateProfile, name: "rs-4-2", k: 5_u32, m: 1_u32, command_id: self.command_id())]
             }
+            Call::SetProfile(_) => vec![
+                call!(SetProfile, name: "rs-4-2", failure_domain: wire::Domain::Disk, command_id: self.command_id()),
+            ],
+            Call::DeleteProfile(_) => {
+                vec![call!(DeleteProfile, name: "rs-4-2", command_id: self.command_id())]
+            }
+            Call::SetBucketProfile(_) => vec![command!(SetBucketProfile, profile: "rs-4-2")],
             Call::ForgetNode(_) => vec![call!(ForgetNode, node: place.node, command_id: self.command_id())],
             Call::RemoveMember(_) => vec![call!(RemoveMember, id: LIAR)],
             Call::BeginTask(_) => (1..)

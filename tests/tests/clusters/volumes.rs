@@ -13,10 +13,19 @@ use prerequisites::Prerequisite;
 use proto::ErrorCode;
 use tests::{Content, TestCluster, eventually, program, put, shape};
 
-/// A small file system in memory, until this is dropped.
-struct Volume(PathBuf);
+/// A small file system, until this is dropped.
+pub(crate) struct Volume(PathBuf);
 
 impl Volume {
+    /// A real file system in an image beside `path`.
+    pub(crate) fn ext4(path: PathBuf, mebibytes: u64) -> Self {
+        let image = path.with_extension("image");
+        File::create(&image).and_then(|file| file.set_len(mebibytes << 20)).expect("an image");
+        program::run(Command::new("mkfs.ext4").args(["-q", "-b", "4096"]).arg(&image)).ok();
+        program::run(Command::new("mount").args(["-o", "loop,nobarrier"]).args([&image, &path])).ok();
+        Self(path)
+    }
+
     fn mount(path: PathBuf) -> Self {
         fs::create_dir_all(&path).expect("a directory");
         program::run(

@@ -5,3 +5,4 @@
 
 mod disk_log;
 mod power_cut;
+mod shutdown;

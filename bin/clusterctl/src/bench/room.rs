@@ -65,8 +65,10 @@ fn objects_max(status: &wire::GetStatusReply, coding: Coding, object_bytes: u64)
     if is_inline {
         return records;
     }
-    let near_full_percent = status.fullness.unwrap_or_default().near_full_percent;
-    let free = Space::of(status).free_bytes(near_full_percent);
+    let wire::Fullness { near_full_percent, full_percent, .. } = status.fullness.unwrap_or_default();
+    let space = Space::of(status);
+    let near_full = space.usable_bytes() / u64::from(full_percent.max(1)) * u64::from(near_full_percent);
+    let free = near_full.saturating_sub(space.used_bytes);
     records.min(free / coding.stored_bytes(object_bytes).max(1))
 }
 

@@ -283,6 +283,9 @@ pub(super) fn plan_text(kind: TaskKind, plan: &wire::TaskPlan) -> String {
             lines.push(format!("{when:<10}{}", imbalance_text(imbalance)));
         }
     }
+    if let (Some(before), Some(after)) = (&plan.before, &plan.after) {
+        lines.extend(gains(before, after));
+    }
     if kind != TaskKind::Rebalance && plan.fullest_disk != 0 {
         let (disk, fill) = (plan.fullest_disk, percent(plan.fullest_permille));
         lines.push(format!("fullest   disk {disk}, {fill} after the task"));
@@ -291,12 +294,40 @@ pub(super) fn plan_text(kind: TaskKind, plan: &wire::TaskPlan) -> String {
         lines.push(format!("takes     {}", time_text(kind, plan)));
     }
     if !plan.stuck.is_empty() {
-        lines.push(format!("ends      outside of its goal: {}", plan.stuck));
+        lines.push(format!("uneven    {}", plan.stuck));
     }
     if !plan.shortage.is_empty() {
         lines.push(format!("missing   {}", plan.shortage));
     }
     lines.join("\n")
+}
+
+/// The effects of a rebalance on the spread of groups and on the room of profiles.
+fn gains(before: &wire::Imbalance, after: &wire::Imbalance) -> Vec<String> {
+    let mut lines = Vec::new();
+    if before.groups_crowded > 0 {
+        lines.push(format!(
+            "crowded   {} could be spread more widely; afterwards {}",
+            count(before.groups_crowded, "group"),
+            after.groups_crowded
+        ));
+    }
+    // A higher number would only count the new groups of a cluster that has grown.
+    if before.groups_without_spare > after.groups_without_spare {
+        let groups = count(before.groups_without_spare, "group");
+        lines.push(format!(
+            "at risk   {groups} may be lost with a rack and one more disk; afterwards {}",
+            after.groups_without_spare
+        ));
+    }
+    for (now, then) in before.profiles.iter().zip(&after.profiles).filter(|(now, then)| now != then) {
+        lines.push(format!(
+            "room      {}; now {}",
+            monitor::space::profile_text(then),
+            size(now.writable_bytes)
+        ));
+    }
+    lines
 }
 
 fn time_text(kind: TaskKind, plan: &wire::TaskPlan) -> String {
@@ -329,6 +360,8 @@ pub(super) fn plan_json(plan: &wire::TaskPlan) -> Value {
             "mean_permille": imbalance.mean_permille,
             "fullest_disk": imbalance.fullest_disk, "fullest_permille": imbalance.fullest_permille,
             "emptiest_disk": imbalance.emptiest_disk, "emptiest_permille": imbalance.emptiest_permille,
+            "groups_crowded": imbalance.groups_crowded, "groups_without_spare": imbalance.groups_without_spare,
+            "profiles": monitor::space::profiles_json(&imbalance.profiles),
         })
     };
     let limit = plan.limit_bytes_per_s;
@@ -352,6 +385,7 @@ mod tests {
             fullest_permille,
             emptiest_disk: 9,
             emptiest_permille,
+            ..Default::default()
         };
         wire::TaskPlan {
             slots: 24,

@@ -83,6 +83,32 @@ pub(crate) async fn undrain_node(session: &Session, node: NodeId) -> anyhow::Res
     Ok(())
 }
 
+/// Confirms the label of a node. The disks that wait for this return to service, while drained disks stay drained.
+///
+/// # Errors
+///
+/// When the node is not known, or the cluster refuses.
+pub(crate) async fn confirm_node(session: &Session, id: NodeId) -> anyhow::Result<()> {
+    let admin = session.admin().await?;
+    let map = admin.map().await?;
+    let Some(wire::Node { site, rack, .. }) = map.nodes.iter().find(|node| node.id == id.0) else {
+        anyhow::bail!("there is no node {id}: see `clusterctl node ls`");
+    };
+    let waits = |disk: &&wire::Disk| disk.node == id.0 && disk.duty_reason == placement::labels::UNCONFIRMED;
+    let waiting = Vec::from_iter(map.disks.iter().filter(waits).map(|disk| disk.id));
+    for disk in &waiting {
+        admin.undrain_disk(DiskId(*disk)).await?;
+    }
+    session.format.print(&json!({ "node": id.0, "site": site, "rack": rack, "disks": waiting }), || {
+        if waiting.is_empty() {
+            format!("node {id} in {site}/{rack} needs no confirmation")
+        } else {
+            format!("node {id} is confirmed in {site}/{rack}; to move slots to it: clusterctl rebalance")
+        }
+    });
+    Ok(())
+}
+
 /// Returns a disk to service.
 ///
 /// # Errors

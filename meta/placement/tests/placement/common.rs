@@ -78,6 +78,11 @@ pub fn profile(id: u32, k: u32, m: u32, failure_domain: FailureDomain) -> Profil
     Profile::parse(ProfileId(id), settings).unwrap()
 }
 
+/// Disks without reports that are filled up to this level.
+pub fn up_to(percent: u32) -> placement::Fills {
+    placement::Fills { backfill_full_percent: percent, ..Default::default() }
+}
+
 pub fn put_all(map: &mut ClusterMap, groups: &[Group]) {
     groups.iter().for_each(|group| map.put_group(group.clone()).unwrap());
 }

@@ -1,10 +1,10 @@
 //! Whether disks can be emptied is known before.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use placement::{
-    AdminState, CannotLeave, ClusterMap, Disk, FailureDomain, Health, Shortage, apply_move, can_leave,
-    create_groups, relocate, slot_rebuilt,
+    AdminState, CannotLeave, ClusterMap, Disk, DrainPlan, FailureDomain, Health, Layout, Shortage,
+    apply_move, create_groups, relocate, slot_rebuilt,
 };
 use proptest::prelude::*;
 use proto::{DiskId, ErrorCode, Failure, GroupId, SlotIndex};
@@ -15,9 +15,20 @@ fn ids(disks: impl IntoIterator<Item = u32>) -> BTreeSet<DiskId> {
     disks.into_iter().map(DiskId).collect()
 }
 
-/// Bytes on each disk.
-fn used(map: &ClusterMap, bytes: u64) -> BTreeMap<DiskId, u64> {
-    map.disks().keys().map(|disk| (*disk, map.slots_on(*disk) * bytes)).collect()
+/// Plans to empty `disks` after `others`. Returns the plan, and the permille of the fullest disk.
+fn can_leave(
+    map: &ClusterMap,
+    disks: &BTreeSet<DiskId>,
+    others: &BTreeSet<DiskId>,
+    slot_bytes: u64,
+    percent: u32,
+) -> Result<(DrainPlan, u32), CannotLeave> {
+    let fills = up_to(percent);
+    let mut layout = Layout::new(map, &fills, |_| slot_bytes);
+    layout.close(disks.iter().copied());
+    layout.drain(&(others - disks));
+    let plan = layout.drain(disks);
+    plan.obstacle.clone().map_or(Ok((plan, layout.fullest().map_or(0, |fill| fill.permille))), Err)
 }
 
 proptest! {
@@ -31,7 +42,7 @@ proptest! {
         put_all(&mut map, &groups);
         let disks: BTreeSet<DiskId> = ids(picks).into_iter().filter(|disk| map.disks().contains_key(disk)).collect();
         let slots: u64 = disks.iter().map(|disk| map.slots_on(*disk)).sum();
-        let said = can_leave(&map, &disks, &BTreeSet::new(), &|_| 1, &used(&map, 1), 1000);
+        let said = can_leave(&map, &disks, &BTreeSet::new(), 1, 100);
         for disk in &disks {
             let row = map.disks()[disk].clone();
             map.put_disk(Disk { duty: AdminState::Draining, ..row }).unwrap();
@@ -50,7 +61,7 @@ proptest! {
             }
         }
         match said {
-            Ok(plan) => {
+            Ok((plan, _)) => {
                 prop_assert!(!refused);
                 prop_assert_eq!((plan.slots, plan.bytes, moved), (slots, slots, slots));
             }
@@ -67,13 +78,13 @@ fn a_domain_is_missing() {
     map.put_profile(profile.clone()).unwrap();
     let groups = create_groups(&map, &profile, 60, GroupId(1)).unwrap();
     put_all(&mut map, &groups);
-    let error = can_leave(&map, &ids(1..=4), &BTreeSet::new(), &|_| 1, &BTreeMap::new(), 900).unwrap_err();
+    let error = can_leave(&map, &ids(1..=4), &BTreeSet::new(), 1, 90).unwrap_err();
     let CannotLeave::NoLegalPlace(refused) = &error else { panic!("{error}") };
     assert_eq!(refused.shortage, Shortage::Domains { needed: 3, healthy: 2 });
     assert!(error.to_string().contains("add 1 rack"), "{error}");
     assert_eq!(Failure::from(error).code, ErrorCode::NoLegalPlace);
     // One node of the rack may go, the other taking its slots.
-    let plan = can_leave(&map, &ids(1..=2), &BTreeSet::new(), &|_| 1, &BTreeMap::new(), 900).unwrap();
+    let (plan, _) = can_leave(&map, &ids(1..=2), &BTreeSet::new(), 1, 90).unwrap();
     assert_eq!((plan.slots, plan.bytes), (60, 60));
 }
 
@@ -86,24 +97,22 @@ fn space_is_missing() {
     let groups = create_groups(&map, &profile, 40, GroupId(1)).unwrap();
     put_all(&mut map, &groups);
     let slots = map.slots_on(DiskId(1));
-    let error =
-        can_leave(&map, &ids([1]), &BTreeSet::new(), &|_| TB / 4, &used(&map, TB / 4), 700).unwrap_err();
-    let CannotLeave::NoRoom { bytes, missing, full_permille: 700 } = error else { panic!("{error}") };
+    let error = can_leave(&map, &ids([1]), &BTreeSet::new(), TB / 4, 70).unwrap_err();
+    let CannotLeave::NoRoom { bytes, missing, full_percent: 70 } = error else { panic!("{error}") };
     assert_eq!(bytes, slots * TB / 4);
     // Three disks of 12 TB up to 8.4 TB, in quarters of a TB, hold 99 slots; there are 120.
     assert_eq!(missing, 21 * TB / 4);
     assert!(error.to_string().contains("add disks"), "{error}");
-    let plan = can_leave(&map, &ids([1]), &BTreeSet::new(), &|_| TB / 4, &used(&map, TB / 4), 850).unwrap();
+    let (plan, fullest) = can_leave(&map, &ids([1]), &BTreeSet::new(), TB / 4, 85).unwrap();
     assert_eq!(plan.bytes, bytes);
-    let fullest = plan.fullest.unwrap();
-    assert!((830..=850).contains(&fullest.permille), "{fullest:?}");
+    assert!((830..=850).contains(&fullest), "{fullest:?}");
 }
 
 /// A draining disk that is asked again, and one that has nothing.
 #[test]
 fn nothing_to_move() {
     let map = map(&even(1, 4, 1), 1);
-    let plan = can_leave(&map, &ids([1, 99]), &BTreeSet::new(), &|_| 1, &BTreeMap::new(), 900).unwrap();
+    let (plan, _) = can_leave(&map, &ids([1, 99]), &BTreeSet::new(), 1, 90).unwrap();
     assert_eq!((plan.slots, plan.bytes), (0, 0));
 }
 
@@ -115,19 +124,18 @@ fn others_leave_too() {
     map.put_profile(profile.clone()).unwrap();
     let groups = create_groups(&map, &profile, 50, GroupId(1)).unwrap();
     put_all(&mut map, &groups);
-    let used = used(&map, TB / 4);
-    let asked = |disk: u32, others: &[u32], full_permille| {
-        can_leave(&map, &ids([disk]), &ids(others.iter().copied()), &|_| TB / 4, &used, full_permille)
+    let asked = |disk: u32, others: &[u32], percent| {
+        can_leave(&map, &ids([disk]), &ids(others.iter().copied()), TB / 4, percent)
     };
     // 150 slots of a quarter of a TB: four disks of 12 TB are filled to 78 %, three would be to 104 %.
-    let alone = [1, 2].map(|disk| asked(disk, &[], 900).unwrap());
-    let error = asked(2, &[1], 900).unwrap_err();
+    let alone = [1, 2].map(|disk| asked(disk, &[], 90).unwrap().0);
+    let error = asked(2, &[1], 90).unwrap_err();
     let CannotLeave::NoRoom { bytes, missing, .. } = error else { panic!("{error}") };
     assert_eq!(bytes, alone[1].bytes, "only what is asked for counts");
     assert!(missing > 0 && missing <= bytes, "{missing} of {bytes}");
-    let both = asked(2, &[1, 2], 1100).unwrap();
+    let (both, fullest) = asked(2, &[1, 2], 110).unwrap();
     assert_eq!((both.slots, both.bytes), (alone[1].slots, alone[1].bytes));
-    assert!(both.fullest.unwrap().permille > 1000, "{both:?}");
+    assert!(fullest > 1000, "{both:?}");
 }
 
 /// What is left already and finds no place, here the only disk of a rack, is in nobody's way.
@@ -139,9 +147,8 @@ fn who_cannot_leave_takes_no_place() {
     map.put_profile(profile.clone()).unwrap();
     let groups = create_groups(&map, &profile, 10, GroupId(1)).unwrap();
     put_all(&mut map, &groups);
-    let asked = |disk: u32, others: &[u32]| {
-        can_leave(&map, &ids([disk]), &ids(others.iter().copied()), &|_| 1, &BTreeMap::new(), 900)
-    };
+    let asked =
+        |disk: u32, others: &[u32]| can_leave(&map, &ids([disk]), &ids(others.iter().copied()), 1, 90);
     assert!(matches!(asked(1, &[]), Err(CannotLeave::NoLegalPlace(_))));
-    assert_eq!(asked(2, &[1]).unwrap().slots, map.slots_on(DiskId(2)));
+    assert_eq!(asked(2, &[1]).unwrap().0.slots, map.slots_on(DiskId(2)));
 }

@@ -11,5 +11,6 @@ mod outages;
 mod promise;
 mod rebalancing;
 mod rebalancing_at_scale;
+mod uneven;
 mod vectors;
 mod writing;

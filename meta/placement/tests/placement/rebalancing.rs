@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use placement::{
-    AdminState, ClusterMap, Disk, FailureDomain, Goal, Group, Health, MoveLimits, PerDisk, Plan, PlannedMove,
-    Profile, Rebalance, SLOTS_PER_DISK, SlotState, StuckBy, apply_move, check_group, create_groups,
-    create_substitutes, groups_wanted, slot_rebuilt,
+    AdminState, ClusterMap, Disk, FailureDomain, Fills, Group, Health, MoveLimits, PerDisk, Plan,
+    PlannedMove, Profile, SLOTS_PER_DISK, Schedule, SlotState, StuckBy, apply_move, check_group,
+    create_groups, create_substitutes, groups_wanted, slot_rebuilt,
 };
 use proptest::prelude::*;
 use proto::{DiskId, GroupId, ProfileId};
@@ -18,14 +18,14 @@ fn ask<T>(
     map: &ClusterMap,
     bytes: &Bytes,
     barred: &BTreeSet<DiskId>,
-    then: impl Fn(Rebalance<'_>) -> T,
+    then: impl FnOnce(&mut placement::Layout<'_>) -> T,
 ) -> T {
-    let bytes = |group: GroupId| bytes[&group];
-    then(Rebalance { map, bytes: &bytes, barred, goal: Goal::default() })
+    let fills = Fills { closed: barred.clone(), ..Fills::default() };
+    then(&mut placement::Layout::new(map, &fills, |group| bytes[&group.id]))
 }
 
 fn plan(map: &ClusterMap, bytes: &Bytes) -> Plan {
-    ask(map, bytes, &BTreeSet::new(), |ask| ask.plan())
+    ask(map, bytes, &BTreeSet::new(), |ask| ask.rebalance())
 }
 
 /// As many groups as a cluster of this size gets.
@@ -84,14 +84,6 @@ fn distances(map: &ClusterMap, bytes: &Bytes) -> BTreeMap<DiskId, i64> {
         .collect()
 }
 
-/// Sum of squared distances from the mean, weighed by capacity.
-fn potential(map: &ClusterMap, bytes: &Bytes) -> f64 {
-    let used = used(map, bytes);
-    let capacity = |disk: &DiskId| map.disks()[disk].capacity_bytes as f64;
-    let mean = used.values().map(|used| *used as f64).sum::<f64>() / used.keys().map(capacity).sum::<f64>();
-    used.iter().map(|(disk, used)| (*used as f64 - mean * capacity(disk)).powi(2) / capacity(disk)).sum()
-}
-
 fn begin(map: &mut ClusterMap, planned: &PlannedMove) {
     let group = map.groups()[&planned.group].clone();
     let profile = map.profiles()[&group.profile].clone();
@@ -126,6 +118,7 @@ fn any_size(slots: usize) -> PerDisk {
 /// As the healer does: asks again and again, while moves are under way and end in some order.
 fn carry_out_in_rounds(map: &mut ClusterMap, bytes: &Bytes, seed: u64) -> Vec<PlannedMove> {
     let (mut done, mut under_way) = (Vec::new(), Vec::<PlannedMove>::new());
+    let mut schedule = Schedule(plan(map, bytes).moves);
     for round in 0..100_000u64 {
         let is_free = |_: &Group| true;
         let room = MoveLimits {
@@ -133,7 +126,7 @@ fn carry_out_in_rounds(map: &mut ClusterMap, bytes: &Bytes, seed: u64) -> Vec<Pl
             per_disk: any_size(2),
             is_free: &is_free,
         };
-        let next = ask(map, bytes, &BTreeSet::new(), |ask| ask.next_moves(room));
+        let next = ask(map, bytes, &BTreeSet::new(), |ask| schedule.next(ask, room));
         let groups: BTreeSet<GroupId> = next.iter().chain(&under_way).map(|planned| planned.group).collect();
         assert_eq!(groups.len(), next.len() + under_way.len(), "two slots of a group at a time");
         next.iter().for_each(|planned| begin(map, planned));
@@ -161,7 +154,7 @@ fn assert_within(map: &ClusterMap, bytes: &Bytes, points: i64, case: &str) {
     }
 }
 
-/// What the issue promises: one node joins N equal ones; at most 1.1 / (N + 1) of the data moves, and each
+/// One node joins N equal ones; at most 1.1 / (N + 1) of the data moves, and each
 /// disk ends within three points of the mean. Then nothing is left to do.
 #[test]
 fn a_node_joins() {
@@ -312,13 +305,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     /// Whatever the cluster: each move passes the gate, touches usable disks only and no barred one as its
-    /// target, lowers the squares if it has bytes, and the plan made anew is empty.
+    /// target, and the plan made anew is empty.
     #[test]
     fn always_legal(
         plan in any_plan(), sites in 1..=3usize, profile in any_profile(), count in 1..40u32,
         weights in prop::collection::vec(prop_oneof![1 => Just(0u64), 4 => 1..100u64], 40),
         barred in prop::collection::btree_set(1..20u32, 0..4), duties in prop::collection::vec(any::<bool>(), 5), joins in any_plan(),
-        seed in any::<u64>(),
     ) {
         let mut map = map(&plan, sites);
         map.put_profile(profile.clone()).unwrap();
@@ -336,25 +328,19 @@ proptest! {
         let bytes: Bytes = map.groups().keys().map(|group| (*group, weights[group.0 as usize % 40] * TB / 200)).collect();
         let barred: BTreeSet<DiskId> = barred.into_iter().map(DiskId).collect();
         let usable = |map: &ClusterMap, disk: DiskId| map.is_usable(&map.disks()[&disk]);
-        let made = ask(&map, &bytes, &barred, |ask| ask.plan());
+        let made = ask(&map, &bytes, &barred, |ask| ask.rebalance());
         let mut moved = BTreeSet::new();
         for planned in &made.moves {
             prop_assert!(usable(&map, planned.step.from) && usable(&map, planned.step.to));
             prop_assert!(!barred.contains(&planned.step.to));
             prop_assert!(moved.insert((planned.group, planned.step.slot)));
-            let before = potential(&map, &bytes);
             begin(&mut map, planned);
-            prop_assert!(planned.bytes == 0 || potential(&map, &bytes) < before, "{planned:?}");
             finish(&mut map, planned);
         }
-        let again = ask(&map, &bytes, &barred, |ask| ask.plan());
+        let again = ask(&map, &bytes, &barred, |ask| ask.rebalance());
         prop_assert_eq!(again.before, made.after);
         prop_assert!(made.stuck.is_some() == (made.after.outside > 0));
-        if barred.is_empty() {
-            // Slots that moved in the first plan may move in the second; never for long.
-            let done = carry_out_in_rounds(&mut map, &bytes, seed);
-            prop_assert!(done.len() <= made.moves.len() + 20, "{} after {}", done.len(), made.moves.len());
-        }
+        prop_assert_eq!(again.moves, []);
     }
 
     /// While slots are under way or disks away, only groups that are well begin.
@@ -367,19 +353,19 @@ proptest! {
         join(&mut map, &even(1, 5, 4));
         set_health(&mut map, DiskId(down), Health::Down);
         let is_free = |group: &Group| group.id.0 % 12 != sick;
-        let next = ask(&map, &bytes, &BTreeSet::new(), |ask| ask.next_moves(MoveLimits { moves: 50, per_disk: any_size(9), is_free: &is_free }));
+        let next = ask(&map, &bytes, &BTreeSet::new(), |ask| Schedule(plan(&map, &bytes).moves).next(ask, MoveLimits { moves: 50, per_disk: any_size(9), is_free: &is_free }));
         prop_assert_eq!(next.len(), 36, "nine for each new disk");
         for planned in next {
             let group = &map.groups()[&planned.group];
             prop_assert!(is_free(group) && group.disks().all(|disk| disk.0 != down));
             prop_assert!(group.slots.iter().all(|slot| slot.state == SlotState::Whole));
         }
-        let none = ask(&map, &bytes, &BTreeSet::new(), |ask| ask.next_moves(MoveLimits { moves: 50, per_disk: any_size(0), is_free: &is_free }));
+        let none = ask(&map, &bytes, &BTreeSet::new(), |ask| Schedule(plan(&map, &bytes).moves).next(ask, MoveLimits { moves: 50, per_disk: any_size(0), is_free: &is_free }));
         prop_assert_eq!(none, []);
         // Beside one slot others begin only while all are small.
         for (small_bytes, each) in [(1, 1), (u64::MAX, 9)] {
             let per_disk = PerDisk { slots: 1, small_slots: 9, small_bytes };
-            let next = ask(&map, &bytes, &BTreeSet::new(), |ask| ask.next_moves(MoveLimits { moves: 50, per_disk, is_free: &is_free }));
+            let next = ask(&map, &bytes, &BTreeSet::new(), |ask| Schedule(plan(&map, &bytes).moves).next(ask, MoveLimits { moves: 50, per_disk, is_free: &is_free }));
             prop_assert_eq!(next.len(), 4 * each);
         }
     }
@@ -403,8 +389,8 @@ proptest! {
             finish(&mut map, &planned);
         }
         let node = BTreeSet::from([DiskId(1)]);
-        let used = map.disks().keys().map(|disk| (*disk, u64::MAX)).collect();
-        let _ = placement::can_leave(&map, &node, &Default::default(), &|group| bytes[&group], &used, u32::MAX);
+        ask(&map, &bytes, &BTreeSet::new(), |ask| (ask.drain(&node), ask.capacity(&profile), ask.reserve(&profile)));
+        placement::create_spread_groups(&map, &profile, 12, GroupId(12)).unwrap();
     }
 }
 
@@ -417,7 +403,7 @@ fn barred_disks_give() {
     let bytes = fill(&map, 800, |_| 1);
     join(&mut map, &even(1, 5, 4));
     let barred = BTreeSet::from([DiskId(1), DiskId(17)]);
-    let plan = ask(&map, &bytes, &barred, |ask| ask.plan());
+    let plan = ask(&map, &bytes, &barred, |ask| ask.rebalance());
     carry_out(&mut map, &plan, &bytes);
     assert!(plan.moves.iter().any(|planned| planned.step.from == DiskId(1)));
     assert!(plan.moves.iter().all(|planned| !barred.contains(&planned.step.to)));

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use placement::{
-    ClusterMap, FailureDomain, Goal, Group, MoveLimits, PerDisk, Rebalance, can_leave, create_groups,
+    ClusterMap, FailureDomain, Group, Layout, MoveLimits, PerDisk, Schedule, create_groups,
+    create_spread_groups,
 };
 use proto::{DiskId, GroupId};
 
@@ -33,16 +34,16 @@ fn a_rack_joins() {
     let profile = profile(1, 8, 4, FailureDomain::Rack);
     let mut small = cluster(49, 1);
     small.put_profile(profile.clone()).unwrap();
-    let groups = timed("create", || create_groups(&small, &profile, 150_000, GroupId(1)).unwrap());
+    let groups = timed("create", || create_spread_groups(&small, &profile, 150_000, GroupId(1)).unwrap());
     drop(small);
     let mut map = cluster(50, 1);
     map.put_profile(profile).unwrap();
     put_all(&mut map, &groups);
     // Up to a hundredfold.
     let bytes = |group: GroupId| TB / 1000 * (1 + u64::from(group.0.wrapping_mul(2_654_435_761) >> 16) % 100);
-    let barred = BTreeSet::new();
-    let ask = Rebalance { map: &map, bytes: &bytes, barred: &barred, goal: Goal::default() };
-    let plan = timed("plan", || ask.plan());
+    let fills = up_to(90);
+    let ask = || Layout::new(&map, &fills, |group| bytes(group.id));
+    let plan = timed("plan", || ask().rebalance());
     let total: u64 = groups.iter().map(|group| 12 * bytes(group.id)).sum();
     eprintln!(
         "{} moves, {} permille of the bytes; {} -> {}",
@@ -53,15 +54,14 @@ fn a_rack_joins() {
     );
     assert_eq!((plan.stuck, plan.after.outside), (None, 0));
     let is_free = |_: &Group| true;
-    let next =
-        timed("next moves", || ask.next_moves(MoveLimits { moves: 64, per_disk: TWO, is_free: &is_free }));
+    let next = timed("next moves", || {
+        Schedule(plan.moves.clone())
+            .next(&mut ask(), MoveLimits { moves: 64, per_disk: TWO, is_free: &is_free })
+    });
     assert_eq!(next.len(), 64);
     let node: BTreeSet<DiskId> = (1..=18).map(DiskId).collect();
-    let drain = timed("can a node leave", || {
-        can_leave(&map, &node, &Default::default(), &bytes, &Default::default(), 900)
-    });
-    eprintln!("{drain:?}");
-    assert!(drain.is_ok());
+    let drain = timed("can a node leave", || ask().drain(&node));
+    assert_eq!(drain.obstacle, None);
 }
 
 /// A rack joins one of three sites, each of which has as many slots of each group as it may: hardly any slot
@@ -72,20 +72,46 @@ fn a_rack_joins_where_sites_bind() {
     let profile = profile(1, 8, 4, FailureDomain::Site);
     let mut small = cluster(48, 3);
     small.put_profile(profile.clone()).unwrap();
-    let groups = create_groups(&small, &profile, 150_000, GroupId(1)).unwrap();
+    let groups = create_spread_groups(&small, &profile, 150_000, GroupId(1)).unwrap();
     drop(small);
     let mut map = cluster(49, 3);
     map.put_profile(profile).unwrap();
     put_all(&mut map, &groups);
     let bytes = |_: GroupId| TB / 20;
-    let barred = BTreeSet::new();
-    let ask = Rebalance { map: &map, bytes: &bytes, barred: &barred, goal: Goal::default() };
+    let fills = up_to(90);
+    let ask = || Layout::new(&map, &fills, |group| bytes(group.id));
+    let plan = timed("plan", || ask().rebalance());
     let is_free = |_: &Group| true;
-    let next =
-        timed("next moves", || ask.next_moves(MoveLimits { moves: 64, per_disk: TWO, is_free: &is_free }));
+    let next = timed("next moves", || {
+        Schedule(plan.moves.clone())
+            .next(&mut ask(), MoveLimits { moves: 64, per_disk: TWO, is_free: &is_free })
+    });
     assert_eq!(next.len(), 64);
-    let plan = timed("plan", || ask.plan());
     eprintln!("{} moves; {} -> {}", plan.moves.len(), plan.before, plan.after);
     let stuck = plan.stuck.map(|stuck| stuck.why);
     assert!(stuck.is_none_or(|why| why == placement::StuckBy::FailureDomains), "{stuck:?}");
+}
+
+/// The most work that 3000 disks can have: three racks of a cluster from before level 4 become six, or get new nodes.
+#[test]
+#[ignore = "prints what it measures"]
+fn three_thousand_disks() {
+    for (k, m, racks_before, racks) in [(4, 2, 3, 6), (4, 2, 6, 6), (20, 4, 9, 10), (8, 4, 3, 3)] {
+        let profile = profile(1, k, m, FailureDomain::Rack);
+        let mut plan = even(racks, 252 / racks, 12);
+        plan.iter_mut().flatten().step_by(5).flatten().for_each(|(size, _)| *size = 20 * TB);
+        let mut before = plan[..racks_before].to_vec();
+        before.last_mut().unwrap().truncate(200 / racks);
+        let groups = create_groups(&map(&before, 1), &profile, 300_000 / (k + m), GroupId(1)).unwrap();
+        let mut map = map(&plan, 1);
+        map.put_profile(profile.clone()).unwrap();
+        put_all(&mut map, &groups);
+        let fills = up_to(90);
+        let layout = || Layout::new(&map, &fills, |group| TB / 2000 * (60 + u64::from(group.id.0 % 20)));
+        timed("capacity", || layout().capacity(&profile));
+        let plan =
+            timed(&format!("plan of {k}+{m}, from {racks_before} racks to {racks}"), || layout().rebalance());
+        eprintln!("{} moves; {}", plan.moves.len(), plan.after);
+        assert_eq!(plan.after.outside, 0);
+    }
 }

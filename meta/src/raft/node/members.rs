@@ -70,7 +70,7 @@ impl<E: DaemonEnv> RaftNode<E> {
         };
         let status = |member: wire::Member| {
             let own = member.id == self.id.0;
-            let report = if own { own_report } else { self.peers.reports.of(member.id) };
+            let report = if own { own_report.clone() } else { self.peers.reports.of(member.id) };
             wire::MemberStatus {
                 matched_index: matched(member.id),
                 is_leader: metrics.current_leader == Some(member.id),
@@ -78,6 +78,7 @@ impl<E: DaemonEnv> RaftNode<E> {
                 certificate_end_ms: report.certificate_end_ms,
                 flush_ms: report.flush_ms,
                 stalled_ms: report.stalled_ms,
+                rack: report.rack,
                 unapplied_entries: report.unapplied_entries,
                 volumes: self.peers.volumes.of(member.id),
                 snapshot: self.peers.catch_ups.progress(member.id),

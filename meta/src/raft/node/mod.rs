@@ -356,6 +356,7 @@ impl<E: DaemonEnv> RaftNode<E> {
         Report {
             certificate_end_ms: certificate_end.map_or(0, Timestamp::as_millis),
             flush_ms: self.flush_times.mean_ms(),
+            rack: self.peers.rack.clone(),
             stalled_ms: self
                 .progress
                 .stall()

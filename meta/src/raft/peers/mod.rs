@@ -24,6 +24,8 @@ pub struct Peers {
     pub reports: Reports,
     /// How full the file systems are that the members need, including those of this server.
     pub volumes: Volumes,
+    /// The configured rack of this server as RACK or SITE/RACK; empty if there is none.
+    pub rack: String,
     /// The members' addresses.
     pub addresses: Addresses,
     /// The members that catch up from a snapshot.

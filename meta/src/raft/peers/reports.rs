@@ -8,7 +8,7 @@ use env::Lock;
 use proto::wire;
 
 /// One member's report about itself. Unknown values are 0.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Report {
     /// End of the certificate's validity, in milliseconds since 1970.
     pub(crate) certificate_end_ms: u64,
@@ -18,6 +18,8 @@ pub(crate) struct Report {
     pub(crate) unapplied_entries: u64,
     /// The age of the step at which the member is stalled, in milliseconds.
     pub(crate) stalled_ms: u64,
+    /// The configured rack.
+    pub(crate) rack: String,
 }
 
 /// The last report of each member. Clones share one set.
@@ -29,7 +31,10 @@ impl Reports {
     pub(crate) fn heard(&self, member: u64, reply: &wire::RaftAppendReply) {
         let wire::RaftAppendReply { certificate_end_ms, flush_ms, unapplied_entries, stalled_ms, .. } =
             *reply;
-        self.0.lock().insert(member, Report { certificate_end_ms, flush_ms, unapplied_entries, stalled_ms });
+        let rack = crate::state::shortened(&reply.rack, 2 * proto::limits::NAME_BYTES_MAX + 1);
+        self.0
+            .lock()
+            .insert(member, Report { certificate_end_ms, flush_ms, unapplied_entries, stalled_ms, rack });
     }
 
     /// Forgets the stall of a member that has not answered, since its process may have ended.
@@ -39,6 +44,6 @@ impl Reports {
 
     /// The last report of a member. All values are 0 when there is none.
     pub(crate) fn of(&self, member: u64) -> Report {
-        self.0.lock().get(&member).copied().unwrap_or_default()
+        self.0.lock().get(&member).cloned().unwrap_or_default()
     }
 }

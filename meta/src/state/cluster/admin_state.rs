@@ -31,7 +31,9 @@ impl MetaState {
         for disk in disks {
             let disk = self.map.disks().get(&DiskId(*disk)).filter(|disk| disk.duty != AdminState::Retired);
             let Some(mut disk) = disk.cloned() else { continue };
-            if disk.duty == duty {
+            let awaits_label =
+                self.level() >= proto::Level::TOPOLOGY && disk.duty_reason == placement::labels::UNCONFIRMED;
+            if disk.duty == duty && !awaits_label {
                 continue;
             }
             if duty == AdminState::Retired {

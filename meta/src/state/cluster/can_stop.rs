@@ -19,8 +19,6 @@ use crate::state::tasks::{self};
 
 /// Disks that a message names. Of further disks it gives only the number.
 const NAMED_MAX: usize = 5;
-/// A metadata server that lacks more entries than this needs a while before it can replace another one.
-const ENTRIES_BEHIND_MAX: u64 = 1_000;
 
 /// The disk states that nodes have reported to the leader.
 #[derive(Clone, Debug, Default)]
@@ -153,7 +151,7 @@ fn unreadable(
 
 fn unwritable(state: &MetaState, now: &StopCheck<'_>, then: &StopCheck<'_>) -> Vec<String> {
     let profiles = state.map().profiles();
-    let used: BTreeSet<ProfileId> = state.buckets.values().map(|bucket| ProfileId(bucket.profile)).collect();
+    let used: BTreeSet<ProfileId> = state.used_profiles();
     let small = used.iter().filter_map(|profile| Some(profiles.get(profile)?.small()?.profile));
     let used: BTreeSet<ProfileId> = used.iter().copied().chain(small).collect();
     let closed =
@@ -183,56 +181,11 @@ fn not_counted_on(
     let named = names.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>().join(", ");
     match (names.len(), more) {
         (0, _) => None,
-        (_, 0) => Some(format!("not counted on, since they are down or were not heard lately: {named}")),
+        (_, 0) => Some(format!(
+            "not counted on, since they are down, unreachable or were not heard lately: {named}"
+        )),
         _ => Some(format!(
-            "not counted on, since they are down or were not heard lately: {named}, and {more} more"
+            "not counted on, since they are down, unreachable or were not heard lately: {named}, and {more} more"
         )),
     }
-}
-
-/// The obstacles to stopping this metadata server: the remaining servers must be a majority that can continue at once.
-///
-/// `members` are the members as the leader sees them, and `last_index` is the end of its log. Members that have not answered for
-/// longer than `silence_max_ms` do not count.
-///
-/// # Errors
-///
-/// `StaleNode` when there is no such server.
-pub fn majority_without(
-    id: u64,
-    members: &[wire::MemberStatus],
-    last_index: u64,
-    silence_max_ms: u64,
-) -> Result<Option<String>> {
-    let members = || members.iter().filter_map(|status| Some((status.member.as_ref()?, status)));
-    if !members().any(|(member, _)| member.id == id) {
-        return Err(refuse(ErrorCode::StaleNode, format!("there is no metadata server {id}")));
-    }
-    if let Some((joining, _)) = members().find(|(member, _)| !member.voter) {
-        let id = joining.id;
-        return Ok(Some(format!(
-            "metadata server {id} is joining or leaving: wait until `clusterctl meta ls` is settled"
-        )));
-    }
-    let is_ready = |status: &wire::MemberStatus| {
-        status.answered_ms_ago.is_some_and(|ago| ago <= silence_max_ms)
-            && status.stalled_ms == 0
-            && status.matched_index.saturating_add(ENTRIES_BEHIND_MAX) >= last_index
-    };
-    let voters = members().count();
-    let (ready, away): (Vec<_>, Vec<_>) =
-        members().filter(|(member, _)| member.id != id).partition(|(_, status)| is_ready(status));
-    if ready.len() * 2 > voters {
-        return Ok(None);
-    }
-    let away: Vec<String> = away.iter().map(|(member, _)| member.id.to_string()).collect();
-    let away = if away.is_empty() {
-        String::new()
-    } else {
-        format!("; unresponsive or far behind: {}", away.join(", "))
-    };
-    Ok(Some(format!(
-        "{} of {voters} metadata servers would be left, which is no majority{away}",
-        ready.len()
-    )))
 }

@@ -35,14 +35,6 @@ impl MetaState {
         bytes.div_ceil(k.unwrap_or(1).max(1))
     }
 
-    /// The groups that have objects, with their bytes. Both tables are walked in step, so no group is looked up.
-    pub(crate) fn filled_groups(&self) -> impl Iterator<Item = (&Group, u64)> {
-        let mut groups = self.map.groups().values();
-        self.group_bytes
-            .iter()
-            .filter_map(move |(id, bytes)| Some((groups.find(|group| group.id == *id)?, *bytes)))
-    }
-
     /// Counts an extent that is added or removed.
     pub(crate) fn count_bytes(&mut self, tx: &mut Tx<'_>, group: GroupId, gone: u64, come: u64) {
         let bytes = self.group_bytes(group).saturating_add(come).saturating_sub(gone);

@@ -6,6 +6,7 @@ pub(super) mod group_bytes;
 pub(super) mod maintenance;
 pub mod maps;
 pub(super) mod moves;
+pub(super) mod profile_changes;
 pub(super) mod profiles;
 pub(super) mod register;
 pub mod status;

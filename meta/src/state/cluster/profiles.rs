@@ -1,8 +1,11 @@
 //! Profiles and their groups.
 
+use std::borrow::Cow;
+
 use placement::{
-    Avoid, FailureDomain, Group, Growth, NoLegalPlace, Profile, ProfileSettings, SLOTS_PER_DISK,
-    SmallObjects, create_groups, create_substitutes, groups_wanted, pick_for_write,
+    Avoid, ClusterMap, FailureDomain, Group, Growth, NoLegalPlace, Profile, ProfileSettings, SLOTS_PER_DISK,
+    SmallObjects, check_hardware, create_groups, create_spread_groups, create_substitutes, groups_wanted,
+    pick_for_write,
 };
 use proto::limits::{BLOCK_BYTES, NAME_BYTES_MAX, SMALL_BYTES_MAX_DEFAULT};
 use proto::{ErrorCode, GroupId, Level, ProfileId, ProfileName, wire};
@@ -74,12 +77,15 @@ impl MetaState {
         slots_per_disk: u32,
         next_profile: u32,
     ) -> Result<()> {
+        if self.level() >= Level::TOPOLOGY {
+            // The profile itself needs more than its companion.
+            check_hardware(&self.map, &main).map_err(|none| no_place(&none))?;
+        }
         let mut groups = Vec::new();
         let mut next = self.totals.next_group.max(1);
         for profile in [&small, &main] {
             let wanted = groups_wanted(&self.map, profile, slots_per_disk);
-            let made =
-                create_groups(&self.map, profile, wanted, GroupId(next)).map_err(|none| no_place(&none))?;
+            let made = self.new_groups(&self.map, profile, wanted, next)?;
             next = after(&made, next)?;
             groups.extend(made);
         }
@@ -124,19 +130,44 @@ impl MetaState {
     /// Forms some of the legal groups that the profile lacks. They go to the disks with the fewest slots, and no data moves.
     pub(crate) fn grow_profile(&mut self, tx: &mut Tx<'_>, grow: wire::GrowProfile) -> Result<Outcome> {
         let profile = self.profile(ProfileId(grow.profile))?;
-        let count =
-            u32::try_from(Growth::of(&self.map, profile).lacking()).unwrap_or(u32::MAX).min(GROWTH_STEP);
-        if count > 0 {
-            let first = self.totals.next_group.max(1);
-            let made =
-                create_groups(&self.map, profile, count, GroupId(first)).map_err(|none| no_place(&none))?;
+        let first = self.totals.next_group.max(1);
+        let made = self.growth_step(&self.map, profile, first)?;
+        if !made.is_empty() {
             let next = after(&made, first)?;
             self.add_groups(tx, made, next)?;
         }
         Ok(Outcome::Done(true))
     }
 
-    fn profile(&self, id: ProfileId) -> Result<&Profile> {
+    /// A map with the groups that the leader would add to it.
+    pub(crate) fn with_growth<'a>(&self, map: &'a ClusterMap) -> Cow<'a, ClusterMap> {
+        let is_due = |profile: &&Profile| self.level() >= Level::GROWTH && Growth::of(map, profile).is_due();
+        let mut growing = Vec::from_iter(map.profiles().values().filter(is_due));
+        let mut grown = Cow::Borrowed(map);
+        let mut next = self.totals.next_group.max(1);
+        while !growing.is_empty() {
+            growing.retain(|profile| {
+                let made = self.growth_step(&grown, profile, next).unwrap_or_default();
+                next = made.last().map_or(next, |last| last.id.0 + 1);
+                !made.is_empty() && made.into_iter().all(|group| grown.to_mut().put_group(group).is_ok())
+            });
+        }
+        grown
+    }
+
+    fn growth_step(&self, map: &ClusterMap, profile: &Profile, first: u32) -> Result<Vec<Group>> {
+        match u32::try_from(Growth::of(map, profile).lacking()).unwrap_or(u32::MAX) {
+            0 => Ok(Vec::new()),
+            lacking => self.new_groups(map, profile, lacking.min(GROWTH_STEP), first),
+        }
+    }
+
+    fn new_groups(&self, map: &ClusterMap, profile: &Profile, count: u32, first: u32) -> Result<Vec<Group>> {
+        let create = if self.level() >= Level::TOPOLOGY { create_spread_groups } else { create_groups };
+        create(map, profile, count, GroupId(first)).map_err(|none| no_place(&none))
+    }
+
+    pub(super) fn profile(&self, id: ProfileId) -> Result<&Profile> {
         let profile = self.map.profiles().get(&id);
         profile.ok_or_else(|| refuse(ErrorCode::NoSuchProfile, format!("there is no profile {id}")))
     }
@@ -223,6 +254,6 @@ fn describe(profile: &Profile) -> String {
     )
 }
 
-fn no_place(none: &NoLegalPlace) -> Error {
+pub(super) fn no_place(none: &NoLegalPlace) -> Error {
     refuse(ErrorCode::NoLegalPlace, none.to_string())
 }

@@ -1,9 +1,10 @@
 //! The registration of a node with its disks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use placement::labels::{UNCONFIRMED, is_doubtful};
 use placement::{AdminState, Disk, Group, Health, Node, REASON_BYTES_MAX, check_group};
-use proto::{DiskId, DiskUuid, ErrorCode, GroupId, Label, NodeId, Timestamp, wire};
+use proto::{DiskId, DiskUuid, ErrorCode, GroupId, Label, Level, NodeId, Timestamp, wire};
 use wire::outcome::Outcome;
 
 use crate::state::cluster::admin_state::RETIRED;
@@ -46,6 +47,7 @@ impl MetaState {
             touched.extend(self.map.disks_of(node.id).map(|disk| disk.id));
         }
         let id = node.id;
+        let is_doubtful = self.has_doubtful_label(&node);
         let mut changed = self.put_node(tx, node);
         let mut disks = Vec::new();
         for disk in reported {
@@ -58,7 +60,10 @@ impl MetaState {
         }
         self.totals.next_disk = next_disk;
         changed |= self.detach_others(tx, id, &disks)?;
-        self.judge_again(tx, &touched)?;
+        self.await_confirmation(tx, id, is_doubtful)?;
+        let groups =
+            touched.iter().flat_map(|disk| self.map.groups_on(*disk)).map(|group| group.id).collect();
+        self.judge_again(tx, &groups)?;
         if changed {
             self.map_changed();
         }
@@ -67,6 +72,36 @@ impl MetaState {
             disks: disks.into_iter().map(|disk| disk.0).collect(),
             ..Default::default()
         }))
+    }
+
+    /// Whether the node would make a new site or split a rack, in a cluster that has groups.
+    fn has_doubtful_label(&self, node: &Node) -> bool {
+        let is_confirmed = |node: &&Node| {
+            self.map.disks_of(node.id).any(|disk| disk.duty == AdminState::InService)
+                && self.map.disks_of(node.id).all(|disk| disk.duty_reason != UNCONFIRMED)
+        };
+        let known = Vec::from_iter(
+            self.map
+                .nodes()
+                .values()
+                .filter(is_confirmed)
+                .map(|node| (node.site.as_str(), node.rack.as_str())),
+        );
+        self.level() >= Level::TOPOLOGY
+            && !self.map.groups().is_empty()
+            && is_doubtful((node.site.as_str(), node.rack.as_str()), &known)
+    }
+
+    /// Takes the disks of a node with a doubtful label out of service, until an operator confirms the label or corrects it.
+    fn await_confirmation(&mut self, tx: &mut Tx<'_>, node: NodeId, is_doubtful: bool) -> Result<()> {
+        let changes = |disk: &&Disk| match is_doubtful {
+            true => disk.duty == AdminState::InService,
+            false => disk.duty_reason == UNCONFIRMED && self.tasks.of_disk(disk.id).is_none(),
+        };
+        let disks = Vec::from_iter(self.map.disks_of(node).filter(changes).map(|disk| disk.id.0));
+        let (duty, reason) =
+            if is_doubtful { (AdminState::Draining, UNCONFIRMED) } else { (AdminState::InService, "") };
+        self.set_duty(tx, &disks, duty, reason)
     }
 
     /// The disk under its known id, or a new disk. A known disk keeps its administrative state, and a retired disk stays down.
@@ -143,12 +178,10 @@ impl MetaState {
         Ok(changed)
     }
 
-    /// Checks the groups on disks that are now in another failure domain against the policy again.
-    fn judge_again(&mut self, tx: &mut Tx<'_>, disks: &BTreeSet<DiskId>) -> Result<()> {
-        let groups: BTreeMap<GroupId, &Group> =
-            disks.iter().flat_map(|disk| self.map.groups_on(*disk)).map(|group| (group.id, group)).collect();
+    /// Checks groups against their policy again, after a change of their failure domains.
+    pub(super) fn judge_again(&mut self, tx: &mut Tx<'_>, groups: &BTreeSet<GroupId>) -> Result<()> {
         let mut judged = Vec::new();
-        for group in groups.into_values() {
+        for group in groups.iter().filter_map(|id| self.map.groups().get(id)) {
             let Some(profile) = self.map.profiles().get(&group.profile) else { continue };
             let below_policy = check_group(&self.map, profile, &group.slots).is_err();
             if below_policy != group.below_policy {

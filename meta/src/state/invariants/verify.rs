@@ -445,6 +445,8 @@ impl Check<'_> {
                 upload_objects: bucket.upload_objects,
             };
             self.expect_held(Invariant::Counters, || format!("counters of bucket {id}"), counts, found);
+            let has_profile = self.state.map().profiles().contains_key(&proto::ProfileId(bucket.profile));
+            self.expect(|| format!("profile of bucket {id}"), has_profile, true);
             objects = objects.saturating_add(found.objects);
             bytes = bytes.saturating_add(found.bytes);
             let known = bucket.clearing.is_some()

@@ -8,9 +8,10 @@ use proto::limits::{
     CONTENT_TYPE_BYTES_MAX, EXTENT_BYTES_MAX, EXTENTS_MAX, INLINE_BYTES_MAX, OBJECT_BYTES_MAX,
     check_user_metadata,
 };
-use proto::{BucketId, Detail, Epoch, ErrorCode, ExtentId, Failure, GroupId, ObjectKey, ProfileId, wire};
+use proto::{BucketId, Detail, Epoch, ErrorCode, ExtentId, Failure, GroupId, ObjectKey, wire};
 use wire::outcome::Outcome;
 
+use crate::state::cluster::profile_changes::WriteProfiles;
 use crate::state::db::tables as t;
 use crate::state::error::{Result, invalid, refuse};
 use crate::state::objects::{ObjectEntry, rechecks, s3_metadata};
@@ -39,7 +40,7 @@ impl MetaState {
         self.check_new_lock(bucket, commit.s3.as_ref())?;
         rechecks::check_plain_bucket(tx, bucket, commit.s3.as_ref())?;
         self.check_encryption(&commit.tenant, commit.s3.as_ref())?;
-        let (bucket_id, profile) = (BucketId(bucket.id), ProfileId(bucket.profile));
+        let (bucket_id, profile) = (BucketId(bucket.id), self.profiles_of(bucket));
         let found = ObjectEntry::read(tx, bucket_id, key.as_bytes())?;
         check_precondition(commit.precondition.as_ref(), found.version())?;
         let (extents, tolerance) = self.check_extents(tx, &commit, profile)?;
@@ -69,7 +70,7 @@ impl MetaState {
         &self,
         tx: &Tx<'_>,
         commit: &wire::CommitObject,
-        profile: ProfileId,
+        profile: WriteProfiles,
     ) -> Result<(Vec<NewExtent>, Option<wire::Tolerance>)> {
         let mut ids = BTreeSet::new();
         let mut tolerance = Tolerance::UNLIMITED;
@@ -95,18 +96,17 @@ impl MetaState {
         Ok((extents, tolerance))
     }
 
-    fn check_extent(&self, extent: &wire::Extent, id: ExtentId, of_bucket: ProfileId) -> Result<Tolerance> {
+    fn check_extent(&self, extent: &wire::Extent, id: ExtentId, allowed: WriteProfiles) -> Result<Tolerance> {
         let group = self.map.groups().get(&GroupId(extent.group));
         let group =
             group.ok_or_else(|| invalid(format!("extent {id}: there is no group {}", extent.group)))?;
-        let profiles = self.map.profiles();
-        let small = profiles.get(&of_bucket).and_then(Profile::small);
-        let profile = profiles.get(&group.profile).filter(|profile| {
-            profile.id() == of_bucket || small.is_some_and(|small| small.profile == profile.id())
+        let found = allowed.both().find_map(|main| {
+            Some((main, self.with_companion(main).find(|profile| profile.id() == group.profile)?))
         });
-        let profile = profile.ok_or_else(|| {
+        let (of_bucket, profile) = found.ok_or_else(|| {
             invalid(format!("extent {id}: group {} does not belong to the bucket's profile", group.id))
         })?;
+        let small = self.map.profiles().get(&of_bucket).and_then(Profile::small);
         if profile.id() != of_bucket && small.is_none_or(|small| extent.length > u64::from(small.bytes_max)) {
             let sentence = format!(
                 "extent {id}: {} bytes are too many for group {}, which keeps small objects",

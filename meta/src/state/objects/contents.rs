@@ -39,6 +39,24 @@ impl MetaState {
         }
     }
 
+    /// Whether all extents of an object are stored with this profile.
+    pub(crate) fn has_profile(
+        &self,
+        tx: &Tx<'_>,
+        object: &wire::ObjectRow,
+        profile: proto::ProfileId,
+    ) -> Result<bool> {
+        let mut extents = object.extents.clone();
+        if !object.content.is_empty() {
+            for (_, value) in tx.scan(t::CONTENTS, &t::rows_of_id(&object.content), usize::MAX)? {
+                extents.extend(decode::<wire::ContentRow>(t::CONTENTS, value)?.extents);
+            }
+        }
+        let mut groups =
+            extents.iter().filter_map(|extent| self.map.groups().get(&proto::GroupId(extent.group)));
+        Ok(groups.all(|group| self.with_companion(profile).any(|own| own.id() == group.profile)))
+    }
+
     /// Shares the extents of an object with another key. Both rows may change.
     pub(crate) fn share(
         tx: &mut Tx<'_>,

@@ -1,6 +1,6 @@
 //! Copies of objects that share extents with their source.
 
-use proto::{BucketId, ErrorCode, ObjectKey, wire};
+use proto::{BucketId, ErrorCode, ObjectKey, ProfileId, wire};
 use wire::outcome::Outcome;
 
 use crate::state::bounds::Sharing;
@@ -24,7 +24,6 @@ impl MetaState {
         rechecks::check_plain_bucket(tx, to, copy.s3.as_ref())?;
         self.check_encryption(&copy.tenant, copy.s3.as_ref())?;
         let (from_bucket, bucket) = (BucketId(from.id), BucketId(to.id));
-        let is_coded_alike = from.profile == to.profile;
         let latest = ObjectEntry::read(tx, from_bucket, from_key.as_bytes())?;
         let older = || t::version_key(from_bucket, from_key.as_bytes(), copy.from_version);
         let source = match latest.row {
@@ -41,6 +40,8 @@ impl MetaState {
         }
         let found = ObjectEntry::read(tx, bucket, key.as_bytes())?;
         check_precondition(copy.precondition.as_ref(), found.version())?;
+        let is_coded_alike = from.profile == to.profile
+            && (from.former_profile == 0 || self.has_profile(tx, &old, ProfileId(to.profile))?);
         if !is_coded_alike && old.inline.is_empty() && old.size > 0 {
             return Ok(Outcome::CopyObject(wire::CopyObjectReply { object: None }));
         }

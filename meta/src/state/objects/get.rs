@@ -136,7 +136,12 @@ pub fn list_group_extents(
     list: &wire::ListGroupExtents,
 ) -> Result<wire::ListGroupExtentsReply> {
     state.require_bootstrapped()?;
+    let cluster_time_ms = state.orphan_time().as_millis();
     let group = state.map().groups().get(&GroupId(list.group));
+    if group.is_none() && (1..state.totals().next_group).contains(&list.group) {
+        // The group has gone with its profile, and nodes may still have orphaned shards of it.
+        return Ok(wire::ListGroupExtentsReply { cluster_time_ms, ..Default::default() });
+    }
     let group = group
         .ok_or_else(|| refuse(ErrorCode::InvalidRequest, format!("there is no group {}", list.group)))?;
     let mut range = t::rows_of(list.group);
@@ -154,6 +159,5 @@ pub fn list_group_extents(
             Ok(to_extent(t::extent_of(&key)?.1, group, row.length, row.missing))
         })
         .collect();
-    let cluster_time_ms = state.orphan_time().as_millis();
     Ok(wire::ListGroupExtentsReply { extents: extents?, more, cluster_time_ms })
 }

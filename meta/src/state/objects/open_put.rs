@@ -57,7 +57,7 @@ pub struct OpenOptions<'a> {
 /// `NoSuchTenant`, `NoSuchBucket`, `InvalidRequest`; `NoLegalPlace` when no group can be written, and `ClusterFull` when the
 /// reason is a lack of room.
 pub fn open_put(state: &MetaState, open: &wire::OpenPut, options: OpenOptions<'_>) -> Result<Opened> {
-    let profile = state.profile_for_writing(&open.tenant, &open.bucket, open.for_vault)?;
+    let profiles = state.profile_for_writing(&open.tenant, &open.bucket, open.for_vault)?;
     if !open.size_unknown && open.bytes_hint > OBJECT_BYTES_MAX {
         let sentence = format!(
             "the object has {} bytes; at most {OBJECT_BYTES_MAX} are allowed: split it",
@@ -68,7 +68,7 @@ pub fn open_put(state: &MetaState, open: &wire::OpenPut, options: OpenOptions<'_
     if [&open.avoid_groups, &open.avoid_disks, &open.late_disks].iter().any(|ids| ids.len() > AVOID_MAX) {
         return Err(invalid(format!("at most {AVOID_MAX} groups and disks can be avoided: start over")));
     }
-    let profile = state.map().profiles().get(&profile);
+    let profile = state.map().profiles().get(&profiles.current);
     let profile =
         profile.ok_or_else(|| wrong_map(proto::InvalidInput::new("a bucket's profile is unknown")))?;
     let small = profile.small();
@@ -118,6 +118,23 @@ pub fn open_put(state: &MetaState, open: &wire::OpenPut, options: OpenOptions<'_
         };
         for group in groups {
             places.push(to_placement(state.map(), group).map_err(wrong_map)?);
+        }
+    }
+    // A running put keeps its erasure code, and a new put takes that of the first group. Running puts name a size. Clients
+    // keep the other grants for later puts, which begin with any group.
+    let former = profiles
+        .former
+        .filter(|_| !open.size_unknown)
+        .into_iter()
+        .flat_map(|former| state.with_companion(former));
+    for ((former, current), places) in
+        former.zip(state.with_companion(profile.id())).zip([&mut reply.groups, &mut reply.small_groups])
+    {
+        if !places.is_empty()
+            && !former.same_code(current)
+            && let Ok(Choice::Groups(groups)) = choose(state, former.id(), &avoid, options)
+        {
+            places.extend(groups.into_iter().filter_map(|group| to_placement(state.map(), group).ok()));
         }
     }
     match nowhere {

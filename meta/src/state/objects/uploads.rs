@@ -12,7 +12,7 @@ use env::{KeyRange, KvRead, Order, StorageError};
 use proto::checksum::Joined;
 use proto::limits::{COMPLETED_MS, LIST_PAGE_MAX, OBJECT_BYTES_MAX, PARTS_EXTENTS_MAX, PARTS_MAX, UPLOAD_MS};
 use proto::prost::Message;
-use proto::{BucketId, CommandId, ErrorCode, Level, ObjectKey, ProfileId, Timestamp, wire};
+use proto::{BucketId, CommandId, ErrorCode, Level, ObjectKey, Timestamp, wire};
 use wire::outcome::Outcome;
 
 use crate::state::bounds::ROW_BYTES_PER_EXTENT;
@@ -149,7 +149,7 @@ impl MetaState {
         };
         let (id, upload) = self.open_upload(&tx.view(), &asked)?;
         self.check_encryption(&commit.tenant, upload.s3.as_ref())?;
-        let profile = ProfileId(self.bucket(&commit.tenant, &commit.bucket)?.profile);
+        let profile = self.profiles_of(self.bucket(&commit.tenant, &commit.bucket)?);
         let (extents, tolerance) = self.check_extents(tx, commit, profile)?;
         let key = ObjectKey::parse(upload.key.clone())?;
         let (bucket, part_key) = (BucketId(upload.bucket), t::part_key(id, part.number));

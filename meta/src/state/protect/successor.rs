@@ -165,8 +165,12 @@ impl<'a> Comparison<'a> {
             new.protection.retention_ms_min.max(back.latest_ms.saturating_sub(held_ms));
         let code =
             |state: &'a MetaState, group| state.map.profiles().get(&state.map.groups().get(group)?.profile);
+        // A failure domain may become larger. A group may go with its profile, if no extent is left in it.
+        let is_kept = |(own, new): (&placement::Profile, &placement::Profile)| {
+            own.clone().with_failure_domain(own.failure_domain().max(new.failure_domain())) == *new
+        };
         require(
-            own.map.groups().keys().all(|group| code(own, group) == code(new, group)),
+            own.map.groups().keys().all(|group| code(own, group).zip(code(new, group)).is_none_or(is_kept)),
             "it changes the profile of a group",
         )?;
         let is_same = |id: &BucketId| !new.buckets.contains_key(id) || own.names_of(*id) == new.names_of(*id);
@@ -369,6 +373,10 @@ impl<'a> Comparison<'a> {
     fn enter(&mut self, table: Table, key: &Bytes, value: Bytes) -> Result<()> {
         let extents = match table {
             t::EXTENTS => {
+                require(
+                    self.new.map.groups().contains_key(&t::extent_of(key)?.0),
+                    "it has an extent without a group",
+                )?;
                 self.book((t::extent_of(key)?, decode::<wire::ExtentRow>(table, value)?.length), -1);
                 Vec::new()
             }

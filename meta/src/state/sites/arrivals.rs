@@ -10,11 +10,12 @@ use env::{KeyRange, KvRead};
 use proto::limits::{COPY_ROWS_MAX, OBJECT_BYTES_MAX, UPLOAD_MS};
 use proto::text::quoted;
 use proto::wire::{Arrival, Collection, CopyRow, ObjectRow, Versioning};
-use proto::{BucketId, ErrorCode, ObjectKey, ProfileId, Timestamp, wire};
+use proto::{BucketId, ErrorCode, ObjectKey, Timestamp, wire};
 use wire::outcome::Outcome;
 
 use super::keys;
 use super::rows::from_copy;
+use crate::state::cluster::profile_changes::WriteProfiles;
 use crate::state::db::tables as t;
 use crate::state::db::tx::{decode, row};
 use crate::state::error::{Result, invalid, refuse};
@@ -70,7 +71,7 @@ impl MetaState {
         of: &Collection,
         arrival: Arrival,
         row: &ObjectRow,
-        profile: ProfileId,
+        profile: WriteProfiles,
     ) -> Result<Content> {
         let (Arrival { inline, extents, staged, .. }, size, crc32c) = (arrival, row.size, row.crc32c);
         if staged.is_empty() {
@@ -220,7 +221,7 @@ impl MetaState {
             comes = comes.plus(Usage::object(row.size));
             goes = goes.plus(self.replaced(&tx.view(), id, &key, found.row.as_ref())?);
             checked.push((
-                self.check_arrival(tx, &of, arrival, &row, ProfileId(bucket.profile))?,
+                self.check_arrival(tx, &of, arrival, &row, self.profiles_of(bucket))?,
                 key,
                 found,
                 row,

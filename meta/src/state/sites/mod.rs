@@ -44,6 +44,7 @@ pub use source::{list_collections, read_changes};
 pub(crate) use successor::CopyComparison;
 pub(crate) use verify::verify;
 
+use crate::state::cluster::profile_changes::WriteProfiles;
 use crate::state::db::cow::{CopyOnWrite, SharedMap};
 use crate::state::db::tables as t;
 use crate::state::db::tx::{CHUNK, decode, for_each_row, row};
@@ -110,6 +111,7 @@ impl MetaState {
                 action,
                 Action::CreateTenant(_)
                     | Action::Undelete(_)
+                    | Action::SetBucketProfile(_)
                     | Action::Expire(_)
                     | Action::BeginRestore(_)
                     | Action::NoteVault(_)
@@ -131,18 +133,27 @@ impl MetaState {
         self.vault().follow.as_ref().map_or(0, |follow| follow.keep_ms)
     }
 
+    /// The profile with which a vault stores its copies. `None` while this cluster serves.
+    pub(crate) fn profile_of_copies(&self) -> Option<ProfileId> {
+        let follow = self.vault().follow.as_ref().filter(|_| self.check_serving().is_err())?;
+        self.profile_for_bucket(&follow.profile).ok()
+    }
+
     /// The profile for new bytes of a bucket, or of its copy.
     pub(crate) fn profile_for_writing(
         &self,
         tenant: &str,
         bucket: &str,
         for_vault: bool,
-    ) -> Result<ProfileId> {
+    ) -> Result<WriteProfiles> {
         if for_vault {
-            return self.profile_for_bucket(&self.following()?.profile);
+            return Ok(WriteProfiles {
+                current: self.profile_for_bucket(&self.following()?.profile)?,
+                former: None,
+            });
         }
         self.check_serving()?;
-        Ok(ProfileId(self.bucket(tenant, bucket)?.profile))
+        Ok(self.profiles_of(self.bucket(tenant, bucket)?))
     }
 
     /// Whether a `TendSites` that is proposed at `wall` has work.

@@ -47,7 +47,7 @@ impl MetaState {
             Ok(known) if known.profile == profile.0 => {}
             Ok(known) => {
                 let sentence = format!(
-                    "bucket {name} exists with profile {}; a bucket's profile cannot be changed: take another name",
+                    "bucket {name} exists with profile {}; only an operator can change that: take another name",
                     self.profile_name(ProfileId(known.profile))
                 );
                 return Err(refuse(ErrorCode::AlreadyExists, sentence));

@@ -9,7 +9,7 @@ use wire::can_stop::Daemons;
 
 use super::model::{RACKS, Run, steps};
 use super::*;
-use crate::state::cluster::can_stop::{ReportedDisks, majority_without, nodes_meant, obstacles};
+use crate::state::cluster::can_stop::{ReportedDisks, nodes_meant, obstacles};
 
 fn ask(cluster: &Cluster, stopped: &[u32]) -> Vec<String> {
     let map = cluster.state.map();
@@ -168,7 +168,8 @@ fn a_majority_goes_on() {
             }
         };
         let members: Vec<_> = (1..).zip(members).map(status).collect();
-        majority_without(id, &members, 5_000, 3_000)
+        crate::planning::voters::Voters { members, last_index: 5_000, silence_max_ms: 3_000 }
+            .obstacle_to_stop(&[id])
     };
     let (well, silent, behind) =
         ((true, Some(20), 4_990), (true, Some(3_001), 5_000), (true, Some(20), 3_000));

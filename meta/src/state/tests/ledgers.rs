@@ -6,7 +6,7 @@ use wire::change_request::Change;
 
 use super::protection::{signature, testimonies};
 use super::*;
-use crate::planning::room::{Reports, Room};
+use crate::planning::room::Room;
 use crate::state::protect::purge::{NextPurge, plan_purge};
 use crate::state::tenants::access_keys;
 
@@ -271,17 +271,17 @@ fn only_space_that_puts_can_reach_is_room() {
     let choice = cluster.request(Change::OnFullDisks(OnFullDisks::RefuseWrites.into()));
     cluster.done(Action::SignChange(protection::sign(&choice, "operator/alice")));
     let map = cluster.state.map();
-    let mut full = Reports::default();
+    let mut full = placement::Fills::default();
     let ledger = message!(Ledger, tenant: "t", deleted_bytes: 1_u64);
-    for group in map.groups().values() {
-        if group.slots.iter().all(|slot| !full.used.contains_key(&slot.disk)) {
-            assert!(!Room::new(&cluster.state, &full, 95).is_exceeded(&ledger));
+    for group in map.groups().values().filter(|group| group.slots.len() == 3) {
+        if group.slots.iter().all(|slot| !full.disks.contains_key(&slot.disk)) {
+            assert!(!Room::new(&cluster.state, &full).is_exceeded(&ledger));
             let disk = group.slots.iter().map(|slot| slot.disk).min().unwrap();
-            full.used.insert(disk, map.disks()[&disk].capacity_bytes);
+            full.disks.insert(disk, placement::DiskSpace { used_bytes: 1, size_bytes: 1 });
         }
     }
-    assert!(full.used.len() < map.disks().len());
-    assert!(Room::new(&cluster.state, &full, 95).is_exceeded(&ledger));
+    assert!(full.disks.len() < map.disks().len());
+    assert!(Room::new(&cluster.state, &full).is_exceeded(&ledger));
 }
 
 /// A frozen tenant can extend a COMPLIANCE retention, but only operators can set a new one. A thaw ends a pending restore.

@@ -23,6 +23,7 @@ mod locks;
 mod maps;
 mod model;
 mod portal;
+mod profiles;
 mod protection;
 mod queries;
 mod rechecks;
@@ -336,4 +337,9 @@ pub(super) fn register(node: u32, incarnation: u64) -> wire::RegisterNode {
         address: format!("node{node}:7000"),
         disks: vec![disk(0), disk(1)],
     }
+}
+
+/// These disks take no slots.
+fn closed(disks: &[u32]) -> placement::Fills {
+    placement::Fills { closed: disks.iter().copied().map(proto::DiskId).collect(), ..Default::default() }
 }

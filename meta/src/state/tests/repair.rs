@@ -585,7 +585,8 @@ fn leftovers_do_not_wait_for_lost_disks() {
     let beside = other_disk(home);
     let moves = |cluster: &Cluster| {
         let ids = |disks: &[u32]| disks.iter().copied().map(proto::DiskId).collect();
-        let conditions = DiskConditions { out: ids(&out), full: ids(&[beside]), ..DiskConditions::default() };
+        let conditions =
+            DiskConditions { out: ids(&out), fills: closed(&[beside]), ..DiskConditions::default() };
         let view = cluster.pending.over(&cluster.kv);
         let moves = Healer::new().next(&cluster.state, &view, Timestamp::ZERO, &conditions).unwrap();
         let of_group = |action: &Action| matches!(action, Action::MoveSlot(to) if to.group == group.0);
@@ -797,7 +798,7 @@ fn slots_leave_full_disks() {
     let free = (1..=4).find(|node| !used.contains(node)).unwrap();
     let next = |cluster: &Cluster, full: &[u32]| {
         let conditions = DiskConditions {
-            full: full.iter().copied().chain([from.0]).map(proto::DiskId).collect(),
+            fills: closed(&[full, &[from.0]].concat()),
             without_room: slots.iter().map(|slot| (slot.disk, group)).collect(),
             ..DiskConditions::default()
         };

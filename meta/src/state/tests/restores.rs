@@ -42,7 +42,7 @@ impl Cluster {
     }
 
     /// Runs a restore to its end, in steps of this many versions. Its plan has the same counts.
-    fn restore_as(&mut self, restore: &wire::Restore, versions_max: u32) -> wire::RestoreCounts {
+    pub(super) fn restore_as(&mut self, restore: &wire::Restore, versions_max: u32) -> wire::RestoreCounts {
         self.pass(1);
         let (id, task) = (self.command_id(), self.state.totals.next_task.max(1));
         let plan = message!(PlanRestore, restore: restore.clone());

@@ -25,6 +25,11 @@ pub(crate) struct WorkIndex {
 }
 
 impl WorkIndex {
+    /// Forgets a group that has no extents, no garbage and no moving slot.
+    pub(crate) fn forget_idle_group(&mut self, group: GroupId) {
+        self.below_policy.remove(&group);
+    }
+
     /// Takes over a new group (`before` is `None`), or the change of a group from `before` to `after`.
     pub(crate) fn put_group(&mut self, before: Option<&Group>, after: &Group) {
         let id = after.id;

@@ -31,7 +31,24 @@ pub(crate) fn command(draw: &Draw<'_>, replica: &Replica) -> Action {
     let id = draw.any(replica.machine.tasks().active()).map_or(0, |task| task.id);
     let health = draw.one_of(&[Health::Up, Health::Up, Health::Suspect, Health::Down]);
     let command_id = draw.id();
-    match draw.draws.below(40) {
+    match draw.draws.below(46) {
+        40 => action!(SetProfile {
+            name: "other",
+            failure_domain: draw.one_of(&[wire::Domain::Node, wire::Domain::Rack]),
+            command_id
+        }),
+        41 | 42 => action!(DeleteProfile { name: "other", command_id }),
+        43 | 44 => {
+            let (tenant, bucket) =
+                draw.any(draw.state.buckets.keys()).map(|id| draw.state.names(*id)).unwrap_or_default();
+            action!(SetBucketProfile {
+                tenant,
+                bucket,
+                profile: draw.one_of(&[PROFILE, "other"]),
+                command_id
+            })
+        }
+        45 => profile(draw, "other"),
         0..3 => register(draw, node, number(NODES + 1), &[node, number(2 * NODES)][..draw.draws.index(3)]),
         3 => profile(draw, draw.one_of(&[PROFILE, "other"])),
         4 => action!(FormSubstitutes { profile: group.profile, groups: number(3) }),
@@ -122,7 +139,7 @@ fn profile(draw: &Draw<'_>, name: &str) -> Action {
         k: 2_u32,
         m: 1_u32,
         shard_bytes: 1_u32 << 16,
-        failure_domain: wire::Domain::Rack,
+        failure_domain: if name == PROFILE { wire::Domain::Rack } else { wire::Domain::Disk },
         min_durable: 2_u32,
         slots_per_disk: 1_u32,
         command_id: draw.id(),

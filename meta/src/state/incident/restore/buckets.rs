@@ -23,8 +23,28 @@ impl MetaState {
     pub(super) fn bucket_then(&self, tx: &Tx<'_>, step: &Step<'_>) -> Result<BucketState> {
         let (tenant, name) = (&step.restore.tenant, &step.progress.bucket);
         match self.first_after(tx, &t::bucket_history(tenant, name), step.restore.as_of_ms)? {
-            Some(row) => Ok(BucketState { row: row.bucket, settings: row.settings }),
+            Some(mut row) => {
+                if let Some(bucket) = &mut row.bucket {
+                    bucket.profile = self.restored_profile(tenant, bucket)?;
+                }
+                Ok(BucketState { row: row.bucket, settings: row.settings })
+            }
             None => self.bucket_state(tx, tenant, name),
+        }
+    }
+
+    /// A restore keeps a profile that operators have set. A bucket whose profile was removed gets the newest one.
+    fn restored_profile(&self, tenant: &str, earlier: &wire::BucketRow) -> Result<u32> {
+        let profiles = self.map.profiles();
+        let is_removed = !profiles.contains_key(&proto::ProfileId(earlier.profile));
+        match self.bucket(tenant, &earlier.name) {
+            Ok(present) if is_removed || present.former_profile != 0 => Ok(present.profile),
+            _ if is_removed => profiles
+                .keys()
+                .next_back()
+                .map(|id| id.0)
+                .ok_or_else(|| invalid("the cluster has no profile: create one, and restore again")),
+            _ => Ok(earlier.profile),
         }
     }
 

@@ -10,6 +10,7 @@ use wire::{TaskKind, TaskState};
 
 use super::*;
 use crate::heal::{DiskConditions, Healer};
+use placement::Fills;
 
 fn begin(cluster: &mut Cluster, kind: TaskKind, node: u32, disk: u32) -> Action {
     let command_id = cluster.command_id();
@@ -48,6 +49,12 @@ fn duty(cluster: &Cluster, disk: u32) -> placement::AdminState {
 
 fn groups_on(cluster: &Cluster, disk: u32) -> usize {
     cluster.state.map().groups_on(DiskId(disk)).count()
+}
+
+/// Each disk has room for this many bytes.
+fn with_room(bytes: u64) -> Fills {
+    let space = placement::DiskSpace { used_bytes: (1 << 40) - bytes, size_bytes: 1 << 40 };
+    Fills { disks: (1..=12).map(|disk| (DiskId(disk), space)).collect(), ..Fills::default() }
 }
 
 fn conditions() -> DiskConditions {
@@ -555,7 +562,7 @@ fn a_rebalance_ends() {
 /// not. A task that runs already has no plan.
 #[test]
 fn plans() {
-    use crate::planning::plan::{Fills, Planned, plan};
+    use crate::planning::plan::{Planned, plan};
     use crate::state::tasks::ExistingTask;
     let asked = |cluster: &mut Cluster, kind, node, disk, fills: &Fills| -> Planned {
         let Action::BeginTask(asked) = begin(cluster, kind, node, disk) else { unreachable!() };
@@ -575,8 +582,7 @@ fn plans() {
     let drain = asked(&mut cluster, TaskKind::DrainNode, 5, 0, &fills);
     let (found, planned) = (drain.found, drain.plan.unwrap());
     assert_eq!((found, drain.refused), (ExistingTask::New(vec![DiskId(9), DiskId(10)]), None));
-    let full =
-        Fills { used: (1..=10).map(|disk| (DiskId(disk), (1 << 40) / 10 * 9)).collect(), ..fills.clone() };
+    let full = with_room(0);
     let refused = asked(&mut cluster, TaskKind::DrainNode, 5, 0, &full);
     assert!(refused.refused.unwrap().message.contains("no space"));
     assert!(refused.plan.unwrap().shortage.contains("no space"));
@@ -588,7 +594,7 @@ fn plans() {
     let back = undrain(&mut cluster, 5, 0);
     cluster.done(back);
     let even = asked(&mut cluster, TaskKind::Rebalance, 0, 0, &fills).plan.unwrap();
-    assert!(even.slots > 0 && even.before.unwrap().fullest_disk != 0, "{even:?}");
+    assert!(even.slots > 0 && even.before.as_ref().unwrap().fullest_disk != 0, "{even:?}");
 }
 
 /// Only a disk that is being replaced has a successor. A new disk with the name of a drained disk does not replace it.

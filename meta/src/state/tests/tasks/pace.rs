@@ -8,7 +8,7 @@ use super::*;
 use crate::health::liveness::Liveness;
 use crate::options::Detection;
 use crate::planning::pace::Pace;
-use crate::planning::plan::{Fills, plan};
+use crate::planning::plan::plan;
 
 /// Reports in which each disk has made this many bytes in each second of the last minute.
 fn reports(cluster: &Cluster, made_bytes_per_s: u64) -> Liveness {
@@ -47,7 +47,7 @@ fn disks_tell_the_pace() {
     let mut cluster = Cluster::with_racks(5);
     let paces = |cluster: &Cluster| {
         let mut pace = Pace::default();
-        pace.note(Monotonic::default(), &cluster.state, &reports(cluster, 6000), &BTreeSet::new());
+        pace.note(Monotonic::default(), &cluster.state, &reports(cluster, 6000), &conditions());
         pace.all().into_iter().map(|pace| pace.bytes_per_s).collect::<Vec<_>>()
     };
     begun(&mut cluster, TaskKind::DrainDisk, 0, 1);
@@ -73,7 +73,7 @@ fn who_stands_still_says_why() {
     let mut stuck = |cluster: &Cluster, full: &[u32]| {
         second += 10;
         let now = Monotonic::new(Duration::from_secs(second));
-        let full = full.iter().copied().map(DiskId).collect();
+        let full = DiskConditions { fills: closed(full), ..conditions() };
         pace.note(now, &cluster.state, &reports(cluster, 0), &full);
         pace.all().into_iter().map(|pace| pace.stuck).collect::<String>()
     };
@@ -81,7 +81,7 @@ fn who_stands_still_says_why() {
     assert!(reason.contains("slots of disk 5 find no place: profile rs-2-1 wants"), "{reason}");
     cluster.done(Action::RegisterNode(register(4, 1)));
     let reason = stuck(&cluster, &[7, 8]);
-    assert!(reason.contains("too full"), "{reason}");
+    assert!(reason.contains("finds no space"), "{reason}");
     assert_eq!(stuck(&cluster, &[7]), "");
     one_round(&mut cluster);
     assert_eq!(stuck(&cluster, &[7, 8]), "", "some are under way");
@@ -91,20 +91,20 @@ fn who_stands_still_says_why() {
 #[test]
 fn drains_take_room_from_one_another() {
     let mut cluster = Cluster::with_racks(6);
-    puts(&mut cluster, 60);
+    puts(&mut cluster, 600);
     let refused = |cluster: &mut Cluster, node, free: u64| {
         let Action::BeginTask(asked) = begin(cluster, TaskKind::DrainNode, node, 0) else { unreachable!() };
-        let used = (1..=12).map(|disk| (DiskId(disk), (1 << 40) / 10 * 9 - free)).collect();
-        plan(&cluster.state, &asked, &Fills { used, ..Fills::default() }).unwrap().refused
+        plan(&cluster.state, &asked, &with_room(free)).unwrap().refused
     };
-    let mut free = 0;
-    while [5, 6].iter().any(|node| refused(&mut cluster, *node, free).is_some()) {
-        free += 50_000;
-    }
+    let least_room = |cluster: &mut Cluster| {
+        (0..).step_by(50_000).find(|free| refused(cluster, 6, *free).is_none()).unwrap()
+    };
+    let alone = least_room(&mut cluster);
     begun(&mut cluster, TaskKind::DrainNode, 5, 0);
-    let second = refused(&mut cluster, 6, free).unwrap();
-    assert!(second.message.contains("did task 1 (drain of node 5) not need places"), "{second}");
-    assert_eq!(refused(&mut cluster, 6, 3 * free), None);
+    let both = least_room(&mut cluster);
+    assert!(alone < both && both <= 3 * alone, "{alone} and {both} bytes");
+    let second = refused(&mut cluster, 6, both - 50_000).unwrap();
+    assert!(second.message.contains("enough without task 1 (drain of node 5)"), "{second}");
 }
 
 /// Only a few slots leave a disk at a time, including those that began to leave in earlier rounds.

@@ -8,7 +8,7 @@ use proto::{Incarnation, MetaId};
 use super::*;
 use crate::health::liveness::Liveness;
 use crate::options::Options;
-use crate::planning::plan::Fills;
+use crate::planning::capacity::layout;
 use crate::state::cluster::status;
 
 const NODES: [u32; 4] = [1, 2, 3, 4];
@@ -63,15 +63,17 @@ fn unheard_disks_are_not_empty() {
     let disk = (1..=6).find(|disk| of_slots(*disk) > 0).unwrap();
     let mut liveness = Liveness::new(&Options::new(MetaId(1), "").detection);
     let map = cluster.state.map();
-    let used = |liveness: &Liveness| Fills::of(&cluster.state, liveness, 90).used[&DiskId(disk)];
+    let used = |liveness: &Liveness| {
+        layout(&cluster.state, &liveness.fills(map, Default::default())).space(DiskId(disk)).used_bytes
+    };
     assert_eq!((used(&liveness), liveness.unheard_disks(map).count()), (of_slots(disk), 8));
     let reports = status::disks(&cluster.state, 0).filter_map(|disk| disk.report);
     assert_eq!(
         reports.map(|report| report.used_bytes).collect::<Vec<_>>(),
         [1, 2, 3, 4, 5, 6, 7, 8].map(of_slots)
     );
-    let report = wire::DiskReport { disk, used_bytes: 5, ..Default::default() };
+    let report = wire::DiskReport { disk, used_bytes: 5 << 30, ..Default::default() };
     let node = map.disks()[&DiskId(disk)].node;
     liveness.heard(map, node, Incarnation(1), Monotonic::default(), vec![report]).unwrap();
-    assert_eq!((used(&liveness), liveness.unheard_disks(map).count()), (5, 7));
+    assert_eq!((used(&liveness), liveness.unheard_disks(map).count()), (5 << 30, 7));
 }

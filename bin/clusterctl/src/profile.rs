@@ -1,0 +1,204 @@
+//! `clusterctl profile`.
+
+use anyhow::Context;
+use proto::{ByteSize, ProfileName, wire};
+use serde_json::{Value, json};
+
+use crate::Session;
+use crate::output::{count, domain, note, size, table};
+use crate::question::ask;
+
+/// The commands for profiles.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Command {
+    /// Create a profile and its placement groups.
+    Create(NewProfile),
+    /// Give a profile a larger failure domain. Stored data then moves by itself. This cannot be undone.
+    Set {
+        /// Name of the profile.
+        name: ProfileName,
+        /// The new failure domain.
+        #[arg(long)]
+        failure_domain: DomainName,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Remove a profile that has no bucket and no data.
+    Rm {
+        /// Name of the profile.
+        name: ProfileName,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+    /// List the profiles.
+    Ls,
+}
+
+/// Runs a command.
+///
+/// # Errors
+///
+/// When the cluster refuses it, or the operator does not confirm it.
+pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<()> {
+    match command {
+        Command::Create(new) => create_profile(session, &new).await,
+        Command::Set { name, failure_domain, yes } => {
+            set_failure_domain(session, &name, failure_domain.into(), yes).await
+        }
+        Command::Rm { name, yes } => remove_profile(session, &name, yes).await,
+        Command::Ls => list_profiles(session).await,
+    }
+}
+
+async fn set_failure_domain(
+    session: &Session,
+    name: &ProfileName,
+    wanted: wire::Domain,
+    yes: bool,
+) -> anyhow::Result<()> {
+    let admin = session.admin().await?;
+    let kind = domain(wanted.into());
+    ask(
+        session,
+        yes,
+        &format!("give profile {name} the failure domain {kind} permanently, and move its data accordingly?"),
+        "add --yes",
+    )?;
+    admin.set_failure_domain(name, wanted).await?;
+    let below = admin.status().await?.groups_below_policy;
+    session.format.print(&json!({ "name": name.as_str(), "failure_domain": kind, "groups_below_policy": below }), || {
+        format!(
+            "profile {name} has the failure domain {kind}; {} still to move\nnext: clusterctl status --wait 86400, then clusterctl rebalance",
+            count(below, "group")
+        )
+    });
+    Ok(())
+}
+
+async fn remove_profile(session: &Session, name: &ProfileName, yes: bool) -> anyhow::Result<()> {
+    ask(
+        session,
+        yes,
+        &format!("remove profile {name}, so that gateways that name it can create no bucket?"),
+        "add --yes",
+    )?;
+    session.admin().await?.delete_profile(name).await?;
+    session
+        .format
+        .print(&json!({ "name": name.as_str(), "removed": true }), || format!("profile {name} is removed"));
+    Ok(())
+}
+
+/// The arguments of `profile create`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct NewProfile {
+    /// Its name, for example rs-8-4.
+    name: ProfileName,
+    /// Data shards of a stripe.
+    #[arg(long)]
+    k: u32,
+    /// Parity shards of a stripe: the number of shards that can be lost.
+    #[arg(long)]
+    m: u32,
+    /// Number of local groups: groups of data shards that have their own parity shard. They repair a single lost shard with
+    /// fewer reads, but the profile tolerates one arbitrary loss less. Only 2, with m = 4: lrc-12-2-2 is --k 12 --m 4
+    /// --local-groups 2.
+    #[arg(long, default_value_t = 0)]
+    local_groups: u32,
+    /// Bytes of a shard: a multiple of 64KiB.
+    #[arg(long, default_value = "1MiB")]
+    shard: ByteSize,
+    /// The failure domain. At most m slots of a group are placed in one failure domain.
+    #[arg(long, default_value = "rack")]
+    failure_domain: DomainName,
+    /// Refuse puts, instead of storing objects below policy, while a failure domain is down.
+    #[arg(long)]
+    refuse_below_policy: bool,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub(crate) enum DomainName {
+    Disk,
+    Node,
+    Rack,
+    Site,
+}
+
+impl From<DomainName> for wire::Domain {
+    fn from(name: DomainName) -> Self {
+        match name {
+            DomainName::Disk => Self::Disk,
+            DomainName::Node => Self::Node,
+            DomainName::Rack => Self::Rack,
+            DomainName::Site => Self::Site,
+        }
+    }
+}
+
+/// Creates a profile with its groups. An existing profile with the same settings is not changed.
+///
+/// # Errors
+///
+/// When the topology cannot satisfy the profile. The error names what is missing.
+async fn create_profile(session: &Session, new: &NewProfile) -> anyhow::Result<()> {
+    let request = wire::CreateProfile {
+        name: new.name.to_string(),
+        k: new.k,
+        m: new.m,
+        local_groups: new.local_groups,
+        shard_bytes: u32::try_from(new.shard.0)
+            .with_context(|| format!("--shard {} is too large: the default is 1MiB", new.shard))?,
+        failure_domain: wire::Domain::from(new.failure_domain).into(),
+        refuse_below_policy: new.refuse_below_policy,
+        ..Default::default()
+    };
+    let admin = session.admin().await?;
+    let made = admin.create_profile(request).await?;
+    if let Some(problem) = admin.status().await.ok().as_ref().and_then(monitor::health::small_disks) {
+        note(&format!("warning: {}; {}", problem.text, problem.next));
+    }
+    let profile = made.profile.unwrap_or_default();
+    session.format.print(&profile_json(&profile), || {
+        format!("profile {} exists, with {}", profile.name, count(made.groups.into(), "group"))
+    });
+    Ok(())
+}
+
+/// Prints the profiles.
+///
+/// # Errors
+///
+/// When no metadata server answers.
+async fn list_profiles(session: &Session) -> anyhow::Result<()> {
+    let map = session.admin().await?.map().await?;
+    session.format.print(&map.profiles.iter().map(profile_json).collect::<Value>(), || {
+        let groups = |id: u32| map.groups.iter().filter(|group| group.profile == id).count();
+        let row = |p: &wire::Profile| {
+            vec![
+                p.name.clone(),
+                p.k.to_string(),
+                p.m.to_string(),
+                p.local_groups.to_string(),
+                size(p.shard_bytes.into()),
+                domain(p.failure_domain).to_owned(),
+                p.min_durable.to_string(),
+                groups(p.id).to_string(),
+            ]
+        };
+        let header =
+            ["profile", "k", "m", "local groups", "shard", "failure domain", "durable shards, min", "groups"];
+        table(&header, &[1, 2, 3, 4, 6, 7], map.profiles.iter().map(row).collect())
+    });
+    Ok(())
+}
+
+fn profile_json(p: &wire::Profile) -> Value {
+    json!({
+        "id": p.id, "name": p.name, "k": p.k, "m": p.m, "local_groups": p.local_groups,
+        "shard_bytes": p.shard_bytes,
+        "failure_domain": domain(p.failure_domain), "min_durable": p.min_durable,
+        "small_bytes_max": p.small_bytes_max, "refuse_below_policy": p.refuse_below_policy,
+    })
+}

@@ -1,0 +1,52 @@
+//! The leader calls each node that sends heartbeats, to find those that [cannot be reached](crate::health::reachability).
+
+use std::time::Duration;
+
+use env::rpc::CallError;
+use env::{Clock, DaemonEnv};
+use futures_util::future::join_all;
+use placement::Node;
+
+use super::leading::round_pause;
+use super::service::{ServerState, Service};
+use crate::health::reachability::Reachability;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Runs until the service stops.
+pub(super) async fn watch<E: DaemonEnv>(service: Service<E>) {
+    while let Some(shared) = service.shared() {
+        let clock = shared.env.clock().clone();
+        let leadership = shared.raft.leadership();
+        if leadership.leads && shared.raft.is_followed() {
+            let is_old = |at| clock.now().since(at) >= shared.options.detection.suspect_after;
+            shared
+                .call_nodes(leadership.term, |known, node| known.answered_at(node).is_none_or(is_old))
+                .await;
+        }
+        let pause = round_pause(&shared.options);
+        drop(shared);
+        clock.sleep(pause).await;
+    }
+}
+
+impl<E: DaemonEnv> ServerState<E> {
+    /// Calls those of the nodes that are due and not silent, and notes whether they answer.
+    pub(super) async fn call_nodes(&self, term: u64, is_due: impl Fn(&Reachability, &Node) -> bool) {
+        let clock = self.env.clock();
+        let nodes = self.nodes_where(|node| {
+            let liveness = &mut self.leader_state(term).liveness;
+            liveness.reachability.expect(node);
+            !liveness.is_silent(node, clock.now()) && is_due(&liveness.reachability, node)
+        });
+        join_all(nodes.iter().map(|node| async move {
+            // Another daemon at the node's address fails with its certificate.
+            let has_answered =
+                matches!(self.call_node(node, CALL_TIMEOUT).await, Ok(()) | Err(CallError::Failed(_)));
+            if self.raft.leadership().term == term {
+                self.leader_state(term).liveness.reachability.called(node, has_answered, clock.now());
+            }
+        }))
+        .await;
+    }
+}

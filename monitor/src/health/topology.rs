@@ -1,0 +1,136 @@
+//! Labels, metadata servers and profiles that do not fit the hardware.
+
+use std::collections::BTreeSet;
+
+use placement::labels::{UNCONFIRMED, look_alike};
+use proto::wire;
+
+use super::notices::of_cluster;
+use super::{Problem, Subject};
+use crate::summary::{counted_nodes, disks_up, is_member_up, racks, served_disks};
+use crate::text::{count, size};
+
+/// With fewer racks or voters, some rack always has half of the voters.
+const RACKS_FOR_MAJORITY: usize = 3;
+
+/// Nodes that take no slots until an operator confirms their label.
+pub(super) fn unconfirmed(status: &wire::GetStatusReply) -> impl Iterator<Item = Problem> {
+    let waiting = served_disks(status).filter(|(disk, _)| disk.duty_reason == UNCONFIRMED);
+    let waiting = BTreeSet::from_iter(waiting.map(|(disk, _)| disk.node));
+    counted_nodes(status).filter(move |(node, _)| waiting.contains(&node.id)).map(|(wire::Node { id, site, rack, .. }, _)| Problem {
+        code: "LABEL_UNCONFIRMED",
+        subject: Subject::Node(*id),
+        text: format!("node {id} takes no slots, because {site}/{rack} would be a new site, or resembles another rack"),
+        next: format!("correct `site` and `rack` in its configuration and restart it; if they are right: clusterctl node confirm {id}"),
+    })
+}
+
+pub(super) fn notices(status: &wire::GetStatusReply) -> impl Iterator<Item = Problem> {
+    [
+        split_rack(status),
+        voters_in_one_rack(status),
+        voters_without_rack(status),
+        safer_domain(status),
+        small_disks(status),
+        crowded(status),
+    ]
+    .into_iter()
+    .flatten()
+}
+
+fn split_rack(status: &wire::GetStatusReply) -> Option<Problem> {
+    let racks = racks(status);
+    let (left, right) =
+        racks.keys().find_map(|left| Some((left, racks.keys().find(|right| look_alike(*left, **right))?)))?;
+    let text = format!(
+        "{}/{} and {}/{} count as two racks: if they are one, its failure may lose data",
+        left.0, left.1, right.0, right.1
+    );
+    Some(of_cluster(
+        "RACK_SPLIT",
+        text,
+        "give the nodes of one rack the same `site` and `rack`, and other racks clearly different names: clusterctl node ls",
+    ))
+}
+
+/// The voters, in a cluster whose metadata could survive the failure of any rack.
+fn voters(status: &wire::GetStatusReply) -> Vec<(&wire::Member, &wire::MemberStatus)> {
+    let members = status.members.iter().filter_map(|status| Some((status.member.as_ref()?, status)));
+    let voters = Vec::from_iter(members.filter(|(member, _)| member.voter));
+    if voters.len().min(racks(status).len()) < RACKS_FOR_MAJORITY { Vec::new() } else { voters }
+}
+
+fn voters_in_one_rack(status: &wire::GetStatusReply) -> Option<Problem> {
+    let voters = voters(status);
+    let racks = voters.iter().map(|(_, of)| &of.rack).filter(|rack| !rack.is_empty());
+    let (most, rack) =
+        racks.clone().map(|rack| (racks.clone().filter(|other| *other == rack).count(), rack)).max()?;
+    let text = format!(
+        "{most} of {} metadata servers stand in rack {rack}: without it, no majority is left and the cluster answers nothing",
+        voters.len()
+    );
+    (2 * most >= voters.len()).then(|| {
+        of_cluster(
+            "META_IN_ONE_RACK",
+            text,
+            "start a server in another rack, then clusterctl meta add and clusterctl meta rm",
+        )
+    })
+}
+
+/// A trial on loopback has no racks, and an older leader knows none.
+fn voters_without_rack(status: &wire::GetStatusReply) -> Option<Problem> {
+    let is_trial = |member: &wire::Member| member.address.starts_with("127.0.0.1:");
+    let unknown = voters(status)
+        .into_iter()
+        .filter(|(member, of)| of.rack.is_empty() && is_member_up(of) && !is_trial(member));
+    let ids = Vec::from_iter(unknown.map(|(member, _)| member.id.to_string())).join(", ");
+    let text = format!(
+        "the racks of these metadata servers are not known, so whatif and can-stop cannot count them: {ids}"
+    );
+    (!ids.is_empty() && !status.profiles.is_empty()).then(|| {
+        of_cluster(
+            "META_RACK_UNKNOWN",
+            text,
+            "set `rack` in their section [meta], and restart them one by one",
+        )
+    })
+}
+
+fn safer_domain(status: &wire::GetStatusReply) -> Option<Problem> {
+    let wire::ProfileSpace { name, safer_domain, .. } =
+        status.profiles.iter().find(|profile| !profile.safer_domain.is_empty())?;
+    let text = format!(
+        "the hardware allows profile {name} to tolerate the failure of a {safer_domain}, which its policy does not ask for"
+    );
+    Some(of_cluster(
+        "SAFER_DOMAIN",
+        text,
+        &format!("clusterctl profile set {name} --failure-domain {safer_domain}"),
+    ))
+}
+
+/// Disks whose segments cannot hold a whole shard of some profile.
+pub fn small_disks(status: &wire::GetStatusReply) -> Option<Problem> {
+    let profile = status.profiles.iter().max_by_key(|profile| profile.shard_bytes)?;
+    let disks = served_disks(status).filter(|(_, of)| of.slots > 0);
+    let (bytes_max, disk) =
+        disks.filter_map(|(disk, of)| Some((of.report.as_ref()?.shard_bytes_max?, disk.id))).min()?;
+    let text = format!(
+        "disk {disk} is so small that it takes shards of at most {}, and profile {} has shards of {}: puts of large objects may fail",
+        size(bytes_max),
+        profile.name,
+        size(profile.shard_bytes.into())
+    );
+    (bytes_max < profile.shard_bytes.into())
+        .then(|| of_cluster("DISK_TOO_SMALL", text, "use larger disks, or a profile with a smaller --shard"))
+}
+
+/// While disks are away or slots move, the best spread is not known.
+fn crowded(status: &wire::GetStatusReply) -> Option<Problem> {
+    let is_due = status.groups_crowded > 0 && status.slots_rebuilding == 0 && status.groups_below_policy == 0;
+    let (up, all) = is_due.then(|| disks_up(status))?;
+    let text =
+        format!("{} could be spread more widely over racks and nodes", count(status.groups_crowded, "group"));
+    (up == all).then(|| of_cluster("GROUPS_CROWDED", text, "clusterctl rebalance"))
+}
