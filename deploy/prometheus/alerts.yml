@@ -56,6 +56,24 @@ groups:
           summary: "{{ $labels.place }}: A storage server does not answer."
           command: "clusterctl node ls"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#node_silent"
+      - alert: CadoleNodeUnreachable
+        expr: "max by (code, id, place) (cadole_problem{code=\"NODE_UNREACHABLE\"})"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.place }}: A storage server is running, but cannot be reached over the network."
+          command: "clusterctl health"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#node_unreachable"
+      - alert: CadoleLabelUnconfirmed
+        expr: "max by (code, id, place) (cadole_problem{code=\"LABEL_UNCONFIRMED\"})"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: An operator has to confirm where a storage server stands."
+          command: "clusterctl health"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#label_unconfirmed"
       - alert: CadoleOutage
         expr: "max by (code, id, place) (cadole_problem{code=\"OUTAGE\"})"
         for: 1m
@@ -461,6 +479,60 @@ groups:
           summary: "{{ $labels.place }}: The key of an organisation was erased. The operators still have to replace the main encryption key."
           command: "clusterctl s3 sealing-key status"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#erasure_unfinished"
+      - alert: CadoleRackSplit
+        expr: "max by (code, id, place) (cadole_problem{code=\"RACK_SPLIT\"})"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: One rack seems to be known under two names. Its failure could then lose files."
+          command: "clusterctl node ls"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#rack_split"
+      - alert: CadoleMetaInOneRack
+        expr: "max by (code, id, place) (cadole_problem{code=\"META_IN_ONE_RACK\"})"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: Too many of the servers that keep the list of files stand in one rack."
+          command: "clusterctl meta ls"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#meta_in_one_rack"
+      - alert: CadoleMetaRackUnknown
+        expr: "max by (code, id, place) (cadole_problem{code=\"META_RACK_UNKNOWN\"})"
+        for: 1d
+        labels:
+          severity: info
+        annotations:
+          summary: "{{ $labels.place }}: It is not known in which racks the servers stand that keep the list of files."
+          command: "clusterctl meta ls"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#meta_rack_unknown"
+      - alert: CadoleSaferDomain
+        expr: "max by (code, id, place) (cadole_problem{code=\"SAFER_DOMAIN\"})"
+        for: 1d
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: The hardware would allow files to survive larger failures. An operator has to switch this on."
+          command: "clusterctl health"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#safer_domain"
+      - alert: CadoleDiskTooSmall
+        expr: "max by (code, id, place) (cadole_problem{code=\"DISK_TOO_SMALL\"})"
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: A disk is too small for the parts of large files."
+          command: "clusterctl health"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#disk_too_small"
+      - alert: CadoleGroupsCrowded
+        expr: "max by (code, id, place) (cadole_problem{code=\"GROUPS_CROWDED\"})"
+        for: 1d
+        labels:
+          severity: info
+        annotations:
+          summary: "{{ $labels.place }}: Some files could be spread over more racks or servers. An operator has to rebalance the data."
+          command: "clusterctl rebalance --dry-run"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#groups_crowded"
       - alert: CadoleNoSlots
         expr: "max by (code, id, place) (cadole_problem{code=\"NO_SLOTS\"})"
         for: 1d

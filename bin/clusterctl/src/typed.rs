@@ -30,7 +30,9 @@ const INVITATION: &str = "b+a+node/2,a:7001,000000000000000000000000000000000000
                           00000000000000000000000000000000";
 const TIME: &str = "2026-12-24T17:00:00Z";
 /// Placeholders in messages and pages, each with a valid value.
-const PLACEHOLDERS: [(&str, &str); 16] = [
+const PLACEHOLDERS: [(&str, &str); 18] = [
+    ("OTHER", "other"),
+    ("{safer_domain}", "rack"),
     ("BUCKET", "files"),
     ("NAME", "dijon"),
     ("HOLDER", "tenant/dijon"),

@@ -81,6 +81,6 @@ mod tests {
         assert!(late[0].ends_with("last verified 2 min 6 s ago, longer than the scrub interval"), "{late:?}");
         let mut two = status(1, 0);
         two.disks.extend(status(1, 0).disks);
-        assert!(not_known(&two)[0].starts_with("whether 2 disks are whole: 6 groups"), "{two:?}");
+        assert!(not_known(&two)[0].starts_with("whether 2 disks are whole: 6 slots"), "{two:?}");
     }
 }

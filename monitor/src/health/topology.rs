@@ -73,7 +73,7 @@ fn voters_in_one_rack(status: &wire::GetStatusReply) -> Option<Problem> {
         of_cluster(
             "META_IN_ONE_RACK",
             text,
-            "start a server in another rack, then clusterctl meta add and clusterctl meta rm",
+            "start a server in another rack, then clusterctl meta add, then clusterctl meta rm",
         )
     })
 }

@@ -104,10 +104,15 @@ impl FreeSpace {
     /// The bytes at which clients will be refused, if later segments have unused ends like those that hold the `used` bytes.
     pub(super) fn expected_usable_bytes(&self, used: u64) -> u64 {
         let usable = self.usable_bytes(Priority::Client);
+        // The end of the open segment is not known yet.
+        let sealed = used.saturating_sub(self.segment_bytes);
         let ends = (u128::from(usable.saturating_sub(used)) * u128::from(self.wasted_bytes))
-            .checked_div(u128::from(used) + u128::from(self.wasted_bytes));
+            .checked_div(u128::from(sealed) + u128::from(self.wasted_bytes));
         usable
-            - ends.filter(|_| used > self.wasted_bytes).and_then(|ends| u64::try_from(ends).ok()).unwrap_or(0)
+            - ends
+                .filter(|_| sealed > self.wasted_bytes)
+                .and_then(|ends| u64::try_from(ends).ok())
+                .unwrap_or(0)
     }
 
     /// Whether `incoming` more bytes fit beside `used` bytes.

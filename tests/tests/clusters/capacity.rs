@@ -96,10 +96,10 @@ async fn with_a_small_rack() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_uneven_disks() {
-    fill(&[[32, 64], [48, 48], [32, 32], [64, 24]], 2, 1).await;
+    fill(&[[64, 128], [96, 96], [64, 64], [128, 48]], 2, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_a_wide_profile() {
-    fill(&[[32, 48], [48, 48], [32, 32], [64, 24], [40, 40]], 6, 2).await;
+    fill(&[[64, 96], [96, 96], [64, 64], [128, 48], [80, 80]], 6, 2).await;
 }

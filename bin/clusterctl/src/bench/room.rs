@@ -130,7 +130,7 @@ mod tests {
         let disk = wire::Disk { capacity_bytes: 1 << 30, ..Default::default() };
         let status = wire::GetStatusReply {
             disks: vec![wire::DiskStatus { disk: Some(disk), ..Default::default() }],
-            fullness: Some(wire::Fullness { near_full_percent: 85, ..Default::default() }),
+            fullness: Some(wire::Fullness { near_full_percent: 85, full_percent: 95, ..Default::default() }),
             ..Default::default()
         };
         let profile = |id, name: &str, k, small: u32| wire::Profile {

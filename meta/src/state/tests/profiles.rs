@@ -119,7 +119,7 @@ fn a_bucket_is_restored_without_its_profile() {
     cluster.verify();
 }
 
-/// The code 2+1 needs all three racks, while 1+1 can do without the full one.
+/// The code 2+1 needs three disks, and only the two disks of one group with 1+1 have room.
 #[test]
 fn a_full_profile_stops_only_its_tenants() {
     let mut cluster = with_other_profile(Cluster::with_ledgers());
@@ -135,7 +135,15 @@ fn a_full_profile_stops_only_its_tenants() {
         send!(cluster, DeleteObject, tenant: tenant, bucket: "b", key: "key");
     }
     let full = DiskSpace { used_bytes: 1 << 40, size_bytes: 1 << 40 };
-    let disks = cluster.state.map().disks_of(proto::NodeId(1)).map(|disk| (disk.id, full)).collect();
+    let map = cluster.state.map();
+    let other = map.profile_named("other").unwrap().id();
+    let group = map.groups().values().find(|group| group.profile == other).unwrap();
+    let disks = map
+        .disks()
+        .values()
+        .filter(|disk| group.slot_on(disk.id).is_none())
+        .map(|disk| (disk.id, full))
+        .collect();
     let room = Room::new(&cluster.state, &Fills { disks, ..Fills::default() });
     assert_eq!(["t", "u"].map(|tenant| room.allowance(tenant).unwrap() > 1 << 30), [false, true]);
 }
