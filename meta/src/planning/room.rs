@@ -7,12 +7,15 @@
 
 use std::collections::BTreeMap;
 
-use placement::Fills;
+use placement::{Fills, Profile};
 use proto::limits::PURGE_PERCENT;
 use proto::{ProfileId, TenantId, wire};
 
 use crate::planning::capacity::{layout, leaving_disks, legalize};
 use crate::state::MetaState;
+
+/// Each tenant may have this part of the room for small objects, so that it can replace them while larger ones find no room.
+const SMALL_ROOM_PART: u64 = 256;
 
 /// Storage that deleted versions share with all other data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +24,8 @@ struct Space {
     until_short: i128,
     /// The bytes of objects that fit until nothing can be written.
     until_full: i128,
+    /// The bytes of small objects that fit. Their groups need fewer disks.
+    small: u64,
 }
 
 impl Space {
@@ -31,11 +36,13 @@ impl Space {
             after = layout(state, fills);
         }
         legalize(state, &mut after);
-        let of_profile = |profile| {
+        let of_profile = |profile: &Profile| {
+            let companion = state.with_companion(profile.id()).nth(1);
             let until_full = i128::from(after.capacity(profile).writable_bytes);
             Self {
                 until_short: until_full - i128::from(after.bytes_above(profile, PURGE_PERCENT.into())),
                 until_full,
+                small: companion.map_or(0, |companion| after.capacity(companion).writable_bytes),
             }
         };
         let used = state.used_profiles();
@@ -48,7 +55,9 @@ impl Space {
     /// The most that a tenant may hold. It stays the same while the tenant overwrites objects, so it holds until the next look.
     fn allowance(self, held: u64) -> u64 {
         let held = i128::from(held);
-        u64::try_from((held + self.until_short).max((held + self.until_full) / 2)).unwrap_or(u64::MAX)
+        u64::try_from((held + self.until_short).max((held + self.until_full) / 2))
+            .unwrap_or(u64::MAX)
+            .max(self.small / SMALL_ROOM_PART)
     }
 }
 
@@ -100,7 +109,7 @@ mod tests {
     use super::*;
 
     fn space(used: i128) -> Space {
-        Space { until_short: 800 - used, until_full: (950 - used).max(0) }
+        Space { until_short: 800 - used, until_full: (950 - used).max(0), small: 0 }
     }
 
     /// A tenant that overwrites for ever is stopped at the same point, however often the leader looks, and leaves room.

@@ -426,7 +426,7 @@ pub const ALL: &[Plant] = &[
         "all-tenants-refused",
         "the deleted bytes of one tenant stop the writes of all",
         Mechanism::Reply(attack::all_tenants_refused),
-        "small,ransomware,full-percent=62,intruder-ms=30,grace-s=8,order=thaw,order=freeze,order=purge",
+        "small,ransomware,full-percent=44,intruder-ms=30,grace-s=8,order=thaw,order=freeze,order=purge",
     ),
     plant(
         "tags-not-remembered",

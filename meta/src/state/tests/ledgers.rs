@@ -273,7 +273,7 @@ fn only_space_that_puts_can_reach_is_room() {
     let map = cluster.state.map();
     let mut full = placement::Fills::default();
     let ledger = message!(Ledger, tenant: "t", deleted_bytes: 1_u64);
-    for group in map.groups().values().filter(|group| group.slots.len() == 3) {
+    for group in map.groups().values() {
         if group.slots.iter().all(|slot| !full.disks.contains_key(&slot.disk)) {
             assert!(!Room::new(&cluster.state, &full).is_exceeded(&ledger));
             let disk = group.slots.iter().map(|slot| slot.disk).min().unwrap();

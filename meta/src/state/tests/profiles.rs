@@ -145,7 +145,7 @@ fn a_full_profile_stops_only_its_tenants() {
         .map(|disk| (disk.id, full))
         .collect();
     let room = Room::new(&cluster.state, &Fills { disks, ..Fills::default() });
-    assert_eq!(["t", "u"].map(|tenant| room.allowance(tenant).unwrap() > 1 << 30), [false, true]);
+    assert!(room.allowance("t").unwrap() < room.allowance("u").unwrap() / 100);
 }
 
 #[test]

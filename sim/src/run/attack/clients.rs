@@ -157,15 +157,17 @@ impl Attack {
     /// Another tenant overwrites small objects until the faults end. It must not suffer for the deletions of the victim.
     pub(super) async fn work_beside(&self, bucket: &Bucket<SimEnv>) -> Outcome {
         let (world, draws) = (&self.cluster.world, self.cluster.world.stream("load").fork("neighbour"));
-        // The leader learns only later that a purge has freed disks that were full before the attack.
-        let percent_before = self.fullest_percent();
         while !self.cluster.faults.is_calm() {
             let put = self
                 .put(bucket, &format!("key-{}", draws.below(3)).parse()?, draws.between(1, 500), None)
                 .await;
             self.count_operation(put.is_ok());
             if let Some(error) = put.err().filter(|error| error.code() == Some(ErrorCode::QuotaExceeded)) {
-                let percent = self.fullest_percent().max(percent_before);
+                let disks = oracle::disks(&self.cluster).by_uuid;
+                let used = disks
+                    .values()
+                    .map(|disk| disk.survey.shards.iter().map(|it| u64::from(it.shard_bytes)).sum::<u64>());
+                let percent = used.max().unwrap_or_default() * 100 / DISK_BYTES;
                 if percent < ROOM_PERCENT {
                     self.report(
                         GRACE,
@@ -176,14 +178,6 @@ impl Attack {
             world.sleep(SECOND / 2).await;
         }
         Ok(())
-    }
-
-    fn fullest_percent(&self) -> u64 {
-        let disks = oracle::disks(&self.cluster).by_uuid;
-        let used = disks
-            .values()
-            .map(|disk| disk.survey.shards.iter().map(|it| u64::from(it.shard_bytes)).sum::<u64>());
-        used.max().unwrap_or_default() * 100 / DISK_BYTES
     }
 
     fn count_operation(&self, is_acknowledged: bool) {
