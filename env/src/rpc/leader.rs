@@ -127,7 +127,7 @@ impl<E: Env> Leader<E> {
                     let next = attempts.after(&address, &error, servers);
                     if next == Next::GiveUp {
                         self.check_time(&target, &error, deadline).await;
-                        return Err(error);
+                        return Err(attempts.final_error(&call, error));
                     }
                     debug!(%error, call = calls::rule(&call).name, "metadata call repeated");
                     last = last.filter(|_| is_rest).or(Some((address.clone(), error)));
@@ -460,6 +460,19 @@ impl Attempts {
         }
     }
 
+    /// The cluster does not remember refusals for lack of room, or because of a freeze or a lock. An unanswered attempt may still
+    /// arrive when the reason has passed, so such a refusal does not prove that the object stays as it is.
+    fn final_error(&self, call: &Call, error: CallError) -> CallError {
+        let may_arrive = self.unanswered && matches!(call, Call::CommitObject(_) | Call::DeleteObject(_));
+        match error.code() {
+            Some(ErrorCode::ClusterFull | ErrorCode::QuotaExceeded | ErrorCode::Locked) if may_arrive => {
+                let text = format!("one attempt was not answered, and the next was refused: {error}");
+                Failure::new(ErrorCode::Unavailable, text).into()
+            }
+            _ => error,
+        }
+    }
+
     /// The asked server was unresponsive, and `successor` is a better server to ask.
     fn after_silence(&mut self, successor: String) -> Next {
         self.since_pause += 1;
@@ -579,6 +592,22 @@ mod tests {
         ] {
             assert_eq!(Attempts::default().after("a:1", &failed(code), 3), next, "{}", code.name());
         }
+    }
+
+    #[test]
+    fn a_passing_refusal_proves_nothing_about_an_unanswered_attempt() {
+        let commit = wire::CommitObject::default().into_call();
+        let codes = [ErrorCode::ClusterFull, ErrorCode::Locked, ErrorCode::PreconditionFailed];
+        let last = |attempts: &Attempts| {
+            codes.map(|code| attempts.final_error(&commit, failed(code)).code().unwrap())
+        };
+        let mut attempts = Attempts::default();
+        assert_eq!(last(&attempts), codes);
+        attempts.after_silence("a:1".into());
+        assert_eq!(
+            last(&attempts),
+            [ErrorCode::Unavailable, ErrorCode::Unavailable, ErrorCode::PreconditionFailed]
+        );
     }
 
     /// Servers that refuse end a call when all of them do, however often one is asked, and only if no other server

@@ -18,6 +18,7 @@ use super::workload::INTEGRITY;
 use super::workload::Workload;
 use crate::history::{Condition, Key, Op, Outcome, ValueId};
 use crate::world::cluster::Cluster;
+use crate::world::fault_class::FaultClass;
 use crate::world::process::lock;
 use crate::world::verdict::Kind;
 
@@ -162,7 +163,10 @@ impl Worker {
         let code = ended.code.map_or("no code", ErrorCode::name);
         self.cluster.world.tell(Some(host), || format!("{} ({code}): {error}", ended.probe));
         self.cluster.world.probe(ended.probe);
-        begun.end(ended.outcome);
+        // The zombie's copy of a command is an attempt of which the client knows nothing. It may arrive when there is room again.
+        let may_come_again = self.cluster.plan.faults.contains_key(&FaultClass::LateRequests)
+            && matches!(ended.code, Some(ErrorCode::ClusterFull | ErrorCode::QuotaExceeded));
+        begun.end(if may_come_again { Outcome::Unknown } else { ended.outcome });
         let text = error.to_string();
         if ended.misleads() || text.is_empty() || text.contains(" 0 ms") {
             self.broken(format!("a user is misled by {ended:?}: {text}"));
