@@ -137,6 +137,8 @@ impl MetaState {
         });
         self.handle(tx, action)?;
         if create.is_versioned {
+            // The bucket exists now, so the rest of the act must not be refused.
+            tx.lacks_room = false;
             self.handle(tx, versioning(tenant, &create.name))?;
         }
         Ok(())
