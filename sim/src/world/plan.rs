@@ -201,7 +201,7 @@ impl Plan {
     /// Derives the plan from the seed. With `beyond`, faults may destroy more than the promises cover.
     pub fn draw(seed: u64, beyond: bool) -> Self {
         let root = Stream::new(seed).fork("plan");
-        let profile = ProfilePlan::draw(&root.fork("profile"));
+        let profile = ProfilePlan::draw(&root.fork("profile"), seed % WIDE_EVERY == WIDE_EVERY - 1);
         let room = root.fork("room");
         let shards = SHARDS_A_DISK_MIN[room.index(SHARDS_A_DISK_MIN.len())];
         let disk_bytes_min = u64::from(profile.shard_bytes) * shards;
@@ -330,8 +330,13 @@ impl Plan {
 }
 
 impl ProfilePlan {
-    fn draw(stream: &Stream) -> Self {
-        let (k, m) = [(2, 1), (2, 2), (4, 2), (1, 2), (3, 2), (4, 2)][stream.index(6)];
+    fn draw(stream: &Stream, is_wide: bool) -> Self {
+        let codes: &[_] = if is_wide {
+            &[(8, 3), (10, 4), (20, 4)]
+        } else {
+            &[(2, 1), (2, 2), (4, 2), (1, 2), (3, 2), (4, 2)]
+        };
+        let (k, m) = codes[stream.index(codes.len())];
         let min_durable = if stream.chance(300_000) { stream.between(k + 1, k + m) } else { 0 };
         let plain = Self {
             k: u32::try_from(k).unwrap_or(2),
@@ -356,6 +361,8 @@ impl ProfilePlan {
     }
 }
 
+/// One of this many seeds has a wide profile, which needs a large cluster.
+const WIDE_EVERY: u64 = 25;
 /// How often the profile has local groups, in a million.
 const LOCAL_GROUPS_PPM: u32 = 80_000;
 /// How often the load must include objects with whole stripes, so that the segments of logs are reused, in a million.
@@ -373,7 +380,7 @@ fn draw_racks(stream: &Stream, profile: &ProfilePlan, disk_bytes_min: u64) -> Ve
     let domains = slots.div_ceil(profile.losses_max()).max(2);
     let (racks, nodes_min) = match profile.domain {
         "site" | "rack" => (domains + stream.below(2), slots.div_ceil(domains)),
-        "node" => (stream.between(1, 3), 0),
+        "node" => (stream.between(1, 3).max(domains.div_ceil(NODES_MAX)), 0),
         _ => (stream.between(1, 3), 1),
     };
     let node_domains = if profile.domain == "node" { domains.max(slots.min(5)) + stream.below(2) } else { 0 };
