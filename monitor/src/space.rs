@@ -49,10 +49,7 @@ impl<'a> Space<'a> {
             .counted()
             .filter(|profile| !profile.reserve_rack.is_empty())
             .min_by_key(|profile| profile.size_without_rack_bytes)?;
-        Some((
-            &least.reserve_rack,
-            DiskSpace { used_bytes: 0, size_bytes: least.size_without_rack_bytes }.room_bytes(percent),
-        ))
+        Some((&least.reserve_rack, DiskSpace::new(0, least.size_without_rack_bytes).room_bytes(percent)))
     }
 
     /// The bytes, parity included, that each profile in use can still write, with room left to rebuild the largest rack where the
@@ -124,10 +121,10 @@ pub fn disk_space(status: &wire::GetStatusReply, of: &wire::DiskStatus) -> DiskS
         Some(report) if report.capacity_bytes > 0 => {
             DiskSpace::of(report, status.fullness.unwrap_or_default().full_percent)
         }
-        report => DiskSpace {
-            used_bytes: report.as_ref().map_or(0, |report| report.used_bytes),
-            size_bytes: of.disk.as_ref().map_or(0, |disk| disk.capacity_bytes),
-        },
+        report => DiskSpace::new(
+            report.as_ref().map_or(0, |report| report.used_bytes),
+            of.disk.as_ref().map_or(0, |disk| disk.capacity_bytes),
+        ),
     }
 }
 

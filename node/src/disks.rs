@@ -494,6 +494,7 @@ impl<E: DaemonEnv> Slot<E> {
             capacity_bytes: report.capacity_bytes,
             used_bytes: report.used_bytes,
             usable_bytes: Some(report.usable_bytes),
+            unused_end_bytes: report.unused_end_bytes,
             shard_bytes_max: Some(store.shard_bytes_max()),
             shards: report.shards,
             failure: report.failure.unwrap_or_default(),

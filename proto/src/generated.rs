@@ -1414,6 +1414,9 @@ pub struct DiskReport {
     /// The largest shard that fits a segment. It is never stored. Older nodes omit it.
     #[prost(uint64, optional, tag = "30")]
     pub shard_bytes_max: ::core::option::Option<u64>,
+    /// The unused ends of segments that `usable_bytes` leaves out. They depend on the stored shards. It is never stored.
+    #[prost(uint64, tag = "31")]
+    pub unused_end_bytes: u64,
 }
 /// A file system that a daemon itself needs: the one with its `data` directory, or the one with its log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -124,7 +124,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
 /// An older leader names no profiles. The room on all remaining disks is then an upper bound.
 fn free_bytes(status: &wire::GetStatusReply, answer: &wire::WhatIfReply) -> u64 {
     if answer.profiles.is_empty() {
-        let all = placement::DiskSpace { used_bytes: answer.used_bytes, size_bytes: answer.capacity_bytes };
+        let all = placement::DiskSpace::new(answer.used_bytes, answer.capacity_bytes);
         return all.room_bytes(status.fullness.unwrap_or_default().full_percent);
     }
     Space::with(status, &answer.profiles).free_bytes()

@@ -117,21 +117,24 @@ impl Change<'_> {
 
 /// A new disk can use the same part of its capacity as the best of the present disks that are nearest to it in size.
 fn with_new_disks(state: &MetaState, map: &ClusterMap, fills: &Fills) -> Fills {
-    let of_disk = |disk: &Disk| Some((disk.capacity_bytes, fills.disks.get(&disk.id)?.size_bytes));
+    let of_disk = |disk: &Disk| {
+        fills.disks.get(&disk.id).map(|space| (disk.capacity_bytes, space.size_bytes, space.weight_bytes))
+    };
     let known = BTreeSet::from_iter(
         state.map().disks().values().filter(|disk| map.is_usable(disk)).filter_map(of_disk),
     );
     let mut fills = fills.clone();
     for new in map.disks().values().filter(|disk| !state.map().disks().contains_key(&disk.id)) {
-        let Some(&(capacity, size)) =
-            known.iter().rev().min_by_key(|(capacity, _)| capacity.abs_diff(new.capacity_bytes))
+        let Some(&(capacity, size, weight)) =
+            known.iter().rev().min_by_key(|(capacity, ..)| capacity.abs_diff(new.capacity_bytes))
         else {
             break;
         };
-        let size = u128::from(new.capacity_bytes) * u128::from(size) / u128::from(capacity);
-        fills
-            .disks
-            .insert(new.id, DiskSpace { used_bytes: 0, size_bytes: size.try_into().unwrap_or(u64::MAX) });
+        let [size_bytes, weight_bytes] = [size, weight].map(|bytes| {
+            u64::try_from(u128::from(new.capacity_bytes) * u128::from(bytes) / u128::from(capacity))
+                .unwrap_or(u64::MAX)
+        });
+        fills.disks.insert(new.id, DiskSpace { used_bytes: 0, size_bytes, weight_bytes });
     }
     fills
 }

@@ -145,6 +145,7 @@ fn logged(mut register: wire::RegisterNode) -> wire::RegisterNode {
         disk.set_trouble(wire::DiskTrouble::Unspecified);
         disk.usable_bytes = None;
         disk.shard_bytes_max = None;
+        disk.unused_end_bytes = 0;
     }
     register
 }

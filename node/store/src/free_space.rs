@@ -95,10 +95,15 @@ impl FreeSpace {
     /// Clients' writes leave a sixteenth of the room free, so that compaction always finds dead space. Repairs may
     /// take half of that sixteenth. Neither the spare segments nor the unused ends of segments count as room.
     fn usable_bytes(&self, priority: Priority) -> u64 {
+        self.gross_bytes(priority).saturating_sub(self.wasted_bytes)
+    }
+
+    /// The usable bytes if no segment had an unused end.
+    pub(super) fn gross_bytes(&self, priority: Priority) -> u64 {
         let usable = self.segment_bytes.saturating_sub(2 * PAGE_BYTES as u64);
         let all = self.segments_max().saturating_sub(SPARE).saturating_mul(usable);
         let free_share = if priority == Priority::Client { 16 } else { 32 };
-        (all - all / free_share).saturating_sub(self.wasted_bytes)
+        all - all / free_share
     }
 
     /// The bytes at which clients will be refused, if later segments have unused ends like those that hold the `used` bytes.

@@ -269,6 +269,8 @@ pub struct StoreReport {
     pub used_bytes: u64,
     /// Bytes that the shards may take before the writes of clients are refused.
     pub usable_bytes: u64,
+    /// The unused ends of segments that the usable bytes leave out.
+    pub unused_end_bytes: u64,
     /// Number of shards.
     pub shards: u64,
     /// Why the disk takes no writes; `None` while it does.

@@ -385,10 +385,12 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
         };
         let used_bytes = inner.index.used_bytes();
         let free_space = inner.free_space();
+        let usable_bytes = free_space.expected_usable_bytes(used_bytes);
         StoreReport {
             capacity_bytes: free_space.capacity_bytes(),
             used_bytes,
-            usable_bytes: free_space.expected_usable_bytes(used_bytes),
+            usable_bytes,
+            unused_end_bytes: free_space.gross_bytes(Priority::Client) - usable_bytes,
             shards: inner.index.shards(),
             failure,
             trouble,

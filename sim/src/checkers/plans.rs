@@ -35,13 +35,7 @@ pub(super) fn check(cluster: &Cluster, latest: &Metadata, turn: usize) {
 fn fills(draws: &Stream, disks: &[&Disk]) -> Fills {
     let most = draws.between(0, 100);
     let used = |disk: &&Disk| {
-        (
-            disk.id,
-            DiskSpace {
-                used_bytes: disk.capacity_bytes / 100 * draws.between(0, most),
-                size_bytes: disk.capacity_bytes,
-            },
-        )
+        (disk.id, DiskSpace::new(disk.capacity_bytes / 100 * draws.between(0, most), disk.capacity_bytes))
     };
     let closed = disks.iter().filter(|_| draws.chance(100_000)).map(|disk| disk.id).collect();
     Fills { disks: disks.iter().map(used).collect(), closed, backfill_full_percent: 90, full_percent: 95 }

@@ -98,7 +98,7 @@ impl Layout<'_> {
         let is_used_up = |disks: &[usize]| {
             let usable = disks.iter().copied().filter(|disk| self.disks[*disk].is_usable);
             usable.clone().map(|disk| u128::from(room[disk])).sum::<u128>()
-                <= self.size_of(usable) / UNUSED_PART
+                <= self.weight_of(usable) / UNUSED_PART
         };
         if is_used_up(&Vec::from_iter(self.usable())) {
             return None;

@@ -7,7 +7,7 @@ use std::fmt;
 use proto::{ByteSize, DiskId, ErrorCode, Failure};
 
 use crate::create::shortage_without;
-use crate::fill::DiskFill;
+use crate::fill::{DiskFill, Fill};
 use crate::group::{Group, Slot};
 use crate::profile::Profile;
 use crate::reject::{NoLegalPlace, Rejected, Shortage};
@@ -146,7 +146,10 @@ impl Layout<'_> {
     pub fn fullest(&self) -> Option<DiskFill> {
         let fills = self.usable().map(|at| {
             let disk = &self.disks[at];
-            DiskFill { disk: self.tree.ids[at], permille: disk.fill(disk.space.used_bytes.into()).permille() }
+            DiskFill {
+                disk: self.tree.ids[at],
+                permille: Fill::of(disk.space.used_bytes.into(), disk.space.size_bytes.into()).permille(),
+            }
         });
         fills.min_by_key(|fill| Reverse(fill.permille))
     }

@@ -11,15 +11,30 @@ pub struct DiskSpace {
     pub used_bytes: u64,
     /// Its capacity, or less if reserves and other files leave less. The disk refuses writes no earlier than at the level `full`.
     pub size_bytes: u64,
+    /// Its size with the unused ends of its segments. Slots are spread by this weight, since moving them does not change it.
+    pub weight_bytes: u64,
 }
 
 impl DiskSpace {
+    /// The space of a disk whose segments have no unused ends.
+    pub fn new(used_bytes: u64, size_bytes: u64) -> Self {
+        Self { used_bytes, size_bytes, weight_bytes: size_bytes }
+    }
+
     /// The space of a disk in a cluster that writes to disks up to `full_percent`.
     pub fn of(report: &wire::DiskReport, full_percent: u32) -> Self {
         let usable = if report.full { Some(report.used_bytes) } else { report.usable_bytes };
-        let size = usable.and_then(|usable| (u128::from(usable) * 100).checked_div(full_percent.into()));
-        let size_bytes = size.and_then(|size| u64::try_from(size).ok()).unwrap_or(u64::MAX);
-        Self { used_bytes: report.used_bytes, size_bytes: size_bytes.min(report.capacity_bytes) }
+        let size_with = |more: u64| {
+            let size = usable.and_then(|usable| {
+                ((u128::from(usable) + u128::from(more)) * 100).checked_div(full_percent.into())
+            });
+            size.map_or(u64::MAX, super::narrow).min(report.capacity_bytes)
+        };
+        Self {
+            used_bytes: report.used_bytes,
+            size_bytes: size_with(0),
+            weight_bytes: size_with(report.unused_end_bytes),
+        }
     }
 
     /// The fullness, rounded down. It is 0 for a disk whose size is not known.

@@ -69,7 +69,7 @@ struct DiskState {
 
 impl DiskState {
     fn fill(&self, load: u128) -> Fill {
-        Fill::of(load, self.space.size_bytes.into())
+        Fill::of(load, self.space.weight_bytes.into())
     }
 }
 
@@ -125,7 +125,7 @@ impl<'a> Layout<'a> {
     pub fn new(map: &'a ClusterMap, fills: &'a Fills, slot_bytes: impl Fn(&Group) -> u64) -> Self {
         let tree = Tree::new(map);
         let disks = Vec::from_iter(map.disks().values().map(|disk| {
-            let unreported = DiskSpace { used_bytes: 0, size_bytes: disk.capacity_bytes };
+            let unreported = DiskSpace::new(0, disk.capacity_bytes);
             let space = fills.disks.get(&disk.id).copied().unwrap_or(unreported);
             let is_usable = map.is_usable(disk);
             DiskState {
@@ -187,9 +187,9 @@ impl<'a> Layout<'a> {
         self.light_bytes_max =
             bytes.iter().sum::<u128>() / slots.iter().flatten().sum::<u128>().max(1) / LIGHT;
         self.scales.push(Scale::new(&self.tree, &self.disks, bytes));
-        let size = self.size_of(self.usable());
+        let weight = self.weight_of(self.usable());
         for (profile, slots) in self.profiles.iter_mut().zip(slots) {
-            profile.weight = (size / 2 / slots.iter().sum::<u128>().max(1)).max(1);
+            profile.weight = (weight / 2 / slots.iter().sum::<u128>().max(1)).max(1);
             self.scales.push(Scale::new(
                 &self.tree,
                 &self.disks,
@@ -208,7 +208,7 @@ impl<'a> Layout<'a> {
             .sum();
         // The first few objects say little about the later ones.
         let sample =
-            settled.iter().map(|disk| loads[*disk]).sum::<u128>().max(self.size_of(self.usable()) / 100);
+            settled.iter().map(|disk| loads[*disk]).sum::<u128>().max(self.weight_of(self.usable()) / 100);
         self.overhead = (extra * 1024 / sample.max(1)).min(OVERHEAD_MAX);
         for (disk, load) in self.disks.iter_mut().zip(loads) {
             let reported =
@@ -226,8 +226,8 @@ impl<'a> Layout<'a> {
         (0..self.disks.len()).filter(|disk| self.disks[*disk].is_usable)
     }
 
-    fn size_of(&self, disks: impl Iterator<Item = usize>) -> u128 {
-        disks.map(|disk| u128::from(self.disks[disk].space.size_bytes)).sum()
+    fn weight_of(&self, disks: impl Iterator<Item = usize>) -> u128 {
+        disks.map(|disk| u128::from(self.disks[disk].space.weight_bytes)).sum()
     }
 
     fn find_group(&self, id: GroupId) -> Option<usize> {
@@ -262,7 +262,7 @@ impl<'a> Layout<'a> {
         let ProfileState { row, shares, .. } = &self.profiles[profile];
         let compute = || {
             let sizes = Vec::from_iter(
-                self.disks.iter().map(|disk| if disk.is_usable { disk.space.size_bytes } else { 0 }),
+                self.disks.iter().map(|disk| if disk.is_usable { disk.space.weight_bytes } else { 0 }),
             );
             let mut kinds = std::iter::successors(Some(row.failure_domain()), |kind| kind.inner());
             kinds.find_map(|kind| Shares::new(&self.tree, &sizes, row, kind))

@@ -138,7 +138,10 @@ impl Layout<'_> {
     }
 
     fn mean(&self, scale: usize) -> Fill {
-        Fill::of(self.usable().map(|disk| self.scales[scale].loads[disk]).sum(), self.size_of(self.usable()))
+        Fill::of(
+            self.usable().map(|disk| self.scales[scale].loads[disk]).sum(),
+            self.weight_of(self.usable()),
+        )
     }
 
     /// The fewest moves that take a group from these disks to its present ones. A slot stays in its node, rack or site if it can.

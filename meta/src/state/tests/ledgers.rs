@@ -277,7 +277,7 @@ fn only_space_that_puts_can_reach_is_room() {
         if group.slots.iter().all(|slot| !full.disks.contains_key(&slot.disk)) {
             assert!(!Room::new(&cluster.state, &full).is_exceeded(&ledger));
             let disk = group.slots.iter().map(|slot| slot.disk).min().unwrap();
-            full.disks.insert(disk, placement::DiskSpace { used_bytes: 1, size_bytes: 1 });
+            full.disks.insert(disk, placement::DiskSpace::new(1, 1));
         }
     }
     assert!(full.disks.len() < map.disks().len());

@@ -4,6 +4,7 @@ use placement::{AdminState, DiskSpace, Fills};
 use proto::limits::HOUR_MS;
 
 use super::*;
+use crate::planning::capacity::shortage_for_domain;
 use crate::planning::plan::plan;
 use crate::planning::room::Room;
 use crate::state::objects::get::list_group_extents;
@@ -58,6 +59,22 @@ fn a_failure_domain_only_grows() {
     send!(cluster, DeleteProfile, name: "wide");
     assert_eq!(cluster.state.groups_below_policy().len(), 0);
     cluster.verify();
+}
+
+#[test]
+fn a_larger_failure_domain_needs_room() {
+    let mut cluster = with_other_profile(Cluster::with_racks(3));
+    let Action::CreateProfile(wide) = cluster.profile("wide") else { unreachable!() };
+    let failure_domain = wire::Domain::Disk.into();
+    cluster.done(Action::CreateProfile(wire::CreateProfile { k: 3, min_durable: 0, failure_domain, ..wide }));
+    send!(cluster, SetBucketProfile, tenant: "t", bucket: "b", profile: "wide");
+    let put = cluster.extents("key", &[1 << 20]).unwrap();
+    cluster.commit(put);
+    cluster.done(Action::RegisterNode(register(4, 1)));
+    let set = message!(SetProfile, name: "wide", failure_domain: wire::Domain::Rack);
+    let closed = cluster.state.map().disks_of(proto::NodeId(4)).map(|disk| disk.id).collect();
+    assert!(shortage_for_domain(&cluster.state, &set, &Fills { closed, ..Fills::default() }).is_some());
+    assert_eq!(shortage_for_domain(&cluster.state, &set, &Fills::default()), None);
 }
 
 /// A running put commits with the former profile, and a copy of its object is written anew. The profile goes with its last shard.
@@ -134,7 +151,7 @@ fn a_full_profile_stops_only_its_tenants() {
         cluster.commit(commit);
         send!(cluster, DeleteObject, tenant: tenant, bucket: "b", key: "key");
     }
-    let full = DiskSpace { used_bytes: 1 << 40, size_bytes: 1 << 40 };
+    let full = DiskSpace::new(1 << 40, 1 << 40);
     let map = cluster.state.map();
     let other = map.profile_named("other").unwrap().id();
     let group = map.groups().values().find(|group| group.profile == other).unwrap();

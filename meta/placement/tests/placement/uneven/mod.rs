@@ -184,6 +184,33 @@ fn six_racks_tolerate_a_rack_and_a_disk() {
     }
 }
 
+/// The unused ends of segments change with each move. They lower the promised space, and leave the spread alone.
+#[test]
+fn unused_ends_of_segments_move_nothing() {
+    let profile = profile(1, 4, 2, FailureDomain::Rack);
+    let mut map = map(&even(6, 1, 2), 1);
+    map.put_profile(profile.clone()).unwrap();
+    let groups = create_spread_groups(&map, &profile, 100, GroupId(1)).unwrap();
+    put_all(&mut map, &groups);
+    let [plain, with_ends] = [0, TB / 8].map(|step| {
+        let mut fills = up_to(90);
+        for disk in map.disks().values() {
+            let ends = step * u64::from(disk.id.0);
+            let report = proto::wire::DiskReport {
+                capacity_bytes: disk.capacity_bytes,
+                usable_bytes: Some(10 * TB - ends),
+                unused_end_bytes: ends,
+                ..Default::default()
+            };
+            fills.disks.insert(disk.id, placement::DiskSpace::of(&report, 100));
+        }
+        let mut layout = Layout::new(&map, &fills, |_| TB / 10);
+        (layout.capacity(&profile).writable_bytes, layout.rebalance().moves)
+    });
+    assert!(with_ends.0 < plain.0);
+    assert_eq!(with_ends.1, plain.1);
+}
+
 /// Each of three racks holds a third of each stripe. So the smallest one is the limit, and no rack can be rebuilt.
 #[test]
 fn the_smallest_of_three_racks_is_the_limit() {

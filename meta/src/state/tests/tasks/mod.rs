@@ -53,7 +53,7 @@ fn groups_on(cluster: &Cluster, disk: u32) -> usize {
 
 /// Each disk has room for this many bytes.
 fn with_room(bytes: u64) -> Fills {
-    let space = placement::DiskSpace { used_bytes: (1 << 40) - bytes, size_bytes: 1 << 40 };
+    let space = placement::DiskSpace::new((1 << 40) - bytes, 1 << 40);
     Fills { disks: (1..=12).map(|disk| (DiskId(disk), space)).collect(), ..Fills::default() }
 }
 
