@@ -274,7 +274,7 @@ impl Requests<'_> {
             (InvalidRequest, profile(&|create| create.name = "x".repeat(64))),
             (InvalidRequest, profile(&|create| create.name = "x".repeat(60))),
             (InvalidRequest, profile(&|create| create.name = "wrong.small".to_owned())),
-            (AlreadyExists, profile(&|create| (create.name, create.k) = (PROFILE.to_owned(), plan.k + 1))),
+            (AlreadyExists, profile(&|it| (it.name, it.k) = (PROFILE.to_owned(), plan.k % 20 + 1))),
         ]
     }
 
