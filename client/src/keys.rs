@@ -57,7 +57,7 @@ impl<E: Env> Cluster<E> {
         instance: u64,
         keys: Vec<u64>,
     ) -> Result<wire::ReportSealingKeysReply, Error> {
-        self.session.ask(wire::ReportSealingKeys { instance, keys }).await
+        self.session.ask(wire::ReportSealingKeys { instance, keys, ..Default::default() }).await
     }
 }
 

@@ -389,6 +389,24 @@ groups:
           summary: "{{ $labels.place }}: The main site has changed or lost a file that must not change. This may be an attack. Its earlier copy is kept."
           command: "clusterctl vault status"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#vault_conflict"
+      - alert: CadoleVaultGap
+        expr: "max by (code, id, place) (cadole_problem{code=\"VAULT_GAP\"})"
+        for: 0s
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.place }}: The main site could not read some files, so the second site has no copy of them. All other files are copied."
+          command: "clusterctl vault status"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#vault_gap"
+      - alert: CadoleVaultKeysChanged
+        expr: "max by (code, id, place) (cadole_problem{code=\"VAULT_KEYS_CHANGED\"})"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: The main site has changed its encryption key. The operators have to check that they can still open the copy."
+          command: "clusterctl vault status"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#vault_keys_changed"
       - alert: CadoleVaultPaused
         expr: "max by (code, id, place) (cadole_problem{code=\"VAULT_PAUSED\"})"
         for: 5m
@@ -407,6 +425,15 @@ groups:
           summary: "{{ $labels.place }}: When the disks fill up, deleted files are erased early. The operators have to confirm or change this."
           command: "clusterctl protect full-disks refuse-writes"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#full_disks_undecided"
+      - alert: CadoleVaultNoDrill
+        expr: "max by (code, id, place) (cadole_problem{code=\"VAULT_NO_DRILL\"})"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: The operators have never checked that they can open the encrypted copy."
+          command: "clusterctl vault status"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#vault_no_drill"
       - alert: CadolePurgesHeld
         expr: "max by (code, id, place) (cadole_problem{code=\"PURGES_HELD\"})"
         for: 5m

@@ -220,8 +220,11 @@ pub(crate) fn with_copy(vault: &str, points: Vec<wire::BucketPoint>) -> wire::Ge
         buckets: points.len() as u64,
         points,
     };
-    let sites =
-        wire::SitesStatus { vault: vault.is_empty().then_some(row), alarms: Vec::new(), copies: vec![copy] };
+    let sites = wire::SitesStatus {
+        vault: vault.is_empty().then_some(row),
+        copies: vec![copy],
+        ..Default::default()
+    };
     wire::GetStatusReply { sites: Some(sites), ..healthy() }
 }
 
@@ -235,7 +238,9 @@ pub(crate) fn alarmed_vault() -> wire::GetStatusReply {
         tenant: "dijon".into(),
         mass_change_ms: NOW_MS,
         conflict_ms: NOW_MS,
-        conflict: reason,
+        conflict: reason.clone(),
+        gap_ms: NOW_MS,
+        gap: reason,
         ..Default::default()
     }];
     sites.vault.get_or_insert_default().pull = Some(wire::PullState {

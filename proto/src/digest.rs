@@ -19,9 +19,9 @@ pub struct Digest([u128; 2]);
 impl Digest {
     /// The digest of one row.
     pub fn of(row: &CopyRow) -> Self {
-        match row.point {
-            0 => Self::of_bytes(&row.encode_to_vec()),
-            _ => Self::of(&CopyRow { point: 0, ..row.clone() }),
+        match (row.point, row.is_missing) {
+            (0, false) => Self::of_bytes(&row.encode_to_vec()),
+            _ => Self::of(&CopyRow { point: 0, is_missing: false, ..row.clone() }),
         }
     }
 

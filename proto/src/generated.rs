@@ -171,6 +171,11 @@ pub struct Restore {
     /// Keeps the buckets that `removes_newer` has emptied. The portal deletes no bucket.
     #[prost(bool, tag = "7")]
     pub keeps_buckets: bool,
+    /// From level 4 on: only the keys of `bucket` that begin with this text, or with `is_key` only this key. Settings then stay.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub prefix: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "9")]
+    pub is_key: bool,
 }
 /// The position of a restore, and its results so far. A plan has the same form.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -427,6 +432,9 @@ pub struct ReportSealingKeys {
     pub instance: u64,
     #[prost(fixed64, repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<u64>,
+    /// The retired keys of the first format, which still open objects.
+    #[prost(fixed64, repeated, tag = "3")]
+    pub retired_legacy_keys: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportSealingKeysReply {
@@ -445,6 +453,9 @@ pub struct GatewayKeys {
     pub keys: ::prost::alloc::vec::Vec<u64>,
     #[prost(uint64, tag = "3")]
     pub heard_ms_ago: u64,
+    /// As in `ReportSealingKeys`.
+    #[prost(fixed64, repeated, tag = "4")]
+    pub retired_legacy_keys: ::prost::alloc::vec::Vec<u64>,
 }
 /// Counts a page of a tenant's versions, deleted versions and open uploads by their encryption. The pages are no snapshot.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1791,6 +1802,12 @@ pub struct TakeOver {
     pub as_of_ms: u64,
     #[prost(bool, tag = "2")]
     pub without_access_keys: bool,
+    /// From level 4 on: the change is refused if the vault knows of a later change at the source.
+    #[prost(bool, tag = "3")]
+    pub is_final: bool,
+    /// From level 4 on: all tenants begin frozen.
+    #[prost(bool, tag = "4")]
+    pub freezes: bool,
 }
 /// Ends the alarms of a tenant's copy.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1800,6 +1817,9 @@ pub struct AcceptChanges {
     /// The loss within a week that raises the next alarm; 0 turns the alarm off.
     #[prost(uint32, optional, tag = "2")]
     pub alarm_percent: ::core::option::Option<u32>,
+    /// From level 4 on, after a take-over: all points of the tenant expire at once.
+    #[prost(bool, tag = "3")]
+    pub drops_history: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VaultRow {
@@ -1829,6 +1849,9 @@ pub struct VaultRow {
     /// No row of the table `arrivals` is older; 0 if it has no rows.
     #[prost(uint64, tag = "11")]
     pub oldest_arrival_ms: u64,
+    /// From level 4 on: the sealing keys of the last drill.
+    #[prost(fixed64, repeated, tag = "12")]
+    pub drilled_keys: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Walk {
@@ -1845,7 +1868,7 @@ pub struct Walk {
     pub versions_done: u64,
     #[prost(uint64, tag = "6")]
     pub versions_total: u64,
-    /// Versions whose number belongs to a deleted version with other content. They stay in their recovery point.
+    /// Versions without bytes, or whose number belongs to a deleted version with other content. They stay in their recovery point.
     #[prost(uint64, tag = "7")]
     pub versions_skipped: u64,
 }
@@ -1863,6 +1886,9 @@ pub struct PullState {
     /// The recent speed of the copy.
     #[prost(uint64, tag = "4")]
     pub bytes_per_s: u64,
+    /// From level 4 on: the tenants that were frozen when the source last answered.
+    #[prost(string, repeated, tag = "5")]
+    pub frozen: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Spending {
@@ -1892,6 +1918,26 @@ pub struct TenantCopy {
     /// Describes the first conflict.
     #[prost(string, tag = "7")]
     pub conflict: ::prost::alloc::string::String,
+    /// The further fields exist from level 4 on. This alarm begins with the first version whose bytes are missing, and names it.
+    #[prost(uint64, tag = "8")]
+    pub gap_ms: u64,
+    #[prost(string, tag = "9")]
+    pub gap: ::prost::alloc::string::String,
+    /// The point of the tenant's records with which its keys have changed, until a drill has opened them; 0 for none.
+    #[prost(uint64, tag = "10")]
+    pub undrilled_point: u64,
+    /// The changes of access keys and settings have an allowance of their own.
+    #[prost(message, optional, tag = "11")]
+    pub records_spent: ::core::option::Option<Spending>,
+    /// As in `AcceptChanges`, until the cluster follows again.
+    #[prost(bool, tag = "12")]
+    pub drops_history: bool,
+    /// The `created_ms` of the tenant that this cluster served under the name. Its certificates and members are still here.
+    #[prost(uint64, tag = "13")]
+    pub served_created_ms: u64,
+    /// The source has dropped the tenant's record with its keys.
+    #[prost(bool, tag = "14")]
+    pub has_lost_keys: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LossDay {
@@ -1921,6 +1967,9 @@ pub struct Point {
     /// The point is no state of the source. A take-over keeps an unfinished copy like this, and ends with an empty point.
     #[prost(bool, tag = "5")]
     pub is_unproven: bool,
+    /// The number of rows with `is_missing`.
+    #[prost(uint64, tag = "6")]
+    pub missing: u64,
 }
 /// The copy of one collection. Changes go to the open point, which follows the newest one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1951,6 +2000,9 @@ pub struct CopyHead {
     /// The earliest end of a lock that keeps a row beyond its points; 0 for none.
     #[prost(uint64, tag = "10")]
     pub locked_until_ms: u64,
+    /// The number of rows with `is_missing` in the open point.
+    #[prost(uint64, tag = "11")]
+    pub missing: u64,
 }
 /// The place at which the puller continues. It is only a hint, since digests decide whether a point is complete.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1998,6 +2050,9 @@ pub struct SitesStatus {
     /// The copy in this cluster while it follows a source, or the copies in the vaults that follow this cluster.
     #[prost(message, repeated, tag = "3")]
     pub copies: ::prost::alloc::vec::Vec<CopyStatus>,
+    /// The number of tenants whose present keys no drill has opened.
+    #[prost(uint64, tag = "4")]
+    pub undrilled_tenants: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CopyStatus {
@@ -3816,6 +3871,9 @@ pub struct Task {
     pub restore: ::core::option::Option<Restore>,
     #[prost(message, optional, tag = "19")]
     pub restored: ::core::option::Option<RestoreProgress>,
+    /// From level 4 on: the member of the portal who has begun the restore.
+    #[prost(message, optional, tag = "20")]
+    pub member: ::core::option::Option<Actor>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Scrub {
@@ -4564,6 +4622,9 @@ pub struct PlanRestoreReply {
     /// A restore to an earlier time may miss versions or settings.
     #[prost(uint64, tag = "4")]
     pub complete_from_ms: u64,
+    /// That of the request. It is empty if the server does not know prefixes.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub prefix: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BucketChange {
@@ -5758,6 +5819,7 @@ pub struct PortalInvited {
 /// The first four fields are those of `Restore`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PortalRestore {
+    /// From level 4 on, also `bucket/key` or `bucket/prefix/`. An older gateway would drop a field of its own, and so restore too much.
     #[prost(string, tag = "1")]
     pub bucket: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
@@ -6074,7 +6136,7 @@ impl PortalAccess {
         }
     }
 }
-/// A version or a record, without its placement. Its SHA-256 is taken of this message without `point`.
+/// A version or a record, without its placement. Its SHA-256 is taken of this message without `point` and `is_missing`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CopyRow {
     /// A record has only a key and a size here.
@@ -6086,6 +6148,9 @@ pub struct CopyRow {
     /// As in `RowName`.
     #[prost(uint64, tag = "3")]
     pub point: u64,
+    /// From level 4 on, only in a vault: the source could not deliver the bytes of this version.
+    #[prost(bool, tag = "4")]
+    pub is_missing: bool,
 }
 /// Lists the collections of a cluster that serves, by name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6119,6 +6184,7 @@ pub struct CollectionState {
     /// The position of the collection's last change in the feed.
     #[prost(uint64, tag = "4")]
     pub position: u64,
+    /// The tenant is frozen, or removed.
     #[prost(bool, tag = "5")]
     pub is_frozen: bool,
 }
@@ -6387,8 +6453,14 @@ pub struct NoteVault {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NoteVaultReply {}
 /// Records that a drill of the vault has passed.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct NoteVaultDrill {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NoteVaultDrill {
+    /// From level 4 on: the keys in the drill's file, and the time of the points that they have opened.
+    #[prost(fixed64, repeated, tag = "1")]
+    pub sealing_keys: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, tag = "2")]
+    pub as_of_ms: u64,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NoteVaultDrillReply {}
 /// One entry of the Raft log.
@@ -6933,6 +7005,9 @@ pub struct TenantRecord {
     pub keys: ::core::option::Option<TenantKeys>,
     #[prost(message, optional, tag = "7")]
     pub sealing: ::core::option::Option<Sealing>,
+    /// From level 4 on: the tenant is removed, and the record has only its keys and their erasures.
+    #[prost(bool, tag = "8")]
+    pub is_removed: bool,
 }
 /// The progress of a bucket deletion. A task is deleting the bucket's contents, and the bucket's name is already free.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7050,6 +7125,15 @@ pub struct ObjectRow {
     /// Only in the table `copies`.
     #[prost(message, optional, tag = "15")]
     pub stay: ::core::option::Option<Stay>,
+    /// From level 4 on: the time at which an import has added the version, whose `modified_ms` is that of its original.
+    #[prost(uint64, tag = "16")]
+    pub arrived_ms: u64,
+    /// From level 4 on, in the table `deleted`: the time at which the version's bucket was deleted, if a task has emptied it later.
+    #[prost(uint64, tag = "17")]
+    pub left_ms: u64,
+    /// As in `CopyRow`.
+    #[prost(bool, tag = "18")]
+    pub is_missing: bool,
 }
 /// The row (content, 0) has the reference count. A row (content, end) has a run of extents that ends at the byte offset `end`.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -98,9 +98,52 @@ impl fmt::Display for LossLimit {
     }
 }
 
+impl crate::wire::Task {
+    /// The refusal to thaw the tenant that this task is restoring.
+    pub fn refusal_of_thaw(&self) -> crate::Failure {
+        let Self { id, tenant, .. } = self;
+        let text = format!(
+            "task {id} is still restoring tenant {tenant}, and would undo new writes: wait for it, or type `clusterctl task cancel {id}`"
+        );
+        crate::Failure::new(crate::ErrorCode::Locked, text)
+    }
+}
+
+impl Restore {
+    /// The level from which all servers know the fields of this restore.
+    pub fn level(&self) -> crate::Level {
+        if self.prefix.is_empty() && !self.is_key { crate::Level::RECOVERY } else { crate::Level::HISTORIES }
+    }
+
+    /// Whether the restore is about this key of its bucket.
+    pub fn covers(&self, key: &[u8]) -> bool {
+        if self.is_key { *key == self.prefix } else { key.starts_with(&self.prefix) }
+    }
+
+    /// `key "a" of `, `prefix "a/" of `, or nothing for whole buckets.
+    pub fn part_text(&self) -> String {
+        match (self.prefix.is_empty(), self.is_key) {
+            (true, _) => String::new(),
+            (false, true) => format!("key {} of ", quoted(&self.prefix)),
+            (false, false) => format!("prefix {} of ", quoted(&self.prefix)),
+        }
+    }
+}
+
 impl fmt::Display for Restore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { tenant, bucket, as_of_ms, removes_newer, into, unlocks, keeps_buckets } = self;
+        let Self {
+            tenant,
+            bucket,
+            as_of_ms,
+            removes_newer,
+            into,
+            unlocks,
+            keeps_buckets,
+            prefix: _,
+            is_key: _,
+        } = self;
+        f.write_str(&self.part_text())?;
         if bucket.is_empty() {
             write!(f, "tenant {}", quoted(tenant))?;
         } else {

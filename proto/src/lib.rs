@@ -30,6 +30,7 @@ pub mod name;
 mod pages;
 pub mod portal;
 pub mod serial;
+pub mod settings;
 mod sites;
 mod statement;
 mod task;

@@ -148,10 +148,21 @@ impl PortalSession {
 
 impl PortalRestore {
     /// The restore of a tenant. It never undoes a lock, and never deletes a bucket.
-    pub fn of(&self, tenant: &str) -> Restore {
+    pub fn of(&self, tenant: &str, level: crate::Level) -> Restore {
         let Self { bucket, as_of_ms, removes_newer, into, .. } = self.clone();
-        let tenant = tenant.to_owned();
-        Restore { tenant, bucket, as_of_ms, removes_newer, into, unlocks: false, keeps_buckets: true }
+        let (bucket, path) =
+            bucket.split_once('/').filter(|_| level >= crate::Level::HISTORIES).unwrap_or((&bucket, ""));
+        Restore {
+            tenant: tenant.to_owned(),
+            bucket: bucket.to_owned(),
+            as_of_ms,
+            removes_newer,
+            into,
+            unlocks: false,
+            keeps_buckets: true,
+            prefix: path.to_owned().into(),
+            is_key: !path.is_empty() && !path.ends_with('/'),
+        }
     }
 }
 

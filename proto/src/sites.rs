@@ -11,10 +11,20 @@ use crate::limits::ORPHANS_KEPT_MS;
 use crate::text::{hex, quoted};
 use crate::time::Period;
 use crate::wire::{
-    AcceptChanges, Collection, CopyHead, CopyRow, Follow, GetObject, Lineage, Object, Point, Quantity,
-    RowName, S3Facts, Stay, Summary, TakeOver, TenantCopy,
+    AcceptChanges, Arrival, Collection, CopyHead, CopyRow, Follow, GetObject, Lineage, Object, Point,
+    Quantity, RowName, S3Facts, Stay, Summary, TakeOver, TenantCopy,
 };
-use crate::{BucketName, ByteSize, InvalidInput, TenantName, Timestamp};
+use crate::{BucketName, ByteSize, InvalidInput, Level, TenantName, Timestamp};
+
+/// The level of a command about vaults, which may use a field of level 4.
+pub(crate) fn vault_level(has_newer_field: bool) -> Level {
+    if has_newer_field { Level::VAULT_GUARDS } else { Level::VAULT }
+}
+
+/// The level of a command that adds these rows.
+pub(crate) fn level_of_rows(added: &[Arrival]) -> Level {
+    vault_level(added.iter().flat_map(|arrival| &arrival.row).any(|row| row.is_missing))
+}
 
 impl Collection {
     /// The collection with these names.
@@ -121,6 +131,17 @@ impl CopyRow {
 }
 
 impl Object {
+    /// The name of the user metadata in which a salvaged object has the id of its original put.
+    pub const SALVAGE_MARK: &str = "cadole-salvaged";
+
+    /// The time at which a client wrote the content. A salvaged object is dated by its salvage, but its content is older.
+    pub fn written_ms(&self) -> u64 {
+        let put = self.user_metadata.get(Self::SALVAGE_MARK).and_then(|id| u128::from_str_radix(id, 16).ok());
+        // A salvage writes no other metadata, so such an object comes from a client that has copied the mark.
+        put.filter(|_| self.user_metadata.len() == 1)
+            .map_or(self.modified_ms, |id| crate::ExtentId(id).granted().as_millis().min(self.modified_ms))
+    }
+
     /// The version without its tags and its lock. No command changes the rest.
     #[must_use]
     pub fn constant(&self) -> Self {
@@ -175,6 +196,7 @@ impl CopyHead {
     /// Whether the open point has other rows than the newest point.
     pub fn has_changes(&self) -> bool {
         self.open.clone().unwrap_or_default() != self.newest.as_ref().map(Point::summary).unwrap_or_default()
+            || self.missing != self.newest.as_ref().map_or(0, |point| point.missing)
     }
 
     /// Whether the source no longer has the collection, as far as the vault knows.
@@ -186,7 +208,7 @@ impl CopyHead {
 impl TenantCopy {
     /// Whether an alarm keeps the tenant's points from being purged.
     pub fn has_alarm(&self) -> bool {
-        self.mass_change_ms != 0 || self.conflict_ms != 0
+        self.mass_change_ms != 0 || self.conflict_ms != 0 || self.gap_ms != 0
     }
 }
 
@@ -239,13 +261,16 @@ impl fmt::Display for TakeOver {
         write!(
             f,
             "stop following, and serve the newest points that were complete at {time}, {keys} the source's access keys"
-        )
+        )?;
+        f.write_str(if self.freezes { "; freeze all tenants" } else { "" })?;
+        f.write_str(if self.is_final { "; only if the source has not changed since" } else { "" })
     }
 }
 
 impl fmt::Display for AcceptChanges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "accept the changes of tenant {}, so that its old points expire", quoted(&self.tenant))?;
+        f.write_str(if self.drops_history { "; destroy all its points now" } else { "" })?;
         match self.alarm_percent {
             None => Ok(()),
             Some(0) => f.write_str("; raise no alarm for its losses"),

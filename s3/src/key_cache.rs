@@ -8,6 +8,7 @@ use std::time::Duration;
 use env::{Clock, Env, Monotonic, Rng};
 use proto::TenantName;
 use proto::limits::KEY_REPORT_MS;
+use proto::wire::ReportSealingKeys;
 use tracing::debug;
 
 use crate::access::{Caller, Gateway};
@@ -87,8 +88,19 @@ impl<E: Env> Gateway<E> {
     pub(crate) async fn report_sealing_keys(&self) -> Infallible {
         let (clock, instance, mut known) = (self.env().clock(), self.env().rng().u64(), None);
         loop {
-            let ids: Vec<u64> = self.ring().active().map(|key| key.id.0).collect();
-            match self.cluster().report_sealing_keys(instance, ids.clone()).await {
+            let ring = self.ring();
+            let ids: Vec<u64> = ring.active().map(|key| key.id.0).collect();
+            let retired_legacy_keys = ring
+                .keys()
+                .iter()
+                .filter(|key| key.is_legacy && key.is_retired)
+                .map(|key| key.id.0)
+                .collect();
+            match self
+                .cluster()
+                .ask(ReportSealingKeys { instance, keys: ids.clone(), retired_legacy_keys })
+                .await
+            {
                 Ok(reply) => {
                     let current = reply.sealing.map_or(0, |sealing| sealing.current);
                     self.health().note_missing_key(if ids.contains(&current) { 0 } else { current });

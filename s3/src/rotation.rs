@@ -17,7 +17,7 @@ use proto::wire::{self, AccessKey, GatewayKeys, ListTenantKeysReply, RetireSeali
 
 use crate::key_error::KeyError;
 use crate::keychain::prepare;
-use crate::ring::KeyRing;
+use crate::ring::{KeyRing, from_level_3};
 use crate::seal::KeyId;
 use crate::sealer::Sealer;
 
@@ -48,6 +48,17 @@ pub async fn lagging<E: Env>(cluster: &Cluster<E>, ring: &KeyRing) -> Result<Vec
             || ring.keys().iter().any(|key| key.is_retired && ids.contains(&key.id.0))
     };
     Ok(running(&with_all_reports(cluster).await?.gateways, lags))
+}
+
+/// Whether gateways report their keys, and none of them has a key of the ring. They could not open a value that it seals.
+///
+/// # Errors
+///
+/// When the cluster is unresponsive.
+pub async fn is_foreign<E: Env>(cluster: &Cluster<E>, ring: &KeyRing) -> Result<bool, KeyError> {
+    let gateways = from_level_3(cluster.admin().list_tenant_keys().await)?.unwrap_or_default().gateways;
+    let may_fit = |ids: &[u64]| ids.is_empty() || ring.active().any(|key| ids.contains(&key.id.0));
+    Ok(!running(&gateways, |_| true).is_empty() && running(&gateways, may_fit).is_empty())
 }
 
 /// Makes the newest key of the ring the cluster's sealing key, and seals all values with it. Each tenant with an access key gets a

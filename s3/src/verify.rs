@@ -6,13 +6,15 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use client::S3Object;
+use client::{GetError, ObjectStream, S3Object};
+use env::Env;
 use md5::{Digest, Md5};
 use proto::wire::S3Facts;
 
 use crate::cipher::{Cipher, Decryptor, part_at, plain_part_sizes};
 use crate::digest::{Checksum, of_part};
 use crate::error::{Code, Error};
+use crate::{KeyError, Keychain};
 
 /// A get decrypts this many bytes at a time, so that they are still in the processor's cache when they are sent.
 const STEP_BYTES: usize = 256 << 10;
@@ -80,8 +82,75 @@ impl PartCheck {
     }
 }
 
+/// The result of [`object`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// All checksums of the bytes that were read are right. No cipher was given.
+    Read,
+    /// The bytes decrypt. If they are the whole object, they also match its ETag.
+    Decrypted,
+    /// The stored bytes are intact, but do not decrypt to those that were uploaded, for this reason.
+    Spoilt(String),
+}
+
+/// Opens the key of an object. `None` if it is not encrypted, or only its owner can decrypt it (SSE-C).
+///
+/// # Errors
+///
+/// When the keychain does not open it. The owner of an object with SSE-C needs the tenant key as well.
+pub fn cipher_of(keys: &Keychain, tenant: &str, facts: &S3Facts) -> Result<Option<Cipher>, KeyError> {
+    let Some(encryption) = &facts.encryption else { return Ok(None) };
+    match keys.open(tenant, encryption) {
+        Err(KeyError::NotAuthentic(id))
+            if encryption.is_customers && encryption.tenant_key() == Some(id.0) =>
+        {
+            Ok(None)
+        }
+        Err(KeyError::MissingLegacyKey) if encryption.is_customers => Ok(None),
+        opened => opened.map(Some),
+    }
+}
+
+/// The one check of an object, for drills, verifications and restores. It reads a stream that begins at the first byte, and awaits
+/// `pace` with the length of each piece.
+///
+/// # Errors
+///
+/// When the bytes cannot be read.
+pub async fn object<E: Env, F: Future<Output = ()>>(
+    mut stream: ObjectStream<E>,
+    cipher: Option<Cipher>,
+    mut pace: impl FnMut(usize) -> F,
+) -> Result<Verdict, GetError> {
+    let facts = stream.s3_object().facts.clone();
+    let mut unread = stream.info().size;
+    let has_etag = !facts.md5.is_empty();
+    let mut etag = match cipher.map(|cipher| EtagCheck::new(&cipher, facts, unread)).transpose() {
+        Ok(etag) => etag,
+        Err(error) => return Ok(Verdict::Spoilt(error.to_string())),
+    };
+    while let Some(piece) = stream.next().await? {
+        unread = unread.saturating_sub(piece.len() as u64);
+        pace(piece.len()).await;
+        if let Some(Err(error)) = etag.as_mut().map(|etag| etag.update(piece)) {
+            return Ok(Verdict::Spoilt(error.to_string()));
+        }
+    }
+    Ok(match etag.map(|etag| unread > 0 || !has_etag || etag.matches()) {
+        None => Verdict::Read,
+        Some(true) => Verdict::Decrypted,
+        Some(false) => Verdict::Spoilt("its decrypted bytes do not match its ETag".to_owned()),
+    })
+}
+
+/// The bytes of an object that a sample of at most `bytes_max` reads. Only the ETag reveals a wrong part in the first format of
+/// encryption, so such an object is read whole.
+pub fn sample_bytes(cipher: Option<&Cipher>, size: u64, bytes_max: u64) -> u64 {
+    if cipher.is_some_and(|cipher| !cipher.is_authenticated()) { size } else { size.min(bytes_max) }
+}
+
 /// Decrypts a whole object, and computes the MD5 of its ETag.
-pub struct EtagCheck {
+struct EtagCheck {
     decryptor: Decryptor,
     /// With the plain sizes of the parts.
     facts: S3Facts,
@@ -97,7 +166,7 @@ impl EtagCheck {
     /// # Errors
     ///
     /// When the list of parts is not authentic, or does not fit the size.
-    pub fn new(cipher: &Cipher, facts: S3Facts, stored_size: u64) -> Result<Self, Error> {
+    fn new(cipher: &Cipher, facts: S3Facts, stored_size: u64) -> Result<Self, Error> {
         let decryptor = cipher.decryptor(&facts, stored_size, None)?;
         let facts = S3Facts { part_sizes: plain_part_sizes(&facts), ..facts };
         Ok(Self { decryptor, facts, offset: 0, part: Md5::new(), parts: (Md5::new(), 0) })
@@ -108,7 +177,7 @@ impl EtagCheck {
     /// # Errors
     ///
     /// When a segment is not authentic, or the object is longer than its parts.
-    pub fn update(&mut self, stored: Bytes) -> Result<(), Error> {
+    fn update(&mut self, stored: Bytes) -> Result<(), Error> {
         let mut plain = self.decryptor.push(&stored)?;
         while !plain.is_empty() {
             let found = part_at(&self.facts.part_sizes, self.offset).filter(|_| self.facts.parts > 0);
@@ -122,7 +191,7 @@ impl EtagCheck {
     }
 
     /// Whether the bytes so far are those from which the ETag was made.
-    pub fn matches(mut self) -> bool {
+    fn matches(mut self) -> bool {
         self.end_parts(self.facts.parts as usize);
         let md5 = if self.facts.parts == 0 { self.part } else { self.parts.0 };
         self.decryptor.finish().is_ok() && md5.finalize()[..] == self.facts.md5[..]

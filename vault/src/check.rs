@@ -9,12 +9,10 @@ use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use proto::prost::Message;
 use proto::text::quoted;
 use proto::wire::{self, Collection, CopyRow, Point, RowName, Summary};
-use s3::cipher::Cipher;
-use s3::verify::EtagCheck;
+use s3::verify::{Verdict, cipher_of, sample_bytes};
 use s3::{KeyError, KeyId, KeyRing, Keychain};
 use serde::{Deserialize, Serialize};
 
-use crate::route::read;
 use crate::task::spawned;
 use crate::{Error, Link, Rows};
 
@@ -50,7 +48,7 @@ pub struct CheckState {
     pub versions_read: u64,
     /// The bytes that were read.
     pub bytes_read: u64,
-    /// The versions that were decrypted, and match their ETags.
+    /// The versions that were decrypted. Those that were read whole match their ETags.
     pub decrypted: u64,
     /// The access keys that the sealing key opens.
     pub access_keys: u64,
@@ -95,19 +93,6 @@ enum Seen {
 
 fn encryption(row: &CopyRow) -> Option<&wire::Encryption> {
     row.object().s3.as_ref()?.encryption.as_ref()
-}
-
-/// Only its owner can decrypt a version with SSE-C, but the owner needs the tenant key as well.
-fn open(keys: &Keychain, tenant: &str, encryption: &wire::Encryption) -> Result<Option<Cipher>, KeyError> {
-    match keys.open(tenant, encryption) {
-        Err(KeyError::NotAuthentic(id))
-            if encryption.is_customers && encryption.tenant_key() == Some(id.0) =>
-        {
-            Ok(None)
-        }
-        Err(KeyError::MissingLegacyKey) if encryption.is_customers => Ok(None),
-        opened => opened.map(Some),
-    }
 }
 
 impl<E: Env> Check<E> {
@@ -172,7 +157,8 @@ impl<E: Env> Check<E> {
                 Err(error) => state.fault(of, &error.of(row.object()).to_string()),
             }
             if !row.is_record() {
-                (state.versions, state.bytes) = (state.versions + 1, state.bytes + row.object().size);
+                state.versions += 1;
+                state.bytes = state.bytes.saturating_add(row.object().size);
             }
             state.with_customer_keys += u64::from(encryption(&row).is_some_and(|it| it.is_customers));
             summary.insert(&row);
@@ -233,8 +219,8 @@ impl<E: Env> Check<E> {
             return Ok(self.record(of, row));
         }
         let cipher = match keys
-            .zip(encryption(row))
-            .map_or(Ok(None), |(keys, encryption)| open(keys, &of.tenant, encryption))
+            .zip(object.s3.as_ref())
+            .map_or(Ok(None), |(keys, facts)| cipher_of(keys, &of.tenant, facts))
         {
             Ok(cipher) => cipher,
             Err(KeyError::Erased(..)) => return Ok(Seen::Erased),
@@ -245,24 +231,17 @@ impl<E: Env> Check<E> {
                 ));
             }
         };
-        if !reads || object.is_marker {
+        if !reads || object.is_marker || row.is_missing {
             return Ok(Seen::Row);
         }
-        let bytes = self.sample.map_or(object.size, |_| object.size.min(SAMPLE_BYTES_MAX));
-        let has_etag = bytes == object.size && object.s3.as_ref().is_some_and(|facts| !facts.md5.is_empty());
-        let etag =
-            cipher.zip(object.s3.clone()).map(|(cipher, facts)| EtagCheck::new(&cipher, facts, object.size));
-        let mut etag = etag.transpose().map_err(|error| Error::Unreadable(error.to_string()))?;
-        let mut stream = read(self.vault.clone(), of.clone(), row.name(), None, 0..bytes);
-        while let Some(piece) = stream.try_next().await? {
-            self.link.pass(self.vault.env().clock(), piece.len()).await;
-            etag.iter_mut()
-                .try_for_each(|etag| etag.update(piece.clone()))
-                .map_err(|error| Error::Unreadable(error.to_string()))?;
-        }
-        match etag.filter(|_| has_etag).map(EtagCheck::matches) {
-            Some(false) => Err(Error::Unreadable("its decrypted bytes do not match its ETag".to_owned())),
-            matches => Ok(Seen::Bytes { bytes, is_decrypted: matches.is_some() }),
+        let bytes =
+            sample_bytes(cipher.as_ref(), object.size, self.sample.map_or(u64::MAX, |_| SAMPLE_BYTES_MAX));
+        let stream = self.vault.open_row(of, &row.name(), None, 0..bytes).await?;
+        match s3::verify::object(stream, cipher, |bytes| self.link.pass(self.vault.env().clock(), bytes))
+            .await?
+        {
+            Verdict::Spoilt(reason) => Err(Error::Unreadable(reason)),
+            verdict => Ok(Seen::Bytes { bytes, is_decrypted: verdict == Verdict::Decrypted }),
         }
     }
 }

@@ -66,6 +66,9 @@ impl<E: Env> Comparison<E> {
             self.after = theirs.as_ref().or(ours.as_ref()).map(place);
             read_bytes += theirs.as_ref().map_or(0, Message::encoded_len);
             match (theirs, ours) {
+                (Some(theirs), Some(ours)) if ours.is_missing => {
+                    batch.add(CopyRow { is_missing: true, ..theirs })
+                }
                 (Some(theirs), Some(ours))
                     if (&theirs.object, &theirs.record) == (&ours.object, &ours.record) => {}
                 (Some(theirs), _) => batch.add(theirs),

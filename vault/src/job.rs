@@ -12,7 +12,7 @@ use env::{Clock, Env, Monotonic};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, try_unfold};
 use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
-use proto::wire::{Arrival, Bookmark, Completion, ReadChangesReply};
+use proto::wire::{Arrival, Bookmark, Completion, CopyRow, ReadChangesReply};
 use proto::{ErrorCode, wire};
 
 use crate::Error;
@@ -41,12 +41,19 @@ pub(crate) struct Job<E: Env> {
     source: wire::Lineage,
     bookmark: Option<Bookmark>,
     end: Monotonic,
+    /// An unreadable version enters the point without its bytes, instead of failing the job.
+    leaves_gaps: bool,
 }
 
 impl<E: Env> Job<E> {
-    pub(crate) fn new(route: Route<E>, source: wire::Lineage, bookmark: Option<Bookmark>) -> Self {
+    pub(crate) fn new(
+        route: Route<E>,
+        source: wire::Lineage,
+        bookmark: Option<Bookmark>,
+        leaves_gaps: bool,
+    ) -> Self {
         let end = route.transfer.cluster.env().clock().now().after(TURN);
-        Self { route: Arc::new(route), source, bookmark, end }
+        Self { route: Arc::new(route), source, bookmark, end, leaves_gaps }
     }
 
     fn vault(&self) -> &Cluster<E> {
@@ -132,7 +139,7 @@ impl<E: Env> Job<E> {
     }
 
     fn start(&self, batch: Batch) -> BoxFuture<'static, Result<bool, Error>> {
-        spawned(self.vault().env(), "copy rows", apply(self.route.clone(), batch).boxed())
+        spawned(self.vault().env(), "copy rows", apply(self.route.clone(), batch, self.leaves_gaps).boxed())
     }
 
     async fn mark(&self, completion: Option<Completion>) -> Result<(), Error> {
@@ -150,7 +157,7 @@ impl<E: Env> Job<E> {
 }
 
 /// Makes the changes in the open point. Returns whether a version was left out because the source no longer has its bytes.
-async fn apply<E: Env>(route: Arc<Route<E>>, batch: Batch) -> Result<bool, Error> {
+async fn apply<E: Env>(route: Arc<Route<E>>, batch: Batch, leaves_gaps: bool) -> Result<bool, Error> {
     let (vault, collection) = (&route.transfer.cluster, Some(route.from.clone()));
     let (mut added, mut lacking, mut has_missed, mut failure) = (Vec::new(), Vec::new(), false, None);
     if !batch.added.is_empty() {
@@ -165,9 +172,13 @@ async fn apply<E: Env>(route: Arc<Route<E>>, batch: Batch) -> Result<bool, Error
             }
         }
     }
-    for fetched in route.fetch(lacking).await? {
+    let whole = lacking.iter().map(|row| CopyRow { is_missing: false, ..row.clone() }).collect();
+    for (row, fetched) in lacking.into_iter().zip(route.fetch(whole).await?) {
         match fetched {
             Ok(arrival) => added.push(arrival),
+            Err(Error::Unreadable(_)) if leaves_gaps || row.is_missing => {
+                added.push(Arrival { row: Some(CopyRow { is_missing: true, ..row }), ..Default::default() });
+            }
             Err(Error::Gone) => has_missed = true,
             Err(error) => failure = failure.or(Some(error)),
         }

@@ -17,6 +17,8 @@ pub struct Backlog {
     pub changed: BTreeMap<Collection, Quantity>,
     /// The tenants of which some buckets are not copied, because the vault has too many.
     pub overflowing: BTreeSet<String>,
+    /// The buckets whose copy lacks the bytes of versions, with the number of these versions.
+    pub missing: BTreeMap<Collection, u64>,
 }
 
 /// The collections whose newest point is not the present state of the source.
@@ -69,6 +71,12 @@ impl Backlog {
             buckets: source.collections.keys().filter(|name| name.is_bucket()).count(),
             changed: changed.iter().map(|name| (name.clone(), behind(name))).collect(),
             overflowing: source.overflowing.clone(),
+            missing: vault
+                .heads
+                .iter()
+                .filter(|(_, head)| head.missing > 0)
+                .map(|(name, head)| (name.clone(), head.missing))
+                .collect(),
         }
     }
 

@@ -17,6 +17,7 @@ use proto::wire::{Bookmark, Collection, Lineage, NotePull, PullState, SitePhase}
 use proto::{ErrorCode, printable, wire};
 use tracing::{info, warn};
 
+use crate::gaps::Gaps;
 use crate::job::{Job, Outcome};
 use crate::look::{Backlog, differences, lag};
 use crate::route::Route;
@@ -32,6 +33,8 @@ const LONG_BYTES: u64 = 1 << 30;
 const BACK_OFF: BackOff = BackOff::new(Duration::from_secs(1), Duration::from_secs(300));
 /// A round gives a collection up after this many failures in a row.
 const ROUND_FAILURES_MAX: u32 = 3;
+/// The service leaves a gap after this many jobs have met an unreadable version, which takes about a quarter of an hour.
+const GAP_FAILURES: u32 = 10;
 /// The time between two looks of a round, while jobs run and while all collections wait.
 const ROUND_LOOK: Duration = Duration::from_secs(2);
 const ROUND_WAIT: Duration = Duration::from_millis(250);
@@ -46,6 +49,7 @@ pub struct Puller<E: Env> {
     source: Option<(Cluster<E>, Lineage)>,
     link: Arc<Link>,
     efforts: BTreeMap<Collection, Effort>,
+    gaps: Gaps,
     jobs: FuturesUnordered<BoxFuture<'static, (Collection, Result<Outcome, Error>)>>,
     /// The time of the last look, and the link's bytes then.
     last_look: (Monotonic, u64),
@@ -58,6 +62,8 @@ struct Effort {
     is_long: bool,
     last: Option<Outcome>,
     failures: u32,
+    /// The failures at unreadable versions in a row. Once they allow gaps, they stay until the point is complete.
+    unreadable: u32,
     trouble: String,
     /// The earliest time for the next job. The collection that has waited longest comes first.
     due: Option<Monotonic>,
@@ -82,7 +88,16 @@ impl<E: Env> Puller<E> {
     /// `vault` has the certificate of an importer, and `reader` that of a reader of the source. This sends no request.
     pub fn new(vault: Cluster<E>, reader: E, source: client::Options, link: Arc<Link>) -> Self {
         let (last_look, (efforts, jobs)) = ((vault.env().clock().now(), link.bytes()), Default::default());
-        Self { vault, reader: (reader, source), source: None, link, efforts, jobs, last_look }
+        Self {
+            vault,
+            reader: (reader, source),
+            source: None,
+            link,
+            efforts,
+            gaps: Gaps::after_failures(GAP_FAILURES),
+            jobs,
+            last_look,
+        }
     }
 
     /// Pulls for ever, and looks for changes at this interval. Failures go to the log and to the vault's status.
@@ -120,6 +135,7 @@ impl<E: Env> Puller<E> {
         progress: &mut (dyn FnMut(&Backlog) + Send),
     ) -> Result<BTreeMap<Collection, String>, Error> {
         (self.efforts, self.jobs) = Default::default();
+        self.gaps = Gaps::after_failures(ROUND_FAILURES_MAX - 1);
         let (clock, mut failed) = (self.vault.env().clock().clone(), BTreeMap::new());
         let mut backlog = self.look(|_| true).await?;
         let mut open: BTreeSet<_> = backlog.changed.keys().cloned().collect();
@@ -165,6 +181,8 @@ impl<E: Env> Puller<E> {
         }
         let (cluster, source) = self.read_source(&vault).await?;
         let mut changed = differences(&vault, &source);
+        self.gaps.look(&vault, asked);
+        changed.extend(self.gaps.due.iter().cloned());
         changed.extend(
             self.efforts
                 .iter()
@@ -189,8 +207,13 @@ impl<E: Env> Puller<E> {
         }
         let (changed, unchanged_digest) =
             (lags.into_values().collect(), backlog.unchanged_digest(&vault).to_wire());
+        let frozen = source
+            .collections
+            .iter()
+            .filter(|(name, it)| it.is_frozen && !name.is_bucket() && !name.is_audit());
         let state = PullState {
             trouble,
+            frozen: frozen.filter(|_| vault.has_guards()).map(|(name, _)| name.tenant.clone()).collect(),
             overflowing: source.overflowing.into_iter().collect(),
             ..Default::default()
         };
@@ -271,6 +294,11 @@ impl<E: Env> Puller<E> {
                 Ok(outcome) => Effort {
                     last: Some(outcome),
                     is_long: outcome == Outcome::Unfinished,
+                    unreadable: if outcome != Outcome::Complete && self.gaps.are_allowed(effort.unreadable) {
+                        effort.unreadable
+                    } else {
+                        0
+                    },
                     due: Some(clock.now()),
                     ..Effort::default()
                 },
@@ -282,6 +310,9 @@ impl<E: Env> Puller<E> {
                     }
                     Effort {
                         failures: effort.failures.saturating_add(1),
+                        unreadable: effort
+                            .unreadable
+                            .saturating_add(matches!(error, Error::Unreadable(_)).into()),
                         trouble,
                         due,
                         is_long: effort.is_long,
@@ -313,8 +344,14 @@ impl<E: Env> Puller<E> {
             return None;
         };
         let transfer = Transfer::new(self.vault.clone(), name.clone(), Purpose::Vault, self.link.clone());
-        let (job, name) =
-            (Job::new(Route { remote, from: name.clone(), transfer }, lineage, bookmark), name.clone());
+        let name = name.clone();
+        let route = Route { remote, from: name.clone(), transfer };
+        let job = Job::new(
+            route,
+            lineage,
+            self.gaps.start(&name, bookmark),
+            self.gaps.are_allowed(effort.unreadable),
+        );
         self.jobs.push(spawned(
             self.vault.env(),
             "copy a collection",

@@ -15,7 +15,7 @@ use proto::wire::{Arrival, Collection, CopyRow, GetObjectReply, LocateRows, RowN
 use crate::{Error, Origin, Transfer};
 
 /// Reads a range of a row. Each block is verified.
-pub(crate) fn read<E: Env>(
+fn read<E: Env>(
     cluster: Cluster<E>,
     of: Collection,
     name: RowName,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use client::Cluster;
 use env::Env;
 use proto::limits::{COPIES_MAX, TENANT_COPIES_MAX};
+use proto::prost::Message;
 use proto::wire::{Collection, CollectionState, CopyHead, CopyRow, ListRows, Point, RowName};
 use proto::{ClusterId, Level, wire};
 
@@ -57,6 +58,11 @@ impl VaultState {
                 return Ok(state);
             }
         }
+    }
+
+    /// Whether the vault knows gaps, freezes, final take-overs and the keys of drills.
+    pub fn has_guards(&self) -> bool {
+        self.level >= Level::VAULT_GUARDS.number()
     }
 
     /// The source that the vault follows, or has followed last.
@@ -137,6 +143,21 @@ fn check_levels(source: u32, vault: u32) -> Result<(), Error> {
     Err(Error::invalid(format!(
         "the {site} is at level {level}, and needs level {needed}: upgrade its programs, then type `clusterctl upgrade finalize` there"
     )))
+}
+
+/// The settings of a bucket in a recovery point.
+///
+/// # Errors
+///
+/// When the vault refuses, or does not answer.
+pub async fn bucket_settings<E: Env>(
+    vault: &Cluster<E>,
+    of: &Collection,
+    point: u64,
+) -> Result<wire::Bucket, client::Error> {
+    let first = Rows::new(vault, of, point, None).next().await?.unwrap_or_default();
+    // The vault has checked the record at its arrival.
+    Ok(wire::BucketRecord::decode(first.record).unwrap_or_default().into())
 }
 
 /// The rows of a collection, in their order.

@@ -8,7 +8,7 @@ use meta::state::objects::get;
 use meta::state::restore::{Census, census};
 use proto::text::quoted;
 use proto::{ErrorCode, wire};
-use s3::cipher::Decryptor;
+use s3::verify::{Verdict, cipher_of, sample_bytes};
 use s3::{KeyRing, Keychain};
 
 use crate::Error;
@@ -99,17 +99,6 @@ pub async fn run<E: Env, K: Snapshots>(
     Ok(evidence)
 }
 
-/// `None` for an object without encryption or without a key. The check of the keys has reported the latter.
-fn decryptor(
-    keychain: &Keychain,
-    tenant: &str,
-    object: &wire::Object,
-) -> Option<Result<Decryptor, s3::Error>> {
-    let facts = object.s3.as_ref()?;
-    let cipher = keychain.open(tenant, facts.encryption.as_ref()?).ok()?;
-    Some(cipher.decryptor(facts, object.size, None))
-}
-
 /// The bytes that were read, and whether they were decrypted. `None` if the places of the restored state have failed, and the
 /// cluster no longer has the version.
 async fn read<E: Env>(
@@ -118,34 +107,20 @@ async fn read<E: Env>(
     answer: wire::GetObjectReply,
     keychain: Option<&Keychain>,
 ) -> Result<Option<(u64, bool)>, String> {
-    let object @ wire::Object { size, version, .. } = answer.object.clone().unwrap_or_default();
-    let decryptor = keychain.and_then(|keychain| decryptor(keychain, &call.tenant, &object));
-    let mut decryptor = decryptor.transpose().map_err(|error| error.to_string())?;
-    let options = GetOptions { range: (size > READ_BYTES_MAX).then_some(0..READ_BYTES_MAX), timeout: None };
-    let (mut stream, mut bytes) = (
-        admin
-            .open_described(wire::GetObject { version, ..call }, answer, options)
-            .map_err(|error| error.to_string())?,
-        0,
-    );
-    loop {
-        match stream.next().await {
-            Ok(Some(piece)) => {
-                bytes += piece.len() as u64;
-                decryptor
-                    .as_mut()
-                    .map(|it| it.push(&piece))
-                    .transpose()
-                    .map_err(|error| error.to_string())?;
-            }
-            Ok(None) => return Ok(Some((bytes, decryptor.is_some()))),
-            Err(error) => {
-                let is_gone = matches!(
-                    error.code(),
-                    Some(ErrorCode::NoSuchObject | ErrorCode::NoSuchBucket | ErrorCode::NoSuchTenant)
-                );
-                return if is_gone { Ok(None) } else { Err(error.to_string()) };
-            }
-        }
+    let wire::Object { size, version, s3: facts, .. } = answer.object.clone().unwrap_or_default();
+    // The check of the keys has reported those that do not open.
+    let cipher = keychain.zip(facts).and_then(|(keys, facts)| cipher_of(keys, &call.tenant, &facts).ok()?);
+    let bytes = sample_bytes(cipher.as_ref(), size, READ_BYTES_MAX);
+    let options = GetOptions { range: (bytes < size).then_some(0..bytes), timeout: None };
+    let stream = admin
+        .open_described(wire::GetObject { version, ..call }, answer, options)
+        .map_err(|error| error.to_string())?;
+    match s3::verify::object(stream, cipher, |_| async {}).await {
+        Ok(Verdict::Spoilt(reason)) => Err(reason),
+        Ok(verdict) => Ok(Some((bytes, verdict == Verdict::Decrypted))),
+        Err(error) => match error.code() {
+            Some(ErrorCode::NoSuchObject | ErrorCode::NoSuchBucket | ErrorCode::NoSuchTenant) => Ok(None),
+            _ => Err(error.to_string()),
+        },
     }
 }

@@ -38,6 +38,7 @@ impl KeyReports {
             reports.iter().map(move |(at, report)| wire::GatewayKeys {
                 name: name.clone(),
                 keys: report.keys.clone(),
+                retired_legacy_keys: report.retired_legacy_keys.clone(),
                 heard_ms_ago: age_ms(*at, now),
             })
         });
@@ -45,7 +46,7 @@ impl KeyReports {
         for wire::GatewayStatus { name, heard_ms_ago } in callers.iter().cloned() {
             if !all.iter().any(|it| it.name == name && it.heard_ms_ago <= heard_ms_ago + KEY_REPORT_LIFE_MS) {
                 all.retain(|it| it.name != name);
-                all.push(wire::GatewayKeys { name, keys: Vec::new(), heard_ms_ago });
+                all.push(wire::GatewayKeys { name, heard_ms_ago, ..Default::default() });
             }
         }
         all
@@ -78,7 +79,11 @@ mod tests {
     #[test]
     fn each_process_counts() {
         let (mut reports, at) = (KeyReports::default(), |s| Monotonic::new(Duration::from_secs(s)));
-        let report = |instance, keys: &[u64]| wire::ReportSealingKeys { instance, keys: keys.to_vec() };
+        let report = |instance, keys: &[u64]| wire::ReportSealingKeys {
+            instance,
+            keys: keys.to_vec(),
+            ..Default::default()
+        };
         reports.record("a".into(), report(1, &[7]), at(0));
         reports.record("a".into(), report(2, &[7, 8]), at(1));
         assert_eq!(reports.lacking(8, at(1)), ["a"]);

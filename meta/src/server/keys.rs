@@ -14,7 +14,7 @@ impl<E: DaemonEnv> ServerState<E> {
         report: wire::ReportSealingKeys,
         sender: &Identity,
     ) -> Result<wire::ReportSealingKeysReply, Failure> {
-        if report.keys.len() > REPORTED_KEYS_MAX {
+        if report.keys.len().max(report.retired_legacy_keys.len()) > REPORTED_KEYS_MAX {
             let sentence = format!(
                 "the gateway has more than {REPORTED_KEYS_MAX} sealing keys: remove the retired ones"
             );

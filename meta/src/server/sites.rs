@@ -55,7 +55,7 @@ pub(super) fn hide_keys(holder: &Identity, reply: &mut Reply) {
     };
     let vault = match (holder, reply) {
         (Identity::Viewer(_), Reply::GetStatus(wire::GetStatusReply { sites: Some(sites), .. })) => {
-            sites.alarms.iter_mut().for_each(|alarm| cut(&mut alarm.conflict));
+            sites.alarms.iter_mut().flat_map(|alarm| [&mut alarm.conflict, &mut alarm.gap]).for_each(cut);
             sites
                 .copies
                 .iter_mut()
@@ -84,15 +84,18 @@ mod tests {
 
     #[test]
     fn only_operators_see_keys() {
-        let alarms =
-            vec![wire::TenantCopy { conflict: "a version of \"secret\"".into(), ..Default::default() }];
+        let alarms = vec![wire::TenantCopy {
+            conflict: "a version of \"secret\"".into(),
+            gap: "\"secret\"".into(),
+            ..Default::default()
+        }];
         let walk = Some(wire::Walk { newer_key: "secret".into(), ..Default::default() });
         let sites = Some(wire::SitesStatus {
             alarms,
             vault: Some(wire::VaultRow { walk, ..Default::default() }),
-            copies: Vec::new(),
+            ..Default::default()
         });
-        for (holder, expected) in [("viewer/pager", 0), ("operator/alice", 2)] {
+        for (holder, expected) in [("viewer/pager", 0), ("operator/alice", 3)] {
             let mut reply =
                 Reply::GetStatus(wire::GetStatusReply { sites: sites.clone(), ..Default::default() });
             hide_keys(&holder.parse().unwrap(), &mut reply);

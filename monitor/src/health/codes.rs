@@ -190,12 +190,21 @@ codes! {
     VAULT_CONFLICT, Tenant, Critical, "0s", "clusterctl vault status",
         "The main site has changed or lost a file that must not change. This may be an attack. Its earlier copy is kept.",
         "Le site principal a modifié ou perdu un fichier qui ne doit pas changer. Il peut s’agir d’une attaque. Sa copie antérieure est conservée.";
+    VAULT_GAP, Tenant, Critical, "0s", "clusterctl vault status",
+        "The main site could not read some files, so the second site has no copy of them. All other files are copied.",
+        "Le site principal n’a pas pu lire certains fichiers\u{a0}: le second site n’en a donc pas de copie. Tous les autres fichiers sont copiés.";
+    VAULT_KEYS_CHANGED, Tenant, Warning, "1h", "clusterctl vault status",
+        "The main site has changed its encryption key. The operators have to check that they can still open the copy.",
+        "Le site principal a changé de clé de chiffrement. Les exploitants doivent vérifier qu’ils peuvent encore ouvrir la copie.";
     VAULT_PAUSED, Tenant, Warning, "5m", "clusterctl vault status",
         "The main site was restored or replaced. Nothing is copied until an operator agrees.",
         "Le site principal a été restauré ou remplacé. Rien n’est copié sans l’accord d’un exploitant.";
     FULL_DISKS_UNDECIDED, Notice, Warning, "1h", "clusterctl protect full-disks refuse-writes",
         "When the disks fill up, deleted files are erased early. The operators have to confirm or change this.",
         "Si les disques se remplissent, les fichiers supprimés sont effacés plus tôt. Les exploitants doivent confirmer ou changer ce réglage.";
+    VAULT_NO_DRILL, Notice, Warning, "1h", "clusterctl vault status",
+        "The operators have never checked that they can open the encrypted copy.",
+        "Les exploitants n’ont jamais vérifié qu’ils peuvent ouvrir la copie chiffrée.";
     PURGES_HELD, Notice, Warning, "5m", "clusterctl salvage --dry-run",
         "The list of files was restored from a backup. Newer files can be salvaged for a limited time, during which nothing is erased.",
         "La liste des fichiers a été restaurée. Les fichiers plus récents sont récupérables pendant un temps limité, durant lequel rien n’est effacé.";

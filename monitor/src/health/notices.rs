@@ -19,6 +19,7 @@ pub fn notices(status: &wire::GetStatusReply, tenants: &[wire::Tenant]) -> Vec<P
     let gateways = status.gateways.iter().filter_map(silent_gateway).chain(super::sealing::notices(status));
     of_cluster
         .chain(gateways)
+        .chain(super::vault::undrilled(status, false))
         .chain(tenants.iter().filter_map(quota))
         .chain(without_slots(status))
         .chain(super::topology::notices(status))

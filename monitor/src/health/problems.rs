@@ -45,6 +45,7 @@ pub fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {
     room(status, &mut list);
     list.0.extend(super::tenants::restrictions(status));
     list.0.extend(super::vault::delays(status));
+    list.0.extend(super::vault::undrilled(status, true));
     healing(status, &mut list);
     list.0
 }
@@ -65,7 +66,7 @@ fn redundancy(status: &wire::GetStatusReply, list: &mut List) {
             "UNREADABLE",
             Subject::Cluster,
             text,
-            "start the unresponsive nodes and disks again: the data cannot be reconstructed without them",
+            "start the unresponsive nodes and disks again: the data cannot be reconstructed without them; if they are lost, see \"Data is gone\" in the manual",
         );
     }
 }

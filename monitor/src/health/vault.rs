@@ -10,7 +10,7 @@ use proto::{Timestamp, wire};
 
 use super::{Problem, Subject};
 use crate::sites::{copies, following, is_behind, lag_ms, vault_name};
-use crate::text::duration;
+use crate::text::{count, duration};
 
 /// The most buckets or tenants that one line names.
 const NAMED_MAX: usize = 3;
@@ -32,9 +32,25 @@ pub(super) fn alarms(status: &wire::GetStatusReply) -> impl Iterator<Item = Prob
         };
         let lost = format!("tenant {tenant} has lost a large share of its data at the source");
         let forged = format!("the source contradicts the history of tenant {tenant}{}", reason(conflict));
-        [problem("VAULT_MASS_CHANGE", alarm.mass_change_ms, lost), problem("VAULT_CONFLICT", alarm.conflict_ms, forged)]
+        let unread = format!("the source cannot read versions of tenant {tenant}, which its points lack{}", reason(&alarm.gap));
+        let gap = problem("VAULT_GAP", alarm.gap_ms, unread).map(|gap| Problem {
+            next: format!("at the source: clusterctl health; to accept the gap, at the vault: clusterctl vault accept {tenant}"),
+            ..gap
+        });
+        [problem("VAULT_MASS_CHANGE", alarm.mass_change_ms, lost), problem("VAULT_CONFLICT", alarm.conflict_ms, forged), gap]
             .into_iter()
             .flatten()
+    })
+}
+
+/// Keys that no drill has opened. Before the first drill, they are only a notice.
+pub(super) fn undrilled(status: &wire::GetStatusReply, had_drill: bool) -> Option<Problem> {
+    let tenants = status.sites.as_ref()?.undrilled_tenants;
+    (tenants > 0 && (following(status)?.drill_ms != 0) == had_drill).then(|| Problem {
+        code: if had_drill { "VAULT_KEYS_CHANGED" } else { "VAULT_NO_DRILL" },
+        subject: Subject::Vault(String::new()),
+        text: format!("no drill has opened the present keys of {}", count(tenants, "tenant")),
+        next: "put the source's newest sealing key into this site's safe, and check it: clusterctl vault drill --sealing-key FILE".to_owned(),
     })
 }
 
@@ -184,9 +200,16 @@ mod tests {
     fn alarms_outlast_a_take_over() {
         let codes = |status: &_| Vec::from_iter(problems(status).iter().map(|problem| problem.code));
         let mut status = alarmed_vault();
-        let all = ["VAULT_MASS_CHANGE", "VAULT_CONFLICT", "VAULT_PAUSED", "VAULT_BEHIND", "VAULT_BEHIND"];
+        let all = [
+            "VAULT_MASS_CHANGE",
+            "VAULT_CONFLICT",
+            "VAULT_GAP",
+            "VAULT_PAUSED",
+            "VAULT_BEHIND",
+            "VAULT_BEHIND",
+        ];
         assert_eq!(codes(&status), all);
-        assert_eq!(texts(&status).concat().matches(r#"<script>\"x\"\n"#).count(), 3);
+        assert_eq!(texts(&status).concat().matches(r#"<script>\"x\"\n"#).count(), 4);
         for problem in problems(&status) {
             assert_eq!(problem.kind(), Kind::Tenant);
             assert!(!problem.next.contains("script"), "{problem:?}");
@@ -194,6 +217,16 @@ mod tests {
         let sites = status.sites.as_mut().unwrap();
         sites.vault.as_mut().unwrap().set_phase(wire::SitePhase::Serving);
         sites.copies.clear();
-        assert_eq!(codes(&status), all[..2]);
+        assert_eq!(codes(&status), all[..3]);
+    }
+
+    #[test]
+    fn undrilled_keys_are_a_notice_only_before_the_first_drill() {
+        let mut status = with_copy("", vec![point("share", NOW_MS)]);
+        status.sites.as_mut().unwrap().undrilled_tenants = 2;
+        assert_eq!(problems(&status), []);
+        assert!(crate::health::notices(&status, &[]).iter().any(|notice| notice.code == "VAULT_NO_DRILL"));
+        status.sites.as_mut().unwrap().vault.as_mut().unwrap().drill_ms = 1;
+        assert_eq!(texts(&status), ["no drill has opened the present keys of 2 tenants"]);
     }
 }

@@ -13,7 +13,10 @@ const OPEN_ROWS_MAX: usize = 12;
 /// Removes the texts that may name an object, which the readers of the page must not learn.
 pub(super) fn without_object_names(mut status: wire::GetStatusReply) -> wire::GetStatusReply {
     if let Some(sites) = &mut status.sites {
-        sites.alarms.iter_mut().for_each(|alarm| alarm.conflict.clear());
+        for alarm in &mut sites.alarms {
+            alarm.conflict.clear();
+            alarm.gap.clear();
+        }
         sites.copies.iter_mut().flat_map(|copy| &mut copy.points).for_each(|point| point.trouble.clear());
     }
     status

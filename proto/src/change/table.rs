@@ -14,6 +14,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::{deletion, path};
+use crate::sites::vault_level;
 use crate::text::quoted;
 use crate::time::Period;
 use crate::wire::change_request::Change;
@@ -167,7 +168,7 @@ changes! {
         ),
     }
     Restore(restore) {
-        level: Level::RECOVERY, is_proof: false, needs_two: safeguards.needs_two_persons,
+        level: restore.level(), is_proof: false, needs_two: safeguards.needs_two_persons,
         command: Some(Action::BeginRestore(wire::BeginRestore { restore: Some(restore), command_id, ..Default::default() })),
         is_shown: true, text: format_args!("restore {restore}"),
     }
@@ -195,11 +196,11 @@ changes! {
         command: None, is_shown: true, text: follow,
     }
     TakeOver(take_over) {
-        level: Level::VAULT, is_proof: true, needs_two: safeguards.needs_two_persons,
+        level: vault_level(take_over.is_final || take_over.freezes), is_proof: true, needs_two: safeguards.needs_two_persons,
         command: None, is_shown: true, text: take_over,
     }
     AcceptChanges(accept) {
-        level: Level::VAULT, is_proof: false, needs_two: safeguards.needs_two_persons,
+        level: vault_level(accept.drops_history), is_proof: accept.drops_history, needs_two: safeguards.needs_two_persons,
         command: None, is_shown: true, text: accept,
     }
     ForgetVault(name) {

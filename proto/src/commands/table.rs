@@ -17,6 +17,7 @@ use super::texts::{
 };
 use super::{Approval, AuditContext, AuditText, ToReply, attested, record, s3_level};
 use crate::change::path;
+use crate::sites::{level_of_rows, vault_level};
 use crate::text::quoted;
 use crate::time::Period;
 use crate::wire::change_request::Change;
@@ -219,7 +220,8 @@ commands! {
         }
         BeginRestore(begin) {
             call: "begin-restore" -> BeginRestoreReply, nobody, [Operator],
-            handler: begin_restore -> Task, id: Some(&begin.command_id), level: Level::RECOVERY,
+            handler: begin_restore -> Task, id: Some(&begin.command_id),
+            level: begin.restore.as_ref().map_or(Level::RECOVERY, wire::Restore::level),
             audit: Some(record("restore", begin.restore.clone().unwrap_or_default())),
             approval: Approval::TwoOperators(Change::Restore(begin.restore.clone().unwrap_or_default())),
         }
@@ -247,7 +249,7 @@ commands! {
 
         CopyRows(copy) {
             call: "copy-rows" -> CopyRowsReply, nobody, [Importer],
-            handler: copy_rows -> Done | Failure, id: Some(&copy.command_id), level: Level::VAULT,
+            handler: copy_rows -> Done | Failure, id: Some(&copy.command_id), level: level_of_rows(&copy.added),
             audit: None, approval: Approval::None,
         }
         StagePiece(stage) {
@@ -262,7 +264,8 @@ commands! {
         }
         NotePull(note) {
             call: "note-pull" -> NotePullReply, nobody, [Importer],
-            handler: record_pull -> Done, id: Some(&note.command_id), level: Level::VAULT,
+            handler: record_pull -> Done, id: Some(&note.command_id),
+            level: vault_level(note.state.iter().any(|state| !state.frozen.is_empty())),
             audit: None, approval: Approval::None,
         }
         NoteVault(_) {
@@ -270,14 +273,14 @@ commands! {
             handler: record_vault -> Done, id: None, level: Level::VAULT,
             audit: None, approval: Approval::None,
         }
-        NoteVaultDrill(_) {
+        NoteVaultDrill(drill) {
             call: "note-vault-drill" -> NoteVaultDrillReply, nobody, [Operator],
-            handler: record_vault_drill -> Done, id: None, level: Level::VAULT,
+            handler: record_vault_drill -> Done, id: None, level: vault_level(*drill != Default::default()),
             audit: Some(record("pass-vault-drill", "")), approval: Approval::None,
         }
         ImportVersions(import) {
             call: "import-versions" -> ImportVersionsReply, tenant, [Operator],
-            handler: import_versions -> Done | Failure, id: Some(&import.command_id), level: Level::VAULT,
+            handler: import_versions -> Done | Failure, id: Some(&import.command_id), level: level_of_rows(&import.added),
             audit: None, approval: Approval::None,
         }
 

@@ -72,8 +72,10 @@ impl Step<'_> {
     /// The grace period begins anew, losses count from zero, and a restore that waits for its approval is rejected.
     pub(super) fn thaw(&mut self, name: &str) -> Ruled {
         let mut tenants = self.known_tenants(name);
-        self.decide()?;
         tenants.retain(|tenant| self.state.is_frozen(tenant));
+        let is_restoring = tenants.iter().any(|tenant| self.state.restore_of(tenant).is_some());
+        self.refuse_if(is_restoring && self.state.level >= 4, Locked, "a restore is running");
+        self.decide()?;
         for tenant in tenants {
             let (thawed_ms, watch) = (self.state.now_ms, self.state.watch(&tenant));
             *watch = Watch {

@@ -1,14 +1,18 @@
 //! The answers to queries, and the work that the leader finds, have to agree with the state of the model.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 
+use env::{KeyRange, KvRead, Order};
+use meta::state::db::tables as t;
 use meta::state::objects::expiry::Search;
 use meta::state::objects::{get, uploads, versions};
 use meta::state::protect::purge::{NextPurge, plan_purge};
 use meta::state::protect::undelete::find_deleted;
 use meta::state::tenants::{self, access_keys, quota};
 use proto::Timestamp;
+use proto::prost::Message;
 use proto::wire::{self, BucketRow, Quantity};
 
 use super::state::Version;
@@ -138,14 +142,33 @@ impl Replica {
             state.deleted.iter().filter(|(path, _)| (&path.0, &path.1, &path.2) == (tenant, bucket, key));
         let all = deleted
             .map(|(path, it)| (path.3, it))
-            .chain(state.versions_of(row.id, key).map(|(name, it)| (name.2, it)));
+            .chain(state.versions_of(row.id, key).map(|(name, it)| (name.2, it)))
+            .collect::<Vec<_>>();
         let current = state.find(row.id, key, 0);
-        let existed = |it: &Version| match as_of_ms {
+        // A date in the future stands for the time to which the clocks have returned.
+        let is_earlier = |dated_ms: u64| {
+            let returned = state.protection.returned.as_ref().filter(|_| dated_ms > state.now_ms);
+            returned.map_or(dated_ms, |returned| returned.time_ms) <= as_of_ms
+        };
+        let mut away = BTreeSet::new();
+        for (number, _) in all.iter().copied() {
+            let absences = self.absences(target, number)?;
+            if !absences.is_empty() && state.protection.returned.is_some() {
+                return Ok(());
+            }
+            away.extend(absences.iter().any(|times| times.contains(&as_of_ms)).then_some(number));
+        }
+        let existed = |number: &u64, it: &Version| match as_of_ms {
             0 => !it.is_marker && current.is_none(),
-            _ => it.modified_ms <= as_of_ms && (it.deleted_ms == 0 || it.deleted_ms > as_of_ms),
+            _ => {
+                is_earlier(it.modified_ms)
+                    && (it.deleted_ms == 0 || !is_earlier(it.deleted_ms))
+                    && !away.contains(number)
+            }
         };
         let wanted = all
-            .filter(|(_, it)| existed(it))
+            .into_iter()
+            .filter(|(number, it)| existed(number, it))
             .max_by_key(|(number, _)| *number)
             .filter(|(_, it)| !it.is_marker);
         if found.versions.is_empty()
@@ -158,6 +181,22 @@ impl Replica {
             Vec::from_iter(found.versions.iter().map(|it| it.version)),
             wanted.iter().map(|it| it.0).collect(),
         )
+    }
+
+    /// The times during which a version was not in its bucket: until a restore brought it back, or since the bucket's deletion.
+    fn absences(&self, Target { tenant, bucket, key, .. }: &Target, number: u64) -> Checked<Vec<Range<u64>>> {
+        let deleted = self.rows.get(t::DELETED, &t::deleted_key(tenant, bucket, key, number))?;
+        let mut absences = Vec::new();
+        absences.push(wire::ObjectRow::decode(deleted.unwrap_or_default())?.left_ms..u64::MAX);
+        let subject = t::version_history(tenant, bucket, key, number);
+        for (place, value) in
+            self.rows.scan(t::HISTORY, &KeyRange::prefix(&subject), Order::Ascending, usize::MAX)?
+        {
+            let back_ms = u64::from_be_bytes(place[subject.len()..][..8].try_into()?);
+            absences.push(wire::HistoryRow::decode(value)?.deleted_ms..back_ms);
+        }
+        absences.retain(|times| times.start != 0);
+        Ok(absences)
     }
 
     /// The commands of the leader's search, which has to find every version that has expired.

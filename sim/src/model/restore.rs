@@ -23,6 +23,10 @@ fn covers(restore: &Restore, (tenant, bucket): (&str, &str)) -> bool {
     tenant == restore.tenant && (target.is_empty() || target == bucket)
 }
 
+fn covers_key(restore: &Restore, key: &[u8]) -> bool {
+    key.strip_prefix(&restore.prefix[..]).is_some_and(|rest| rest.is_empty() || !restore.is_key)
+}
+
 impl Step<'_> {
     pub(super) fn begin_restore(&mut self, restore: Restore) -> Ruled {
         let Restore { tenant, bucket, into, as_of_ms, removes_newer, .. } = restore.clone();
@@ -141,6 +145,10 @@ fn check_bucket(restore: &Restore, was_frozen: bool, old: &BucketRow, new: Optio
 fn check_versions(restore: &Restore, bucket: u32, old: &State, new: &State) -> Checked {
     for (name, version) in old.versions_in(bucket) {
         let kept = new.versions.get(name);
+        ensure!(
+            covers_key(restore, &name.1) || kept == Some(version),
+            "the restore of {restore} has changed {name:?}"
+        );
         let may_leave = restore.removes_newer || version.is_marker || !version.is_named;
         let has_grace = || new.deleted.get(&old.path(name)).is_some_and(|it| it.deleted_ms == new.now_ms);
         ensure!(kept.is_some() || may_leave && has_grace(), "the restore of {restore} has removed {name:?}");
@@ -234,7 +242,13 @@ impl Past {
             .find(|((tenant, ms), _)| *tenant == task.tenant && *ms <= restore.as_of_ms);
         let Some((_, Some(then))) = then.filter(|_| is_exact) else { return Ok(false) };
         ensure!(task.state() == TaskState::Done, "the restore has failed: {task:?}");
-        let (now, empty) = (Contents::of_tenant(state, &task.tenant), Contents::default());
+        let empty = Contents::default();
+        let [then, now] = [then.clone(), Contents::of_tenant(state, &task.tenant)].map(|mut buckets| {
+            if let Some(bucket) = buckets.get_mut(&restore.bucket) {
+                bucket.versions.retain(|(key, _), _| covers_key(restore, key));
+            }
+            buckets
+        });
         if !restore.into.is_empty() {
             let (source, copy) =
                 (then.get(&restore.bucket).unwrap_or(&empty), now.get(&restore.into).unwrap_or(&empty));
@@ -247,7 +261,8 @@ impl Past {
         for name in BTreeSet::from_iter(then.keys().chain(now.keys())) {
             if covers(restore, (&task.tenant, name)) {
                 let (then, now) = (then.get(name), now.get(name).unwrap_or(&empty));
-                then.map_or(Ok(()), |then| compare_settings(restore, then, now))
+                then.filter(|_| restore.prefix.is_empty())
+                    .map_or(Ok(()), |then| compare_settings(restore, then, now))
                     .and_then(|()| {
                         compare_versions(state, (restore, task.created_ms), then.unwrap_or(&empty), now)
                     })
@@ -307,7 +322,10 @@ fn compare_versions(
             );
         }
         let is_newer = |id: &Bytes| (restore.as_of_ms + 1..began_ms).contains(&made_ms(id));
-        ensure!(!state.open_uploads(now.row.id).any(|(id, _)| is_newer(id)), "a newer upload stays");
+        ensure!(
+            !restore.prefix.is_empty() || !state.open_uploads(now.row.id).any(|(id, _)| is_newer(id)),
+            "a newer upload stays"
+        );
     }
     Ok(())
 }

@@ -152,6 +152,7 @@ pub(crate) fn level_of(action: &Action) -> u32 {
         A::SetTenant(set) if set.rate_limit.is_some() => 3,
         A::BeginProtection(begin) if begin.on_full_disks != 0 => 3,
         A::Freeze(_) | A::Thaw(_) | A::SetLossRules(_) | A::SetAccessKey(_) | A::NoteKeyUse(_) => 3,
+        A::BeginRestore(begin) if begin.restore.iter().any(|it| !it.prefix.is_empty()) => 4,
         A::BeginRestore(_) | A::ContinueRestore(_) => 3,
         A::CopyRows(_) | A::StagePiece(_) | A::MarkCopy(_) | A::NotePull(_) | A::ImportVersions(_) => 3,
         A::NoteVault(_) | A::NoteVaultDrill(_) | A::TendSites(_) => 3,

@@ -218,6 +218,10 @@ fn an_attack_is_revoked_and_undone() {
         }
         let restored = bucket(cluster).await.settings().await.unwrap();
         assert_eq!((restored.objects, restored.bytes), (5, 50));
+        let history = site.operator.admin().history(&TENANT.parse().unwrap(), 0).await.unwrap();
+        let begun = history.events.iter().find(|event| event.act == "begin-restore").unwrap();
+        let of_chief = history.activity.iter().filter(|row| row.actor == begun.actor);
+        assert_eq!(of_chief.map(|row| row.lost.unwrap().versions).sum::<u64>(), 6);
     });
 }
 

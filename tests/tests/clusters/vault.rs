@@ -77,3 +77,27 @@ fn puts_that_only_one_site_has_come_back() {
 fn an_unfinished_copy_is_no_recovery_point() {
     run("cases.LargeObjects", &[]);
 }
+
+/// After a restore of the metadata, the vault replaces salvaged objects, brings locks back, and refuses an intruder's settings.
+#[test]
+fn exact_copies_win_over_salvaged_ones() {
+    run("crossings.Salvage", &[]);
+}
+
+/// A restore brings back exactly the unreadable objects, and a version that is lost before its copy blocks no point.
+#[test]
+fn lost_disks_cost_only_uncopied_versions() {
+    run("crossings.LostDisks", &[]);
+}
+
+/// A tenant is removed and erased while the second site serves.
+#[test]
+fn a_failback_revives_no_removed_tenant() {
+    run("crossings.RemovedTenant", &[]);
+}
+
+/// An intruder completes a rotation at the source. The key in the vault's safe opens the objects after a take-over.
+#[test]
+fn a_hostile_rotation_leaves_the_copy_readable() {
+    run("crossings.HostileRotation", &[]);
+}

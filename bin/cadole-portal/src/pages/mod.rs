@@ -15,6 +15,7 @@ mod people;
 mod preview;
 mod programs;
 mod restore;
+mod settings;
 
 use proto::wire::PortalProblem;
 

@@ -1,12 +1,13 @@
 //! The preview of a restore, which is also the form that starts it.
 
 use maud::{Markup, html};
+use proto::Level;
 use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
-use proto::wire::{BucketChange, PlanRestoreReply, PortalProblem, PortalRestore, RestoreCounts};
+use proto::wire::{BucketChange, PlanRestoreReply, PortalProblem, Restore, RestoreCounts};
 
-use super::Page;
 use super::restore::{self, FIELDS};
+use super::{Page, settings};
 use crate::failure::explain;
 use crate::gateways::unexpected;
 use crate::view::elements::{Tone, facts, name, notice};
@@ -19,6 +20,7 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
     let Answer::Preview(mut plan) = page.read(Call::PreviewRestore(restore.clone())).await? else {
         return Err(unexpected());
     };
+    let restore = restore.of("", Level::HISTORIES);
     let counts = plan.progress.take().and_then(|progress| progress.counts).unwrap_or_default();
     let needs_freeze = restore.into.is_empty() && !page.is_frozen();
     let fields = html! {
@@ -28,7 +30,7 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
         p { (l.pick("Nothing has been changed yet.", "Rien n’a encore été modifié.")) }
         (warnings(page, &restore, &plan))
         (effects(page, &restore, &counts))
-        @if restore.into.is_empty() && !plan.buckets.is_empty() { ul { @for change in &plan.buckets { li { (bucket_change(l, change)) } } } }
+        @if restore.into.is_empty() && !plan.buckets.is_empty() { ul { @for change in &plan.buckets { li { (bucket_change(l, change, !restore.prefix.is_empty())) } } } }
         @if needs_freeze {
             @let (title, advice) = explain(PortalProblem::NotFrozen, l);
             (notice(Tone::Warning, title, advice))
@@ -49,7 +51,7 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
     ))
 }
 
-fn warnings(page: &Page<'_>, restore: &PortalRestore, plan: &PlanRestoreReply) -> Markup {
+fn warnings(page: &Page<'_>, restore: &Restore, plan: &PlanRestoreReply) -> Markup {
     let (l, from) = (page.language, page.time(plan.complete_from_ms));
     html! {
         @if restore.as_of_ms < plan.complete_from_ms {
@@ -58,7 +60,16 @@ fn warnings(page: &Page<'_>, restore: &PortalRestore, plan: &PlanRestoreReply) -
                 "Les fichiers supprimés avant le {from} peuvent avoir disparu. Demandez à l’assistance si une copie hors site les contient.",
             )))
         }
-        @if restore.removes_newer && plan.buckets.iter().any(|change| change.then.is_none()) {
+        @for change in &plan.buckets {
+            @if change.unexpected_rules(!restore.prefix.is_empty()).next().is_some() {
+                @let bucket = change.then.as_ref().or(change.now.as_ref()).map_or("", |bucket| &bucket.name);
+                (notice(Tone::Bad, l.pick("An expiry rule would delete files", "Une règle d’expiration supprimerait des fichiers"), tr!(l,
+                    "After the restore, {bucket} has a rule that deletes files by itself. An intruder may have set it. If you do not know the rule, ask support, or restore into a new bucket.",
+                    "Après la restauration, {bucket} aura une règle qui supprime des fichiers d’elle-même. Un intrus a pu la créer. Si vous ne la connaissez pas, contactez l’assistance ou restaurez dans un nouveau compartiment.",
+                )))
+            }
+        }
+        @if restore.removes_newer && restore.prefix.is_empty() && plan.buckets.iter().any(|change| change.then.is_none()) {
             (notice(Tone::Bad, l.pick("A whole bucket would be emptied", "Un compartiment entier serait vidé"), l.pick(
                 "It did not exist at the chosen moment. Check the date and the time.",
                 "Il n’existait pas au moment choisi. Vérifiez la date et l’heure.",
@@ -73,7 +84,7 @@ fn warnings(page: &Page<'_>, restore: &PortalRestore, plan: &PlanRestoreReply) -
     }
 }
 
-fn effects(page: &Page<'_>, restore: &PortalRestore, counts: &RestoreCounts) -> Markup {
+fn effects(page: &Page<'_>, restore: &Restore, counts: &RestoreCounts) -> Markup {
     let (l, as_of) = (page.language, zoned(restore.as_of_ms, &page.visit.portal.zone));
     let newer_label = if restore.removes_newer {
         l.pick("Newer files to delete", "Fichiers plus récents à supprimer")
@@ -89,7 +100,7 @@ fn effects(page: &Page<'_>, restore: &PortalRestore, counts: &RestoreCounts) -> 
             l.pick("Back to", "Retour au"),
             html! { (l.time(&as_of)) (as_of.strftime(" (UTC%:z)").to_string()) },
         ),
-        (l.pick("Bucket", "Compartiment"), restore::scope(l, &restore.bucket, &restore.into)),
+        (l.pick("Bucket", "Compartiment"), restore::scope(l, restore)),
         (
             l.pick("Files to restore", "Fichiers à restaurer"),
             html! { (l.number(counts.objects)) " (" (l.bytes(counts.bytes)) ")" },
@@ -111,10 +122,13 @@ fn effects(page: &Page<'_>, restore: &PortalRestore, counts: &RestoreCounts) -> 
     facts(always.into_iter().chain(further.map(|(label, count)| (label, html! { (l.number(count)) }))))
 }
 
-fn bucket_change(l: Language, change: &BucketChange) -> Markup {
+fn bucket_change(l: Language, change: &BucketChange, keeps_settings: bool) -> Markup {
     let (bucket, effect) = match (&change.then, &change.now) {
         (Some(then), None) => {
             (then, l.pick(" was deleted, and returns.", " a été supprimé et sera rétabli."))
+        }
+        (Some(_), Some(now)) if keeps_settings => {
+            (now, l.pick(" keeps its present settings.", " conservera ses réglages actuels."))
         }
         (Some(then), Some(_)) => {
             (then, l.pick(" gets its earlier settings back.", " retrouvera ses anciens réglages."))
@@ -128,5 +142,8 @@ fn bucket_change(l: Language, change: &BucketChange) -> Markup {
         ),
         (None, None) => return html! {},
     };
-    html! { strong { (name(&bucket.name)) } (effect) }
+    html! {
+        strong { (name(&bucket.name)) } (effect)
+        @if change.then.is_some() { @for setting in change.changed_settings() { small { (settings::describe(l, setting, bucket)) } } }
+    }
 }

@@ -5,7 +5,7 @@ use jiff::tz::TimeZone;
 use maud::{Markup, html};
 use proto::wire::portal_reply::Answer;
 use proto::wire::portal_request::Call;
-use proto::wire::{PortalEmpty, PortalRestore, Task, TaskState};
+use proto::wire::{PortalEmpty, PortalRestore, Restore, Task, TaskState};
 
 use super::{Page, buckets};
 use crate::failure::Failure;
@@ -15,7 +15,7 @@ use crate::view::{Language, tr, zoned};
 use crate::web::response::Outcome;
 
 /// The fields of the form.
-pub(super) const FIELDS: [&str; 5] = ["date", "time", "bucket", "mode", "into"];
+pub(super) const FIELDS: [&str; 6] = ["date", "time", "bucket", "path", "mode", "into"];
 
 pub(super) async fn form(page: &Page<'_>) -> Outcome {
     page.require_administrator()?;
@@ -38,9 +38,14 @@ pub(super) async fn form(page: &Page<'_>) -> Outcome {
         ],
     );
     let into = page.field("into", l.pick("Name of the new bucket", "Nom du nouveau compartiment")).optional();
+    let path = page.field("path", l.pick("Only this file or folder", "Seulement ce fichier ou ce dossier")).optional().hint(l.pick(
+        "Its path in the bucket, such as 2026/budget.ods. A folder ends with a slash.",
+        "Son chemin dans le compartiment, par exemple 2026/budget.ods. Un dossier se termine par une barre oblique.",
+    ));
     let fields = html! {
         (moment_fields(page))
         (bucket)
+        (path.input("text", ""))
         (page.field("mode", l.pick("How to restore", "Mode de restauration")).choices(&modes))
         (into.hint(l.pick("Only for a restore into a new bucket.", "Seulement pour une restauration dans un nouveau compartiment.")).input("text", ""))
     };
@@ -98,6 +103,15 @@ pub(super) fn requested(page: &Page<'_>) -> Result<PortalRestore, Failure> {
         )),
         _ => Err(page.unknown_choice("mode")),
     }?;
+    let path = page.entry("path");
+    if !path.is_empty() && bucket.is_empty() {
+        return Err(page.mistake(
+            "bucket",
+            "Choose the bucket of this path.",
+            "Choisissez le compartiment de ce chemin.",
+        ));
+    }
+    let bucket = if path.is_empty() { bucket } else { format!("{bucket}/{path}") };
     Ok(PortalRestore { bucket, as_of_ms, removes_newer: mode == "remove", into, ..Default::default() })
 }
 
@@ -113,12 +127,7 @@ pub(super) async fn latest(page: &Page<'_>) -> Result<Markup, Failure> {
     let rows = restores.tasks.iter().filter_map(|task| {
         let restore = task.restore.as_ref()?;
         let times = [restore.as_of_ms, task.created_ms].map(|time_ms| page.time(time_ms));
-        Some([
-            scope(l, &restore.bucket, &restore.into),
-            html! { (times[0]) },
-            html! { (times[1]) },
-            state(l, task),
-        ])
+        Some([scope(l, restore), html! { (times[0]) }, html! { (times[1]) }, state(l, task)])
     });
     Ok(html! {
         @if !restores.tasks.is_empty() {
@@ -128,9 +137,10 @@ pub(super) async fn latest(page: &Page<'_>) -> Result<Markup, Failure> {
     })
 }
 
-pub(super) fn scope(l: Language, bucket: &str, into: &str) -> Markup {
+pub(super) fn scope(l: Language, Restore { bucket, prefix, into, .. }: &Restore) -> Markup {
     html! {
         (name(buckets::one_or_all(l, bucket)))
+        @if !prefix.is_empty() { small { (name(&String::from_utf8_lossy(prefix))) } }
         @if !into.is_empty() { small { (l.pick("copied into ", "copié dans ")) (name(into)) } }
     }
 }

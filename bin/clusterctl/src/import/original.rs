@@ -116,6 +116,20 @@ impl Remote {
         self.send(method, std::str::from_utf8(&of.key).map_err(Error::key)?, &query, headers).await
     }
 
+    /// Whether the key has an object. A listing is no proof that it has none.
+    pub(super) async fn serves(&self, key: &Bytes) -> Result<bool> {
+        let listed = Listed { key: key.clone(), ..Listed::default() };
+        self.retry(|| async {
+            let response = self.ask(Method::HEAD, &listed, &[], &[]).await?;
+            if response.status() == 404 {
+                Ok(false)
+            } else {
+                accepted(response, "HeadObject").await.map(|_| true)
+            }
+        })
+        .await
+    }
+
     pub(super) async fn describe(&self, listed: &Listed) -> Result<Original> {
         let mut response = self.ask(Method::HEAD, listed, &[], &[]).await?;
         if !response.status().is_success() {

@@ -206,6 +206,12 @@ impl Job {
         if !again.iter().map(Identity::of_source).eq(self.source.iter().map(Identity::of_source)) {
             return Err(Error::Changed);
         }
+        if again.is_empty() && import.remote.serves(&self.key).await? {
+            return Err(Error::key(
+                "the source serves this object, but does not list it, so its copy stays; MinIO hides the keys below a folder \
+                 if an object has the folder's name: rename that object",
+            ));
+        }
         for &place in surplus {
             let (copy, (tenant, bucket, command_id)) = (&self.target[place], import.command());
             let mut delete = wire::DeleteObject {

@@ -50,16 +50,13 @@ pub(crate) async fn thaw(session: &Session, tenants: &Tenants) -> anyhow::Result
     let frozen: Vec<&str> =
         ledgers.iter().filter(|it| it.frozen.is_some()).map(|it| it.tenant.as_str()).collect();
     let is_affected = |task: &&wire::Task| task.is_active() && frozen.contains(&task.tenant.as_str());
-    if let Some(task) =
-        admin.tasks().await?.tasks.iter().filter(is_affected).find(|task| task.restore.is_some())
-    {
-        anyhow::bail!(
-            "task {} is still restoring tenant {}, and would undo new writes: wait for it, or type `clusterctl task cancel {0}`",
-            task.id,
-            task.tenant
-        );
+    let tasks = admin.tasks().await?.tasks;
+    if let Some(task) = tasks.iter().filter(is_affected).find(|task| task.restore.is_some()) {
+        // Below level 4, the cluster does not refuse this itself.
+        anyhow::bail!(task.refusal_of_thaw().message);
     }
     for ledger in ledgers.iter().filter(|it| it.frozen.is_some()) {
+        tasks.iter().filter_map(|task| own_restore(task, ledger)).for_each(|text| note(&text));
         if let Some((last, others)) = dangers(&cluster, ledger).await?.split_last() {
             others.iter().for_each(|danger| note(danger));
             warn(session, false, last)?;
@@ -83,6 +80,19 @@ pub(crate) async fn thaw(session: &Session, tenants: &Tenants) -> anyhow::Result
         note(&format!("the alarm of tenant {tenant} stays; to end it: clusterctl incident {tenant} --close"));
     }
     Ok(())
+}
+
+/// A restore from the portal during the freeze. The versions that it has deleted are purged a grace period after the thaw.
+fn own_restore(task: &wire::Task, ledger: &wire::Ledger) -> Option<String> {
+    let member = task.member.as_ref()?;
+    let removed = task.restored.as_ref()?.counts.as_ref()?.removed_versions;
+    (task.tenant == ledger.tenant && task.created_ms >= ledger.frozen.as_ref()?.since_ms).then(|| {
+        format!(
+            "{member} has restored the tenant, which deleted {}: clusterctl task show {}",
+            count(removed, "version"),
+            task.id
+        )
+    })
 }
 
 /// The ways in which the deletion of an open alarm could go on after a thaw: its access key, and the tenant's expiry rules.

@@ -1,6 +1,7 @@
 //! `clusterctl restore`: puts a tenant's objects and settings back as they were at a time.
 
 use anyhow::bail;
+use clap::builder::NonEmptyStringValueParser;
 use client::Admin;
 use monitor::space::quota_percent;
 use os::Host;
@@ -10,7 +11,7 @@ use proto::{BucketName, ErrorCode, TenantName, Timestamp, wire};
 use serde_json::{Value, json};
 
 use super::report::{LOOK_BACK_MS, earlier_changes};
-use super::settings::{Difference, differences};
+use super::settings::{Difference, differences, rule_text};
 use super::{exact_time, labelled};
 use crate::Session;
 use crate::output::{count, note, size};
@@ -40,6 +41,12 @@ pub(crate) struct Arguments {
     /// Only this bucket. Default: all buckets, including deleted ones.
     #[arg(long)]
     bucket: Option<BucketName>,
+    /// Only the keys that begin with this text. The bucket then keeps its present settings.
+    #[arg(long, requires = "bucket", value_parser = NonEmptyStringValueParser::new())]
+    prefix: Option<String>,
+    /// Only this key. The bucket then keeps its present settings.
+    #[arg(long, requires = "bucket", conflicts_with = "prefix", value_parser = NonEmptyStringValueParser::new())]
+    key: Option<String>,
     /// Also delete the keys, versions and buckets that did not exist at that time. They get a grace period.
     #[arg(long)]
     remove_newer: bool,
@@ -78,6 +85,12 @@ impl Plan {
         let (spinner, mut plan, mut progress) = (spinner("planning"), Self::default(), None);
         for _ in 0..pages {
             let page = admin.plan_restore(restore, progress).await?;
+            // An older server ignores the prefix, and would restore the whole bucket.
+            if page.prefix != restore.prefix {
+                let text =
+                    "a restore of a prefix or a key needs level 4: upgrade the cluster, or use undelete";
+                return Err(client::Error::Refused(proto::Failure::new(ErrorCode::UpgradeNeeded, text)));
+            }
             progress = page.progress;
             plan.counts = progress.as_ref().and_then(|progress| progress.counts.clone()).unwrap_or_default();
             plan.buckets.extend(page.buckets);
@@ -110,9 +123,10 @@ impl Plan {
         let mut lines = vec![labelled("plan", &subject(restore))];
         for change in &self.buckets {
             let fate = match (&change.then, &change.now) {
+                (Some(_), Some(_)) if !restore.prefix.is_empty() => "keeps its present settings",
                 (Some(_), Some(_)) => "has other settings now",
                 (Some(_), None) => "was deleted, and is created again",
-                (None, _) if restore.removes_newer => {
+                (None, _) if restore.removes_newer && restore.prefix.is_empty() => {
                     "did not exist then, and is deleted unless it has locked versions"
                 }
                 (None, _) => "did not exist then, and stays",
@@ -143,6 +157,8 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         into: name(&arguments.into),
         unlocks: !arguments.keep_locks,
         keeps_buckets: false,
+        prefix: arguments.key.clone().or(arguments.prefix.clone()).unwrap_or_default().into(),
+        is_key: arguments.key.is_some(),
     };
     if let Some(task) = running(&admin, &restore).await? {
         say(session, &format!("task {} runs already", task.id));
@@ -181,6 +197,12 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     follow(session, &admin, task, value, !arguments.no_wait).await
 }
 
+/// The plan of a requested restore as it is now, for the operator who approves it.
+pub(crate) async fn review(admin: &Admin<Host>, restore: &wire::Restore) -> anyhow::Result<String> {
+    let plan = Plan::read(admin, restore, usize::MAX).await?;
+    Ok(plan.to_text(restore, &warnings(admin, &restore.tenant.parse()?, restore, &plan).await?))
+}
+
 /// The task that does this restore already. It may have had no locks to undo.
 async fn running(admin: &Admin<Host>, restore: &wire::Restore) -> anyhow::Result<Option<wire::Task>> {
     for task in admin
@@ -216,12 +238,27 @@ async fn warnings(
             "versions and settings that were replaced until {until} are purged, so some may be missing"
         ));
     }
+    let tenant = admin.tenants().await?.into_iter().find(|tenant| tenant.name == restore.tenant);
+    if let Some(tenant) =
+        tenant.filter(|tenant| restore.as_of_ms < tenant.created_ms && plan.counts.objects > 0)
+    {
+        let created = exact_time(tenant.created_ms);
+        warnings.push(format!(
+            "the tenant was created at {created}, so it gets the data of a removed tenant of its name"
+        ));
+    }
     if !restore.into.is_empty() {
         return Ok(warnings);
     }
+    for change in &plan.buckets {
+        let rules = change.unexpected_rules(!restore.prefix.is_empty());
+        warnings.extend(rules.map(|rule| {
+            format!("in bucket {}, this expiry rule will apply: {}", name_of(change), rule_text(rule))
+        }));
+    }
     let history = admin.history(name, restore.as_of_ms.saturating_sub(LOOK_BACK_MS)).await?;
     let ledger = history.status.and_then(|status| status.ledger).unwrap_or_default();
-    if ledger.frozen.is_none() {
+    if ledger.frozen.is_none() && restore.prefix.is_empty() {
         warnings.push(format!(
             "the tenant can still write, so later versioning and object lock stay on; first: clusterctl freeze {name}"
         ));
@@ -279,7 +316,7 @@ pub(crate) fn subject(restore: &wire::Restore) -> String {
     let source =
         if bucket.is_empty() { format!("tenant {tenant}") } else { format!("bucket {tenant}/{bucket}") };
     let target = if into.is_empty() { String::new() } else { format!(" into bucket {into}") };
-    format!("{source} as of {}{target}", exact_time(restore.as_of_ms))
+    format!("{}{source} as of {}{target}", restore.part_text(), exact_time(restore.as_of_ms))
 }
 
 /// The results of a task so far; none unless it is a restore.

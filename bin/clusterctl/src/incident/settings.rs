@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::ensure;
+use proto::settings::Setting;
 use proto::text::quoted;
 use proto::time::Period;
 use proto::{BucketName, wire};
@@ -126,13 +127,36 @@ fn cors_text(rule: &wire::CorsRule) -> String {
     joined(parts, ", ", "")
 }
 
-/// The default retention of a bucket, if it has one.
-pub(crate) fn default_retention(bucket: &wire::Bucket) -> Option<wire::DefaultRetention> {
-    bucket.lock?.default_retention.filter(|default| default.mode() != wire::LockMode::None)
+/// The settings of a bucket that lock or delete a new version.
+pub(crate) fn applied_settings(bucket: &wire::Bucket) -> Vec<String> {
+    let rules = bucket.deleting_rules().map(|rule| format!("an expiry rule ({})", rule_text(rule)));
+    bucket
+        .default_retention()
+        .map(|default| format!("a default retention ({default})"))
+        .into_iter()
+        .chain(rules)
+        .collect()
 }
 
-/// Each setting that a restore puts back, by name.
-fn settings(bucket: &wire::Bucket) -> [(&'static str, String); 10] {
+/// Refuses to give restored objects the settings that were made after their time, since an intruder may have made them.
+pub(crate) fn refuse_later_settings(
+    then: Option<&wire::Bucket>,
+    now: &wire::Bucket,
+    remedy: &str,
+) -> anyhow::Result<()> {
+    let known = then.map(applied_settings).unwrap_or_default();
+    let mut later = applied_settings(now);
+    later.retain(|setting| !known.contains(setting));
+    ensure!(
+        later.is_empty(),
+        "the restored objects would get settings that were made after that time: {}. {remedy}; to accept them, add --apply-later-settings",
+        later.join("; ")
+    );
+    Ok(())
+}
+
+/// The name of a setting, and its value in a bucket.
+fn describe(setting: Setting, bucket: &wire::Bucket) -> (&'static str, String) {
     let switch = |is_on: bool| if is_on { "on" } else { "off" }.to_owned();
     let versioning = bucket.versioning().as_str_name().trim_start_matches("VERSIONING_").to_ascii_lowercase();
     let wire::Quota { bytes, objects } = bucket.quota.unwrap_or_default();
@@ -144,21 +168,30 @@ fn settings(bucket: &wire::Bucket) -> [(&'static str, String); 10] {
         (blocks_policies, "BlockPublicPolicy"),
         (is_restricted, "RestrictPublicBuckets"),
     ];
-    [
-        ("versioning", versioning),
-        ("object lock", switch(bucket.lock.is_some())),
-        ("default retention", default_retention(bucket).unwrap_or_default().to_string()),
-        ("expiry rules", joined(bucket.expiry.iter().map(|rule| Some(rule_text(rule))), "; ", "none")),
-        ("CORS rules", joined(bucket.cors.iter().map(|rule| Some(cors_text(rule))), "; ", "none")),
-        ("tags", tags_text(&bucket.tags)),
-        ("quota", joined([bytes.map(size), objects.map(|objects| count(objects, "object"))], ", ", "none")),
-        ("default encryption", switch(bucket.encrypts)),
-        (
+    match setting {
+        Setting::Versioning => ("versioning", versioning),
+        Setting::ObjectLock => ("object lock", switch(bucket.lock.is_some())),
+        Setting::DefaultRetention => {
+            ("default retention", bucket.default_retention().unwrap_or_default().to_string())
+        }
+        Setting::ExpiryRules => {
+            ("expiry rules", joined(bucket.expiry.iter().map(|rule| Some(rule_text(rule))), "; ", "none"))
+        }
+        Setting::CorsRules => {
+            ("CORS rules", joined(bucket.cors.iter().map(|rule| Some(cors_text(rule))), "; ", "none"))
+        }
+        Setting::Tags => ("tags", tags_text(&bucket.tags)),
+        Setting::Quota => (
+            "quota",
+            joined([bytes.map(size), objects.map(|objects| count(objects, "object"))], ", ", "none"),
+        ),
+        Setting::DefaultEncryption => ("default encryption", switch(bucket.encrypts)),
+        Setting::PublicAccessBlock => (
             "public access block",
             joined(blocks.map(|(is_on, name)| is_on.then(|| name.to_owned())), ", ", "none"),
         ),
-        ("owner enforced", switch(bucket.is_owner_enforced)),
-    ]
+        Setting::OwnerEnforced => ("owner enforced", switch(bucket.is_owner_enforced)),
+    }
 }
 
 /// A setting that has changed.
@@ -171,9 +204,12 @@ pub(super) struct Difference {
 
 /// The settings that differ. A bucket that does not exist counts as one without settings.
 pub(super) fn differences(change: &wire::BucketChange) -> Vec<Difference> {
-    let [then, now] = [&change.then, &change.now].map(|bucket| settings(&bucket.clone().unwrap_or_default()));
-    let all = then.into_iter().zip(now).map(|((setting, then), (_, now))| Difference { setting, then, now });
-    all.filter(|difference| difference.then != difference.now).collect()
+    let buckets = [&change.then, &change.now].map(|bucket| bucket.clone().unwrap_or_default());
+    let difference = |setting| {
+        let [(setting, then), (_, now)] = buckets.each_ref().map(|bucket| describe(setting, bucket));
+        Difference { setting, then, now }
+    };
+    change.changed_settings().into_iter().map(difference).collect()
 }
 
 #[cfg(test)]

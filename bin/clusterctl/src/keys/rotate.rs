@@ -40,7 +40,7 @@ pub(crate) struct Arguments {
     /// With --after-restore: also accept tenant keys that were erased later. That undoes their erasure.
     #[arg(long, requires = "after_restore")]
     pub(super) revive_erased: bool,
-    /// Give up an unfinished rotation to this key, whose file is lost, and return to the key of your file.
+    /// Give up the rotation to this key, whose file is lost, and go on from the key of your file.
     #[arg(long, value_name = "KEY", conflicts_with = "after_restore")]
     pub(super) abandon: Option<KeyId>,
     /// Go on although the file does not open some tenant keys or access keys. They stay unusable.
@@ -60,7 +60,7 @@ pub(super) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
     session.format.print(&value, || {
         format!(
             "the rotation to sealing key {key} is complete, and no running gateway accepts an earlier key\n\
-             next: copy {} to the stopped gateways, the other operators and the safes of both sites, and back up the metadata\n\
+             next: copy {} to the stopped gateways, the other operators and the safes of both sites, repeat the vault's drill, and back up the metadata\n\
              older backups and recovery points need the retired keys; after {RETIRED_KEPT_DAYS} days: clusterctl s3 sealing-key rm",
             file.path.display()
         )
@@ -123,7 +123,8 @@ fn begin(session: &Session, file: &mut KeyFile, sealed: &Sealed, arguments: Argu
     }
     if let Some(lost) = arguments.abandon {
         confirm(&format!("give up key {lost}?"))?;
-        if file.ring.newest().is_some() {
+        // A completed rotation has retired the key of the file, which cannot become current again.
+        if file.ring.newest().is_some_and(|key| !sealed.sealing.retired.contains(&key.0)) {
             return Ok(());
         }
     } else if sealed.is_rotating(file) {
@@ -169,6 +170,14 @@ fn check_file(file: &KeyFile, sealed: &Sealed, arguments: Arguments) -> anyhow::
         );
     }
     for gateway in sealed.running_gateways() {
+        if let Some(id) = gateway.retired_legacy_keys.iter().find(|id| !file.has(**id)) {
+            bail!(
+                "gateway {} has the retired key {}, which {path} lacks, and objects of 0.2 may need it: use the gateway's file; or, \
+                 if you have removed the key, first give the gateway your file",
+                gateway.name,
+                KeyId(*id)
+            );
+        }
         let is_foreign = |id: &&u64| !file.has(**id) && !sealed.sealing.retired.contains(id);
         if let Some(id) = gateway.keys.iter().find(is_foreign) {
             bail!(

@@ -249,10 +249,12 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         bail!("you have signed request {id} already: another operator has to approve it");
     }
     note(&format!("{} has signed, and you sign: {change}", signed.signers().join(" and ")));
-    if let Change::TakeOver(take_over) = &change {
-        let time = Timestamp::from_millis(take_over.as_of_ms).to_exact_string();
-        note(&format!("to see the loss of each bucket: clusterctl vault take-over --dry-run --as-of {time}"));
-    }
+    let plan = match &change {
+        Change::TakeOver(take_over) => crate::vault::review_take_over(session, *take_over).await,
+        Change::Restore(restore) => crate::incident::restore::review(&admin, restore).await,
+        _ => Ok(String::new()),
+    };
+    plan.unwrap_or_else(|error| format!("the plan is not available: {error:#}")).lines().for_each(note);
     crate::keys::review(session, &change).await?;
     ask(session, arguments.yes, "sign it?", &format!("clusterctl approve {id} --yes"))?;
     Request::complete(&admin, admin.sign_change(signed.request).await?).await?.report(session)

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::parse_time;
 use crate::Session;
-use crate::incident::settings::{default_retention, rule_text};
+use crate::incident::settings::{applied_settings, refuse_later_settings};
 use crate::incident::{exact_time, restore};
 use crate::object::Path;
 use crate::output::{Format, PagedTable, count, line, note, size};
@@ -119,17 +119,14 @@ impl Later {
         now: &wire::Bucket,
     ) -> anyhow::Result<()> {
         let applied = applied_settings(now);
-        if let Some(change) = self.plan.as_ref().and_then(|plan| plan.buckets.first()) {
-            let then = change.then.as_ref().map(applied_settings).unwrap_or_default();
-            let later: Vec<_> = applied.iter().filter(|setting| !then.contains(setting)).cloned().collect();
-            if !later.is_empty() && !arguments.apply_later_settings {
-                bail!(
-                    "the restored objects would get settings that were made after that time: {}. To put the settings back, \
-                     too, type `{}`; to accept them, add --apply-later-settings",
-                    later.join("; "),
-                    self.command
-                );
-            }
+        if let Some(change) = self.plan.as_ref().and_then(|plan| plan.buckets.first())
+            && !arguments.apply_later_settings
+        {
+            refuse_later_settings(
+                change.then.as_ref(),
+                now,
+                &format!("To put the settings back, too, type `{}`", self.command),
+            )?;
         }
         if applied.is_empty() {
             return Ok(());
@@ -140,20 +137,6 @@ impl Later {
             &format!("the restored objects are new versions, and get {}", applied.join("; ")),
         )
     }
-}
-
-/// The settings of a bucket that lock or delete a new version.
-fn applied_settings(bucket: &wire::Bucket) -> Vec<String> {
-    let deletes = |rule: &&wire::ExpiryRule| {
-        !rule.is_off && [rule.after_ms, rule.from_ms, rule.older_after_ms] != [0; 3]
-    };
-    let rules =
-        bucket.expiry.iter().filter(deletes).map(|rule| format!("an expiry rule ({})", rule_text(rule)));
-    default_retention(bucket)
-        .map(|default| format!("a default retention ({default})"))
-        .into_iter()
-        .chain(rules)
-        .collect()
 }
 
 /// Counts the objects, asks, and restores them.

@@ -188,6 +188,11 @@ async fn add(session: &Session, new: &NewKey) -> anyhow::Result<()> {
         ..Default::default()
     };
     let key = keys::seal(&cluster, &ring, key, &secret).await?;
+    anyhow::ensure!(
+        !session.is_operator() || !::s3::rotation::is_foreign(&cluster, &ring).await?,
+        "no running gateway has a sealing key of {}, so none would accept the access key: use the gateways' file",
+        config.sealing_key.display()
+    );
     let request = match approval::submit(session, Change::AddAccessKey(key.clone()), false).await? {
         Submitted::Made(_) => None,
         Submitted::Signed(request) => Some(*request),

@@ -5,7 +5,7 @@
 
 use std::process::ExitCode;
 
-use ::s3::verify::EtagCheck;
+use ::s3::verify;
 use ::s3::{KeyError, Keychain};
 use anyhow::Context;
 use client::{Bucket, GetOptions, S3Object};
@@ -131,7 +131,7 @@ impl Verifier {
             return Ok(Verdict::NeedsCustomerKey);
         }
         let version = if listed.is_named { listed.info.version.0 } else { NULL_VERSION };
-        let mut stream = match bucket.get_version(&listed.info.key, version, GetOptions::default()).await {
+        let stream = match bucket.get_version(&listed.info.key, version, GetOptions::default()).await {
             Ok(stream) if stream.info().version == listed.info.version => stream,
             Err(error) if error.code() != Some(ErrorCode::NoSuchObject) => return Err(error.into()),
             _ => return Ok(Verdict::Gone),
@@ -141,21 +141,13 @@ impl Verifier {
         if facts.md5.is_empty() {
             return Ok(Verdict::WithoutMd5);
         }
-        let encryption = facts.encryption.clone().unwrap_or_default();
-        let cipher = match self.keys.open(bucket.tenant().as_str(), &encryption) {
+        let cipher = match verify::cipher_of(&self.keys, bucket.tenant().as_str(), &facts) {
             Err(KeyError::Erased(..)) => return Ok(Verdict::Erased),
             opened => opened?,
         };
-        let Ok(mut etag) = EtagCheck::new(&cipher, facts, stream.info().size) else {
-            return Ok(Verdict::Spoilt);
-        };
-        while let Some(piece) = stream.next().await? {
-            self.bar.inc(piece.len() as u64);
-            if etag.update(piece).is_err() {
-                return Ok(Verdict::Spoilt);
-            }
-        }
-        Ok(if etag.matches() { Verdict::Intact } else { Verdict::Spoilt })
+        let verdict =
+            verify::object(stream, cipher, |bytes| async move { self.bar.inc(bytes as u64) }).await?;
+        Ok(if verdict == verify::Verdict::Decrypted { Verdict::Intact } else { Verdict::Spoilt })
     }
 
     fn to_json(&self, buckets: usize) -> Value {

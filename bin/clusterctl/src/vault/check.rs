@@ -116,10 +116,16 @@ pub(super) async fn run(
     );
 
     let check = Arc::new(Check { vault: cluster.clone(), sample, sealing, link: arguments.bandwidth.link() });
+    let as_of_ms = saved.as_of_ms;
     let state = check_all(&check, &vault, saved, arguments.resume.as_deref()).await?;
     let has_passed = state.faults == 0 && vault.heads.is_empty();
     if has_passed && is_drill && tenant.is_none() && vault.row.phase() == SitePhase::Following {
-        cluster.ask(wire::NoteVaultDrill {}).await.context("the drill has passed, but cannot be recorded")?;
+        let sealing_keys = check.sealing.iter().flat_map(|ring| ring.keys()).map(|key| key.id.0).collect();
+        let note = Some(wire::NoteVaultDrill { sealing_keys, as_of_ms }).filter(|_| vault.has_guards());
+        cluster
+            .ask(note.unwrap_or_default())
+            .await
+            .context("the drill has passed, but cannot be recorded")?;
     }
     report(session, &vault, &state, is_drill);
     arguments.resume.iter().try_for_each(std::fs::remove_file)?;
@@ -134,7 +140,7 @@ async fn check_all(
 ) -> anyhow::Result<CheckState> {
     let (summaries, reads_all) = (vault.points.values().map(wire::Point::summary), check.sample.is_none());
     let bar = if reads_all {
-        progress::bar("reading", summaries.map(|it| it.bytes).sum())
+        progress::bar("reading", summaries.map(|it| it.bytes).fold(0, u64::saturating_add))
     } else {
         progress::counter("versions", summaries.map(|it| it.versions).sum())
     };
@@ -168,11 +174,13 @@ fn report(session: &Session, vault: &VaultState, state: &CheckState, is_drill: b
         .min()
         .unwrap_or(0);
     let missing: Vec<_> = vault.heads.keys().map(ToString::to_string).collect();
+    let gaps: u64 = vault.points.values().map(|point| point.missing).sum();
     let value = json!({
         "buckets": buckets, "oldest_point_ms": oldest_ms, "versions": state.versions, "bytes": state.bytes,
         "versions_read": state.versions_read, "bytes_read": state.bytes_read, "decrypted": state.decrypted,
         "access_keys": state.access_keys, "with_customer_keys": state.with_customer_keys, "faults": state.faults,
         "findings": state.findings, "without_point": missing, "tenant_keys": state.tenant_keys, "erased": state.erased,
+        "missing": gaps,
     });
     session.format.print(&value, || {
         let mut lines = vec![
@@ -192,7 +200,8 @@ fn report(session: &Session, vault: &VaultState, state: &CheckState, is_drill: b
                 state.with_customer_keys
             ));
         }
-lines.extend((state.erased > 0).then(|| format!("erased   {} cannot be decrypted, since the source has erased the tenant key", count(state.erased, "version"))));
+        lines.extend((gaps > 0).then(|| format!("missing  {}, which the source could not read", count(gaps, "version"))));
+        lines.extend((state.erased > 0).then(|| format!("erased   {} cannot be decrypted, since the source has erased the tenant key", count(state.erased, "version"))));
         lines.extend(missing.iter().map(|name| format!("fault    {name}: there is no recovery point")));
         lines.extend(state.findings.iter().map(|finding| format!("fault    {}", printable(finding))));
         lines.push(match state.faults + missing.len() as u64 {

@@ -54,6 +54,9 @@ pub(crate) struct Accept {
     /// Raise the tenant's next alarm when it loses this many percent in a week; 0 for never. Default: unchanged, at first 10.
     #[arg(long, value_name = "PERCENT", conflicts_with = "source")]
     alarm_percent: Option<u32>,
+    /// After a take-over: destroy all recovery points of the tenant now, to make room. Its present objects stay.
+    #[arg(long, conflicts_with = "source")]
+    drop_history: bool,
     /// Follow the restored or new cluster that answers at the source's addresses.
     #[arg(long, conflicts_with = "name")]
     source: bool,
@@ -187,12 +190,19 @@ pub(super) async fn accept(session: &Session, accept: &Accept) -> anyhow::Result
             heads.keys().any(|name| name.tenant == tenant.as_str()),
             "the vault has no copy of tenant {tenant}"
         );
-        note(&format!(
-            "the points of {tenant} that were replaced more than {keep} ago will be destroyed at once"
-        ));
+        note(&if accept.drop_history {
+            format!(
+                "all points of {tenant} will be destroyed at once, except for versions under a COMPLIANCE retention"
+            )
+        } else {
+            format!(
+                "the points of {tenant} that were replaced more than {keep} ago will be destroyed at once"
+            )
+        });
         Change::AcceptChanges(AcceptChanges {
             tenant: tenant.to_string(),
             alarm_percent: accept.alarm_percent,
+            drops_history: accept.drop_history,
         })
     } else {
         let other = vault.pull.and_then(|pull| pull.other_source);

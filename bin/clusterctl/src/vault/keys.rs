@@ -74,6 +74,10 @@ impl MissingKeys {
         Ok(())
     }
 
+    pub(super) fn adds_any(&self) -> bool {
+        !self.found.is_empty()
+    }
+
     /// Further lines of the plan.
     pub(super) fn text(&self) -> String {
         let found = self

@@ -7,6 +7,7 @@ mod pull;
 mod restore;
 mod status;
 mod take_over;
+mod warnings;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -24,6 +25,7 @@ use proto::wire::{SitePhase, VaultRow};
 use proto::{BucketName, Identity, OperatorName, printable};
 
 pub(crate) use self::follow::only_profile;
+pub(crate) use self::take_over::review as review_take_over;
 use crate::incident::exact_time;
 use crate::output::note;
 use crate::protect::approval;

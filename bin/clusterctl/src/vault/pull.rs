@@ -1,5 +1,6 @@
 //! `vault pull`: the puller, as a service or for one round.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -18,7 +19,7 @@ pub(crate) struct Arguments {
     /// A configuration with the addresses of the source and the certificate of a reader.
     #[arg(long, value_name = "FILE")]
     from: PathBuf,
-    /// Give each bucket a new recovery point, and end. Exit status 1 if that fails for a bucket.
+    /// Give each bucket a new recovery point, and end. Exit status 1 if that fails for a bucket, or leaves a new gap.
     #[arg(long)]
     once: bool,
     /// The seconds between two looks for changes.
@@ -50,9 +51,13 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         match puller.run(Duration::from_secs(arguments.every)).await {}
     }
     let (began, bar, mut buckets) = (Instant::now(), progress::bar("copying", 0), 0);
+    let mut missing_before = None;
+    let mut missing = BTreeMap::new();
     let round = puller
         .round(&mut |backlog| {
             buckets = backlog.buckets as u64;
+            missing_before.get_or_insert_with(|| backlog.missing.clone());
+            missing.clone_from(&backlog.missing);
             bar.set_length(bar.length().unwrap_or(0).max(backlog.bytes()).max(link.bytes()));
             bar.set_position(link.bytes());
         })
@@ -64,7 +69,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         .map(|(name, reason)| json!({ "tenant": name.tenant, "bucket": name.bucket, "reason": reason }))
         .collect();
     session.format.print(
-        &json!({ "buckets": buckets, "bytes_copied": link.bytes(), "failed": list }),
+        &json!({ "buckets": buckets, "bytes_copied": link.bytes(), "failed": list, "missing": missing.values().sum::<u64>() }),
         || {
             let done = buckets.saturating_sub(failed.keys().filter(|name| name.is_bucket()).count() as u64);
             let (bytes, time) = (size(link.bytes()), duration(began.elapsed().as_secs()));
@@ -72,10 +77,13 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
                 "new recovery points for {done} of {}; {bytes} copied in {time}",
                 count(buckets, "bucket")
             );
-            failed
-                .iter()
-                .fold(result, |text, (name, reason)| format!("{text}\nno new point for {name}: {reason}"))
+            let result = missing.iter().fold(result, |text, (name, versions)| {
+                format!("{text}\nthe point of {name} lacks {} that the source cannot read", count(*versions, "version"))
+            });
+            failed.iter().fold(result, |text, (name, reason)| format!("{text}\nno new point for {name}: {reason}"))
         },
     );
-    Ok(if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let missing_before = missing_before.unwrap_or_default();
+    let has_new_gap = missing.iter().any(|(name, versions)| Some(versions) > missing_before.get(name));
+    Ok(if failed.is_empty() && !has_new_gap { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

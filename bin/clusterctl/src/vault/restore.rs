@@ -3,19 +3,21 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use ::vault::{Restore, RestoreCounts, Rows};
+use ::vault::{Restore, RestoreCounts, Unreadable, bucket_settings};
 use anyhow::{Context, ensure};
 use client::Cluster;
 use os::Host;
-use proto::prost::Message;
+use proto::text::quoted;
 use proto::time::Period;
 use proto::wire::{self, Collection, Point};
-use proto::{BucketName, ProfileName, Timestamp, printable};
+use proto::{BucketName, ErrorCode, ProfileName, Timestamp, printable};
 use serde_json::json;
 
 use super::Bandwidth;
 use super::follow::only_profile;
 use super::keys::MissingKeys;
+use crate::incident::labelled;
+use crate::incident::settings::{applied_settings, refuse_later_settings};
 use crate::output::{count, note, size};
 use crate::protect::parse_time;
 use crate::question::ask;
@@ -40,6 +42,9 @@ pub(crate) struct Arguments {
     /// Only the keys that begin with this text.
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
+    /// Only this key.
+    #[arg(long, conflicts_with = "prefix")]
+    key: Option<String>,
     /// Restore into this bucket instead.
     #[arg(long, value_name = "BUCKET")]
     into: Option<BucketName>,
@@ -52,6 +57,12 @@ pub(crate) struct Arguments {
     /// Also restore the keys whose size, checksums and attributes are those of the point.
     #[arg(long)]
     replace_equal: bool,
+    /// Do not read such keys to find out whether their bytes are lost. This makes a repeated restore quicker.
+    #[arg(long, conflicts_with = "replace_equal")]
+    trust_equal: bool,
+    /// Go on although the bucket has a default retention or expiry rules that the point lacks. They apply to the restored objects.
+    #[arg(long)]
+    apply_later_settings: bool,
     #[command(flatten)]
     bandwidth: Bandwidth,
     /// Only show the plan.
@@ -63,31 +74,105 @@ pub(crate) struct Arguments {
 }
 
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let (tenant, vault) = (session.tenant().await?, super::connect_reader(session, &arguments.from).await?);
+    let (mut restore, point) = prepare(session, arguments).await?;
+    let plan = compare(&restore).await?;
+    let bucket = match session.tenant().await?.bucket(restore.into.bucket.parse()?).settings().await {
+        Err(error) if error.code() == Some(ErrorCode::NoSuchBucket) => None,
+        found => Some(found?),
+    };
+    let profile = choose_profile(&restore, bucket.as_ref(), arguments).await?;
+    let keys = MissingKeys::find(session, &restore, &plan).await?;
+    let text = plan_text(&restore, point.as_ref(), bucket.as_ref(), &plan).await? + &keys.text();
+    let to_json = |counts: &RestoreCounts| {
+        json!({
+            "point": point.as_ref().map(super::status::point_json), "dry_run": arguments.dry_run,
+            "objects": counts.restored.versions, "bytes": counts.restored.bytes, "equal": counts.equal, "newer": counts.newer,
+            "failed": counts.failed, "failures": counts.failures, "tenant_keys": keys.to_json(),
+            "unreadable": counts.unreadable, "relocked": counts.relocked,
+        })
+    };
+    let then = match restore.point {
+        Some(point) => Some(bucket_settings(&restore.vault, &restore.from, point).await?),
+        None => None,
+    };
+    let compared = then
+        .as_ref()
+        .zip(bucket.as_ref())
+        .filter(|_| restore.into == restore.from && !arguments.apply_later_settings);
+    let remedy = "Remove them first, or restore --into a new bucket";
+    let mut refusal = compared.and_then(|(then, now)| refuse_later_settings(Some(then), now, remedy).err());
+    if arguments.dry_run || plan.restored.versions + plan.equal == 0 && bucket.is_some() {
+        session.format.print(&to_json(&plan), || text);
+        refusal.iter().for_each(|error| note(&format!("warning: {error}")));
+        return Ok(ExitCode::SUCCESS);
+    }
+    text.lines().for_each(note);
+    if plan.restored.versions + plan.relocked > 0 || bucket.is_none() || keys.adds_any() {
+        refusal.take().map_or(Ok(()), Err)?;
+        ask(session, arguments.yes, "restore?", "add --yes")?;
+    } else if !arguments.trust_equal && (!arguments.yes || refusal.is_some()) {
+        restore.unreadable = Unreadable::Report;
+    }
+    keys.add(session, &restore).await?;
+    if bucket.is_none() {
+        create_bucket(&restore, profile, then.unwrap_or_default()).await?;
+    }
+    let bytes = plan.restored.bytes + if arguments.trust_equal { 0 } else { plan.equal_bytes };
+    let done =
+        carry_out(&restore, bytes).await.context("the restore has stopped; the same command continues it")?;
+    session.format.print(&to_json(&done), || result_text(&restore.into, &done));
+    if done.failed > 0 && restore.unreadable == Unreadable::Report {
+        note(
+            &refusal
+                .map_or("to restore the unreadable objects, add --yes".to_owned(), |error| error.to_string()),
+        );
+    }
+    Ok(if done.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+async fn prepare(session: &Session, arguments: &Arguments) -> anyhow::Result<(Restore<Host>, Option<Point>)> {
+    let tenant = session.tenant().await?;
+    let vault = super::connect_reader(session, &arguments.from).await?;
     let name = |bucket: &BucketName| Collection::new(tenant.name().as_str(), bucket.as_str());
-    let (from, into) = (name(&arguments.bucket), name(arguments.into.as_ref().unwrap_or(&arguments.bucket)));
+    let from = name(&arguments.bucket);
     let point = if arguments.lost_locks { None } else { Some(choose_point(&vault, &from, arguments).await?) };
     let restore = Restore {
         vault,
         from,
-        into,
+        into: name(arguments.into.as_ref().unwrap_or(&arguments.bucket)),
         point: point.as_ref().map(|point| point.number),
-        prefix: arguments.prefix.clone(),
+        prefix: arguments.key.as_ref().unwrap_or(&arguments.prefix).clone(),
+        is_key: arguments.key.is_some(),
         target: session.connect().await?,
         keeps_newer: arguments.keep_newer,
         replaces_equal: arguments.replace_equal,
+        unreadable: if arguments.trust_equal { Unreadable::Ignore } else { Unreadable::Replace },
         link: arguments.bandwidth.link(),
     };
+    Ok((restore, point))
+}
+
+async fn compare(restore: &Restore<Host>) -> anyhow::Result<RestoreCounts> {
+    let keys = |counts: &RestoreCounts| counts.restored.versions + counts.equal + counts.newer;
     let spinner = progress::spinner("comparing");
-    let plan = restore
-        .plan(&mut |it| {
-            spinner.set_message(format!("{} keys compared", it.restored.versions + it.equal + it.newer))
-        })
-        .await;
+    let plan =
+        restore.plan(&mut |counts| spinner.set_message(format!("{} keys compared", keys(counts)))).await;
     spinner.finish_and_clear();
-    let (plan, bucket) =
-        (plan?, tenant.buckets().await?.into_iter().find(|bucket| bucket.name == restore.into.bucket));
-    let profile = match (&bucket, &arguments.profile) {
+    let plan = plan?;
+    ensure!(
+        !restore.is_key || keys(&plan) > 0,
+        "the point has no object {}: check the key, or choose an earlier point with --as-of",
+        quoted(&restore.prefix)
+    );
+    Ok(plan)
+}
+
+async fn choose_profile(
+    restore: &Restore<Host>,
+    bucket: Option<&wire::Bucket>,
+    arguments: &Arguments,
+) -> anyhow::Result<String> {
+    let profile = match (bucket, &arguments.profile) {
         (Some(bucket), _) => bucket.profile.clone(),
         (None, Some(profile)) => profile.to_string(),
         (None, None) => only_profile(&restore.target).await?,
@@ -97,37 +182,23 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         "{} exists with profile {profile}: leave out --profile",
         restore.into
     );
-    let keys = MissingKeys::find(session, &restore, &plan).await?;
-    let (text, to_json) = (
-        plan_text(&restore, point.as_ref(), bucket.as_ref(), &plan).await? + &keys.text(),
-        |counts: &RestoreCounts| {
-            json!({
-                "point": point.as_ref().map(super::status::point_json), "dry_run": arguments.dry_run,
-                "objects": counts.restored.versions, "bytes": counts.restored.bytes, "equal": counts.equal, "newer": counts.newer,
-                "failed": counts.failed, "failures": counts.failures, "tenant_keys": keys.to_json(),
-            })
-        },
+    Ok(profile)
+}
+
+fn result_text(into: &Collection, done: &RestoreCounts) -> String {
+    let mut lines = Vec::from_iter(done.failures.iter().map(|reason| printable(reason).into_owned()));
+    lines.extend(
+        (done.unreadable > 0)
+            .then(|| format!("replaced {} that could not be read", count(done.unreadable, "object"))),
     );
-    if arguments.dry_run || plan.restored.versions == 0 && bucket.is_some() {
-        session.format.print(&to_json(&plan), || text);
-        return Ok(ExitCode::SUCCESS);
-    }
-    text.lines().for_each(note);
-    ask(session, arguments.yes, "restore?", "add --yes")?;
-    keys.add(session, &restore).await?;
-    if bucket.is_none() {
-        create_bucket(&restore, profile).await?;
-    }
-    let done = carry_out(&restore, plan.restored.bytes)
-        .await
-        .context("the restore has stopped; the same command continues it")?;
-    session.format.print(&to_json(&done), || {
-        let failures: String =
-            done.failures.iter().map(|reason| format!("{}\n", printable(reason))).collect();
-        let (objects, bytes) = (count(done.restored.versions, "object"), size(done.restored.bytes));
-        format!("{failures}restored {objects}, {bytes}, into {}; {} failed", restore.into, done.failed)
-    });
-    Ok(if done.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    lines.extend((done.relocked > 0).then(|| format!("locked {} again", count(done.relocked, "object"))));
+    let objects = count(done.restored.versions, "object");
+    lines.push(format!(
+        "restored {objects}, {}, into {into}; {} failed",
+        size(done.restored.bytes),
+        done.failed
+    ));
+    lines.join("\n")
 }
 
 async fn choose_point(
@@ -193,8 +264,70 @@ async fn plan_text(
             plan.equal, plan.newer
         ),
     ];
+    if plan.equal > 0 && restore.unreadable != Unreadable::Ignore {
+        lines.push(labelled(
+            "read",
+            &format!("{} with the same content, and restore the unreadable objects", size(plan.equal_bytes)),
+        ));
+    }
+    if plan.relocked > 0 {
+        lines.push(labelled(
+            "lock",
+            &format!("{} with the same content again", count(plan.relocked, "object")),
+        ));
+    }
+    let applied = bucket.map(applied_settings).unwrap_or_default();
+    lines.extend(
+        applied.iter().map(|setting| labelled("settings", &format!("the restored objects get {setting}"))),
+    );
+    lines.extend(shortage(restore, bucket, plan).await?.map(|text| labelled("warning", &text)));
     lines.extend(losses(restore, bucket, plan).await?);
     Ok(lines.join("\n"))
+}
+
+/// The quota or the lack of space at which the restore would stop.
+async fn shortage(
+    restore: &Restore<Host>,
+    bucket: Option<&wire::Bucket>,
+    plan: &RestoreCounts,
+) -> anyhow::Result<Option<String>> {
+    let admin = restore.target.admin();
+    let mut growth = plan.restored;
+    if bucket.is_some_and(|bucket| bucket.versioning() == wire::Versioning::Never) {
+        growth.versions -= plan.replaced;
+        growth.bytes = growth.bytes.saturating_sub(plan.replaced_bytes);
+    }
+    let tenant = admin.tenants().await?.into_iter().find(|tenant| tenant.name == restore.into.tenant);
+    let quotas = [
+        tenant.map(|it| {
+            ("tenant", it.quota, it.objects + it.older_versions, it.bytes + it.older_bytes + it.upload_bytes)
+        }),
+        bucket.map(|it| {
+            ("bucket", it.quota, it.objects + it.older_versions, it.bytes + it.older_bytes + it.upload_bytes)
+        }),
+    ];
+    for (owner, quota, objects, bytes) in quotas.into_iter().flatten() {
+        let exceeds = |most: Option<u64>, used: u64, more: u64| {
+            most.is_some_and(|most| more > most.saturating_sub(used))
+        };
+        if quota.is_some_and(|it| {
+            exceeds(it.objects, objects, growth.versions) || exceeds(it.bytes, bytes, growth.bytes)
+        }) {
+            let needed =
+                format!("{} and {}", size(bytes + growth.bytes), count(objects + growth.versions, "object"));
+            return Ok(Some(format!(
+                "the restore will stop at the quota of the {owner}, unless it allows {needed}"
+            )));
+        }
+    }
+    let profiles = admin.status().await?.profiles.into_iter();
+    let room = profiles
+        .filter(|it| bucket.is_none_or(|bucket| bucket.profile == it.name))
+        .map(|it| it.writable_bytes)
+        .max();
+    Ok(room
+        .filter(|room| *room < plan.restored.bytes)
+        .map(|room| format!("the disks have room for only {}", size(room))))
 }
 
 /// The lines of the plan about the objects and the locks that the bucket cannot keep.
@@ -236,16 +369,14 @@ async fn losses(
 }
 
 /// Creates the bucket with the settings of the point. Its expiry rules and its quota could undo or stop the restore.
-async fn create_bucket(restore: &Restore<Host>, profile: String) -> anyhow::Result<()> {
-    let mut record = wire::BucketRecord::default();
-    if let Some(point) = restore.point {
-        record.merge(
-            Rows::new(&restore.vault, &restore.from, point, None).next().await?.unwrap_or_default().record,
-        )?;
-    }
-    let (target, settings) = (&restore.target, record.settings.unwrap_or_default());
+async fn create_bucket(
+    restore: &Restore<Host>,
+    profile: String,
+    settings: wire::Bucket,
+) -> anyhow::Result<()> {
+    let target = &restore.target;
     let names = || (restore.into.tenant.clone(), restore.into.bucket.clone(), target.command_id());
-    let ((tenant, bucket, command_id), with_lock) = (names(), record.lock.is_some());
+    let ((tenant, bucket, command_id), with_lock) = (names(), settings.lock.is_some());
     target
         .ask(wire::CreateBucket { tenant, bucket, profile, command_id, must_be_new: true, with_lock })
         .await?;
@@ -254,7 +385,7 @@ async fn create_bucket(restore: &Restore<Host>, profile: String) -> anyhow::Resu
         tenant,
         bucket,
         command_id,
-        versioning: Some(record.versioning),
+        versioning: Some(settings.versioning),
         tags: Some(wire::Tags { tags: settings.tags }),
         cors: Some(wire::CorsRules { rules: settings.cors }),
         encrypts: settings.encrypts.then_some(true),
@@ -265,8 +396,8 @@ async fn create_bucket(restore: &Restore<Host>, profile: String) -> anyhow::Resu
     };
     target.ask(set).await?;
     if !settings.expiry.is_empty()
-        || record.quota.is_some()
-        || record.lock.is_some_and(|lock| lock != Default::default())
+        || settings.quota.is_some()
+        || settings.lock.is_some_and(|lock| lock != Default::default())
     {
         note(
             "the new bucket lacks the expiry rules, the quota, and the default and longest retention of the point: set them again",

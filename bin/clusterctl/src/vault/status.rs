@@ -36,6 +36,12 @@ pub(super) async fn run(session: &Session, all: bool) -> anyhow::Result<ExitCode
     sites.vault.iter().for_each(|row| report.role(row));
     sites.copies.iter().for_each(|copy| report.copy(copy, all));
     former_buckets(&vault).filter(|_| all).for_each(|name| report.say("only history", &name.to_string()));
+    for (name, head) in vault.heads.iter().filter(|(_, head)| head.missing > 0) {
+        report.say("missing", &format!("{} of {name}", count(head.missing, "version")));
+    }
+    if sites.undrilled_tenants > 0 && vault.row.drill_ms != 0 {
+        report.complain("keys", "changed since the last drill: get the new file, and type `clusterctl vault drill --sealing-key FILE`");
+    }
     sites.alarms.iter().for_each(|alarm| report.alarm(alarm));
     session.format.print(&to_json(&sites, &vault), || report.lines.join("\n"));
     Ok(if report.has_problem { ExitCode::from(EXIT_NOT_WHOLE) } else { ExitCode::SUCCESS })
@@ -200,6 +206,12 @@ impl Report<'_> {
                 ),
             );
         }
+        if alarm.gap_ms != 0 {
+            self.complain(
+                "gap",
+                &format!("the source could not read {}, noticed at {}", alarm.gap, self.time(alarm.gap_ms)),
+            );
+        }
         if alarm.conflict_ms != 0 {
             self.complain(
                 "conflict",
@@ -218,10 +230,11 @@ fn to_json(sites: &SitesStatus, vault: &VaultState) -> Value {
     let time = |time_ms: u64| Some(time_ms).filter(|time_ms| *time_ms != 0);
     let text = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
     let point = |point: &BucketPoint| {
-        let behind = vault.heads.get(&Collection::new(&point.tenant, &point.bucket)).map(versions_behind);
+        let head = vault.heads.get(&Collection::new(&point.tenant, &point.bucket));
+        let behind = head.map(versions_behind);
         json!({
             "tenant": point.tenant, "bucket": text(&point.bucket), "point_ms": time(point.point_ms), "trouble": text(&point.trouble),
-            "bytes_to_copy": behind.map(|behind| behind.bytes),
+            "bytes_to_copy": behind.map(|behind| behind.bytes), "missing": head.map(|head| head.missing),
         })
     };
     let copy = |copy: &CopyStatus| {
@@ -232,13 +245,18 @@ fn to_json(sites: &SitesStatus, vault: &VaultState) -> Value {
             "tenant_settings": tenants,
         })
     };
-    let alarm = |it: &wire::TenantCopy| json!({ "tenant": it.tenant, "mass_change_ms": time(it.mass_change_ms), "conflict_ms": time(it.conflict_ms), "conflict": text(&it.conflict) });
+    let alarm = |it: &wire::TenantCopy| {
+        json!({
+            "tenant": it.tenant, "mass_change_ms": time(it.mass_change_ms), "conflict_ms": time(it.conflict_ms),
+            "conflict": text(&it.conflict), "gap_ms": time(it.gap_ms), "gap": text(&it.gap),
+        })
+    };
     let (row, pull) = (&vault.row, vault.row.pull.clone().unwrap_or_default());
     json!({
         "phase": row.phase().as_str_name().trim_start_matches("SITE_PHASE_").to_ascii_lowercase(), "time_ms": vault.time_ms,
         "source": vault.source().map(|source| hex(&source.cluster_id)), "keep_ms": row.follow.as_ref().map(|it| it.keep_ms),
         "paused": pull.other_source.is_some(), "trouble": text(&pull.trouble), "overflowing": pull.overflowing,
-        "bytes_per_s": pull.bytes_per_s, "drill_ms": time(row.drill_ms),
+        "bytes_per_s": pull.bytes_per_s, "drill_ms": time(row.drill_ms), "undrilled_tenants": sites.undrilled_tenants,
         "only_history": Vec::from_iter(former_buckets(vault).map(ToString::to_string)),
         "copies": Vec::from_iter(sites.copies.iter().map(copy)), "alarms": Vec::from_iter(sites.alarms.iter().map(alarm)),
     })

@@ -4,9 +4,11 @@ use std::path::{Path, PathBuf};
 
 use ::vault::{SourceState, VaultState, differences, versions_behind};
 use anyhow::{Context, bail, ensure};
-use proto::Timestamp;
+use client::Cluster;
+use os::Host;
 use proto::wire::change_request::Change;
 use proto::wire::{self, CopyHead, Point, SitePhase};
+use proto::{Timestamp, printable};
 use serde_json::{Value, json};
 
 use crate::Session;
@@ -24,6 +26,9 @@ pub(crate) struct Arguments {
     /// After an attack: leave out the access keys of the source.
     #[arg(long)]
     without_access_keys: bool,
+    /// After an attack: all tenants begin frozen, so that no expiry rule or stolen key deletes anything before a thaw.
+    #[arg(long)]
+    freeze: bool,
     /// For a failback: refuse unless all tenants of the source are frozen, and all digests agree.
     #[arg(long = "final", requires = "from", conflicts_with = "as_of")]
     is_final: bool,
@@ -52,17 +57,20 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     let as_of_ms =
         vault.points.iter().filter(|(name, _)| !name.is_audit()).map(|(_, point)| point.completed_ms).max();
     let as_of_ms = as_of_ms.context("the vault has no recovery point of that time: `clusterctl vault points BUCKET` lists those of a bucket")?;
-    let (mut value, mut text) = plan(&vault, arguments.is_final);
-    let warnings = vault.alarms_ms.keys().filter_map(|tenant| super::alarm_warning(&vault, tenant, as_of_ms));
-    text.extend(warnings.filter(|_| !arguments.is_final).map(|warning| format!("\n{warning}")));
+    ensure!(
+        !arguments.freeze || vault.has_guards(),
+        "--freeze needs level 4: take over, and type `clusterctl freeze --all` at once"
+    );
+    let Arguments { without_access_keys, is_final, freeze: freezes, .. } = *arguments;
+    let take_over = wire::TakeOver { as_of_ms, without_access_keys, is_final, freezes };
+    let (mut value, text) = plan(&cluster, &vault, take_over).await?;
     if arguments.dry_run {
         session.format.print(&value, || text);
         return Ok(());
     }
     text.lines().for_each(note);
     ask(session, arguments.yes, "take over?", "add --yes")?;
-    let change =
-        Change::TakeOver(wire::TakeOver { as_of_ms, without_access_keys: arguments.without_access_keys });
+    let change = Change::TakeOver(wire::TakeOver { is_final: is_final && vault.has_guards(), ..take_over });
     let request = Request::sign(session, &cluster.admin(), change, true).await?;
     value["request"] = request.to_json();
     let mut text = request.to_text();
@@ -76,7 +84,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         );
         if walk.versions_skipped > 0 {
             text += &format!(
-                "\nleft out, because deleted versions of this cluster have their numbers: {}",
+                "\nleft out, because their bytes are missing or deleted versions of this cluster have their numbers: {}",
                 count(walk.versions_skipped, "version")
             );
         }
@@ -112,12 +120,25 @@ async fn check_final(session: &Session, vault: &VaultState, file: &Path) -> anyh
     Ok(())
 }
 
-fn plan(vault: &VaultState, is_final: bool) -> (Value, String) {
+/// The plan of a requested take-over as it is now, for the operator who approves it.
+pub(crate) async fn review(session: &Session, take_over: wire::TakeOver) -> anyhow::Result<String> {
+    let cluster = session.connect().await?;
+    let vault = super::read_vault(&cluster, take_over.as_of_ms).await?;
+    Ok(plan(&cluster, &vault, take_over).await?.1)
+}
+
+async fn plan(
+    cluster: &Cluster<Host>,
+    vault: &VaultState,
+    take_over: wire::TakeOver,
+) -> anyhow::Result<(Value, String)> {
+    let is_final = take_over.is_final;
     let (mut values, mut rows) = (Vec::new(), Vec::new());
     for (name, head) in vault.heads.iter().filter(|(name, _)| !name.is_audit()) {
         let point = vault.points.get(name);
         let (summary, loss) = (point.map(Point::summary).unwrap_or_default(), loss(head, point, is_final));
-        if name.is_bucket() || point.is_none() {
+        let is_current = point.is_some() && point == head.newest.as_ref() && (is_final || head.lag.is_none());
+        if name.is_bucket() || !is_current {
             let number = point.map_or("none".to_owned(), |point| point.number.to_string());
             rows.push(vec![
                 name.to_string(),
@@ -134,21 +155,27 @@ fn plan(vault: &VaultState, is_final: bool) -> (Value, String) {
     if !is_final {
         text += " So are the buckets that the vault has never copied.\nThe vault cannot stop the source: disconnect it first.";
     }
-    (json!({ "buckets": values }), text)
+    let warnings = super::warnings::of_take_over(cluster, vault, take_over).await?;
+    text.extend(warnings.iter().map(|warning| format!("\n{}", printable(warning))));
+    Ok((json!({ "buckets": values, "warnings": warnings }), text))
 }
 
 fn loss(head: &CopyHead, point: Option<&Point>, is_final: bool) -> String {
     let Some(point) = point else {
         return if head.expired > 0 { "everything: its point has expired" } else { "everything" }.to_owned();
     };
-    let mut parts = vec![if is_final {
-        "nothing".to_owned()
+    let mut parts = vec![if is_final && Some(point) == head.newest.as_ref() {
+        if point.missing == 0 { "nothing" } else { "no change" }.to_owned()
     } else if point.time_ms == 0 {
         "all changes of the source: the point is this site's own state".to_owned()
     } else {
         format!("changes since {}", exact_time(point.time_ms))
     }];
     let (later, behind) = (head.open_point() - 1 - point.number, versions_behind(head));
+    parts.extend(
+        (point.missing > 0)
+            .then(|| format!("{} that the source could not read", count(point.missing, "version"))),
+    );
     parts.extend(point.is_empty().then(|| "the source had deleted the bucket".to_owned()));
     parts.extend((later > 0).then(|| format!("the history keeps {}", count(later, "later point"))));
     parts.extend(

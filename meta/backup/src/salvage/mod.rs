@@ -31,7 +31,7 @@ use plan::{Filter, ObjectName};
 use search::{Batch, NodeDisks};
 
 /// The user metadata of an object that was taken back has the id of the lost put under this name.
-pub const MARK: &str = "cadole-salvaged";
+pub const MARK: &str = proto::wire::Object::SALVAGE_MARK;
 /// Keys that are taken back at the same time.
 const KEYS_AT_ONCE: usize = 8;
 

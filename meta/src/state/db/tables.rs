@@ -336,7 +336,7 @@ pub(crate) fn bucket_history(tenant: &str, bucket: &str) -> Bytes {
 }
 
 /// A version as a subject in `history`.
-pub(crate) fn version_history(tenant: &str, bucket: &str, object: &[u8], version: u64) -> Bytes {
+pub fn version_history(tenant: &str, bucket: &str, object: &[u8], version: u64) -> Bytes {
     tenant_key(tenant, &[&[2], bucket.as_bytes(), &[0], object, &[0], &(!version).to_be_bytes()])
 }
 

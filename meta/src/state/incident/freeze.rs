@@ -77,7 +77,7 @@ impl MetaState {
         Ok(Outcome::Done(true))
     }
 
-    pub(super) fn freeze_tenant(
+    pub(crate) fn freeze_tenant(
         &mut self,
         tx: &mut Tx<'_>,
         tenant: &str,
@@ -97,6 +97,11 @@ impl MetaState {
     pub(crate) fn thaw(&mut self, tx: &mut Tx<'_>, thaw: wire::Thaw) -> Result<Outcome> {
         let mut tenants = self.named_or_all(thaw.tenant)?;
         tenants.retain(|tenant| self.is_frozen(tenant));
+        if self.level() >= proto::Level::HISTORIES
+            && let Some(task) = tenants.iter().find_map(|tenant| self.restore_of(tenant))
+        {
+            return Err(task.refusal_of_thaw().into());
+        }
         let now_ms = tx.now.as_millis();
         for tenant in tenants {
             self.change_ledger(tx, &tenant, |ledger| (ledger.frozen, ledger.thawed_ms) = (None, now_ms));

@@ -140,7 +140,12 @@ impl MetaState {
             tx,
             &tenant,
             &subject,
-            &wire::HistoryRow { tags, lock, deleted_ms: before.deleted_ms, ..Default::default() },
+            &wire::HistoryRow {
+                tags,
+                lock,
+                deleted_ms: super::past::departure_ms(before),
+                ..Default::default()
+            },
         )
     }
 

@@ -1,4 +1,7 @@
 //! The versions that a tenant has lost in the present hour and the 23 before, and the alarm and the limits on them.
+//!
+//! A version is lost when it is deleted, and when a newer version or a marker takes its place. A vault counts the same events. The
+//! recoveries of operators lose nothing, and neither does an import that replaces the versions of an import.
 
 use proto::limits::{ALARM_BYTES_MIN, ALARM_PERCENT, ALARM_VERSIONS_MIN, HOUR_MS};
 use proto::text::quoted;
@@ -111,6 +114,26 @@ impl MetaState {
             self.freeze_tenant(tx, tenant, actor.clone(), reason)?;
         }
         Ok(())
+    }
+
+    /// Counts a step of a restore that a member of the portal has begun, since the member's account may be stolen.
+    pub(super) fn count_own_restore(
+        &mut self,
+        tx: &mut Tx<'_>,
+        tenant: &str,
+        member: &wire::Actor,
+    ) -> Result<()> {
+        let tally = std::mem::take(&mut tx.tally);
+        if tally.lost.versions == 0 {
+            return Ok(());
+        }
+        self.record_activity(tx, tenant, member, tally)?;
+        // The repair of an attack must not take the intruder's place in the alarm.
+        let alarm = self.ledger(tenant).and_then(|ledger| ledger.alarm.as_ref());
+        if alarm.is_some_and(|alarm| alarm.actor.as_ref() != Some(member)) {
+            return Ok(());
+        }
+        self.count_losses(tx, tenant, member, tally.lost)
     }
 
     /// Returns the key's limit if the losses exceed it.

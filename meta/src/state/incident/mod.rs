@@ -7,6 +7,7 @@
 //! | [`losses`] | the losses of 24 hours raise the alarm, and reach limits |
 //! | [`activity`] | the changes of each actor, by the hour |
 //! | [`history`] | the earlier settings of buckets, and the earlier tags and locks of versions |
+//! | `past` | the versions that a key had at a time |
 //! | [`restore`] | the task that restores a tenant to a point in time |
 //!
 //! Every change of a tenant passes [`MetaState::watched`], which asks the freeze before the handler, and counts afterwards.
@@ -16,6 +17,7 @@ mod freeze;
 pub mod history;
 pub mod ledger;
 mod losses;
+pub(crate) mod past;
 pub mod restore;
 
 use proto::commands::AuditContext;

@@ -22,7 +22,9 @@ pub(super) fn check_object(tx: &Tx<'_>, key: &Bytes, row: &wire::ObjectRow) -> R
         let end = last.map(|(key, _)| t::content_of(&key)).transpose()?.map_or(0, |(_, end)| end);
         found = found.saturating_add(end);
     }
-    check_size(found, row.size, || format!("the object {:?} of version {}", key.escape_ascii(), row.version))
+    check_size(found, if row.is_missing && row.stay.is_some() { 0 } else { row.size }, || {
+        format!("the object {:?} of version {}", key.escape_ascii(), row.version)
+    })
 }
 
 /// Checks that a version with a lock is in a bucket with object lock.

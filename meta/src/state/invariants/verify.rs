@@ -248,7 +248,10 @@ impl Check<'_> {
         [t::COPIES, t::ARRIVALS].into_iter().try_for_each(|table| {
             for_each_row(kv, table, t::whole_table(), |key, value| {
                 // The number of a copied version says nothing about the age of its extents.
-                let row = wire::ObjectRow { version: u64::MAX, ..decode(table, value)? };
+                let mut row = wire::ObjectRow { version: u64::MAX, ..decode(table, value)? };
+                if row.is_missing {
+                    row.size = 0;
+                }
                 self.object(claims, contents, (None, key), row)
             })
         })

@@ -3,11 +3,12 @@
 //! The points of a tenant and of its buckets are of different times. So a take-over adds the keys of all other points to those of
 //! the chosen one, unless they were erased by then.
 
-use proto::limits::{RETIRED_KEYS_MAX, TENANT_KEYS_MAX};
+use proto::keys::sealed_by;
+use proto::limits::{RETIRED_KEYS_MAX, TENANT_KEYS_MAX, WRAPS_MAX};
 use proto::prost::Message;
 use proto::wire::{ObjectRow, Sealing, TenantKeys, TenantRecord};
 
-use super::{is_well_formed, without_keys};
+use super::{add_wrap, is_well_formed, without_keys};
 use crate::state::db::tables as t;
 use crate::state::db::tx::decode;
 use crate::state::{MetaState, Result, Tx};
@@ -45,10 +46,27 @@ impl MetaState {
             }
             return self.put_keys(tx, united(copied, self.keys_of(tenant)));
         }
+        let mut own = self.keys_of(tenant);
         if stay.arrived > point {
             copied.erased.clear();
+        } else {
+            self.add_drilled_wraps(&mut own, &copied)?;
         }
-        self.put_keys(tx, united(self.keys_of(tenant), copied))
+        self.put_keys(tx, united(own, copied))
+    }
+
+    /// A hostile source may have forged later wraps, or filled the list with them. So the earlier ones prevail.
+    fn add_drilled_wraps(&self, row: &mut TenantKeys, earlier: &TenantKeys) -> Result<()> {
+        for key in &mut row.keys {
+            for wrap in earlier.key(key.id).iter().flat_map(|known| &known.wraps) {
+                if !key.wraps.contains(wrap) && self.needs_drilled_wrap(&row.tenant, sealed_by(wrap)) {
+                    key.wraps.retain(|later| sealed_by(later) != sealed_by(wrap));
+                    key.wraps.drain(..key.wraps.len().saturating_sub(WRAPS_MAX - 1));
+                    add_wrap(key, wrap)?;
+                }
+            }
+        }
+        Ok(())
     }
 }
 
@@ -70,17 +88,30 @@ pub(crate) fn has_valid_keys(tenant: &str, record: &TenantRecord) -> bool {
         && record.sealing.iter().all(|it| it.previous.len().max(it.retired.len()) <= RETIRED_KEYS_MAX)
 }
 
+fn keys_in(record: &ObjectRow) -> TenantKeys {
+    TenantRecord::decode(record.inline.clone()).unwrap_or_default().keys.unwrap_or_default()
+}
+
+pub(crate) fn has_keys(record: &ObjectRow) -> bool {
+    !keys_in(record).keys.is_empty()
+}
+
+/// Whether the new record of a tenant has dropped a wrap, or has added one by a sealing key that is not among the `drilled` ones.
+pub(crate) fn needs_drill(drilled: &[u64], old: Option<&ObjectRow>, new: &ObjectRow) -> bool {
+    let old = old.map(keys_in).unwrap_or_default();
+    keys_in(new).keys.iter().any(|key| {
+        let known = old.key(key.id).map_or(&[][..], |known| &known.wraps);
+        known.iter().any(|wrap| !key.wraps.contains(wrap))
+            || key.wraps.iter().any(|wrap| !known.contains(wrap) && !drilled.contains(&sealed_by(wrap)))
+    })
+}
+
 /// Describes a key that the new record of a tenant has lost, or whose wrap it has changed. A vault cannot verify that two operators
 /// have signed an erasure.
 pub(crate) fn lost_key(old: &ObjectRow, new: &ObjectRow) -> Option<String> {
-    let keys = |row: &ObjectRow| {
-        TenantRecord::decode(row.inline.clone()).unwrap_or_default().keys.unwrap_or_default()
-    };
-    let (old, new) = (keys(old), keys(new));
+    let [old, new] = [old, new].map(keys_in);
     old.keys.iter().find_map(|key| {
-        let differs = |wrap: &bytes::Bytes| {
-            key.wrap_by(proto::keys::sealed_by(wrap)).is_some_and(|known| known != wrap)
-        };
+        let differs = |wrap: &bytes::Bytes| key.wrap_by(sealed_by(wrap)).is_some_and(|known| known != wrap);
         let fate = match new.key(key.id) {
             Some(found) => found.wraps.iter().any(differs).then_some("has another wrap than before")?,
             None if new.has_erased(key.id) => "was erased",

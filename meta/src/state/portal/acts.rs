@@ -105,9 +105,13 @@ impl MetaState {
             Call::Invite(_) => return Ok(invite(tx, roster, person, act)?),
             Call::RemovePerson(id) => return Ok(remove_person(roster, id)?),
             Call::StartRestore(restore) => {
-                self.check_own_restore(&tenant, restore)?;
+                if self.level() >= proto::Level::HISTORIES {
+                    self.check_own_past(&tenant, restore.as_of_ms)?;
+                }
+                let own = restore.of(&tenant, self.level());
+                self.check_own_restore(&tenant, &own)?;
                 Action::BeginRestore(wire::BeginRestore {
-                    restore: Some(restore.of(&tenant)),
+                    restore: Some(own),
                     versions_total: restore.versions_total,
                     bytes_total: restore.bytes_total,
                     ..Default::default()
@@ -193,9 +197,21 @@ impl MetaState {
         Ok(())
     }
 
-    /// A restore counts against no limit and no quota. So a restore in place needs a freeze, which keeps all replaced versions
+    /// The deleted versions of a removed tenant lie under its name. Only an operator may give them to a later tenant.
+    pub(super) fn check_own_past(&self, tenant: &str, as_of_ms: u64) -> Result<(), PortalRefusal> {
+        let created_ms = self.tenant(tenant)?.created_ms;
+        let has_predecessor =
+            self.ledger(tenant).is_some_and(|ledger| ledger.row_bytes > 0 && ledger.oldest_ms <= created_ms);
+        if has_predecessor && as_of_ms < created_ms {
+            return Err(PortalProblem::Forbidden
+                .because("the tenant did not exist at that time: choose a later time, or ask an operator"));
+        }
+        Ok(())
+    }
+
+    /// No limit and no quota stops a restore. So a restore in place needs a freeze, which keeps all replaced versions
     /// until an operator has looked. A copy needs room for the present objects of its bucket.
-    fn check_own_restore(&self, tenant: &str, restore: &wire::PortalRestore) -> Result<(), PortalRefusal> {
+    fn check_own_restore(&self, tenant: &str, restore: &wire::Restore) -> Result<(), PortalRefusal> {
         if self.restore_of(tenant).is_some() {
             return Err(
                 PortalProblem::RestoreRunning.because("a restore is under way: wait until it has ended")
@@ -281,7 +297,9 @@ fn describe(roster: &PortalRoster, call: &Call, act: &PortalAct) -> Entry {
             None => (asked.name.as_str(), format!("as {}", asked.role().name())),
         },
         Call::RemovePerson(id) => return Entry::of_removal(roster, id),
-        Call::StartRestore(restore) => (restore.bucket.as_str(), restore.of(&roster.tenant).to_string()),
+        Call::StartRestore(restore) => {
+            (restore.bucket.as_str(), restore.of(&roster.tenant, proto::Level::PORTAL).to_string())
+        }
         _ => ("", String::new()),
     };
     Entry::new(call.name(), target, detail)

@@ -128,7 +128,7 @@ fn append(tx: &mut Tx<'_>, roster: &mut PortalRoster, event: PortalEvent) -> Res
 /// A page of a tenant's history.
 pub(super) fn history(
     kv: &dyn KvRead,
-    tenant: &str,
+    wire::TenantRow { name: tenant, created_ms, .. }: &wire::TenantRow,
     before: u64,
 ) -> Result<wire::PortalHistory, StorageError> {
     let (mut page, mut range) = (wire::PortalHistory::default(), rows::events(tenant));
@@ -137,6 +137,8 @@ pub(super) fn history(
         for (_, value) in kv.scan(t::ACTIVITY, &own, Order::Descending, ACTIVITY_ROWS)? {
             page.activity.push(decode(t::ACTIVITY, value)?);
         }
+        // Earlier rows belong to a removed tenant of this name.
+        page.activity.retain(|row| row.first_ms >= *created_ms);
     } else {
         range = range.after(&rows::event(tenant, before));
     }

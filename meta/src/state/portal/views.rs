@@ -95,10 +95,12 @@ impl MetaState {
                 invitations.iter_mut().for_each(|invitation| invitation.proof.clear());
                 Answer::People(PortalPeople { members, invitations })
             }
-            Call::History(list) => Answer::History(events::history(kv, &tenant.name, list.before)?),
+            Call::History(list) => Answer::History(events::history(kv, tenant, list.before)?),
             Call::Restores(_) => Answer::Restores(self.own_restores(tenant)),
             Call::PreviewRestore(restore) => {
-                let plan = wire::PlanRestore { restore: Some(restore.of(&tenant.name)), progress };
+                self.check_own_past(&tenant.name, restore.as_of_ms)?;
+                let plan =
+                    wire::PlanRestore { restore: Some(restore.of(&tenant.name, self.level())), progress };
                 Answer::Preview(plan_restore(self, kv, plan, now)?)
             }
             Call::ReplaceKey(replace) if self.own_key(&tenant.name, &replace.id)?.suspended_ms != 0 => {

@@ -56,7 +56,8 @@ impl MetaState {
                 return self.discard(tx, row);
             }
         }
-        let row = wire::ObjectRow { deleted_ms, ..row.clone() };
+        let row =
+            wire::ObjectRow { deleted_ms, left_ms: self.bucket_left_ms(bucket).unwrap_or(0), ..row.clone() };
         if self.has_ledgers() {
             self.enqueue_deleted(tx, &key, &row);
         } else {
@@ -66,6 +67,12 @@ impl MetaState {
         self.totals.deleted_versions = self.totals.deleted_versions.saturating_add(1);
         self.totals.deleted_bytes = self.totals.deleted_bytes.saturating_add(row.size);
         Ok(0)
+    }
+
+    /// The time at which a bucket was deleted, while a task still empties it. A new bucket may have its name meanwhile.
+    fn bucket_left_ms(&self, bucket: BucketId) -> Option<u64> {
+        let task = self.tasks.get(TaskId(self.buckets.get(&bucket)?.clearing.as_ref()?.task))?;
+        (self.level() >= proto::Level::HISTORIES).then_some(task.created_ms)
     }
 
     pub(super) fn enqueue_deleted(&mut self, tx: &mut Tx<'_>, key: &[u8], row: &wire::ObjectRow) {

@@ -320,7 +320,17 @@ impl<'a> Comparison<'a> {
                         || earliest_ms <= self.full_ms.max(purged_ms))
             }
             Some((_, found)) if constant(own, old)? != constant(new, &found)? => false,
-            Some((t::DELETED, found)) => is_free && found.deleted_ms >= earliest_ms,
+            Some((t::DELETED, found)) => {
+                // An earlier departure would hide the version from restores.
+                let may_have_left = [0, old.left_ms].contains(&found.left_ms)
+                    || found.left_ms >= self.earliest_ms
+                    || self
+                        .own
+                        .tasks
+                        .active()
+                        .any(|task| task.kind().is_deletion() && task.created_ms == found.left_ms);
+                is_free && found.deleted_ms >= earliest_ms && may_have_left
+            }
             Some((_, found)) => {
                 is_free
                     || found.lock().retention.is_some_and(|found| {
@@ -419,6 +429,7 @@ pub(crate) fn constant(kv: &dyn KvRead, row: &ObjectRow) -> Result<ObjectRow> {
         s3: Some(s3),
         replaced_ms: 0,
         deleted_ms: 0,
+        left_ms: 0,
         stay: None,
         ..row.clone()
     })

@@ -15,9 +15,10 @@ use crate::state::bounds::Sharing;
 use crate::state::db::tables as t;
 use crate::state::db::tx::{decode, row};
 use crate::state::error::{Result, invalid, refuse};
+use crate::state::incident::past::Past;
 use crate::state::objects::ObjectEntry;
 use crate::state::objects::list::Cursor;
-use crate::state::{MetaState, Tx};
+use crate::state::{MetaState, Pending, Tx};
 
 /// Rows of one key that are read at once.
 const CHUNK: usize = 16;
@@ -53,13 +54,13 @@ impl History {
         &self,
         kv: &dyn KvRead,
         object: &[u8],
-        counts: impl Fn(&wire::ObjectRow) -> bool,
+        counts: impl Fn(&wire::ObjectRow) -> Result<bool, StorageError>,
     ) -> Result<Option<wire::ObjectRow>, StorageError> {
         let range = KeyRange::prefix(&[&self.base, object, &[0]].concat());
         let mut cursor = Cursor { kv, table: self.table, range, rows: Vec::new().into_iter() };
         while let Some((_, value)) = cursor.next(CHUNK)? {
             let row = decode(self.table, value)?;
-            if counts(&row) {
+            if counts(&row)? {
                 return Ok(Some(row));
             }
         }
@@ -97,6 +98,8 @@ pub fn find_deleted(
     let histories = History::of(state, &find.tenant, &find.bucket);
     let prefix = if find.is_key { [&find.prefix[..], &[0]].concat() } else { find.prefix.to_vec() };
     let mut reply = wire::FindDeletedReply { versions: Vec::new(), next_key: find.after_key.clone() };
+    let mut pending = Pending::new();
+    let tx = Tx::new(kv, &mut pending, 0, state.cluster_time());
     for _ in 0..WORK_PAGE_MAX {
         let next = histories.iter().map(|history| history.next_key(kv, &prefix, &reply.next_key));
         let Some(key) = next.collect::<Result<Vec<_>, _>>()?.into_iter().flatten().min() else {
@@ -104,29 +107,37 @@ pub fn find_deleted(
         };
         let latest =
             bucket.map(|bucket| row(kv, t::OBJECTS, &t::object_key(bucket, &key))).transpose()?.flatten();
-        reply.versions.extend(restorable(kv, &histories, &key, latest.as_ref(), find.as_of_ms)?);
+        let counts = |row: &wire::ObjectRow| {
+            if find.as_of_ms == 0 {
+                return Ok(!row.is_marker);
+            }
+            let subject = t::version_history(&find.tenant, &find.bucket, &key, row.version);
+            Ok(!matches!(state.version_at(&tx, row, Some(&subject), find.as_of_ms)?, Past::Absent))
+        };
+        if find.as_of_ms != 0 || latest.is_none() {
+            reply.versions.extend(restorable(kv, &histories, &key, latest.as_ref(), counts)?);
+        }
         reply.next_key = key;
     }
     Ok(reply)
 }
 
+/// The newest version that `counts`, unless the key has its content already.
 fn restorable(
     kv: &dyn KvRead,
     histories: &[History],
     key: &Bytes,
     latest: Option<&wire::ObjectRow>,
-    as_of_ms: u64,
+    counts: impl Fn(&wire::ObjectRow) -> Result<bool, StorageError>,
 ) -> Result<Option<wire::Restorable>, StorageError> {
-    if as_of_ms == 0 && latest.is_some() {
-        return Ok(None);
+    let mut candidates = Vec::new();
+    if let Some(latest) = latest
+        && counts(latest)?
+    {
+        candidates.push(latest.clone());
     }
-    let counts = |row: &wire::ObjectRow| match as_of_ms {
-        0 => !row.is_marker,
-        then => row.modified_ms <= then && !(1..=then).contains(&row.deleted_ms),
-    };
-    let mut candidates = Vec::from_iter(latest.cloned().filter(counts));
     for history in histories {
-        candidates.extend(history.newest(kv, key, counts)?);
+        candidates.extend(history.newest(kv, key, &counts)?);
     }
     let wanted = candidates.into_iter().max_by_key(|row| row.version);
     let wanted =
@@ -150,6 +161,8 @@ pub(crate) fn copy_of(row: &wire::ObjectRow) -> wire::ObjectRow {
         named: false,
         replaced_ms: 0,
         deleted_ms: 0,
+        arrived_ms: 0,
+        left_ms: 0,
         s3,
         ..row.clone()
     }

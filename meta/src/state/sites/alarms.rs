@@ -3,14 +3,15 @@
 use bytes::Bytes;
 use proto::limits::{ALARM_BYTES_MIN, ALARM_PERCENT, ALARM_VERSIONS_MIN, DAY_MS, HOUR_MS};
 use proto::text::quoted;
-use proto::wire::{Collection, ObjectRow, Quantity, Spending, TenantCopy};
+use proto::wire::{Collection, CopyHead, ObjectRow, Quantity, RowName, Spending, TenantCopy};
 use proto::{ErrorCode, Timestamp, wire};
 
 use super::keys;
 use super::open_point::compliance_ms;
 use super::points::cut;
-use super::rows::has_same_content;
+use super::rows::{has_same_content, is_open};
 use crate::state::db::tables as t;
+use crate::state::db::tx::decode;
 use crate::state::error::{Result, invalid, refuse};
 use crate::state::keys::copies::lost_key;
 use crate::state::{MetaState, Tx};
@@ -19,6 +20,10 @@ use crate::state::{MetaState, Tx};
 const LOSS_DAYS: u64 = 7;
 /// The clocks of the two sites may differ by this much, so a retention that ends sooner raises no conflict.
 const CLOCKS_APART_MS: u64 = HOUR_MS;
+/// The access keys and settings of a tenant may change by this much on a day on which a budget is used up.
+const RECORD_BYTES_PER_DAY: u64 = 256 << 10;
+/// The newest rows of a key among which the replaced version is looked for.
+const TOP_ROWS_MAX: usize = 8;
 
 impl MetaState {
     fn today(&self) -> u64 {
@@ -46,13 +51,60 @@ impl MetaState {
 
     pub(super) fn spend(&mut self, tx: &mut Tx<'_>, tenant: &str, cost: Quantity) {
         let day = self.today();
-        let add = |spent: &mut Option<Spending>| {
-            let mut quantity = spent_on(day, *spent);
-            quantity.add(cost);
-            *spent = Some(Spending { day, quantity: Some(quantity) });
-        };
-        self.change_vault(tx, |vault| add(&mut vault.spent));
-        self.change_tenant_copy(tx, tenant, |tenant| add(&mut tenant.spent));
+
+        self.change_vault(tx, |vault| add_spending(&mut vault.spent, day, cost));
+        self.change_tenant_copy(tx, tenant, |tenant| add_spending(&mut tenant.spent, day, cost));
+    }
+
+    /// Whether these rows pass the budgets. So a flood of objects does not keep a stolen access key alive.
+    pub(super) fn has_allowance(&self, of: &Collection) -> bool {
+        let spent = spent_on(
+            self.today(),
+            self.sites.tenants.get(&of.tenant).and_then(|tenant| tenant.records_spent),
+        );
+        self.has_vault_guards() && !of.is_bucket() && !of.is_audit() && spent.bytes < RECORD_BYTES_PER_DAY
+    }
+
+    pub(super) fn spend_on_rows(&mut self, tx: &mut Tx<'_>, of: &Collection, cost: Quantity) {
+        if self.check_budget(&of.tenant).is_err() && self.has_allowance(of) {
+            let day = self.today();
+            self.change_tenant_copy(tx, &of.tenant, |tenant| {
+                add_spending(&mut tenant.records_spent, day, cost)
+            });
+        } else {
+            self.spend(tx, &of.tenant, cost);
+        }
+    }
+
+    /// Raises the alarms for a row that enters the open point. `old` is the earlier row of the same name.
+    pub(super) fn watch_arrival(
+        &mut self,
+        tx: &mut Tx<'_>,
+        head: &CopyHead,
+        key: &Bytes,
+        old: Option<&ObjectRow>,
+        new: &ObjectRow,
+    ) -> Result<()> {
+        let of = head.collection();
+        if !of.is_bucket() && key.is_empty() {
+            self.watch_keys(tx, head, old, new);
+        }
+        if new.is_missing && old.is_none_or(|old| !old.is_missing) {
+            let now_ms = tx.now.as_millis();
+            self.change_tenant_copy(tx, &of.tenant, |tenant| {
+                if tenant.gap_ms == 0 {
+                    tenant.gap_ms = now_ms;
+                    tenant.gap = cut(&format!("version {:016x} in {of} of {}", new.version, quoted(key)));
+                }
+            });
+        }
+        if old.is_none()
+            && new.version != 0
+            && let Some(replaced) = replaced_version(tx, head, key, new)?
+        {
+            self.count_loss(tx, &of.tenant, replaced.size);
+        }
+        Ok(())
     }
 
     /// Raises the alarms for a version that the source has dropped, or has replaced by `new`.
@@ -64,12 +116,14 @@ impl MetaState {
         old: &ObjectRow,
         new: Option<&ObjectRow>,
     ) {
-        if old.version == 0 {
-            if let Some(conflict) =
-                new.filter(|_| !of.is_bucket() && key.is_empty()).and_then(|new| lost_key(old, new))
-            {
-                self.raise_conflict(tx, &of.tenant, &conflict);
+        if !of.is_bucket() && key.is_empty() {
+            match new.map(|new| lost_key(old, new)) {
+                Some(Some(conflict)) => self.raise_conflict(tx, &of.tenant, &conflict),
+                Some(None) => {}
+                None => self.watch_lost_record(tx, &of.tenant, old),
             }
+        }
+        if old.version == 0 {
             return;
         }
         let (now_ms, until_ms) = (tx.now.as_millis(), compliance_ms(old));
@@ -133,25 +187,69 @@ impl MetaState {
         if self.heads_of(&accept.tenant).next().is_none() {
             return Err(invalid(format!("the vault has no copy of tenant {}", quoted(&accept.tenant))));
         }
+        if accept.drops_history && self.check_serving().is_err() {
+            return Err(invalid(
+                "the points of a tenant can be dropped only after a take-over: until then, shorten --keep",
+            ));
+        }
         self.change_tenant_copy(tx, &accept.tenant, |tenant| {
-            let alarm_percent = accept.alarm_percent.or(tenant.alarm_percent);
             *tenant = TenantCopy {
-                tenant: accept.tenant.clone(),
-                spent: tenant.spent,
-                alarm_percent,
-                ..Default::default()
+                alarm_percent: accept.alarm_percent.or(tenant.alarm_percent),
+                drops_history: accept.drops_history || tenant.drops_history,
+                losses: Vec::new(),
+                mass_change_ms: 0,
+                conflict_ms: 0,
+                conflict: String::new(),
+                gap_ms: 0,
+                gap: String::new(),
+                ..std::mem::take(tenant)
             };
         });
         Ok(())
     }
 
-    fn change_tenant_copy(&mut self, tx: &mut Tx<'_>, name: &str, change: impl FnOnce(&mut TenantCopy)) {
+    pub(super) fn change_tenant_copy(
+        &mut self,
+        tx: &mut Tx<'_>,
+        name: &str,
+        change: impl FnOnce(&mut TenantCopy),
+    ) {
         let mut row = self.sites.tenants.get(name).cloned().unwrap_or_default();
         name.clone_into(&mut row.tenant);
         change(&mut row);
         tx.put(t::SITES, keys::tenant(name), &row);
         self.sites.tenants.insert(name.to_owned(), row);
     }
+}
+
+/// The version of a recovery point that `new` turns into an older version. A replaced `null` version counts when it leaves.
+fn replaced_version(tx: &Tx<'_>, head: &CopyHead, key: &Bytes, new: &ObjectRow) -> Result<Option<ObjectRow>> {
+    // Only an import dates a version before a point that lacks it. A source that forges this date has destroyed nothing yet.
+    if head
+        .recovery_point()
+        .is_none_or(|point| new.modified_ms.saturating_add(CLOCKS_APART_MS) < point.time_ms)
+    {
+        return Ok(None);
+    }
+    let name = |version| keys::copy(head.collection(), &RowName { key: key.clone(), version, point: 0 });
+    let mut highest_arrival = 0;
+    for (_, value) in tx.scan(t::COPIES, &keys::between(&name(u64::MAX), &name(0)), TOP_ROWS_MAX)? {
+        let row: ObjectRow = decode(t::COPIES, value)?;
+        if row.stay.is_some_and(|stay| stay.includes(head.open_point() - 1)) {
+            // Only the first of several new versions replaces the top of the point.
+            let is_replaced = (highest_arrival..new.version).contains(&row.version);
+            return Ok(Some(row).filter(|row| is_replaced && !row.is_marker && (row.named || new.named)));
+        } else if is_open(&row) {
+            highest_arrival = highest_arrival.max(row.version);
+        }
+    }
+    Ok(None)
+}
+
+fn add_spending(spent: &mut Option<Spending>, day: u64, cost: Quantity) {
+    let mut quantity = spent_on(day, *spent);
+    quantity.add(cost);
+    *spent = Some(Spending { day, quantity: Some(quantity) });
 }
 
 fn spent_on(day: u64, spent: Option<Spending>) -> Quantity {

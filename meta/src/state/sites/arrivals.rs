@@ -44,8 +44,14 @@ pub(super) fn check_version(row: &CopyRow) -> Result<()> {
     ObjectKey::parse(object.key.clone())?;
     check_attributes(&object.content_type, &object.user_metadata)?;
     object.s3.as_ref().map_or(Ok(()), s3_metadata::check)?;
-    let is_odd_marker = object.is_marker && (object.size > 0 || object.s3.is_some());
-    if is_odd_marker || object.is_latest || object.modified_ms > TIME_MS_MAX || !row.record.is_empty() {
+    let is_odd_marker = object.is_marker && (object.size > 0 || object.s3.is_some() || row.is_missing);
+    let is_odd_gap = row.is_missing && object.size > OBJECT_BYTES_MAX;
+    if is_odd_marker
+        || is_odd_gap
+        || object.is_latest
+        || object.modified_ms > TIME_MS_MAX
+        || !row.record.is_empty()
+    {
         return Err(invalid(format!("no cluster has such a version of {}", quoted(&object.key))));
     }
     Ok(())
@@ -202,6 +208,12 @@ impl MetaState {
             let (key, mut row) = (given.name().key, from_copy(&given));
             (row.version, row.modified_ms) =
                 (tx.version.0, if import.is_restore { now_ms } else { row.modified_ms.min(now_ms) });
+            if row.is_missing {
+                return Err(invalid(format!("the version of {} has no bytes", quoted(&key))));
+            }
+            if !import.is_restore && self.level() >= proto::Level::HISTORIES {
+                row.arrived_ms = now_ms;
+            }
             self.check_new_lock(bucket, row.s3.as_ref())?;
             if row.is_marker && bucket.versioning() == Versioning::Never {
                 return Err(refuse(
@@ -230,18 +242,41 @@ impl MetaState {
         self.check_quota(id, comes, || Ok(goes))?;
         for (content, key, found, mut row) in checked {
             self.attach(tx, id, &key, &mut row, content)?;
-            if row.is_marker {
-                self.delete_version(tx, id, &key, 0, false)?;
-                let marker = numbered_version(&tx.view(), id, &key, row.version)?.unwrap_or_default();
-                rewrite_version(tx, id, &key, &ObjectRow { modified_ms: row.modified_ms, ..marker })?;
-            } else if import.is_restore {
-                self.place(tx, id, &key, found, row)?;
-            } else {
-                self.count_lock(tx, id, wire::Lock::default(), row.lock())?;
-                self.place_as_it_is(tx, id, &key, found, row)?;
-            }
+            self.place_imported(tx, id, &key, found, row, import.is_restore)?;
         }
         Ok(Outcome::Done(true))
+    }
+
+    fn place_imported(
+        &mut self,
+        tx: &mut Tx<'_>,
+        bucket: BucketId,
+        key: &[u8],
+        found: ObjectEntry,
+        row: ObjectRow,
+        is_restore: bool,
+    ) -> Result<()> {
+        let continues_import = !is_restore && found.row.as_ref().is_some_and(|latest| latest.arrived_ms != 0);
+        let lost = tx.tally.lost;
+        if row.is_marker {
+            self.delete_version(tx, bucket, key, 0, false)?;
+            let marker = numbered_version(&tx.view(), bucket, key, row.version)?.unwrap_or_default();
+            rewrite_version(
+                tx,
+                bucket,
+                key,
+                &ObjectRow { modified_ms: row.modified_ms, arrived_ms: row.arrived_ms, ..marker },
+            )?;
+        } else if is_restore {
+            self.place(tx, bucket, key, found, row)?;
+        } else {
+            self.count_lock(tx, bucket, wire::Lock::default(), row.lock())?;
+            self.place_as_it_is(tx, bucket, key, found, row)?;
+        }
+        if continues_import {
+            tx.tally.lost = lost;
+        }
+        Ok(())
     }
 }
 

@@ -18,13 +18,18 @@ impl MetaState {
         self.check_follow(follow)?;
         if self.phase() == SitePhase::Serving {
             self.stop_feed(tx)?;
+            for copy in self.sites.tenants.clone().values().filter(|copy| copy.drops_history) {
+                self.change_tenant_copy(tx, &copy.tenant, |copy| copy.drops_history = false);
+            }
             let versions_total = self.usage.values().map(|usage| usage.objects).sum();
             self.begin_phase(
                 tx,
                 if self.tenants.is_empty() { SitePhase::Following } else { SitePhase::Converting },
             );
             self.change_vault(tx, |vault| {
-                vault.walk = Some(wire::Walk { versions_total, ..Default::default() })
+                vault.walk = Some(wire::Walk { versions_total, ..Default::default() });
+                // The cluster may have rotated its key while it served.
+                vault.drilled_keys.clear();
             });
         }
         if self.vault().follow.as_ref().is_some_and(|before| before.source != follow.source) {
@@ -97,12 +102,29 @@ impl MetaState {
                 .delete_bucket(tx, wire::DeleteBucket { tenant, bucket, ..Default::default() })
                 .map(drop);
         }
-        // The tenant's certificates stay valid, for the next take-over.
+        // The tenant's certificates and members stay, for a take-over of the same tenant.
+        if self.has_vault_guards() {
+            self.change_tenant_copy(tx, &of.tenant, |copy| copy.served_created_ms = tenant.created_ms);
+        }
         self.forget_access_keys(tx, &of.tenant);
         tx.delete(t::TENANTS, t::number_key(tenant.id));
         self.tenants.remove(&of.tenant);
         self.change_ledger(tx, &of.tenant, |ledger| (ledger.frozen, ledger.alarm) = (None, None));
         self.forget_deleted_tenant(tx, &of.tenant)
+    }
+
+    /// Ends the tenant that this cluster served before it followed, unless that very tenant is back. The time of its creation tells
+    /// it from a later tenant of its name.
+    pub(super) fn end_served_tenant(&mut self, tx: &mut Tx<'_>, name: &str) -> Result<()> {
+        let served_ms = self.sites.tenants.get(name).map_or(0, |copy| copy.served_created_ms);
+        if served_ms == 0 {
+            return Ok(());
+        }
+        self.change_tenant_copy(tx, name, |copy| copy.served_created_ms = 0);
+        if self.tenants.get(name).is_none_or(|tenant| tenant.created_ms != served_ms) {
+            self.end_credentials(tx, name)?;
+        }
+        Ok(())
     }
 
     /// Moves some versions into the open point, where their retentions in COMPLIANCE mode go on. Returns whether more follow.

@@ -10,12 +10,14 @@
 //! | [`source`], [`rows`] | the queries with which a puller reads a cluster |
 //! | [`arrivals`] | the bytes of copied, imported and restored versions |
 //! | [`open_point`] | rows enter and leave the open point |
-//! | [`alarms`] | budgets, mass changes and conflicts |
+//! | [`alarms`] | budgets, mass changes, conflicts and gaps |
+//! | [`drills`] | the wraps that the last drill has opened stay |
 //! | [`points`], [`purge`] | points are completed, and expire |
 //! | [`follow`], [`take_over`] | a cluster's buckets become points, and points become buckets |
 
 mod alarms;
 mod arrivals;
+mod drills;
 mod feed;
 mod follow;
 mod keys;
@@ -127,6 +129,10 @@ impl MetaState {
         let sentence = "this cluster does not follow a source now: `clusterctl vault status` shows its state";
         let follow = self.vault().follow.as_ref().filter(|_| self.phase() == SitePhase::Following);
         follow.ok_or_else(|| refuse(ErrorCode::Locked, sentence))
+    }
+
+    fn has_vault_guards(&self) -> bool {
+        self.level() >= proto::Level::VAULT_GUARDS
     }
 
     fn keep_ms(&self) -> u64 {

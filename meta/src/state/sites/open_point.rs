@@ -36,7 +36,7 @@ pub(super) fn compliance_ms(row: &ObjectRow) -> u64 {
 }
 
 fn lacks_bytes(old: Option<&ObjectRow>, new: &ObjectRow) -> bool {
-    new.version != 0 && old.is_none_or(|old| !has_same_content(old, new))
+    new.version != 0 && old.is_none_or(|old| old.is_missing || !has_same_content(old, new))
 }
 
 impl MetaState {
@@ -48,8 +48,13 @@ impl MetaState {
         for Replacement { key, mut old, mut new, content } in changes {
             match (&mut old, &mut new, content) {
                 (_, Some(new), Some(content)) => self.attach(tx, BucketId(0), &key, new, content)?,
-                (Some(old), Some(new), None) if new.version != 0 => Self::share(tx, old, new)?,
+                (Some(old), Some(new), None) if new.version != 0 && !new.is_missing => {
+                    Self::share(tx, old, new)?
+                }
                 _ => {}
+            }
+            if let Some(new) = new.as_ref().filter(|_| self.has_vault_guards()) {
+                self.watch_arrival(tx, &head, &key, old.as_ref(), new)?;
             }
             if let Some(old) = old {
                 self.watch_departure(tx, &of, &key, &old, new.as_ref());
@@ -66,7 +71,7 @@ impl MetaState {
             }
         }
         self.change_vault(tx, |vault| vault.highest_version = highest);
-        self.spend(tx, &of.tenant, cost);
+        self.spend_on_rows(tx, &of, cost);
         self.put_head(tx, head);
         Ok(Outcome::Done(true))
     }
@@ -96,20 +101,23 @@ impl MetaState {
         for mut arrival in copy.added {
             let given = arrival.row.take().unwrap_or_default();
             self.check_row(of, &given)?;
-            let (name, new) = (given.name(), from_copy(&given));
+            let name = given.name();
+            let mut new = from_copy(&given);
             let old = latest_row(&tx.view(), of, &name)?;
+            // A puller cannot take away bytes that the vault has.
+            new.is_missing &= lacks_bytes(old.as_ref(), &new);
             let open = old.as_ref().filter(|old| is_open(old));
             if open.is_some_and(|open| of.is_audit() || from_copy(&to_copy(&name.key, open)) == new) {
                 continue;
             }
-            let lacks_bytes = lacks_bytes(old.as_ref(), &new);
+            let lacks_bytes = !new.is_missing && lacks_bytes(old.as_ref(), &new);
             let bytes = if lacks_bytes && arrival.staged.is_empty() { new.size } else { 0 };
             cost.add(wire::Quantity::version(bytes.saturating_add(given.encoded_len() as u64)));
             let content =
                 lacks_bytes.then(|| self.check_arrival(tx, of, arrival, &new, profile)).transpose()?;
             changes.push(Replacement { key: name.key, old, new: Some(new), content });
         }
-        if cost.versions > 0 {
+        if cost.versions > 0 && !self.has_allowance(of) {
             self.check_budget(&of.tenant)?;
         }
         Ok((changes, cost))
@@ -118,7 +126,7 @@ impl MetaState {
     fn check_row(&self, of: &Collection, row: &CopyRow) -> Result<()> {
         let wire::Object { key, version, .. } = row.object();
         if row.is_record() || !of.is_bucket() {
-            return check_record(of, row);
+            return check_record(of, row, self.has_vault_guards());
         }
         if *version > self.totals.cluster_time_ms.saturating_add(DAY_MS).saturating_mul(VERSIONS_PER_MS_MAX) {
             return Err(invalid(format!(
@@ -144,6 +152,7 @@ impl MetaState {
         mut row: ObjectRow,
     ) -> Result<()> {
         head.open.get_or_insert_default().remove(&to_copy(key, &row));
+        head.missing = head.missing.saturating_sub(row.is_missing.into());
         let (of, name, open) = (head.collection(), name_of(key, &row), head.open_point());
         if name.point == open {
             tx.delete(t::COPIES, keys::copy(of, &name));
@@ -160,13 +169,14 @@ impl MetaState {
 /// Adds a row with its bytes to the open point, which has no row of this name.
 pub(super) fn enter(tx: &mut Tx<'_>, head: &mut CopyHead, key: &Bytes, locked_until_ms: u64, row: ObjectRow) {
     head.open.get_or_insert_default().insert(&to_copy(key, &row));
+    head.missing += u64::from(row.is_missing);
     let stay = Some(Stay { arrived: head.open_point(), left: 0, locked_until_ms });
     let row = ObjectRow { stay, replaced_ms: 0, ..row };
     tx.put(t::COPIES, keys::copy(head.collection(), &name_of(key, &row)), &row);
 }
 
 /// Checks a record as the command that sets it would, so that a take-over can rely on it.
-fn check_record(of: &Collection, row: &CopyRow) -> Result<()> {
+fn check_record(of: &Collection, row: &CopyRow, knows_removals: bool) -> Result<()> {
     let key = &row.object().key;
     if of.is_audit() {
         ObjectKey::parse(key.clone())?;
@@ -176,7 +186,10 @@ fn check_record(of: &Collection, row: &CopyRow) -> Result<()> {
         s3_metadata::check_tags(&settings.tags, BUCKET_TAGS_MAX)?;
         expiry::check(&settings.expiry)?;
     } else if key.is_empty() {
-        let limit = parse::<wire::TenantRecord>(row, |it| has_valid_keys(&of.tenant, it))?.rate_limit;
+        let limit = parse::<wire::TenantRecord>(row, |it| {
+            has_valid_keys(&of.tenant, it) && (knows_removals || !it.is_removed)
+        })?
+        .rate_limit;
         changed_rate_limit(Default::default(), limit.unwrap_or_default())?;
     } else {
         access_keys::check(&parse(row, |it: &wire::AccessKey| {

@@ -1,6 +1,6 @@
 //! Completes, confirms and finds recovery points. Their times are those of the vault, so a source cannot backdate anything.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use env::{KvRead, Order};
@@ -8,6 +8,7 @@ use proto::digest::Digest;
 use proto::limits::{COPIES_MAX, KEY_BYTES_MAX, LIST_PAGE_MAX, TROUBLE_BYTES_MAX};
 use proto::wire::{Collection, CopyHead, Point};
 use proto::{ClusterId, ErrorCode, TenantName, Timestamp, printable, wire};
+use wire::change_request::Change;
 use wire::outcome::Outcome;
 
 use super::keys;
@@ -28,7 +29,14 @@ pub(super) fn complete(tx: &mut Tx<'_>, head: &mut CopyHead, time_ms: Option<u64
     if number == head.expired + 2 {
         head.replaced_ms = completed_ms;
     }
-    head.newest = Some(Point { number, time_ms: 0, completed_ms, summary, is_unproven: time_ms.is_none() });
+    head.newest = Some(Point {
+        number,
+        time_ms: 0,
+        completed_ms,
+        summary,
+        is_unproven: time_ms.is_none(),
+        missing: head.missing,
+    });
     confirm(tx, head, time_ms.unwrap_or(0));
 }
 
@@ -98,7 +106,10 @@ impl MetaState {
     pub(crate) fn record_pull(&mut self, tx: &mut Tx<'_>, note: wire::NotePull) -> Result<Outcome> {
         self.following()?;
         let pull = note.state.unwrap_or_default();
-        pull.overflowing.iter().try_for_each(|tenant| tenant.parse::<TenantName>().map(drop))?;
+        pull.overflowing
+            .iter()
+            .chain(&pull.frozen)
+            .try_for_each(|tenant| tenant.parse::<TenantName>().map(drop))?;
         pull.other_source.iter().try_for_each(|source| ClusterId::from_wire(&source.cluster_id).map(drop))?;
         let mut changed = BTreeMap::new();
         for lag in &note.changed {
@@ -108,7 +119,7 @@ impl MetaState {
             );
         }
         let new = changed.keys().filter(|name| !self.sites.heads.contains_key(name)).count();
-        if new > COPIES_MAX.saturating_sub(self.sites.heads.len()) {
+        if pull.frozen.len() > COPIES_MAX || new > COPIES_MAX.saturating_sub(self.sites.heads.len()) {
             return Err(invalid(format!("a vault has copies of at most {COPIES_MAX} buckets and tenants")));
         }
         let unchanged = self.sites.heads.values().filter(|head| !changed.contains_key(head.collection()));
@@ -126,15 +137,12 @@ impl MetaState {
         for (name, lag) in changed {
             self.put_head(tx, CopyHead { lag: Some(lag), ..self.head_or_new(name) });
         }
+        let frozen = BTreeSet::from_iter(&pull.frozen);
+        if self.vault().pull.iter().flat_map(|last| &last.frozen).any(|tenant| !frozen.contains(tenant)) {
+            self.reject_requests(tx, |_, change| matches!(change, Change::TakeOver(it) if it.is_final));
+        }
         let (now_ms, pull) = (tx.now.as_millis(), wire::PullState { trouble: cut(&pull.trouble), ..pull });
         self.change_vault(tx, |vault| (vault.pulled_ms, vault.pull) = (now_ms, Some(pull)));
-        Ok(Outcome::Done(true))
-    }
-
-    pub(crate) fn record_vault_drill(&mut self, tx: &mut Tx<'_>, _: wire::NoteVaultDrill) -> Result<Outcome> {
-        self.following()?;
-        let now_ms = tx.now.as_millis();
-        self.change_vault(tx, |vault| vault.drill_ms = now_ms);
         Ok(Outcome::Done(true))
     }
 }

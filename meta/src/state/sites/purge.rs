@@ -1,7 +1,7 @@
 //! Points expire, and the rows that no point has any more are destroyed.
 //!
 //! The retention of a point begins when the next point is complete, so the newest point never expires. It counts in retention
-//! time, which no jump of the clocks advances. Neither full disks nor any command shorten it, except a signed `Follow`.
+//! time, which no jump of the clocks advances. Neither full disks nor any command shorten it, except a signed change.
 
 use bytes::Bytes;
 use proto::Timestamp;
@@ -35,7 +35,10 @@ impl MetaState {
     }
 
     fn next_purge_step(&self, head: &CopyHead, now: Timestamp) -> Option<Step> {
-        let is_over = |since_ms: u64| since_ms.saturating_add(self.keep_ms()) <= now.as_millis();
+        let copy = self.sites.tenants.get(&head.collection().tenant);
+        let is_dropped = copy.is_some_and(|copy| copy.drops_history);
+        let is_over =
+            |since_ms: u64| is_dropped || since_ms.saturating_add(self.keep_ms()) <= now.as_millis();
         let newest = head.newest.as_ref()?;
         let has_older = head.expired + 1 < newest.number;
         let step = if !head.purged_to.is_empty() {
@@ -54,8 +57,7 @@ impl MetaState {
         } else {
             return None;
         };
-        let is_held = self.is_salvaging()
-            || self.sites.tenants.get(&head.collection().tenant).is_some_and(TenantCopy::has_alarm);
+        let is_held = self.is_salvaging() || copy.is_some_and(TenantCopy::has_alarm) || self.holds_keys(head);
         (!is_held).then_some(step)
     }
 
@@ -71,7 +73,7 @@ impl MetaState {
                 Step::Point => expire_point(tx, &mut head)?,
                 Step::Unlocked => self.purge_unlocked(tx, &mut head)?,
                 Step::Head => {
-                    self.forget_copy(tx, &head);
+                    self.forget_copy(tx, &head)?;
                     continue;
                 }
             }
@@ -134,15 +136,17 @@ impl MetaState {
         Ok(())
     }
 
-    fn forget_copy(&mut self, tx: &mut Tx<'_>, head: &CopyHead) {
+    fn forget_copy(&mut self, tx: &mut Tx<'_>, head: &CopyHead) -> Result<()> {
         let of = head.collection();
         tx.delete(t::POINTS, keys::point(of, head.expired + 1));
         tx.delete(t::SITES, keys::head(of));
         self.sites.heads.remove(of);
         if self.heads_of(&of.tenant).next().is_none() {
+            self.end_served_tenant(tx, &of.tenant)?;
             tx.delete(t::SITES, keys::tenant(&of.tenant));
             self.sites.tenants.remove(&of.tenant);
         }
+        Ok(())
     }
 }
 

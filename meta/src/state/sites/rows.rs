@@ -33,6 +33,7 @@ pub(super) fn to_copy(key: &Bytes, row: &ObjectRow) -> CopyRow {
         object: Some(describe(key, row)),
         record: if row.version == 0 { row.inline.clone() } else { Bytes::new() },
         point: row.stay.unwrap_or_default().arrived,
+        is_missing: row.is_missing,
     }
 }
 
@@ -63,6 +64,7 @@ pub(super) fn from_copy(row: &CopyRow) -> ObjectRow {
         named,
         is_marker,
         inline,
+        is_missing: row.is_missing,
         ..Default::default()
     }
 }
@@ -145,7 +147,7 @@ pub(crate) fn find_row(
     name: &RowName,
 ) -> Result<Option<ObjectRow>> {
     if name.point != 0 {
-        return Ok(row(kv, t::COPIES, &keys::copy(of, name))?);
+        return Ok(row::<ObjectRow>(kv, t::COPIES, &keys::copy(of, name))?.filter(|row| !row.is_missing));
     }
     if let Ok(bucket) = state.bucket(&of.tenant, &of.bucket)
         && let Some(found) = numbered_version(kv, BucketId(bucket.id), &name.key, name.version)?

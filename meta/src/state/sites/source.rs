@@ -38,7 +38,10 @@ impl MetaState {
             return Ok(vec![CopyRow::of_record("", &record)]);
         }
         let Some(tenant) = self.tenants.get(&of.tenant).filter(|_| !of.is_bucket()) else {
-            return Ok(Vec::new());
+            // The keys of a removed tenant stay, and may be erased later.
+            let record = wire::TenantRecord { is_removed: true, ..self.record_of_keys(&of.tenant) };
+            let is_kept = !of.is_bucket() && record.keys.is_some() && self.has_vault_guards();
+            return Ok(Vec::from_iter(is_kept.then(|| CopyRow::of_record("", &record))));
         };
         let wire::TenantRow { created_ms, quota, rate_limit, .. } = *tenant;
         let (limit, alarm_percent) =
@@ -64,7 +67,8 @@ impl MetaState {
     fn collection_state(&self, of: Collection, records: &[CopyRow]) -> CollectionState {
         let mut state = CollectionState {
             has_digest: !of.is_audit(),
-            is_frozen: self.is_frozen(&of.tenant),
+            is_frozen: self.is_frozen(&of.tenant)
+                || !records.is_empty() && !self.tenants.contains_key(&of.tenant),
             ..Default::default()
         };
         let mut summary = wire::Summary::default();
@@ -105,8 +109,12 @@ pub fn list_collections(
     wall: Timestamp,
 ) -> Result<wire::ListCollectionsReply> {
     state.check_serving()?;
-    let all = [Collection::default()].into_iter().chain(state.collections().map(|(name, _)| name));
-    let mut wanted = all.skip_while(|name| Some(name) <= list.after.as_ref());
+    let mut all = BTreeSet::from([Collection::default()]);
+    all.extend(state.collections().map(|(name, _)| name));
+    all.extend(
+        state.tenant_keys().filter(|_| state.has_vault_guards()).map(|row| Collection::new(&row.tenant, "")),
+    );
+    let mut wanted = all.into_iter().skip_while(|name| Some(name) <= list.after.as_ref());
     let mut collections = Vec::new();
     for name in wanted.by_ref().take(LIST_PAGE_MAX) {
         let records = state.records(kv, &name)?;

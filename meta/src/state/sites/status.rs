@@ -27,6 +27,12 @@ impl MetaState {
                 .take(COPY_NOTICES_MAX)
                 .cloned()
                 .collect(),
+            undrilled_tenants: self
+                .sites
+                .tenants
+                .values()
+                .filter(|tenant| own.is_some() && tenant.undrilled_point != 0)
+                .count() as u64,
             copies: own.into_iter().chain(reported).collect(),
         };
         Some(status).filter(|status| *status != SitesStatus::default())

@@ -1,13 +1,14 @@
 //! The part of the [check of a snapshot](crate::state::protect::successor) that is about recovery points. So one compromised
 //! metadata server of a vault can neither change a point nor end it early.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
 use env::{KeyRange, KvRead, Order};
 use proto::Timestamp;
 use proto::wire::change_request::Change;
-use proto::wire::{CopyHead, ObjectRow, Point, SitePhase};
+use proto::wire::{Collection, CopyHead, ObjectRow, Point, SitePhase};
 
 use super::keys;
 use super::points::read_point;
@@ -24,6 +25,8 @@ pub(crate) struct CopyComparison<'a> {
     time_ms: Range<u64>,
     /// The shortest retention between the two states.
     keep_ms: u64,
+    /// The tenants whose points operators have given up.
+    dropped: BTreeSet<String>,
     /// The cluster may have turned its own versions into copies.
     may_convert: bool,
     /// The cluster may have turned copies into its own versions.
@@ -47,7 +50,13 @@ impl<'a> CopyComparison<'a> {
         let may_convert = own.phase() == SitePhase::Converting || of_two().next().is_some();
         let may_take_over = own.phase() == SitePhase::TakingOver
             || signed.iter().any(|change| matches!(change, Change::TakeOver(_)));
+        let mut dropped = dropped_tenants(own);
+        dropped.extend(signed.iter().filter_map(|change| match change {
+            Change::AcceptChanges(accept) if accept.drops_history => Some(accept.tenant.clone()),
+            _ => None,
+        }));
         let comparison = Self {
+            dropped,
             own,
             new,
             time_ms: time.start.as_millis()..time.end.as_millis(),
@@ -68,19 +77,23 @@ impl<'a> CopyComparison<'a> {
                 && (!takes_over || is_signed(after.take_over.map(Change::TakeOver)))
                 && (new.phase() != SitePhase::Converting || may_convert)
                 && (new.phase() != SitePhase::TakingOver || may_take_over)
+                && dropped_tenants(new)
+                    .iter()
+                    .all(|tenant| !is_vault(new) && comparison.dropped.contains(tenant))
                 && (new.keep_ms() >= keep_ms || may_be_empty),
             "it changes the vault without signatures",
         )?;
         Ok(comparison)
     }
 
-    fn is_over(&self, since_ms: u64) -> bool {
-        since_ms.saturating_add(self.keep_ms) <= self.time_ms.end
+    fn is_over(&self, of: &Collection, since_ms: u64) -> bool {
+        self.dropped.contains(&of.tenant) || since_ms.saturating_add(self.keep_ms) <= self.time_ms.end
     }
 
     /// Whether there was time for the newest point to expire.
     fn may_forget(&self, head: &CopyHead) -> bool {
         self.is_over(
+            head.collection(),
             head.newest.as_ref().filter(|it| it.is_empty()).map_or(self.time_ms.start, |it| it.completed_ms),
         )
     }
@@ -90,7 +103,7 @@ impl<'a> CopyComparison<'a> {
             return Ok(self.may_forget(head));
         }
         Ok(number <= head.expired
-            || self.is_over(read_point(own, head.collection(), number + 1)?.completed_ms))
+            || self.is_over(head.collection(), read_point(own, head.collection(), number + 1)?.completed_ms))
     }
 
     pub(crate) fn check_kept_row(
@@ -159,7 +172,10 @@ impl<'a> CopyComparison<'a> {
         old: &ObjectRow,
         locked_until_ms: u64,
     ) -> Result<bool> {
-        if !self.may_convert || locked_until_ms <= self.time_ms.end && self.is_over(self.time_ms.start) {
+        if !self.may_convert
+            || locked_until_ms <= self.time_ms.end
+                && self.is_over(&keys::collection_of(place), self.time_ms.start)
+        {
             return Ok(self.may_convert);
         }
         for (_, value) in new.scan(t::COPIES, &KeyRange::prefix(place), Order::Descending, CHUNK)? {
@@ -172,6 +188,10 @@ impl<'a> CopyComparison<'a> {
         }
         Ok(false)
     }
+}
+
+fn dropped_tenants(state: &MetaState) -> BTreeSet<String> {
+    state.sites.tenants.values().filter(|copy| copy.drops_history).map(|copy| copy.tenant.clone()).collect()
 }
 
 /// Only the time up to which a point holds can change.

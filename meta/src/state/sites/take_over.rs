@@ -28,6 +28,9 @@ impl MetaState {
     pub(crate) fn begin_take_over(&mut self, tx: &mut Tx<'_>, take_over: wire::TakeOver) -> Result<()> {
         self.following()?;
         let versions_total = self.versions_as_of(&tx.view(), take_over.as_of_ms)?;
+        if take_over.is_final {
+            self.check_nothing_later(take_over.as_of_ms)?;
+        }
         // The source has given numbers to puts that never arrived. All of them are below the number that follows from the time.
         let by_time = tx.now.as_millis().saturating_mul(VERSIONS_PER_MS_MAX);
         let first =
@@ -42,6 +45,30 @@ impl MetaState {
                 (Some(take_over), Some(walk), first, None);
         });
         Ok(())
+    }
+
+    /// The second operator may approve a day after the first one has compared both sites.
+    fn check_nothing_later(&self, as_of_ms: u64) -> Result<()> {
+        let is_current = |head: &CopyHead| {
+            let position = head.bookmark.as_ref().map_or(0, |bookmark| bookmark.position);
+            !head.has_changes()
+                && head.recovery_point().is_some_and(|point| point.completed_ms <= as_of_ms)
+                && head.lag.as_ref().is_none_or(|lag| lag.position <= position)
+        };
+        let has_gap = |copy: &&wire::TenantCopy| {
+            copy.gap_ms != 0 && self.heads_of(&copy.tenant).any(|head| head.missing > 0)
+        };
+        if let Some(wire::TenantCopy { tenant, .. }) = self.sites.tenants.values().find(has_gap) {
+            let sentence = format!(
+                "the copy lacks versions of tenant {tenant}: restart the puller to ask for them again, or give them up with `clusterctl vault accept {tenant}`"
+            );
+            return Err(refuse(ErrorCode::PreconditionFailed, sentence));
+        }
+        let changed = self.sites.heads.iter().find(|(name, head)| !name.is_audit() && !is_current(head));
+        changed.map_or(Ok(()), |(name, _)| {
+            let sentence = format!("the source has changed {name} since the request: freeze its tenants, and request the take-over again");
+            Err(refuse(ErrorCode::PreconditionFailed, sentence))
+        })
     }
 
     fn versions_as_of(&self, kv: &dyn KvRead, as_of_ms: u64) -> Result<u64> {
@@ -75,6 +102,12 @@ impl MetaState {
         let mut walk = self.vault().walk.clone().unwrap_or_default();
         let Some(of) = walk.collection.clone() else {
             self.change_vault(tx, |vault| vault.set_phase(SitePhase::Serving));
+            if self.vault().take_over.is_some_and(|take_over| take_over.freezes) {
+                let actor = wire::Actor { identity: "the take-over".to_owned(), ..Default::default() };
+                for tenant in Vec::from_iter(self.tenants.keys().cloned()) {
+                    self.freeze_tenant(tx, &tenant, actor.clone(), actor.identity.clone())?;
+                }
+            }
             let detail = format!("versions {}, skipped {}", walk.versions_done, walk.versions_skipped);
             return Ok(self.record(tx, None, Act::new("end-take-over", detail))?);
         };
@@ -92,6 +125,7 @@ impl MetaState {
             }
             match point.as_ref().filter(|point| stay.includes(point.number)) {
                 Some(_) if row.version == 0 => self.install_record(tx, &of, &key, row.inline.clone())?,
+                Some(_) if row.is_missing => walk.versions_skipped += 1,
                 Some(_) => self.install_version(tx, &of, &key, &mut row, &mut walk)?,
                 None => {}
             }
@@ -101,6 +135,9 @@ impl MetaState {
         }
         if walk.after.is_none() {
             complete(tx, &mut head, None);
+            if !of.is_bucket() {
+                self.end_served_tenant(tx, &of.tenant)?;
+            }
             (walk.collection, walk.newer_key) = (self.copy_after(of), Bytes::new());
         }
         self.put_head(tx, CopyHead { bookmark: None, ..head });
@@ -131,6 +168,12 @@ impl MetaState {
     }
 
     fn install_record(&mut self, tx: &mut Tx<'_>, of: &Collection, key: &Bytes, record: Bytes) -> Result<()> {
+        if !of.is_bucket()
+            && key.is_empty()
+            && decode::<wire::TenantRecord>(t::COPIES, record.clone())?.is_removed
+        {
+            return Ok(());
+        }
         self.install_tenant(tx, &of.tenant)?;
         if of.is_bucket() {
             let (id, record) =
@@ -156,6 +199,7 @@ impl MetaState {
                 alarm_percent,
                 keys: _,
                 sealing: _,
+                is_removed: _,
             } = decode(t::COPIES, record)?;
             let row = wire::TenantRow { created_ms, quota, rate_limit, ..self.tenant(&of.tenant)?.clone() };
             tx.put(t::TENANTS, t::number_key(row.id), &row);
@@ -193,6 +237,7 @@ impl MetaState {
         let place = t::deleted_key(&of.tenant, &of.bucket, key, row.version);
         match tx.row::<ObjectRow>(t::DELETED, &place)? {
             Some(mut deleted) if has_same_content(&deleted, &row) => {
+                row.arrived_ms = deleted.arrived_ms;
                 self.take_deleted(tx, &of.tenant, place, &deleted);
                 Self::share(tx, &mut deleted, &mut row)?;
                 self.discard(tx, &deleted)?;

@@ -222,10 +222,16 @@ impl MetaState {
         let id = self.tenant(name)?.id;
         self.forget_access_keys(tx, name);
         self.forget_key_settings(tx, name)?;
-        self.forget_roster(tx, name)?;
-        self.revoke_tenant(tx, name);
+        self.end_credentials(tx, name)?;
         tx.delete(t::TENANTS, t::number_key(id));
         self.tenants.remove(name);
+        Ok(())
+    }
+
+    /// Ends the certificates, members and invitations of a tenant, so that they open no later tenant of its name.
+    pub(super) fn end_credentials(&mut self, tx: &mut Tx<'_>, name: &str) -> Result<()> {
+        self.forget_roster(tx, name)?;
+        self.revoke_tenant(tx, name);
         Ok(())
     }
 

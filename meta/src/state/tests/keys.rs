@@ -383,7 +383,8 @@ fn a_take_over_has_the_keys_that_were_not_erased_by_its_time() {
         source.sign_twice(Change::EraseTenant(message!(EraseTenant, tenant: "t", keys: [KEY, 8])));
         times.push(vault.pull_keys(&source));
         assert!(vault.state.sites_status().unwrap().alarms[0].conflict.contains("was erased"));
-        vault.ask_for(Change::TakeOver(wire::TakeOver { as_of_ms: times[point], without_access_keys: true }));
+        vault
+            .ask_for(Change::TakeOver(message!(TakeOver, as_of_ms: times[point], without_access_keys: true)));
         vault.tend(0);
         assert_eq!((vault.key_ids(), vault.state.sealing().current), (ids, current), "point {point}");
     }

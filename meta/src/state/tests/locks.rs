@@ -205,7 +205,7 @@ message!($kind, tenant: "t", bucket: "b", command_id: id $(, $field: $value)*)
             MarkCopy => message!(MarkCopy, command_id: id, collection: wire::Collection::new("t", "b")),
             NotePull => message!(NotePull, command_id: id),
             NoteVault => message!(NoteVault, vault: "vault-1"),
-            NoteVaultDrill => wire::NoteVaultDrill {},
+            NoteVaultDrill => wire::NoteVaultDrill::default(),
             AddTenantKey => message!(AddTenantKey, tenant: "t", key: wire::TenantKey::new(7, sealed(task.into(), 0))),
             SetSealingKey => message!(SetSealingKey, command_id: id, id: task, expected: self.cluster.state.sealing().current),
             Rewrap => message!(Rewrap, command_id: id, tenant_keys: [message!(Resealed, owner: "t", old: sealed(disk.into(), 0), new: sealed(task.into(), 0))]),

@@ -22,6 +22,7 @@ mod levels;
 mod locks;
 mod maps;
 mod model;
+mod past;
 mod portal;
 mod profiles;
 mod protection;

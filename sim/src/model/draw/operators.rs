@@ -100,7 +100,7 @@ pub(super) fn restore(draw: &Draw<'_>, Target { tenant, bucket, command_id, .. }
         return call!(SetTask { id: task.id, state, command_id });
     }
     let into = draw.maybe(15, || draw.one_of(&["copy-1", "copy-2", draw.one_of(draw.focus.buckets)]));
-    let restore = message!(Restore {
+    let mut restore = message!(Restore {
         tenant,
         bucket: draw.maybe(if into.is_some() { 90 } else { 30 }, || bucket).unwrap_or_default(),
         as_of_ms: draw.past_ms(),
@@ -108,6 +108,11 @@ pub(super) fn restore(draw: &Draw<'_>, Target { tenant, bucket, command_id, .. }
         into: into.unwrap_or_default(),
         unlocks: draw.chance(50),
     });
+    if draw.state.level >= 4 && !restore.bucket.is_empty() && draw.chance(30) {
+        let key = draw.target().key;
+        restore.is_key = draw.chance(50);
+        restore.prefix = if restore.is_key { key } else { key.slice(..1) };
+    }
     call!(BeginRestore { restore, command_id })
 }
 

@@ -28,6 +28,9 @@ fn at_source(draw: &Draw<'_>, replica: &Replica) -> Action {
     let vault = draw.one_of(&["north", "north", "south"]);
     match draw.draws.below(16) {
         0..2 => follow(draw),
+        2 if draw.chance(50) => {
+            draw.signed(Change::AcceptChanges(message!(AcceptChanges { tenant, drops_history: true })))
+        }
         2..5 => action!(NoteVault { vault, report: message!(VaultReport { time_ms: draw.past_ms() }) }),
         5 => draw.signed(Change::ForgetVault(vault.to_owned())),
         6..9 => piece(draw, replica, of, false),
@@ -50,18 +53,26 @@ fn at_vault(draw: &Draw<'_>, replica: &Replica) -> Action {
         vault.into_iter().flat_map(|it| it.copies).flat_map(|it| it.head).find(|it| *it.collection() == of);
     let Some(head) = head.filter(|_| draw.chance(95)) else {
         let changed = vec![message!(Lag { collection: of })];
-        return action!(NotePull { command_id, changed, time_ms: draw.now_ms });
+        let state = draw.maybe(30, || message!(PullState { frozen: vec![tenant] }));
+        return action!(NotePull { command_id, changed, state, time_ms: draw.now_ms });
     };
     match draw.draws.below(24) {
         0 => follow(draw),
-        1 => action!(NoteVaultDrill {}),
+        1 if draw.chance(30) => action!(NoteVaultDrill {}),
+        1 => action!(NoteVaultDrill {
+            sealing_keys: vec![draw.state.sealing.current],
+            as_of_ms: draw.past_ms()
+        }),
         2 => draw.signed(Change::AcceptChanges(wire::AcceptChanges {
             tenant,
             alarm_percent: draw.maybe(50, || 0),
+            drops_history: draw.chance(5),
         })),
         3..6 => draw.signed(Change::TakeOver(wire::TakeOver {
             as_of_ms: draw.one_of(&[draw.now_ms, draw.past_ms()]),
             without_access_keys: draw.chance(20),
+            is_final: draw.chance(10),
+            freezes: draw.chance(20),
         })),
         6..8 => piece(draw, replica, of, true),
         8..13 => {
@@ -122,6 +133,7 @@ fn record(draw: &Draw<'_>, of: &Collection) -> CopyRow {
         let keys = draw.any(draw.state.tenant_keys.values()).filter(|_| draw.chance(70));
         let record = message!(TenantRecord {
             created_ms: draw.past_ms(),
+            is_removed: draw.chance(15),
             keys: keys.map(|keys| wire::TenantKeys { tenant: of.tenant.clone(), ..keys.clone() }),
             sealing: wire::Sealing { changed_ms: draw.past_ms(), ..draw.state.sealing.clone() },
         });
@@ -157,7 +169,8 @@ fn arrival(draw: &Draw<'_>, replica: &Replica, of: &Collection, object: wire::Ob
     if size > 0 && !object.is_marker && draw.chance(50) {
         return message!(Arrival { staged, row: CopyRow::from(wire::Object { size, ..object }) });
     }
-    message!(Arrival { extents: extents(draw, object.size), row: CopyRow::from(object) })
+    let extents = extents(draw, object.size);
+    message!(Arrival { extents, row: CopyRow { is_missing: draw.chance(8), ..object.into() } })
 }
 
 fn piece(draw: &Draw<'_>, replica: &Replica, collection: Collection, for_vault: bool) -> Action {

@@ -77,6 +77,8 @@ impl Sites {
             into: Collection::new(TENANT, "restored"),
             keeps_newer: false,
             replaces_equal: false,
+            unreadable: vault::Unreadable::Replace,
+            is_key: false,
             link: Link::new(Vec::new()),
         };
         let run = async || {

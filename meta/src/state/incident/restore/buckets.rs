@@ -65,7 +65,10 @@ impl MetaState {
     ) -> Result<()> {
         let (restore, target) = (step.restore, step.target().to_owned());
         let now = self.bucket_state(tx, &restore.tenant, &target)?;
-        let (wanted, is_unlocking) = if restore.into.is_empty() {
+        let keeps_settings = !restore.prefix.is_empty() && now.row.is_some();
+        let (wanted, is_unlocking) = if keeps_settings {
+            (now.clone(), false)
+        } else if restore.into.is_empty() {
             restored(then, &now, restore.unlocks)
         } else if now.row.is_none() {
             (for_copies(then, &target), false)
@@ -73,7 +76,7 @@ impl MetaState {
             return Ok(());
         };
         if is_first && *then != now && restore.into.is_empty() {
-            raise(&mut step.counts.buckets, true);
+            raise(&mut step.counts.buckets, !keeps_settings);
             raise(&mut step.counts.unlocked, is_unlocking);
             let describe = |state: &BucketState| {
                 Some(self.describe_settings(state.row.as_ref()?, state.settings.clone().unwrap_or_default()))
@@ -91,8 +94,8 @@ impl MetaState {
         then: &BucketState,
     ) -> Result<bool> {
         let (restore, name) = (step.restore, step.progress.bucket.clone());
-        let Some(row) = self.bucket(&restore.tenant, &name).ok().filter(|_| restore.into.is_empty()).cloned()
-        else {
+        let is_whole = restore.into.is_empty() && restore.prefix.is_empty();
+        let Some(row) = self.bucket(&restore.tenant, &name).ok().filter(|_| is_whole).cloned() else {
             return Ok(true);
         };
         // A plan counts no uploads, and each of its pages would find the same ones again.

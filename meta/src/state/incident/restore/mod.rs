@@ -13,10 +13,11 @@ mod versions;
 use bytes::Bytes;
 use env::{KeyRange, KvRead};
 use proto::prost::Message;
-use proto::{BucketName, ErrorCode, TaskId, Timestamp, wire};
+use proto::{BucketName, ErrorCode, ObjectKey, TaskId, Timestamp, wire};
 use wire::outcome::Outcome;
 use wire::{TaskKind, TaskState};
 
+use super::{caller, history};
 use crate::state::bounds::Sharing;
 use crate::state::db::tables as t;
 use crate::state::error::{Error, Result, invalid, refuse};
@@ -86,7 +87,13 @@ impl MetaState {
         }
         self.check_new_restore(tx, &restore)?;
         let (id, next) = next_id(self.totals.next_task, "tasks")?;
+        let member = (!tx.person.is_empty() && self.level() >= proto::Level::HISTORIES).then(|| caller(tx));
+        if let Some(member) = &member {
+            let event = history::event(tx, member.clone(), "begin-restore", &restore.to_string());
+            self.remember_event(tx, &restore.tenant, event)?;
+        }
         let task = wire::Task {
+            member,
             id,
             kind: TaskKind::Restore.into(),
             state: TaskState::Running.into(),
@@ -108,6 +115,13 @@ impl MetaState {
         self.check_restorable(tenant)?;
         for name in [bucket, into].into_iter().filter(|name| !name.is_empty()) {
             name.parse::<BucketName>()?;
+        }
+        if restore.is_key || !restore.prefix.is_empty() {
+            self.check_level_of(&wire::change_request::Change::Restore(restore.clone()))?;
+            ObjectKey::parse(restore.prefix.clone())?;
+            if bucket.is_empty() {
+                return Err(invalid("a restore of a prefix or a key needs one bucket"));
+            }
         }
         if *as_of_ms >= tx.now.as_millis() {
             return Err(invalid(format!(
@@ -182,6 +196,9 @@ impl MetaState {
             Err(Error::Refused(failure)) => Some(Ending::failed(&failure.message)),
             Err(error) => return Err(error),
         };
+        if let Some(member) = &task.member {
+            self.count_own_restore(tx, &restore.tenant, member)?;
+        }
         (task.slots_done, task.bytes_done) = (step.counts.versions_read, step.counts.bytes);
         task.slots_total = task.slots_total.max(task.slots_done);
         task.bytes_total = task.bytes_total.max(task.bytes_done);
@@ -296,6 +313,7 @@ pub fn plan_restore(
     let is_done = crate::state::catch_panic(|| copy.take_step(&mut tx, &mut step, 0))?;
     Ok(wire::PlanRestoreReply {
         is_done,
+        prefix: restore.prefix.clone(),
         buckets: std::mem::take(&mut step.changes),
         progress: Some(step.into_progress()),
         complete_from_ms: state.complete_from_ms(&restore.tenant),

@@ -18,6 +18,7 @@ use crate::state::bounds::work_of;
 use crate::state::db::tables as t;
 use crate::state::db::tx::decode;
 use crate::state::error::Result;
+use crate::state::incident::past::Past;
 use crate::state::objects::delete::EXTENTS_PER_COMMAND;
 use crate::state::objects::list::Cursor;
 use crate::state::objects::versions::{Versions, find_version, newest_older, rewrite_version};
@@ -86,15 +87,12 @@ impl MetaState {
         has_history: bool,
     ) -> Result<Option<wire::ObjectRow>> {
         let (wire::Restore { tenant, as_of_ms, .. }, Found { key, row, .. }) = (step.restore, found);
-        let is_earlier = |dated_ms| self.corrected_ms(dated_ms, tx.now) <= *as_of_ms;
-        if !is_earlier(row.modified_ms) || found.table == t::DELETED && is_earlier(row.deleted_ms) {
-            return Ok(None);
-        }
-        let subject = || t::version_history(tenant, &step.progress.bucket, key, row.version);
-        Ok(match if has_history { self.first_after(tx, &subject(), *as_of_ms)? } else { None } {
-            Some(earlier) if earlier.deleted_ms != 0 && is_earlier(earlier.deleted_ms) => None,
-            Some(earlier) => Some(with(row, Some(earlier.tags), earlier.lock)),
-            None => Some(row.clone()),
+        let subject =
+            has_history.then(|| t::version_history(tenant, &step.progress.bucket, key, row.version));
+        Ok(match self.version_at(tx, row, subject.as_deref(), *as_of_ms)? {
+            Past::Absent => None,
+            Past::Unchanged => Some(row.clone()),
+            Past::Changed(earlier) => Some(with(row, Some(earlier.tags), earlier.lock)),
         })
     }
 
@@ -110,7 +108,7 @@ impl MetaState {
         let mut found = Vec::new();
         let is_enough = |work: usize| self.has_bounds() && work >= EXTENTS_PER_COMMAND / 2;
         if let Ok(row) = self.bucket(tenant, bucket) {
-            let mut versions = Versions::new(kv, BucketId(row.id), &[], limit);
+            let mut versions = Versions::new(kv, BucketId(row.id), &step.restore.prefix, limit);
             if !key.is_empty() {
                 versions.go_behind(key, *version);
                 // An older version of the key may have become its current one.
@@ -129,7 +127,8 @@ impl MetaState {
             }
         }
         let base = t::deleted_of(tenant, bucket);
-        let range = KeyRange::prefix(&base).after(&t::deleted_key(tenant, bucket, key, *version));
+        let range = KeyRange::prefix(&[&base[..], &step.restore.prefix].concat())
+            .after(&t::deleted_key(tenant, bucket, key, *version));
         let mut deleted = Cursor { kv, table: t::DELETED, range, rows: Vec::new().into_iter() };
         let mut work = 0;
         for count in 1..=limit {
@@ -144,6 +143,7 @@ impl MetaState {
         }
         found.sort_by(|a, b| (&a.key, b.row.version).cmp(&(&b.key, a.row.version)));
         found.truncate(limit);
+        found.retain(|found| step.restore.covers(&found.key));
         let is_full = found.len() == limit;
         Ok((found, is_full))
     }
@@ -278,7 +278,8 @@ impl MetaState {
             && self.release(row, false).is_ok();
         raise(&mut step.counts.locks, drops_lock);
         let row = if drops_lock { with(row, None, None) } else { row.clone() };
-        self.insert_version(tx, bucket, key, &wire::ObjectRow { deleted_ms: 0, ..row }).map(|()| true)
+        self.insert_version(tx, bucket, key, &wire::ObjectRow { deleted_ms: 0, left_ms: 0, ..row })
+            .map(|()| true)
     }
 
     fn restore_properties(

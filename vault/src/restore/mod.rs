@@ -1,6 +1,9 @@
 //! Brings the objects of a recovery point back to a cluster that serves, as new versions.
 //!
-//! A key that has the point's content already is skipped, so a restore that is repeated continues where it stopped.
+//! A key that has the point's content already is only read, so a restore that is repeated continues where it stopped. It is restored
+//! if its bytes turn out to be lost.
+
+mod put_back;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,13 +12,13 @@ use bytes::Bytes;
 use client::Cluster;
 use env::Env;
 use futures_util::stream::try_unfold;
-use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
+use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use proto::ErrorCode;
 use proto::limits::{KEY_BYTES_MAX, OPEN_POINT};
-use proto::text::quoted;
 use proto::wire::precondition::Condition;
-use proto::wire::{self, BucketLock, Collection, CopyRow, Hold, Object, Quantity, RowName};
+use proto::wire::{self, BucketLock, Collection, CopyRow, Object, Quantity, RowName};
 
+use self::put_back::{Writer, lost_lock, needs_other_mode};
 use crate::batch::{BATCHES_AT_ONCE, Batch};
 use crate::compare::before;
 use crate::keys::KEYS_MAX;
@@ -40,6 +43,8 @@ pub struct Restore<E: Env> {
     pub point: Option<u64>,
     /// Only the keys that begin with this text.
     pub prefix: String,
+    /// The prefix is the one key to restore.
+    pub is_key: bool,
     /// The cluster that gets the objects, with the certificate of an operator.
     pub target: Cluster<E>,
     /// The bucket that gets the objects.
@@ -48,8 +53,21 @@ pub struct Restore<E: Env> {
     pub keeps_newer: bool,
     /// Also restores the keys whose size, checksums and attributes are those of the point.
     pub replaces_equal: bool,
+    /// The treatment of such keys otherwise.
+    pub unreadable: Unreadable,
     /// Limits the bandwidth.
     pub link: Arc<Link>,
+}
+
+/// An object may have the point's attributes, although its bytes are lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unreadable {
+    /// No such object is read.
+    Ignore,
+    /// An unreadable object is a failure.
+    Report,
+    /// An unreadable object is restored.
+    Replace,
 }
 
 /// The effects of a restore so far.
@@ -65,6 +83,14 @@ pub struct RestoreCounts {
     pub replaced: u64,
     /// The keys that have the point's content already.
     pub equal: u64,
+    /// Their size.
+    pub equal_bytes: u64,
+    /// The keys among them that get the point's retention or legal hold back.
+    pub relocked: u64,
+    /// The restored objects that had the point's attributes, but could not be read. A plan does not know them.
+    pub unreadable: u64,
+    /// The size of the present objects in whose place a restored one comes.
+    pub replaced_bytes: u64,
     /// The keys that are skipped because they are newer.
     pub newer: u64,
     /// The objects that the vault cannot read, or whose tenant key the target lacks.
@@ -81,6 +107,10 @@ impl RestoreCounts {
     fn add(&mut self, more: Self) {
         self.restored.add(more.restored);
         self.replaced += more.replaced;
+        self.replaced_bytes += more.replaced_bytes;
+        self.equal_bytes += more.equal_bytes;
+        self.relocked += more.relocked;
+        self.unreadable += more.unreadable;
         self.retained_until_ms = self.retained_until_ms.max(more.retained_until_ms);
         (self.locked, self.equal) = (self.locked + more.locked, self.equal + more.equal);
         (self.newer, self.failed, self.after) =
@@ -97,9 +127,16 @@ impl RestoreCounts {
 #[derive(Default)]
 struct Step {
     batch: Batch,
-    /// For each row, the state that its key must still have.
-    conditions: Vec<Option<Condition>>,
+    /// One for each row.
+    tasks: Vec<Task>,
     counts: RestoreCounts,
+}
+
+struct Task {
+    /// The state that the key must still have.
+    condition: Option<Condition>,
+    /// The present version, if it has the row's attributes.
+    equal: Option<Object>,
 }
 
 /// A walk through the point and the target's bucket.
@@ -108,6 +145,7 @@ struct Walk<'a, E: Env> {
     wanted: Rows<E>,
     present: Rows<E>,
     after: RowName,
+    lock: Option<BucketLock>,
 }
 
 impl<E: Env> Restore<E> {
@@ -120,10 +158,13 @@ impl<E: Env> Restore<E> {
         &self,
         progress: &mut (dyn FnMut(&RestoreCounts) + Send),
     ) -> Result<RestoreCounts, Error> {
-        let (mut walk, mut counts) = (self.walk(None), RestoreCounts::default());
-        while let Some(Step { batch, counts: more, .. }) = walk.next().await? {
+        let mut walk = self.walk(None).await?;
+        let mut counts = RestoreCounts::default();
+        while let Some(Step { batch, tasks, counts: more }) = walk.next().await? {
             counts.add(more);
-            batch.added.iter().for_each(|row| counts.restored.add(Quantity::version(row.object().size)));
+            for (row, _) in batch.added.iter().zip(tasks).filter(|(_, task)| task.equal.is_none()) {
+                counts.restored.add(Quantity::version(row.object().size));
+            }
             progress(&counts);
         }
         Ok(counts)
@@ -146,22 +187,18 @@ impl<E: Env> Restore<E> {
     }
 
     async fn attempt(&self, counts: &mut RestoreCounts) -> Result<(), Error> {
-        let Collection { tenant, bucket } = self.into.clone();
-        let listed = self.target.ask(wire::ListBuckets { tenant, bucket }).await.map_err(Error::Local)?;
-        let (lock, renames) = (listed.buckets.first().and_then(|bucket| bucket.lock), self.point.is_none());
+        let walk = self.walk(counts.after.clone()).await?;
         let transfer =
             Transfer::new(self.target.clone(), self.into.clone(), Purpose::Restore, self.link.clone());
-        let route = Arc::new(Route { remote: self.vault.clone(), from: self.from.clone(), transfer });
-        let batches = try_unfold(self.walk(counts.after.clone()), |mut walk| async {
-            Ok(walk.next().await?.map(|next| (next, walk)))
+        let writer = Arc::new(Writer {
+            route: Route { remote: self.vault.clone(), from: self.from.clone(), transfer },
+            lock: walk.lock,
+            renames: self.point.is_none(),
+            unreadable: self.unreadable,
         });
-        let start = |step| {
-            spawned(
-                self.target.env(),
-                "restore objects",
-                put_back(route.clone(), step, lock, renames).boxed(),
-            )
-        };
+        let batches = try_unfold(walk, |mut walk| async { Ok(walk.next().await?.map(|next| (next, walk))) });
+        let start =
+            |step| spawned(self.target.env(), "restore objects", writer.clone().put_back(step).boxed());
         let mut done = batches.map_ok(start).try_buffered(BATCHES_AT_ONCE).boxed();
         while let Some(more) = done.try_next().await? {
             counts.add(more);
@@ -169,7 +206,12 @@ impl<E: Env> Restore<E> {
         Ok(())
     }
 
-    fn walk(&self, after: Option<RowName>) -> Walk<'_, E> {
+    async fn walk(&self, after: Option<RowName>) -> Result<Walk<'_, E>, Error> {
+        let Collection { tenant, bucket } = self.into.clone();
+        let lock = match self.target.ask(wire::ListBuckets { tenant, bucket }).await {
+            Err(error) if error.code() == Some(ErrorCode::NoSuchBucket) => None,
+            listed => listed.map_err(Error::Local)?.buckets.first().and_then(|bucket| bucket.lock),
+        };
         let (after, point, lost_locks) = (
             after.unwrap_or_else(|| before(&self.prefix)),
             self.point.unwrap_or(OPEN_POINT),
@@ -183,48 +225,64 @@ impl<E: Env> Restore<E> {
         };
         let present =
             Rows::new(&self.target, &self.into, 0, Some(RowName { key: after.key.clone(), ..before("") }));
-        Walk { restore: self, wanted: Rows::of(&self.vault, list), present, after }
+        Ok(Walk { restore: self, wanted: Rows::of(&self.vault, list), present, after, lock })
+    }
+
+    fn covers(&self, key: &[u8]) -> bool {
+        if self.is_key { key == self.prefix.as_bytes() } else { key.starts_with(self.prefix.as_bytes()) }
     }
 }
 
 impl<E: Env> Walk<'_, E> {
     async fn next(&mut self) -> Result<Option<Step>, Error> {
-        let (restore, Step { mut batch, mut conditions, mut counts }) = (self.restore, Step::default());
+        let mut step = Step::default();
         for _ in 0..EXAMINED_MAX {
             let next = self.wanted.peek().await.map_err(Error::Remote)?;
-            let fits = next.is_some_and(|row| {
-                row.object().key.starts_with(restore.prefix.as_bytes()) && batch.has_room(Some(row))
-            });
+            let fits = next
+                .is_some_and(|row| self.restore.covers(&row.object().key) && step.batch.has_room(Some(row)));
             let Some(row) = fits.then(|| self.wanted.take()).flatten() else { break };
-            let (wanted, last) = (row.object(), std::mem::replace(&mut self.after, row.name()));
-            counts.after = Some(row.name());
-            let is_older = last.key == wanted.key && last.point != 0 && restore.point.is_some();
-            if is_older || wanted.is_marker || row.is_record() {
+            let last = std::mem::replace(&mut self.after, row.name());
+            step.counts.after = Some(row.name());
+            let is_older = last.key == row.object().key && last.point != 0 && self.restore.point.is_some();
+            if is_older || row.object().is_marker || row.is_record() {
                 continue;
             }
-            match self.latest(&row).await.map_err(Error::Local)? {
-                Some(present) if !restore.replaces_equal && content(&present) == content(wanted) => {
-                    counts.equal += 1
-                }
-                Some(present) if restore.keeps_newer && present.modified_ms > wanted.modified_ms => {
-                    counts.newer += 1
-                }
-                present => {
-                    let replaced = present.filter(|it| !it.is_marker).map(|it| it.version);
-                    let condition = replaced.map_or(Condition::IfAbsent(true), Condition::IfVersion);
-                    conditions.push(restore.keeps_newer.then_some(condition));
-                    let lock = wanted.s3.as_ref().and_then(|facts| facts.lock).unwrap_or_default();
-                    counts.locked +=
-                        u64::from(lock.is_held() || lock.retention_at(restore.target.now()).is_some());
-                    counts.retained_until_ms =
-                        counts.retained_until_ms.max(lock.retention.unwrap_or_default().until_ms);
-                    counts.replaced += u64::from(replaced.is_some());
-                    counts.tenant_keys.extend(tenant_key(wanted));
-                    batch.add(row);
-                }
+            let present = self.latest(&row).await.map_err(Error::Local)?;
+            if let Some(task) = self.decide(row.object(), present, &mut step.counts) {
+                step.tasks.push(task);
+                step.batch.add(row);
             }
         }
-        Ok(counts.after.is_some().then_some(Step { batch, conditions, counts }))
+        Ok(step.counts.after.is_some().then_some(step))
+    }
+
+    fn decide(&self, wanted: &Object, present: Option<Object>, counts: &mut RestoreCounts) -> Option<Task> {
+        let Restore { keeps_newer, replaces_equal, .. } = *self.restore;
+        let now = self.restore.target.now();
+        let equal = present.clone().filter(|present| {
+            !replaces_equal && content(present) == content(wanted) && !needs_other_mode(wanted, present, now)
+        });
+        if equal.is_none() && keeps_newer && present.iter().any(|it| it.written_ms() > wanted.written_ms()) {
+            counts.newer += 1;
+            return None;
+        }
+        let replaced = present.filter(|it| !it.is_marker);
+        if let Some(equal) = &equal {
+            counts.equal += 1;
+            counts.equal_bytes += equal.size;
+            counts.relocked +=
+                u64::from(self.lock.and_then(|lock| lost_lock(wanted, equal, lock, now)).is_some());
+        } else {
+            let lock = lock_of(wanted);
+            counts.locked += u64::from(lock.is_held() || lock.retention_at(now).is_some());
+            counts.retained_until_ms =
+                counts.retained_until_ms.max(lock.retention.unwrap_or_default().until_ms);
+            counts.replaced += u64::from(replaced.is_some());
+            counts.replaced_bytes += replaced.as_ref().map_or(0, |it| it.size);
+        }
+        counts.tenant_keys.extend(tenant_key(wanted));
+        let condition = replaced.map_or(Condition::IfAbsent(true), |it| Condition::IfVersion(it.version));
+        Some(Task { condition: (keeps_newer || equal.is_some()).then_some(condition), equal })
     }
 
     /// The latest version or marker under the key to which a row is restored.
@@ -253,6 +311,10 @@ impl<E: Env> Walk<'_, E> {
     }
 }
 
+fn lock_of(object: &Object) -> wire::Lock {
+    object.s3.as_ref().and_then(|facts| facts.lock).unwrap_or_default()
+}
+
 fn tenant_key(object: &Object) -> Option<u64> {
     object.s3.as_ref()?.encryption.as_ref()?.tenant_key()
 }
@@ -268,64 +330,4 @@ fn own_key(name: &RowName) -> Bytes {
     let (key, suffix) =
         (String::from_utf8_lossy(&name.key), format!("@{:016x}.{}", name.version, name.point));
     format!("{}{suffix}", &key[..key.floor_char_boundary(KEY_BYTES_MAX - suffix.len())]).into()
-}
-
-/// The part of a lock that has not ended, and that the target's bucket allows.
-fn allowed(lock: wire::Lock, bucket: BucketLock, now: proto::Timestamp) -> wire::Lock {
-    // The client's idea of cluster time may be a little ahead.
-    let latest_ms = now.as_millis().saturating_add(bucket.longest_retention_ms).saturating_sub(60_000);
-    let retention =
-        lock.retention_at(now).map(|it| wire::Retention { until_ms: it.until_ms.min(latest_ms), ..it });
-    wire::Lock { retention, hold: if lock.is_held() { Hold::Set } else { Hold::Never }.into() }
-}
-
-async fn put_back<E: Env>(
-    route: Arc<Route<E>>,
-    Step { batch, conditions, mut counts }: Step,
-    lock: Option<BucketLock>,
-    renames: bool,
-) -> Result<RestoreCounts, Error> {
-    let (target, names, mut added) =
-        (&route.transfer.cluster, Vec::from_iter(batch.added.iter().map(CopyRow::name)), Vec::new());
-    let mut keys = wire::TenantKeys::default();
-    if !counts.tenant_keys.is_empty() {
-        let get = wire::GetTenantKeys { tenant: route.transfer.to.tenant.clone() };
-        keys = target.ask(get).await.map_err(Error::Local)?.keys.unwrap_or_default();
-    }
-    for ((name, condition), fetched) in names.into_iter().zip(conditions).zip(route.fetch(batch.added).await?)
-    {
-        match fetched {
-            Ok(mut arrival) => {
-                let object = arrival.row.get_or_insert_default().object.get_or_insert_default();
-                if let Some(id) = tenant_key(object).filter(|id| keys.key(*id).is_none()) {
-                    counts.failures.push(format!(
-                        "{} needs tenant key {}, which this cluster lacks",
-                        quoted(&name.key),
-                        s3::KeyId(id)
-                    ));
-                    continue;
-                }
-                object.key = if renames { own_key(&name) } else { name.key };
-                if let Some(facts) = &mut object.s3 {
-                    facts.lock =
-                        facts.lock.zip(lock).map(|(lock, bucket)| allowed(lock, bucket, target.now()));
-                }
-                counts.restored.add(Quantity::version(object.size));
-                arrival.precondition = condition.map(|it| wire::Precondition { condition: Some(it) });
-                added.push(arrival);
-            }
-            Err(Error::Unreadable(reason)) => counts.failures.push(reason),
-            Err(Error::Gone) => {
-                counts.failures.push(format!("{} has expired in the vault", quoted(&name.key)))
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    if !added.is_empty() {
-        let Collection { tenant, bucket } = route.transfer.to.clone();
-        let import =
-            wire::ImportVersions { command_id: target.command_id(), tenant, bucket, added, is_restore: true };
-        target.ask(import).map_err(Error::Local).await?;
-    }
-    Ok(RestoreCounts { failed: counts.failures.len() as u64, ..counts })
 }

@@ -1,5 +1,7 @@
 //! A vault keeps its points whatever its puller sends, and a source keeps its digests.
 
+mod guards;
+
 use std::collections::BTreeMap;
 
 use proto::limits::{DAY_MS, HOUR_MS, OPEN_POINT};

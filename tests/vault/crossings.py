@@ -1,0 +1,116 @@
+"""Recoveries that meet each other, by docs/data-is-gone.md. tests/tests/clusters/vault.rs runs each class."""
+
+import os
+import shutil
+
+from cases import WithTenant, setUpModule  # noqa: F401
+from sites import FAILED, PROBLEM, TENANT, eventually
+from tenant import Tenant, error_of
+
+RESTORE = "vault restore share --from vault.toml --yes"
+
+
+class WithShare(WithTenant):
+    def setUp(self):
+        super().setUp()
+        self.at_main.s3.create_bucket(Bucket="share", ObjectLockEnabledForBucket=True)
+        self.second.open_firewall()
+        self.second.grant("reader", "restore", "vault", to=self.main)
+
+    def read(self, tenant, key):
+        return tenant.s3.get_object(Bucket="share", Key=key)["Body"].read()
+
+
+class Salvage(WithShare):
+    def test_exact_copies_win_and_later_settings_are_refused(self):
+        main, s3 = self.main, self.at_main.s3
+        self.at_main.put("share", "held", b"held")
+        (main.dir / "backups").mkdir()
+        main.ctl("meta backup-key backup.key")
+        main.ctl("meta backup backups --key-file backup.key")
+        s3.put_object_legal_hold(Bucket="share", Key="held", LegalHold={"Status": "ON"})
+        # The salvage finds only the earlier, large version.
+        for body in [os.urandom(90_000), b"latest"]:
+            self.at_main.put("share", "index", body)
+        self.second.pull()
+        main.kill("meta")
+        shutil.rmtree(main.dir / "meta")
+        main.ctl("meta restore backups --key-file backup.key --server meta.toml --yes")
+        main.restart()
+        main.start_gateway(self.sealing_key)
+        main.retry("salvage --yes")
+        rule = {"ID": "hostile", "Status": "Enabled", "Filter": {}, "Expiration": {"Days": 1}}
+        s3.put_bucket_lifecycle_configuration(Bucket="share", LifecycleConfiguration={"Rules": [rule]})
+        self.assertIn("--apply-later-settings", main.ctl(f"{RESTORE} --keep-newer", FAILED))
+        main.ctl("bucket expiry share --remove hostile")
+        self.assertIn("no object", main.ctl(f"{RESTORE} --key ind", FAILED))
+        for changes in [1, 0]:
+            done = main.json(f"{RESTORE} --keep-newer")
+            self.assertEqual([done["objects"], done["relocked"]], [changes, changes])
+        self.assertEqual(self.read(self.at_main, "index"), b"latest")
+        self.assertEqual(s3.head_object(Bucket="share", Key="held")["ObjectLockLegalHoldStatus"], "ON")
+
+
+class LostDisks(WithShare):
+    def test_the_unreadable_objects_return_and_the_others_are_copied(self):
+        main, second = self.main, self.second
+        body = os.urandom(600_000)
+        self.at_main.put("share", "copied", body)
+        self.at_main.put("share", "small", b"small")
+        second.pull()
+        self.at_main.put("share", "uncopied", body)
+        main.kill("node")
+        for disk in main.dir.glob("disk-[01]"):
+            shutil.rmtree(disk)
+            disk.mkdir()
+        main.start("node", "cadoled node --config node.toml")
+        eventually("puts succeed", lambda: not error_of(self.at_main.put, bucket="share", key="later", body=body))
+        done = main.json(f"--timeout 3 {RESTORE}")
+        self.assertEqual([done["objects"], done["unreadable"], done["equal"]], [1, 1, 1])
+        self.assertEqual(self.read(self.at_main, "copied"), body)
+
+        main.ctl(f"freeze {TENANT}")
+        self.assertIn("lacks 1 version", second.ctl("--timeout 3 vault pull --from source.toml --once", FAILED, "importer"))
+        self.assertRegex(second.ctl("vault status", PROBLEM), "gap.*uncopied")
+        self.assertIn("--freeze: dijon", second.ctl("vault take-over --dry-run"))
+        self.take_over("--freeze")
+        self.assertEqual(self.at_second.keys("share"), ["copied", "later", "small"])
+        self.assertEqual(error_of(self.at_second.put, bucket="share", key="new", body=b""), "AccessDenied")
+
+
+class HostileRotation(WithShare):
+    def test_the_drilled_key_still_opens_the_copy(self):
+        main, second = self.main, self.second
+        self.at_main.put("share", "secret", b"secret", ServerSideEncryption="AES256")
+        second.pull()
+        second.ctl(f"vault drill --sealing-key {self.sealing_key}")
+        hostile = main.json("s3 sealing-key rotate --yes")["current"]
+        second.pull()
+        self.assertIn("VAULT_KEYS_CHANGED", second.ctl("health", None))
+        main.destroy()
+        self.take_over("--without-access-keys")
+        second.with_approval(f"s3 sealing-key rotate --abandon {hostile}")
+        second.ctl("s3 sealing-key rotate --yes")
+        self.assertEqual(self.read(Tenant(second, second.new_key()), "secret"), b"secret")
+
+
+class RemovedTenant(WithShare):
+    def test_neither_its_certificate_nor_its_erased_key_returns(self):
+        main, second = self.main, self.second
+        self.at_main.put("share", "secret", b"secret", ServerSideEncryption="AES256")
+        main.grant("tenant", TENANT, "former")
+        second.pull()
+        self.take_over()
+        second.with_approval(f"tenant rm {TENANT} --with-objects")
+        second.with_approval(f"tenant erase {TENANT}")
+        main.kill("gateway")
+        main.prepare_to_follow(second)
+        main.ctl("vault follow source.toml --yes")
+        main.wait_until("following")
+        main.pull()
+        main.ctl("vault take-over --final --from source.toml --yes")
+        self.assertNotIn(TENANT, main.ctl("tenant ls").split())
+        main.ctl("s3 tenant-key export keys", None)
+        self.assertFalse((main.dir / "keys").exists() and TENANT in (main.dir / "keys").read_text())
+        main.ctl(f"tenant create {TENANT}")
+        self.assertIn("revoked", main.ctl("--timeout 3 bucket ls", None, "former"))
