@@ -110,6 +110,9 @@ async fn a_cluster_that_0_3_has_stopped_starts() {
     let (kept, versioning) = bucket.describe(&key("deed"), NULL_VERSION).await.expect("the locked version");
     assert_eq!((kept.info.crc32c, versioning), (old.crc32c(), wire::Versioning::Enabled));
     cluster.wait_whole(&cluster.operator().await, TIMEOUT).await;
+    // Two metadata servers are enough for a whole cluster, and the third may still be starting.
+    let is_ready = || cluster.run("upgrade status").out.contains("every daemon is ready");
+    eventually("every daemon is ready", async || is_ready().then_some(())).await;
     cluster.run("upgrade finalize --yes").ok();
     assert!(cluster.names("metas").iter().all(|name| cluster.runs(name)));
 }
