@@ -5,7 +5,7 @@ use std::process::Command;
 
 use proto::Level;
 use tests::released::{Released, ReleasedObject};
-use tests::{Content, Ledger, TestCluster, eventually, program, put};
+use tests::{Content, Ledger, TestCluster, eventually, key, program, put};
 
 use super::HEALING;
 use super::gateways::Gateways;
@@ -80,6 +80,26 @@ async fn open(release: &str) {
     if version.s3_versions().is_some() {
         restore_released_backup(&cluster, &version);
     }
+    if release == "0.2.0" {
+        drill_finds_wrong_part(&cluster).await;
+    }
+}
+
+/// The encryption of 0.2.0 has no authentication tags, so only the ETag shows that a part decrypts to garbage.
+async fn drill_finds_wrong_part(cluster: &TestCluster) {
+    let drill = || {
+        cluster.run("meta backup later --key-file later.key").ok();
+        cluster.run(
+            "meta drill later --key-file later.key --scratch . --sample 9999 --sealing-key s3-1/sealing.key",
+        )
+    };
+    drill().ok();
+    let tenant = cluster.operator().await.tenant(cadoled::dev::TENANT.parse().expect("a name"));
+    let bucket = tenant.bucket("encrypted".parse().expect("a name"));
+    let (mut object, _) = bucket.describe(&key("in-parts"), 0).await.expect("the upload");
+    object.facts.encryption.as_mut().expect("it is encrypted").salts[1] ^= 1;
+    bucket.copy(&key("raced"), &bucket, object, client::Precondition::None).await.expect("a copy");
+    drill().failed_with(&["raced", "do not match its ETag"]);
 }
 
 /// A backup that the released `clusterctl` makes at the newest level can be restored.
