@@ -1,7 +1,8 @@
 //! `clusterctl profile`.
 
-use anyhow::Context;
-use proto::{ByteSize, ProfileName, wire};
+use anyhow::{Context, ensure};
+use placement::{ClusterMap, FailureDomain, check_group, check_hardware};
+use proto::{ByteSize, ErrorCode, Failure, ProfileName, wire};
 use serde_json::{Value, json};
 
 use crate::Session;
@@ -20,6 +21,9 @@ pub(crate) enum Command {
         /// The new failure domain.
         #[arg(long)]
         failure_domain: DomainName,
+        /// Only show how many groups would move.
+        #[arg(long)]
+        dry_run: bool,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
@@ -44,8 +48,8 @@ pub(crate) enum Command {
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<()> {
     match command {
         Command::Create(new) => create_profile(session, &new).await,
-        Command::Set { name, failure_domain, yes } => {
-            set_failure_domain(session, &name, failure_domain.into(), yes).await
+        Command::Set { name, failure_domain, dry_run, yes } => {
+            set_failure_domain(session, &name, failure_domain.into(), dry_run, yes).await
         }
         Command::Rm { name, yes } => remove_profile(session, &name, yes).await,
         Command::Ls => list_profiles(session).await,
@@ -56,10 +60,22 @@ async fn set_failure_domain(
     session: &Session,
     name: &ProfileName,
     wanted: wire::Domain,
+    is_dry_run: bool,
     yes: bool,
 ) -> anyhow::Result<()> {
     let admin = session.admin().await?;
     let kind = domain(wanted.into());
+    let map = ClusterMap::try_from(admin.map().await?)?;
+    let (moving, all) = groups_to_move(&map, name, FailureDomain::from_wire(wanted.into())?)?;
+    let plan =
+        format!("{moving} of {} of profile {name} would move slots to another {kind}", count(all, "group"));
+    if is_dry_run {
+        let value =
+            json!({ "name": name.as_str(), "failure_domain": kind, "groups": all, "groups_to_move": moving });
+        session.format.print(&value, || plan);
+        return Ok(());
+    }
+    note(&plan);
     ask(
         session,
         yes,
@@ -75,6 +91,36 @@ async fn set_failure_domain(
         )
     });
     Ok(())
+}
+
+/// The number of groups that would break the new policy, and of all groups of the profile and its companion.
+fn groups_to_move(map: &ClusterMap, name: &ProfileName, wanted: FailureDomain) -> anyhow::Result<(u64, u64)> {
+    let unknown = || {
+        Failure::new(
+            ErrorCode::NoSuchProfile,
+            format!("there is no profile {name}: see `clusterctl profile ls`"),
+        )
+    };
+    let main = map.profile_named(name.as_str()).ok_or_else(unknown)?;
+    let present = main.failure_domain();
+    ensure!(
+        wanted >= present,
+        "profile {name} has the failure domain {present}, which can only become larger: create another profile, and give it to the buckets"
+    );
+    let companion = main.small().and_then(|small| map.profiles().get(&small.profile));
+    let mut moving = 0;
+    let mut all = 0;
+    for profile in [main].into_iter().chain(companion) {
+        let profile = profile.clone().with_failure_domain(wanted);
+        if wanted > present {
+            check_hardware(map, &profile).map_err(Failure::from)?;
+        }
+        for group in map.groups().values().filter(|group| group.profile == profile.id()) {
+            moving += u64::from(check_group(map, &profile, &group.slots).is_err());
+            all += 1;
+        }
+    }
+    Ok((moving, all))
 }
 
 async fn remove_profile(session: &Session, name: &ProfileName, yes: bool) -> anyhow::Result<()> {

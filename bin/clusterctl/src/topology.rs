@@ -24,11 +24,15 @@ pub(crate) async fn nodes(session: &Session) -> anyhow::Result<()> {
         |node: u32| status.disks.iter().filter(|d| d.disk.as_ref().is_some_and(|d| d.node == node)).count();
     let health_of =
         |node: &wire::Node| if is_removed(&status, node) { "removed" } else { health(node.health) };
+    let is_unconfirmed = |node: &wire::Node| {
+        let mut disks = status.disks.iter().flat_map(|status| &status.disk);
+        disks.any(|disk| disk.node == node.id && disk.duty_reason == placement::labels::UNCONFIRMED)
+    };
     let to_json = |(node, status): &(wire::Node, &wire::NodeStatus)| {
         json!({
             "id": node.id, "site": node.site, "rack": node.rack, "address": node.address,
             "health": health_of(node), "disks": disks(node.id), "heard_ms_ago": status.heard_ms_ago,
-            "unreachable": status.is_unreachable, "volumes": volumes(&status.volumes),
+            "unreachable": status.is_unreachable, "unconfirmed": is_unconfirmed(node), "volumes": volumes(&status.volumes),
             "other_daemon": status.rival.as_ref().map(|rival| rival.address.clone()),
         })
     };
@@ -37,7 +41,7 @@ pub(crate) async fn nodes(session: &Session) -> anyhow::Result<()> {
             vec![
                 node.id.to_string(),
                 node.site.clone(),
-                node.rack.clone(),
+                format!("{}{}", node.rack, if is_unconfirmed(node) { ", unconfirmed" } else { "" }),
                 node.address.clone(),
                 format!("{}{}", health_of(node), if status.is_unreachable { ", unreachable" } else { "" }),
                 disks(node.id).to_string(),

@@ -59,6 +59,8 @@ async fn from_one_machine_to_six_racks() {
     start_nodes(&cluster, &[2, 3], 10).await;
     (2..=3).for_each(|id| add_meta(&cluster, id, &cluster.address(&format!("meta-{id}"))));
     assert!(cluster.run("health").out.contains("clusterctl profile set rs-4-2 --failure-domain rack"));
+    let planned = || cluster.run("--json profile set rs-4-2 --failure-domain rack --dry-run").json();
+    assert!(planned()["groups_to_move"].as_u64() > Some(0), "{}", planned());
     ctl(&cluster, "profile set rs-4-2 --failure-domain rack --yes");
     prove(&cluster, 1);
     ctl(&cluster, "rebalance --yes");

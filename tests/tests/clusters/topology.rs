@@ -66,6 +66,7 @@ async fn racks_of_metadata_servers_and_new_labels_are_checked() {
         || cluster.run("--json rebalance --dry-run").ok().json()["plan"]["slots"].as_u64().expect("slots");
     eventually("the label is noticed", async || waits().then_some(())).await;
     assert_eq!(moves(), 0);
+    assert!(cluster.run("node ls").out.contains("r1, unconfirmed"));
     cluster.run("node confirm 4").ok();
     cluster.run("status --wait 60").ok();
     assert!(moves() > 0 && cluster.run("health").out.contains("RACK_SPLIT"));
