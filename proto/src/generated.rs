@@ -280,6 +280,9 @@ pub struct TenantKeys {
     pub is_erased: bool,
     #[prost(bool, tag = "5")]
     pub requires_encryption: bool,
+    /// From level 4 on: the time at which the last tenant of this name was removed; 0 for never.
+    #[prost(uint64, tag = "6")]
+    pub removed_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TenantKey {
@@ -295,6 +298,9 @@ pub struct TenantKey {
     pub created_ms: u64,
     #[prost(uint64, tag = "5")]
     pub erased_ms: u64,
+    /// From level 4 on: the key belongs to a removed tenant whose name is used again. No version in a bucket needs it.
+    #[prost(bool, tag = "6")]
+    pub is_former: bool,
 }
 /// Returns the keys of a tenant, which may be deleted or have none.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -398,7 +404,7 @@ pub struct SurvivingWraps {
 pub struct EraseTenant {
     #[prost(string, tag = "1")]
     pub tenant: ::prost::alloc::string::String,
-    /// All keys of the tenant, in their order.
+    /// All keys of the tenant, or all its former keys, in their order.
     #[prost(fixed64, repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<u64>,
 }

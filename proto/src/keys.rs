@@ -77,6 +77,17 @@ impl TenantKeys {
     pub fn has_erased(&self, id: u64) -> bool {
         self.erased.iter().any(|key| key.id == id)
     }
+
+    /// The ids of the keys of removed tenants of this name.
+    pub fn former_ids(&self) -> Vec<u64> {
+        self.keys.iter().filter(|key| key.is_former).map(|key| key.id).collect()
+    }
+
+    /// Whether the tenant needs a key for its new objects. It uses a former key only if the row has no room for another one.
+    pub fn needs_key(&self) -> bool {
+        let has_room = self.keys.len() + self.erased.len() < crate::limits::TENANT_KEYS_MAX;
+        self.keys.last().is_none_or(|key| key.is_former && has_room)
+    }
 }
 
 #[cfg(feature = "crypto")]

@@ -42,8 +42,9 @@ fn is_absent(error: &client::Error) -> bool {
     matches!(error.code(), Some(ErrorCode::NoSuchBucket | ErrorCode::PreconditionFailed))
 }
 
-/// Adds the keys, the wraps and the erasures of another copy.
+/// Adds the keys, the wraps, the erasures and the tombstone of another copy.
 pub fn unite(all: &mut TenantKeys, more: TenantKeys) {
+    all.removed_ms = all.removed_ms.max(more.removed_ms);
     more.keys.into_iter().for_each(|key| add(&mut all.keys, key));
     more.erased.into_iter().for_each(|key| add(&mut all.erased, key));
 }

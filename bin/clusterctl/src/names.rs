@@ -4,6 +4,7 @@ use proto::wire::change_request::Change;
 use proto::{BucketName, ErrorCode, ProfileName, TenantName, check_address, wire};
 use serde_json::{Value, json};
 
+use crate::incident::exact_time;
 use crate::output::{note, size, table};
 use crate::protect::approval;
 use crate::status::time;
@@ -17,7 +18,18 @@ use crate::{Session, rate_limit};
 ///
 /// When no metadata server answers.
 pub(crate) async fn create_tenant(session: &Session, name: &TenantName) -> anyhow::Result<()> {
-    let tenant = session.admin().await?.create_tenant(name).await?;
+    let cluster = session.connect().await?;
+    let tenant = cluster.admin().create_tenant(name).await?;
+    // Below level 3, the cluster has no rows of keys.
+    let keys = cluster.tenant_keys(name).await.ok().and_then(|reply| reply.keys).unwrap_or_default();
+    if keys.removed_ms != 0 || !keys.former_ids().is_empty() {
+        let when =
+            if keys.removed_ms == 0 { String::new() } else { format!(" at {}", exact_time(keys.removed_ms)) };
+        note(&format!(
+            "an earlier tenant {name} was removed{when}. This one gets neither its data nor its keys. If it is the same customer, take \
+             its data back: clusterctl restore {name} --as-of TIME"
+        ));
+    }
     session.format.print(&tenant_json(&tenant), || {
         format!(
             "tenant {name} exists; its services need a certificate: cadoled ca issue --role tenant --id {name}"

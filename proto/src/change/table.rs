@@ -2,6 +2,7 @@
 //!
 //! | column | meaning |
 //! | --- | --- |
+//! | `tenant` | the tenant whose data or credentials the change is about; a later tenant of that name does not inherit the request |
 //! | `level` | the level from which all servers know the change |
 //! | `is_proof` | whether the signed request stays after it has lapsed, as proof for servers that catch up |
 //! | `needs_two` | whether the change takes two signatures under the `safeguards`; the state has further rules for revocations and sealing keys |
@@ -26,7 +27,7 @@ use crate::{Identity, Level, Serial, Timestamp};
 macro_rules! changes {
     (context: $safeguards:ident, $command_id:ident; $(
         $name:ident($value:pat) {
-            level: $level:expr, is_proof: $is_proof:expr, needs_two: $needs_two:expr,
+            tenant: $tenant:expr, level: $level:expr, is_proof: $is_proof:expr, needs_two: $needs_two:expr,
             command: $command:expr, is_shown: $is_shown:expr, text: $text:expr,
         }
     )*) => {
@@ -36,6 +37,11 @@ macro_rules! changes {
             /// Every change, with an empty value.
             pub fn all() -> Vec<Self> {
                 vec![$(Self::$name(Default::default()),)*]
+            }
+
+            /// The tenant that the change names, unless ids of keys or a vault's copy decide its subject.
+            pub fn tenant(&self) -> Option<&str> {
+                match self { $(Self::$name($value) => $tenant,)* }
             }
 
             /// The level from which all servers know the change.
@@ -77,7 +83,7 @@ changes! {
     context: safeguards, command_id;
 
     NeedsTwoPersons(is_on) {
-        level: Level::PROTECTION, is_proof: true, needs_two: !is_on && safeguards.needs_two_persons,
+        tenant: None, level: Level::PROTECTION, is_proof: true, needs_two: !is_on && safeguards.needs_two_persons,
         command: None, is_shown: true,
         text: if *is_on {
             "require two persons for changes that weaken protection"
@@ -86,7 +92,7 @@ changes! {
         },
     }
     NeedsGrants(is_on) {
-        level: Level::PROTECTION, is_proof: true, needs_two: !is_on && safeguards.needs_grants,
+        tenant: None, level: Level::PROTECTION, is_proof: true, needs_two: !is_on && safeguards.needs_grants,
         command: None, is_shown: true,
         text: if *is_on {
             "require grants for shards, which clients before 0.2.0 do not have"
@@ -95,61 +101,61 @@ changes! {
         },
     }
     GraceMs(ms) {
-        level: Level::PROTECTION, is_proof: true, needs_two: *ms < safeguards.grace_ms && safeguards.needs_two_persons,
+        tenant: None, level: Level::PROTECTION, is_proof: true, needs_two: *ms < safeguards.grace_ms && safeguards.needs_two_persons,
         command: None, is_shown: true, text: format_args!("keep deleted objects for {}", Period(*ms)),
     }
     LongestRetentionMs(ms) {
-        level: Level::PROTECTION, is_proof: false, needs_two: safeguards.needs_two_persons,
+        tenant: None, level: Level::PROTECTION, is_proof: false, needs_two: safeguards.needs_two_persons,
         command: None, is_shown: true, text: format_args!("allow retentions of up to {}", Period(*ms)),
     }
     ReleaseTimeMs(ms) {
-        level: Level::PROTECTION, is_proof: true, needs_two: safeguards.needs_two_persons,
+        tenant: None, level: Level::PROTECTION, is_proof: true, needs_two: safeguards.needs_two_persons,
         command: None, is_shown: true,
         text: format_args!("release {} of held-back time, so that retentions end that much sooner", Period(*ms)),
     }
     Revoke(serial) {
-        level: Level::PROTECTION, is_proof: false, needs_two: safeguards.needs_two_persons,
+        tenant: None, level: Level::PROTECTION, is_proof: false, needs_two: safeguards.needs_two_persons,
         command: None, is_shown: true,
         text: format_args!("revoke certificate {} and its renewals", Serial::new(serial)),
     }
     AddMember(add) {
-        level: Level::PROTECTION, is_proof: true, needs_two: safeguards.needs_two_persons,
+        tenant: None, level: Level::PROTECTION, is_proof: true, needs_two: safeguards.needs_two_persons,
         command: Some(Action::AddMember(add)), is_shown: true,
         text: format_args!("add metadata server {} at {}", add.id, quoted(&add.address)),
     }
     RemoveMember(remove) {
-        level: Level::PROTECTION, is_proof: true, needs_two: safeguards.needs_two_persons,
+        tenant: None, level: Level::PROTECTION, is_proof: true, needs_two: safeguards.needs_two_persons,
         command: Some(Action::RemoveMember(remove)), is_shown: true,
         text: format_args!("remove metadata server {}", remove.id),
     }
     DeleteTenant(delete) {
-        level: Level::PROTECTION, is_proof: false, needs_two: safeguards.needs_two_persons,
+        tenant: Some(&delete.tenant), level: Level::PROTECTION, is_proof: false, needs_two: safeguards.needs_two_persons,
         command: Some(deletion(TaskKind::DeleteTenant, delete.tenant, String::new(), command_id)), is_shown: true,
         text: format_args!("delete tenant {} with all its objects", quoted(&delete.tenant)),
     }
     DeleteBucket(delete) {
-        level: Level::PROTECTION, is_proof: false, needs_two: safeguards.needs_two_persons,
+        tenant: Some(&delete.tenant), level: Level::PROTECTION, is_proof: false, needs_two: safeguards.needs_two_persons,
         command: Some(deletion(TaskKind::DeleteBucket, delete.tenant, delete.bucket, command_id)), is_shown: true,
         text: format_args!("delete bucket {} with all its objects", path(&delete.tenant, &delete.bucket)),
     }
     SetBucketLock(set) {
-        level: Level::PROTECTION, is_proof: false, needs_two: safeguards.needs_two_persons,
+        tenant: Some(&set.tenant), level: Level::PROTECTION, is_proof: false, needs_two: safeguards.needs_two_persons,
         command: Some(Action::SetBucketLock(wire::SetBucketLock { command_id, ..set })), is_shown: true,
         text: format_args!("set the object lock of {set}"),
     }
     SetLock(set) {
-        level: Level::PROTECTION, is_proof: false, needs_two: safeguards.needs_two_persons,
+        tenant: Some(&set.tenant), level: Level::PROTECTION, is_proof: false, needs_two: safeguards.needs_two_persons,
         command: Some(Action::SetLock(wire::SetLock { command_id, ..set })), is_shown: true,
         text: format_args!("set the lock of {set}"),
     }
     AddAccessKey(key) {
-        level: Level::PROTECTION, is_proof: false, needs_two: safeguards.needs_two_persons,
+        tenant: Some(&key.tenant), level: Level::PROTECTION, is_proof: false, needs_two: safeguards.needs_two_persons,
         command: Some(Action::AddAccessKey(wire::AddAccessKey { key: Some(key), command_id })),
         is_shown: *key == key.clone().into_new(), text: format_args!("add {key}"),
     }
 
     OnFullDisks(choice) {
-        level: Level::RECOVERY, is_proof: true,
+        tenant: None, level: Level::RECOVERY, is_proof: true,
         needs_two: *choice != i32::from(OnFullDisks::RefuseWrites) && safeguards.needs_two_persons,
         command: None, is_shown: OnFullDisks::try_from(*choice).is_ok_and(|it| it != OnFullDisks::Undecided),
         text: if *choice == i32::from(OnFullDisks::RefuseWrites) {
@@ -159,7 +165,7 @@ changes! {
         },
     }
     PurgeDeleted(purge) {
-        level: Level::RECOVERY, is_proof: true, needs_two: safeguards.needs_two_persons,
+        tenant: Some(&purge.tenant), level: Level::RECOVERY, is_proof: true, needs_two: safeguards.needs_two_persons,
         command: None, is_shown: true,
         text: format_args!(
             "destroy the versions that tenant {} has deleted until {}",
@@ -168,12 +174,12 @@ changes! {
         ),
     }
     Restore(restore) {
-        level: restore.level(), is_proof: false, needs_two: safeguards.needs_two_persons,
+        tenant: Some(&restore.tenant), level: restore.level(), is_proof: false, needs_two: safeguards.needs_two_persons,
         command: Some(Action::BeginRestore(wire::BeginRestore { restore: Some(restore), command_id, ..Default::default() })),
         is_shown: true, text: format_args!("restore {restore}"),
     }
     RevokeHolder(revoke) {
-        level: Level::RECOVERY, is_proof: false, needs_two: safeguards.needs_two_persons,
+        tenant: None, level: Level::RECOVERY, is_proof: false, needs_two: safeguards.needs_two_persons,
         command: None,
         is_shown: revoke.identity.parse().is_ok_and(|holder: Identity| holder.to_string() == revoke.identity),
         text: format_args!(
@@ -183,7 +189,7 @@ changes! {
         ),
     }
     SetTimeBackMs(ms) {
-        level: Level::RECOVERY, is_proof: true, needs_two: safeguards.needs_two_persons,
+        tenant: None, level: Level::RECOVERY, is_proof: true, needs_two: safeguards.needs_two_persons,
         command: None, is_shown: true,
         text: format_args!(
             "set cluster time back to the clocks of the metadata servers, at most to {}",
@@ -192,33 +198,33 @@ changes! {
     }
 
     Follow(follow) {
-        level: Level::VAULT, is_proof: true, needs_two: !follow.if_empty && safeguards.needs_two_persons,
+        tenant: None, level: Level::VAULT, is_proof: true, needs_two: !follow.if_empty && safeguards.needs_two_persons,
         command: None, is_shown: true, text: follow,
     }
     TakeOver(take_over) {
-        level: vault_level(take_over.is_final || take_over.freezes), is_proof: true, needs_two: safeguards.needs_two_persons,
+        tenant: None, level: vault_level(take_over.is_final || take_over.freezes), is_proof: true, needs_two: safeguards.needs_two_persons,
         command: None, is_shown: true, text: take_over,
     }
     AcceptChanges(accept) {
-        level: vault_level(accept.drops_history), is_proof: accept.drops_history, needs_two: safeguards.needs_two_persons,
+        tenant: None, level: vault_level(accept.drops_history), is_proof: accept.drops_history, needs_two: safeguards.needs_two_persons,
         command: None, is_shown: true, text: accept,
     }
     ForgetVault(name) {
-        level: Level::VAULT, is_proof: false, needs_two: safeguards.needs_two_persons,
+        tenant: None, level: Level::VAULT, is_proof: false, needs_two: safeguards.needs_two_persons,
         command: None, is_shown: true,
         text: format_args!("stop watching the recovery points of vault {}", quoted(name)),
     }
 
     RetireSealingKeys(retire) {
-        level: Level::TENANT_KEYS, is_proof: true, needs_two: safeguards.needs_two_persons,
+        tenant: None, level: Level::TENANT_KEYS, is_proof: true, needs_two: safeguards.needs_two_persons,
         command: None, is_shown: true, text: retire,
     }
     EraseTenant(erase) {
-        level: Level::TENANT_KEYS, is_proof: true, needs_two: true,
+        tenant: None, level: Level::TENANT_KEYS, is_proof: true, needs_two: true,
         command: None, is_shown: true, text: erase,
     }
     UndoErasure(undo) {
-        level: Level::TENANT_KEYS, is_proof: false, needs_two: true,
+        tenant: None, level: Level::TENANT_KEYS, is_proof: false, needs_two: true,
         command: None, is_shown: undo.keys.iter().all(wire::TenantKey::is_as_requested), text: undo,
     }
 }

@@ -24,6 +24,9 @@ impl Step<'_> {
             name,
             created_ms: self.state.now_ms
         });
+        if self.state.level >= 4 && !self.state.tenants.contains_key(name) {
+            self.state.end_inheritance(name);
+        }
         self.state.tenants.entry(name.to_owned()).or_insert(row);
         Ok(())
     }
@@ -61,7 +64,13 @@ impl Step<'_> {
         self.state.tenants.remove(name);
         self.state.keys.retain(|_, key| key.tenant != name);
         let keys = self.state.keys_of(name);
-        self.state.store_keys(wire::TenantKeys { is_erased: false, requires_encryption: false, ..keys });
+        let removed_ms = if self.state.level >= 4 { self.state.now_ms.max(keys.removed_ms) } else { 0 };
+        self.state.store_keys(wire::TenantKeys {
+            is_erased: false,
+            requires_encryption: false,
+            removed_ms,
+            ..keys
+        });
         if self.state.level >= 3 && self.state.is_protected() {
             for role in ["tenant", "writer"] {
                 self.state.revoke_holder(format!("{role}/{name}"), self.state.settled_ms());

@@ -6,6 +6,7 @@ use proto::wire::change_request::Change;
 use proto::wire::{self, KeyOrigin, TenantKey, TenantKeys};
 
 use super::State;
+use super::approvals::change_of;
 use super::state::set;
 use super::step::{Ruled, Step};
 
@@ -18,6 +19,10 @@ pub(super) fn sealer(value: &[u8]) -> u64 {
 /// The tenant key of an encrypted object, which is 0 for the first format.
 pub(super) fn key_of(facts: &Option<wire::S3Facts>) -> Option<u64> {
     Some(sealer(&facts.as_ref()?.encryption.as_ref()?.sealed_key))
+}
+
+pub(super) fn former(row: &TenantKeys) -> Vec<u64> {
+    row.keys.iter().filter(|key| key.is_former).map(|key| key.id).collect()
 }
 
 fn has_wrap(key: &TenantKey, sealing_key: u64) -> bool {
@@ -41,6 +46,38 @@ impl State {
     pub(super) fn store_keys(&mut self, row: TenantKeys) {
         let is_kept = row != message!(TenantKeys { tenant: &row.tenant });
         set(&mut self.tenant_keys, row.tenant.clone(), row, is_kept);
+    }
+
+    /// A new tenant gets neither the keys nor the waiting requests of a removed tenant of its name.
+    pub(super) fn end_inheritance(&mut self, name: &str) {
+        let mut row = self.keys_of(name);
+        row.keys.iter_mut().chain(&mut row.erased).for_each(|key| key.is_former = true);
+        self.store_keys(row);
+        for request in self.requests.values_mut().filter(|request| request.done_index == 0) {
+            request.is_rejected |= match change_of(request) {
+                Some(
+                    Change::DeleteTenant(wire::DeleteTenant { tenant, .. })
+                    | Change::DeleteBucket(wire::DeleteBucket { tenant, .. })
+                    | Change::SetBucketLock(wire::SetBucketLock { tenant, .. })
+                    | Change::SetLock(wire::SetLock { tenant, .. })
+                    | Change::AddAccessKey(wire::AccessKey { tenant, .. })
+                    | Change::PurgeDeleted(wire::PurgeDeleted { tenant, .. })
+                    | Change::Restore(wire::Restore { tenant, .. }),
+                ) => tenant == name,
+                _ => false,
+            };
+        }
+    }
+
+    /// No version in a bucket of a tenant has a former key.
+    pub(super) fn adopt_former_keys(&mut self) {
+        let rows = Vec::from_iter(self.tenant_keys.values().filter(|row| !former(row).is_empty()).cloned());
+        for mut row in rows {
+            let versions = self.buckets_of(&row.tenant).flat_map(|bucket| self.versions_in(bucket.id));
+            let used = Vec::from_iter(versions.filter_map(|(_, version)| version.tenant_key));
+            row.keys.iter_mut().for_each(|key| key.is_former &= !used.contains(&key.id));
+            self.store_keys(row);
+        }
     }
 
     pub(super) fn must_encrypt(&self, tenant: &str) -> bool {
@@ -79,10 +116,13 @@ impl State {
         match change {
             Change::EraseTenant(erase) => {
                 let mut row = self.keys_of(&erase.tenant);
-                for key in std::mem::take(&mut row.keys) {
+                if former(&row) != erase.keys {
+                    row.is_erased = self.tenants.contains_key(&erase.tenant);
+                }
+                for key in row.keys.extract_if(.., |key| erase.keys.contains(&key.id)) {
                     row.erased.push(TenantKey { wraps: Vec::new(), erased_ms: self.now_ms, ..key });
                 }
-                self.store_keys(TenantKeys { is_erased: self.tenants.contains_key(&erase.tenant), ..row });
+                self.store_keys(row);
             }
             Change::UndoErasure(undo) => {
                 let mut row = self.keys_of(&undo.tenant);
@@ -138,7 +178,7 @@ impl Step<'_> {
         let (TenantKey { id, wraps, .. }, mut row) =
             (self.need(add.key.clone(), InvalidRequest)?, self.state.keys_of(&add.tenant));
         self.refuse_if(row.is_erased || row.has_erased(id), KeyErased, "the tenant or the key is erased");
-        if add.origin() == KeyOrigin::FirstUse && !row.keys.is_empty() {
+        if add.origin() == KeyOrigin::FirstUse && row.keys.last().is_some_and(|key| !key.is_former) {
             return Ok(());
         }
         let new = self.need(wraps.first().filter(|_| wraps.len() == 1 && id != 0), InvalidRequest)?;
@@ -207,7 +247,15 @@ impl Step<'_> {
     pub(super) fn check_key_change(&mut self, change: &Change) {
         match change {
             Change::EraseTenant(erase) => {
-                let ids = Vec::from_iter(self.state.keys_of(&erase.tenant).keys.iter().map(|key| key.id));
+                let row = self.state.keys_of(&erase.tenant);
+                if !erase.keys.is_empty() && former(&row) == erase.keys {
+                    return self.refuse_if(
+                        self.state.is_stopped(&erase.tenant),
+                        Locked,
+                        "the tenant is frozen",
+                    );
+                }
+                let ids = Vec::from_iter(row.keys.iter().map(|key| key.id));
                 self.refuse_if(ids.is_empty(), InvalidRequest, "the tenant has no key");
                 self.refuse_if(ids != erase.keys, PreconditionFailed, "the tenant has other keys");
                 self.refuse_if(

@@ -304,6 +304,7 @@ impl Step<'_> {
             return Err(text.into());
         }
         self.verdict()?;
+        self.state.adopt_former_keys();
         self.check_disks(action)?;
         self.count_losses();
         self.check_records(action, payer, &written.records, !written.buckets.is_empty())

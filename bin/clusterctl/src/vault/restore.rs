@@ -16,8 +16,8 @@ use serde_json::json;
 use super::Bandwidth;
 use super::follow::only_profile;
 use super::keys::MissingKeys;
-use crate::incident::labelled;
 use crate::incident::settings::{applied_settings, refuse_later_settings};
+use crate::incident::{exact_time, labelled};
 use crate::output::{count, note, size};
 use crate::protect::parse_time;
 use crate::question::ask;
@@ -264,6 +264,7 @@ async fn plan_text(
             plan.equal, plan.newer
         ),
     ];
+    lines.extend(removal(restore, point).await?.map(|text| labelled("warning", &text)));
     if plan.equal > 0 && restore.unreadable != Unreadable::Ignore {
         lines.push(labelled(
             "read",
@@ -283,6 +284,26 @@ async fn plan_text(
     lines.extend(shortage(restore, bucket, plan).await?.map(|text| labelled("warning", &text)));
     lines.extend(losses(restore, bucket, plan).await?);
     Ok(lines.join("\n"))
+}
+
+/// The vault's tombstone of the tenant, if the point belongs to a removed tenant.
+async fn removal(restore: &Restore<Host>, point: Option<&Point>) -> anyhow::Result<Option<String>> {
+    let name = &restore.from.tenant;
+    let removed_ms = ::vault::keys::of_tenant(&restore.vault, name).await?.removed_ms;
+    let tenant = restore.target.admin().tenants().await?.into_iter().find(|tenant| tenant.name == *name);
+    let created_ms = tenant.map_or(u64::MAX, |tenant| tenant.created_ms);
+    let time = exact_time(removed_ms);
+    Ok(if created_ms < removed_ms {
+        Some(format!(
+            "tenant {name} was removed at {time}, and is back with older metadata: consider removing it again"
+        ))
+    } else if removed_ms != 0 && point.is_some_and(|point| point.completed_ms < created_ms) {
+        Some(format!(
+            "the point belongs to a tenant {name} that was removed at {time}, so the present one gets its data"
+        ))
+    } else {
+        None
+    })
 }
 
 /// The quota or the lack of space at which the restore would stop.

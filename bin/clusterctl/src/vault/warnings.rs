@@ -1,11 +1,13 @@
 //! The effects of a take-over besides the lost changes: rules that resume, freezes that end, keys and room.
 
-use ::vault::{VaultState, bucket_settings};
+use ::vault::{Rows, VaultState, bucket_settings};
 use client::Cluster;
+use futures_util::future::try_join;
 use os::Host;
 use proto::time::Period;
 use proto::{ErrorCode, wire};
 
+use crate::incident::exact_time;
 use crate::incident::settings::rule_text;
 use crate::output::{count, size};
 
@@ -21,11 +23,12 @@ pub(super) async fn of_take_over(
     take_over: wire::TakeOver,
 ) -> anyhow::Result<Vec<String>> {
     let mut lines = of_site(&cluster.admin().status().await?, vault);
-    match expiry_rules(cluster, vault).await {
-        Err(error) if error.code() == Some(ErrorCode::Forbidden) => {
-            lines.push("Only operators see the expiry rules that resume.".to_owned())
-        }
-        rules => lines.extend(rules?),
+    match try_join(expiry_rules(cluster, vault), removed_tenants(cluster, vault)).await {
+        Err(error) if error.code() == Some(ErrorCode::Forbidden) => lines.push(
+            "Only operators see the expiry rules that resume, and the removed tenants that return."
+                .to_owned(),
+        ),
+        found => lines.extend(<[_; 2]>::from(found?).concat()),
     }
     lines.extend(freezes(vault, take_over));
     for (name, _) in vault.points.iter().filter(|(_, point)| point.missing > 0) {
@@ -71,6 +74,35 @@ async fn expiry_rules(cluster: &Cluster<Host>, vault: &VaultState) -> Result<Vec
         let more = rules.count() as u64;
         lines
             .extend((more > 0).then(|| format!("Expiry resumes in {name}: {}", count(more, "further rule"))));
+    }
+    Ok(lines)
+}
+
+/// The tenants that the source has removed after their points.
+async fn removed_tenants(cluster: &Cluster<Host>, vault: &VaultState) -> Result<Vec<String>, client::Error> {
+    let mut lines = Vec::new();
+    for (name, point) in
+        vault.points.iter().filter(|(name, point)| !name.is_bucket() && !name.is_audit() && !point.is_empty())
+    {
+        if vault
+            .heads
+            .get(name)
+            .and_then(|head| head.newest.as_ref())
+            .is_some_and(|newest| newest.number == point.number)
+        {
+            continue;
+        }
+        let removed_ms = ::vault::keys::of_tenant(cluster, &name.tenant).await?.removed_ms;
+        let then =
+            Rows::new(cluster, name, point.number, None).next().await?.and_then(|row| row.tenant_record());
+        if then.is_some_and(|then| !then.is_removed && then.keys.unwrap_or_default().removed_ms < removed_ms)
+        {
+            lines.push(format!(
+                "warning: tenant {} was removed at {}, and returns",
+                name.tenant,
+                exact_time(removed_ms)
+            ));
+        }
     }
     Ok(lines)
 }

@@ -88,6 +88,13 @@ pub(crate) fn has_valid_keys(tenant: &str, record: &TenantRecord) -> bool {
         && record.sealing.iter().all(|it| it.previous.len().max(it.retired.len()) <= RETIRED_KEYS_MAX)
 }
 
+/// Whether a record has the fields of level 4.
+pub(crate) fn tells_of_removal(record: &TenantRecord) -> bool {
+    let is_marked =
+        |row: &TenantKeys| row.removed_ms != 0 || row.keys.iter().chain(&row.erased).any(|key| key.is_former);
+    record.is_removed || record.keys.iter().any(is_marked)
+}
+
 fn keys_in(record: &ObjectRow) -> TenantKeys {
     TenantRecord::decode(record.inline.clone()).unwrap_or_default().keys.unwrap_or_default()
 }
@@ -106,10 +113,14 @@ pub(crate) fn needs_drill(drilled: &[u64], old: Option<&ObjectRow>, new: &Object
     })
 }
 
-/// Describes a key that the new record of a tenant has lost, or whose wrap it has changed. A vault cannot verify that two operators
-/// have signed an erasure.
-pub(crate) fn lost_key(old: &ObjectRow, new: &ObjectRow) -> Option<String> {
+/// Describes a tombstone or a key that the new record of a tenant has lost, or a wrap that it has changed. A vault cannot verify that
+/// two operators have signed an erasure.
+pub(crate) fn contradiction(old: &ObjectRow, new: &ObjectRow) -> Option<String> {
     let [old, new] = [old, new].map(keys_in);
+    if new.removed_ms < old.removed_ms {
+        let time = proto::Timestamp::from_millis(old.removed_ms);
+        return Some(format!("the source has forgotten that this tenant was removed at {time}"));
+    }
     old.keys.iter().find_map(|key| {
         let differs = |wrap: &bytes::Bytes| key.wrap_by(sealed_by(wrap)).is_some_and(|known| known != wrap);
         let fate = match new.key(key.id) {

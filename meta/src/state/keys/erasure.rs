@@ -22,8 +22,12 @@ impl MetaState {
     }
 
     pub(crate) fn erase_tenant(&mut self, tx: &mut Tx<'_>, erase: &wire::EraseTenant) -> Result<()> {
+        let is_of_former = self.keys_of(&erase.tenant).former_ids() == erase.keys;
         self.put_keys(tx, self.after_erasure(erase)?)?;
-        Ok(self.forget_roster(tx, &erase.tenant)?)
+        if !is_of_former {
+            self.forget_roster(tx, &erase.tenant)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn undo_erasure(&mut self, tx: &mut Tx<'_>, undo: &wire::UndoErasure) -> Result<()> {
@@ -32,6 +36,14 @@ impl MetaState {
 
     /// Refuses if the tenant has versions that nobody may delete now.
     pub(super) fn check_unprotected(&self, tenant: &str) -> Result<()> {
+        self.check_no_recovery(tenant)?;
+        let mut buckets =
+            self.tenants.get(tenant).into_iter().flat_map(|row| self.buckets_of(TenantId(row.id)));
+        buckets.try_for_each(|bucket| self.check_unlocked(bucket))
+    }
+
+    /// Refuses while the deleted versions under this name may be needed.
+    fn check_no_recovery(&self, tenant: &str) -> Result<()> {
         self.check_writable(tenant, false)?;
         if self.restore_of(tenant).is_some() {
             return Err(refuse(
@@ -39,9 +51,7 @@ impl MetaState {
                 format!("tenant {tenant} is being restored: wait for the end of the task"),
             ));
         }
-        let mut buckets =
-            self.tenants.get(tenant).into_iter().flat_map(|row| self.buckets_of(TenantId(row.id)));
-        buckets.try_for_each(|bucket| self.check_unlocked(bucket))
+        Ok(())
     }
 
     fn after_erasure(&self, wire::EraseTenant { tenant, keys }: &wire::EraseTenant) -> Result<TenantKeys> {
@@ -50,15 +60,22 @@ impl MetaState {
         if row.keys.is_empty() {
             return Err(invalid(format!("tenant {} has no key, so nothing can be erased", quoted(tenant))));
         }
-        if !row.keys.iter().map(|key| &key.id).eq(keys) {
+        let is_of_former = !keys.is_empty() && row.former_ids() == *keys;
+        if !is_of_former && !row.keys.iter().map(|key| &key.id).eq(keys) {
             let sentence =
                 format!("tenant {tenant} has other keys than the request names: make a new request");
             return Err(refuse(ErrorCode::PreconditionFailed, sentence));
         }
-        self.check_unprotected(tenant)?;
+        if is_of_former {
+            self.check_no_recovery(tenant)?;
+        } else {
+            self.check_unprotected(tenant)?;
+            row.is_erased = self.tenants.contains_key(tenant);
+        }
         let erased_ms = self.totals.cluster_time_ms;
-        row.erased.extend(row.keys.drain(..).map(|key| TenantKey { wraps: Vec::new(), erased_ms, ..key }));
-        Ok(TenantKeys { is_erased: self.tenants.contains_key(tenant), ..row })
+        let named = row.keys.extract_if(.., |key| keys.contains(&key.id));
+        row.erased.extend(named.map(|key| TenantKey { wraps: Vec::new(), erased_ms, ..key }));
+        Ok(row)
     }
 
     fn after_undoing(&self, wire::UndoErasure { tenant, keys }: &wire::UndoErasure) -> Result<TenantKeys> {

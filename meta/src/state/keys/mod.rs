@@ -7,6 +7,7 @@
 //! | --- | --- |
 //! | `rotation` | the current sealing key, rewraps, and the retirement of earlier keys |
 //! | `erasure` | the removal of a tenant's keys, and its undoing |
+//! | `former` | the keys of a removed tenant |
 //! | `objects` | required encryption, and the keys that new objects name |
 //! | `copies` | the keys in a vault, and after its take-over |
 //! | `successor` | a snapshot loses no key without signatures |
@@ -15,6 +16,7 @@
 pub mod census;
 pub(crate) mod copies;
 mod erasure;
+mod former;
 mod objects;
 pub mod queries;
 mod rotation;
@@ -109,7 +111,7 @@ impl MetaState {
         if row.is_erased || row.has_erased(given.id) {
             return Err(erased(&add.tenant));
         }
-        if origin == KeyOrigin::FirstUse && !row.keys.is_empty() {
+        if origin == KeyOrigin::FirstUse && !row.needs_key() {
             return Ok(Outcome::Done(true));
         }
         let wrap = self.checked_wrap(given)?;
@@ -132,11 +134,6 @@ impl MetaState {
             self.record(tx, tx.caller.clone(), Act::new("add-tenant-key", add.to_string()))?;
         }
         Ok(Outcome::Done(true))
-    }
-
-    /// Resets the settings of a tenant that is deleted. Its keys stay, since its deleted versions can come back.
-    pub(crate) fn forget_key_settings(&mut self, tx: &mut Tx<'_>, tenant: &str) -> Result<()> {
-        self.put_keys(tx, TenantKeys { is_erased: false, requires_encryption: false, ..self.keys_of(tenant) })
     }
 
     /// The one wrap of a key in a request.

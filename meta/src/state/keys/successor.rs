@@ -7,7 +7,8 @@ use proto::wire::change_request::Change;
 use crate::state::protect::successor::require;
 use crate::state::{MetaState, Result};
 
-/// Returns the keys that no locked version may need, with their tenants: they were erased, or lost wraps on the word of one operator.
+/// Returns the keys that no locked version may need, with their tenants: they were erased, became former keys, or lost wraps on
+/// the word of one operator.
 /// `signed` has the changes between the two states, each with the number of its signers.
 pub(crate) fn compare<'a>(
     own: &'a MetaState,
@@ -33,8 +34,9 @@ pub(crate) fn compare<'a>(
     }
     let mut unsafe_keys = BTreeSet::new();
     for (tenant, key) in own.all_keys() {
-        let wraps =
-            new.keys.tenants.get(tenant).and_then(|row| row.key(key.id)).map_or(&[][..], |key| &key.wraps);
+        let kept = new.keys.tenants.get(tenant).and_then(|row| row.key(key.id));
+        unsafe_keys.extend(kept.filter(|kept| kept.is_former).map(|_| (tenant, key.id)));
+        let wraps = kept.map_or(&[][..], |key| &key.wraps);
         if wraps.starts_with(&key.wraps) {
             continue;
         }

@@ -52,6 +52,7 @@ impl MetaState {
         let versioning = self.versioning(bucket);
         new.named = versioning == Versioning::Enabled;
         self.make_room(tx, bucket, key, found.row)?;
+        self.adopt_key(tx, bucket, &new)?;
         tx.tally.put.add(wire::Quantity::version(new.size));
         self.count_object(tx, bucket, None, Some(new.size))?;
         tx.put(t::OBJECTS, found.table_key, &new);
@@ -72,6 +73,7 @@ impl MetaState {
         row: &wire::ObjectRow,
     ) -> Result<()> {
         self.count_lock(tx, bucket, wire::Lock::default(), row.lock())?;
+        self.adopt_key(tx, bucket, row)?;
         let found = ObjectEntry::read(tx, bucket, key)?;
         let is_covered = found.version() > Some(row.version);
         if let Some(latest) = found.row.filter(|_| !is_covered) {

@@ -13,7 +13,7 @@ use super::rows::{has_same_content, is_open};
 use crate::state::db::tables as t;
 use crate::state::db::tx::decode;
 use crate::state::error::{Result, invalid, refuse};
-use crate::state::keys::copies::lost_key;
+use crate::state::keys::copies::contradiction;
 use crate::state::{MetaState, Tx};
 
 /// The days whose losses count towards the alarm.
@@ -117,7 +117,7 @@ impl MetaState {
         new: Option<&ObjectRow>,
     ) {
         if !of.is_bucket() && key.is_empty() {
-            match new.map(|new| lost_key(old, new)) {
+            match new.map(|new| contradiction(old, new)) {
                 Some(Some(conflict)) => self.raise_conflict(tx, &of.tenant, &conflict),
                 Some(None) => {}
                 None => self.watch_lost_record(tx, &of.tenant, old),

@@ -16,7 +16,7 @@ use super::keys::{self, Queue};
 use super::rows::{from_copy, has_same_content, is_open, latest_row, name_of, to_copy};
 use crate::state::db::tables as t;
 use crate::state::error::{Result, invalid};
-use crate::state::keys::copies::has_valid_keys;
+use crate::state::keys::copies::{has_valid_keys, tells_of_removal};
 use crate::state::objects::{expiry, s3_metadata};
 use crate::state::tenants::{access_keys, changed_rate_limit};
 use crate::state::{MetaState, Tx};
@@ -187,7 +187,7 @@ fn check_record(of: &Collection, row: &CopyRow, knows_removals: bool) -> Result<
         expiry::check(&settings.expiry)?;
     } else if key.is_empty() {
         let limit = parse::<wire::TenantRecord>(row, |it| {
-            has_valid_keys(&of.tenant, it) && (knows_removals || !it.is_removed)
+            has_valid_keys(&of.tenant, it) && (knows_removals || !tells_of_removal(it))
         })?
         .rate_limit;
         changed_rate_limit(Default::default(), limit.unwrap_or_default())?;

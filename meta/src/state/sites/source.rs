@@ -38,7 +38,7 @@ impl MetaState {
             return Ok(vec![CopyRow::of_record("", &record)]);
         }
         let Some(tenant) = self.tenants.get(&of.tenant).filter(|_| !of.is_bucket()) else {
-            // The keys of a removed tenant stay, and may be erased later.
+            // The tombstone of a removed tenant stays, and so do its keys, which may be erased later.
             let record = wire::TenantRecord { is_removed: true, ..self.record_of_keys(&of.tenant) };
             let is_kept = !of.is_bucket() && record.keys.is_some() && self.has_vault_guards();
             return Ok(Vec::from_iter(is_kept.then(|| CopyRow::of_record("", &record))));

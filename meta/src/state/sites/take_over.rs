@@ -146,7 +146,7 @@ impl MetaState {
     }
 
     fn install_tenant(&mut self, tx: &mut Tx<'_>, tenant: &str) -> Result<()> {
-        self.create_tenant(tx, wire::CreateTenant { tenant: tenant.to_owned(), ..Default::default() })?;
+        self.add_tenant(tx, tenant)?;
         // The versions that the source had deleted are not here, so a restore to an earlier time would be incomplete.
         let now_ms = tx.now.as_millis();
         self.change_ledger(tx, tenant, |ledger| ledger.complete_from_ms = now_ms);

@@ -1,13 +1,14 @@
 //! Tenants and buckets.
 
 pub mod access_keys;
+pub(crate) mod identity;
 mod list;
 pub mod quota;
 pub mod shares;
 
 use proto::limits::{BUCKET_TAGS_MAX, CORS_BYTES_MAX};
 use proto::prost::Message;
-use proto::{BucketId, BucketName, ErrorCode, ProfileId, ProfileName, TenantId, TenantName, wire};
+use proto::{BucketId, BucketName, ErrorCode, ProfileId, ProfileName, TenantId, wire};
 use wire::outcome::Outcome;
 
 pub use list::{get_cors_rules, list_buckets, list_tenants};
@@ -21,20 +22,6 @@ use crate::state::{MetaState, Tx};
 pub(super) const SMALL_SUFFIX: &str = ".small";
 
 impl MetaState {
-    pub(super) fn create_tenant(&mut self, tx: &mut Tx<'_>, create: wire::CreateTenant) -> Result<Outcome> {
-        let name: TenantName = create.tenant.parse()?;
-        if !self.tenants.contains_key(name.as_str()) {
-            let (id, next) = next_id(self.totals.next_tenant, "tenants")?;
-            self.totals.next_tenant = next;
-            let (name, created_ms) = (name.to_string(), tx.now.as_millis());
-            let row = wire::TenantRow { id, name, created_ms, ..Default::default() };
-            tx.put(t::TENANTS, t::number_key(id), &row);
-            self.tenants.insert(row.name.clone(), row);
-        }
-        let row = self.tenant(name.as_str())?;
-        Ok(Outcome::CreateTenant(wire::CreateTenantReply { tenant: Some(self.describe_tenant(row)) }))
-    }
-
     pub(super) fn create_bucket(&mut self, tx: &mut Tx<'_>, create: wire::CreateBucket) -> Result<Outcome> {
         self.tenant(&create.tenant)?;
         let name: BucketName = create.bucket.parse()?;
@@ -215,24 +202,6 @@ impl MetaState {
         }
         self.forget_tenant(tx, &delete.tenant)?;
         Ok(Outcome::Done(true))
-    }
-
-    /// Removes the row of a tenant and its access keys.
-    pub(super) fn forget_tenant(&mut self, tx: &mut Tx<'_>, name: &str) -> Result<()> {
-        let id = self.tenant(name)?.id;
-        self.forget_access_keys(tx, name);
-        self.forget_key_settings(tx, name)?;
-        self.end_credentials(tx, name)?;
-        tx.delete(t::TENANTS, t::number_key(id));
-        self.tenants.remove(name);
-        Ok(())
-    }
-
-    /// Ends the certificates, members and invitations of a tenant, so that they open no later tenant of its name.
-    pub(super) fn end_credentials(&mut self, tx: &mut Tx<'_>, name: &str) -> Result<()> {
-        self.forget_roster(tx, name)?;
-        self.revoke_tenant(tx, name);
-        Ok(())
     }
 
     pub(super) fn profile_for_bucket(&self, name: &str) -> Result<ProfileId> {

@@ -414,3 +414,84 @@ fn the_census_counts_each_version_once() {
     .unwrap();
     assert_eq!(visited, 1_101);
 }
+
+impl Cluster {
+    /// Removes the tenant with an encrypted object, and gives its name to a new tenant with a key. Returns a time in between.
+    fn reuse_name(&mut self) -> u64 {
+        let put = self.putting("old", Some(encrypted(KEY)));
+        self.done(put);
+        self.pass(2);
+        let with_object = self.now_ms - 1;
+        let task = self.state.totals.next_task.max(1);
+        let [remove, create] = [(); 2].map(|()| self.command_id());
+        self.done(Action::BeginTask(
+            message!(BeginTask, command_id: remove, kind: wire::TaskKind::DeleteTenant, tenant: "t"),
+        ));
+        while self.state.tasks.active().next().is_some() {
+            self.done(Action::Clear(wire::Clear { task }));
+        }
+        assert_eq!(self.own_keys().removed_ms, self.now_ms);
+        self.pass(1);
+        self.done(Action::CreateTenant(message!(CreateTenant, command_id: create, tenant: "t")));
+        self.done(adding(KEY + 1, 1, KeyOrigin::FirstUse));
+        assert_eq!((self.key_ids(), self.own_keys().former_ids()), (vec![KEY, KEY + 1], vec![KEY]));
+        with_object
+    }
+}
+
+/// The locks of the new tenant do not keep the old key, and the erasure leaves that tenant its own key.
+#[test]
+fn the_key_of_a_removed_tenant_is_erased_alone() {
+    let mut cluster = Cluster::with_key();
+    cluster.reuse_name();
+    let lock = Some(message!(Lock, hold: wire::Hold::Set));
+    for action in [
+        command!(cluster, CreateBucket, profile: "rs-2-1"),
+        command!(cluster, SetBucket, versioning: i32::from(wire::Versioning::Enabled)),
+        command!(cluster, SetBucketLock),
+        cluster.putting("new", Some(wire::S3Facts { lock, ..encrypted(KEY + 1) })),
+    ] {
+        cluster.done(action);
+    }
+    cluster.sign_twice(erasure());
+    assert_eq!((cluster.key_ids(), cluster.own_keys().is_erased), (vec![KEY + 1], false));
+}
+
+/// A restore takes the data back, and its key with it. That key can then no longer be erased alone.
+#[test]
+fn a_restored_version_brings_its_key() {
+    let mut cluster = Cluster::with_key();
+    let as_of_ms = cluster.reuse_name();
+    let approval = cluster.approving(erasure());
+    cluster.restore_as(&message!(Restore, tenant: "t", as_of_ms: as_of_ms), 0);
+    assert!(cluster.own_keys().former_ids().is_empty());
+    cluster.refused(approval, ErrorCode::PreconditionFailed, "other keys");
+}
+
+/// A request to remove a tenant does not remove the next tenant of its name.
+#[test]
+fn a_new_tenant_inherits_no_request() {
+    let mut cluster = Cluster::with_key();
+    cluster.ask_for(Change::NeedsTwoPersons(true));
+    let request = cluster.request(Change::DeleteTenant(message!(DeleteTenant, tenant: "t")));
+    cluster.done(Action::SignChange(sign(&request, "operator/alice")));
+    cluster.sign_twice(Change::NeedsTwoPersons(false));
+    cluster.reuse_name();
+    cluster.refused(
+        Action::SignChange(sign(&request, "operator/bob")),
+        ErrorCode::InvalidRequest,
+        "rejected",
+    );
+}
+
+/// The source comes back with metadata from before a removal.
+#[test]
+fn a_vault_remembers_a_removal() {
+    let mut source = Cluster::with_key();
+    let mut vault = Cluster::as_vault();
+    vault.apply(Action::RaiseLevel(wire::RaiseLevel { level: Level::IDENTITIES.number() }));
+    source.reuse_name();
+    vault.pull_keys(&source);
+    vault.pull_keys(&Cluster::with_key());
+    assert!(vault.state.sites_status().unwrap().alarms[0].conflict.contains("this tenant was removed"));
+}

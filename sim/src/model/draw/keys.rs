@@ -85,6 +85,8 @@ fn change(draw: &Draw<'_>, wire::TenantKeys { tenant, keys, erased, .. }: wire::
         let keys = erased.iter().filter(|_| draw.chance(80)).map(|key| TenantKey::new(key.id, sealed(draw)));
         Change::UndoErasure(wire::UndoErasure { tenant, keys: keys.collect() })
     } else {
-        Change::EraseTenant(wire::EraseTenant { tenant, keys: keys.iter().map(|key| key.id).collect() })
+        let is_of_former = keys.iter().any(|key| key.is_former) && draw.chance(50);
+        let named = keys.iter().filter(|key| key.is_former || !is_of_former);
+        Change::EraseTenant(wire::EraseTenant { tenant, keys: named.map(|key| key.id).collect() })
     }
 }
