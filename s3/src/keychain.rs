@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use client::Cluster;
 use env::{Env, Rng};
-use proto::wire::{Encryption, GetTenantKeysReply, KeyOrigin, S3Facts, TenantKey, TenantKeys};
+use proto::wire::{AccessKey, Encryption, GetTenantKeysReply, KeyOrigin, S3Facts, TenantKey, TenantKeys};
 use proto::{ErrorCode, TenantName};
 
 use crate::cipher::{Cipher, CustomerKey, PartsKey};
@@ -67,7 +67,7 @@ impl Keychain {
         let (name, rng) = (name(tenant)?, cluster.env().rng());
         let attempt = || async {
             let reply = from_level_3(cluster.tenant_keys(&name).await)?;
-            let has_key = reply.iter().flat_map(|reply| &reply.keys).any(|row| !row.keys.is_empty());
+            let has_key = reply.iter().flat_map(|reply| &reply.keys).any(|row| !row.needs_key());
             let sealer = ring.choose(reply.as_ref().map(current_of));
             if has_key || sealer.as_ref().is_ok_and(Sealer::is_legacy) {
                 return Ok(reply);
@@ -106,6 +106,28 @@ impl Keychain {
     /// Adds all keys of a tenant, and notes the erased ones.
     pub fn add_all(&mut self, row: &TenantKeys) {
         row.erased.iter().chain(&row.keys).for_each(|key| drop(self.add(&row.tenant, key)));
+    }
+
+    /// Adds the tenant keys, and opens the secrets of the access keys. Returns a sentence for each key that stays closed.
+    pub fn open_all<'a>(
+        &mut self,
+        tenants: impl IntoIterator<Item = &'a TenantKeys>,
+        access_keys: impl IntoIterator<Item = &'a AccessKey>,
+    ) -> Vec<String> {
+        let mut unopened = Vec::new();
+        for TenantKeys { tenant, keys, .. } in tenants {
+            for key in keys {
+                let error = self.add(tenant, key).err();
+                unopened
+                    .extend(error.map(|error| format!("key {} of tenant {tenant}: {error}", KeyId(key.id))));
+            }
+        }
+        for key in access_keys {
+            unopened.extend(
+                self.ring.open_secret(key).err().map(|error| format!("access key {}: {error}", key.id)),
+            );
+        }
+        unopened
     }
 
     /// Makes and seals a random key for a new object. With `customer_key`, the object opens only with that key as well.

@@ -111,6 +111,16 @@ impl KeyRing {
         &self.keys
     }
 
+    /// Whether the ring has the key with this id.
+    pub fn has(&self, id: u64) -> bool {
+        self.keys.iter().any(|key| key.id.0 == id)
+    }
+
+    /// Whether the ring has the key with this id, and has not retired it.
+    pub fn has_active(&self, id: u64) -> bool {
+        self.active().any(|key| key.id.0 == id)
+    }
+
     /// Adds a random key, which is the first step of a rotation.
     ///
     /// # Errors

@@ -6,7 +6,7 @@ use env::KvRead;
 use meta::state::MetaState;
 use meta::state::keys::census::for_each_encrypted;
 use proto::text::quoted;
-use proto::wire::{AccessKey, Encryption, TenantKeys};
+use proto::wire::{Encryption, TenantKeys};
 use s3::{KeyError, KeyId, Keychain};
 
 use crate::{Error, invalid};
@@ -27,31 +27,6 @@ pub struct KeyCounts {
     pub erased: u64,
 }
 
-/// Adds the tenant keys to the keychain, and opens the secrets. Returns a sentence for each key that stays closed.
-pub fn open_all<'a>(
-    keychain: &mut Keychain,
-    tenants: impl IntoIterator<Item = &'a TenantKeys>,
-    access_keys: impl IntoIterator<Item = &'a AccessKey>,
-) -> Vec<String> {
-    let mut unopened = Vec::new();
-    for TenantKeys { tenant, keys, .. } in tenants {
-        for key in keys {
-            unopened.extend(
-                keychain
-                    .add(tenant, key)
-                    .err()
-                    .map(|error| format!("key {} of tenant {tenant}: {error}", KeyId(key.id))),
-            );
-        }
-    }
-    for key in access_keys {
-        unopened.extend(
-            keychain.ring().open_secret(key).err().map(|error| format!("access key {}: {error}", key.id)),
-        );
-    }
-    unopened
-}
-
 /// Without a keychain, this finds only the tenant keys that the state lacks. Versions that fail alike share one finding.
 pub(crate) fn check(
     state: &MetaState,
@@ -60,7 +35,7 @@ pub(crate) fn check(
     findings: &mut Vec<String>,
 ) -> Result<KeyCounts, Error> {
     if let Some(keychain) = &mut keychain {
-        findings.extend(open_all(keychain, state.tenant_keys(), state.sealed_access_keys()));
+        findings.extend(keychain.open_all(state.tenant_keys(), state.sealed_access_keys()));
     }
     let rows: BTreeMap<_, _> = state.tenant_keys().map(|row| (row.tenant.as_str(), row)).collect();
     let mut counts = KeyCounts {

@@ -7,7 +7,7 @@ use anyhow::{Context, bail, ensure};
 use client::Cluster;
 use os::Host;
 use proto::wire::change_request::Change;
-use proto::wire::{self, Sealing, TenantKeys};
+use proto::wire::{self, Sealing, TenantKey, TenantKeys};
 use proto::{ErrorCode, Failure, TenantName};
 use s3::{KeyId, TENANT_KEY_TTL};
 use serde_json::{Value, json};
@@ -33,6 +33,9 @@ pub(crate) const EXAMPLES: &str = "Examples:
 pub(crate) struct Arguments {
     /// Name of the tenant, which may be removed already.
     name: TenantName,
+    /// Erase only the keys of the removed tenants of this name, and leave the present tenant as it is.
+    #[arg(long, conflicts_with = "undo")]
+    removed: bool,
     /// Only show the plan, or the state of an erasure that has begun.
     #[arg(long)]
     dry_run: bool,
@@ -54,7 +57,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     if arguments.undo {
         return undo(session, &cluster, arguments).await;
     }
-    let plan = Plan::read(&cluster, &arguments.name).await?;
+    let plan = Plan::read(&cluster, &arguments.name, |key| key.is_former || !arguments.removed).await?;
     if plan.row.keys.is_empty() {
         go_on(session, &cluster, plan, arguments).await
     } else {
@@ -70,9 +73,24 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) async fn read(cluster: &Cluster<Host>, name: &TenantName) -> anyhow::Result<Self> {
+    /// The plan for those of the keys that are `meant`.
+    pub(super) async fn read(
+        cluster: &Cluster<Host>,
+        name: &TenantName,
+        is_meant: impl Fn(&TenantKey) -> bool,
+    ) -> anyhow::Result<Self> {
         let reply = cluster.tenant_keys(name).await?;
-        let (row, sealing) = (reply.keys.unwrap_or_default(), reply.sealing.unwrap_or_default());
+        let sealing = reply.sealing.unwrap_or_default();
+        let mut row = reply.keys.unwrap_or_default();
+        let others = Vec::from_iter(
+            row.keys
+                .extract_if(.., |key| !is_meant(key))
+                .chain(row.erased.extract_if(.., |key| !is_meant(key))),
+        );
+        ensure!(
+            others.is_empty() || !row.keys.is_empty() || !row.erased.is_empty(),
+            "tenant {name} has no such key of an earlier tenant: leave out --removed to see its own keys"
+        );
         if row.keys.is_empty() && row.erased.is_empty() {
             let exists = cluster.admin().tenants().await?.iter().any(|tenant| tenant.name == name.as_str());
             ensure!(exists, Failure::new(ErrorCode::NoSuchTenant, format!("there is no tenant {name}")));
@@ -81,9 +99,17 @@ impl Plan {
             );
         }
         let spinner = progress::spinner("counting");
-        let census = Census::new(&row, &cluster.admin().count_encrypted(name).await?);
+        let mut counted = cluster.admin().count_encrypted(name).await?;
+        counted.by_tenant_key.retain(|id, _| others.iter().all(|key| key.id != *id));
+        let census = Census::new(&row, &counted);
         spinner.finish_and_clear();
         Ok(Self { row, sealing, census })
+    }
+
+    /// The command that continues this erasure.
+    fn command(&self) -> String {
+        let is_of_former = self.row.keys.iter().chain(&self.row.erased).all(|key| key.is_former);
+        format!("clusterctl tenant erase {}{}", self.row.tenant, if is_of_former { " --removed" } else { "" })
     }
 
     /// The sealing keys that open the tenant's keys in backups, vaults and exports.
@@ -92,15 +118,24 @@ impl Plan {
     }
 
     fn needs_rotation(&self, file: &KeyFile) -> bool {
-        self.sealing_keys().into_iter().any(|id| id == self.sealing.current || file.has_active(id))
+        self.sealing_keys().into_iter().any(|id| id == self.sealing.current || file.ring.has_active(id))
     }
 
     /// The plan that both operators read before they sign.
     pub(super) fn text(&self) -> String {
         let (name, keys) = (&self.row.tenant, names(self.row.keys.iter().map(|key| key.id)).join(", "));
         let seconds = TENANT_KEY_TTL.as_secs();
+        let erased = match self.row.former_ids().len() {
+            0 => format!("the keys of tenant {name} ({keys}), and its members of the portal"),
+            former if former == self.row.keys.len() => {
+                format!("the keys of the removed tenant {name} ({keys}); the present one needs none of them")
+            }
+            _ => format!(
+                "the keys of the present tenant {name} and of a removed one ({keys}), and its members of the portal; --removed spares the present one"
+            ),
+        };
         [
-            labelled("erases", &format!("the keys of tenant {name} ({keys}), and its members of the portal")),
+            labelled("erases", &erased),
             labelled("", &format!("the content of {}, including deleted versions and open uploads", quantity_text(self.census.under_keys))),
             self.exceptions(),
             labelled("at once", &format!("the approval removes the keys; within {seconds} s, gateways begin no more reads with them")),
@@ -176,7 +211,7 @@ async fn go_on(
     arguments: &Arguments,
 ) -> anyhow::Result<()> {
     let (mut file, name) = (KeyFile::configured(session)?, &arguments.name);
-    super::sealed::Sealed::read(cluster).await?.check_is_known(&file)?;
+    s3::rotation::Sealed::read(cluster).await?.check_is_known(&file.ring, &file.name())?;
     // The key of a rotation that was under way may have wrapped the erased key, too. A second rotation then follows.
     for _ in 0..2 {
         if plan.needs_rotation(&file) && !arguments.dry_run {
@@ -199,12 +234,9 @@ async fn go_on(
         ),
         plan.exceptions(),
     ];
-    let left: Vec<_> = plan.sealing_keys().into_iter().filter(|id| file.has(*id)).map(KeyId).collect();
+    let left: Vec<_> = plan.sealing_keys().into_iter().filter(|id| file.ring.has(*id)).map(KeyId).collect();
     let stage = if plan.needs_rotation(&file) {
-        lines.push(labelled(
-            "not final",
-            &format!("the sealing key has to be rotated: clusterctl tenant erase {name}"),
-        ));
+        lines.push(labelled("not final", &format!("the sealing key has to be rotated: {}", plan.command())));
         "keys_removed"
     } else if left.is_empty() {
         let (keys, path) = (names(plan.sealing_keys()).join(", "), file.path.display());

@@ -65,12 +65,8 @@ impl KeyFile {
         self.comments.contains(&erasure_comment(tenant_key))
     }
 
-    pub(super) fn has(&self, id: u64) -> bool {
-        self.ring.keys().iter().any(|key| key.id.0 == id)
-    }
-
-    pub(super) fn has_active(&self, id: u64) -> bool {
-        self.ring.keys().iter().any(|key| key.id.0 == id && !key.is_retired)
+    pub(super) fn name(&self) -> String {
+        self.path.display().to_string()
     }
 
     /// Makes the changes durable. Fails if another program has changed the file, whose keys would otherwise be lost.

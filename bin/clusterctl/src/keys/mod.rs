@@ -5,7 +5,6 @@ pub(crate) mod encryption;
 pub(crate) mod erase;
 pub(crate) mod file;
 mod rotate;
-mod sealed;
 pub(crate) mod sealing;
 pub(crate) mod tenant;
 
@@ -43,11 +42,13 @@ pub(crate) async fn review(session: &Session, change: &Change) -> anyhow::Result
             }
         }
         Change::EraseTenant(erase) => {
-            erase::Plan::read(&session.connect().await?, &erase.tenant.parse()?)
-                .await?
-                .text()
-                .lines()
-                .for_each(note);
+            erase::Plan::read(&session.connect().await?, &erase.tenant.parse()?, |key| {
+                erase.keys.contains(&key.id)
+            })
+            .await?
+            .text()
+            .lines()
+            .for_each(note);
         }
         _ => {}
     }

@@ -10,11 +10,11 @@ use os::Host;
 use os::rng::OsRng;
 use proto::wire;
 use s3::ring::RingKey;
+use s3::rotation::Sealed;
 use s3::{KeyId, KeyRing};
 use serde_json::json;
 
 use super::file::KeyFile;
-use super::sealed::Sealed;
 use super::{RETIRED_KEPT_MS, names, rotate};
 use crate::incident::labelled;
 use crate::output::{count, note, table};
@@ -172,7 +172,7 @@ fn state_of(key: &RingKey, file: &KeyFile, sealed: &Sealed) -> &'static str {
 }
 
 fn next_step(file: &KeyFile, sealed: &Sealed, lagging: &[String]) -> Option<String> {
-    if let Err(error) = sealed.check_is_known(file) {
+    if let Err(error) = sealed.check_is_known(&file.ring, &file.name()) {
         return Some(error.to_string());
     }
     let step = if !lagging.is_empty() {
@@ -180,9 +180,9 @@ fn next_step(file: &KeyFile, sealed: &Sealed, lagging: &[String]) -> Option<Stri
             "copy the file to these gateways, which need 0.3.0 or later: {}",
             lagging.join(", ")
         ));
-    } else if sealed.is_older_than(file) {
+    } else if sealed.is_older_than(&file.ring) {
         "the cluster uses a retired key; if you have restored its metadata: clusterctl s3 sealing-key rotate --after-restore"
-    } else if sealed.is_rotating(file) {
+    } else if sealed.is_rotating(&file.ring) {
         "continue the rotation: clusterctl s3 sealing-key rotate"
     } else if file.ring.newest().is_none() {
         "tenant keys and authenticated objects begin with the first rotation: clusterctl s3 sealing-key rotate"
@@ -201,7 +201,7 @@ async fn remove(session: &Session, &Removal { id, early, yes }: &Removal) -> any
     let key = key.with_context(|| {
         format!("the file has no key {id}: `clusterctl s3 sealing-key status` lists its keys")
     })?;
-    sealed.check_is_known(&file)?;
+    sealed.check_is_known(&file.ring, &file.name())?;
     file.ring.remove(id)?;
     ensure!(
         sealed.uses(&key) == (0, 0) && sealed.sealing.current != id.0,
@@ -273,7 +273,7 @@ async fn check_no_legacy_objects(cluster: &Cluster<Host>, sealed: &Sealed) -> an
 
 fn merge(session: &Session, other: &Path) -> anyhow::Result<()> {
     let (mut file, other) = (KeyFile::configured(session)?, KeyFile::read(other)?.ring);
-    let added = names(other.keys().iter().map(|key| key.id.0).filter(|id| !file.has(*id)));
+    let added = names(other.keys().iter().map(|key| key.id.0).filter(|id| !file.ring.has(*id)));
     if !added.is_empty() {
         file.ring.merge(&other);
         file.store()?;

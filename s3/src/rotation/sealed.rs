@@ -1,28 +1,35 @@
 //! The sealed values of a cluster, compared with a sealing key file.
 
-use anyhow::ensure;
 use client::Cluster;
-use os::Host;
+use env::Env;
 use proto::keys::sealed_by;
 use proto::limits::KEY_REPORT_LIFE_MS;
 use proto::wire::{AccessKey, GatewayKeys, Sealing, TenantKey, TenantKeys};
-use s3::ring::RingKey;
-use s3::{KeyId, KeyRing, Keychain};
 
-use super::file::KeyFile;
+use super::RotationError;
+use crate::ring::RingKey;
+use crate::{KeyId, KeyRing, Keychain};
 
 /// The leader's view of all keys.
-pub(super) struct Sealed {
-    pub(super) sealing: Sealing,
-    pub(super) tenants: Vec<TenantKeys>,
+#[derive(Debug)]
+pub struct Sealed {
+    /// The sealing keys of the cluster.
+    pub sealing: Sealing,
+    /// The keys of all tenants.
+    pub tenants: Vec<TenantKeys>,
     access_keys: Vec<AccessKey>,
     gateways: Vec<GatewayKeys>,
 }
 
 impl Sealed {
-    pub(super) async fn read(cluster: &Cluster<Host>) -> anyhow::Result<Self> {
-        let (listed, access_keys) =
-            (cluster.admin().list_tenant_keys().await?, cluster.admin().sealed_access_keys().await?);
+    /// Asks the leader.
+    ///
+    /// # Errors
+    ///
+    /// When the cluster is unresponsive, or below level 3.
+    pub async fn read<E: Env>(cluster: &Cluster<E>) -> Result<Self, client::Error> {
+        let listed = cluster.admin().list_tenant_keys().await?;
+        let access_keys = cluster.admin().sealed_access_keys().await?;
         Ok(Self {
             sealing: listed.sealing.unwrap_or_default(),
             tenants: listed.tenants,
@@ -31,32 +38,36 @@ impl Sealed {
         })
     }
 
-    pub(super) fn running_gateways(&self) -> impl Iterator<Item = &GatewayKeys> {
+    /// The gateways that have reported lately.
+    pub fn running_gateways(&self) -> impl Iterator<Item = &GatewayKeys> {
         self.gateways.iter().filter(|gateway| gateway.heard_ms_ago <= KEY_REPORT_LIFE_MS)
     }
 
     /// Refuses a file that lacks the cluster's key.
-    pub(super) fn check_is_known(&self, file: &KeyFile) -> anyhow::Result<()> {
-        let current = self.sealing.current;
-        ensure!(
-            current == 0 || file.has(current),
-            "{} lacks the cluster's sealing key {}: get the file of the latest rotation",
-            file.path.display(),
-            KeyId(current)
-        );
-        Ok(())
+    ///
+    /// # Errors
+    ///
+    /// `Refused`.
+    pub fn check_is_known(&self, ring: &KeyRing, file_name: &str) -> Result<(), RotationError> {
+        match self.sealing.current {
+            current if current == 0 || ring.has(current) => Ok(()),
+            current => Err(RotationError::Refused(format!(
+                "{file_name} lacks the cluster's sealing key {}: get the file of the latest rotation",
+                KeyId(current)
+            ))),
+        }
     }
 
     /// Whether the metadata is from before a rotation that the file has completed.
-    pub(super) fn is_older_than(&self, file: &KeyFile) -> bool {
-        self.unopened(&file.ring).len() > self.unopened(&file.ring.with_retired()).len()
-            || file.has(self.sealing.current) && !file.has_active(self.sealing.current)
+    pub fn is_older_than(&self, ring: &KeyRing) -> bool {
+        self.unopened(ring).len() > self.unopened(&ring.with_retired()).len()
+            || ring.has(self.sealing.current) && !ring.has_active(self.sealing.current)
     }
 
     /// Whether a step of a rotation is left, in the file, in the cluster or on a gateway.
-    pub(super) fn is_rotating(&self, file: &KeyFile) -> bool {
-        let is_retired = |id: &u64| file.has(*id) && !file.has_active(*id);
-        file.ring.is_rotating()
+    pub fn is_rotating(&self, ring: &KeyRing) -> bool {
+        let is_retired = |id: &u64| ring.has(*id) && !ring.has_active(*id);
+        ring.is_rotating()
             || self.has_older_wraps()
             || self.running_gateways().any(|gateway| gateway.keys.iter().any(is_retired))
     }
@@ -72,7 +83,7 @@ impl Sealed {
     }
 
     /// The numbers of tenant keys and of access keys that a key seals.
-    pub(super) fn uses(&self, key: &RingKey) -> (u64, u64) {
+    pub fn uses(&self, key: &RingKey) -> (u64, u64) {
         self.sealed_with(if key.is_legacy { 0 } else { key.id.0 })
     }
 
@@ -83,15 +94,15 @@ impl Sealed {
     }
 
     /// The tenants with an erased key that this sealing key opens in older backups.
-    pub(super) fn erasures(&self, id: KeyId) -> Vec<&str> {
+    pub fn erasures(&self, id: KeyId) -> Vec<&str> {
         let rows =
             self.tenants.iter().filter(|row| row.erased.iter().any(|key| key.wrapped_by.contains(&id.0)));
         rows.map(|row| row.tenant.as_str()).collect()
     }
 
     /// The values that the ring does not open, each with the reason.
-    pub(super) fn unopened(&self, ring: &KeyRing) -> Vec<String> {
-        backup::keys::open_all(&mut Keychain::new(ring.clone()), &self.tenants, &self.access_keys)
+    pub fn unopened(&self, ring: &KeyRing) -> Vec<String> {
+        Keychain::new(ring.clone()).open_all(&self.tenants, &self.access_keys)
     }
 
     fn sealed_with(&self, id: u64) -> (u64, u64) {

@@ -6,6 +6,10 @@
 //! 4. [`KeyRing::retire_others`] changes the file again, so that gateways refuse older values.
 //!
 //! The file and the cluster hold all progress. Each function may be cancelled at any time, and called again.
+//! [`Rotation`] has the order of the steps, and their guards.
+
+mod sealed;
+mod sequence;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,6 +24,9 @@ use crate::keychain::prepare;
 use crate::ring::{KeyRing, from_level_3};
 use crate::seal::KeyId;
 use crate::sealer::Sealer;
+
+pub use sealed::Sealed;
+pub use sequence::{Operator, Progress, Rotation, RotationError, Start};
 
 /// A gateway that reports no keys calls the leader only now and then. It counts as running for this time after a call.
 const UNREPORTED_LIFE_MS: u64 = 60_000;
@@ -136,7 +143,7 @@ async fn switch<E: Env>(cluster: &Cluster<E>, ring: &KeyRing) -> Result<Sealer, 
     // that key was set by mistake or by an attacker.
     let is_abandoned = !running(&listed.gateways, |_| true).is_empty()
         && running(&listed.gateways, |ids| ids.contains(&current)).is_empty();
-    if current != 0 && !is_abandoned && ring.keys().iter().all(|key| key.id.0 != current) {
+    if current != 0 && !is_abandoned && !ring.has(current) {
         return Err(KeyError::MissingSealingKey(KeyId(current)));
     }
     let lacking = running(&listed.gateways, |ids| !ids.contains(&newest));
