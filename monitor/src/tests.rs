@@ -274,6 +274,7 @@ fn scrape() -> String {
     let mut metrics = Metrics::of_daemon(&"meta/1".parse().unwrap(), Timestamp::from_millis(5000), &requests);
     metrics.add_flushes(Default::default(), Default::default());
     metrics.add_raft(true, 2, 3);
+    metrics.add_puller(4);
     metrics.add_cluster(&status(), &tenants());
     metrics.encode().unwrap()
 }

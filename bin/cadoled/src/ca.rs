@@ -61,6 +61,9 @@ pub enum Command {
         /// HOST:PORT on which to listen for TCP.
         #[arg(long)]
         listen: String,
+        /// Also renew the reader of this name, with which a vault pulls from this cluster. May be repeated.
+        #[arg(long, value_name = "NAME")]
+        renew_reader: Vec<proto::OperatorName>,
     },
 }
 
@@ -139,7 +142,10 @@ pub fn run(command: &Command) -> anyhow::Result<String> {
             check_address(address)?;
             Ok(Authority::open(dir)?.token(&Identity::Node(*node), address, DAY, DAY * *days)?.to_string())
         }
-        Command::Serve { dir, listen } => serve(Authority::open(dir)?, listen).map(|()| String::new()),
+        Command::Serve { dir, listen, renew_reader } => {
+            serve(Authority::open(dir)?.renewing_readers(renew_reader.clone()), listen)
+                .map(|()| String::new())
+        }
         Command::Issue(issue) => {
             let identity = issue.identity()?;
             let authority = Authority::open(&issue.dir)?;

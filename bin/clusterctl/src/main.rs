@@ -580,18 +580,9 @@ fn main() -> ExitCode {
         timeout: Duration::from_secs(arguments.timeout),
         format,
     };
-    let is_service = matches!(&arguments.command, Command::Vault(command) if command.is_service());
-    let level = if is_service { LevelFilter::INFO } else { LevelFilter::ERROR };
-    tracing_subscriber::fmt()
-        .with_env_filter(
-            EnvFilter::builder()
-                .with_default_directive(level.into())
-                .with_env_var("CADOLE_LOG")
-                .from_env_lossy(),
-        )
-        .with_ansi(std::io::stderr().is_terminal())
-        .with_writer(std::io::stderr)
-        .init();
+    if let Err(error) = init_log(&arguments.command) {
+        return fail(&session, &error);
+    }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return fail(&session, &error.into()),
@@ -601,6 +592,24 @@ fn main() -> ExitCode {
         Err(error) if error.is::<Pending>() => ExitCode::from(EXIT_WAITS),
         Err(error) => fail(&session, &error),
     }
+}
+
+/// A service logs like a daemon. Other commands log only errors.
+fn init_log(command: &Command) -> anyhow::Result<()> {
+    let filter = |level: LevelFilter| {
+        EnvFilter::builder().with_default_directive(level.into()).with_env_var("CADOLE_LOG").from_env_lossy()
+    };
+    if let Command::Vault(command) = command
+        && let Some(log) = command.service_log(filter(LevelFilter::INFO).to_string())
+    {
+        return daemon::logging::init_log(&log);
+    }
+    tracing_subscriber::fmt()
+        .with_env_filter(filter(LevelFilter::ERROR))
+        .with_ansi(std::io::stderr().is_terminal())
+        .with_writer(std::io::stderr)
+        .init();
+    Ok(())
 }
 
 fn fail(session: &Session, error: &anyhow::Error) -> ExitCode {

@@ -30,6 +30,15 @@ impl Renewals {
     /// When the system refuses the signal handler.
     pub fn new(runtime: &Runtime) -> anyhow::Result<Self> {
         let _entered = runtime.enter();
+        Self::listen()
+    }
+
+    /// Like [`new`](Self::new), for a caller that runs in the runtime.
+    ///
+    /// # Errors
+    ///
+    /// When the system refuses the signal handler.
+    pub fn listen() -> anyhow::Result<Self> {
         Ok(Self(signal(SignalKind::hangup()).context("cannot listen for signals")?))
     }
 

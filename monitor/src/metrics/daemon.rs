@@ -47,6 +47,15 @@ impl Metrics {
         self.histograms("flush_duration_seconds", "The time that a writer has waited for a flush.", targets);
     }
 
+    /// Adds the work of a vault's puller.
+    pub fn add_puller(&mut self, copied_bytes: u64) {
+        self.counters(
+            "puller_copied_bytes",
+            "Bytes that the puller has copied.",
+            [(Vec::new(), copied_bytes)],
+        );
+    }
+
     /// Adds the part of a metadata server in Raft.
     pub fn add_raft(&mut self, leads: bool, term: u64, applied_index: u64) {
         self.gauge("meta_leader", "1 if this metadata server leads.", Some(f64::from(leads)));

@@ -103,6 +103,8 @@ pub struct Authority {
     certificate_pem: String,
     not_after: OffsetDateTime,
     issuer: Issuer<'static, KeyPair>,
+    /// The readers whose certificates are renewed.
+    renewed_readers: Vec<proto::OperatorName>,
 }
 
 impl Authority {
@@ -130,6 +132,7 @@ impl Authority {
         write_new(&key_path, key.serialize_pem().as_bytes(), KEY_MODE)?;
         write_new(&certificate_path, certificate_pem.as_bytes(), CERTIFICATE_MODE)?;
         Ok(Self {
+            renewed_readers: Vec::new(),
             directory: directory.to_owned(),
             certificate_pem,
             not_after: params.not_after,
@@ -160,7 +163,13 @@ impl Authority {
         let not_after = OffsetDateTime::from(parsed.validity().not_after.to_system_time());
         let issuer = Issuer::from_ca_cert_der(&certificate, key)
             .map_err(|error| invalid(&certificate_path, error.to_string()))?;
-        Ok(Self { directory: directory.to_owned(), certificate_pem, not_after, issuer })
+        Ok(Self {
+            directory: directory.to_owned(),
+            certificate_pem,
+            not_after,
+            issuer,
+            renewed_readers: Vec::new(),
+        })
     }
 
     /// The authority's certificate, which every host needs besides its own.

@@ -85,6 +85,13 @@ async fn answer(authority: Arc<Authority>, mut stream: TcpStream) -> std::io::Re
 }
 
 impl Authority {
+    /// Lets [`serve`] renew the certificates of these readers, which belong to the pullers of vaults. Operators also get readers'
+    /// certificates for a restore, and those must end.
+    #[must_use]
+    pub fn renewing_readers(self, renewed_readers: Vec<proto::OperatorName>) -> Self {
+        Self { renewed_readers, ..self }
+    }
+
     /// Makes a token that works once within `lifetime`, for a certificate of this `validity`. It replaces an earlier token of the
     /// same holder. Blocks on the disk.
     ///
@@ -159,7 +166,19 @@ impl Authority {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.certificate_pem.as_bytes())?)?;
         let old = signature::verify(&roots, &Statement::Renewal.encode(&[]), signature)?;
-        let is_daemon = matches!(old.identity, Identity::Meta(_) | Identity::Node(_) | Identity::Gateway(_));
+        if let Identity::Reader(name) = &old.identity
+            && !self.renewed_readers.contains(name)
+        {
+            return Err(format!("it renews this reader only if it runs with `--renew-reader {name}`").into());
+        }
+        let is_daemon = matches!(
+            old.identity,
+            Identity::Meta(_)
+                | Identity::Node(_)
+                | Identity::Gateway(_)
+                | Identity::Importer(_)
+                | Identity::Reader(_)
+        );
         if !is_daemon || old.not_after < OsClock::new().wall() || old.serial.to_wire().len() != Serial::BYTES
         {
             return Err(format!(

@@ -1,6 +1,7 @@
 //! Certificates that expire, and are renewed under running daemons.
 
 use std::collections::BTreeSet;
+use std::io::Write;
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
@@ -76,6 +77,65 @@ async fn certificates_are_renewed_under_running_daemons() {
     program::run(cluster.clusterctl().args(["audit", "verify", "--anchor", anchor])).ok();
 }
 
+/// Starts the authority's server, and returns its address.
+async fn start_authority(cluster: &TestCluster, flags: &[&str]) -> (Running, String) {
+    let log = cluster.path().join("authority.log");
+    let mut command = Command::new(program::path("cadoled"));
+    command.current_dir(cluster.path()).args(["ca", "serve", "--listen", "127.0.0.1:0"]).args(flags);
+    let authority = Running::start(command.stderr(std::fs::File::create(&log).expect("a log")));
+    let address = eventually("the authority serves", async || {
+        Some(std::fs::read_to_string(&log).ok()?.split_once("address=")?.1.split_once('\n')?.0.to_owned())
+    })
+    .await;
+    (authority, address)
+}
+
+/// The puller renews both certificates, serves metrics, logs JSON, and ends at a signal. No other reader is renewed.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_puller_is_a_daemon() {
+    let cluster = TestCluster::start(Shape { metas: 1, ..shape() }).await;
+    let (_authority, address) = start_authority(&cluster, &["--renew-reader", "vault-1"]).await;
+    let day = Duration::from_hours(24);
+    let aging = |identity| peer::issue_from(&cluster.ca(), identity, SystemTime::now() - 80 * day, 90 * day);
+    let [importer, reader] = ["importer/vault-1", "reader/vault-1"].map(|identity| {
+        let os::CredentialPaths { ca, certificate, key } = aging(identity);
+        let file = cluster.path().join(identity.replace('/', "-") + ".toml");
+        let meta = cluster.address("meta-1");
+        let text =
+            format!("metas = [{meta:?}]\n[tls]\nca = {ca:?}\ncertificate = {certificate:?}\nkey = {key:?}\n");
+        std::fs::write(&file, text).expect("written");
+        file
+    });
+    let log = cluster.path().join("puller.log");
+    let metrics = tests::free_address();
+    let mut command = Command::new(program::path("clusterctl"));
+    command.arg("--config").arg(importer).args(["vault", "pull", "--json-log", "--from"]).arg(reader);
+    command.args(["--metrics", &metrics, "--authority", &address, "--source-authority", &address]);
+    let mut puller = Running::start(command.stderr(std::fs::File::create(&log).expect("a log")));
+    let log = || std::fs::read_to_string(&log).expect("a log");
+    eventually("both are renewed", async || {
+        (log().matches("certificate renewed").count() == 2).then_some(())
+    })
+    .await;
+
+    let mut stream = std::net::TcpStream::connect(&metrics).expect("connected");
+    stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n").expect("sent");
+    let page = std::io::read_to_string(stream).expect("metrics");
+    assert!(
+        page.contains("importer/vault-1") && page.contains("cadole_puller_copied_bytes_total 0"),
+        "{page}"
+    );
+    puller.signal(Signal::HUP);
+    eventually("it has reloaded", async || log().find("already in use")).await;
+    puller.signal(Signal::TERM);
+    assert!(eventually("it has ended", async || puller.ended()).await.success());
+    assert!(log().lines().all(|line| serde_json::from_str::<serde_json::Value>(line).is_ok()), "{}", log());
+
+    let other = aging("reader/restore").credentials().expect("credentials");
+    let refusal = os::ca::renew(&address, &other).await.expect_err("refused");
+    assert!(refusal.to_string().contains("--renew-reader restore"), "{refusal}");
+}
+
 /// A token gets one node its certificate. A daemon renews an aging certificate by itself, under the same serial number.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_authority_serves_nodes() {
@@ -85,14 +145,7 @@ async fn the_authority_serves_nodes() {
         command.current_dir(cluster.path()).args(line.split(' '));
         command
     };
-    let log = cluster.path().join("authority.log");
-    let _authority = Running::start(
-        cadoled("ca serve --listen 127.0.0.1:0").stderr(std::fs::File::create(&log).expect("a log")),
-    );
-    let address = eventually("the authority serves", async || {
-        Some(std::fs::read_to_string(&log).ok()?.split_once("address=")?.1.split_once('\n')?.0.to_owned())
-    })
-    .await;
+    let (_authority, address) = start_authority(&cluster, &[]).await;
     let files = |node| ["crt", "key"].map(|kind| cluster.path().join(format!("certs/node-{node}.{kind}")));
     let join = |token: &str| {
         files(1).iter().for_each(|file| drop(std::fs::remove_file(file)));

@@ -5,6 +5,7 @@ mod follow;
 mod keys;
 mod pull;
 mod restore;
+mod service;
 mod status;
 mod take_over;
 mod warnings;

@@ -3,14 +3,16 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use ::vault::Puller;
 use anyhow::ensure;
+use daemon::config::Log;
 use proto::Identity;
 use serde_json::json;
 
 use super::Bandwidth;
+use super::service::Service;
 use crate::output::{count, duration, size};
 use crate::{Session, progress};
 
@@ -22,17 +24,19 @@ pub(crate) struct Arguments {
     /// Give each bucket a new recovery point, and end. Exit status 1 if that fails for a bucket, or leaves a new gap.
     #[arg(long)]
     once: bool,
-    /// The seconds between two looks for changes.
-    #[arg(long, value_name = "SECONDS", default_value_t = 10, conflicts_with = "once", value_parser = clap::value_parser!(u64).range(1..=3600))]
-    every: u64,
+    #[command(flatten)]
+    service: Service,
     #[command(flatten)]
     bandwidth: Bandwidth,
 }
 
 impl super::Command {
-    /// Whether the command runs as a service, which needs a log.
-    pub(crate) fn is_service(&self) -> bool {
-        matches!(self, Self::Pull(arguments) if !arguments.once)
+    /// The log of a command that runs as a service. `level` is its filter.
+    pub(crate) fn service_log(&self, level: String) -> Option<Log> {
+        match self {
+            Self::Pull(arguments) if !arguments.once => Some(arguments.service.log(level)),
+            _ => None,
+        }
     }
 }
 
@@ -43,13 +47,16 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
         "the configuration has the certificate of {identity}, but the puller needs an importer of the vault: issue one with \
          `cadoled ca issue --role importer --id vault-1`"
     );
-    let ((host, source), link) = (super::reader(session, &arguments.from)?, arguments.bandwidth.link());
-    let mut puller = Puller::new(session.connect().await?, host, source, link.clone());
+    let (host, source) = super::reader(session, &arguments.from)?;
+    let link = arguments.bandwidth.link();
     if !arguments.once {
-        // The copy must go on even if the service manager cannot be told.
-        let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
-        match puller.run(Duration::from_secs(arguments.every)).await {}
+        return arguments
+            .service
+            .run(session.connect(), host, source, link)
+            .await
+            .map(|()| ExitCode::SUCCESS);
     }
+    let mut puller = Puller::new(session.connect().await?, host, source, link.clone());
     let (began, bar, mut buckets) = (Instant::now(), progress::bar("copying", 0), 0);
     let mut missing_before = None;
     let mut missing = BTreeMap::new();
