@@ -101,3 +101,9 @@ fn a_failback_revives_no_removed_tenant() {
 fn a_hostile_rotation_leaves_the_copy_readable() {
     run("crossings.HostileRotation", &[]);
 }
+
+/// One tenant is imported, attacked, loses its metadata and its site, and fails back. All versions and settings match the test's record.
+#[test]
+fn one_history_has_each_recovery() {
+    run("history.History", &[]);
+}
