@@ -52,6 +52,12 @@ fn two_sites_differ_by_a_version() {
     run_script("0.3.0", "released_sites");
 }
 
+/// Tenants that the release removed can be erased alone or taken back. Its imports, its vault and its backup stay usable.
+#[test]
+fn removed_tenants_stay_apart() {
+    run_script("0.3.0", "released_tenants.RemovedTenants");
+}
+
 /// `clusterctl` accepts each released command, flag and choice, and has the same defaults.
 #[test]
 fn commands_and_flags_stay() {
