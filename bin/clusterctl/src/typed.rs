@@ -9,13 +9,14 @@ use clap::error::ErrorKind;
 
 const PROGRAMS: [&str; 2] = ["cadoled", "clusterctl"];
 /// The crates whose messages operators see.
-const CRATES: [&str; 15] = [
+const CRATES: [&str; 16] = [
     "bin/cadole-s3",
     "bin/cadoled",
     "bin/clusterctl",
     "bin/daemon",
     "client",
     "env",
+    "import",
     "meta",
     "meta/backup",
     "meta/proof",

@@ -1,22 +1,13 @@
 //! `clusterctl import s3`: copies a bucket from any S3 store. `docs/import.md` is the manual.
 //!
-//! S3 has no snapshot, so [passes](pass) repeat until one finds nothing to change. The bucket in this cluster is the record of
-//! the progress: each copy has a [`stamp`], by which a later pass recognizes it. So the command may die at any time.
+//! The crate `import` has the rules. This module has the command line, the files, the S3 client for the source, and the output.
 
-mod checkpoint;
-mod compare;
+mod cache;
 mod config;
-mod copy;
-mod counts;
-mod download;
-mod error;
-mod listing;
-mod original;
-mod pass;
+mod pages;
 mod remote;
-mod sides;
-mod stamp;
-mod steps;
+mod report;
+mod source;
 mod trust;
 
 use std::path::PathBuf;
@@ -24,17 +15,21 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
-use proto::{BucketName, ProfileName};
+use anyhow::{Context, ensure};
+use import::{Counts, Depth, Options, Outcome, Pass, Passes, Resources, Target};
+use proto::{BucketName, ProfileName, wire};
 use serde_json::json;
 
-use self::counts::Counts;
-use self::pass::{Depth, Pass};
-use self::sides::Import;
+use self::cache::Cache;
+use self::remote::Remote;
+use crate::incident::recipient::Recipient;
+use crate::keys::file::KeyFile;
 use crate::output::{count, duration, note, size};
 use crate::question::ask;
 use crate::vault::Bandwidth;
 use crate::{Session, progress};
+
+type Import = import::Import<os::Host, Remote>;
 
 const WATCH: Duration = Duration::from_millis(250);
 /// Without a terminal, the progress is printed at this interval.
@@ -98,57 +93,104 @@ fn parse_bucket(name: &str) -> Result<String, &'static str> {
 }
 
 pub(crate) async fn run(session: &Session, Command::S3(arguments): Command) -> anyhow::Result<ExitCode> {
-    let (is_dry, depth) =
-        (arguments.dry_run, if arguments.compare_bytes { Depth::Bytes } else { Depth::Attributes });
-    let mut import = Arc::new(Import::open(session, arguments).await?);
-    let plan = watch(&import, "planning", Pass { depth: Depth::Listings, is_dry: true }, None).await?;
-    let (counts, is_settled) = if is_dry {
-        let found = watch(&import, "comparing", Pass { depth, is_dry }, Some(&plan)).await?;
-        let is_settled = found.changes() == 0;
-        (found, is_settled)
+    let is_dry = arguments.dry_run;
+    let depth = Depth::last(arguments.compare_bytes);
+    let mut import = Arc::new(open(session, &arguments).await?);
+    let plan = watch(&import, "planning", Pass::PLAN, None).await?;
+    let outcome = if is_dry {
+        Outcome::of_comparison(watch(&import, "comparing", Pass { depth, is_dry }, Some(&plan)).await?)
     } else {
-        import.heading().lines().chain(plan.text(true).lines()).for_each(note);
-        ask(session, import.arguments.yes, "import?", "add --yes")?;
+        report::heading(&import, arguments.versions)
+            .lines()
+            .chain(report::counts(&plan, true).lines())
+            .for_each(note);
+        ask(session, arguments.yes, "import?", "add --yes")?;
         Arc::get_mut(&mut import).context("the plan is still being made")?.prepare().await?;
-        repeat(&import, plan, depth).await.context("the import has stopped; the same command continues it")?
+        let passes = Passes::new(plan, arguments.compare_bytes, arguments.passes);
+        repeat(&import, passes).await.context("the import has stopped; the same command continues it")?
     };
-    let (is_complete, mut value) = (is_settled && counts.failed == 0, json!(counts));
-    (value["complete"], value["dry_run"], value["compared"]) =
-        (json!(is_complete), json!(is_dry), json!(depth.name()));
+    let is_complete = outcome.is_complete();
+    if is_complete {
+        let wire::Collection { tenant, bucket } = import.to().clone();
+        let asked = wire::Restore { bucket, prefix: arguments.prefix.clone().into(), ..Default::default() };
+        let recipient = Recipient::new(session, &tenant.parse()?).await?;
+        recipient.check(&asked, arguments.versions).await.context("the copy is not complete")?;
+    }
+    let Outcome { counts, is_settled } = outcome;
+    let mut value = json!(counts);
+    value["complete"] = json!(is_complete);
+    value["dry_run"] = json!(is_dry);
+    value["compared"] = json!(depth.name());
     let verdict = match (is_complete, is_dry, is_settled) {
         (true, ..) => format!("the copy is complete, by a comparison of the {}", depth.name()),
         (_, true, _) => "nothing was changed".to_owned(),
         (.., true) => "the copy is not complete: solve the problems, and repeat the command".to_owned(),
         _ => "the copy is not complete, since the source still changes: stop its writers, and repeat the command".to_owned(),
     };
-    session.format.print(&value, || format!("{}\n{}\n{verdict}", import.heading(), counts.text(is_dry)));
+    session.format.print(&value, || {
+        format!(
+            "{}\n{}\n{verdict}",
+            report::heading(&import, arguments.versions),
+            report::counts(&counts, is_dry)
+        )
+    });
     Ok(if counts.failed == 0 && (is_settled || is_dry) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Returns the findings of the last pass with the changes of all passes, and whether the last pass has changed nothing.
-async fn repeat(
-    import: &Arc<Import>,
-    mut last: Counts,
-    final_depth: Depth,
-) -> anyhow::Result<(Counts, bool)> {
-    let (mut earlier, mut number, mut busy_passes) = (Counts::default(), 0_u64, 0);
-    let mut depth = if last.changes() > 0 { Depth::Listings } else { Depth::Attributes };
+/// Checks both sides, and changes nothing.
+async fn open(session: &Session, arguments: &Arguments) -> anyhow::Result<Import> {
+    let remote = Remote::open(&arguments.file, &arguments.bucket, session.timeout)
+        .with_context(|| arguments.file.display().to_string())?;
+    // These first requests do not wait for a source that is down.
+    let probe = async {
+        remote.page(&arguments.prefix, arguments.versions, "1", &Vec::new()).await?;
+        remote.has_lock().await
+    };
+    let source_has_lock = probe
+        .await
+        .with_context(|| format!("nothing was changed, since {} cannot be read", remote.address))?;
+    let name = arguments.into.clone().map_or_else(|| arguments.bucket.parse::<BucketName>(), Ok);
+    let name = name.context("the bucket needs another name in this cluster: add --into NAME")?;
+    let tenant = session.tenant().await?;
+    let cluster = session.connect().await?;
+    ensure!(session.is_operator(), "an import needs the certificate of an operator");
+    let target = Target::open(&cluster, tenant.name(), name).await?;
+    let profile = match &arguments.profile {
+        Some(profile) => Some(profile.to_string()),
+        None if target.exists() => None,
+        None => Some(crate::vault::only_profile(&cluster).await?),
+    };
+    let options = Options {
+        bucket: arguments.bucket.clone(),
+        prefix: arguments.prefix.clone(),
+        versions: arguments.versions,
+        delete: arguments.delete,
+        overwrite: arguments.overwrite,
+        profile,
+        source_has_lock,
+        has_opaque_etags: remote.has_opaque_etags,
+    };
+    let resources = Resources {
+        link: arguments.bandwidth.link(),
+        ring: KeyFile::configured(session).map(|file| file.ring).map_err(|error| format!("{error:#}")),
+        checkpoints: Arc::new(Cache),
+        note,
+    };
+    Ok(Import::open(remote, target, options, resources).await?)
+}
+
+/// Makes the passes, and prints a line for each.
+async fn repeat(import: &Arc<Import>, mut passes: Passes) -> anyhow::Result<Outcome> {
+    let mut number = 0_u64;
     loop {
         number += 1;
-        let name = format!("pass {number} ({})", depth.name());
-        let mut found = watch(import, &name, Pass { depth, is_dry: false }, Some(&last)).await?;
+        let pass = passes.pass();
+        let name = format!("pass {number} ({})", pass.depth.name());
+        let found = watch(import, &name, pass, Some(passes.expected())).await?;
         note(&format!("{name}: {}, {}", count(found.changes(), "change"), size(found.copied_bytes)));
-        let is_settled = found.changes() == 0 && found.raced <= last.raced;
-        busy_passes += u32::from(!is_settled);
-        if is_settled || busy_passes >= import.arguments.passes || depth == Depth::Bytes {
-            if depth == final_depth {
-                found.add_changes(&earlier);
-                return Ok((found, is_settled));
-            }
-            depth = if depth == Depth::Listings { Depth::Attributes } else { Depth::Bytes };
+        if let Some(outcome) = passes.record(found) {
+            return Ok(outcome);
         }
-        earlier.add_changes(&found);
-        last = Counts { copied_bytes: 0, ..found };
     }
 }
 
@@ -169,14 +211,16 @@ async fn watch(
         Some(_) if bytes > 0 => progress::bar(name, bytes),
         Some(expected) => progress::counter(name, expected.source_versions),
     };
-    let (counts, bytes_before, mut logged) =
-        (env::Lock::new(Counts::default()), import.link.bytes(), Instant::now());
+    let counts = env::Lock::new(Counts::default());
+    let bytes_before = import.read_bytes();
+    let mut logged = Instant::now();
     let mut work = Box::pin(pass.run(import, &counts));
     let done = loop {
         if let Ok(done) = tokio::time::timeout(WATCH, &mut work).await {
             break done;
         }
-        let (versions, read_bytes) = (counts.lock().source_versions, import.link.bytes() - bytes_before);
+        let versions = counts.lock().source_versions;
+        let read_bytes = import.read_bytes() - bytes_before;
         bar.set_position(if bytes > 0 { read_bytes } else { versions });
         bar.set_message(format!("{name}: {}", count(versions, "version")));
         if bar.is_hidden() && logged.elapsed() > LOG_EVERY {
@@ -191,5 +235,6 @@ async fn watch(
         }
     };
     bar.finish_and_clear();
-    done.map(|()| std::mem::take(&mut *counts.lock()))
+    done?;
+    Ok(std::mem::take(&mut *counts.lock()))
 }

@@ -1,28 +1,22 @@
 //! Requests to the bucket at the source. They only read, and go only to the configured endpoint.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, anyhow};
+use anyhow::Context;
+use import::{Error, Result};
 use object_store::aws::{AwsAuthorizer, AwsCredential};
 use object_store::client::{HttpRequest, HttpRequestBody};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use proto::printable;
+use proto::text::with_causes;
 use reqwest::{Method, Response, Url};
 use serde::de::DeserializeOwned;
 
 use super::config::Config;
-use super::error::{Error, Result};
-use crate::output::note;
 
 const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
 const XML_BYTES_MAX: usize = 16 << 20;
-/// A step is given up after this many failures while the source answers other requests.
-const FAILURES_MAX: u32 = 6;
-const BACK_OFF_MIN: Duration = Duration::from_millis(250);
-const BACK_OFF_MAX: Duration = Duration::from_secs(30);
-const NOTE_EVERY: Duration = Duration::from_secs(60);
 
 pub(super) type Pairs<'a> = &'a [(&'static str, &'a str)];
 
@@ -32,8 +26,6 @@ pub(super) struct Remote {
     region: String,
     pub(super) address: String,
     pub(super) has_opaque_etags: bool,
-    /// The time at which the operator was last told of an outage.
-    noted: env::Lock<Option<Instant>>,
 }
 
 #[derive(Default, serde::Deserialize)]
@@ -77,7 +69,6 @@ impl Remote {
             region: config.region.unwrap_or_else(|| "us-east-1".to_owned()),
             address,
             has_opaque_etags: config.opaque_etags,
-            noted: env::Lock::new(None),
         })
     }
 
@@ -102,8 +93,8 @@ impl Remote {
         let url = format!("{}/{}?{}", self.address, utf8_percent_encode(key, IN_PATH), query.join("&"));
         let url = Url::parse(url.trim_end_matches('?')).map_err(Error::key)?;
         let mut signed = HttpRequest::new(HttpRequestBody::empty());
-        (*signed.method_mut(), *signed.uri_mut()) =
-            (method.clone(), url.as_str().parse().map_err(Error::key)?);
+        *signed.method_mut() = method.clone();
+        *signed.uri_mut() = url.as_str().parse().map_err(Error::key)?;
         AwsAuthorizer::new(&self.credential, "s3", &self.region)
             .try_authorize(&mut signed, None)
             .map_err(Error::key)?;
@@ -111,7 +102,7 @@ impl Remote {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        Ok(request.send().await?)
+        request.send().await.map_err(connection_failed)
     }
 
     /// Whether the bucket has object lock.
@@ -123,49 +114,22 @@ impl Remote {
         let found: LockConfiguration = xml(accepted(response, "GetObjectLockConfiguration").await?).await?;
         Ok(found.object_lock_enabled.as_deref() == Some("Enabled"))
     }
-
-    /// Repeats a step for as long as the source or this cluster is down.
-    pub(super) async fn retry<T, F: Future<Output = Result<T>>>(&self, step: impl Fn() -> F) -> Result<T> {
-        let (mut failures, mut back_off) = (0, BACK_OFF_MIN);
-        loop {
-            let reason = match step().await {
-                Err(Error::SourceDown(reason)) => {
-                    failures += u32::from(self.is_up().await);
-                    if failures == FAILURES_MAX {
-                        return Err(Error::Key(reason));
-                    }
-                    reason
-                }
-                Err(Error::ClusterDown(reason)) => reason,
-                done => return done,
-            };
-            self.note_outage(&reason);
-            tokio::time::sleep(back_off).await;
-            back_off = BACK_OFF_MAX.min(back_off * 2);
-        }
-    }
-
-    async fn is_up(&self) -> bool {
-        let response = self.send(Method::GET, "", &[("list-type", "2"), ("max-keys", "1")], &[]).await;
-        response.is_ok_and(|response| !is_transient(&response))
-    }
-
-    fn note_outage(&self, reason: &str) {
-        let mut noted = self.noted.lock();
-        if noted.is_none_or(|time| time.elapsed() > NOTE_EVERY) {
-            *noted = Some(Instant::now());
-            note(&format!("{}; trying again", printable(reason)));
-        }
-    }
 }
 
-fn is_transient(response: &Response) -> bool {
+pub(super) fn connection_failed(error: reqwest::Error) -> Error {
+    let text = with_causes(&error.without_url());
+    let hint = if text.contains("certificate") { "; check endpoint and ca" } else { "" };
+    Error::SourceDown(format!("the connection to the source has failed: {text}{hint}"))
+}
+
+pub(super) fn is_transient(response: &Response) -> bool {
     matches!(response.status().as_u16(), 408 | 429 | 500 | 502..)
 }
 
 /// Turns a refusal of the S3 operation `call` into an error.
 pub(super) async fn accepted(response: Response, call: &str) -> Result<Response> {
-    let (status, is_transient) = (response.status(), is_transient(&response));
+    let status = response.status();
+    let is_transient = is_transient(&response);
     if status.is_success() {
         return Ok(response);
     }
@@ -188,12 +152,12 @@ pub(super) async fn accepted(response: Response, call: &str) -> Result<Response>
         "" => return Err(Error::Key(format!("{text}: check the scheme and the port of endpoint"))),
         _ => return Err(Error::Key(text)),
     };
-    Err(Error::Fatal(anyhow!("{text}: {remedy}")))
+    Err(Error::Refused(format!("{text}: {remedy}")))
 }
 
 pub(super) async fn xml<T: DeserializeOwned>(mut response: Response) -> Result<T> {
     let mut body = Vec::new();
-    while let Some(bytes) = response.chunk().await? {
+    while let Some(bytes) = response.chunk().await.map_err(connection_failed)? {
         body.extend_from_slice(&bytes);
         if body.len() > XML_BYTES_MAX {
             return Err(not_s3("it is too long"));

@@ -2,35 +2,36 @@
 
 use std::ops::Range;
 
+use env::Env;
 use proto::limits::NULL_VERSION;
 use proto::text::quoted;
 use proto::wire::{self, Lock, Object};
 use s3::cipher::Decryptor;
 
-use super::Import;
-use super::download::Body;
-use super::error::{Error, Result};
-use super::listing::Listed;
-use super::original::Original;
-use super::pass::{Depth, Pass};
-use super::stamp::{self, Stamp};
-use crate::output::note;
+use crate::download::Body;
+use crate::error::{Error, Result};
+use crate::listing::Listed;
+use crate::original::Original;
+use crate::pass::{Depth, Pass};
+use crate::stamp::{self, Stamp};
+use crate::{Import, SourceStore};
 
-pub(super) const COPY_AGAIN: &str = "delete the versions of the key in this cluster, and import again";
+pub(crate) const COPY_AGAIN: &str = "delete the versions of the key in this cluster, and import again";
 
 /// The number by which commands name a version.
-pub(super) fn version_id(object: &Object) -> u64 {
+pub(crate) fn version_id(object: &Object) -> u64 {
     if object.named { object.version } else { NULL_VERSION }
 }
 
-impl Import {
+impl<E: Env, S: SourceStore> Import<E, S> {
     /// Returns whether the tags or the lock had to follow.
-    pub(super) async fn compare(&self, pass: Pass, listed: &Listed, copy: &Object) -> Result<bool> {
-        let Some(stamp) = Stamp::read(&self.arguments.bucket, copy).filter(|_| pass.depth > Depth::Listings)
+    pub(crate) async fn compare(&self, pass: Pass, listed: &Listed, copy: &Object) -> Result<bool> {
+        let Some(stamp) = Stamp::read(&self.options.bucket, copy).filter(|_| pass.depth > Depth::Listings)
         else {
             return Ok(false);
         };
-        let (original, mut facts) = (self.describe(listed).await?, copy.s3.clone().unwrap_or_default());
+        let original = self.describe(listed).await?;
+        let mut facts = copy.s3.clone().unwrap_or_default();
         facts.headers.remove(stamp::HEADER);
         if (&original.content_type, &original.metadata, &original.headers)
             != (&copy.content_type, &copy.user_metadata, &facts.headers)
@@ -39,12 +40,13 @@ impl Import {
         }
         if pass.depth == Depth::Bytes {
             for range in vault::piece_ranges(listed.size) {
-                self.remote.retry(|| self.compare_bytes(&original, copy, range.clone())).await?;
+                self.retry(|| self.compare_bytes(&original, copy, range.clone())).await?;
             }
         }
-        let (lock, has_other_tags) = (facts.lock.unwrap_or_default(), facts.tags != original.tags);
+        let lock = facts.lock.unwrap_or_default();
+        let has_other_tags = facts.tags != original.tags;
         let set_lock = self.lock_change(copy, lock, original.lock);
-        if !self.arguments.overwrite {
+        if !self.options.overwrite {
             if set_lock.as_ref().is_some_and(|set| set.bypass) && !stamp.has_lock(lock) {
                 return Err(Error::key(
                     "its copy has got a stronger lock since its import: --overwrite weakens it",
@@ -63,10 +65,14 @@ impl Import {
         self.check_present(copy).await?;
         if has_other_tags {
             if !stamp.has_tags(&facts.tags) {
-                note(&format!("{}: the tags of the source replace {:?}", quoted(&copy.key), facts.tags));
+                (self.note)(&format!(
+                    "{}: the tags of the source replace {:?}",
+                    quoted(&copy.key),
+                    facts.tags
+                ));
             }
-            let ((tenant, bucket, command_id), tags) =
-                (self.command(), Some(wire::Tags { tags: original.tags }));
+            let (tenant, bucket, command_id) = self.command();
+            let tags = Some(wire::Tags { tags: original.tags });
             self.ask(wire::SetObjectTags {
                 tenant,
                 bucket,
@@ -85,8 +91,9 @@ impl Import {
 
     /// Checks that a version is still as it was listed. The id `null` may name another one by now.
     async fn check_present(&self, copy: &Object) -> Result<()> {
-        let (wire::Collection { tenant, bucket }, key, version) =
-            (self.to.clone(), copy.key.clone(), version_id(copy));
+        let wire::Collection { tenant, bucket } = self.to.clone();
+        let key = copy.key.clone();
+        let version = version_id(copy);
         let found = self
             .ask(wire::GetObject { tenant, bucket, key, version, head: true, ..Default::default() })
             .await?;
@@ -99,7 +106,8 @@ impl Import {
 
     fn lock_change(&self, copy: &Object, present: Lock, wanted: Lock) -> Option<wire::SetLock> {
         let now = self.cluster.now();
-        let (old, new) = (present.retention_at(now), wanted.retention_at(now));
+        let old = present.retention_at(now);
+        let new = wanted.retention_at(now);
         let retention = (old != new).then(|| new.unwrap_or_default());
         let hold = Some(wanted.is_held()).filter(|is_held| *is_held != present.is_held());
         let bypass = hold == Some(false)
@@ -107,7 +115,8 @@ impl Import {
                 .zip(retention)
                 .is_some_and(|(old, new)| new.mode != old.mode || new.until_ms < old.until_ms);
         (retention.is_some() || hold.is_some()).then(|| {
-            let ((tenant, bucket, command_id), key) = (self.command(), copy.key.clone());
+            let (tenant, bucket, command_id) = self.command();
+            let key = copy.key.clone();
             wire::SetLock {
                 tenant,
                 bucket,
@@ -123,7 +132,8 @@ impl Import {
 
     async fn compare_bytes(&self, original: &Original, copy: &Object, range: Range<u64>) -> Result<()> {
         let encryption = copy.s3.as_ref().and_then(|facts| facts.encryption.clone()).unwrap_or_default();
-        let (cipher, _memory) = (self.cipher(&encryption.sealed_key)?, self.memory_for(&range).await);
+        let cipher = self.cipher(&encryption.sealed_key)?;
+        let _memory = self.memory_for(&range).await;
         let mut theirs = Body::open(self, original, &range).await?;
         let decryptor = cipher
             .zip(copy.s3.as_ref())

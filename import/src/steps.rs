@@ -5,12 +5,12 @@ use std::ops::Range;
 
 use proto::wire::Object;
 
-use super::listing::Listed;
-use super::stamp::{Stamp, digest};
+use crate::listing::Listed;
+use crate::stamp::{Stamp, digest};
 
 /// Equal for a version and its copy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Identity {
+pub(crate) enum Identity {
     Marker {
         modified_ms: u64,
     },
@@ -24,7 +24,7 @@ pub(super) enum Identity {
 }
 
 impl Identity {
-    pub(super) fn of_source(listed: &Listed) -> Self {
+    pub(crate) fn of_source(listed: &Listed) -> Self {
         let Listed { modified_ms, size, .. } = *listed;
         if listed.is_marker {
             Self::Marker { modified_ms }
@@ -33,9 +33,9 @@ impl Identity {
         }
     }
 
-    pub(super) fn of_target(bucket: &str, object: &Object) -> Self {
-        let (modified_ms, size) =
-            (object.modified_ms, proto::keys::plain_size(object.size, object.s3.as_ref()));
+    pub(crate) fn of_target(bucket: &str, object: &Object) -> Self {
+        let modified_ms = object.modified_ms;
+        let size = proto::keys::plain_size(object.size, object.s3.as_ref());
         match Stamp::read(bucket, object) {
             Some(stamp) => Self::Version { modified_ms, size, etag: stamp.etag.to_owned() },
             None if object.is_marker => Self::Marker { modified_ms },
@@ -46,21 +46,21 @@ impl Identity {
 
 /// All numbers are indexes into the two lists of versions, which have the oldest first.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Steps {
+pub(crate) struct Steps {
     /// Versions of the source, with their copies.
-    pub(super) pairs: Vec<(usize, usize)>,
+    pub(crate) pairs: Vec<(usize, usize)>,
     /// Versions of the source that lack a copy, although a later one has one.
-    pub(super) gaps: Vec<usize>,
+    pub(crate) gaps: Vec<usize>,
     /// Versions of the source to copy.
-    pub(super) missing: Range<usize>,
+    pub(crate) missing: Range<usize>,
     /// Imported versions and markers that the source no longer has.
-    pub(super) surplus: Vec<usize>,
+    pub(crate) surplus: Vec<usize>,
     /// The copies would replace or hide a change that was made in this cluster.
-    pub(super) is_conflict: bool,
+    pub(crate) is_conflict: bool,
 }
 
 impl Steps {
-    pub(super) fn decide(source: &[Identity], target: &[Identity]) -> Self {
+    pub(crate) fn decide(source: &[Identity], target: &[Identity]) -> Self {
         let mut steps = Self::pair(source, target);
         let is_top_paired = steps.pairs.last().is_some_and(|pair| pair.1 + 1 == target.len());
         steps.is_conflict = match (source.last(), target.last()) {
@@ -85,7 +85,8 @@ impl Steps {
     }
 
     fn pair(source: &[Identity], target: &[Identity]) -> Self {
-        let (mut steps, places) = (Self::default(), BTreeSet::from_iter(target.iter().zip(0_usize..)));
+        let mut steps = Self::default();
+        let places = BTreeSet::from_iter(target.iter().zip(0_usize..));
         for (index, wanted) in source.iter().enumerate() {
             let (next_index, from) = steps.pairs.last().map_or((0, 0), |pair| (pair.0 + 1, pair.1 + 1));
             let mut copies = places.range((wanted, from)..(wanted, usize::MAX));

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use anyhow::anyhow;
 use bytes::Bytes;
+use env::{Clock, Env};
 use proto::limits::OBJECT_BYTES_MAX;
 use proto::text::hex;
 use proto::time::Period;
@@ -11,38 +11,37 @@ use proto::wire::precondition::Condition;
 use proto::wire::{self, Arrival, Encryption, Object, PartSizes, S3Facts};
 use proto::{ErrorCode, Timestamp};
 
-use super::Import;
-use super::checkpoint::Checkpoint;
-use super::counts::PROBLEMS_MAX;
-use super::download::Download;
-use super::error::{Error, Result};
-use super::listing::Listed;
-use super::original::Original;
-use super::stamp::{self, Stamp};
-use super::steps::Identity;
+use crate::counts::PROBLEMS_MAX;
+use crate::download::Download;
+use crate::error::{Error, Result};
+use crate::listing::Listed;
+use crate::original::Original;
+use crate::stamp::{self, Stamp};
+use crate::steps::Identity;
+use crate::{Import, SourceStore};
 
 /// The cluster stores no time that lies in its future, and its time is known only roughly here. So younger versions wait.
 const AGE_MIN: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The version that a copy may replace.
-pub(super) enum Previous<'a> {
+pub(crate) enum Previous<'a> {
     /// The latest version when the key was listed, unless that is a marker.
     Listed(Option<u64>),
     /// The copy of this version or marker, which was just made.
     Copied(&'a Listed),
 }
 
-impl Import {
+impl<E: Env, S: SourceStore> Import<E, S> {
     /// Returns false if the source's ETag could not be checked, so that the copy has another one.
-    pub(super) async fn copy(&self, listed: &Listed, previous: &Previous<'_>) -> Result<bool> {
+    pub(crate) async fn copy(&self, listed: &Listed, previous: &Previous<'_>) -> Result<bool> {
         let wait = Timestamp::from_millis(listed.modified_ms).after(AGE_MIN).since(self.cluster.now());
         if wait > WAIT_MAX {
             return Err(Error::key(
                 "its time is in the future: check the clocks of both sides, and import again later",
             ));
         }
-        tokio::time::sleep(wait).await;
+        self.cluster.env().clock().sleep(wait).await;
         let Listed { key, modified_ms, size, is_marker, .. } = listed.clone();
         let object = Object { key, modified_ms, size, is_marker, ..Default::default() };
         if is_marker {
@@ -50,26 +49,28 @@ impl Import {
         }
         let original = self.describe(listed).await?;
         self.check_fits(&original)?;
-        let sizes = self.remote.part_sizes(&original).await?;
+        let sizes = self.part_sizes(&original).await?;
         let download =
             Download::new(self, &original, &sizes, original.is_encrypted || self.settings.encrypts);
         if let Some(reason) = self.damaged.lock().get(&download.id) {
             return Err(Error::key(reason));
         }
         let (arrival, done) = download.run().await?;
-        let (crc32c, sealed_key, is_staged) =
-            (done.crc32c, done.sealed_key.clone(), !arrival.staged.is_empty());
+        let crc32c = done.crc32c;
+        let sealed_key = done.sealed_key.clone();
+        let is_staged = !arrival.staged.is_empty();
         let size = download.stored_size(&done, size)?;
         let facts = self.facts(&original, &sizes, done.md5(&download.part_ends), sealed_key);
         let stated = original.md5().filter(|(_, parts)| *parts == facts.parts);
         let is_checked = stated.as_ref().is_some_and(|(md5, _)| *md5 == facts.md5);
         // The ETag of an encrypted version may only look like an MD5.
-        if stated.is_some() && !is_checked && !original.is_encrypted && !self.remote.has_opaque_etags {
-            Checkpoint::remove(&download.id);
+        if stated.is_some() && !is_checked && !original.is_encrypted && !self.options.has_opaque_etags {
+            self.checkpoints.remove(&download.id);
             download.stage(0, Vec::new(), 0).await?;
             return Err(self.note_damage(download.id, listed, &facts.md5));
         }
-        let (content_type, user_metadata) = (original.content_type.clone(), original.metadata.clone());
+        let content_type = original.content_type.clone();
+        let user_metadata = original.metadata.clone();
         self.commit(
             Object { size, crc32c, content_type, user_metadata, s3: Some(facts), ..object },
             arrival,
@@ -77,7 +78,7 @@ impl Import {
         )
         .await?;
         if is_staged {
-            Checkpoint::remove(&download.id);
+            self.checkpoints.remove(&download.id);
         }
         Ok(is_checked)
     }
@@ -96,7 +97,7 @@ impl Import {
     }
 
     /// Finds the likely refusals before any byte is read.
-    pub(super) fn check_fits(&self, original: &Original) -> Result<()> {
+    pub(crate) fn check_fits(&self, original: &Original) -> Result<()> {
         if original.listed.size > OBJECT_BYTES_MAX {
             return Err(Error::Key(format!("it has more than {OBJECT_BYTES_MAX} bytes")));
         }
@@ -119,7 +120,7 @@ impl Import {
     fn facts(&self, original: &Original, sizes: &[u64], md5: Bytes, sealed_key: Bytes) -> S3Facts {
         let count = |sizes: &[u64]| u32::try_from(sizes.len()).unwrap_or(u32::MAX);
         let mut headers = original.headers.clone();
-        headers.insert(stamp::HEADER.to_owned(), Stamp::text(&self.arguments.bucket, original));
+        headers.insert(stamp::HEADER.to_owned(), Stamp::text(&self.options.bucket, original));
         S3Facts {
             md5,
             parts: count(sizes),
@@ -142,9 +143,10 @@ impl Import {
         let (tenant, bucket, command_id) = self.command();
         let import = wire::ImportVersions { command_id, tenant, bucket, ..Default::default() };
         let attempt = || async {
-            let (now, then) = (self.bucket.settings().await?, &self.settings);
+            let now = self.bucket.settings().await?;
+            let then = &self.settings;
             if (now.id, now.encrypts, now.versioning) != (then.id, then.encrypts, then.versioning) {
-                return Err(Error::Fatal(anyhow!(
+                return Err(Error::Refused(format!(
                     "the encryption or the versioning of {} has changed",
                     self.to
                 )));
@@ -157,13 +159,14 @@ impl Import {
                 (Previous::Listed(version), latest) => *version == latest.map(|it| it.version),
                 (Previous::Copied(listed), None) => listed.is_marker,
                 (Previous::Copied(listed), Some(latest)) => {
-                    Identity::of_source(listed) == Identity::of_target(&self.arguments.bucket, &latest)
+                    Identity::of_source(listed) == Identity::of_target(&self.options.bucket, &latest)
                 }
             };
             if !is_unchanged {
                 return Err(Error::Changed);
             }
-            let (row, precondition) = (Some(object.clone().into()), Some(wire::Precondition { condition }));
+            let row = Some(object.clone().into());
+            let precondition = Some(wire::Precondition { condition });
             let added = vec![Arrival { row, precondition, ..arrival.clone() }];
             self.cluster.ask(wire::ImportVersions { added, ..import.clone() }).await.map_err(|error| {
                 match error.code() {
@@ -172,7 +175,7 @@ impl Import {
                 }
             })
         };
-        self.remote.retry(attempt).await.map(drop)
+        self.retry(attempt).await.map(drop)
     }
 
     async fn latest(&self, key: &Bytes) -> Result<Option<Object>> {

@@ -4,45 +4,53 @@ use client::{GetError, PutError};
 use proto::ErrorCode;
 use proto::text::with_causes;
 
-pub(super) type Result<T> = std::result::Result<T, Error>;
+/// The result of a step of an import.
+pub type Result<T> = std::result::Result<T, Error>;
 
-#[derive(Debug)]
-pub(super) enum Error {
+/// The failure of a step. Any of these ends the import if it concerns no single key, such as the failure of a listing.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
     /// The source does not answer, or fails. The step is repeated.
+    #[error("{0}")]
     SourceDown(String),
     /// This cluster does not answer. The step is repeated.
+    #[error("{0}")]
     ClusterDown(String),
     /// The key has changed on either side since it was listed. The next pass sees its new state.
+    #[error("it has changed since it was listed")]
     Changed,
     /// The version can never be read, so the later versions of its key do not wait for it.
+    #[error("it is not copied, since it is encrypted with a client's key (SSE-C): its owner has to copy it")]
     CustomerKey,
     /// The key is reported, and the other keys go on.
+    #[error("{0}")]
     Key(String),
-    /// The import ends.
-    Fatal(anyhow::Error),
+    /// The source refuses all requests, or the bucket is not fit for the import. The import ends.
+    #[error("{0}")]
+    Refused(String),
+    /// The import ends with this error of the cluster. The error is also the source, so that callers find its code.
+    #[error("{0}")]
+    Cluster(#[source] vault::Error),
 }
 
 impl Error {
-    /// A new version is refused as locked only if the whole tenant is frozen.
-    pub(super) fn of_write(error: vault::Error) -> Self {
-        if error.code() == Some(ErrorCode::Locked) { Self::Fatal(error.into()) } else { error.into() }
-    }
-
-    pub(super) fn key(reason: impl ToString) -> Self {
+    /// A problem of one key.
+    pub fn key(reason: impl ToString) -> Self {
         Self::Key(reason.to_string())
     }
-}
 
-impl From<Error> for anyhow::Error {
-    fn from(error: Error) -> Self {
-        match error {
-            Error::SourceDown(text) | Error::ClusterDown(text) | Error::Key(text) => Self::msg(text),
-            Error::Changed => Self::msg("it has changed since it was listed"),
-            Error::CustomerKey => Self::msg(
-                "it is not copied, since it is encrypted with a client's key (SSE-C): its owner has to copy it",
-            ),
-            Error::Fatal(error) => error,
-        }
+    /// A new version is refused as locked only if the whole tenant is frozen.
+    pub(crate) fn of_write(error: vault::Error) -> Self {
+        if error.code() == Some(ErrorCode::Locked) { Self::Cluster(error) } else { error.into() }
+    }
+
+    /// The failure of a call that is not repeated.
+    pub(crate) fn fatal(error: client::Error) -> Self {
+        Self::Cluster(vault::Error::Local(error))
+    }
+
+    pub(crate) fn is_fatal(&self) -> bool {
+        matches!(self, Self::Refused(_) | Self::Cluster(_))
     }
 }
 
@@ -58,7 +66,7 @@ impl From<vault::Error> for Error {
                 Self::Key(with_causes(&error))
             }
             _ if error.is_transient() => Self::ClusterDown(with_causes(&error)),
-            _ => Self::Fatal(error.into()),
+            _ => Self::Cluster(error),
         }
     }
 }
@@ -82,13 +90,5 @@ impl From<GetError> for Error {
             GetError::Service(error) => error.into(),
             error => Self::Key(format!("its copy is unreadable: {}", with_causes(&error))),
         }
-    }
-}
-
-impl From<reqwest::Error> for Error {
-    fn from(error: reqwest::Error) -> Self {
-        let text = with_causes(&error.without_url());
-        let hint = if text.contains("certificate") { "; check endpoint and ca" } else { "" };
-        Self::SourceDown(format!("the connection to the source has failed: {text}{hint}"))
     }
 }

@@ -9,17 +9,17 @@ use proto::prost::Message;
 use proto::text::hex;
 use proto::wire::{Lock, Object, Tags};
 
-use super::original::{Original, Texts};
+use crate::original::{Original, Texts};
 
-pub(super) const HEADER: &str = "x-cadole-import";
+pub(crate) const HEADER: &str = "x-cadole-import";
 
-pub(super) struct Stamp<'a> {
-    pub(super) etag: &'a str,
+pub(crate) struct Stamp<'a> {
+    pub(crate) etag: &'a str,
     tags: &'a str,
     lock: &'a str,
 }
 
-pub(super) fn digest(bytes: impl AsRef<[u8]>) -> String {
+pub(crate) fn digest(bytes: impl AsRef<[u8]>) -> String {
     hex(&Md5::digest(bytes)[..6])
 }
 
@@ -32,7 +32,7 @@ fn of_tags(tags: &Texts) -> String {
 }
 
 impl<'a> Stamp<'a> {
-    pub(super) fn text(bucket: &str, Original { listed, tags, lock, .. }: &Original) -> String {
+    pub(crate) fn text(bucket: &str, Original { listed, tags, lock, .. }: &Original) -> String {
         [
             of_name(bucket, &listed.key, listed.modified_ms),
             digest(&listed.etag),
@@ -43,17 +43,17 @@ impl<'a> Stamp<'a> {
     }
 
     /// Returns `None` unless the version was imported from a bucket of this name.
-    pub(super) fn read(bucket: &str, object: &'a Object) -> Option<Self> {
+    pub(crate) fn read(bucket: &str, object: &'a Object) -> Option<Self> {
         let mut digests = object.s3.as_ref()?.headers.get(HEADER)?.split('.');
         digests.next().filter(|name| *name == of_name(bucket, &object.key, object.modified_ms))?;
         Some(Self { etag: digests.next()?, tags: digests.next()?, lock: digests.next()? })
     }
 
-    pub(super) fn has_tags(&self, tags: &Texts) -> bool {
+    pub(crate) fn has_tags(&self, tags: &Texts) -> bool {
         self.tags == of_tags(tags)
     }
 
-    pub(super) fn has_lock(&self, lock: Lock) -> bool {
+    pub(crate) fn has_lock(&self, lock: Lock) -> bool {
         self.lock == digest(lock.encode_to_vec())
     }
 }

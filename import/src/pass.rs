@@ -3,20 +3,22 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use os::Host;
+use env::Env;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use proto::ObjectKey;
 use proto::wire::{self, Object, RowName, precondition};
 use tokio::sync::Mutex;
-use tokio::task::JoinSet;
 use vault::Rows;
 
-use super::Import;
-use super::compare::{COPY_AGAIN, version_id};
-use super::copy::Previous;
-use super::counts::Counts;
-use super::error::{Error, Result};
-use super::listing::{Listed, Listing};
-use super::steps::{Identity, Steps};
+use crate::compare::{COPY_AGAIN, version_id};
+use crate::copy::Previous;
+use crate::counts::Counts;
+use crate::error::{Error, Result};
+use crate::listing::{Listed, Listing};
+use crate::steps::{Identity, Steps};
+use crate::task::spawned;
+use crate::{Import, SourceStore};
 
 const KEYS_AT_ONCE: usize = 32;
 const CONFLICT: &str =
@@ -24,16 +26,23 @@ const CONFLICT: &str =
 
 /// The depth to which a pass compares the versions that have a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Depth {
+pub enum Depth {
     /// Times, sizes and ETags.
     Listings,
     /// Also headers, metadata, tags and locks, with two requests for each version.
     Attributes,
+    /// Also all bytes.
     Bytes,
 }
 
 impl Depth {
-    pub(super) fn name(self) -> &'static str {
+    /// The depth of the last pass of an import.
+    pub fn last(compares_bytes: bool) -> Self {
+        if compares_bytes { Self::Bytes } else { Self::Attributes }
+    }
+
+    /// The word for messages and for JSON.
+    pub fn name(self) -> &'static str {
         match self {
             Self::Listings => "listings",
             Self::Attributes => "attributes",
@@ -42,16 +51,18 @@ impl Depth {
     }
 }
 
+/// One walk through both buckets.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pass {
-    pub(super) depth: Depth,
+pub struct Pass {
+    /// The depth of the comparison.
+    pub depth: Depth,
     /// The pass changes nothing.
-    pub(super) is_dry: bool,
+    pub is_dry: bool,
 }
 
 /// One key, with its versions on both sides, the oldest first.
-struct Job {
-    import: Arc<Import>,
+struct Job<E: Env, S> {
+    import: Arc<Import<E, S>>,
     pass: Pass,
     key: Bytes,
     source: Vec<Listed>,
@@ -59,38 +70,52 @@ struct Job {
 }
 
 impl Pass {
-    /// Dropping the future stops all its work.
-    pub(super) async fn run(self, import: &Arc<Import>, counts: &env::Lock<Counts>) -> anyhow::Result<()> {
-        let (arguments, mut jobs) = (&import.arguments, JoinSet::<anyhow::Result<Counts>>::new());
-        let mut listing = Listing::new(&import.remote, &arguments.prefix, arguments.versions);
-        let before = RowName { key: arguments.prefix.clone().into(), version: u64::MAX, point: 0 };
+    /// The pass that finds out how much there is to do.
+    pub const PLAN: Self = Self { depth: Depth::Listings, is_dry: true };
+
+    /// Adds the findings to `counts` while it works. Dropping the future stops all its work.
+    ///
+    /// # Errors
+    ///
+    /// When the import cannot go on. The problems of single keys are only counted.
+    pub async fn run<E: Env, S: SourceStore>(
+        self,
+        import: &Arc<Import<E, S>>,
+        counts: &env::Lock<Counts>,
+    ) -> Result<()> {
+        let options = &import.options;
+        let mut jobs = FuturesUnordered::new();
+        let mut listing = Listing::new(import, &options.prefix);
+        let before = RowName { key: options.prefix.clone().into(), version: u64::MAX, point: 0 };
         let rows = Mutex::new(Rows::new(&import.cluster, &import.to, 0, Some(before)));
-        let next_row = || import.remote.retry(|| next_object(&rows, &arguments.prefix));
+        let next_row = || import.retry(|| next_object(&rows, &options.prefix));
         let mut row = next_row().await?;
         while let Some(key) =
             listing.peek().await?.into_iter().chain(row.as_ref().map(|it| it.key.clone())).min()
         {
-            let (source, mut target) = (listing.take(&key).await?, Vec::new());
+            let source = listing.take(&key).await?;
+            let mut target = Vec::new();
             while let Some(object) = row.take_if(|it| it.key == key) {
-                target.extend((arguments.versions || target.is_empty()).then_some(object));
+                target.extend((options.versions || target.is_empty()).then_some(object));
                 row = next_row().await?;
             }
             target.reverse();
-            jobs.spawn(Job { import: import.clone(), pass: self, key, source, target }.run());
+            let job = Job { import: import.clone(), pass: self, key, source, target };
+            jobs.push(spawned(import.cluster.env(), "import a key", Box::pin(job.run())));
             if jobs.len() >= KEYS_AT_ONCE
-                && let Some(done) = jobs.join_next().await
+                && let Some(done) = jobs.next().await
             {
-                counts.lock().add(done??);
+                counts.lock().add(done?);
             }
         }
-        while let Some(done) = jobs.join_next().await {
-            counts.lock().add(done??);
+        while let Some(done) = jobs.next().await {
+            counts.lock().add(done?);
         }
         Ok(())
     }
 }
 
-async fn next_object(rows: &Mutex<Rows<Host>>, prefix: &str) -> Result<Option<Object>> {
+async fn next_object<E: Env>(rows: &Mutex<Rows<E>>, prefix: &str) -> Result<Option<Object>> {
     let mut rows = rows.lock().await;
     while let Some(row) = rows.next().await? {
         if !row.is_record() {
@@ -100,8 +125,8 @@ async fn next_object(rows: &Mutex<Rows<Host>>, prefix: &str) -> Result<Option<Ob
     Ok(None)
 }
 
-impl Job {
-    async fn run(self) -> anyhow::Result<Counts> {
+impl<E: Env, S: SourceStore> Job<E, S> {
+    async fn run(self) -> Result<Counts> {
         let (steps, mut counts) = self.decide();
         if let Err(error) = ObjectKey::parse(self.key.clone()) {
             return counts.report(&self.key, None, Error::key(error)).map(|()| counts);
@@ -118,13 +143,13 @@ impl Job {
             let error = self.look_at(&self.source[index]).await.err().unwrap_or_else(late);
             counts.report(&self.key, self.source[index].id.as_ref(), error)?;
         }
-        if steps.is_conflict && !self.import.arguments.overwrite {
+        if steps.is_conflict && !self.import.options.overwrite {
             return counts.report(&self.key, None, Error::key(CONFLICT)).map(|()| counts);
         }
         self.add(&self.source[steps.missing.clone()], &mut counts).await?;
         counts.overwritten = u64::from(steps.is_conflict && counts.copied > 0);
         // An old version stays until its successors have arrived.
-        if !self.import.arguments.delete || counts.copied < steps.missing.len() as u64 {
+        if !self.import.options.delete || counts.copied < steps.missing.len() as u64 {
             counts.surplus = steps.surplus.len() as u64;
         } else if self.pass.is_dry {
             counts.deleted = steps.surplus.len() as u64;
@@ -137,13 +162,11 @@ impl Job {
     }
 
     fn decide(&self) -> (Steps, Counts) {
-        let arguments = &self.import.arguments;
+        let options = &self.import.options;
         let source = Vec::from_iter(self.source.iter().map(Identity::of_source));
-        let target = Vec::from_iter(self.target.iter().map(|it| Identity::of_target(&arguments.bucket, it)));
+        let target = Vec::from_iter(self.target.iter().map(|it| Identity::of_target(&options.bucket, it)));
         let mut steps = Steps::decide(&source, &target);
-        steps
-            .surplus
-            .retain(|place| arguments.versions || source.is_empty() && !self.target[*place].is_marker);
+        steps.surplus.retain(|place| options.versions || source.is_empty() && !self.target[*place].is_marker);
         let counts = Counts {
             source_versions: source.len() as u64,
             source_bytes: self.source.iter().map(|it| it.size).fold(0, u64::saturating_add),
@@ -161,7 +184,7 @@ impl Job {
         self.import.check_fits(&self.import.describe(listed).await?)
     }
 
-    async fn add(&self, missing: &[Listed], counts: &mut Counts) -> anyhow::Result<()> {
+    async fn add(&self, missing: &[Listed], counts: &mut Counts) -> Result<()> {
         let mut previous =
             Previous::Listed(self.target.last().filter(|it| !it.is_marker).map(|it| it.version));
         for (index, listed) in missing.iter().enumerate() {
@@ -199,21 +222,22 @@ impl Job {
 
     /// Deletes the oldest first, so that a locked version keeps its marker.
     async fn delete(&self, surplus: &[usize], counts: &mut Counts) -> Result<()> {
-        let (import, with_versions) = (&self.import, self.import.arguments.versions);
+        let import = &*self.import;
         // A listing of many pages is no snapshot, so the source is asked for this key again.
         let prefix = String::from_utf8_lossy(&self.key);
-        let again = Listing::new(&import.remote, &prefix, with_versions).take(&self.key).await?;
+        let again = Listing::new(import, &prefix).take(&self.key).await?;
         if !again.iter().map(Identity::of_source).eq(self.source.iter().map(Identity::of_source)) {
             return Err(Error::Changed);
         }
-        if again.is_empty() && import.remote.serves(&self.key).await? {
+        if again.is_empty() && import.retry(|| import.source.serves(&self.key)).await? {
             return Err(Error::key(
                 "the source serves this object, but does not list it, so its copy stays; MinIO hides the keys below a folder \
                  if an object has the folder's name: rename that object",
             ));
         }
         for &place in surplus {
-            let (copy, (tenant, bucket, command_id)) = (&self.target[place], import.command());
+            let copy = &self.target[place];
+            let (tenant, bucket, command_id) = import.command();
             let mut delete = wire::DeleteObject {
                 tenant,
                 bucket,
@@ -221,7 +245,7 @@ impl Job {
                 key: self.key.clone(),
                 ..Default::default()
             };
-            if with_versions {
+            if import.options.versions {
                 delete.version = version_id(copy);
             } else {
                 let condition = Some(precondition::Condition::IfVersion(copy.version));
