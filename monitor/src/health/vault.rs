@@ -37,9 +37,11 @@ pub(super) fn alarms(status: &wire::GetStatusReply) -> impl Iterator<Item = Prob
             next: format!("at the source: clusterctl health; to accept the gap, at the vault: clusterctl vault accept {tenant}"),
             ..gap
         });
-        [problem("VAULT_MASS_CHANGE", alarm.mass_change_ms, lost), problem("VAULT_CONFLICT", alarm.conflict_ms, forged), gap]
-            .into_iter()
-            .flatten()
+        let conflict = problem("VAULT_CONFLICT", alarm.conflict_ms, forged).map(|conflict| Problem {
+            next: format!("save lost locked versions with `vault restore --lost-locks`; {}", conflict.next),
+            ..conflict
+        });
+        [problem("VAULT_MASS_CHANGE", alarm.mass_change_ms, lost), conflict, gap].into_iter().flatten()
     })
 }
 

@@ -136,10 +136,20 @@ pub(super) fn one_or_all(l: Language, bucket: &str) -> &str {
 }
 
 pub(super) async fn all(page: &Page<'_>) -> Result<Vec<Bucket>, Failure> {
+    Ok(listed(page).await?.into_iter().filter_map(|listed| listed.bucket).collect())
+}
+
+/// The names of the buckets that have expiry rules.
+pub(super) async fn with_expiry(page: &Page<'_>) -> Result<Vec<String>, Failure> {
+    let listed = listed(page).await?.into_iter().filter(|listed| listed.expiry_rules > 0);
+    Ok(listed.filter_map(|listed| Some(listed.bucket?.name)).collect())
+}
+
+async fn listed(page: &Page<'_>) -> Result<Vec<PortalBucket>, Failure> {
     let (mut buckets, mut after) = (Vec::new(), String::new());
     for _ in 0..PAGES_MAX {
         let listed = read(page, after).await?;
-        buckets.extend(listed.buckets.into_iter().filter_map(|listed| listed.bucket));
+        buckets.extend(listed.buckets);
         if listed.next.is_empty() {
             return Ok(buckets);
         }

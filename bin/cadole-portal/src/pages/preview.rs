@@ -7,7 +7,7 @@ use proto::wire::portal_request::Call;
 use proto::wire::{BucketChange, PlanRestoreReply, PortalProblem, Restore, RestoreCounts};
 
 use super::restore::{self, FIELDS};
-use super::{Page, settings};
+use super::{Page, buckets, settings};
 use crate::failure::explain;
 use crate::gateways::unexpected;
 use crate::view::elements::{Tone, facts, name, notice};
@@ -23,12 +23,23 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
     let restore = restore.of("", Level::HISTORIES);
     let counts = plan.progress.take().and_then(|progress| progress.counts).unwrap_or_default();
     let needs_freeze = restore.into.is_empty() && !page.is_frozen();
+    let brings_versions = restore.into.is_empty() && counts.objects + counts.older_versions > 0;
+    let mut expiring = if brings_versions { buckets::with_expiry(page).await? } else { Vec::new() };
+    expiring.retain(|name| restore.bucket.is_empty() || *name == restore.bucket);
+    expiring.retain(|name| !plan.buckets.iter().any(|change| has_only_later_rules(change, name)));
     let fields = html! {
         @for field in FIELDS { (page.hidden(field)) }
         input type="hidden" name="versions" value=(counts.versions_read);
         input type="hidden" name="bytes" value=(counts.bytes);
         p { (l.pick("Nothing has been changed yet.", "Rien n’a encore été modifié.")) }
         (warnings(page, &restore, &plan))
+        @if !expiring.is_empty() {
+            @let names = expiring.join(", ");
+            (notice(Tone::Warning, l.pick("Old files may expire again", "D’anciens fichiers peuvent expirer de nouveau"), tr!(l,
+                "Restored files keep their dates, and these buckets have rules that delete files by their age: {names}.",
+                "Les fichiers restaurés gardent leur date, et ces compartiments ont des règles qui suppriment les fichiers selon leur âge\u{a0}: {names}.",
+            )))
+        }
         (effects(page, &restore, &counts))
         @if restore.into.is_empty() && !plan.buckets.is_empty() { ul { @for change in &plan.buckets { li { (bucket_change(l, change, !restore.prefix.is_empty())) } } } }
         @if needs_freeze {
@@ -49,6 +60,12 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
         &fields,
         &buttons,
     ))
+}
+
+/// Whether none of the present rules of a bucket was there at the time of the restore.
+fn has_only_later_rules(change: &BucketChange, bucket: &str) -> bool {
+    let Some(now) = change.now.as_ref().filter(|now| now.name == bucket) else { return false };
+    now.deleting_rules().all(|rule| change.then.iter().all(|then| !then.expiry.contains(rule)))
 }
 
 fn warnings(page: &Page<'_>, restore: &Restore, plan: &PlanRestoreReply) -> Markup {

@@ -8,9 +8,10 @@ use backup::salvage::{Event, Fate, Found, Options, Salvage, Summary};
 use client::Cluster;
 use os::Host;
 use proto::limits::INLINE_BYTES_MAX;
-use proto::{BucketName, ByteSize, Timestamp, printable, wire};
+use proto::{BucketName, ByteSize, TenantName, Timestamp, printable, wire};
 use serde_json::{Value, json};
 
+use crate::incident::settings::applied_settings;
 use crate::keys::file::OptionalRing;
 use crate::output::{Format, PagedTable, count, line, size};
 use crate::protect::parse_time;
@@ -110,11 +111,28 @@ async fn pass(format: Format, cluster: &Cluster<Host>, options: Options) -> anyh
     let done = done.await;
     print(&mut rows);
     spinner.finish_and_clear();
+    let summary = done?;
     Ok(Report {
-        summary: done?,
+        summary,
+        settings: settings(cluster, &report.buckets).await?,
         has_ended: cluster.now().as_millis() >= report.restoration.orphans_kept_until_ms,
         ..report
     })
+}
+
+/// The default retentions and the expiry rules that apply to the objects of a salvage.
+async fn settings(
+    cluster: &Cluster<Host>,
+    buckets: &BTreeSet<(TenantName, BucketName)>,
+) -> anyhow::Result<Vec<String>> {
+    let mut lines = Vec::new();
+    for (tenant, bucket) in buckets {
+        let settings = cluster.tenant(tenant.clone()).bucket(bucket.clone()).settings().await?;
+        let line =
+            |setting| printable(&format!("in {tenant}/{bucket}, the objects get {setting}")).into_owned();
+        lines.extend(applied_settings(&settings).into_iter().map(line));
+    }
+    Ok(lines)
 }
 
 const TAKEN_BACK: &str = "taken_back";
@@ -155,6 +173,9 @@ struct Report {
     /// The number of versions, by the name of their fate.
     counts: BTreeMap<&'static str, u64>,
     bytes: u64,
+    /// The buckets that get objects, and the lines about their settings.
+    buckets: BTreeSet<(TenantName, BucketName)>,
+    settings: Vec<String>,
     missing_buckets: BTreeSet<String>,
     versions: Vec<Value>,
     summary: Summary,
@@ -166,6 +187,7 @@ impl Report {
         *self.counts.entry(result).or_default() += 1;
         if result == TAKEN_BACK {
             self.bytes = self.bytes.saturating_add(*bytes);
+            self.buckets.insert((name.tenant.clone(), name.bucket.clone()));
         }
         if result == NO_BUCKET && self.missing_buckets.len() < BUCKETS_MAX {
             self.missing_buckets.insert(format!("{}/{}", name.tenant, name.bucket));
@@ -245,7 +267,7 @@ impl Report {
             "counts": self.counts, "bytes": self.bytes, "versions": self.versions,
             "versions_unlisted": self.counts.values().sum::<u64>() - self.versions.len() as u64,
             "missing_buckets": self.missing_buckets, "silent_disks": Vec::from_iter(silent),
-            "shards_without_hint": self.summary.nameless_shards, "problems": problems,
+            "shards_without_hint": self.summary.nameless_shards, "problems": problems, "settings": self.settings,
         });
         format.print(&json, || {
             let limits = [
@@ -254,9 +276,10 @@ impl Report {
                     ByteSize(INLINE_BYTES_MAX as u64)
                 ),
                 "the shards do not say whether a put was refused, or its object deleted since: such objects come back, too".to_owned(),
+                "they name only the tenant: if one was removed and created again since, do that first, or it gets its successor's objects".to_owned(),
             ];
             let kept = (!self.has_ended).then(|| format!("the nodes keep the shards until {}", time(until_ms)));
-            let lines = [self.headline()].into_iter().chain(problems.clone()).chain(limits).chain(kept);
+            let lines = [self.headline()].into_iter().chain(problems.clone()).chain(self.settings.clone()).chain(limits).chain(kept);
             Vec::from_iter(lines).join("\n")
         });
         if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }

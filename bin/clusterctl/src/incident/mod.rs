@@ -3,6 +3,7 @@
 pub(crate) mod freeze;
 pub(crate) mod limits;
 pub(crate) mod purge;
+pub(crate) mod recipient;
 pub(crate) mod report;
 pub(crate) mod restore;
 pub(crate) mod settings;

@@ -86,12 +86,27 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
 /// The changes that the actor of the alarm made until a time. A restore to that time keeps them.
 pub(super) fn earlier_changes(
     ledger: &wire::Ledger,
-    events: &[wire::Event],
+    history: &wire::ListHistoryReply,
     time_ms: u64,
 ) -> Vec<wire::Event> {
     let suspect = ledger.alarm.as_ref().and_then(|alarm| alarm.actor.as_ref());
-    let is_suspect = |event: &&wire::Event| suspect.is_some() && event.actor.as_ref() == suspect;
-    events.iter().filter(is_suspect).filter(|event| event.time_ms <= time_ms).cloned().collect()
+    // An intruder has to lift locks before he can delete. Such changes have no events, so their hour stands for them.
+    let of_versions =
+        history.activity.iter().filter(|hour| hour.locks + hour.tags > 0).map(|hour| wire::Event {
+            time_ms: hour.first_ms,
+            actor: hour.actor.clone(),
+            act: "change-versions".to_owned(),
+            detail: format!(
+                "the locks of {} and the tags of {}, between this time and {}",
+                count(hour.locks, "version"),
+                hour.tags,
+                exact_time(hour.last_ms)
+            ),
+        });
+    let mut changes = Vec::from_iter(history.events.iter().cloned().chain(of_versions));
+    changes.retain(|event| suspect.is_some() && event.actor.as_ref() == suspect && event.time_ms <= time_ms);
+    changes.sort_by_key(|event| event.time_ms);
+    changes
 }
 
 impl Report {
@@ -102,7 +117,7 @@ impl Report {
         keys: Vec<wire::AccessKey>,
     ) -> Self {
         let mut actors = BTreeMap::<String, wire::Activity>::new();
-        for row in history.activity.into_iter().filter(|row| row.last_ms > since_ms) {
+        for row in history.activity.iter().filter(|row| row.last_ms > since_ms) {
             let first =
                 wire::Activity { actor: row.actor.clone(), first_ms: row.first_ms, ..Default::default() };
             let sum = actors.entry(actor_text(row.actor.as_ref())).or_insert(first);
@@ -114,7 +129,7 @@ impl Report {
         }
         let mut actors: Vec<_> = actors.into_values().collect();
         actors.sort_by_key(|sum| std::cmp::Reverse(sum.lost.unwrap_or_default().versions));
-        let earlier = earlier_changes(&ledger, &history.events, since_ms);
+        let earlier = earlier_changes(&ledger, &history, since_ms);
         let events = history.events.into_iter().filter(|event| event.time_ms > since_ms).collect();
         Self { since_ms, ledger, actors, events, earlier, keys }
     }
@@ -302,5 +317,26 @@ mod tests {
         let text = report.to_text();
         assert!(text.contains("too: clusterctl restore dijon --as-of 1970-01-01T00:00:04.999Z\n"), "{text}");
         assert!(text.contains("400 versions") && !text.contains('\u{1b}'), "{text}");
+    }
+
+    /// The offered restore goes back behind the locks that the intruder has lifted.
+    #[test]
+    fn lifted_locks_are_earlier_changes() {
+        let actor = Some(wire::Actor { access_key: "THIEF".into(), ..Default::default() });
+        let hour = wire::Activity {
+            actor: actor.clone(),
+            first_ms: 2_000,
+            last_ms: 9_500,
+            locks: 3,
+            ..Default::default()
+        };
+        let history = wire::ListHistoryReply { activity: vec![hour], ..Default::default() };
+        let alarm = Some(wire::MassDeletion { began_ms: 9_000, actor, ..Default::default() });
+        let ledger = wire::Ledger { tenant: "dijon".into(), alarm, ..Default::default() };
+        let text = Report::new(8_999, ledger, history, Vec::new()).to_text();
+        assert!(
+            text.contains("the locks of 3 versions") && text.contains("--as-of 1970-01-01T00:00:01.999Z"),
+            "{text}"
+        );
     }
 }

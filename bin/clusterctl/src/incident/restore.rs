@@ -3,18 +3,18 @@
 use anyhow::bail;
 use clap::builder::NonEmptyStringValueParser;
 use client::Admin;
-use monitor::space::quota_percent;
 use os::Host;
 use proto::text::quoted;
 use proto::wire::change_request::Change;
 use proto::{BucketName, ErrorCode, TenantName, Timestamp, wire};
 use serde_json::{Value, json};
 
+use super::recipient::Recipient;
 use super::report::{LOOK_BACK_MS, earlier_changes};
 use super::settings::{Difference, differences, rule_text};
 use super::{exact_time, labelled};
 use crate::Session;
-use crate::output::{count, note, size};
+use crate::output::{count, size};
 use crate::progress::spinner;
 use crate::protect::approval::{self, Request};
 use crate::protect::parse_time;
@@ -25,10 +25,10 @@ pub(crate) const EXAMPLES: &str = "Examples:
   clusterctl restore dijon --as-of 2026-12-24T18:00:00+01:00 --dry-run
   clusterctl restore dijon --as-of 2026-12-24T18:00:00+01:00 --remove-newer
   clusterctl restore dijon --as-of 2026-12-24T18:00:00+01:00 --bucket share --into share-friday";
-/// The characters of a setting in the text. JSON has all.
-const SETTING_CHARS_MAX: usize = 300;
 /// The latest changes of the alarm's actor before the time of the restore that the plan names.
 const EARLIER_MAX: usize = 5;
+/// The expiry rules that the plan names among those that have not changed.
+const RULES_MAX: usize = 10;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -132,12 +132,8 @@ impl Plan {
                 (None, _) => "did not exist then, and stays",
             };
             lines.push(labelled("bucket", &format!("{} {fate}", name_of(change))));
-            for Difference { setting, then, now } in change.then.iter().flat_map(|_| differences(change)) {
-                lines.push(labelled(
-                    "",
-                    &format!("{setting}: then {}; now {}", shortened(&then), shortened(&now)),
-                ));
-            }
+            let settings = change.then.iter().flat_map(|_| differences(change));
+            lines.extend(settings.map(|difference| labelled("", &difference.to_string())));
         }
         lines.extend(counts_text(restore, &self.counts));
         lines.extend(warnings.iter().map(|warning| labelled("warning", warning)));
@@ -166,7 +162,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     }
     let plan = Plan::read(&admin, &restore, usize::MAX).await?;
     restore.unlocks &= plan.counts.unlocked > 0;
-    let warnings = warnings(&admin, &arguments.name, &restore, &plan).await?;
+    let warnings = warnings(session, &admin, &restore, &plan).await?;
     let (value, text) = (plan.to_json(&warnings), plan.to_text(&restore, &warnings));
     if arguments.dry_run {
         session.format.print(&json!({ "plan": value }), || text);
@@ -198,9 +194,10 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
 }
 
 /// The plan of a requested restore as it is now, for the operator who approves it.
-pub(crate) async fn review(admin: &Admin<Host>, restore: &wire::Restore) -> anyhow::Result<String> {
-    let plan = Plan::read(admin, restore, usize::MAX).await?;
-    Ok(plan.to_text(restore, &warnings(admin, &restore.tenant.parse()?, restore, &plan).await?))
+pub(crate) async fn review(session: &Session, restore: &wire::Restore) -> anyhow::Result<String> {
+    let admin = session.admin().await?;
+    let plan = Plan::read(&admin, restore, usize::MAX).await?;
+    Ok(plan.to_text(restore, &warnings(session, &admin, restore, &plan).await?))
 }
 
 /// The task that does this restore already. It may have had no locks to undo.
@@ -226,11 +223,14 @@ async fn running(admin: &Admin<Host>, restore: &wire::Restore) -> anyhow::Result
 }
 
 async fn warnings(
+    session: &Session,
     admin: &Admin<Host>,
-    name: &TenantName,
     restore: &wire::Restore,
     plan: &Plan,
 ) -> anyhow::Result<Vec<String>> {
+    let name = &restore.tenant.parse()?;
+    let recipient = Recipient::new(session, name).await?;
+    let brings_versions = plan.counts.objects + plan.counts.older_versions > 0;
     let mut warnings = Vec::new();
     if restore.as_of_ms < plan.complete_from_ms {
         let until = exact_time(plan.complete_from_ms);
@@ -238,14 +238,8 @@ async fn warnings(
             "versions and settings that were replaced until {until} are purged, so some may be missing"
         ));
     }
-    let tenant = admin.tenants().await?.into_iter().find(|tenant| tenant.name == restore.tenant);
-    if let Some(tenant) =
-        tenant.filter(|tenant| restore.as_of_ms < tenant.created_ms && plan.counts.objects > 0)
-    {
-        let created = exact_time(tenant.created_ms);
-        warnings.push(format!(
-            "the tenant was created at {created}, so it gets the data of a removed tenant of its name"
-        ));
+    if brings_versions {
+        warnings.extend(recipient.warnings(restore.as_of_ms).await?);
     }
     if !restore.into.is_empty() {
         return Ok(warnings);
@@ -256,8 +250,11 @@ async fn warnings(
             format!("in bucket {}, this expiry rule will apply: {}", name_of(change), rule_text(rule))
         }));
     }
-    let history = admin.history(name, restore.as_of_ms.saturating_sub(LOOK_BACK_MS)).await?;
-    let ledger = history.status.and_then(|status| status.ledger).unwrap_or_default();
+    if brings_versions {
+        warnings.extend(lasting_rules(restore, plan, &recipient.buckets().await?));
+    }
+    let mut history = admin.history(name, restore.as_of_ms.saturating_sub(LOOK_BACK_MS)).await?;
+    let ledger = history.status.take().and_then(|status| status.ledger).unwrap_or_default();
     if ledger.frozen.is_none() && restore.prefix.is_empty() {
         warnings.push(format!(
             "the tenant can still write, so later versioning and object lock stay on; first: clusterctl freeze {name}"
@@ -266,7 +263,7 @@ async fn warnings(
     if ledger.alarm.as_ref().is_some_and(|alarm| alarm.began_ms <= restore.as_of_ms) {
         warnings.push(format!("the losses of the alarm began before that time: clusterctl incident {name}"));
     }
-    let earlier = earlier_changes(&ledger, &history.events, restore.as_of_ms);
+    let earlier = earlier_changes(&ledger, &history, restore.as_of_ms);
     for wire::Event { time_ms, actor, act, detail } in earlier.iter().rev().take(EARLIER_MAX) {
         let (actor, time) = (actor.clone().unwrap_or_default(), exact_time(*time_ms));
         warnings.push(format!("this earlier change by {actor} is not undone: {time} {act} {detail}"));
@@ -277,6 +274,28 @@ async fn warnings(
         ));
     }
     Ok(warnings)
+}
+
+/// The expiry rules that a bucket had then, and has now. They count from the old times of the restored versions.
+fn lasting_rules(restore: &wire::Restore, plan: &Plan, buckets: &[wire::Bucket]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for bucket in buckets.iter().filter(|it| restore.bucket.is_empty() || it.name == restore.bucket) {
+        let change = plan.buckets.iter().find(|change| name_of(change) == bucket.name);
+        let then = change.map_or(Some(bucket), |change| change.then.as_ref());
+        for rule in bucket.deleting_rules().filter(|rule| then.is_some_and(|it| it.expiry.contains(rule))) {
+            lines.push(format!(
+                "in bucket {}, this expiry rule stays, and may delete restored versions again: {}",
+                bucket.name,
+                rule_text(rule)
+            ));
+        }
+    }
+    let more = lines.len().saturating_sub(RULES_MAX) as u64;
+    lines.truncate(RULES_MAX);
+    lines.extend(
+        (more > 0).then(|| format!("so may {}: see `clusterctl bucket expiry`", count(more, "further rule"))),
+    );
+    lines
 }
 
 async fn follow(
@@ -302,12 +321,10 @@ async fn follow(
         }
         lines.join("\n")
     });
-    // The restore has succeeded, so a failure of this query must not fail the command.
-    let tenant = admin.tenants().await.unwrap_or_default().into_iter().find(|it| it.name == task.tenant);
-    if let Some(percent) = tenant.as_ref().and_then(quota_percent).filter(|percent| *percent >= 100) {
-        note(&format!("tenant {} uses {percent} % of its quota, so its writes are refused", task.tenant));
+    match task.restore.filter(|_| waits) {
+        Some(restore) => Recipient::new(session, &restore.tenant.parse()?).await?.check(&restore, true).await,
+        None => Ok(()),
     }
-    Ok(())
 }
 
 /// `bucket dijon/share as of 2026-12-24T17:00:00Z`.
@@ -391,11 +408,4 @@ fn counts_json(counts: &wire::RestoreCounts) -> Value {
 
 fn name_of(change: &wire::BucketChange) -> &str {
     change.then.as_ref().or(change.now.as_ref()).map_or("", |bucket| &bucket.name)
-}
-
-fn shortened(text: &str) -> String {
-    match text.char_indices().nth(SETTING_CHARS_MAX) {
-        Some((end, _)) => format!("{} … (--json shows all)", &text[..end]),
-        None => text.to_owned(),
-    }
 }

@@ -1,6 +1,7 @@
 //! The settings of buckets as text, and `clusterctl bucket expiry`.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use anyhow::ensure;
 use proto::settings::Setting;
@@ -12,6 +13,9 @@ use serde_json::{Value, json};
 use crate::Session;
 use crate::output::{count, size, table};
 use crate::status::time;
+
+/// The characters of a setting in the text. JSON has all.
+const SETTING_CHARS_MAX: usize = 300;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExpiryArguments {
@@ -196,14 +200,27 @@ fn describe(setting: Setting, bucket: &wire::Bucket) -> (&'static str, String) {
 
 /// A setting that has changed.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Difference {
+pub(crate) struct Difference {
     pub(super) setting: &'static str,
     pub(super) then: String,
     pub(super) now: String,
 }
 
+impl fmt::Display for Difference {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}: then {}; now {}", self.setting, shortened(&self.then), shortened(&self.now))
+    }
+}
+
+fn shortened(text: &str) -> String {
+    match text.char_indices().nth(SETTING_CHARS_MAX) {
+        Some((end, _)) => format!("{} … (--json shows all)", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
 /// The settings that differ. A bucket that does not exist counts as one without settings.
-pub(super) fn differences(change: &wire::BucketChange) -> Vec<Difference> {
+pub(crate) fn differences(change: &wire::BucketChange) -> Vec<Difference> {
     let buckets = [&change.then, &change.now].map(|bucket| bucket.clone().unwrap_or_default());
     let difference = |setting| {
         let [(setting, then), (_, now)] = buckets.each_ref().map(|bucket| describe(setting, bucket));

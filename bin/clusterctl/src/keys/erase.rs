@@ -65,6 +65,24 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     }
 }
 
+/// The command that continues an approved erasure.
+pub(crate) async fn next_command(session: &Session, erase: &wire::EraseTenant) -> anyhow::Result<String> {
+    let mut row =
+        session.connect().await?.tenant_keys(&erase.tenant.parse()?).await?.keys.unwrap_or_default();
+    row.keys.clear();
+    row.erased.retain(|key| erase.keys.contains(&key.id));
+    Ok(command(&row))
+}
+
+/// Whether all keys of the row belong to removed tenants whose name is in use again.
+fn is_of_former(row: &TenantKeys) -> bool {
+    row.keys.iter().chain(&row.erased).all(|key| key.is_former)
+}
+
+fn command(row: &TenantKeys) -> String {
+    format!("clusterctl tenant erase {}{}", row.tenant, if is_of_former(row) { " --removed" } else { "" })
+}
+
 /// The keys and the versions of a tenant.
 pub(super) struct Plan {
     row: TenantKeys,
@@ -104,12 +122,6 @@ impl Plan {
         let census = Census::new(&row, &counted);
         spinner.finish_and_clear();
         Ok(Self { row, sealing, census })
-    }
-
-    /// The command that continues this erasure.
-    fn command(&self) -> String {
-        let is_of_former = self.row.keys.iter().chain(&self.row.erased).all(|key| key.is_former);
-        format!("clusterctl tenant erase {}{}", self.row.tenant, if is_of_former { " --removed" } else { "" })
     }
 
     /// The sealing keys that open the tenant's keys in backups, vaults and exports.
@@ -210,13 +222,15 @@ async fn go_on(
     mut plan: Plan,
     arguments: &Arguments,
 ) -> anyhow::Result<()> {
-    let (mut file, name) = (KeyFile::configured(session)?, &arguments.name);
+    let mut file = KeyFile::configured(session)?;
+    let whose =
+        format!("{}tenant {}", if is_of_former(&plan.row) { "the removed " } else { "" }, arguments.name);
     s3::rotation::Sealed::read(cluster).await?.check_is_known(&file.ring, &file.name())?;
     // The key of a rotation that was under way may have wrapped the erased key, too. A second rotation then follows.
     for _ in 0..2 {
         if plan.needs_rotation(&file) && !arguments.dry_run {
             note(&format!(
-                "the keys of tenant {name} are removed; the sealing key that has wrapped them has to be replaced"
+                "the keys of {whose} are removed; the sealing key that has wrapped them has to be replaced"
             ));
             let rotation = rotate::Arguments { pace: arguments.pace, ..Default::default() };
             plan.sealing.current = rotate::rotate(session, cluster, &mut file, rotation).await?.0.0;
@@ -227,7 +241,7 @@ async fn go_on(
         labelled(
             "erased",
             &format!(
-                "the keys of tenant {name} at {}; they encrypt {}",
+                "the keys of {whose} at {}; they encrypt {}",
                 time(erased_ms),
                 quantity_text(plan.census.without_key)
             ),
@@ -236,7 +250,10 @@ async fn go_on(
     ];
     let left: Vec<_> = plan.sealing_keys().into_iter().filter(|id| file.ring.has(*id)).map(KeyId).collect();
     let stage = if plan.needs_rotation(&file) {
-        lines.push(labelled("not final", &format!("the sealing key has to be rotated: {}", plan.command())));
+        lines.push(labelled(
+            "not final",
+            &format!("the sealing key has to be rotated: {}", command(&plan.row)),
+        ));
         "keys_removed"
     } else if left.is_empty() {
         let (keys, path) = (names(plan.sealing_keys()).join(", "), file.path.display());

@@ -48,16 +48,18 @@ pub(crate) struct Request {
     expires: Timestamp,
     /// The task of a deletion or a restore that has begun.
     task: Option<Task>,
+    /// The command that continues an erasure that has begun.
+    erasure: String,
 }
 
 impl Request {
     fn parse(signed: SignedChange) -> anyhow::Result<Self> {
         let (id, change) = ChangeRequest::parse(&signed.request)?;
-        Ok(Self { signed, change, expires: ChangeRequest::lapses(id), task: None })
+        Ok(Self { signed, change, expires: ChangeRequest::lapses(id), task: None, erasure: String::new() })
     }
 
-    /// Does the steps that follow the last signature: it changes the membership, or finds the task that has begun.
-    async fn complete(admin: &Admin<Host>, signed: SignedChange) -> anyhow::Result<Self> {
+    /// Does the steps that follow the last signature: it changes the membership, or finds the work that has begun.
+    async fn complete(session: &Session, admin: &Admin<Host>, signed: SignedChange) -> anyhow::Result<Self> {
         let mut request = Self::parse(signed)?;
         match request.change.command(Bytes::new()).filter(|_| request.signed.is_done()) {
             Some(Action::AddMember(_) | Action::RemoveMember(_)) => {
@@ -78,6 +80,11 @@ impl Request {
                 request.task = tasks.filter(|task| task.restore == begin.restore).max_by_key(|task| task.id);
             }
             _ => {}
+        }
+        if let Change::EraseTenant(erase) = &request.change
+            && request.signed.is_done()
+        {
+            request.erasure = crate::keys::erase::next_command(session, erase).await?;
         }
         Ok(request)
     }
@@ -101,7 +108,7 @@ impl Request {
             "sign it?",
             "add --yes",
         )?;
-        Self::complete(admin, admin.request_change(change).await?).await
+        Self::complete(session, admin, admin.request_change(change).await?).await
     }
 
     /// Signs a change that the operator has confirmed, unless its request is pending already.
@@ -147,10 +154,9 @@ impl Request {
                 Change::PurgeDeleted(_) => {
                     "the purge has begun; to see the deleted bytes fall: clusterctl usage".to_owned()
                 }
-                Change::EraseTenant(erase) => format!(
-                    "the keys are removed, but the erasure is not final; next: clusterctl tenant erase {}",
-                    erase.tenant
-                ),
+                Change::EraseTenant(_) => {
+                    format!("the keys are removed, but the erasure is not final; next: {}", self.erasure)
+                }
                 Change::RetireSealingKeys(_) => {
                     "to see the next step of the rotation: clusterctl s3 sealing-key status".to_owned()
                 }
@@ -251,13 +257,13 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     note(&format!("{} has signed, and you sign: {change}", signed.signers().join(" and ")));
     let plan = match &change {
         Change::TakeOver(take_over) => crate::vault::review_take_over(session, *take_over).await,
-        Change::Restore(restore) => crate::incident::restore::review(&admin, restore).await,
+        Change::Restore(restore) => crate::incident::restore::review(session, restore).await,
         _ => Ok(String::new()),
     };
     plan.unwrap_or_else(|error| format!("the plan is not available: {error:#}")).lines().for_each(note);
     crate::keys::review(session, &change).await?;
     ask(session, arguments.yes, "sign it?", &format!("clusterctl approve {id} --yes"))?;
-    Request::complete(&admin, admin.sign_change(signed.request).await?).await?.report(session)
+    Request::complete(session, &admin, admin.sign_change(signed.request).await?).await?.report(session)
 }
 
 fn list(session: &Session, waiting: &[Request]) {

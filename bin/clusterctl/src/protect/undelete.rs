@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::parse_time;
 use crate::Session;
+use crate::incident::recipient::Recipient;
 use crate::incident::settings::{applied_settings, refuse_later_settings};
 use crate::incident::{exact_time, restore};
 use crate::object::Path;
@@ -67,6 +68,8 @@ struct Plan {
     objects: u64,
     bytes: u64,
     replaced: u64,
+    /// The time of the earliest put.
+    oldest_ms: Option<u64>,
 }
 
 /// The changes of the bucket after `--as-of` that an undelete does not undo.
@@ -143,9 +146,15 @@ impl Later {
 pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let path = &arguments.path;
     let is_key = !arguments.recursive && path.directory() != path.key;
-    let prefix = if is_key { path.key.clone() } else { path.directory() }.into();
+    let prefix: bytes::Bytes = if is_key { path.key.clone() } else { path.directory() }.into();
     let as_of_ms = arguments.as_of.map_or(0, Timestamp::as_millis);
     let bucket = path.bucket(session).await?;
+    let asked = wire::Restore {
+        bucket: bucket.name().to_string(),
+        prefix: prefix.clone(),
+        is_key,
+        ..Default::default()
+    };
     let mut search = Search {
         bucket: &bucket,
         next: Some(wire::FindDeleted { prefix, is_key, as_of_ms, ..Default::default() }),
@@ -153,7 +162,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     if as_of_ms > 0 {
         check_reach(session, as_of_ms).await?;
     }
-    let Plan { objects, bytes, replaced } =
+    let Plan { objects, bytes, replaced, oldest_ms } =
         plan(search.clone(), arguments.dry_run && session.format == Format::Text).await?;
     if objects == 0 {
         bucket.settings().await?;
@@ -172,6 +181,12 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     value["newer_keys"] = json!(later.plan.as_ref().filter(|_| !is_key).map(|plan| plan.counts.newer_keys));
     if as_of_ms > 0 && !is_key {
         later.tell_newer_keys();
+    }
+    let recipient = Recipient::new(session, bucket.tenant()).await?;
+    if let Some(oldest_ms) = oldest_ms {
+        // An imported version may be older than its tenant, so the date alone proves nothing.
+        let time_ms = if recipient.has_predecessor().await? { oldest_ms } else { u64::MAX };
+        recipient.warnings(time_ms).await?.iter().for_each(|warning| note(&format!("warning: {warning}")));
     }
     if arguments.dry_run
         && objects > 0
@@ -209,6 +224,7 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     bar.finish_and_clear();
     value["restored"] = json!(restored);
     session.format.print(&value, || format!("restored {}", count(restored, "object")));
+    recipient.check(&asked, false).await?;
     if restored >= objects {
         return Ok(ExitCode::SUCCESS);
     }
@@ -226,6 +242,8 @@ async fn plan(mut search: Search<'_>, lists: bool) -> anyhow::Result<Plan> {
         for version in &versions {
             plan.objects += 1;
             plan.bytes += version.size;
+            plan.oldest_ms =
+                Some(plan.oldest_ms.map_or(version.modified_ms, |it| it.min(version.modified_ms)));
             plan.replaced += u64::from(version.replaces != 0);
         }
         if lists {

@@ -16,7 +16,7 @@ use serde_json::json;
 use super::Bandwidth;
 use super::follow::only_profile;
 use super::keys::MissingKeys;
-use crate::incident::settings::{applied_settings, refuse_later_settings};
+use crate::incident::settings::{applied_settings, differences, refuse_later_settings};
 use crate::incident::{exact_time, labelled};
 use crate::output::{count, note, size};
 use crate::protect::parse_time;
@@ -82,7 +82,13 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     };
     let profile = choose_profile(&restore, bucket.as_ref(), arguments).await?;
     let keys = MissingKeys::find(session, &restore, &plan).await?;
-    let text = plan_text(&restore, point.as_ref(), bucket.as_ref(), &plan).await? + &keys.text();
+    let then = match restore.point {
+        Some(point) => Some(bucket_settings(&restore.vault, &restore.from, point).await?),
+        None => None,
+    };
+    let mut lines = plan_lines(&restore, point.as_ref(), bucket.as_ref(), &plan).await?;
+    lines.extend(then.iter().flat_map(|then| left_behind(&restore, then, bucket.as_ref())));
+    let text = lines.join("\n") + &keys.text();
     let to_json = |counts: &RestoreCounts| {
         json!({
             "point": point.as_ref().map(super::status::point_json), "dry_run": arguments.dry_run,
@@ -90,10 +96,6 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
             "failed": counts.failed, "failures": counts.failures, "tenant_keys": keys.to_json(),
             "unreadable": counts.unreadable, "relocked": counts.relocked,
         })
-    };
-    let then = match restore.point {
-        Some(point) => Some(bucket_settings(&restore.vault, &restore.from, point).await?),
-        None => None,
     };
     let compared = then
         .as_ref()
@@ -239,14 +241,14 @@ async fn choose_point(
     Ok(point)
 }
 
-async fn plan_text(
+async fn plan_lines(
     restore: &Restore<Host>,
     point: Option<&Point>,
     bucket: Option<&wire::Bucket>,
     plan: &RestoreCounts,
-) -> anyhow::Result<String> {
+) -> anyhow::Result<Vec<String>> {
     let from = match point {
-        None => format!("the locked versions that {} has lost", restore.from),
+        None => format!("the locked versions that {} has lost, each under KEY@VERSION.POINT", restore.from),
         Some(point) => {
             format!("point {} of {}: {}", point.number, restore.from, super::status::content(point))
         }
@@ -281,9 +283,25 @@ async fn plan_text(
     lines.extend(
         applied.iter().map(|setting| labelled("settings", &format!("the restored objects get {setting}"))),
     );
+    if plan.locked > 0 && bucket.is_some_and(|bucket| bucket.default_retention().is_some()) {
+        lines.push(labelled("", "an object that has a retention in the point keeps that one instead"));
+    }
     lines.extend(shortage(restore, bucket, plan).await?.map(|text| labelled("warning", &text)));
     lines.extend(losses(restore, bucket, plan).await?);
-    Ok(lines.join("\n"))
+    Ok(lines)
+}
+
+/// The lines of the plan about the parts of the point that do not return. `then` has the settings of the point.
+fn left_behind(restore: &Restore<Host>, then: &wire::Bucket, now: Option<&wire::Bucket>) -> Vec<String> {
+    let mut lines = Vec::new();
+    if then.versioning() != wire::Versioning::Never {
+        lines.push(labelled("omit", "the older versions and delete markers of the point"));
+    }
+    if now.is_some() && restore.into == restore.from {
+        let change = wire::BucketChange { then: Some(then.clone()), now: now.cloned() };
+        lines.extend(differences(&change).iter().map(|it| labelled("omit", &format!("the point's {it}"))));
+    }
+    lines
 }
 
 /// The vault's tombstone of the tenant, if the point belongs to a removed tenant.

@@ -23,9 +23,9 @@ pub(super) async fn of_take_over(
     take_over: wire::TakeOver,
 ) -> anyhow::Result<Vec<String>> {
     let mut lines = of_site(&cluster.admin().status().await?, vault);
-    match try_join(expiry_rules(cluster, vault), removed_tenants(cluster, vault)).await {
+    match try_join(expiry_rules(cluster, vault), ended_tenants(cluster, vault)).await {
         Err(error) if error.code() == Some(ErrorCode::Forbidden) => lines.push(
-            "Only operators see the expiry rules that resume, and the removed tenants that return."
+            "Only operators see the expiry rules that resume, and the tenants that were removed or erased."
                 .to_owned(),
         ),
         found => lines.extend(<[_; 2]>::from(found?).concat()),
@@ -78,12 +78,22 @@ async fn expiry_rules(cluster: &Cluster<Host>, vault: &VaultState) -> Result<Vec
     Ok(lines)
 }
 
-/// The tenants that the source has removed after their points.
-async fn removed_tenants(cluster: &Cluster<Host>, vault: &VaultState) -> Result<Vec<String>, client::Error> {
+/// The tenants that the source has removed after their points, and those that it has erased.
+async fn ended_tenants(cluster: &Cluster<Host>, vault: &VaultState) -> Result<Vec<String>, client::Error> {
     let mut lines = Vec::new();
     for (name, point) in
         vault.points.iter().filter(|(name, point)| !name.is_bucket() && !name.is_audit() && !point.is_empty())
     {
+        let row = Rows::new(cluster, name, point.number, None).next().await?;
+        let Some(then) = row.and_then(|row| row.tenant_record()).filter(|then| !then.is_removed) else {
+            continue;
+        };
+        let then = then.keys.unwrap_or_default();
+        let tenant = &name.tenant;
+        if then.is_erased {
+            lines
+                .push(format!("warning: tenant {tenant} is erased, so its encrypted objects are unreadable"));
+        }
         if vault
             .heads
             .get(name)
@@ -92,15 +102,17 @@ async fn removed_tenants(cluster: &Cluster<Host>, vault: &VaultState) -> Result<
         {
             continue;
         }
-        let removed_ms = ::vault::keys::of_tenant(cluster, &name.tenant).await?.removed_ms;
-        let then =
-            Rows::new(cluster, name, point.number, None).next().await?.and_then(|row| row.tenant_record());
-        if then.is_some_and(|then| !then.is_removed && then.keys.unwrap_or_default().removed_ms < removed_ms)
-        {
+        let known = ::vault::keys::of_tenant(cluster, tenant).await?;
+        if then.removed_ms < known.removed_ms {
             lines.push(format!(
-                "warning: tenant {} was removed at {}, and returns",
-                name.tenant,
-                exact_time(removed_ms)
+                "warning: tenant {tenant} was removed at {}, and returns",
+                exact_time(known.removed_ms)
+            ));
+        }
+        if let Some(key) = known.erased.iter().find(|key| then.keys.iter().any(|it| it.id == key.id)) {
+            lines.push(format!(
+                "warning: tenant {tenant} was erased at {}, and its keys return: erase it again after the take-over",
+                exact_time(key.erased_ms)
             ));
         }
     }

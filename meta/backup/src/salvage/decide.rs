@@ -30,6 +30,8 @@ pub(super) struct Latest {
     /// The value of [`MARK`](super::MARK) in the user metadata of its object.
     pub(super) mark: Option<String>,
     pub(super) keeps_versions: bool,
+    /// The marks of its older versions.
+    pub(super) older_marks: Vec<String>,
 }
 
 /// A version on the disks, together with the parts that its upload had before the backup.
@@ -124,6 +126,7 @@ pub(super) fn decide(
         };
         match &candidate.has_end {
             _ if salvaged == Some(put) => Fate::AlreadyBack,
+            _ if salvaged.is_none() && latest.older_marks.contains(&put.to_string()) => Fate::AlreadyBack,
             Ok(_) if latest.keeps_versions && salvaged.is_none() && latest.changed_ms >= restored_ms => {
                 Fate::Covered
             }
@@ -206,6 +209,9 @@ mod tests {
         assert_eq!(after(&puts[0]), [AlreadyBack, OVER]);
         assert_eq!(after(&puts[1]), [Superseded, AlreadyBack]);
         assert_eq!(after(&hint("b", 5000)), [Covered, Covered]);
+        let older_marks = vec![puts[0].put.to_string()];
+        let buried = Latest { older_marks, keeps_versions: true, ..written(200_000) };
+        assert_eq!(fates(&puts, &buried, &Options::default()), [AlreadyBack, Covered]);
     }
 
     /// An interrupted put never comes back, and one that may have been interrupted only on request. Neither hides an older put.

@@ -34,6 +34,8 @@ use search::{Batch, NodeDisks};
 pub const MARK: &str = proto::wire::Object::SALVAGE_MARK;
 /// Keys that are taken back at the same time.
 const KEYS_AT_ONCE: usize = 8;
+/// The newest versions of a key among which a salvage looks for its earlier work.
+const MARKS_MAX: u32 = 100;
 
 /// Selects the objects of a salvage.
 #[derive(Clone, Debug)]
@@ -253,6 +255,7 @@ impl<E: Env> Salvage<E> {
             .unwrap_or_default();
         crate::keys::present(name.tenant.as_str(), Some(&row), &encryption).map_err(|error| match error {
             KeyError::MissingTenantKey(..) => format!("{error}; see `clusterctl s3 tenant-key import`"),
+            KeyError::Erased(..) => format!("{error}; see `clusterctl tenant erase {} --undo`", name.tenant),
             error => error.to_string(),
         })?;
         if encryption.salts.iter().all(|salt| *salt == 0) {
@@ -283,7 +286,14 @@ impl<E: Env> Salvage<E> {
             };
             candidates.push(Candidate::new(version, stored));
         }
-        Ok((candidates, self.latest(bucket, key).await?))
+        let mut latest = self.latest(bucket, key).await?;
+        if latest.keeps_versions && latest.changed_ms >= self.restored_ms() {
+            let list =
+                wire::ListVersions { prefix: key.as_bytes().clone(), limit: MARKS_MAX, ..Default::default() };
+            let versions = bucket.versions(list).await?.versions.into_iter().filter(|it| it.info.key == *key);
+            latest.older_marks = versions.filter_map(|mut it| it.info.user_metadata.remove(MARK)).collect();
+        }
+        Ok((candidates, latest))
     }
 
     async fn latest(&self, bucket: &Bucket<E>, key: &ObjectKey) -> Result<Latest, client::Error> {
@@ -295,6 +305,7 @@ impl<E: Env> Salvage<E> {
                     bytes: object.info.size,
                     mark: object.info.user_metadata.get(MARK).cloned(),
                     keeps_versions: versioning == wire::Versioning::Enabled,
+                    older_marks: Vec::new(),
                 });
             }
             Err(error) => error,

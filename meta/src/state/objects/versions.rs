@@ -37,7 +37,16 @@ impl MetaState {
         mut new: wire::ObjectRow,
     ) -> Result<wire::CommitObjectReply> {
         self.lock_new_version(tx, bucket, &mut new)?;
-        self.place_as_it_is(tx, bucket, key, found, new)
+        let is_salvage = self.level() >= proto::Level::HISTORIES
+            && new.user_metadata.contains_key(wire::Object::SALVAGE_MARK)
+            && tx.caller.as_ref().is_some_and(wire::Holder::is_operator);
+        let lost = tx.tally.lost;
+        let reply = self.place_as_it_is(tx, bucket, key, found, new)?;
+        // The version that a salvage replaces was replaced once before, so it is no new loss.
+        if is_salvage {
+            tx.tally.lost = lost;
+        }
+        Ok(reply)
     }
 
     /// Puts a new object under a key. The caller counts its lock, if it has one.

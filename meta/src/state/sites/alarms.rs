@@ -24,6 +24,8 @@ const CLOCKS_APART_MS: u64 = HOUR_MS;
 const RECORD_BYTES_PER_DAY: u64 = 256 << 10;
 /// The newest rows of a key among which the replaced version is looked for.
 const TOP_ROWS_MAX: usize = 8;
+/// Each conflict about a lock has these words.
+const LOST_LOCK: &str = "its retention in COMPLIANCE mode";
 
 impl MetaState {
     fn today(&self) -> u64 {
@@ -128,7 +130,7 @@ impl MetaState {
         }
         let (now_ms, until_ms) = (tx.now.as_millis(), compliance_ms(old));
         let is_locked = until_ms > now_ms.saturating_add(CLOCKS_APART_MS);
-        let lock = || format!("its retention in COMPLIANCE mode until {}", Timestamp::from_millis(until_ms));
+        let lock = || format!("{LOST_LOCK} until {}", Timestamp::from_millis(until_ms));
         let conflict = match new {
             Some(new) if !has_same_content(old, new) => Some("has other content than before".to_owned()),
             Some(new) => (is_locked && compliance_ms(new) < until_ms).then(|| format!("has lost {}", lock())),
@@ -145,9 +147,13 @@ impl MetaState {
 
     fn raise_conflict(&mut self, tx: &mut Tx<'_>, tenant: &str, conflict: &str) {
         let now_ms = tx.now.as_millis();
+        let is_lost_lock = self.has_vault_guards() && conflict.contains(LOST_LOCK);
         self.change_tenant_copy(tx, tenant, |tenant| {
             if tenant.conflict_ms == 0 {
                 (tenant.conflict, tenant.conflict_ms) = (cut(conflict), now_ms);
+            } else if is_lost_lock && !tenant.conflict.contains(LOST_LOCK) {
+                // Operators have to act on a lost lock before they accept, so no earlier conflict may hide it.
+                tenant.conflict = cut(&format!("{conflict}; earlier: {}", tenant.conflict));
             }
         });
     }
