@@ -3,12 +3,11 @@
 After each stage, all versions and settings are compared with the test's own record, and `health` is read at both sites.
 """
 
-import datetime
 import shutil
 
 from cases import setUpModule, wait_for_points  # noqa: F401
 from record import CHOSEN, HEADERS, LOCKED, MARKER, VERSIONED, Record, retention, tag_set
-from sites import FAILED, NEEDS_APPROVAL, TENANT, TwoSites, eventually
+from sites import FAILED, NEEDS_APPROVAL, PROBLEM, TENANT, TwoSites, eventually
 from tenant import Tenant, error_of
 
 BACKUP = "backups --key-file backup.key"
@@ -209,10 +208,10 @@ class History(TwoSites):
         stolen, _ = self.stolen
         main.ctl(f"freeze {TENANT}")
         self.health(main, "MASS_DELETION", "TENANT_FROZEN")
-        intruder = main.json(f"incident {TENANT}")["actors"][0]
-        self.assertEqual(intruder["actor"]["access_key"], stolen)
-        # The times in the report's commands are after the lifting of the legal holds.
-        before = datetime.datetime.fromtimestamp((intruder["first_ms"] - 1) / 1000, datetime.UTC).isoformat(timespec="milliseconds")
+        incident = main.json(f"incident {TENANT}")
+        self.assertEqual(incident["actors"][0]["actor"]["access_key"], stolen)
+        # This time has to be before the lifting of the legal holds, which was the intruder's first change.
+        before = incident["restore_earlier"].split()[-1]
         main.ctl(f"s3 key rm {stolen}")
         main.ctl(f"restore {TENANT} --as-of {before} --remove-newer --yes")
         self.assertNotIn("hostile", main.ctl(f"thaw {TENANT}"))
@@ -273,10 +272,10 @@ class History(TwoSites):
         shutil.copy(main.dir / "s3.key", self.sealing_key)
         self.assertEqual(main.json("s3 tenant-key import --vault vault.toml")["added"], 1)
         self.assertRegex(main.ctl("salvage --yes", FAILED), "(?s)photos/late[^\n]*no such bucket.*took back 3 versions")
-        for bucket in at_point.settings:
-            main.ctl(f"vault restore {bucket} {FROM_VAULT} --keep-newer")
+        plans = {bucket: main.ctl(f"vault restore {bucket} {FROM_VAULT} --keep-newer") for bucket in at_point.settings}
+        self.assertRegex(plans["share"], "omit +the point's .*region")
         second.close_firewall(main)
-        self.assertRegex(main.ctl("salvage --bucket photos --yes", None), "photos/late.*taken back")
+        self.assertRegex(main.ctl("salvage --yes", FAILED), "backups/weekly.*already back\n.*photos/late.*taken back")
         self.record = self.after_recovery(at_backup, at_point, self.record)
         self.serve(main)
         self.check()
@@ -308,6 +307,7 @@ class History(TwoSites):
         second.with_approval("vault accept --source")
         second.pull()
         self.health(second, "VAULT_CONFLICT", "VAULT_KEYS_CHANGED", "VAULT_MASS_CHANGE")
+        self.assertIn("--lost-locks", second.ctl("health", PROBLEM))
         second.open_firewall()
         main.ctl(f"vault restore backups {FROM_VAULT} --lost-locks")
         second.close_firewall(main)

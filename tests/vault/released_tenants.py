@@ -2,7 +2,7 @@
 
 from record import CHOSEN, VERSIONED, Record
 from released_sites import CURRENT, FINALIZE, RELEASED, setUpModule  # noqa: F401
-from sites import FAILED, TENANT, TwoSites
+from sites import FAILED, NEEDS_APPROVAL, TENANT, TwoSites
 from tenant import Tenant
 from tour import now
 
@@ -135,7 +135,8 @@ class RemovedTenants(TwoSites):
         self.check()
         erase = f"tenant erase {ERASED} --removed"
         self.assertIn("content of 2 versions", main.ctl(f"{erase} --dry-run"))
-        main.with_approval(erase)
+        request = main.json(f"{erase} --yes", NEEDS_APPROVAL)["request"]["request"]
+        self.assertIn(f"next: clusterctl {erase}", main.ctl(f"approve {request} --yes", user="bob"))
         main.ctl(f"{erase} --yes")
         self.assertEqual(self.keys(ERASED), {new})
         self.assertEqual(self.alarms(), {"VAULT_CONFLICT", "VAULT_KEYS_CHANGED"})
