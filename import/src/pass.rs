@@ -229,7 +229,9 @@ impl<E: Env, S: SourceStore> Job<E, S> {
         if !again.iter().map(Identity::of_source).eq(self.source.iter().map(Identity::of_source)) {
             return Err(Error::Changed);
         }
-        if again.is_empty() && import.retry(|| import.source.serves(&self.key)).await? {
+        // A hidden key whose latest version is a marker may still have older versions.
+        let serves = || import.source.serves(&self.key, import.options.versions);
+        if again.is_empty() && import.retry(serves).await? {
             return Err(Error::key(
                 "the source serves this object, but does not list it, so its copy stays; MinIO hides the keys below a folder \
                  if an object has the folder's name: rename that object",

@@ -43,8 +43,8 @@ pub trait SourceStore: Send + Sync + 'static {
     /// Whether the store answers at all. This tells an outage from a request that always fails.
     fn is_up(&self) -> impl Future<Output = bool> + Send;
 
-    /// Whether the key has an object. A listing is no proof that it has none.
-    fn serves(&self, key: &Bytes) -> impl Future<Output = Result<bool>> + Send;
+    /// Whether the key has an object, or with `with_markers` a delete marker. A listing is no proof that it has none.
+    fn serves(&self, key: &Bytes, with_markers: bool) -> impl Future<Output = Result<bool>> + Send;
 
     /// Reads the attributes of a version, and gives them to [`Original::new`].
     fn describe(&self, listed: &Listed) -> impl Future<Output = Result<Original>> + Send;

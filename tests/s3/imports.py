@@ -227,6 +227,15 @@ class Usual(Case):
         self.new.delete_object(**self.at("own"))
         self.assert_same()
 
+    def test_keys_that_minio_hides_keep_their_versions(self):
+        self.begin(has_lock=True)
+        for key in ["photos/1", "photos/2"]:
+            self.put(key)
+        self.old.delete_object(**self.at("photos/2"))
+        self.imports("--versions", copied=3)
+        self.put("photos")
+        self.reports(dict.fromkeys(["photos/1", "photos/2"], "does not list"), "--versions", "--delete", copied=1, deleted=0)
+
     def test_encrypted_versions_stay_encrypted_and_wrong_bytes_are_reported(self):
         self.begin(has_lock=True)
         self.put("sealed", os.urandom(100_001), ServerSideEncryption="AES256")

@@ -57,11 +57,12 @@ impl SourceStore for Remote {
         response.is_ok_and(|response| !is_transient(&response))
     }
 
-    async fn serves(&self, key: &Bytes) -> Result<bool> {
+    async fn serves(&self, key: &Bytes, with_markers: bool) -> Result<bool> {
         let listed = Listed { key: key.clone(), ..Listed::default() };
         let response = self.ask(Method::HEAD, &listed, &[], &[]).await?;
         if response.status() == 404 {
-            return Ok(false);
+            let is_marker = response.headers().get("x-amz-delete-marker").is_some_and(|it| it == "true");
+            return Ok(with_markers && is_marker);
         }
         accepted(response, "HeadObject").await.map(|_| true)
     }
