@@ -4,6 +4,7 @@
 
 mod calls;
 mod catch_up;
+mod import;
 mod keys;
 mod outlook;
 mod overdue;
@@ -19,6 +20,7 @@ mod scrubs;
 mod seeds;
 mod seeks;
 mod small;
+mod source_store;
 mod uploads;
 mod volumes;
 

@@ -12,7 +12,7 @@ use crate::test::Selection;
 use crate::{chaos, deb, rocksdb, run};
 
 /// Tests that run with more cases: the name, the number of such jobs, filters as for `cargo xtask test`, and variables.
-const MORE_CASES: [(&str, u32, &str, &str); 15] = [
+const MORE_CASES: [(&str, u32, &str, &str); 16] = [
     ("store-histories", 5, "node/store/src/model::histories_keep", "CADOLE_LOG_HISTORIES=1000"),
     ("store-short-histories", 1, "node/store/src/model::short_histories", "CADOLE_LOG_STEPS=3"),
     ("store-parsers", 1, "node/store/src/fuzzing", "CADOLE_HOSTILE_CASES=20000"),
@@ -25,6 +25,7 @@ const MORE_CASES: [(&str, u32, &str, &str); 15] = [
     ("tenant-restores", 1, "meta/src/state/tests/restores.rs", "CADOLE_RESTORES=100"),
     ("metadata-restores", 1, "sim/tests/scenarios/restores.rs", "CADOLE_RESTORES=100"),
     ("key-storms", 1, "sim/tests/scenarios/keys/storms.rs", "CADOLE_KEY_SEEDS=40"),
+    ("import-storms", 1, "sim/tests/scenarios/import.rs", "CADOLE_IMPORT_SEEDS=40"),
     ("s3-listings", 4, "tests/s3/listings.py", "CADOLE_LISTING_CASES=50"),
     ("s3-overload", 1, "tests/s3/overload.py", "CADOLE_OVERLOAD_SCALE=10"),
     ("rocksdb-from-source", 1, "cadole-os", "ROCKSDB_COMPILE=1"),
