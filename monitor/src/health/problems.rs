@@ -674,13 +674,19 @@ mod tests {
         codes.extend(self::codes(&troubled));
         codes.extend(self::codes(&crate::tests::mislabelled()));
         codes.extend(self::codes(&crate::tests::alarmed_vault()));
+        let mut undrilled = crate::tests::alarmed_vault();
+        undrilled.sites.as_mut().expect("a vault").undrilled_tenants = 1;
+        codes.extend(self::codes(&undrilled));
+        undrilled.sites.iter_mut().flat_map(|sites| &mut sites.vault).for_each(|vault| vault.drill_ms = 0);
         let keys = Some(wire::KeysStatus {
             sealing: None,
             values_behind: 1,
             gateways_behind: vec!["s3".into()],
             open_erasures: vec!["dijon".into()],
         });
-        for status in [troubled, crate::tests::mislabelled(), wire::GetStatusReply { keys, ..status() }] {
+        for status in
+            [troubled, undrilled, crate::tests::mislabelled(), wire::GetStatusReply { keys, ..status() }]
+        {
             let notices = crate::health::notices(&status, &crate::tests::towns());
             codes.extend(notices.iter().map(|notice| notice.code));
         }

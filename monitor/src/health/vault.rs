@@ -226,6 +226,7 @@ mod tests {
     fn undrilled_keys_are_a_notice_only_before_the_first_drill() {
         let mut status = with_copy("", vec![point("share", NOW_MS)]);
         status.sites.as_mut().unwrap().undrilled_tenants = 2;
+        status.sites.as_mut().unwrap().vault.as_mut().unwrap().drill_ms = 0;
         assert_eq!(problems(&status), []);
         assert!(crate::health::notices(&status, &[]).iter().any(|notice| notice.code == "VAULT_NO_DRILL"));
         status.sites.as_mut().unwrap().vault.as_mut().unwrap().drill_ms = 1;

@@ -224,6 +224,7 @@ impl Cluster {
     pub(super) fn refused(&mut self, action: Action, code: ErrorCode, part: &str) {
         self.flush();
         let (rows, before) = (self.kv.clone(), format!("{:?}", self.state));
+        let has_id = !matches!(action, Action::SignChange(_));
         match self.apply(action) {
             Outcome::Failure(failure) => {
                 assert_eq!(failure.code, code.number(), "{failure:?}");
@@ -234,7 +235,7 @@ impl Cluster {
         assert_eq!(format!("{:?}", self.state), before, "{part}: a refusal changed memory");
         self.flush();
         let mut found = self.kv.clone();
-        if code == ErrorCode::PreconditionFailed {
+        if code == ErrorCode::PreconditionFailed && has_id {
             // The refusal is stored under the command's id. Nothing else is stored.
             let outcomes = |kv: &TestKv| kv.tables.get(tables::COMMANDS).cloned().unwrap_or_default();
             assert_eq!(outcomes(&found).len(), outcomes(&rows).len() + 1, "{part}");
