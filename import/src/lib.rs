@@ -24,7 +24,6 @@ mod source;
 mod stamp;
 mod steps;
 mod target;
-mod task;
 
 pub use checkpoint::Checkpoints;
 pub use counts::{Counts, Problem};

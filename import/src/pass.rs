@@ -9,7 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use proto::ObjectKey;
 use proto::wire::{self, Object, RowName, precondition};
 use tokio::sync::Mutex;
-use vault::Rows;
+use vault::{Rows, spawned};
 
 use crate::compare::{COPY_AGAIN, version_id};
 use crate::copy::Previous;
@@ -17,7 +17,6 @@ use crate::counts::Counts;
 use crate::error::{Error, Result};
 use crate::listing::{Listed, Listing};
 use crate::steps::{Identity, Steps};
-use crate::task::spawned;
 use crate::{Import, SourceStore};
 
 const KEYS_AT_ONCE: usize = 32;

@@ -32,4 +32,5 @@ pub use pieces::piece_ranges;
 pub use puller::Puller;
 pub use restore::{Restore, RestoreCounts, Unreadable};
 pub use site::{Rows, SourceState, VaultState, bucket_settings};
+pub use task::spawned;
 pub use transfer::{Origin, Transfer};

@@ -14,7 +14,7 @@ impl Drop for AbortOnDrop {
 }
 
 /// Starts `work` as a task. Dropping the returned future stops the task.
-pub(crate) fn spawned<T: Send + 'static>(
+pub fn spawned<T: Send + 'static>(
     env: &impl Env,
     name: &'static str,
     work: BoxFuture<'static, T>,
