@@ -1,7 +1,7 @@
 //! The tenant that gets data from an undelete, a restore or an import: the warnings of their plans, and their last check.
 
 use anyhow::ensure;
-use client::Cluster;
+use client::{Bucket, Cluster};
 use monitor::space::quota_percent;
 use os::Host;
 use proto::{TenantName, wire};
@@ -46,8 +46,11 @@ impl Recipient {
         Ok(self.keys().await?.removed_ms != 0)
     }
 
-    pub(crate) async fn buckets(&self) -> anyhow::Result<Vec<wire::Bucket>> {
-        Ok(self.cluster.tenant(self.name.clone()).buckets().await?)
+    /// The bucket of this name if it exists, or all buckets if the name is empty.
+    pub(crate) async fn buckets(&self, only: &str) -> anyhow::Result<Vec<Bucket<Host>>> {
+        let tenant = self.cluster.tenant(self.name.clone());
+        let listed = tenant.buckets().await?.into_iter().filter(|it| only.is_empty() || it.name == only);
+        listed.map(|it| Ok(tenant.bucket(it.name.parse()?))).collect()
     }
 
     /// Fails if a version that `asked` selects is under an erased key. Also tells of a quota that is used up.
@@ -63,8 +66,7 @@ impl Recipient {
         }
         let only = if asked.into.is_empty() { &asked.bucket } else { &asked.into };
         let mut unreadable = 0;
-        for bucket in self.buckets().await?.iter().filter(|it| only.is_empty() || it.name == *only) {
-            let bucket = self.cluster.tenant(self.name.clone()).bucket(bucket.name.parse()?);
+        for bucket in self.buckets(only).await? {
             let mut next = Some(Default::default());
             while let Some((after_key, after_version)) = next {
                 let prefix = asked.prefix.clone();

@@ -251,7 +251,11 @@ async fn warnings(
         }));
     }
     if brings_versions {
-        warnings.extend(lasting_rules(restore, plan, &recipient.buckets().await?));
+        let mut buckets = Vec::new();
+        for bucket in recipient.buckets(&restore.bucket).await? {
+            buckets.push(bucket.settings().await?);
+        }
+        warnings.extend(lasting_rules(plan, &buckets));
     }
     let mut history = admin.history(name, restore.as_of_ms.saturating_sub(LOOK_BACK_MS)).await?;
     let ledger = history.status.take().and_then(|status| status.ledger).unwrap_or_default();
@@ -277,9 +281,9 @@ async fn warnings(
 }
 
 /// The expiry rules that a bucket had then, and has now. They count from the old times of the restored versions.
-fn lasting_rules(restore: &wire::Restore, plan: &Plan, buckets: &[wire::Bucket]) -> Vec<String> {
+fn lasting_rules(plan: &Plan, buckets: &[wire::Bucket]) -> Vec<String> {
     let mut lines = Vec::new();
-    for bucket in buckets.iter().filter(|it| restore.bucket.is_empty() || it.name == restore.bucket) {
+    for bucket in buckets {
         let change = plan.buckets.iter().find(|change| name_of(change) == bucket.name);
         let then = change.map_or(Some(bucket), |change| change.then.as_ref());
         for rule in bucket.deleting_rules().filter(|rule| then.is_some_and(|it| it.expiry.contains(rule))) {
