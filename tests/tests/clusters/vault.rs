@@ -107,3 +107,39 @@ fn a_hostile_rotation_leaves_the_copy_readable() {
 fn one_history_has_each_recovery() {
     run("history.History", &[]);
 }
+
+/// Each rule of the table "Undelete" in `docs/internals/recoveries.md` holds.
+#[test]
+fn an_undelete_meets_each_feature() {
+    run("recoveries.Undelete", &[]);
+}
+
+/// Each rule of the table "Restore" in `docs/internals/recoveries.md` holds.
+#[test]
+fn a_restore_meets_each_feature() {
+    run("recoveries.Restore", &[]);
+}
+
+/// Each rule of the table "Vault restore" in `docs/internals/recoveries.md` holds.
+#[test]
+fn a_vault_restore_meets_each_feature() {
+    run("recoveries.VaultRestore", &[]);
+}
+
+/// Each rule of the table "Take-over" in `docs/internals/recoveries.md` holds.
+#[test]
+fn a_take_over_meets_each_feature() {
+    run("recoveries.TakeOver", &[]);
+}
+
+/// Each rule of the table "Salvage" in `docs/internals/recoveries.md` holds.
+#[test]
+fn a_salvage_meets_each_feature() {
+    run("recoveries.Salvage", &[]);
+}
+
+/// Each rule of the table "Import" in `docs/internals/recoveries.md` holds.
+#[test]
+fn an_import_meets_each_feature() {
+    run("recoveries.Import", &[]);
+}

@@ -1,0 +1,975 @@
+"""Each way in which data returns or arrives meets each feature, by docs/internals/recoveries.md.
+
+A class is a table of that page, and a method is a cell. The methods of a class share one installation, and each has its own
+tenants. tests/tests/clusters/vault.rs runs each class.
+"""
+
+import datetime
+import functools
+import os
+import shutil
+import types
+import unittest
+
+from sites import FAILED, NEEDS_APPROVAL, Site, TwoSites, create_network, eventually
+from tenant import Tenant, error_of
+
+NOT_FOUND = 3
+SHARE = {"Bucket": "share"}
+ENCRYPTED = {"ServerSideEncryption": "AES256"}
+# The bodies are too large for the metadata, so a salvage finds them.
+OLD, NEW = os.urandom(5000), os.urandom(6000)
+KEYS = ["a", "b", "c"]
+# A day of an expiry rule lasts a second here, and no test lasts this many seconds.
+MANY_DAYS = 30_000
+
+
+def setUpModule():
+    create_network()
+
+
+def clock():
+    return datetime.datetime.now(datetime.UTC)
+
+
+def moment():
+    """A time for `--as-of` that lies after all earlier changes, and before all later ones."""
+    margin = datetime.timedelta(milliseconds=10)
+    time = clock() + margin
+    eventually("the moment has passed", lambda: clock() > time + margin)
+    return time.isoformat(timespec="milliseconds")
+
+
+def retention(mode, days):
+    """The arguments of a put with a retention, which are also the fields of its answer to a get."""
+    until = clock().replace(microsecond=0) + datetime.timedelta(days=days)
+    return {"ObjectLockMode": mode, "ObjectLockRetainUntilDate": until}
+
+
+def days_left(lock):
+    return round((lock["ObjectLockRetainUntilDate"] - clock()) / datetime.timedelta(days=1))
+
+
+class FastSite(Site):
+    """A site with short days in expiry rules. If it `expires`, it searches for expired objects all the time."""
+
+    expires = True
+
+    def start(self, name, line):
+        if name == "gateway":
+            self.configure("s3.toml", "[https]", "day_ms = 1000\n[https]")
+        if name == "meta" and self.expires:
+            self.configure("meta.toml", "[meta]", "[meta]\nexpiry_every_ms = 200")
+        super().start(name, line)
+
+    def configure(self, file, old, new):
+        config = self.dir / file
+        if new not in config.read_text():
+            config.write_text(config.read_text().replace(old, new))
+
+
+class Customer:
+    """A new tenant with an access key and the bucket `share`, and the operator's commands for it."""
+
+    def __init__(self, site, name, has_bucket=True, has_lock=False):
+        self.name = name
+        site.ctl(f"tenant create {name}")
+        self.key = site.new_key(f"--tenant {name} --bypass")
+        self.move_to(site)
+        if has_bucket:
+            self.s3.create_bucket(**SHARE, ObjectLockEnabledForBucket=has_lock)
+
+    def move_to(self, site):
+        self.site = site
+        self.s3 = Tenant(site, self.key).s3
+
+    def ctl(self, line, status=0):
+        """In `line`, the word TENANT stands for the tenant's name."""
+        return self.site.ctl(f"--tenant {self.name} {line.replace('TENANT', self.name)}", status)
+
+    def put(self, key, body=OLD, **arguments):
+        return self.s3.put_object(**SHARE, Key=key, Body=body, **arguments).get("VersionId")
+
+    def put_all(self, body=OLD):
+        for key in KEYS:
+            self.put(key, body)
+
+    def delete(self, *keys, **arguments):
+        for key in keys:
+            self.s3.delete_object(**SHARE, Key=key, **arguments)
+
+    def destroy(self, key, version):
+        self.delete(key, VersionId=version, BypassGovernanceRetention=True)
+
+    def read(self, key, **version):
+        return self.s3.get_object(**SHARE, Key=key, **version)["Body"].read()
+
+    def head(self, key, **version):
+        return self.s3.head_object(**SHARE, Key=key, **version)
+
+    def keys(self):
+        return [row["Key"] for row in self.s3.list_objects_v2(**SHARE).get("Contents", [])]
+
+    def lock(self, key, **version):
+        return {name: value for name, value in self.head(key, **version).items() if name.startswith("ObjectLock") and value != "OFF"}
+
+    def versions(self, kind="Versions"):
+        """The ids of all versions or of all delete markers, the newest of each key first."""
+        return [row["VersionId"] for row in self.s3.list_object_versions(**SHARE).get(kind, [])]
+
+    def history(self, key):
+        rows = self.s3.list_object_versions(**SHARE, Prefix=key).get("Versions", [])
+        return [self.read(key, VersionId=row["VersionId"]) for row in rows]
+
+    def versioning(self):
+        return self.s3.get_bucket_versioning(**SHARE).get("Status")
+
+    def enable_versioning(self):
+        self.s3.put_bucket_versioning(**SHARE, VersioningConfiguration={"Status": "Enabled"})
+
+    def set_default_retention(self):
+        default = {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 2}}
+        self.s3.put_object_lock_configuration(**SHARE, ObjectLockConfiguration={"ObjectLockEnabled": "Enabled", "Rule": default})
+
+    def set_rules(self, **days):
+        """Sets an expiry rule for all keys with each of these ids."""
+        rules = [{"ID": name, "Status": "Enabled", "Filter": {}, "Expiration": {"Days": count}} for name, count in days.items()]
+        self.s3.put_bucket_lifecycle_configuration(**SHARE, LifecycleConfiguration={"Rules": rules})
+
+    def has_rules(self):
+        return not error_of(self.s3.get_bucket_lifecycle_configuration, **SHARE)
+
+    def wait_for_expiry(self):
+        eventually("the objects have expired", lambda: not self.keys())
+
+    def is_frozen(self):
+        [frozen] = [row["frozen"] for row in self.site.json("tenant ls") if row["name"] == self.name]
+        return frozen
+
+    def has_alarm(self):
+        return any("MASS_DELETION" in line and self.name in line for line in self.site.ctl("health", None).splitlines())
+
+    def erase(self, options=""):
+        self.site.with_approval(f"tenant erase {self.name} {options}")
+
+    def remove(self):
+        self.ctl("tenant rm TENANT --with-objects --yes")
+
+
+class Way(unittest.TestCase):
+    maxDiff = None
+
+    @classmethod
+    def setUpClass(cls):
+        cls.sites = types.SimpleNamespace(addCleanup=cls.addClassCleanup, enterContext=cls.enterClassContext)
+        TwoSites.setUp(cls.sites)
+        cls.main = cls.sites.main = FastSite("main", cls.sites.home, 2)
+        cls.second = cls.sites.second = FastSite("second", cls.sites.home, 3)
+        for site in [cls.main, cls.second]:
+            cls.addClassCleanup(site.destroy)
+        cls.install()
+        cls.main.start_gateway(cls.sites.sealing_key)
+
+    @classmethod
+    def install(cls):
+        cls.main.install()
+
+    def assert_no_losses(self, customer):
+        """The tenant has the objects `KEYS` and a limit of one lost version, which only its own deletes exceed."""
+        self.assertEqual((customer.is_frozen(), customer.has_alarm()), (False, False))
+        customer.delete("a")
+        self.assertFalse(customer.is_frozen())
+        customer.delete("b")
+        self.assertEqual((customer.is_frozen(), customer.has_alarm()), (True, True))
+
+    def assert_default_retention(self, customer, key):
+        lock = customer.lock(key)
+        self.assertEqual(lock.get("ObjectLockMode"), "GOVERNANCE")
+        self.assertEqual(days_left(lock), 2)
+
+
+class SharedDisaster(Way):
+    """The tests of such a class run side by side up to their last `yield`. The class does one of its `events` at each `yield`."""
+
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        names = unittest.defaultTestLoader.getTestCaseNames(cls)
+        cls.paused = {name: getattr(cls, name).__wrapped__(cls(name)) for name in names}
+        for event in cls.events():
+            for test in cls.paused.values():
+                next(test)
+            event()
+
+
+def in_stages(test):
+    """Marks a test of a `SharedDisaster`. Only its last stage is left when unittest calls it."""
+
+    @functools.wraps(test)
+    def finish(self):
+        self.assertEqual(list(self.paused[test.__name__]), [], "the test has more stages than its class has events")
+
+    return finish
+
+
+class Undelete(Way):
+    def test_locks(self):
+        customer = Customer(self.main, "locks", has_lock=True)
+        version = customer.put("a", **retention("GOVERNANCE", 9))
+        before = moment()
+        customer.destroy("a", version)
+        lock = retention("COMPLIANCE", 5)
+        present = customer.put("a", NEW, **lock)
+        customer.set_default_retention()
+        undelete = f"undelete share/a --as-of {before} --yes"
+        self.assertRegex(customer.ctl(undelete, FAILED), "(?is)governance.*--apply-later-settings")
+        self.assertRegex(customer.ctl(f"{undelete} --apply-later-settings"), "(?i)governance")
+        self.assertEqual(customer.history("a"), [OLD, NEW])
+        self.assert_default_retention(customer, "a")
+        self.assertEqual(customer.lock("a", VersionId=present), lock)
+
+    def test_versioning(self):
+        customer = Customer(self.main, "versioning")
+        customer.enable_versioning()
+        destroyed = customer.put("a")
+        customer.destroy("a", destroyed)
+        customer.ctl("undelete share/a --yes")
+        self.assertEqual(customer.history("a"), [OLD])
+        self.assertNotIn(destroyed, customer.versions())
+        customer.put("b")
+        customer.delete("b")
+        customer.ctl("undelete share/b --yes")
+        self.assertEqual(customer.read("b"), OLD)
+
+    def test_expiry(self):
+        customer = Customer(self.main, "expiry")
+        customer.put("a")
+        stored = customer.head("a")["LastModified"]
+        before = moment()
+        customer.set_rules(hasty=1)
+        customer.wait_for_expiry()
+        self.assertRegex(customer.ctl(f"undelete share/a --as-of {before} --yes", FAILED), "(?s)hasty.*--apply-later-settings")
+        customer.set_rules(patient=MANY_DAYS)
+        self.assertIn("patient", customer.ctl("undelete share/a --dry-run"))
+        customer.ctl("undelete share/a --yes")
+        self.assertGreater(customer.head("a")["LastModified"], stored)
+
+    def test_freezes(self):
+        customer = Customer(self.main, "freezes")
+        customer.put_all()
+        before = moment()
+        customer.delete("a")
+        customer.put("b", NEW)
+        customer.ctl("freeze TENANT")
+        customer.ctl(f"undelete share/ --as-of {before} --yes")
+        self.assertEqual([customer.read(key) for key in KEYS], [OLD] * 3)
+        self.assertTrue(customer.is_frozen())
+
+    def test_limits(self):
+        customer = Customer(self.main, "limits")
+        customer.put_all()
+        before = moment()
+        customer.put_all(NEW)
+        customer.ctl("incident TENANT --close")
+        customer.ctl("tenant limit TENANT --deleted-versions 1")
+        customer.ctl(f"undelete share/ --as-of {before} --yes")
+        self.assertEqual([customer.read(key) for key in KEYS], [OLD] * 3)
+        self.assert_no_losses(customer)
+
+    def test_quotas(self):
+        customer = Customer(self.main, "quotas")
+        customer.put_all()
+        customer.delete(*KEYS)
+        customer.ctl("tenant quota TENANT --objects 1")
+        self.assertIn("of its quota", customer.ctl("undelete share/ --yes"))
+        self.assertEqual(customer.keys(), KEYS)
+        self.assertEqual(error_of(customer.put, key="newer"), "QuotaExceeded")
+
+    def test_keys(self):
+        customer = Customer(self.main, "keys")
+        customer.put("a", **ENCRYPTED)
+        customer.put("b")
+        customer.delete("a", "b")
+        customer.ctl("s3 encryption require TENANT --yes")
+        customer.ctl("undelete share/ --yes")
+        self.assertEqual([customer.read(key) for key in "ab"], [OLD, OLD])
+        self.assertEqual([customer.head(key).get("ServerSideEncryption") for key in "ab"], ["AES256", None])
+        customer.delete("a")
+        customer.erase()
+        self.assertRegex(customer.ctl("undelete share/a --yes", FAILED), "(?s)erased.*--undo")
+
+    def test_removed_tenants(self):
+        removed = Customer(self.main, "removed")
+        removed.put("a", **ENCRYPTED)
+        removed.remove()
+        self.assertIn("no tenant", removed.ctl("undelete share/a --yes", NOT_FOUND))
+        customer = Customer(self.main, "removed")
+        self.assertIn("data of a removed tenant", customer.ctl("undelete share/a --dry-run"))
+        customer.ctl("undelete share/a --yes")
+        self.assertEqual(customer.read("a"), OLD)
+        self.assertRegex(customer.ctl("tenant erase TENANT --dry-run"), "content of 2 versions")
+        customer.ctl("tenant erase TENANT --removed --dry-run", FAILED)
+
+
+class Restore(Way):
+    def restore(self, customer, time, options="", status=0):
+        return customer.ctl(f"restore TENANT --as-of {time} {options} --yes", status)
+
+    def test_locks(self):
+        customer = Customer(self.main, "locks", has_lock=True)
+        lock = retention("GOVERNANCE", 9)
+        version = customer.put("a", **lock)
+        customer.put("b")
+        customer.put("c")
+        before = moment()
+        customer.destroy("a", version)
+        customer.ctl("lock retain share/c --mode compliance --for 2d --yes")
+        until = lock["ObjectLockRetainUntilDate"]
+        customer.s3.put_object_retention(**SHARE, Key="b", Retention={"Mode": "GOVERNANCE", "RetainUntilDate": until})
+        self.restore(customer, before, "--keep-locks")
+        self.assertEqual([customer.lock(key) for key in "ab"], [lock, lock])
+        self.assertRegex(self.restore(customer, before), "keeps +later locks on 1 version")
+        self.assertEqual([customer.lock(key).get("ObjectLockMode") for key in KEYS], ["GOVERNANCE", None, "COMPLIANCE"])
+
+    def test_versioning(self):
+        customer = Customer(self.main, "versioning")
+        customer.put("a")
+        unversioned = moment()
+        customer.enable_versioning()
+        second = customer.put("a", NEW)
+        customer.delete("a")
+        versions = customer.versions()
+        [marker] = customer.versions("DeleteMarkers")
+        versioned = moment()
+        customer.destroy("a", second)
+        customer.destroy("a", marker)
+        self.restore(customer, versioned)
+        self.assertEqual((customer.versions(), customer.versions("DeleteMarkers")), (versions, [marker]))
+        self.assertIn("could not be put back", self.restore(customer, unversioned))
+        self.assertEqual((customer.read("a"), customer.versioning()), (OLD, "Suspended"))
+        customer.ctl("freeze TENANT")
+        self.restore(customer, unversioned, "--remove-newer")
+        self.assertEqual((customer.history("a"), customer.versioning()), ([OLD], None))
+
+    def test_expiry(self):
+        customer = Customer(self.main, "expiry")
+        customer.set_rules(patient=MANY_DAYS)
+        customer.put("a")
+        stored = customer.head("a")["LastModified"]
+        before = moment()
+        customer.set_rules(hasty=1)
+        customer.wait_for_expiry()
+        # The restore of a key keeps the present rule, which would delete the version again.
+        self.assertRegex(self.restore(customer, before, "--bucket share --key a --dry-run"), "will apply.*hasty")
+        self.assertRegex(self.restore(customer, before), "will apply.*patient")
+        self.assertNotIn("hasty", customer.ctl("bucket expiry share"))
+        self.assertEqual(customer.head("a")["LastModified"], stored)
+        customer.delete("a")
+        self.assertRegex(self.restore(customer, before, "--dry-run"), "may delete restored versions.*patient")
+
+    def test_freezes(self):
+        customer = Customer(self.main, "freezes")
+        customer.put("a")
+        before = moment()
+        customer.put_all(NEW)
+        customer.ctl("freeze TENANT")
+        self.restore(customer, before, "--remove-newer")
+        self.assertEqual((customer.keys(), customer.read("a")), (["a"], OLD))
+        self.assertTrue(customer.is_frozen())
+
+    def test_limits(self):
+        customer = Customer(self.main, "limits")
+        customer.put_all()
+        before = moment()
+        customer.put_all(NEW)
+        customer.put("newer")
+        customer.ctl("incident TENANT --close")
+        customer.ctl("tenant limit TENANT --deleted-versions 1")
+        self.restore(customer, before, "--remove-newer")
+        self.assertEqual([customer.read(key) for key in customer.keys()], [OLD] * 3)
+        self.assert_no_losses(customer)
+
+    def test_quotas(self):
+        customer = Customer(self.main, "quotas")
+        customer.put_all()
+        before = moment()
+        customer.delete(*KEYS)
+        customer.ctl("tenant quota TENANT --objects 1")
+        self.assertIn("of its quota", self.restore(customer, before))
+        self.assertEqual(customer.keys(), KEYS)
+        self.assertEqual(error_of(customer.put, key="newer"), "QuotaExceeded")
+
+    def test_keys(self):
+        customer = Customer(self.main, "keys")
+        customer.put("a", **ENCRYPTED)
+        customer.put("b")
+        before = moment()
+        customer.delete("a", "b")
+        customer.ctl("s3 encryption require TENANT --yes")
+        self.restore(customer, before)
+        self.assertEqual([customer.read(key) for key in "ab"], [OLD, OLD])
+        self.assertEqual([customer.head(key).get("ServerSideEncryption") for key in "ab"], ["AES256", None])
+        self.assertIn("encrypt", customer.ctl("object put node.toml share/plain", FAILED))
+        customer.delete("a")
+        customer.erase()
+        self.assertRegex(self.restore(customer, before, status=FAILED), "(?s)erased.*--undo")
+
+    def test_removed_tenants(self):
+        removed = Customer(self.main, "removed")
+        removed.put("a", **ENCRYPTED)
+        before = moment()
+        removed.remove()
+        self.assertIn("tenant create", self.restore(removed, before, status=NOT_FOUND))
+        customer = Customer(self.main, "removed", has_bucket=False)
+        self.assertIn("data of a removed tenant", self.restore(customer, before))
+        self.assertEqual(customer.read("a"), OLD)
+        self.assertNotIn(removed.key[0], customer.ctl("s3 key ls"))
+        self.assertRegex(customer.ctl("tenant erase TENANT --dry-run"), "content of 1 version")
+        customer.ctl("tenant erase TENANT --removed --dry-run", FAILED)
+
+
+class VaultRestore(Way):
+    @classmethod
+    def install(cls):
+        TwoSites.set_up_vault(cls.sites)
+        cls.second.open_firewall()
+        cls.second.grant("reader", "restore", "vault", to=cls.main)
+
+    def restore(self, customer, options="", status=0):
+        return customer.ctl(f"vault restore share --from vault.toml {options} --yes", status)
+
+    def test_locks(self):
+        customer = Customer(self.main, "locks", has_lock=True)
+        lock = {**retention("GOVERNANCE", 9), "ObjectLockLegalHoldStatus": "ON"}
+        versions = {"a": customer.put("a", **lock), "b": customer.put("b", **retention("GOVERNANCE", 300))}
+        self.second.pull()
+        customer.s3.put_object_legal_hold(**SHARE, Key="a", LegalHold={"Status": "OFF"})
+        for key, version in versions.items():
+            customer.destroy(key, version)
+        customer.set_default_retention()
+        customer.ctl("lock bucket share --longest 30d --yes")
+        self.assertRegex(self.restore(customer, status=FAILED), "(?is)governance.*--apply-later-settings")
+        self.assertIn("cut to 30 days", self.restore(customer, "--apply-later-settings"))
+        self.assertEqual(customer.lock("a"), lock)
+        self.assertEqual(days_left(customer.lock("b")), 30)
+        customer.s3.create_bucket(Bucket="plain")
+        self.assertIn("2 locks will be missing", self.restore(customer, "--into plain --dry-run"))
+
+    def test_versioning(self):
+        customer = Customer(self.main, "versioning")
+        customer.enable_versioning()
+        customer.put("a", b"older")
+        copied = customer.put("a")
+        customer.put("b")
+        customer.delete("b")
+        self.second.pull()
+        customer.put("a", NEW)
+        self.restore(customer)
+        self.assertEqual(customer.history("a"), [OLD, NEW, OLD, b"older"])
+        self.assertNotEqual(customer.head("a")["VersionId"], copied)
+        customer.ctl("bucket rm share --with-objects --yes")
+        self.assertIn("older version", self.restore(customer))
+        self.assertEqual((customer.keys(), customer.history("a"), customer.versioning()), (["a"], [OLD], "Enabled"))
+
+    def test_expiry(self):
+        customer = Customer(self.main, "expiry")
+        customer.set_rules(patient=MANY_DAYS)
+        customer.put("a")
+        stored = customer.head("a")["LastModified"]
+        self.second.pull()
+        customer.set_rules(hasty=1)
+        customer.wait_for_expiry()
+        self.assertRegex(self.restore(customer, status=FAILED), "(?s)hasty.*--apply-later-settings")
+        customer.ctl("bucket expiry share --remove hasty")
+        self.assertRegex(self.restore(customer, "--dry-run"), "omit.*patient")
+        customer.ctl("bucket rm share")
+        self.assertIn("lacks the expiry rules", self.restore(customer))
+        self.assertGreater(customer.head("a")["LastModified"], stored)
+        self.assertFalse(customer.has_rules())
+
+    def test_freezes(self):
+        customer = Customer(self.main, "freezes")
+        customer.put_all()
+        self.second.pull()
+        customer.delete("a")
+        customer.put("b", NEW)
+        customer.ctl("freeze TENANT")
+        self.restore(customer)
+        self.assertEqual([customer.read(key) for key in KEYS], [OLD] * 3)
+        self.restore(customer, "--into other")
+        self.assertEqual(customer.s3.list_objects_v2(Bucket="other")["KeyCount"], 3)
+        self.assertTrue(customer.is_frozen())
+
+    def test_limits(self):
+        customer = Customer(self.main, "limits")
+        customer.put_all()
+        self.second.pull()
+        customer.ctl("tenant limit TENANT --deleted-versions 1")
+        self.assertIn("3 present objects", self.restore(customer, "--replace-equal"))
+        self.assert_no_losses(customer)
+
+    def test_quotas(self):
+        customer = Customer(self.main, "quotas")
+        customer.put_all()
+        self.second.pull()
+        customer.delete(*KEYS)
+        customer.ctl("tenant quota TENANT --objects 1")
+        self.assertRegex(self.restore(customer, status=FAILED), "(?s)will stop at the quota.*larger quota")
+        self.assertLessEqual(len(customer.keys()), 1)
+        customer.ctl("tenant quota TENANT --objects 3")
+        self.restore(customer)
+        self.assertEqual(customer.keys(), KEYS)
+
+    def test_keys(self):
+        customer = Customer(self.main, "keys")
+        customer.put("a", **ENCRYPTED)
+        customer.put("b")
+        self.second.pull()
+        customer.delete("a", "b")
+        customer.ctl("s3 encryption require TENANT --yes")
+        self.restore(customer)
+        self.assertEqual([customer.read(key) for key in "ab"], [OLD, OLD])
+        self.assertEqual([customer.head(key).get("ServerSideEncryption") for key in "ab"], ["AES256", None])
+        customer.erase()
+        self.assertRegex(self.restore(customer, status=FAILED), "(?s)erased.*--undo")
+        customer.delete("a")
+        self.assertRegex(self.restore(customer, status=FAILED), "(?s)erased.*--undo")
+
+    def test_removed_tenants(self):
+        removed = Customer(self.main, "removed")
+        removed.put("a", **ENCRYPTED)
+        self.second.pull()
+        before = f"--as-of {moment()}"
+        removed.remove()
+        self.second.pull()
+        self.assertIn("no tenant", self.restore(removed, before, NOT_FOUND))
+        customer = Customer(self.main, "removed", has_bucket=False)
+        self.assertRegex(self.restore(customer, before), "was removed.*gets its data")
+        self.assertEqual(customer.read("a"), OLD)
+        self.assertRegex(customer.ctl("tenant erase TENANT --dry-run"), "content of 2 versions")
+        customer.ctl("tenant erase TENANT --removed --dry-run", FAILED)
+
+
+class TakeOver(SharedDisaster):
+    """A test has three stages: before the first point, before the last point, and after the take-over."""
+
+    @classmethod
+    def install(cls):
+        cls.main.expires = False
+        TwoSites.set_up_vault(cls.sites)
+
+    @classmethod
+    def events(cls):
+        return [cls.copy, cls.take_over]
+
+    @classmethod
+    def copy(cls):
+        cls.second.pull()
+        cls.first_point = moment()
+
+    @classmethod
+    def take_over(cls):
+        cls.second.pull()
+        cls.main.kill()
+        cls.earlier_plan = cls.second.ctl(f"vault take-over --as-of {cls.first_point} --dry-run")
+        cls.plan = cls.second.ctl("vault take-over --yes", NEEDS_APPROVAL)
+        cls.second.approve()
+        cls.second.wait_until("serving")
+        cls.second.start_gateway(cls.sites.sealing_key)
+
+    @in_stages
+    def test_locks(self):
+        customer = Customer(self.main, "locks", has_lock=True)
+        locks = {"a": retention("COMPLIANCE", 9), "b": {"ObjectLockLegalHoldStatus": "ON"}}
+        versions = {key: customer.put(key, **lock) for key, lock in locks.items()}
+        versions["c"] = customer.put("c")
+        yield
+        customer.ctl("lock hold share/c --yes")
+        customer.set_default_retention()
+        yield
+        customer.move_to(self.second)
+        self.assertEqual({key: customer.lock(key) for key in locks}, locks)
+        for key, version in versions.items():
+            self.assertEqual(error_of(customer.destroy, key=key, version=version), "AccessDenied")
+        self.assertEqual(error_of(customer.s3.put_object_legal_hold, **SHARE, Key="c", LegalHold={"Status": "OFF"}), "AccessDenied")
+        customer.put("newer")
+        self.assert_default_retention(customer, "newer")
+
+    @in_stages
+    def test_versioning(self):
+        customer = Customer(self.main, "versioning")
+        customer.put("a")
+        yield
+        customer.enable_versioning()
+        customer.put("a", NEW)
+        customer.delete("a")
+        versions = customer.versions()
+        markers = customer.versions("DeleteMarkers")
+        yield
+        customer.move_to(self.second)
+        self.assertEqual((customer.keys(), customer.history("a")), ([], [NEW, OLD]))
+        newest = customer.put("a")
+        self.assertEqual((customer.versions(), customer.versions("DeleteMarkers")), ([newest, *versions], markers))
+
+    @in_stages
+    def test_expiry(self):
+        customer = Customer(self.main, "expiry")
+        customer.put("a")
+        yield
+        customer.set_rules(hasty=1)
+        yield
+        customer.move_to(self.second)
+        self.assertRegex(self.plan, "expiry/share.*hasty")
+        customer.wait_for_expiry()
+        customer.ctl("bucket expiry share --remove hasty")
+        customer.ctl("undelete share/a --yes")
+        self.assertEqual(customer.read("a"), OLD)
+
+    @in_stages
+    def test_freezes(self):
+        customer = Customer(self.main, "freezes")
+        customer.put("a")
+        yield
+        customer.ctl("freeze TENANT")
+        yield
+        customer.move_to(self.second)
+        self.assertIn("--freeze: freezes", self.plan)
+        self.assertFalse(customer.is_frozen())
+        customer.put("a", NEW)
+
+    @in_stages
+    def test_limits(self):
+        customer = Customer(self.main, "limits")
+        customer.put_all()
+        suspended = self.main.new_key("--tenant limits")
+        yield
+        customer.put_all(NEW)
+        customer.ctl("tenant limit TENANT --deleted-versions 1")
+        customer.ctl("tenant alarm TENANT 37")
+        customer.ctl(f"s3 key suspend {suspended[0]}")
+        yield
+        customer.move_to(self.second)
+        self.assertRegex(customer.ctl("tenant alarm TENANT"), "37 ?%")
+        self.assertEqual(error_of(Tenant(self.second, suspended).s3.list_buckets), "AccessDenied")
+        self.assert_no_losses(customer)
+
+    @in_stages
+    def test_quotas(self):
+        customer = Customer(self.main, "quotas")
+        customer.ctl("bucket quota share --objects 3")
+        customer.put("a")
+        yield
+        customer.put_all()
+        customer.ctl("tenant quota TENANT --objects 1")
+        yield
+        customer.move_to(self.second)
+        self.assertEqual(customer.keys(), KEYS)
+        self.assertIn("quota-exceeded", customer.ctl("object put node.toml share/newer", FAILED))
+        customer.ctl("tenant quota TENANT --objects none")
+        self.assertIn("quota-exceeded", customer.ctl("object put node.toml share/newer", FAILED))
+
+    @in_stages
+    def test_keys(self):
+        customer = Customer(self.main, "keys")
+        erased = Customer(self.main, "lyon")
+        for each in [customer, erased]:
+            each.put("a", **ENCRYPTED)
+        yield
+        customer.ctl("s3 encryption require TENANT --yes")
+        erased.erase()
+        yield
+        for each in [customer, erased]:
+            each.move_to(self.second)
+        self.assertEqual(customer.read("a"), OLD)
+        self.assertIn("encrypt", customer.ctl("object put node.toml share/plain", FAILED))
+        self.assertEqual(error_of(erased.read, key="a"), "AccessDenied")
+        self.assertIn("tenant lyon is erased", self.plan)
+        self.assertRegex(self.earlier_plan, "tenant lyon was erased.*its keys return")
+
+    @in_stages
+    def test_removed_tenants(self):
+        gone = Customer(self.main, "beaune")
+        former = Customer(self.main, "autun")
+        for each in [gone, former]:
+            each.put("a")
+        yield
+        for each in [gone, former]:
+            each.remove()
+        customer = Customer(self.main, "autun")
+        customer.put("b")
+        yield
+        for each in [former, customer]:
+            each.move_to(self.second)
+        self.assertNotIn("beaune", self.second.ctl("tenant ls").split())
+        self.assertEqual(customer.keys(), ["b"])
+        self.assertEqual(error_of(former.keys), "InvalidAccessKeyId")
+        for name in ["beaune", "autun"]:
+            self.assertRegex(self.earlier_plan, f"tenant {name} was removed.*returns")
+
+
+class Salvage(SharedDisaster):
+    """A test has three stages: before the backup of the metadata, after it, and after its restore."""
+
+    @classmethod
+    def events(cls):
+        return [cls.back_up, cls.restore_metadata]
+
+    @classmethod
+    def back_up(cls):
+        (cls.main.dir / "backups").mkdir()
+        cls.main.ctl("meta backup-key backup.key")
+        cls.main.ctl("meta backup backups --key-file backup.key")
+
+    @classmethod
+    def restore_metadata(cls):
+        main = cls.main
+        main.kill("meta")
+        shutil.rmtree(main.dir / "meta")
+        main.ctl("meta restore backups --key-file backup.key --server meta.toml --yes")
+        main.restart()
+        main.start_gateway(None)
+        # The plan fails until all disks serve again.
+        main.retry("--tenant freezes salvage --dry-run")
+
+    @in_stages
+    def test_locks(self):
+        customer = Customer(self.main, "locks", has_lock=True)
+        lock = retention("COMPLIANCE", 9)
+        older = customer.put("a", **lock)
+        customer.set_default_retention()
+        yield
+        customer.put("a", NEW, **lock, ObjectLockLegalHoldStatus="ON")
+        yield
+        self.assertRegex(customer.ctl("salvage --dry-run"), "(?i)governance")
+        self.assertRegex(customer.ctl("salvage --yes"), "lost for good.*locks")
+        self.assertEqual(customer.history("a"), [NEW, OLD])
+        self.assert_default_retention(customer, "a")
+        self.assertNotIn("ObjectLockLegalHoldStatus", customer.lock("a"))
+        self.assertEqual(customer.lock("a", VersionId=older), lock)
+
+    @in_stages
+    def test_versioning(self):
+        customer = Customer(self.main, "versioning")
+        customer.enable_versioning()
+        yield
+        customer.put("a")
+        customer.put("a", NEW)
+        customer.delete("a")
+        customer.put("b")
+        yield
+        customer.put("b", NEW)
+        self.assertIn("a version from after the restore", customer.ctl("salvage --yes", FAILED))
+        self.assertEqual((customer.keys(), customer.history("a"), customer.history("b")), (["a", "b"], [NEW, OLD], [NEW]))
+
+    @in_stages
+    def test_expiry(self):
+        customer = Customer(self.main, "expiry")
+        customer.set_rules(patient=MANY_DAYS)
+        yield
+        customer.put("a")
+        customer.s3.delete_bucket_lifecycle(**SHARE)
+        yield
+        began = clock().replace(microsecond=0)
+        self.assertIn("patient", customer.ctl("salvage --dry-run"))
+        customer.ctl("salvage --yes")
+        self.assertGreaterEqual(customer.head("a")["LastModified"], began)
+        self.assertTrue(customer.has_rules())
+
+    @in_stages
+    def test_freezes(self):
+        customer = Customer(self.main, "freezes")
+        yield
+        customer.put("a")
+        customer.ctl("freeze TENANT")
+        yield
+        self.assertFalse(customer.is_frozen())
+        customer.ctl("freeze TENANT")
+        self.assertRegex(customer.ctl("salvage --yes", FAILED), "frozen.*thaw")
+        customer.ctl("thaw TENANT")
+        customer.ctl("salvage --yes")
+        self.assertEqual(customer.read("a"), OLD)
+
+    @in_stages
+    def test_limits(self):
+        customer = Customer(self.main, "limits")
+        customer.put_all()
+        yield
+        customer.put_all(NEW)
+        yield
+        customer.ctl("tenant limit TENANT --deleted-versions 1")
+        customer.ctl("salvage --yes")
+        self.assertEqual([customer.read(key) for key in KEYS], [NEW] * 3)
+        self.assert_no_losses(customer)
+
+    @in_stages
+    def test_quotas(self):
+        customer = Customer(self.main, "quotas")
+        customer.ctl("tenant quota TENANT --objects 1")
+        yield
+        customer.ctl("tenant quota TENANT --objects 3")
+        customer.put_all()
+        yield
+        self.assertIn("larger quota", customer.ctl("salvage --yes", FAILED))
+        self.assertLessEqual(len(customer.keys()), 1)
+        customer.ctl("tenant quota TENANT --objects 3")
+        customer.ctl("salvage --yes")
+        self.assertEqual(customer.keys(), KEYS)
+
+    @in_stages
+    def test_keys(self):
+        customer = Customer(self.main, "keys")
+        erased = Customer(self.main, "lyon")
+        yield
+        for each in [customer, erased]:
+            each.put("a", **ENCRYPTED)
+        customer.put("b")
+        yield
+        customer.ctl("s3 encryption require TENANT --yes")
+        self.assertRegex(customer.ctl("salvage --yes", FAILED), "require encryption")
+        self.assertEqual((customer.keys(), customer.read("a")), (["a"], OLD))
+        customer.ctl("s3 encryption require TENANT --off --yes")
+        customer.ctl("salvage --yes")
+        self.assertEqual(customer.read("b"), OLD)
+        erased.erase()
+        self.assertRegex(erased.ctl("salvage --yes", FAILED), "(?s)erased.*--undo")
+        self.assertEqual(erased.keys(), [])
+
+    @in_stages
+    def test_removed_tenants(self):
+        former = Customer(self.main, "removed")
+        yield
+        former.put("a")
+        removal = moment()
+        former.remove()
+        Customer(self.main, "removed").put("b")
+        Customer(self.main, "later").put("a")
+        yield
+        self.assertRegex(former.ctl("salvage --dry-run"), "(?s)share/a.*share/b.*name only the tenant")
+        former.ctl(f"salvage --before {removal} --yes")
+        self.assertEqual(former.keys(), ["a"])
+        self.assertIn("no such bucket", self.main.ctl("--tenant later salvage --yes", FAILED))
+        later = Customer(self.main, "later")
+        later.ctl("salvage --yes")
+        self.assertEqual(later.read("a"), OLD)
+
+
+class Import(Way):
+    """The source is the gateway of the second site."""
+
+    @classmethod
+    def install(cls):
+        cls.main.install()
+        cls.second.install()
+        cls.second.start_gateway(cls.sites.sealing_key)
+
+    def source(self, name, **options):
+        source = Customer(self.second, name, **options)
+        keys = f'access_key = "{source.key[0]}"\nsecret_key = "{source.key[1]}"\n'
+        config = self.main.dir / f"{name}-source.toml"
+        config.touch(0o600)
+        config.write_text(f'endpoint = "{self.second.endpoint}"\nca = "../https.crt"\n{keys}')
+        return source
+
+    def copy(self, customer, options="", status=0):
+        return customer.ctl(f"import s3 TENANT-source.toml share {options} --yes", status)
+
+    def test_locks(self):
+        source = self.source("locks", has_lock=True)
+        locks = {"a": {**retention("COMPLIANCE", 9), "ObjectLockLegalHoldStatus": "ON"}, "b": retention("GOVERNANCE", 300), "c": {}}
+        for key, lock in locks.items():
+            source.put(key, **lock)
+        customer = Customer(self.main, "locks", has_lock=True)
+        customer.set_default_retention()
+        customer.ctl("lock bucket share --longest 30d --yes")
+        self.assertIn("longest retention", self.copy(customer, "--versions", FAILED))
+        self.assertEqual(customer.keys(), ["a", "c"])
+        customer.ctl("lock bucket share --longest 400d --yes")
+        self.copy(customer, "--versions")
+        self.assertEqual({key: customer.lock(key) for key in KEYS}, locks)
+        customer.s3.create_bucket(Bucket="plain")
+        self.assertIn("gets object lock", self.copy(customer, "--into plain --dry-run"))
+
+    def test_versioning(self):
+        source = self.source("versioning")
+        source.enable_versioning()
+        source.put("a")
+        source.put("a", NEW)
+        source.put("b")
+        source.delete("b")
+        customer = Customer(self.main, "versioning")
+        self.assertIn("gets versioning", self.copy(customer, "--versions"))
+        self.assertEqual((customer.keys(), customer.history("a"), customer.history("b")), (["a"], [NEW, OLD], [OLD]))
+        self.assertEqual(customer.versioning(), "Enabled")
+        self.assertRegex(self.copy(customer, "--into latest"), "older versions.*--versions")
+        self.assertEqual([row["Size"] for row in customer.s3.list_object_versions(Bucket="latest")["Versions"]], [len(NEW)])
+
+    def test_expiry(self):
+        source = self.source("expiry")
+        source.set_rules(foreign=MANY_DAYS)
+        source.put("a")
+        customer = Customer(self.main, "expiry")
+        customer.set_rules(patient=MANY_DAYS)
+        self.assertIn("expiry rules count from the source's times", self.copy(customer, "--dry-run"))
+        self.copy(customer)
+        self.assertEqual(customer.head("a")["LastModified"], source.head("a")["LastModified"])
+        self.assertNotIn("foreign", customer.ctl("bucket expiry share"))
+
+    def test_freezes(self):
+        self.source("freezes").put("a")
+        customer = Customer(self.main, "freezes")
+        customer.ctl("freeze TENANT")
+        self.assertRegex(self.copy(customer, status=FAILED), "frozen.*thaw")
+        self.assertEqual(customer.keys(), [])
+        customer.ctl("thaw TENANT")
+        self.copy(customer)
+        self.assertEqual(customer.read("a"), OLD)
+
+    def test_limits(self):
+        source = self.source("limits")
+        source.put_all()
+        customer = Customer(self.main, "limits")
+        customer.ctl("tenant limit TENANT --deleted-versions 1")
+        self.copy(customer)
+        source.put_all(NEW)
+        self.copy(customer)
+        self.assertEqual((customer.is_frozen(), customer.has_alarm()), (False, False))
+        source.delete("a", "b")
+        self.copy(customer, "--delete")
+        self.assertEqual((customer.is_frozen(), customer.has_alarm()), (True, True))
+
+    def test_quotas(self):
+        self.source("quotas").put_all()
+        customer = Customer(self.main, "quotas")
+        customer.ctl("tenant quota TENANT --objects 1")
+        self.assertIn("larger quota", self.copy(customer, status=FAILED))
+        self.assertLessEqual(len(customer.keys()), 1)
+        customer.ctl("tenant quota TENANT --objects 3")
+        self.copy(customer)
+        self.assertEqual(customer.keys(), KEYS)
+
+    def test_keys(self):
+        source = self.source("keys")
+        source.put("a", **ENCRYPTED)
+        customer = Customer(self.main, "keys")
+        self.copy(customer)
+        source.put("b")
+        customer.ctl("s3 encryption require TENANT --yes")
+        self.copy(customer)
+        self.assertEqual([(customer.read(key), customer.head(key).get("ServerSideEncryption")) for key in "ab"], [(OLD, "AES256")] * 2)
+        customer.ctl("s3 encryption require TENANT --off --yes")
+        customer.erase()
+        self.assertRegex(self.copy(customer, status=FAILED), "(?s)erased.*--undo")
+        source.put("c", **ENCRYPTED)
+        self.assertIn("erased", self.copy(customer, status=FAILED))
+        self.assertEqual(customer.keys(), ["a", "b"])
+
+    def test_removed_tenants(self):
+        self.source("removed").put("a", **ENCRYPTED)
+        removed = Customer(self.main, "removed")
+        self.copy(removed)
+        removed.remove()
+        self.assertIn("no tenant", self.copy(removed, status=NOT_FOUND))
+        customer = Customer(self.main, "removed", has_bucket=False)
+        self.copy(customer)
+        customer.erase("--removed")
+        self.assertEqual(customer.read("a"), OLD)
