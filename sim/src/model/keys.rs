@@ -71,11 +71,15 @@ impl State {
 
     /// No version in a bucket of a tenant has a former key.
     pub(super) fn adopt_former_keys(&mut self) {
-        let rows = Vec::from_iter(self.tenant_keys.values().filter(|row| !former(row).is_empty()).cloned());
+        let has_former = |row: &&TenantKeys| row.keys.iter().chain(&row.erased).any(|key| key.is_former);
+        let rows = Vec::from_iter(self.tenant_keys.values().filter(has_former).cloned());
         for mut row in rows {
             let versions = self.buckets_of(&row.tenant).flat_map(|bucket| self.versions_in(bucket.id));
             let used = Vec::from_iter(versions.filter_map(|(_, version)| version.tenant_key));
-            row.keys.iter_mut().for_each(|key| key.is_former &= !used.contains(&key.id));
+            row.keys
+                .iter_mut()
+                .chain(&mut row.erased)
+                .for_each(|key| key.is_former &= !used.contains(&key.id));
             self.store_keys(row);
         }
     }

@@ -22,16 +22,17 @@ impl MetaState {
         self.put_keys(tx, row)
     }
 
-    /// Gives the tenant of a bucket the former key of a version that enters this bucket.
+    /// Gives the tenant of a bucket the former key of a version that enters this bucket. That includes an erased key, since its
+    /// erasure may be undone.
     pub(crate) fn adopt_key(&mut self, tx: &mut Tx<'_>, bucket: BucketId, version: &ObjectRow) -> Result<()> {
         let Some(id) = version.s3.as_ref().and_then(|facts| facts.encryption.as_ref()?.tenant_key()) else {
             return Ok(());
         };
         let row = self.names_of(bucket).and_then(|(tenant, _)| self.keys.tenants.get(tenant));
-        let Some(mut row) = row.filter(|row| row.key(id).is_some_and(|key| key.is_former)).cloned() else {
-            return Ok(());
-        };
-        row.keys.iter_mut().for_each(|key| key.is_former &= key.id != id);
+        let is_former =
+            |row: &&TenantKeys| row.keys.iter().chain(&row.erased).any(|key| key.id == id && key.is_former);
+        let Some(mut row) = row.filter(is_former).cloned() else { return Ok(()) };
+        row.keys.iter_mut().chain(&mut row.erased).for_each(|key| key.is_former &= key.id != id);
         self.put_keys(tx, row)
     }
 }

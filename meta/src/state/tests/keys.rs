@@ -468,6 +468,17 @@ fn a_restored_version_brings_its_key() {
     cluster.refused(approval, ErrorCode::PreconditionFailed, "other keys");
 }
 
+/// An erased key passes to the tenant, too. Otherwise it could be erased alone again after its erasure is undone.
+#[test]
+fn a_restored_version_brings_its_erased_key() {
+    let mut cluster = Cluster::with_key();
+    let as_of_ms = cluster.reuse_name();
+    cluster.sign_twice(erasure());
+    assert!(cluster.own_keys().erased[0].is_former);
+    cluster.restore_as(&message!(Restore, tenant: "t", as_of_ms: as_of_ms), 0);
+    assert!(!cluster.own_keys().erased[0].is_former);
+}
+
 /// A request to remove a tenant does not remove the next tenant of its name.
 #[test]
 fn a_new_tenant_inherits_no_request() {
