@@ -3,11 +3,15 @@
 use std::borrow::Cow;
 use std::io::{self, Write};
 
+use client::GetError;
 use comfy_table::{CellAlignment, Table};
 pub(crate) use monitor::text::{count, duration, health, size};
 use proto::text::with_causes;
 use proto::{printable, wire};
 use serde_json::{Value, json};
+
+/// Ends a message about data that a command cannot reach.
+pub(crate) const SEE_RECOVERY: &str = "see \"Data is gone\" in the manual";
 
 /// The format of the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +58,10 @@ pub(crate) fn note(text: &str) {
 /// Prints an error with its causes.
 pub(crate) fn complain(error: &anyhow::Error) {
     note(&format!("clusterctl: {}", with_causes(error.as_ref())));
+    let mut causes = error.chain().filter_map(|cause| cause.downcast_ref());
+    if causes.any(|cause| matches!(cause, GetError::Undecodable { .. } | GetError::Damaged(_))) {
+        note(&format!("if its disks do not come back, {SEE_RECOVERY}"));
+    }
 }
 
 /// A table without lines. The columns in `right` are aligned to the right. Control characters in cells are escaped.

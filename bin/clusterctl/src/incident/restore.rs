@@ -14,7 +14,7 @@ use super::report::{LOOK_BACK_MS, earlier_changes};
 use super::settings::{Difference, differences, rule_text};
 use super::{exact_time, labelled};
 use crate::Session;
-use crate::output::{count, size};
+use crate::output::{SEE_RECOVERY, count, size};
 use crate::progress::spinner;
 use crate::protect::approval::{self, Request};
 use crate::protect::parse_time;
@@ -235,7 +235,7 @@ async fn warnings(
     if restore.as_of_ms < plan.complete_from_ms {
         let until = exact_time(plan.complete_from_ms);
         warnings.push(format!(
-            "versions and settings that were replaced until {until} are purged, so some may be missing"
+            "versions and settings that were replaced until {until} are purged, so some may be missing; {SEE_RECOVERY}"
         ));
     }
     if brings_versions {

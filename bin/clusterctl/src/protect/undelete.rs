@@ -15,7 +15,7 @@ use crate::incident::recipient::Recipient;
 use crate::incident::settings::{applied_settings, refuse_later_settings};
 use crate::incident::{exact_time, restore};
 use crate::object::Path;
-use crate::output::{Format, PagedTable, count, line, note, size};
+use crate::output::{Format, PagedTable, SEE_RECOVERY, count, line, note, size};
 use crate::progress::{counter, spinner};
 use crate::question::{ask, warn};
 use crate::status::time;
@@ -273,12 +273,12 @@ async fn check_reach(session: &Session, as_of_ms: u64) -> anyhow::Result<()> {
     }
     if as_of_ms.saturating_add(grace_ms) < status.cluster_time_ms {
         note(&format!(
-            "clusterctl: some objects of that time may be gone, since deleted objects stay for {}",
+            "clusterctl: some objects of that time may be gone, since deleted objects stay for {}; {SEE_RECOVERY}",
             Period(grace_ms)
         ));
     } else if as_of_ms < protection.full_ms {
         note(&format!(
-            "clusterctl: some objects of that time may be gone, since space was short at {}",
+            "clusterctl: some objects of that time may be gone, since space was short at {}; {SEE_RECOVERY}",
             time(protection.full_ms)
         ));
     }
