@@ -136,6 +136,17 @@ class Forms(unittest.TestCase):
             preview = self.person.post("emergency/preview", **before, mode=mode).expect()
             self.assertEqual("would be emptied" in preview.text, mode == "remove")
 
+    def test_a_preview_names_the_buckets_whose_old_rules_stay(self):
+        key = self.operator("s3", "key", "add")
+        program = s3(key["id"], key["secret"])
+        rule = {"ID": "old", "Status": "Enabled", "Filter": {}, "Expiration": {"Days": 30}}
+        program.put_bucket_lifecycle_configuration(Bucket="files", LifecycleConfiguration={"Rules": [rule]})
+        program.put_object(Bucket="files", Key="a", Body=b"a")
+        before = moment()
+        self.assertNotIn("expire again", self.person.post("emergency/preview", **before, mode="keep").expect().text)
+        program.delete_object(Bucket="files", Key="a")
+        self.person.post("emergency/preview", **before, mode="keep").expect(text="by their age: files.")
+
     def test_a_form_works_once(self):
         form = {**self.person.get("keys/new").fields, "description": "only once"}
         self.person.post("keys/new", **form).expect()
