@@ -60,7 +60,7 @@ pub(crate) fn complain(error: &anyhow::Error) {
     note(&format!("clusterctl: {}", with_causes(error.as_ref())));
     let mut causes = error.chain().filter_map(|cause| cause.downcast_ref());
     if causes.any(|cause| matches!(cause, GetError::Undecodable { .. } | GetError::Damaged(_))) {
-        note(&format!("if its disks do not come back, {SEE_RECOVERY}"));
+        note(&format!("if the disks of this object do not come back, {SEE_RECOVERY}"));
     }
 }
 

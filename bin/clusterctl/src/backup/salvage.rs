@@ -276,7 +276,7 @@ impl Report {
                     ByteSize(INLINE_BYTES_MAX as u64)
                 ),
                 "the shards do not say whether a put was refused, or its object deleted since: such objects come back, too".to_owned(),
-                "they name only the tenant: if a name has passed to another customer since, either one gets the objects of both".to_owned(),
+                "the shards name only the tenant: if its name has passed to another customer since, that tenant gets the objects of both".to_owned(),
             ];
             let kept = (!self.has_ended).then(|| format!("the nodes keep the shards until {}", time(until_ms)));
             let lines = [self.headline()].into_iter().chain(problems.clone()).chain(self.settings.clone()).chain(limits).chain(kept);

@@ -22,7 +22,7 @@ impl Recipient {
         Ok(Self { cluster: session.connect().await?, name: name.clone(), is_visible: session.is_operator() })
     }
 
-    /// The warnings for data that the tenant's name had at this time.
+    /// The warnings for a recovery of the data that was stored under the tenant's name at this time.
     pub(crate) async fn warnings(&self, time_ms: u64) -> anyhow::Result<Vec<String>> {
         let mut warnings = Vec::new();
         let created_ms = self.row().await?.map(|it| it.created_ms).filter(|created_ms| time_ms < *created_ms);

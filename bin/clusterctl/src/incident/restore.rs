@@ -296,9 +296,12 @@ fn lasting_rules(plan: &Plan, buckets: &[wire::Bucket]) -> Vec<String> {
     }
     let more = lines.len().saturating_sub(RULES_MAX) as u64;
     lines.truncate(RULES_MAX);
-    lines.extend(
-        (more > 0).then(|| format!("so may {}: see `clusterctl bucket expiry`", count(more, "further rule"))),
-    );
+    lines.extend((more > 0).then(|| {
+        format!(
+            "{} may delete restored versions again: see `clusterctl bucket expiry`",
+            count(more, "further rule")
+        )
+    }));
     lines
 }
 

@@ -91,7 +91,7 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// The plan for those of the keys that are `meant`.
+    /// The plan for the keys that `is_meant` selects.
     pub(super) async fn read(
         cluster: &Cluster<Host>,
         name: &TenantName,
