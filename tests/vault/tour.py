@@ -74,6 +74,8 @@ class Tour(TwoSites):
         self.steps(f"tenant alarm {TENANT} 50", f"tenant alarm {TENANT}", f"tenant limit {TENANT}")
         for bucket in ["files", "locked", "empty"]:
             self.step(f"bucket create {bucket} --profile {self.main.profile}")
+        # This limit is null until the leader has looked at the reports of the disks.
+        eventually("the leader knows the free space", lambda: all(row["deleted_bytes_max"] for row in self.main.json("tenant ls")))
         self.steps("bucket quota files --bytes 1GB --objects 1000", "bucket rm empty", "profile ls", "tenant ls", "bucket ls")
 
     def objects(self):
