@@ -25,6 +25,8 @@ const BUCKETS_MAX: usize = 256;
 #[derive(Clone)]
 pub(crate) struct WriteLease {
     pub(crate) granted: Timestamp,
+    /// See [`proto::ObjectHint::tenant_created_ms`].
+    pub(crate) tenant_created_ms: u64,
     /// The capability token that proves the lease to nodes.
     pub(crate) token: bytes::Bytes,
     pub(crate) small_bytes_max: usize,
@@ -138,6 +140,7 @@ mod tests {
     fn lease(groups: u32) -> WriteLease {
         let numbered = |id| Group { id: GroupId(id), ..group(4, 2) };
         WriteLease {
+            tenant_created_ms: 0,
             token: bytes::Bytes::new(),
             granted: Timestamp::from_millis(5),
             small_bytes_max: 0,

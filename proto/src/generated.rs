@@ -1279,6 +1279,10 @@ pub struct ObjectHint {
     /// An encoded `Encryption` of at most 128 bytes, from the gateway that encrypted the data.
     #[prost(bytes = "bytes", tag = "16")]
     pub encryption: ::prost::bytes::Bytes,
+    /// The time at which the tenant was created, which tells it from other tenants of its name. 0 below level 4, and from older
+    /// clients.
+    #[prost(uint64, tag = "17")]
+    pub tenant_created_ms: u64,
 }
 /// The expected digests of a stripe's shards. It follows the `ObjectHint` in the same bytes, and is the only part that nodes
 /// read. They use it to find shards with a valid checksum but wrong content.
@@ -2202,6 +2206,9 @@ pub struct OpenPutReply {
     /// All nodes that are not up, if the request names `late_disks`.
     #[prost(uint32, repeated, tag = "8")]
     pub unresponsive_nodes: ::prost::alloc::vec::Vec<u32>,
+    /// See `ObjectHint`.
+    #[prost(uint64, tag = "9")]
+    pub tenant_created_ms: u64,
 }
 /// A contiguous range of an object's bytes, stored in one group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -34,6 +34,8 @@ pub const fn matrix(groups: LocalGroups) -> u32 {
 pub struct ObjectHint {
     /// The tenant that owns the object.
     pub tenant: TenantName,
+    /// The time at which the tenant was created, which tells it from other tenants of its name. 0 if the writer did not know it.
+    pub tenant_created_ms: u64,
     /// The bucket of the object.
     pub bucket: BucketName,
     /// The key of the object.
@@ -70,6 +72,7 @@ impl ObjectHint {
     pub fn encode(&self) -> Bytes {
         let message = wire::ObjectHint {
             tenant: self.tenant.to_string(),
+            tenant_created_ms: self.tenant_created_ms,
             bucket: self.bucket.to_string(),
             key: self.key.as_bytes().clone(),
             put: self.put.to_wire(),
@@ -101,6 +104,7 @@ impl ObjectHint {
             .map_err(|error| InvalidInput::new(format!("the hint cannot be read: {error}")))?;
         let hint = Self {
             tenant: message.tenant.parse()?,
+            tenant_created_ms: message.tenant_created_ms,
             bucket: message.bucket.parse()?,
             key: ObjectKey::parse(message.key)?,
             put: ExtentId::from_wire(&message.put)?,
@@ -187,6 +191,7 @@ mod tests {
     fn hint() -> ObjectHint {
         ObjectHint {
             tenant: "dijon".parse().unwrap(),
+            tenant_created_ms: 0,
             bucket: "archives".parse().unwrap(),
             key: "a/b".parse().unwrap(),
             put: ExtentId(7),
@@ -219,7 +224,11 @@ mod tests {
         let encrypted = ObjectHint { encryption: Bytes::from_static(b"key"), ..part };
         expected.extend_from_slice(b"\x82\x01\x03key");
         assert_eq!(encrypted.encode(), expected);
-        assert_eq!(ObjectHint::decode(expected.into()), Ok(encrypted));
+        assert_eq!(ObjectHint::decode(expected.clone().into()), Ok(encrypted.clone()));
+        let identified = ObjectHint { tenant_created_ms: 300, ..encrypted };
+        expected.extend_from_slice(b"\x88\x01\xac\x02");
+        assert_eq!(identified.encode(), expected);
+        assert_eq!(ObjectHint::decode(expected.into()), Ok(identified));
     }
 
     /// The digests follow the hint in bytes that never change, and each can be read without the other.
@@ -242,6 +251,7 @@ mod tests {
             tenant: "t".repeat(NAME_BYTES_MAX).parse().unwrap(),
             bucket: "b".repeat(NAME_BYTES_MAX).parse().unwrap(),
             key: "k".repeat(KEY_BYTES_MAX).parse().unwrap(),
+            tenant_created_ms: u64::MAX,
             put: ExtentId(u128::MAX),
             extent: u32::MAX,
             extent_offset: 0,

@@ -72,6 +72,12 @@ impl BucketChange {
         differences.into_iter().filter_map(|(setting, differs)| differs.then_some(setting)).collect()
     }
 
+    /// The deleting rules that the bucket had then, and has now. They count from the old times of the restored versions.
+    pub fn lasting_rules(&self) -> impl Iterator<Item = &ExpiryRule> {
+        let now = self.now.iter().flat_map(Bucket::deleting_rules);
+        now.filter(|rule| self.then.iter().any(|then| then.expiry.contains(rule)))
+    }
+
     /// The rules that may delete restored objects unexpectedly: those that come back, or the later ones if the settings stay.
     pub fn unexpected_rules(&self, keeps_settings: bool) -> impl Iterator<Item = &ExpiryRule> {
         let [applied, known] = if keeps_settings && self.now.is_some() {

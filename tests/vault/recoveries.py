@@ -723,9 +723,13 @@ class Salvage(SharedDisaster):
     @classmethod
     def restore_metadata(cls):
         main = cls.main
+        [older] = (main.dir / "backups").iterdir()
+        main.ctl("meta backup backups --key-file backup.key")
         main.kill("meta")
         shutil.rmtree(main.dir / "meta")
-        main.ctl("meta restore backups --key-file backup.key --server meta.toml --yes")
+        restore = f"meta restore {older} --key-file backup.key --server meta.toml --scratch ."
+        cls.revival_plan = main.ctl(f"{restore} --revive-removed --dry-run")
+        cls.restore_plan = main.ctl(f"{restore} --yes")
         main.restart()
         main.start_gateway(None)
         # The plan fails until all disks serve again.
@@ -837,16 +841,28 @@ class Salvage(SharedDisaster):
     @in_stages
     def test_removed_tenants(self):
         former = Customer(self.main, "removed")
+        returning = Customer(self.main, "returning")
         yield
-        former.put("a")
-        removal = moment()
-        former.remove()
-        Customer(self.main, "removed").put("b")
+        for each in [former, returning]:
+            each.put("a")
+            each.remove()
+            Customer(self.main, each.name).put("b")
         Customer(self.main, "later").put("a")
         yield
-        self.assertRegex(former.ctl("salvage --dry-run"), "(?s)share/a.*share/b.*name only the tenant")
-        former.ctl(f"salvage --before {removal} --yes")
-        self.assertEqual(former.keys(), ["a"])
+        self.assertRegex(self.restore_plan, "tenant removed at .* without its access keys")
+        self.assertNotIn("tenant removed", self.revival_plan)
+        former.move_to(self.main)
+        self.assertEqual(error_of(former.keys), "InvalidAccessKeyId")
+        self.assertRegex(former.ctl("salvage --yes", FAILED), "(?s)share/a[^\\n]*taken back.*share/b[^\\n]*later tenant.*removed was removed")
+        self.assertNotIn("b", former.ctl("object ls share").split())
+        former.remove()
+        successor = Customer(self.main, "removed")
+        self.assertRegex(successor.ctl("salvage --yes"), "share/a.*belongs to a removed tenant")
+        self.assertEqual(successor.keys(), ["b"])
+        returning.ctl("salvage --same-customer --yes")
+        returning.key = self.main.new_key("--tenant returning")
+        returning.move_to(self.main)
+        self.assertEqual(returning.keys(), ["a", "b"])
         self.assertIn("no such bucket", self.main.ctl("--tenant later salvage --yes", FAILED))
         later = Customer(self.main, "later")
         later.ctl("salvage --yes")

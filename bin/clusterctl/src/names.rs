@@ -144,6 +144,9 @@ pub(crate) async fn remove_tenant(
     note(&format!(
         "from level 3 on, the certificates of tenant/{name} and writer/{name} are revoked with the tenant; at level 2, revoke them with `clusterctl cert revoke`"
     ));
+    note(
+        "back up the metadata after the removal: without a later backup, a restore brings the tenant back with its credentials",
+    );
     if deletion.with_objects {
         return task::delete(session, name, None, deletion).await;
     }

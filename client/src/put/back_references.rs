@@ -9,6 +9,8 @@ use proto::{BucketName, CommandId, ExtentId, ObjectHint, ObjectKey, TenantName};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ObjectFacts<'a> {
     pub(super) tenant: &'a TenantName,
+    /// See [`ObjectHint::tenant_created_ms`].
+    pub(super) tenant_created_ms: u64,
     pub(super) bucket: &'a BucketName,
     pub(super) key: &'a ObjectKey,
     /// All extents of the object have this geometry.
@@ -33,9 +35,11 @@ impl BackReferences {
     /// Creates the back-references of an extent that begins `before` bytes into the object. The put has begun `begun`
     /// extents before this one.
     pub(super) fn new(facts: ObjectFacts<'_>, put: ExtentId, begun: u32, before: u64) -> Self {
-        let ObjectFacts { tenant, bucket, key, geometry, object_bytes, part, encryption } = facts;
+        let ObjectFacts { tenant, tenant_created_ms, bucket, key, geometry, object_bytes, part, encryption } =
+            facts;
         let hint = ObjectHint {
             tenant: tenant.clone(),
+            tenant_created_ms,
             bucket: bucket.clone(),
             key: key.clone(),
             put,
@@ -85,6 +89,7 @@ mod tests {
         let geometry = Geometry::new(4, 2, 65_536).unwrap();
         let facts = ObjectFacts {
             tenant: &tenant,
+            tenant_created_ms: 5,
             bucket: &bucket,
             key: &key,
             geometry,

@@ -185,7 +185,9 @@ impl<'a, E: Env> Put<'a, E> {
         // A small object has been read to its end.
         let object_bytes = if is_small { Some(feed.totals().0) } else { self.options.size_hint };
         let Self { tenant, bucket, key, part, ref encryption, .. } = *self;
-        let facts = ObjectFacts { tenant, bucket, key, geometry, object_bytes, part, encryption };
+        let tenant_created_ms = lease.tenant_created_ms;
+        let facts =
+            ObjectFacts { tenant, tenant_created_ms, bucket, key, geometry, object_bytes, part, encryption };
         let mut body = Body { again, ..Body::default() };
         {
             let stripe_bytes = geometry.stripe_bytes();
@@ -392,6 +394,7 @@ impl<'a, E: Env> Put<'a, E> {
         };
         Ok(WriteLease {
             granted: Timestamp::from_millis(reply.granted_ms),
+            tenant_created_ms: reply.tenant_created_ms,
             token: reply.grant,
             small_bytes_max: reply.small_bytes_max as usize,
             small_groups: parse(reply.small_groups)?,

@@ -41,6 +41,8 @@ pub struct Restore<S: Kvs> {
     /// Loaded when all rows are there.
     replica: Option<Replica<S::Kv>>,
     discarded: Option<Discarded>,
+    /// The tenants of this state that were removed later.
+    removed: Vec<String>,
 }
 
 impl<S: Kvs> Restore<S> {
@@ -140,7 +142,16 @@ impl<S: Kvs> Restore<S> {
         number: u64,
     ) -> io::Result<Self> {
         let kv = stores.open_for(Purpose::State, &store_name(number), &TABLES).await.map_err(io_error)?;
-        Ok(Self { stores, id, root, number, kv: user.holding(kv), replica: None, discarded: None })
+        Ok(Self {
+            stores,
+            id,
+            root,
+            number,
+            kv: user.holding(kv),
+            replica: None,
+            discarded: None,
+            removed: Vec::new(),
+        })
     }
 
     /// Adds a page of a backup. All rows come before the first entry. Entries that the state has already are passed over.
@@ -216,6 +227,21 @@ impl<S: Kvs> Restore<S> {
         Ok(self.next_index()? + self.discarded.as_ref().map_or(0, |discarded| discarded.entries))
     }
 
+    /// Takes the tombstones from the rows of a later state. The tenants that they name keep their data, but none of their
+    /// credentials. Returns these tenants with the times of their removal. Call this after the last entry was added.
+    ///
+    /// # Errors
+    ///
+    /// As [`replica`](Self::replica).
+    pub fn keep_removals(&mut self, later: &[wire::TenantKeys]) -> io::Result<BTreeMap<String, u64>> {
+        let removals: BTreeMap<String, u64> = self.replica()?.read_memory(|state| {
+            let rows = later.iter().filter(|row| state.lacks_removal(row));
+            rows.map(|row| (row.tenant.clone(), row.removed_ms)).collect()
+        });
+        self.removed = removals.keys().cloned().collect();
+        Ok(removals)
+    }
+
     /// The members that the cluster will have: the `named` ones, or without names the voters of the state.
     ///
     /// # Errors
@@ -265,8 +291,8 @@ impl<S: Kvs> Restore<S> {
         let membership =
             Membership::new(vec![voters.iter().copied().collect()], peers).map_err(io::Error::other)?;
         let level = state.level().max(Level::PROTECTION);
-        let mut batch =
-            state.restored(&*self.kv, (next_index, index), voters, now).map_err(io_error)?.into_batch();
+        let restored = state.restored(&*self.kv, (next_index, index), voters, &self.removed, now);
+        let mut batch = restored.map_err(io_error)?.into_batch();
         put_meta(&mut batch, Some(&last), Some(&StoredMembership::new(Some(last), membership)));
         self.kv.write(batch).map_err(io_error)?;
         self.kv.flush().await.map_err(io_error)?;

@@ -13,7 +13,8 @@ use crate::state::protect::audit::Act;
 use crate::state::{MetaState, Pending, Tx};
 
 impl MetaState {
-    /// The changes with which this state goes on at the entry `index` instead of `next_index`, with these voters.
+    /// The changes with which this state goes on at the entry `index` instead of `next_index`, with these voters. The tenants
+    /// in `removed` lose their credentials.
     ///
     /// # Errors
     ///
@@ -23,6 +24,7 @@ impl MetaState {
         kv: &dyn KvRead,
         (next_index, index): (u64, u64),
         voters: Vec<u64>,
+        removed: &[String],
         now: Timestamp,
     ) -> Result<Pending, StorageError> {
         let mut pending = Pending::new();
@@ -54,6 +56,13 @@ impl MetaState {
         };
         self.change_maintenance(&mut tx, |row| row.restoration = Some(restoration));
         self.record(&mut tx, None, Act::new("restore-metadata", format!("changes until {now} are lost")))?;
+        for tenant in removed {
+            self.forget_access_keys(&mut tx, tenant);
+            // The certificates of a later tenant of this name end, too.
+            self.end_credentials(&mut tx, tenant, now)?;
+            let text = format!("tenant {tenant} was removed since, so its credentials end");
+            self.record(&mut tx, None, Act::new("restore-metadata", text))?;
+        }
         tx.put(t::TOTALS, t::totals_key(), &self.totals);
         Ok(pending)
     }

@@ -26,7 +26,10 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
     let brings_versions = restore.into.is_empty() && counts.objects + counts.older_versions > 0;
     let mut expiring = if brings_versions { buckets::with_expiry(page).await? } else { Vec::new() };
     expiring.retain(|name| restore.bucket.is_empty() || *name == restore.bucket);
-    expiring.retain(|name| !plan.buckets.iter().any(|change| has_only_later_rules(change, name)));
+    let has_only_later_rules = |change: &&BucketChange| change.lasting_rules().next().is_none();
+    for now in plan.buckets.iter().filter(has_only_later_rules).flat_map(|change| &change.now) {
+        expiring.retain(|name| *name != now.name);
+    }
     let fields = html! {
         @for field in FIELDS { (page.hidden(field)) }
         input type="hidden" name="versions" value=(counts.versions_read);
@@ -60,12 +63,6 @@ pub(super) async fn show(page: &Page<'_>) -> Outcome {
         &fields,
         &buttons,
     ))
-}
-
-/// Whether none of the present rules of a bucket was there at the time of the restore.
-fn has_only_later_rules(change: &BucketChange, bucket: &str) -> bool {
-    let Some(now) = change.now.as_ref().filter(|now| now.name == bucket) else { return false };
-    now.deleting_rules().all(|rule| change.then.iter().all(|then| !then.expiry.contains(rule)))
 }
 
 fn warnings(page: &Page<'_>, restore: &Restore, plan: &PlanRestoreReply) -> Markup {

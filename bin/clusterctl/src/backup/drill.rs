@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use anyhow::{Context, bail};
+use backup::BackupKey;
 use backup::drill::Evidence;
 use meta::raft::Restore;
 use os::kv::OsKvs;
@@ -113,11 +114,24 @@ pub(crate) async fn tenant_keys(
 ) -> anyhow::Result<Vec<wire::TenantKeys>> {
     let (key, chain) =
         (KeyFile { key_file: key_file.to_owned() }.read()?, Chain::find(session, from, false).await?);
+    let (keys, read) = keys_so_far(&chain, &key, scratch).await?;
+    read.map(|()| keys)
+}
+
+/// The rows of tenant keys in as much of a chain as can be read, and the error in the rest.
+pub(super) async fn keys_so_far(
+    chain: &Chain,
+    key: &BackupKey,
+    scratch: &Path,
+) -> anyhow::Result<(Vec<wire::TenantKeys>, anyhow::Result<()>)> {
     let scratch = scratch_in(scratch)?;
     let reading = async {
         let mut restore = Restore::empty(OsKvs::new(Some(scratch.path().join("meta"))), MetaId(1)).await?;
-        chain.restore_into(&mut restore, &key).await?;
-        Ok(restore.replica()?.read_memory(|state| state.tenant_keys().cloned().collect()))
+        let read = chain.restore_into(&mut restore, key).await.map(drop);
+        Ok(match restore.replica() {
+            Ok(replica) => (replica.read_memory(|state| state.tenant_keys().cloned().collect()), read),
+            Err(error) => (Vec::new(), read.and(Err(error.into()))),
+        })
     };
     let keys = tokio::select! {
         biased;

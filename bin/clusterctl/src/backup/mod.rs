@@ -3,6 +3,7 @@
 mod discarded;
 mod drill;
 mod place;
+mod removals;
 mod restore;
 pub(crate) mod salvage;
 

@@ -186,6 +186,17 @@ impl Chain {
         Ok(Self { names: chain.to_vec(), place })
     }
 
+    /// The newest chain of this cluster in the same directory, if it is newer than this one.
+    pub(super) async fn newer(&self) -> anyhow::Result<Option<Self>> {
+        let (Place::Directory(directory), Some(last)) = (&self.place, self.names.last()) else {
+            return Ok(None);
+        };
+        let mut names = self.place.names().await?;
+        names.retain(|name| name.cluster == last.cluster);
+        let newest = Name::chain(&names).filter(|chain| chain.last() > Some(last));
+        Ok(newest.map(|chain| Self { names: chain.to_vec(), place: Place::Directory(directory.clone()) }))
+    }
+
     /// Reads the chain into a restore. Returns the cluster time at which the last backup began.
     pub(super) async fn restore_into<K: Kvs>(
         &self,

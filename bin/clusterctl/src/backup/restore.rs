@@ -20,6 +20,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::place::Chain;
+use super::removals::Removals;
 use super::{KeyFile, discarded};
 use crate::offline::new_file::parent;
 use crate::output::{Format, count, line, size};
@@ -33,6 +34,12 @@ pub(crate) struct FromBackup {
     from: PathBuf,
     #[command(flatten)]
     key: KeyFile,
+    /// Let the tenants that newer backups show as removed return with their credentials. The newer backups are not read.
+    #[arg(long)]
+    revive_removed: bool,
+    /// A directory with space for the metadata of the newest backup, if an older one is restored.
+    #[arg(long, value_name = "DIR", default_value = "/var/tmp")]
+    scratch: PathBuf,
     #[command(flatten)]
     server: Server,
 }
@@ -69,6 +76,14 @@ struct Meta {
     data: PathBuf,
 }
 
+/// A state that is built, and not yet in use.
+struct Prepared {
+    restore: Restore<OsKvs>,
+    /// The time up to which it has all changes, if that is not its cluster time.
+    time_ms: Option<u64>,
+    removals: Removals,
+}
+
 pub(super) async fn restore(session: &Session, arguments: &FromBackup) -> anyhow::Result<()> {
     let (key, chain) = (arguments.key.read()?, Chain::find(session, &arguments.from, false).await?);
     arguments
@@ -78,7 +93,11 @@ pub(super) async fn restore(session: &Session, arguments: &FromBackup) -> anyhow
             let end = arguments.server.before_entry;
             restore.end_before(end);
             let time_ms = chain.restore_into(&mut restore, &key).await?;
-            Ok((restore, end.is_none().then_some(time_ms)))
+            let removals = match chain.newer().await?.filter(|_| !arguments.revive_removed) {
+                Some(newest) => Removals::find(&mut restore, &newest, &key, &arguments.scratch).await?,
+                None => Removals::default(),
+            };
+            Ok(Prepared { restore, time_ms: end.is_none().then_some(time_ms), removals })
         })
         .await
 }
@@ -86,30 +105,30 @@ pub(super) async fn restore(session: &Session, arguments: &FromBackup) -> anyhow
 pub(super) async fn recover(session: &Session, server: &Server) -> anyhow::Result<()> {
     server
         .run(session, async |stores, id| {
-            Ok((Restore::survivor(stores, id, server.before_entry).await?, None))
+            let restore = Restore::survivor(stores, id, server.before_entry).await?;
+            Ok(Prepared { restore, time_ms: None, removals: Removals::default() })
         })
         .await
 }
 
 impl Server {
-    /// `prepare` builds the state, and returns it with the time up to which it has all changes, if that is not its cluster time.
     async fn run(
         &self,
         session: &Session,
-        prepare: impl AsyncFnOnce(OsKvs, MetaId) -> anyhow::Result<(Restore<OsKvs>, Option<u64>)>,
+        prepare: impl AsyncFnOnce(OsKvs, MetaId) -> anyhow::Result<Prepared>,
     ) -> anyhow::Result<()> {
         let Config { tls, meta: Meta { id, data } } = self.config()?;
         let host = Host::start(HostOptions::new(tls.credentials()?))?;
         let owner = data.ancestors().find_map(|path| fs::metadata(path).ok());
         let done = async {
-            let (restore, time_ms) = prepare(OsKvs::new(Some(data.clone())), id).await.map_err(|error| {
+            let prepared = prepare(OsKvs::new(Some(data.clone())), id).await.map_err(|error| {
                 if format!("{error:#}").contains("is in use") {
                     error.context("stop this metadata server first")
                 } else {
                     error
                 }
             })?;
-            self.finish(session, &host, id, restore, time_ms).await
+            self.finish(session, &host, id, prepared).await
         };
         let done = done.await;
         // Even a dry run leaves new files, which the daemon's user must be able to open.
@@ -142,8 +161,7 @@ impl Server {
         session: &Session,
         host: &Host,
         id: MetaId,
-        mut restore: Restore<OsKvs>,
-        time_ms: Option<u64>,
+        Prepared { mut restore, time_ms, removals }: Prepared,
     ) -> anyhow::Result<()> {
         let (members, state) = (restore.members(&self.members)?, restore.replica()?);
         let discarded = restore.discarded()?;
@@ -158,6 +176,9 @@ impl Server {
             members.iter().map(|member| format!("{}={}", member.id, member.address)).collect();
         if session.format == Format::Text {
             line(&plan(&totals, time_ms, &listed, &losses));
+            for text in removals.text() {
+                line(&text);
+            }
             if let Some(discarded) = &discarded {
                 line(&discarded::text(discarded));
             }
@@ -173,7 +194,7 @@ impl Server {
             "cluster_id": hex(&totals.cluster_id), "time_ms": time_ms, "objects": totals.objects, "members": listed,
             "extents_lost": losses.extents, "bytes_lost": losses.bytes, "map_changed": losses.has_map_changed,
             "silent_nodes": losses.silent_nodes, "groups_unknown": losses.groups_unknown, "done": !self.dry_run,
-            "discarded": discarded.as_ref().map(discarded::json),
+            "discarded": discarded.as_ref().map(discarded::json), "removals": removals.json(),
         });
         session.format.print(&json, || match self.dry_run {
             true => "nothing was changed".to_owned(),
@@ -191,7 +212,7 @@ fn plan(totals: &wire::Totals, time_ms: u64, members: &[String], losses: &Losses
         format!("cluster  {}", hex(&totals.cluster_id)),
         format!("state    of {}: {}, {}", time(time_ms), count(totals.objects, "object"), size(totals.object_bytes)),
         format!("members  {}", members.join(" ")),
-        "lost     every later change: puts, deletes, locks, access keys, revocations and audit log records".to_owned(),
+        "lost     every later change: puts, deletes, locks, access keys, revocations, removals of tenants and audit log records".to_owned(),
         match losses.extents {
             0 => "         the disks have no extent that this state lacks; objects of up to 4 KiB leave no trace there".to_owned(),
             extents => format!(

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
+use anyhow::ensure;
 use backup::salvage::plan::Filter;
 use backup::salvage::{Event, Fate, Found, Options, Salvage, Summary};
 use client::Cluster;
@@ -43,6 +44,9 @@ pub(crate) struct Arguments {
     /// Take back only objects whose keys have no object now.
     #[arg(long)]
     keep_existing: bool,
+    /// With --tenant: all tenants that have had this name are one customer, so the present one gets the objects of all.
+    #[arg(long)]
+    same_customer: bool,
     #[command(flatten)]
     ring: OptionalRing,
     /// List the objects, and change nothing.
@@ -54,7 +58,9 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let Arguments { bucket, prefix, before, open_ends, keep_existing, ring, dry_run, yes } = arguments;
+    let Arguments { bucket, prefix, before, open_ends, keep_existing, same_customer, ring, dry_run, yes } =
+        arguments;
+    ensure!(!same_customer || session.tenant.is_some(), "--same-customer is about one name: add --tenant");
     let (cluster, filter) =
         (session.connect().await?, Filter { tenant: session.tenant.clone(), bucket, prefix });
     let options = Options {
@@ -62,6 +68,7 @@ pub(crate) async fn run(session: &Session, arguments: Arguments) -> anyhow::Resu
         before,
         takes_open_ends: open_ends,
         keeps_existing: keep_existing,
+        is_same_customer: same_customer,
         sealing: ring.read(session)?,
         ..Options::default()
     };
@@ -140,6 +147,7 @@ const COVERED: &str = "covered";
 const OPEN_END: &str = "open_end";
 const INCOMPLETE: &str = "incomplete";
 const NO_BUCKET: &str = "no_bucket";
+const LATER_TENANT: &str = "later_tenant";
 const FAILED: &str = "failed";
 
 /// The name of a fate in JSON, and its text.
@@ -157,6 +165,10 @@ fn describe(fate: &Fate, is_dry: bool) -> (&'static str, String) {
         Fate::Exists => ("exists", "left out: the key has an object"),
         Fate::OpenEnd => (OPEN_END, "left out: its end is unknown"),
         Fate::NoBucket => (NO_BUCKET, "left out: there is no such bucket"),
+        Fate::OfRemovedTenant => {
+            ("removed_tenant", "not needed: it belongs to a removed tenant of this name")
+        }
+        Fate::OfLaterTenant => (LATER_TENANT, "left out: it belongs to a later tenant of this name"),
         Fate::Incomplete(problem) => return (INCOMPLETE, format!("incomplete: {problem}")),
         Fate::Failed(problem) => return (FAILED, format!("failed: {problem}")),
     };
@@ -177,17 +189,25 @@ struct Report {
     buckets: BTreeSet<(TenantName, BucketName)>,
     settings: Vec<String>,
     missing_buckets: BTreeSet<String>,
+    /// The names that have passed to another tenant since the backup.
+    reused_names: BTreeSet<String>,
+    /// A version that is taken back has only the name of its tenant.
+    lacks_identity: bool,
     versions: Vec<Value>,
     summary: Summary,
 }
 
 impl Report {
-    fn add(&mut self, Found { name, put, bytes, fate }: &Found, format: Format) {
+    fn add(&mut self, Found { name, put, has_identity, bytes, fate }: &Found, format: Format) {
         let (result, text) = describe(fate, self.is_dry);
         *self.counts.entry(result).or_default() += 1;
         if result == TAKEN_BACK {
             self.bytes = self.bytes.saturating_add(*bytes);
             self.buckets.insert((name.tenant.clone(), name.bucket.clone()));
+            self.lacks_identity |= !has_identity;
+        }
+        if result == LATER_TENANT {
+            self.reused_names.insert(name.tenant.to_string());
         }
         if result == NO_BUCKET && self.missing_buckets.len() < BUCKETS_MAX {
             self.missing_buckets.insert(format!("{}/{}", name.tenant, name.bucket));
@@ -225,6 +245,11 @@ impl Report {
         let create = format!(
             "no bucket: create {buckets} and its tenant again, with their settings, and repeat this command"
         );
+        let names = Vec::from_iter(self.reused_names.iter().map(String::as_str)).join(", ");
+        let replace = format!(
+            "another owner: since the backup, {names} was removed and created again. Repeat both, create the buckets, and repeat \
+             this command. For the same customer, add --tenant and --same-customer instead"
+        );
         let of_versions = [
             (
                 COVERED,
@@ -236,6 +261,7 @@ impl Report {
                 "missing bytes: if all disks were listed, the put was probably interrupted and never acknowledged",
             ),
             (NO_BUCKET, create.as_str()),
+            (LATER_TENANT, replace.as_str()),
             (FAILED, "an error: remove its cause, and repeat this command"),
         ];
         let of_versions = of_versions.into_iter().filter_map(|(fate, text)| {
@@ -266,7 +292,7 @@ impl Report {
             "dry_run": self.is_dry, "whole": problems.is_empty(), "state_ms": self.restoration.state_ms, "kept_until_ms": until_ms,
             "counts": self.counts, "bytes": self.bytes, "versions": self.versions,
             "versions_unlisted": self.counts.values().sum::<u64>() - self.versions.len() as u64,
-            "missing_buckets": self.missing_buckets, "silent_disks": Vec::from_iter(silent),
+            "missing_buckets": self.missing_buckets, "reused_names": self.reused_names, "silent_disks": Vec::from_iter(silent),
             "shards_without_hint": self.summary.nameless_shards, "problems": problems, "settings": self.settings,
         });
         format.print(&json, || {
@@ -276,10 +302,12 @@ impl Report {
                     ByteSize(INLINE_BYTES_MAX as u64)
                 ),
                 "the shards do not say whether a put was refused, or its object deleted since: such objects come back, too".to_owned(),
-                "the shards name only the tenant: if its name has passed to another customer since, that tenant gets the objects of both".to_owned(),
             ];
+            let unidentified = self.lacks_identity.then(|| {
+                "some shards have only the name of their tenant: if the name has passed to another customer since, check whose they are".to_owned()
+            });
             let kept = (!self.has_ended).then(|| format!("the nodes keep the shards until {}", time(until_ms)));
-            let lines = [self.headline()].into_iter().chain(problems.clone()).chain(self.settings.clone()).chain(limits).chain(kept);
+            let lines = [self.headline()].into_iter().chain(problems.clone()).chain(self.settings.clone()).chain(limits).chain(unidentified).chain(kept);
             Vec::from_iter(lines).join("\n")
         });
         if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -4,7 +4,7 @@ use anyhow::ensure;
 use client::{Bucket, Cluster};
 use monitor::space::quota_percent;
 use os::Host;
-use proto::{TenantName, wire};
+use proto::{ErrorCode, TenantName, wire};
 
 use super::exact_time;
 use crate::Session;
@@ -108,7 +108,7 @@ impl Recipient {
         }
         match self.cluster.tenant_keys(&self.name).await {
             // Tenant keys came with level 3.
-            Err(client::Error::Refused(_)) => Ok(wire::TenantKeys::default()),
+            Err(error) if error.code() == Some(ErrorCode::UpgradeNeeded) => Ok(wire::TenantKeys::default()),
             reply => Ok(reply?.keys.unwrap_or_default()),
         }
     }

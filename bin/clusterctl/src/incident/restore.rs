@@ -285,8 +285,8 @@ fn lasting_rules(plan: &Plan, buckets: &[wire::Bucket]) -> Vec<String> {
     let mut lines = Vec::new();
     for bucket in buckets {
         let change = plan.buckets.iter().find(|change| name_of(change) == bucket.name);
-        let then = change.map_or(Some(bucket), |change| change.then.as_ref());
-        for rule in bucket.deleting_rules().filter(|rule| then.is_some_and(|it| it.expiry.contains(rule))) {
+        let unchanged = wire::BucketChange { then: Some(bucket.clone()), now: Some(bucket.clone()) };
+        for rule in change.unwrap_or(&unchanged).lasting_rules() {
             lines.push(format!(
                 "in bucket {}, this expiry rule stays, and may delete restored versions again: {}",
                 bucket.name,

@@ -131,6 +131,6 @@ fn hint_json(hint: &ObjectHint) -> Value {
         "put": hint.put, "begun_ms": hint.put.granted().as_millis(), "extent": hint.extent,
         "extent_offset": hint.extent_offset, "stripe_bytes": hint.stripe_bytes,
         "object_bytes": hint.object_bytes, "k": hint.k, "m": hint.m, "shard_bytes": hint.shard_bytes,
-        "matrix": hint.matrix,
+        "matrix": hint.matrix, "tenant_created_ms": Some(hint.tenant_created_ms).filter(|ms| *ms > 0),
     })
 }

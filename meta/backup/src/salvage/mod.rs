@@ -12,6 +12,7 @@
 
 mod decide;
 pub mod inventory;
+mod owners;
 pub mod plan;
 mod put_back;
 pub mod read;
@@ -27,6 +28,7 @@ use s3::{KeyError, KeyRing, Keychain};
 use crate::{Error, invalid};
 use decide::{Candidate, Latest, StoredParts, decide};
 use inventory::Inventory;
+use owners::{LastOwners, PresentOwners};
 use plan::{Filter, ObjectName};
 use search::{Batch, NodeDisks};
 
@@ -50,6 +52,8 @@ pub struct Options {
     pub takes_open_ends: bool,
     /// No object is replaced, except one that a salvage has put.
     pub keeps_existing: bool,
+    /// The tenants that have had one name are the same customer, so the present one gets the objects of all.
+    pub is_same_customer: bool,
     /// The shards that are held in memory, at about 100 bytes each. If there are more, the disks are listed several times.
     pub memory_shards_max: usize,
     /// Authenticates the lists of parts of encrypted multipart objects. Other objects need no key.
@@ -64,6 +68,7 @@ impl Default for Options {
             is_dry: false,
             takes_open_ends: false,
             keeps_existing: false,
+            is_same_customer: false,
             memory_shards_max: 4_000_000,
             sealing: None,
         }
@@ -92,6 +97,10 @@ pub enum Fate {
     Incomplete(String),
     /// The cluster has no such tenant or bucket.
     NoBucket,
+    /// The version belongs to a tenant of this name that was removed.
+    OfRemovedTenant,
+    /// The version belongs to a tenant that got this name after the backup. So the present tenant was removed, too.
+    OfLaterTenant,
     /// The version could not be read or put, for this reason.
     Failed(String),
 }
@@ -103,10 +112,24 @@ pub struct Found {
     pub name: ObjectName,
     /// The id of the lost put, which has the time at which it began.
     pub put: ExtentId,
+    /// Whether the hint identifies the tenant, and does not only name it.
+    pub has_identity: bool,
     /// The size, as far as it is known.
     pub bytes: u64,
     /// The result.
     pub fate: Fate,
+}
+
+impl Found {
+    fn new(name: &ObjectName, version: &plan::Version, bytes: u64, fate: Fate) -> Self {
+        Self {
+            name: name.clone(),
+            put: version.put,
+            has_identity: version.tenant_created_ms != 0,
+            bytes,
+            fate,
+        }
+    }
 }
 
 /// The progress of a salvage.
@@ -137,6 +160,7 @@ pub struct Salvage<E: Env> {
     cluster: Cluster<E>,
     disks: NodeDisks<E>,
     restoration: wire::Restoration,
+    owners: PresentOwners,
     options: Options,
 }
 
@@ -151,7 +175,10 @@ impl<E: Env> Salvage<E> {
         let restoration = restoration.ok_or_else(|| {
             invalid("the metadata of this cluster was never restored, so it lacks no object; for deleted objects use `clusterctl undelete`")
         })?;
-        Ok(Self { disks: NodeDisks::new(cluster.admin()).await?, cluster, restoration, options })
+        let tenants = cluster.admin().tenants().await?.into_iter();
+        let created_ms = tenants.map(|tenant| (tenant.name, tenant.created_ms)).collect();
+        let owners = PresentOwners { created_ms, state_ms: restoration.state_ms };
+        Ok(Self { disks: NodeDisks::new(cluster.admin()).await?, cluster, restoration, owners, options })
     }
 
     /// The time of the restored state, and the time until which the nodes keep the shards.
@@ -178,7 +205,7 @@ impl<E: Env> Salvage<E> {
             self.disks.list(period, &mut batch, &mut summary.silent_disks, &mut tell).await;
             summary.nameless_shards = summary.nameless_shards.max(batch.nameless_shards);
             let mut keys = stream::iter(batch.objects)
-                .map(|(name, (inventory, _))| self.take_key(name, inventory))
+                .map(|(name, (inventory, _))| self.take_key(name, inventory, &batch.last_owners))
                 .buffered(KEYS_AT_ONCE);
             while let Some(versions) = keys.next().await {
                 versions?.into_iter().for_each(|found| tell(Event::Version(found)));
@@ -190,14 +217,37 @@ impl<E: Env> Salvage<E> {
         }
     }
 
-    async fn take_key(&self, name: ObjectName, inventory: Inventory) -> Result<Vec<Found>, Error> {
+    async fn take_key(
+        &self,
+        name: ObjectName,
+        inventory: Inventory,
+        last: &LastOwners,
+    ) -> Result<Vec<Found>, Error> {
         let objects = plan::plan(&inventory, &Filter::default()).objects;
-        let mut versions: Vec<_> =
-            objects.into_iter().flat_map(|object| object.versions.into_iter().chain(object.lost)).collect();
-        versions.sort_by_key(|version| version.put);
+        let (mut own, mut all) = (Vec::new(), Vec::new());
+        for version in objects.into_iter().flat_map(|object| object.versions.into_iter().chain(object.lost)) {
+            let refusal = self.owners.refusal(last, &name.tenant, version.tenant_created_ms);
+            match refusal.filter(|_| !self.options.is_same_customer) {
+                Some(fate) => all.push(Found::new(&name, &version, version.bytes, fate)),
+                None => own.push(version),
+            }
+        }
+        if !own.is_empty() {
+            own.sort_by_key(|version| version.put);
+            all.extend(self.take_versions(&name, &own).await?);
+        }
+        all.sort_by_key(|found| found.put);
+        Ok(all)
+    }
+
+    /// Takes back the present tenant's versions of one key, which are ordered, the oldest first.
+    async fn take_versions(
+        &self,
+        name: &ObjectName,
+        versions: &[plan::Version],
+    ) -> Result<Vec<Found>, Error> {
         let bucket = self.cluster.tenant(name.tenant.clone()).bucket(name.bucket.clone());
-        let found = |put, bytes, fate| Found { name: name.clone(), put, bytes, fate };
-        let (candidates, latest) = match self.look_up(&bucket, &name.key, &versions).await {
+        let (candidates, latest) = match self.look_up(&bucket, &name.key, versions).await {
             Ok(state) => state,
             Err(error @ client::Error::Unavailable(_)) => return Err(error.into()),
             Err(error) => {
@@ -207,7 +257,7 @@ impl<E: Env> Salvage<E> {
                 };
                 return Ok(versions
                     .iter()
-                    .map(|version| found(version.put, version.bytes, fate.clone()))
+                    .map(|version| Found::new(name, version, version.bytes, fate.clone()))
                     .collect());
             }
         };
@@ -216,7 +266,7 @@ impl<E: Env> Salvage<E> {
         for (candidate, mut fate) in candidates.iter().zip(fates) {
             let mut keys = None;
             if matches!(fate, Fate::TakenBack { .. }) {
-                match self.keys_for(&name, candidate.version).await {
+                match self.keys_for(name, candidate.version).await {
                     Ok(found) => keys = found,
                     Err(reason) => fate = Fate::Failed(reason),
                 }
@@ -237,7 +287,7 @@ impl<E: Env> Salvage<E> {
                     Err(failed) => fate = failed,
                 }
             }
-            all.push(found(candidate.version.put, candidate.bytes, fate));
+            all.push(Found::new(name, candidate.version, candidate.bytes, fate));
         }
         Ok(all)
     }

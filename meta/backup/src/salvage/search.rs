@@ -10,6 +10,7 @@ use futures_util::stream::FuturesUnordered;
 use proto::{DiskId, NodeId, ShardName, TenantTag, wire};
 
 use super::inventory::{FoundShard, Inventory, parse};
+use super::owners::LastOwners;
 use super::plan::{Filter, ObjectName};
 use super::read::Disks;
 use super::{Event, Options};
@@ -30,12 +31,23 @@ pub(super) struct Batch<'a> {
     /// The shards of each object, and their weight.
     pub(super) objects: BTreeMap<ObjectName, (Inventory, usize)>,
     pub(super) nameless_shards: u64,
+    /// From all shards, also those of other batches and those that the filter leaves out.
+    pub(super) last_owners: LastOwners,
 }
 
 impl<'a> Batch<'a> {
     pub(super) fn new(options: &'a Options, from: Option<ObjectName>) -> Self {
         let (filter, weight_max) = (&options.filter, options.memory_shards_max);
-        Self { filter, weight_max, weight: 0, from, end: None, objects: BTreeMap::new(), nameless_shards: 0 }
+        Self {
+            filter,
+            weight_max,
+            weight: 0,
+            from,
+            end: None,
+            objects: BTreeMap::new(),
+            nameless_shards: 0,
+            last_owners: LastOwners::default(),
+        }
     }
 
     fn add(&mut self, disk: usize, shard: &FoundShard) {
@@ -44,6 +56,7 @@ impl<'a> Batch<'a> {
             self.nameless_shards += 1;
             return;
         };
+        self.last_owners.add(&hint);
         let name = ObjectName::of(&hint);
         let is_in_range = self.from.as_ref().is_none_or(|from| *from <= name)
             && self.end.as_ref().is_none_or(|end| name < *end);

@@ -144,7 +144,7 @@ impl MetaState {
         }
     }
 
-    fn keys_of(&self, tenant: &str) -> TenantKeys {
+    pub(crate) fn keys_of(&self, tenant: &str) -> TenantKeys {
         self.keys.tenants.get(tenant).cloned().unwrap_or_else(|| without_keys(tenant))
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use placement::{Avoid, Group, Health, Profile, Slot, StopCheck, pick_for_write, to_placement};
 use proto::limits::{GRANT_MS, INLINE_BYTES_MAX, OBJECT_BYTES_MAX};
-use proto::{DiskId, ErrorCode, GroupId, ProfileId, Timestamp, wire};
+use proto::{DiskId, ErrorCode, GroupId, Level, ProfileId, Timestamp, wire};
 
 use crate::state::MetaState;
 use crate::state::cluster::wrong_map;
@@ -80,7 +80,11 @@ pub fn open_put(state: &MetaState, open: &wire::OpenPut, options: OpenOptions<'_
         needs_small = open.bytes_hint > inline_max && !needs_groups;
     }
     let granted = options.now.max(state.cluster_time()).as_millis();
+    // A copy in a vault belongs to a tenant of the source.
+    let is_identified = state.level() >= Level::IDENTITIES && !open.for_vault;
+    let tenant = state.tenant(&open.tenant).ok().filter(|_| is_identified);
     let mut reply = wire::OpenPutReply {
+        tenant_created_ms: tenant.map_or(0, |tenant| tenant.created_ms),
         granted_ms: granted,
         expires_ms: granted.saturating_add(GRANT_MS),
         inline_bytes_max: u32::try_from(INLINE_BYTES_MAX).unwrap_or(u32::MAX),

@@ -4,7 +4,7 @@
 //! on, the two-person rule covers the certificates of servers, nodes and other operators, since the cluster needs them.
 
 use proto::limits::{REVOKED_MAX, UNWITNESSED_MS_MAX};
-use proto::{ErrorCode, Identity, Level, Serial, wire};
+use proto::{ErrorCode, Identity, Level, Serial, Timestamp, wire};
 use wire::change_request::Change;
 
 use crate::state::db::tables as t;
@@ -73,11 +73,11 @@ impl MetaState {
     }
 
     /// Revokes the certificates of a tenant that is deleted, so that they do not open a new tenant of that name.
-    pub(crate) fn revoke_tenant(&mut self, tx: &mut Tx<'_>, tenant: &str) {
+    pub(crate) fn revoke_tenant(&mut self, tx: &mut Tx<'_>, tenant: &str, now: Timestamp) {
         let has_room = self.protection.revoked_holders.len() < REVOKED_MAX / 2;
         if self.level() >= Level::RECOVERY && self.is_protected() && has_room {
             // A wrong cluster time would also revoke the certificates of the next tenant.
-            let until_ms = self.settled_time().as_millis();
+            let until_ms = self.settled_time_at(now).as_millis();
             for role in ["tenant", "writer"] {
                 self.revoke_until(tx, format!("{role}/{tenant}"), until_ms);
             }

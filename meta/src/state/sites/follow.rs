@@ -122,7 +122,7 @@ impl MetaState {
         }
         self.change_tenant_copy(tx, name, |copy| copy.served_created_ms = 0);
         if self.tenants.get(name).is_none_or(|tenant| tenant.created_ms != served_ms) {
-            self.end_credentials(tx, name)?;
+            self.end_credentials(tx, name, tx.now)?;
         }
         Ok(())
     }

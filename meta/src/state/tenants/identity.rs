@@ -10,7 +10,8 @@
 //! A former key encrypts no version in any bucket, so it can be erased alone. When operators bring such a version back, its key
 //! passes to the present tenant.
 
-use proto::{Level, TenantName, wire};
+use env::StorageError;
+use proto::{Level, TenantName, Timestamp, wire};
 use wire::outcome::Outcome;
 
 use super::next_id;
@@ -48,16 +49,26 @@ impl MetaState {
         let id = self.tenant(name)?.id;
         self.forget_access_keys(tx, name);
         self.leave_tombstone(tx, name)?;
-        self.end_credentials(tx, name)?;
+        self.end_credentials(tx, name, tx.now)?;
         tx.delete(t::TENANTS, t::number_key(id));
         self.tenants.remove(name);
         Ok(())
     }
 
-    /// Ends the certificates, members and invitations of a tenant, so that they open no later tenant of its name.
-    pub(crate) fn end_credentials(&mut self, tx: &mut Tx<'_>, name: &str) -> Result<()> {
+    /// Ends the certificates, members and invitations of a tenant, so that they open no other tenant of its name.
+    pub(crate) fn end_credentials(
+        &mut self,
+        tx: &mut Tx<'_>,
+        name: &str,
+        now: Timestamp,
+    ) -> Result<(), StorageError> {
         self.forget_roster(tx, name)?;
-        self.revoke_tenant(tx, name);
+        self.revoke_tenant(tx, name, now);
         Ok(())
+    }
+
+    /// Whether this row of a later state has the tombstone of a tenant that still exists here.
+    pub(crate) fn lacks_removal(&self, later: &wire::TenantKeys) -> bool {
+        self.tenants.contains_key(&later.tenant) && later.removed_ms > self.keys_of(&later.tenant).removed_ms
     }
 }

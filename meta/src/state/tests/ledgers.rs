@@ -239,7 +239,7 @@ fn nothing_is_purged_or_expired_during_the_time_for_salvage() {
     cluster.pending = cluster
         .state
         .clone()
-        .restored(&cluster.kv, (cluster.index, cluster.index), vec![1, 2, 3], now)
+        .restored(&cluster.kv, (cluster.index, cluster.index), vec![1, 2, 3], &[], now)
         .unwrap();
     cluster.flush();
     cluster.state = MetaState::load(&cluster.kv).unwrap();

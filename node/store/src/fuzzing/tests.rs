@@ -199,6 +199,7 @@ fn hints() -> [ObjectHint; 2] {
         part: None,
         encryption: Bytes::new(),
         tenant: "dijon".parse().unwrap(),
+        tenant_created_ms: 0,
         bucket: "archives".parse().unwrap(),
         key: "a/b".parse().unwrap(),
         put: ExtentId(7),

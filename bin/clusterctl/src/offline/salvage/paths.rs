@@ -2,7 +2,8 @@
 //!
 //! The best version of an object is written to `TENANT/BUCKET/KEY`. For the other versions, `~` and the put's id are added. If
 //! a key is not a valid path, is too long, or is a directory in the path of another key, the file is
-//! `TENANT/BUCKET%odd/PUT-ID`. Names of buckets contain no `%`, so there is no conflict.
+//! `TENANT/BUCKET%odd/PUT-ID`. Names of buckets contain no `%`, so there is no conflict. A removed tenant whose name has passed
+//! to another one has [a directory of its own](Object::owner).
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +16,7 @@ const PART_BYTES_MAX: usize = 200;
 /// The path of a version of an object below `root`.
 pub(super) fn place(root: &Path, object: &Object, put: ExtentId, is_best: bool) -> PathBuf {
     let (name, key) = (&object.name, object.name.key.as_str());
-    let tenant = root.join(name.tenant.as_str());
+    let tenant = root.join(object.owner());
     if object.is_directory || !is_path(key) {
         return tenant.join(format!("{}%odd", name.bucket)).join(put.to_string());
     }
@@ -40,7 +41,7 @@ mod tests {
     fn object(key: &str, is_directory: bool) -> Object {
         let (tenant, bucket) = ("dijon".parse().unwrap(), "files".parse().unwrap());
         let name = ObjectName { tenant, bucket, key: key.parse().unwrap() };
-        Object { name, is_directory, versions: Vec::new(), lost: Vec::new() }
+        Object { name, removed_tenant: None, is_directory, versions: Vec::new(), lost: Vec::new() }
     }
 
     /// A usual key is the path. Other versions are written beside it.
@@ -52,6 +53,8 @@ mod tests {
         let place = |key, is_best| place(root, &object(key, false), put, is_best).display().to_string();
         assert_eq!(place("a/é b", true), "/to/dijon/files/a/é b");
         assert_eq!(place("a/é b", false), format!("/to/dijon/files/a/é b~{id}"));
+        let removed = Object { removed_tenant: Some(7), ..object("a", false) };
+        assert_eq!(super::place(root, &removed, put, true), Path::new("/to/dijon%removed-7/files/a"));
         let directory = super::place(root, &object("a", true), put, true);
         assert_eq!(directory.display().to_string(), format!("/to/dijon/files%odd/{id}"));
     }

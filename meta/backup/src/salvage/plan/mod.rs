@@ -18,6 +18,7 @@ use proto::wire::{Encryption, S3Facts};
 use proto::{BucketName, CommandId, ExtentId, ObjectHint, ObjectKey, SlotIndex, TenantName};
 
 use super::inventory::{Inventory, Shard, StripeName};
+use super::owners::LastOwners;
 
 /// Selects objects.
 #[derive(Clone, Debug, Default)]
@@ -57,6 +58,8 @@ pub struct ObjectName {
 pub struct Object {
     /// The name of the object.
     pub name: ObjectName,
+    /// The creation time of its tenant, if a later tenant has had the same name.
+    pub removed_tenant: Option<u64>,
     /// The key of another object begins with this key and a slash, so both cannot be files.
     pub is_directory: bool,
     /// Versions that can be saved, the best first: versions with a known end, then the others; each time the newest first.
@@ -70,6 +73,8 @@ pub struct Object {
 pub struct Version {
     /// The id of the put; for an upload, that of its newest part.
     pub put: ExtentId,
+    /// See [`ObjectHint::tenant_created_ms`].
+    pub(super) tenant_created_ms: u64,
     /// The stripes, in order.
     pub parts: Vec<Part>,
     /// The length up to the end of the last stripe.
@@ -159,6 +164,9 @@ pub enum Missing {
     },
 }
 
+/// The puts of each object, by its name and [`Object::removed_tenant`].
+type Objects = BTreeMap<(ObjectName, Option<u64>), BTreeMap<ExtentId, Building>>;
+
 /// A version while its stripes are collected.
 struct Building {
     hint: Arc<ObjectHint>,
@@ -184,7 +192,9 @@ impl Plan {
 /// Builds the plan from the shards that were found.
 pub fn plan(found: &Inventory, filter: &Filter) -> Plan {
     let mut plan = Plan::default();
-    let mut objects: BTreeMap<ObjectName, BTreeMap<ExtentId, Building>> = BTreeMap::new();
+    let mut last_owners = LastOwners::default();
+    found.hints.iter().flatten().for_each(|hint| last_owners.add(hint));
+    let mut objects = Objects::new();
     for (stripe, shards) in &found.stripes {
         let said: BTreeSet<usize> = shards.iter().filter_map(|shard| shard.hint).collect();
         if said.is_empty() {
@@ -196,7 +206,7 @@ pub fn plan(found: &Inventory, filter: &Filter) -> Plan {
             let agrees = |shard: &&Shard| shard.hint.map_or(said.len() == 1, |hint| hint == *number);
             let shards = shards.iter().filter(agrees);
             let added = match hint {
-                Ok(hint) if filter.takes(hint) => add(&mut objects, hint, *stripe, shards),
+                Ok(hint) if filter.takes(hint) => add(&mut objects, &last_owners, hint, *stripe, shards),
                 Ok(_) => Ok(()),
                 Err(problem) => Err(problem.clone()),
             };
@@ -205,13 +215,17 @@ pub fn plan(found: &Inventory, filter: &Filter) -> Plan {
             }
         }
     }
-    plan.objects = objects.into_iter().map(|(name, puts)| Object::new(name, puts)).collect();
+    plan.objects = objects
+        .into_iter()
+        .map(|((name, removed_tenant), puts)| Object::new(name, removed_tenant, puts))
+        .collect();
     mark_directories(&mut plan.objects);
     plan
 }
 
 fn add<'a>(
-    objects: &mut BTreeMap<ObjectName, BTreeMap<ExtentId, Building>>,
+    objects: &mut Objects,
+    last_owners: &LastOwners,
     hint: &Arc<ObjectHint>,
     stripe: StripeName,
     shards: impl Iterator<Item = &'a Shard>,
@@ -223,8 +237,9 @@ fn add<'a>(
     if offset > OBJECT_BYTES_MAX {
         return Err("its offset is beyond the size of the largest possible object".to_owned());
     }
+    let removed_tenant = Some(hint.tenant_created_ms).filter(|ms| !last_owners.is_last(&hint.tenant, *ms));
     let building = objects
-        .entry(ObjectName::of(hint))
+        .entry((ObjectName::of(hint), removed_tenant))
         .or_default()
         .entry(hint.put)
         .or_insert_with(|| Building { hint: hint.clone(), geometry, stripes: BTreeMap::new() });
@@ -244,7 +259,14 @@ fn add<'a>(
 }
 
 impl Object {
-    fn new(name: ObjectName, puts: BTreeMap<ExtentId, Building>) -> Self {
+    /// The tenant's name. For a removed tenant, `%removed-` and its creation time follow. Names of tenants contain no `%`.
+    pub fn owner(&self) -> String {
+        let name = &self.name.tenant;
+        self.removed_tenant
+            .map_or_else(|| name.to_string(), |created_ms| format!("{name}%removed-{created_ms}"))
+    }
+
+    fn new(name: ObjectName, removed_tenant: Option<u64>, puts: BTreeMap<ExtentId, Building>) -> Self {
         let mut all = Vec::new();
         let mut uploads: BTreeMap<CommandId, BTreeMap<u32, Version>> = BTreeMap::new();
         for (put, building) in puts {
@@ -265,7 +287,7 @@ impl Object {
         let (mut versions, lost): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|version| version.missing.is_empty());
         versions.sort_by_key(|version| version.end == End::Open);
-        Self { name, is_directory: false, versions, lost }
+        Self { name, removed_tenant, is_directory: false, versions, lost }
     }
 }
 
@@ -298,6 +320,7 @@ impl Version {
     fn followed_by(mut self, next: Self) -> Self {
         let start = self.bytes;
         self.put = self.put.max(next.put);
+        self.tenant_created_ms = self.tenant_created_ms.max(next.tenant_created_ms);
         self.parts.extend(next.parts.into_iter().map(|part| Part { offset: start + part.offset, ..part }));
         self.missing.extend(next.missing.into_iter().map(|missing| missing.behind(start)));
         self.bytes += next.bytes;
@@ -370,7 +393,7 @@ impl Building {
         let of_part =
             PartPut { put, bytes, end, announced: self.hint.object_bytes, is_whole: missing.is_empty() };
         let upload = self.hint.part.map(|(upload, number)| (upload, [(number, of_part)].into()));
-        Version { put, parts, bytes, end, missing, upload }
+        Version { put, tenant_created_ms: self.hint.tenant_created_ms, parts, bytes, end, missing, upload }
     }
 }
 
@@ -382,9 +405,10 @@ impl Copy {
 }
 
 fn mark_directories(objects: &mut [Object]) {
-    let keys: BTreeSet<String> = objects.iter().map(|object| object.name.path()).collect();
+    let path = |object: &Object| format!("{}/{}/{}", object.owner(), object.name.bucket, object.name.key);
+    let keys: BTreeSet<String> = objects.iter().map(path).collect();
     for object in objects {
-        let directory = format!("{}/", object.name.path());
+        let directory = format!("{}/", path(object));
         let mut after = keys.range(directory.clone()..);
         object.is_directory = after.next().is_some_and(|key| key.starts_with(&directory));
     }

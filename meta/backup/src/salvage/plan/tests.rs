@@ -14,6 +14,7 @@ pub(crate) const FULL: u64 = 4 * 65_536;
 pub(crate) fn hint(key: &str, put: u64) -> ObjectHint {
     ObjectHint {
         tenant: "dijon".parse().unwrap(),
+        tenant_created_ms: 0,
         bucket: "files".parse().unwrap(),
         key: key.parse().unwrap(),
         put: ExtentId::new(Timestamp::from_millis(put), 0),
