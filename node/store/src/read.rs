@@ -34,6 +34,15 @@ enum ReadFailure {
     Other(StoreError),
 }
 
+/// The meaning of a place that the disk fails to read, while it reads others.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Unreadable {
+    /// The shard counts as damaged, so that it is repaired.
+    IsDamage,
+    /// The call fails, since the errors may pass and the shard may be intact.
+    IsUnknown,
+}
+
 impl ReadFailure {
     fn of(error: &StorageError, what: &str) -> Self {
         match error.kind() {
@@ -54,8 +63,9 @@ impl<D: Disk, K: Kv> Inner<D, K> {
         &self,
         name: ShardName,
         priority: Priority,
+        unreadable: Unreadable,
     ) -> Result<Option<ShardMeta>, StoreError> {
-        match self.read_shard(name, None, priority).await {
+        match self.read_shard(name, None, priority, unreadable).await {
             Ok((meta, _)) => Ok(Some(meta)),
             Err(StoreError::NoSuchShard(_) | StoreError::Damaged { .. }) => Ok(None),
             Err(error) => Err(error),
@@ -69,7 +79,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
         wanted: (usize, usize),
         priority: Priority,
     ) -> Result<(ShardMeta, Bytes, Range<usize>), StoreError> {
-        let (meta, payload) = self.read_shard(name, Some(wanted), priority).await?;
+        let (meta, payload) = self.read_shard(name, Some(wanted), priority, Unreadable::IsDamage).await?;
         let (bytes, range) = payload.unwrap_or_default();
         Ok((meta, bytes, range))
     }
@@ -80,6 +90,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
         name: ShardName,
         wanted: Option<(usize, usize)>,
         priority: Priority,
+        unreadable: Unreadable,
     ) -> Result<(ShardMeta, Option<(Bytes, Range<usize>)>), StoreError> {
         let mut at = self.locate(name)?.ok_or(StoreError::NoSuchShard(name))?;
         let mut withheld = 0;
@@ -95,6 +106,9 @@ impl<D: Disk, K: Kv> Inner<D, K> {
                     withheld += 1;
                     if withheld < ATTEMPTS {
                         continue;
+                    }
+                    if unreadable == Unreadable::IsUnknown {
+                        return Err(StoreError::Failed(problem));
                     }
                     (1, problem)
                 }

@@ -16,6 +16,7 @@ use crate::free_space::FreeSpace;
 use crate::index::{Index, IndexProblem};
 use crate::inner::{Claim, Inner, Names};
 use crate::keyed::KeyedLocks;
+use crate::read::Unreadable;
 use crate::record::{self, ShardMeta, Tombstone};
 use crate::shard::{
     CheckedShard, Code, Held, Presence, RecordPlace, Removed, ShardHeader, ShardPage, ShardRead, ShardStat,
@@ -123,7 +124,8 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
     /// Writes a shard.
     ///
     /// If the shard is already there with the same bytes, all of it is verified, and the call succeeds. A damaged
-    /// shard is replaced: the old one is deleted first, so that no later loss of the index brings it back.
+    /// shard is replaced: the old one is deleted first, so that no later loss of the index brings it back. A client's put
+    /// fails if the disk cannot read the old record, since other bytes might then replace an intact shard.
     ///
     /// # Errors
     ///
@@ -143,7 +145,9 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
         let parts = shard.into_parts();
         let stat = ShardStat { name, shard_bytes: parts.shard_bytes, epoch: parts.epoch };
         let is_known = inner.locate(name)?.is_some();
-        if is_known && let Some(there) = inner.meta_if_there(name, priority).await? {
+        let unreadable =
+            if priority == Priority::Client { Unreadable::IsUnknown } else { Unreadable::IsDamage };
+        if is_known && let Some(there) = inner.meta_if_there(name, priority, unreadable).await? {
             let same = there.shard_bytes == parts.shard_bytes && there.block_crcs == parts.block_crcs;
             if !same {
                 return Err(StoreError::Conflict(name));
@@ -206,7 +210,7 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
         name: ShardName,
         priority: Priority,
     ) -> Result<Option<ShardHeader>, StoreError> {
-        let meta = self.inner.meta_if_there(name, priority).await?;
+        let meta = self.inner.meta_if_there(name, priority, Unreadable::IsDamage).await?;
         Ok(meta.map(|ShardMeta { shard_bytes, epoch, tenant_tag, profile, matrix, hint, .. }| ShardHeader {
             stat: ShardStat { name, shard_bytes, epoch },
             tenant_tag,

@@ -328,6 +328,22 @@ fn put_replaces_a_damaged_header() {
     });
 }
 
+/// Read errors may pass, so only a repair replaces a shard whose record the disk does not return.
+#[test]
+fn only_a_repair_replaces_an_unreadable_record() {
+    let prepared = prepared();
+    let (file, offset) = &prepared.places[4];
+    let damage = simhost::disk::Damage::Unreadable { offset: *offset as u64, bytes: 512 };
+    with(&prepared.disk, &prepared.kv, async |store| {
+        assert!(prepared.disk.device().damage(&file.parse().unwrap(), damage));
+        let other = put(&store, name_of(4), &content(77, 128)).await;
+        assert!(matches!(other, Err(StoreError::Failed(_))), "{other:?}");
+        assert_eq!(place(&store, name_of(4)), prepared.places[4]);
+        store.put(shard(name_of(4), &bytes_of(4)), Priority::Repair).await.unwrap();
+        assert_eq!(fate(&store, 4).await, Whole);
+    });
+}
+
 /// A put of the same bytes replaces a shard with a damaged block. A put of other bytes is refused.
 #[test]
 fn put_replaces_damaged_blocks() {
