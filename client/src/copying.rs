@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use env::Env;
+use proto::limits::LOCATED_EXTENTS_MAX;
 use proto::{CommandId, ObjectKey, Request, wire};
 
 use crate::bucket::Bucket;
@@ -74,12 +75,12 @@ impl<E: Env> Cluster<E> {
         range: std::ops::Range<u64>,
     ) -> Result<ObjectStream<E>, GetError> {
         let call = wire::GetObject { from: range.start, extents_max: 16, ..name.to_get(of) };
-        let reply = match located {
-            Some(reply) => reply,
-            None => self.ask(call.clone()).await?,
+        let (reply, extents_max) = match located {
+            Some(reply) => (reply, LOCATED_EXTENTS_MAX),
+            None => (self.ask(call.clone()).await?, call.extents_max),
         };
         let options = GetOptions { range: Some(range).filter(|range| !range.is_empty()), timeout: None };
-        ObjectStream::described(self.session.clone(), call, reply, options)
+        ObjectStream::described(self.session.clone(), call, reply, extents_max, options)
     }
 }
 

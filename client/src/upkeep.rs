@@ -50,7 +50,8 @@ impl<E: Env> Admin<E> {
         answer: wire::GetObjectReply,
         options: GetOptions,
     ) -> Result<ObjectStream<E>, GetError> {
-        ObjectStream::described(self.session.clone(), call, answer, options)
+        let extents_max = call.extents_max;
+        ObjectStream::described(self.session.clone(), call, answer, extents_max, options)
     }
 
     /// Returns the effects that failures or new nodes would have.

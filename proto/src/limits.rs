@@ -159,6 +159,8 @@ pub const VERSIONS_PER_MS_MAX: u64 = 256;
 pub const OPEN_POINT: u64 = u64::MAX;
 /// Most rows that one call copies or locates.
 pub const COPY_ROWS_MAX: usize = 128;
+/// Most extents of each located row. A reader asks for further ones.
+pub const LOCATED_EXTENTS_MAX: u32 = 4;
 /// Most collections of which a vault has copies. The names of all of them fit into one command.
 pub const COPIES_MAX: usize = 5_000;
 /// Most collections of one tenant of which a vault has copies.

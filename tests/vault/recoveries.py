@@ -438,6 +438,19 @@ class VaultRestore(Way):
     def restore(self, customer, options="", status=0):
         return customer.ctl(f"vault restore share --from vault.toml {options} --yes", status)
 
+    def test_an_object_of_many_parts(self):
+        """The source names the places of only the first four parts when the puller begins."""
+        customer = Customer(self.main, "parts")
+        named = {**SHARE, "Key": "a"}
+        named["UploadId"] = customer.s3.create_multipart_upload(**named)["UploadId"]
+        bodies = [bytes([number]) * (5 << 20) for number in range(4)] + [OLD]
+        upload = lambda number, body: {"PartNumber": number, "ETag": customer.s3.upload_part(**named, PartNumber=number, Body=body)["ETag"]}
+        customer.s3.complete_multipart_upload(**named, MultipartUpload={"Parts": list(map(upload, range(1, 6), bodies))})
+        self.second.pull()
+        customer.delete("a")
+        self.restore(customer)
+        self.assertTrue(customer.read("a") == b"".join(bodies))
+
     def test_locks(self):
         customer = Customer(self.main, "locks", has_lock=True)
         lock = {**retention("GOVERNANCE", 9), "ObjectLockLegalHoldStatus": "ON"}

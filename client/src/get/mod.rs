@@ -126,22 +126,24 @@ impl<E: Env> ObjectStream<E> {
             from: options.range.as_ref().map_or(0, |range| range.start),
             version: version.unwrap_or_default(),
             markers: version.is_some(),
-            extents_max: u32::try_from(EXTENTS_ASKED).unwrap_or(u32::MAX),
+            extents_max: EXTENTS_ASKED,
             ..Default::default()
         };
         let plan = ask_plan(&session, call.clone(), session.limit(options.timeout)).await?;
         Self::planned(session, TenantTag::of(tenant), call, plan, options)
     }
 
-    /// Opens the object that `reply` describes. The metadata service is asked only when its places fail.
+    /// Opens the object that `reply` describes. The metadata service is asked only when its places fail, or for further extents.
+    /// `reply` was limited to `extents_max` extents.
     pub(crate) fn described(
         session: Arc<Session<E>>,
         call: wire::GetObject,
         reply: wire::GetObjectReply,
+        extents_max: u32,
         options: GetOptions,
     ) -> Result<Self, GetError> {
         let tag = TenantTag::of(&call.tenant.parse().map_err(Error::from)?);
-        Self::planned(session, tag, call, Plan::parse(reply).map_err(Error::from)?, options)
+        Self::planned(session, tag, call, Plan::parse(reply, extents_max).map_err(Error::from)?, options)
     }
 
     fn planned(
@@ -409,8 +411,9 @@ async fn ask_plan<E: Env>(
     call: wire::GetObject,
     timeout: Duration,
 ) -> Result<Plan, GetError> {
+    let extents_max = call.extents_max;
     let reply = session.look_up(call, timeout).await?;
-    Ok(Plan::parse(reply).map_err(Error::from)?)
+    Ok(Plan::parse(reply, extents_max).map_err(Error::from)?)
 }
 
 impl<E: Env> UnderWay<E> {

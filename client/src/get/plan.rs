@@ -14,7 +14,7 @@ use crate::group::Group;
 use crate::object::{S3Object, Tolerance};
 
 /// Maximum number of extents in one reply: a terabyte of an object that was not put in parts.
-pub(super) const EXTENTS_ASKED: usize = 1_024;
+pub(super) const EXTENTS_ASKED: u32 = 1_024;
 
 /// An object and the places of its bytes.
 #[derive(Debug)]
@@ -50,12 +50,12 @@ pub(crate) enum Piece {
 }
 
 impl Plan {
-    /// Parses the reply of the metadata service.
+    /// Parses the reply of the metadata service to a request for at most `extents_max` extents, or for all with 0.
     ///
     /// # Errors
     ///
     /// When the reply contradicts itself.
-    pub(crate) fn parse(mut reply: wire::GetObjectReply) -> Result<Self, InvalidInput> {
+    pub(crate) fn parse(mut reply: wire::GetObjectReply, extents_max: u32) -> Result<Self, InvalidInput> {
         let object = reply.object.take().ok_or_else(|| InvalidInput::new("an object without description"))?;
         let versioning = reply.versioning();
         let object = S3Object::parse(object)?;
@@ -77,7 +77,8 @@ impl Plan {
         }
         let is_inline = !reply.inline.is_empty();
         let located = if is_inline { 0..reply.inline.len() as u64 } else { reply.extents_from..start };
-        let is_page = extents.len() >= EXTENTS_ASKED && located.end < object.info.size;
+        let is_page =
+            extents_max > 0 && extents.len() >= extents_max as usize && located.end < object.info.size;
         if located.end != object.info.size && !is_page {
             return Err(InvalidInput::new(format!(
                 "{} bytes for an object of {}",
@@ -160,6 +161,10 @@ mod tests {
 
     const STRIPE: u64 = 4 * 65_536;
 
+    fn parse(reply: wire::GetObjectReply) -> Result<Plan, InvalidInput> {
+        Plan::parse(reply, 0)
+    }
+
     fn reply(lengths: &[u64], inline: &'static [u8]) -> wire::GetObjectReply {
         let extent = |(at, length): (usize, &u64)| wire::Extent {
             id: ExtentId(at as u128 + 1).to_wire(),
@@ -185,7 +190,7 @@ mod tests {
         fn pieces_cover_the_range(
             lengths in prop::collection::vec(1..3 * STRIPE, 1..5), a in any::<prop::sample::Index>(), b in any::<prop::sample::Index>(),
         ) {
-            let plan = Plan::parse(reply(&lengths, b"")).unwrap();
+            let plan = parse(reply(&lengths, b"")).unwrap();
             let size = usize::try_from(plan.object.info.size).unwrap();
             let (a, b) = (a.index(size + 1) as u64, b.index(size + 1) as u64);
             let (mut at, end) = (a.min(b), a.max(b));
@@ -200,21 +205,30 @@ mod tests {
         }
     }
 
+    /// A reply may end before its object does, but only with as many extents as were asked for.
+    #[test]
+    fn pages_have_the_asked_length() {
+        let mut page = reply(&[7; 6], b"");
+        page.extents.truncate(4);
+        assert_eq!(Plan::parse(page.clone(), 4).unwrap().located, 0..28);
+        assert!(Plan::parse(page.clone(), 5).is_err() && parse(page).is_err());
+    }
+
     /// The reply contains the bytes of small objects.
     #[test]
     fn inline_objects_are_sliced() {
-        let plan = Plan::parse(reply(&[], b"hello")).unwrap();
+        let plan = parse(reply(&[], b"hello")).unwrap();
         match plan.next(1..4) {
             Some((Piece::Inline(bytes), 3)) => assert_eq!(bytes, "ell"),
             other => panic!("{other:?}"),
         }
-        assert!(Plan::parse(reply(&[], b"")).unwrap().next(0..0).is_none());
+        assert!(parse(reply(&[], b"")).unwrap().next(0..0).is_none());
     }
 
     /// Ranges are cut at the object's end, and refused when they begin after it.
     #[test]
     fn ranges_are_checked() {
-        let plan = Plan::parse(reply(&[], b"hello")).unwrap();
+        let plan = parse(reply(&[], b"hello")).unwrap();
         assert_eq!(plan.range(None), Ok(0..5));
         assert_eq!(plan.range(Some(&(2..99))), Ok(2..5));
         assert_eq!(plan.range(Some(&(2..2))), Ok(2..2));
@@ -228,18 +242,15 @@ mod tests {
     #[test]
     fn odd_answers_are_refused() {
         let good = reply(&[STRIPE, 5], b"");
-        assert!(Plan::parse(good.clone()).is_ok());
-        assert!(Plan::parse(wire::GetObjectReply { object: None, ..good.clone() }).is_err());
-        assert!(Plan::parse(wire::GetObjectReply { placements: Vec::new(), ..good.clone() }).is_err());
-        assert!(
-            Plan::parse(wire::GetObjectReply { extents: good.extents[1..].to_vec(), ..good.clone() })
-                .is_err()
-        );
+        assert!(parse(good.clone()).is_ok());
+        assert!(parse(wire::GetObjectReply { object: None, ..good.clone() }).is_err());
+        assert!(parse(wire::GetObjectReply { placements: Vec::new(), ..good.clone() }).is_err());
+        assert!(parse(wire::GetObjectReply { extents: good.extents[1..].to_vec(), ..good.clone() }).is_err());
         let mut empty = good.clone();
         empty.extents[0].length = 0;
-        assert!(Plan::parse(empty).is_err());
+        assert!(parse(empty).is_err());
         let mut foreign = good;
         foreign.extents[0].missing = 1 << 6;
-        assert!(Plan::parse(foreign).is_err());
+        assert!(parse(foreign).is_err());
     }
 }

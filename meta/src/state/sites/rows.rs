@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use env::{KeyRange, KvRead, Order, StorageError};
-use proto::limits::{COPY_ROWS_MAX, OPEN_POINT};
+use proto::limits::{COPY_ROWS_MAX, LOCATED_EXTENTS_MAX, OPEN_POINT};
 use proto::prost::Message;
 use proto::wire::{Collection, CopyRow, ObjectRow, RowName};
 use proto::{BucketId, ErrorCode, wire};
@@ -21,8 +21,6 @@ use crate::state::objects::versions::{Versions, numbered_version};
 pub(super) const PAGE_BYTES: usize = 1 << 20;
 /// The rows that one read takes from the store.
 const READ_ROWS: usize = 128;
-/// The extents of each located row. A reader asks for further ones.
-const LOCATED_EXTENTS_MAX: u32 = 4;
 
 /// Rows with their keys, and the name behind which more rows may follow.
 pub(super) type Page = (Vec<(Bytes, ObjectRow)>, Option<RowName>);
