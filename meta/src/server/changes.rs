@@ -120,6 +120,10 @@ impl<E: DaemonEnv> ServerState<E> {
             self.raft.linearize().await?;
             self.read_local(|state| state.allows(&action))?;
         }
+        if self.raft.leads_by_its_own_clock() && self.read_local(MetaState::is_protected) {
+            // The answers of a majority bring their clocks. Otherwise one wrong clock could set cluster time ahead.
+            self.raft.linearize().await?;
+        }
         let needed = action.level().max(Level::from_wire(head.level));
         let (level, software) = if needed == Level::FIRST {
             // Servers that do not know levels write commands like this.

@@ -260,6 +260,13 @@ impl<E: DaemonEnv> RaftNode<E> {
         self.peers.clocks.median(own, clock.now(), members.voter_ids().filter(|id| *id != self.id.0))
     }
 
+    /// Whether this server leads other voters, and none of them has sent its clock yet.
+    pub(crate) fn leads_by_its_own_clock(&self) -> bool {
+        let members = self.core.metrics().borrow_watched().membership_config.clone();
+        let mut others = members.voter_ids().filter(|id| *id != self.id.0).peekable();
+        others.peek().is_some() && !others.any(|id| self.peers.clocks.knows(id)) && self.leadership().leads
+    }
+
     /// Sets how full the file systems are that this server needs. The leader receives this with each append.
     pub(crate) fn set_volumes(&self, volumes: Vec<wire::Volume>) {
         self.peers.volumes.set(self.id.0, volumes);

@@ -43,6 +43,11 @@ impl Clocks {
         self.0.lock().insert(member, (wall, now));
     }
 
+    /// Whether the clock of this member is known.
+    pub(crate) fn knows(&self, member: u64) -> bool {
+        self.0.lock().contains_key(&member)
+    }
+
     /// The median of this server's clock and the known clocks of the `others`. With an even number of clocks, the
     /// earlier one of the two median clocks counts.
     pub(crate) fn median(
