@@ -52,7 +52,7 @@ impl<E: DaemonEnv> Node<E> {
     ///
     /// # Errors
     ///
-    /// When the metadata service does not answer.
+    /// When the metadata service does not answer, or sends an empty page that is not the last.
     pub(crate) async fn group_extents(
         &self,
         group: GroupId,
@@ -62,7 +62,15 @@ impl<E: DaemonEnv> Node<E> {
     ) -> Result<wire::ListGroupExtentsReply, Failure> {
         let after = after.map(ExtentId::to_wire).unwrap_or_default();
         let (limit, not_before_ms) = (self.options.page_length(limit), not_before.as_millis());
-        self.membership.ask(wire::ListGroupExtents { group: group.0, after, limit, not_before_ms }).await
+        let page = self
+            .membership
+            .ask(wire::ListGroupExtents { group: group.0, after, limit, not_before_ms })
+            .await?;
+        // Callers take an extent that a page lacks for a deleted one.
+        if page.more && page.extents.is_empty() {
+            return Err(Failure::new(ErrorCode::Internal, "a page of no extents that is not the last"));
+        }
+        Ok(page)
     }
 
     /// Records a shard that should be whole and is not, so that the shard is repaired.

@@ -83,9 +83,6 @@ impl<'a, E: DaemonEnv> SlotRebuild<'a, E> {
         let (node, group) = (self.node, self.placement.group);
         let _alone = node.groups.lock(group).await;
         let page = node.group_extents(group, progress.after, EXTENTS_PER_PAGE, Timestamp::ZERO).await?;
-        if page.more && page.extents.is_empty() {
-            return Err(Failure::new(ErrorCode::Internal, "a page of no extents that is not the last"));
-        }
         let parse = |found| ExtentToRepair::parse(found, &self.placement);
         let mut extents: Vec<ExtentToRepair> = page.extents.iter().map(parse).collect::<Result<_, _>>()?;
         let entries = (node.options.page_max as u64).min(EXTENTS_PER_PAGE.into());
