@@ -89,8 +89,12 @@ enum Command {
 enum Listed {
     /// Random streams that `run --vary` can change.
     Streams,
+    /// Features.
+    Features,
     /// Classes of faults.
     Faults,
+    /// The pairs of a feature with another feature or a class of faults that one run can have.
+    Pairs,
     /// Planted bugs.
     Plants,
     /// The recipe of each planted bug.
@@ -120,10 +124,10 @@ struct Run {
     /// Chooses the cluster, the load and the faults (`cadole-sim list recipes` has examples).
     #[arg(long, value_name = "WORD,...")]
     recipe: Option<Recipe>,
-    /// Injects a class of faults every few seconds, whatever the seed says (`cadole-sim list faults`).
+    /// Adds a feature, or injects a class of faults every few seconds (`cadole-sim list features`, `faults`).
     #[arg(long, value_name = "CLASS")]
     with: Vec<FaultClass>,
-    /// Disables a class of faults (`cadole-sim list faults`).
+    /// Disables a feature or a class of faults.
     #[arg(long, value_name = "CLASS")]
     without: Vec<FaultClass>,
     /// Skips the fault with this number, as in the story.
@@ -298,7 +302,13 @@ fn to_text(report: &Report) -> String {
 fn list(what: Listed) -> String {
     let lines: Vec<String> = match what {
         Listed::Streams => VARIED.map(str::to_owned).to_vec(),
-        Listed::Faults => FaultClass::ALL.iter().map(|class| class.name().to_owned()).collect(),
+        Listed::Features => {
+            FaultClass::ALL.iter().filter(|it| it.is_feature()).map(ToString::to_string).collect()
+        }
+        Listed::Faults => {
+            FaultClass::ALL.iter().filter(|it| !it.is_feature()).map(ToString::to_string).collect()
+        }
+        Listed::Pairs => FaultClass::pairs().map(|[feature, other]| format!("{feature} {other}")).collect(),
         Listed::Plants => {
             plants::ALL.iter().map(|plant| format!("{}: {}", plant.name, plant.meaning)).collect()
         }

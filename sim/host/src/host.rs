@@ -135,6 +135,11 @@ impl World {
         hosts.push(state.clone());
         Host(state)
     }
+
+    /// All machines.
+    pub fn hosts(&self) -> Vec<Host> {
+        lock(&self.0.hosts).iter().cloned().map(Host).collect()
+    }
 }
 
 impl Host {

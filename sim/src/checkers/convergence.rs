@@ -10,6 +10,7 @@ use proto::{ShardName, StripeIndex};
 use crate::checkers::{durability, raft, rebalance, tasks};
 use crate::faults::leap;
 use crate::world::cluster::Cluster;
+use crate::world::excuse::Excuse;
 use crate::world::oracle::{self, Rows};
 use crate::world::verdict::{Kind, millis};
 
@@ -19,7 +20,7 @@ pub(super) const NAME: &str = "convergence";
 /// The interval between two checks.
 const LOOK: Duration = Duration::from_secs(2);
 
-/// The time limit for repairs if more was lost than the promises cover.
+/// After this time, a cluster that has lost more than the promises cover may stay incomplete.
 const BEYOND_LIMIT: Duration = Duration::from_secs(180);
 
 /// Waits until there is no problem, at most twice the time limit. During the first wait, the machine that was lost last may
@@ -55,10 +56,9 @@ async fn whole_within(cluster: &Cluster, limit: Duration, worst: Health) {
             }
             Err(amiss) => amiss,
         };
-        if cluster.plan.beyond && cluster.world.now() - began > BEYOND_LIMIT {
-            // Objects that cannot be decoded cannot be repaired. A later check reads all others.
-            cluster.world.probe("a cluster beyond its promises did not become whole");
-            return;
+        if cluster.plan.beyond && cluster.world.now() - began > BEYOND_LIMIT && lacks_only_lost_data(cluster)
+        {
+            return cluster.findings.excuse(Excuse::TooFewShards);
         }
         if cluster.world.now() - began > limit {
             let text = format!("{} s after the last fault: {amiss}", limit.as_secs());
@@ -67,6 +67,19 @@ async fn whole_within(cluster: &Cluster, limit: Duration, worst: Health) {
         }
         cluster.world.sleep(LOOK).await;
     }
+}
+
+/// Whether some extent cannot be decoded, and the extents of all other groups are complete. A slot of its own group is never whole.
+fn lacks_only_lost_data(cluster: &Cluster) -> bool {
+    let (Some(latest), disks) = (oracle::latest(cluster), oracle::disks(cluster)) else { return false };
+    let committed = latest.committed();
+    let lost =
+        Vec::from_iter(committed.iter().filter(|it| !latest.is_decodable(&disks, it)).map(|it| it.group.id));
+    let is_complete = |extent: &oracle::Committed| {
+        let mut stripes = (0..latest.stripes(extent)).map(StripeIndex);
+        stripes.all(|stripe| disks.intact(&latest, extent, stripe).len() == extent.group.slots.len())
+    };
+    !lost.is_empty() && committed.iter().all(|extent| lost.contains(&extent.group.id) || is_complete(extent))
 }
 
 /// Describes what is not repaired yet. Slots may be on disks whose health is `worst` or better.

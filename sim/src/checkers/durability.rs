@@ -14,14 +14,13 @@ use crate::history::{Condition, Key, ObjectRead, Op, Outcome, content};
 use crate::load::ledger_receipt;
 use crate::load::verify::{Reading, VALUE, check_info};
 use crate::world::cluster::{BUCKET, Cluster, TENANT};
+use crate::world::excuse::Excuse;
 use crate::world::oracle;
 use crate::world::process::lock;
-use crate::world::verdict::Kind;
+use crate::world::verdict::{AVAILABILITY, Kind};
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "durability";
-/// The checker of [`new_operations`].
-pub(super) const AVAILABILITY: &str = "availability";
 
 /// The auditor's number among the clients.
 const AUDITOR: u32 = 0;
@@ -95,12 +94,15 @@ impl Auditor {
             Err(error) => return Err(error.to_string()),
         };
         let info: ObjectInfo = stream.info().clone();
-        let value = check_info(&lock(&cluster.ledger), key, &info)?;
+        // No loss of shards excuses a wrong answer.
+        let wrong =
+            |text: &String| cluster.findings.report(&cluster.world, Kind::Correctness, "integrity", text);
+        let value = check_info(&lock(&cluster.ledger), key, &info).inspect_err(wrong)?;
         let mut reading = Reading::new(key, value, info.size, 0..info.size);
         while let Some(bytes) = stream.next().await.map_err(|error| format!("{value}: {error}"))? {
-            reading.take(&lock(&cluster.ledger), &bytes)?;
+            reading.take(&lock(&cluster.ledger), &bytes).inspect_err(wrong)?;
         }
-        reading.end()?;
+        reading.end().inspect_err(wrong)?;
         Ok(Some(ObjectRead { value: Some(value), version: info.version, size: info.size }))
     }
 
@@ -139,7 +141,7 @@ pub(super) async fn read_all(cluster: &Arc<Cluster>, when: &str) {
     for key in keys {
         if let Err(error) = auditor.get(cluster, &key).await {
             if cluster.plan.beyond && !is_decodable(cluster, &key) {
-                cluster.world.probe("an object was lost beyond what was promised");
+                cluster.findings.excuse(Excuse::TooFewShards);
                 continue;
             }
             let text = format!("{when}: {error}");

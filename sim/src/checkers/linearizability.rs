@@ -15,6 +15,7 @@ pub(super) fn check(cluster: &Cluster) {
     report.faults.iter().map(ToString::to_string).for_each(broken);
     report.page_faults.iter().map(ToString::to_string).for_each(broken);
     if !report.too_hard.is_empty() {
-        cluster.world.probe("a history was too hard to judge");
+        let text = format!("these histories are too hard to judge: {:?}", report.too_hard);
+        cluster.findings.report(&cluster.world, Kind::Liveness, NAME, text);
     }
 }

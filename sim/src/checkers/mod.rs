@@ -24,6 +24,7 @@ mod placement;
 mod planners;
 mod plans;
 mod promised;
+pub(crate) mod proofs;
 mod raft;
 mod rebalance;
 mod receipts;
@@ -31,6 +32,7 @@ mod refusals;
 pub(crate) mod rules;
 mod scrub;
 mod settings;
+mod shards;
 mod space;
 mod status;
 mod stops;
@@ -48,6 +50,7 @@ use crate::load::gateway;
 use crate::world::cluster::Cluster;
 use crate::world::oracle::{self, Metadata, Rows};
 use crate::world::traffic::rules::{FENCING, QUORUM};
+use crate::world::verdict::AVAILABILITY;
 
 pub use convergence::healing;
 pub use corrupt_disks::serve_corrupt_disks;
@@ -60,6 +63,9 @@ pub use stops::stops;
 
 /// The name of the checker for runs with a lying metadata server.
 pub(crate) const BYZANTINE: &str = "siege";
+
+/// The name of the checker for a restore of the metadata at the end of a run.
+pub(crate) const RESTORED: &str = "restored";
 
 /// The interval between two samples during a storm.
 const SAMPLE: Duration = Duration::from_millis(1_500);
@@ -197,10 +203,28 @@ pub const TABLE: &[Checker] = &[
         "checkers/durability.rs",
     ),
     checker(
-        durability::AVAILABILITY,
-        "a repaired cluster completes all operations",
+        AVAILABILITY,
+        "an operation succeeds while a majority and enough shards are steadily in reach; a repaired cluster completes all operations",
         "clients need access to their data",
-        "checkers/durability.rs",
+        "load/availability.rs, checkers/durability.rs",
+    ),
+    checker(
+        RESTORED,
+        "after a restore of the metadata, the salvage brings back each larger object, and the scrub completes each extent that can be decoded",
+        "slots move and machines are replaced between a backup and its use",
+        "run/salvage.rs",
+    ),
+    checker(
+        shards::NAME,
+        "each shard of an acknowledged put has the bytes that follow from the put, at its commit and after each repair and move",
+        "most objects are replaced before a read has used all their shards",
+        "checkers/shards.rs",
+    ),
+    checker(
+        proofs::NAME,
+        "a proof names each extent that lacks a shard, and passes once the cluster has healed",
+        "auditors rely on the proof",
+        "checkers/proofs.rs",
     ),
     checker(
         promised::NAME,
@@ -222,7 +246,7 @@ pub const TABLE: &[Checker] = &[
     ),
     checker(
         corrupt_disks::NAME,
-        "after any damage to a disk, its node finds all undamaged shards, or reports why it cannot",
+        "after any damage to a disk, its node finds all undamaged shards, as long as the disk has a superblock",
         "damage in one place must not lose a whole disk, and must not stop the process that serves other disks",
         "checkers/corrupt_disks/",
     ),
@@ -452,6 +476,7 @@ struct Watchers {
     admin_states: admin_states::AdminStates,
     clocks: clocks::Clocks,
     tasks: tasks::Tasks,
+    shards: shards::Shards,
     samples: usize,
 }
 
@@ -478,6 +503,7 @@ impl Watchers {
         }
         let disks = oracle::disks(cluster);
         promised::check(cluster, latest, &disks);
+        self.shards.check(cluster, &disks);
         log_alone::check_one(cluster, &disks, self.samples);
         if self.samples.is_multiple_of(CORRUPT_DISKS) {
             corrupt_disks::check(cluster, &disks, self.samples);

@@ -10,23 +10,25 @@ use std::time::Duration;
 use proto::{DiskId, DiskUuid, ShardName, SlotIndex, StripeIndex};
 
 use crate::world::cluster::Cluster;
-use crate::world::oracle::{Disks, Metadata, shard_name};
+use crate::world::excuse::Excuse;
+use crate::world::oracle::{self, Disks, Metadata, shard_name};
 use crate::world::process::lock;
 use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "promised shards";
 
-/// For this time after a metadata server lost power, the other servers may have an older state than the server had reported.
-/// The checker pauses during this time, and while the known state is older than an earlier one.
+/// For this time after a metadata server lost power, all servers may have an older state than that server had reported. The
+/// missing entries are then in a log.
 const DOUBT: Duration = Duration::from_secs(15);
 /// The most missing shards that a report names.
 const NAMED: usize = 5;
 
 /// Compares all extents with all disks.
 pub(super) fn check(cluster: &Cluster, latest: &Metadata, disks: &Disks) {
-    if cluster.knew_more_than(latest.rows.applied) || cluster.meta_lost_power_within(DOUBT) {
-        return;
+    let may_be_behind = cluster.meta_lost_power_within(DOUBT) && oracle::has_more_in_logs(cluster, latest);
+    if cluster.knew_more_than(latest.rows.applied) || may_be_behind {
+        return cluster.findings.excuse(Excuse::LogsAhead);
     }
     let missing = missing(cluster, latest, disks);
     let named = missing.iter().take(NAMED).map(|((_, shard), disk)| format!("{shard} on disk {disk}"));

@@ -14,6 +14,7 @@ use simhost::{Death, Stream};
 use super::durability;
 use crate::faults;
 use crate::world::cluster::Cluster;
+use crate::world::excuse::Excuse;
 use crate::world::oracle::{self, Metadata};
 use crate::world::process::{Process, lock};
 use crate::world::verdict::Kind;
@@ -89,15 +90,15 @@ impl Stopped {
     /// Stops another daemon. Returns false if the cluster does not allow it.
     fn add(&mut self, cluster: &Cluster, daemons: &Daemons, nodes: &[u32]) -> bool {
         let all: BTreeSet<NodeId> = nodes.iter().copied().map(NodeId).chain(self.nodes.clone()).collect();
-        if let Some(extent) = undecodable_without(cluster, &all) {
-            // Damage at rest is found and repaired only when it is read. Before that, the cluster cannot consider it.
-            if lock(&cluster.damage).is_empty() {
-                let text = format!(
-                    "{daemons:?} may stop beside {:?}, and extent {extent} would have too few shards",
-                    self.names
-                );
-                cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
-            }
+        if let Some(extent) = undecodable_without(cluster, &all, true) {
+            let text = format!(
+                "{daemons:?} may stop beside {:?}, and extent {extent} would have too few shards",
+                self.names
+            );
+            cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
+            return false;
+        } else if undecodable_without(cluster, &all, false).is_some() {
+            cluster.findings.excuse(Excuse::UnreadDamage);
             return false;
         }
         let meta = if let Daemons::Meta(id) = daemons { Some(MetaId(*id)) } else { None };
@@ -128,10 +129,18 @@ impl Stopped {
     }
 }
 
-/// Finds an extent with too few shards on the disks of the other nodes.
-fn undecodable_without(cluster: &Cluster, nodes: &BTreeSet<NodeId>) -> Option<ExtentId> {
+/// Finds an extent with too few shards on the disks of the other nodes. With `trusts_marks`, a damaged shard counts as intact until
+/// the metadata marks it as missing, since the cluster finds damage only by reading.
+fn undecodable_without(cluster: &Cluster, nodes: &BTreeSet<NodeId>, trusts_marks: bool) -> Option<ExtentId> {
     let latest = oracle::latest(cluster)?;
     let mut disks = oracle::disks(cluster);
     disks.by_uuid.retain(|_, disk| !nodes.contains(&disk.node));
-    latest.committed().iter().find(|extent| !latest.is_decodable(&disks, extent)).map(|extent| extent.id)
+    let (committed, mut damage) = (latest.committed(), lock(&cluster.damage));
+    disks.forget_repaired(&mut damage);
+    for (uuid, shard) in damage.damaged.iter().filter(|_| trusts_marks) {
+        let is_marked =
+            committed.iter().any(|it| it.id == shard.extent && it.missing & 1 << shard.slot.0 != 0);
+        disks.by_uuid.get_mut(uuid).filter(|_| !is_marked).map(|disk| disk.shards.insert(*shard, true));
+    }
+    committed.iter().find(|extent| !latest.is_decodable(&disks, extent)).map(|extent| extent.id)
 }

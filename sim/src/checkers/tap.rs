@@ -5,7 +5,8 @@
 //! requests must be refused, whoever sends them ([`rules`]: "fencing", "quorum"), and only the leader of a term appends entries in it
 //! ("raft"). Its records are in [`Traffic`], where faults and other checkers can read them.
 
-use std::sync::{Arc, Weak};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, Weak};
 
 use placement::AdminState;
 use proto::calls::Access;
@@ -15,6 +16,7 @@ use proto::{DiskId, GroupId, calls, frame, wire};
 use simhost::net::{Sent, Tap, Verdict};
 
 use super::durable_replies::ReplyChecks;
+use super::shards;
 use crate::world::cluster::Cluster;
 use crate::world::process::lock;
 use crate::world::traffic::old_work::SlotOnDisk;
@@ -28,13 +30,20 @@ struct CheckingTap {
     cluster: Weak<Cluster>,
     traffic: Arc<Traffic>,
     replies: ReplyChecks,
+    /// The requests without a reply that are not checked, by connection and stream.
+    asked: Mutex<BTreeMap<(u64, u64), Call>>,
 }
 
 /// Installs the tap of a cluster.
 pub fn install(cluster: &Arc<Cluster>) {
     let traffic = Arc::<Traffic>::default();
     lock(&cluster.traffic).replace(traffic.clone());
-    let tap = CheckingTap { cluster: Arc::downgrade(cluster), traffic, replies: ReplyChecks::default() };
+    let tap = CheckingTap {
+        cluster: Arc::downgrade(cluster),
+        traffic,
+        replies: ReplyChecks::default(),
+        asked: Mutex::default(),
+    };
     cluster.world.network().set_tap(Some(Arc::new(tap)));
 }
 
@@ -103,6 +112,18 @@ impl CheckingTap {
         }
         let again = state.done.note(&asked.call, &result);
         let broken = asked.violation.clone().filter(|_| is_accepted(&result)).or(again);
+        let broken = broken.map(|(checker, text)| (checker, format!("accepted {text}"))).or_else(|| {
+            let is_honest = !cluster.late.is_odd(sent.to) && !state.garbled.contains_key(&sent.to);
+            let (Call::CommitObject(commit), Reply::CommitObject(_), true) =
+                (&asked.call, &result, is_honest)
+            else {
+                return None;
+            };
+            Some((
+                shards::NAME,
+                format!("has committed a put, but {}", shards::check_commit(&mut state, commit).err()?),
+            ))
+        });
         self.replies.reply(cluster, sent.from, &asked.call, &result);
         // Replies to operators are not changed, since operators act on them.
         let is_for_operators =
@@ -122,7 +143,7 @@ impl CheckingTap {
             cluster.findings.report(&cluster.world, Kind::Correctness, rules::FENCING, text);
         }
         if let Some((checker, text)) = broken {
-            let text = format!("{} accepted {text}", cluster.world.host_name(Some(sent.from)));
+            let text = format!("{} {text}", cluster.world.host_name(Some(sent.from)));
             cluster.findings.report(&cluster.world, Kind::Correctness, checker, text);
         }
         if let Reply::Failure(failure) = &result {
@@ -164,6 +185,22 @@ impl CheckingTap {
         })
     }
 
+    /// Only lets planted bugs change a message.
+    fn mutate(&self, sent: Sent<'_>) -> Option<bytes::Bytes> {
+        let (stream, mut state) = ((sent.connection, sent.stream), lock(&self.traffic.state));
+        let bug = state.mutation.as_mut().filter(|_| sent.index == 0)?;
+        if sent.opener {
+            let mut request: wire::Request = parse(sent.bytes)?;
+            let is_changed = bug.request(request.call.as_mut()?);
+            lock(&self.asked).insert(stream, request.call.clone()?);
+            is_changed.then(|| frame::encode(&request).ok())?
+        } else {
+            let asked = lock(&self.asked).remove(&stream)?;
+            let mut response: wire::Response = parse(sent.bytes)?;
+            bug.reply(&asked, response.result.as_mut()?).then(|| frame::encode(&response).ok())?
+        }
+    }
+
     fn payload(&self, cluster: &Cluster, sent: Sent<'_>) -> Verdict {
         if sent.opener {
             cluster.late.remember_payload(sent);
@@ -181,6 +218,11 @@ impl CheckingTap {
 impl Tap for CheckingTap {
     fn message(&self, sent: Sent<'_>) -> Verdict {
         let Some(cluster) = self.cluster.upgrade() else { return Verdict::Pass };
+        // The rules of the tap hold for one cluster whose metadata never goes back.
+        let server = if sent.opener { sent.to } else { sent.from };
+        if cluster.plan.focus.is_alone || lock(&self.traffic.state).unchecked.contains(&server) {
+            return self.mutate(sent).map_or(Verdict::Pass, Verdict::Replace);
+        }
         let garbled = |host, bytes, is_request: bool| {
             let state = lock(&self.traffic.state);
             let garbled = state.garbled.get(&host).filter(|garbled| garbled.is_sender || !is_request);

@@ -9,18 +9,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use placement::{AdminState, ClusterMap};
 use proto::limits::GRANT_MS;
-use proto::{DiskId, DiskUuid, Incarnation, NodeId, wire};
+use proto::wire;
 use simhost::{Death, Host};
 
 use super::admin;
 use super::losses::{replace_disk, replace_node};
-use super::topology::settles;
+use super::topology::can_heal;
 use super::victims;
-use crate::faults::budget::out_share_max_percent;
 use crate::faults::{active, late};
 use crate::world::cluster::{Cluster, NodeHost};
+use crate::world::excuse::Excuse;
 use crate::world::oracle;
 use crate::world::plan::NodePlan;
 use crate::world::process::{Process, lock};
@@ -77,6 +76,7 @@ pub async fn calm(cluster: &Arc<Cluster>) {
 /// Ends the faults that last.
 pub(crate) fn end_faults(cluster: &Arc<Cluster>) {
     cluster.faults.set_calm();
+    super::clocks::set_clocks_right(cluster);
     active::end_all(cluster);
     cluster.world.network().heal();
     active::apply_normal_delays(cluster);
@@ -87,6 +87,7 @@ fn make_room(cluster: &Cluster) {
     for disk in victims::disks(cluster) {
         if let Some(device) = disk.device().filter(|device| device.occupied_bytes() > 0) {
             device.set_occupied(0);
+            cluster.findings.excuse(Excuse::RoomMade);
         }
     }
 }
@@ -126,92 +127,30 @@ async fn wait_for_metadata(cluster: &Cluster) {
     }
 }
 
-/// Replaces lost disks and nodes one by one, until legal places exist for all slots. Other lost disks and nodes are not
-/// replaced.
+/// Replaces lost disks and nodes one by one, and then adds nodes in all racks, until the cluster has enough hardware to heal.
 fn replace_what_is_needed(cluster: &Arc<Cluster>) {
-    let Some(metadata) = oracle::latest(cluster) else { return };
-    let found: BTreeSet<DiskUuid> = oracle::disks(cluster).by_uuid.into_keys().collect();
-    let mut map = metadata.machine.map().clone();
-    let dead = map.disks().values().filter(|disk| !found.contains(&disk.uuid)).map(|disk| disk.id).collect();
-    retire_leavers(cluster, &mut map, &dead);
-    let drains = |task: &&wire::Task| {
-        task.kind() == wire::TaskKind::DrainNode && task.state() != wire::TaskState::Cancelled
-    };
-    let drained: BTreeSet<NodeId> =
-        metadata.machine.tasks().all().filter(drains).map(|task| NodeId(task.node)).collect();
-    let (disks, nodes) = {
-        let lost = lock(&cluster.faults.lost);
-        (lost.disks.clone(), lost.nodes.clone())
-    };
-    for ((node, path), bytes) in disks {
-        if is_enough(cluster, &map, &dead) {
-            return;
+    let Some(latest) = oracle::latest(cluster) else { return };
+    let racks = BTreeSet::from_iter(cluster.nodes().iter().map(|node| node.rack));
+    let mut racks = racks.iter().cycle().take(NODES_ADDED_MAX);
+    while !can_heal(cluster, &latest) {
+        let (disk, node) = {
+            let lost = lock(&cluster.faults.lost);
+            (lost.disks.keys().next().cloned(), lost.nodes.keys().next().copied())
+        };
+        if let Some((node, path)) = disk {
+            replace_disk(cluster, node, &path);
+        } else if let Some(node) = node {
+            replace_node(cluster, node);
+        } else {
+            let Some(rack) = racks.next() else { return };
+            let id = cluster.add_node(*rack, &NodePlan { disks: vec![DISK_BYTES; 2] }).id;
+            cluster
+                .world
+                .event(None, "operator", &[id.0.into()], || format!("adds node {id} in rack {rack}"));
+            active::apply_normal_delays(cluster);
         }
-        replace_disk(cluster, node, &path);
-        // A new disk in a drained node would take no slots, and a drained node may be removed.
-        if !drained.contains(&node) {
-            put_disk(&mut map, node, bytes);
-        }
+        cluster.findings.excuse(Excuse::HardwareAdded);
     }
-    for (node, (_, disks)) in nodes {
-        if is_enough(cluster, &map, &dead) {
-            return;
-        }
-        replace_node(cluster, node);
-        let Some(before) = map.nodes().get(&node).cloned() else { continue };
-        let id = NodeId(u32::MAX - node.0);
-        map.put_node(placement::Node { id, incarnation: Incarnation(1), ..before });
-        disks.into_iter().for_each(|bytes| put_disk(&mut map, id, bytes));
-    }
-    add_what_is_needed(cluster, &mut map, &dead);
-}
-
-/// Nodes that operators have drained and stopped before their removal count as removed.
-fn retire_leavers(cluster: &Cluster, map: &mut ClusterMap, dead: &BTreeSet<DiskId>) {
-    let nodes = cluster.nodes();
-    let leavers: BTreeSet<NodeId> =
-        nodes.iter().filter(|node| !node.process.is_wanted()).map(|node| node.id).collect();
-    let is_left = |disk: &&placement::Disk| leavers.contains(&disk.node) && !dead.contains(&disk.id);
-    let disks: Vec<placement::Disk> = map.disks().values().filter(is_left).cloned().collect();
-    for disk in disks {
-        // This cannot fail, because the disk's node exists and is unchanged.
-        drop(map.put_disk(placement::Disk { duty: AdminState::Retired, ..disk }));
-    }
-}
-
-fn is_enough(cluster: &Cluster, map: &ClusterMap, dead: &BTreeSet<DiskId>) -> bool {
-    settles(map, dead, victims::disks(cluster).len(), out_share_max_percent())
-}
-
-/// Adds nodes in all racks if so many disks were lost that their share would remain too large even after all
-/// replacements.
-fn add_what_is_needed(cluster: &Arc<Cluster>, map: &mut ClusterMap, dead: &BTreeSet<DiskId>) {
-    let racks: BTreeSet<u32> = cluster.nodes().iter().map(|node| node.rack).collect();
-    for (number, rack) in racks.iter().cycle().take(NODES_ADDED_MAX).enumerate() {
-        if is_enough(cluster, map, dead) {
-            return;
-        }
-        let plan = NodePlan { disks: vec![DISK_BYTES; 2] };
-        let new = cluster.add_node(*rack, &plan);
-        let numbers = [u64::from(new.id.0), number as u64];
-        cluster.world.event(None, "operator", &numbers, || format!("adds node {} in rack {rack}", new.id));
-        active::apply_normal_delays(cluster);
-        let nodes = cluster.nodes();
-        let mut there = nodes.iter().filter(|node| node.rack == *rack);
-        let Some(like) = there.find_map(|node| map.nodes().get(&node.id)).cloned() else { continue };
-        map.put_node(placement::Node { id: new.id, incarnation: Incarnation(1), ..like });
-        plan.disks.into_iter().for_each(|bytes| put_disk(map, new.id, bytes));
-    }
-}
-
-/// Adds an unregistered disk to the map.
-fn put_disk(map: &mut ClusterMap, node: NodeId, capacity_bytes: u64) {
-    let Some(like) = map.disks().values().next_back().cloned() else { return };
-    let id = DiskId(like.id.0.saturating_add(1));
-    let uuid = DiskUuid(u128::MAX - u128::from(id.0));
-    let duty = AdminState::InService;
-    // This fails if the node has never registered. Then none of its disks can be used.
-    drop(map.put_disk(placement::Disk { id, uuid, node, capacity_bytes, duty, ..like }));
 }
 
 /// Restarts nodes whose disks refuse writes after a write error.
@@ -225,6 +164,7 @@ async fn restart_nodes_with_broken_disks(cluster: &Arc<Cluster>) {
                     "restarts it for a broken disk".to_owned()
                 });
                 node.stop();
+                cluster.findings.excuse(Excuse::NodeRestarted);
                 restarted = true;
             }
         }
@@ -259,8 +199,7 @@ async fn has_broken_disk(cluster: &Cluster, node: &NodeHost) -> bool {
 /// after the end of the load and after the last puts, because later writes have later grants. The new time is later than
 /// all earlier clock jumps, since cluster time does not follow small jumps back.
 pub fn leap(cluster: &Cluster) {
-    let mut hosts: Vec<Host> = victims::everybody(cluster);
-    hosts.push(cluster.operator_host().clone());
+    let hosts = cluster.world.hosts();
     let cluster_time =
         oracle::latest(cluster).map_or(0, |metadata| metadata.machine.cluster_time().as_millis());
     let last = hosts.iter().map(Host::wall_ms).chain([cluster_time]).max().unwrap_or(0);

@@ -63,20 +63,20 @@ pub(super) fn jump_all(fault: &Fault<'_>) -> Outcome {
 }
 
 /// Ends a jump of all clocks.
-pub(crate) fn set_clocks_right(cluster: &Cluster) {
-    if set_error(cluster, 0) != 0 {
+pub(super) fn set_clocks_right(cluster: &Cluster) {
+    if lock(&cluster.faults.clocks).error_ms != 0 {
+        set_error(cluster, 0);
         cluster.world.event(None, "clocks-return", &[], || "all wall clocks return".to_owned());
     }
 }
 
-/// Returns the previous error. Servers that operators have stopped follow the source of time, too.
-fn set_error(cluster: &Cluster, error_ms: i64) -> i64 {
+/// Servers that operators have stopped follow the source of time, too.
+fn set_error(cluster: &Cluster, error_ms: i64) {
     let before_ms = std::mem::replace(&mut lock(&cluster.faults.clocks).error_ms, error_ms);
     let stopped = cluster.metas().into_iter().filter(|meta| !meta.process.is_wanted());
     for host in everybody(cluster).into_iter().chain(stopped.map(|meta| meta.process.host().clone())) {
         host.jump_wall(error_ms - before_ms);
     }
-    before_ms
 }
 
 /// The hosts of servers, clients and operators.

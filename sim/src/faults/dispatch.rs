@@ -66,8 +66,16 @@ fn perform(fault: &Fault<'_>) -> Outcome {
         FaultClass::RudeClient => requests::rude_client(fault),
         FaultClass::OldWork => requests::old_work(fault),
         FaultClass::OddAnswers => requests::odd_answers(fault),
-        // These runs have their own attackers.
-        FaultClass::LyingMeta | FaultClass::Ransomware | FaultClass::Vault => Outcome::Nobody,
+        // Features have no numbered faults.
+        FaultClass::LyingMeta
+        | FaultClass::Ransomware
+        | FaultClass::Vault
+        | FaultClass::Clients
+        | FaultClass::Guests
+        | FaultClass::Gateway
+        | FaultClass::Salvage
+        | FaultClass::Rotation
+        | FaultClass::Prove => Outcome::Nobody,
         FaultClass::AllClocksJump => clocks::jump_all(fault),
         FaultClass::MetaRestore => restores::restore(fault),
         FaultClass::Ambush => power::ambush(fault),

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use client::Source;
 use env::{Clock, DaemonEnv, Env};
 use meta::raft::{Restore, inspect};
-use proto::Timestamp;
+use proto::{Timestamp, wire};
 use simhost::{Death, Stream};
 
 use super::operators::operate;
@@ -63,7 +63,7 @@ fn has_state(meta: &MetaHost) -> bool {
 }
 
 /// Makes a full backup, and returns its file.
-async fn back_up(cluster: &Cluster, draws: &Stream) -> Bytes {
+pub(crate) async fn back_up(cluster: &Cluster, draws: &Stream) -> Bytes {
     loop {
         match try_to_back_up(cluster, draws).await {
             Ok(file) => return file,
@@ -84,8 +84,9 @@ async fn try_to_back_up(cluster: &Cluster, draws: &Stream) -> Attempt<Bytes> {
 }
 
 /// Follows the steps of `docs/backup.md`. Without a file, `first` keeps its disk.
-async fn lose_and_restore(cluster: &Cluster, first: &Arc<MetaHost>, file: Option<Bytes>) {
-    let (metas, host) = (cluster.metas(), first.process.host());
+pub(crate) async fn lose_and_restore(cluster: &Cluster, first: &Arc<MetaHost>, file: Option<Bytes>) {
+    let (metas, host) = (victims::metas(cluster), first.process.host());
+    let members = Vec::from_iter(metas.iter().map(|meta| meta.member()));
     {
         let mut restores = lock(&cluster.faults.restores);
         (restores.is_down, restores.count) = (true, restores.count + 1);
@@ -113,7 +114,7 @@ async fn lose_and_restore(cluster: &Cluster, first: &Arc<MetaHost>, file: Option
         };
         let ended = tokio::select! {
             biased;
-            ended = try_to_restore(cluster, first, file.clone()) => ended,
+            ended = try_to_restore(cluster, first, &members, file.clone()) => ended,
             () = dies => Err("the machine has stopped".into()),
         };
         host.kill(Death::Power);
@@ -131,7 +132,12 @@ async fn lose_and_restore(cluster: &Cluster, first: &Arc<MetaHost>, file: Option
 }
 
 /// The operator corrects the clock of the machine first, since the restore takes its epochs and the time for salvage from it.
-async fn try_to_restore(cluster: &Cluster, meta: &MetaHost, file: Option<Bytes>) -> Attempt<()> {
+async fn try_to_restore(
+    cluster: &Cluster,
+    meta: &MetaHost,
+    members: &[wire::Member],
+    file: Option<Bytes>,
+) -> Attempt<()> {
     let env = meta.process.host().boot();
     let restore = match file {
         Some(file) => {
@@ -142,5 +148,5 @@ async fn try_to_restore(cluster: &Cluster, meta: &MetaHost, file: Option<Bytes>)
         None => Restore::survivor(env.kvs().clone(), meta.id, None).await?,
     };
     let now_ms = env.clock().wall().as_millis().saturating_add_signed(-lock(&cluster.faults.clocks).error_ms);
-    Ok(restore.finish(&[], Timestamp::from_millis(now_ms)).await?)
+    Ok(restore.finish(members, Timestamp::from_millis(now_ms)).await?)
 }

@@ -44,7 +44,7 @@ pub async fn storm(cluster: &Arc<Cluster>, is_skipped: impl Fn(u64) -> bool) {
 /// All faults in the order of time. The times of a class depend only on the seed and on the class's mean interval.
 fn schedule(root: &Stream, faults: &BTreeMap<FaultClass, Duration>, storm: Duration) -> Vec<Planned> {
     let mut all = Vec::new();
-    for (class, pace) in faults.iter().filter(|(class, _)| !class.is_kind_of_run()) {
+    for (class, pace) in faults.iter().filter(|(class, _)| !class.is_feature()) {
         let stream = root.fork(&format!("times of {class}"));
         let mut at = pause(&stream, *pace);
         let mut nth = 0;

@@ -1,16 +1,17 @@
-//! Decides whether legal places exist for the slots of lost disks, and whether the metadata service will move these
-//! slots.
+//! Counts whether the cluster can heal with the hardware that it has. The count follows docs/internals/placement.md, and uses none
+//! of the product's planners.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use placement::{
-    AdminState, ClusterMap, Group, Health, Legalize, SlotState, apply_move, create_groups,
-    disks_in_dark_racks, legalize, relocate, slot_rebuilt,
-};
-use proto::{DiskId, GroupId, SlotIndex};
+use placement::{AdminState, FailureDomain};
+use proto::{NodeId, wire};
 
-/// No group has this id.
-const NEW_GROUP: GroupId = GroupId(u32::MAX - 1);
+use super::victims;
+use crate::world::cluster::{Cluster, OUT_SHARE_MAX_PERCENT};
+use crate::world::oracle::{self, Metadata};
+
+/// The rack and the node of a disk.
+type Place = (u32, NodeId);
 
 /// Returns true if the metadata service treats the loss of `down` disks, with `up` other disks, as an outage and moves
 /// no slots.
@@ -18,182 +19,61 @@ pub(super) fn is_held_back(down: usize, up: usize, share_max_percent: u8) -> boo
     down.saturating_mul(100) > down.saturating_add(up).saturating_mul(share_max_percent.into())
 }
 
-/// Returns true if every group, and a new group of each profile, finds legal places under these conditions: the disks
-/// `dead` never return, disks out of service are drained, and all other disks serve. `up` is the number of serving
-/// disks. Unregistered disks take no slots, but are counted. All dead disks count as in use, because slots may still
-/// move to a disk whose loss is not noticed yet. The loss of a whole rack also counts as an outage.
-pub(super) fn settles(map: &ClusterMap, dead: &BTreeSet<DiskId>, up: usize, share_max_percent: u8) -> bool {
-    let retired =
-        map.disks().values().filter(|disk| disk.duty == AdminState::Retired && !dead.contains(&disk.id));
-    if is_held_back(dead.len(), up.saturating_sub(retired.count()), share_max_percent) {
-        return false;
-    }
-    let Some(mut map) = healed(map, dead) else { return false };
-    if !disks_in_dark_racks(&map, |_| true).is_empty() {
-        return false;
-    }
-    let has_places = |profile| create_groups(&map, profile, 1, NEW_GROUP).is_ok();
-    if !map.profiles().values().all(has_places) {
-        return false;
-    }
-    let groups: Vec<Group> = map.groups().values().cloned().collect();
-    groups.into_iter().all(|group| settle_group(&mut map, group).is_some())
-}
-
-/// The map after the end of all faults and drains.
-fn healed(map: &ClusterMap, dead: &BTreeSet<DiskId>) -> Option<ClusterMap> {
-    let mut healed = map.clone();
-    for node in map.nodes().values() {
-        healed.put_node(placement::Node { health: Health::Up, ..node.clone() });
-    }
-    for disk in map.disks().values() {
-        let health = if dead.contains(&disk.id) { Health::Down } else { Health::Up };
+/// Returns true if a group of each profile has legal places on the disks that stay in service, and the metadata service will move the
+/// slots of the lost disks. It moves none while a whole rack or a large share of the disks is down.
+pub(super) fn can_heal(cluster: &Cluster, latest: &Metadata) -> bool {
+    let (map, found, nodes) = (latest.machine.map(), oracle::disks(cluster).by_uuid, cluster.nodes());
+    let rack_of = |id| nodes.iter().find(|node| node.id == id).map_or(0, |node| node.rack);
+    let drains = |task: &&wire::Task| {
+        task.kind() == wire::TaskKind::DrainNode && task.state() != wire::TaskState::Cancelled
+    };
+    let drained =
+        BTreeSet::from_iter(latest.machine.tasks().all().filter(drains).map(|task| NodeId(task.node)));
+    let (mut usable, mut lit) = (Vec::new(), Vec::new());
+    for disk in victims::disks(cluster) {
+        let uuid =
+            found.iter().find(|(_, it)| it.node == disk.node && it.path == disk.path).map(|(uuid, _)| *uuid);
+        // A new disk is not in the map yet. In a drained node, it takes no slots.
+        let new = if drained.contains(&disk.node) { AdminState::Retired } else { AdminState::InService };
         let duty =
-            if disk.duty == AdminState::InService { AdminState::InService } else { AdminState::Retired };
-        healed.put_disk(placement::Disk { health, duty, ..disk.clone() }).ok()?;
+            map.disks().values().find(|known| Some(known.uuid) == uuid).map_or(new, |known| known.duty);
+        lit.extend((duty != AdminState::Retired).then(|| rack_of(disk.node)));
+        usable.extend((duty == AdminState::InService).then(|| (rack_of(disk.node), disk.node)));
     }
-    Some(healed)
+    let is_lost =
+        |disk: &&placement::Disk| disk.duty != AdminState::Retired && !found.contains_key(&disk.uuid);
+    let lost = Vec::from_iter(map.disks().values().filter(is_lost).map(|disk| rack_of(disk.node)));
+    !is_held_back(lost.len(), lit.len(), OUT_SHARE_MAX_PERCENT)
+        && lost.iter().all(|rack| lit.contains(rack))
+        && map
+            .profiles()
+            .values()
+            .all(|it| spaces(&usable, it.failure_domain(), it.losses_max()) >= it.slots())
 }
 
-/// Moves slots until the group is complete in legal places. `None` if that is impossible.
-fn settle_group(map: &mut ClusterMap, mut group: Group) -> Option<()> {
-    // Each slot moves at most three times: back to its source, off a dead disk, and to a legal place.
-    for _ in 0..group.slots.len().saturating_mul(3) + 1 {
-        group = rebuilt(map, group)?;
-        map.put_group(group.clone()).ok()?;
-        let away = (0_u8..).zip(&group.slots).find(|(_, slot)| is_to_be_left(map, slot.disk));
-        let to = match away {
-            Some((slot, _)) => relocate(map, &group, SlotIndex(slot)).ok()?,
-            None => match legalize(map, &group) {
-                Legalize::Legal => return Some(()),
-                Legalize::Move(to) => to,
-                Legalize::Stuck { .. } => return None,
-            },
-        };
-        group = apply_move(map, &group, to.slot, to.to).ok()?;
-    }
-    None
-}
-
-fn is_to_be_left(map: &ClusterMap, disk: DiskId) -> bool {
-    map.disk_health(disk) == Health::Down || map.disk_duty(disk) != AdminState::InService
-}
-
-/// Completes all slots that are being rebuilt on serving disks.
-fn rebuilt(map: &ClusterMap, mut group: Group) -> Option<Group> {
-    for slot in (0..u8::try_from(group.slots.len()).ok()?).map(SlotIndex) {
-        let place = group.slot(slot).ok()?;
-        if place.state != SlotState::Whole && map.disk_health(place.disk) != Health::Down {
-            group = slot_rebuilt(&group, slot).ok()?;
+/// The slots of one group that these disks can take. In runs with the domain `site`, each rack is a site.
+fn spaces(disks: &[Place], domain: FailureDomain, losses_max: usize) -> usize {
+    let mut counts: BTreeMap<u32, usize> = BTreeMap::new();
+    for (rack, node) in disks {
+        match domain {
+            FailureDomain::Disk => return disks.len(),
+            FailureDomain::Node => *counts.entry(node.0).or_default() += 1,
+            FailureDomain::Rack | FailureDomain::Site => *counts.entry(*rack).or_default() += 1,
         }
     }
-    Some(group)
+    counts.values().map(|count| losses_max.min(*count)).sum()
 }
 
 #[cfg(test)]
 mod tests {
-    use placement::{Disk, FailureDomain, Node, Profile, ProfileSettings};
-    use proto::{DiskUuid, Incarnation, Label, NodeId, ProfileId};
-
     use super::*;
 
-    fn label(text: &str) -> Label {
-        text.parse().unwrap()
-    }
-
-    /// A map with racks of nodes with one disk each, and groups of 2 + 1 over racks.
-    fn map(racks: u32, nodes: u32, groups: u32) -> ClusterMap {
-        let mut map = ClusterMap::new();
-        for node in 0..racks * nodes {
-            map.put_node(Node {
-                id: NodeId(node + 1),
-                site: label("s1"),
-                rack: label(&format!("r{}", node % racks)),
-                address: "h:1".into(),
-                health: Health::Up,
-                incarnation: Incarnation(1),
-            });
-            map.put_disk(Disk {
-                id: DiskId(node + 1),
-                uuid: DiskUuid(u128::from(node) + 1),
-                node: NodeId(node + 1),
-                name: label("disk-0"),
-                capacity_bytes: 1 << 30,
-                health: Health::Up,
-                reason: String::new(),
-                duty: placement::AdminState::InService,
-                duty_reason: String::new(),
-                damaged_shards: 0,
-                damaged_since: proto::Timestamp::ZERO,
-                down_since: proto::Timestamp::ZERO,
-            })
-            .unwrap();
-        }
-        let settings = ProfileSettings {
-            name: "coded".parse().unwrap(),
-            k: 2,
-            m: 1,
-            local_groups: 0,
-            shard_bytes: 65_536,
-            failure_domain: FailureDomain::Rack,
-            small: None,
-            min_durable: None,
-            refuse_below_policy: false,
-        };
-        let profile = Profile::parse(ProfileId(1), settings).unwrap();
-        map.put_profile(profile.clone()).unwrap();
-        for group in create_groups(&map, &profile, groups, GroupId(1)).unwrap() {
-            map.put_group(group).unwrap();
-        }
-        map
-    }
-
-    /// The slots of a lost disk find places if its rack has another disk, or if there is another rack.
+    /// A domain takes as many slots as may be lost, if it has that many disks.
     #[test]
-    fn places_are_found_or_not() {
-        let dead = |disks: &[u32]| disks.iter().copied().map(DiskId).collect::<BTreeSet<_>>();
-        // racks, nodes of each rack, dead disks, expected result
-        let table: [(u32, u32, &[u32], bool); 9] = [
-            (3, 2, &[], true),
-            (3, 1, &[], true),
-            (3, 2, &[1], true),
-            (4, 1, &[1], true),
-            (3, 1, &[1], false),
-            // The whole first rack is lost.
-            (3, 4, &[1, 4, 7, 10], false),
-            (4, 4, &[1, 5, 9], true),
-            (4, 4, &[1, 5, 9, 13], false),
-            // More than a quarter of the disks is lost.
-            (4, 4, &[1, 2, 3, 4, 5], false),
-        ];
-        for (racks, nodes, disks, expected) in table {
-            let (map, dead) = (map(racks, nodes, 12), dead(disks));
-            let settled = settles(&map, &dead, map.disks().len() - dead.len(), 25);
-            assert_eq!(settled, expected, "{racks} racks of {nodes}, without {disks:?}");
-        }
-    }
-
-    /// Disks out of service need new places for their slots, and take no slots themselves.
-    #[test]
-    fn drained_disks_are_left() {
-        for (disks, expected) in [(vec![1], true), (vec![1, 4], false), (vec![1, 5], true)] {
-            let mut map = map(3, 2, 12);
-            for disk in &disks {
-                let disk = map.disks()[&DiskId(*disk)].clone();
-                map.put_disk(Disk { duty: AdminState::Draining, ..disk }).unwrap();
-            }
-            assert_eq!(settles(&map, &BTreeSet::new(), 6, 25), expected, "without {disks:?}");
-        }
-    }
-
-    /// Even without any group, places for a new group must exist.
-    #[test]
-    fn new_groups_need_places() {
-        let map = map(3, 2, 0);
-        for (dead, expected) in [(vec![1], true), (vec![1, 4], false)] {
-            let dead: BTreeSet<DiskId> = dead.into_iter().map(DiskId).collect();
-            assert_eq!(settles(&map, &dead, map.disks().len(), 50), expected, "without {dead:?}");
-        }
+    fn spaces_are_counted() {
+        let disks = [(1, 1), (1, 1), (1, 1), (1, 2), (2, 3)].map(|(rack, node)| (rack, NodeId(node)));
+        let domains = [FailureDomain::Disk, FailureDomain::Node, FailureDomain::Rack];
+        assert_eq!(domains.map(|domain| spaces(&disks, domain, 2)), [5, 4, 3]);
     }
 
     /// The share is computed like in the metadata service: of all disks, except lost disks that are not in use.

@@ -3,6 +3,7 @@
 use client::{Bucket, ListOptions};
 use simhost::SimEnv;
 
+use super::availability::Need;
 use super::outcome;
 use super::running::{Limit, RunningKind, RunningOperation};
 use super::worker::{Service, Worker};
@@ -44,8 +45,11 @@ impl Worker {
                     return Service::Reached;
                 }
                 Err(error) => {
-                    begun.end_page(None);
                     let ended = outcome::of_service(&error);
+                    if ended.is_unavailable {
+                        self.unanswered(&begun, Need::Nothing, &error);
+                    }
+                    begun.end_page(None);
                     self.cluster.world.probe(ended.probe);
                     retries += 1;
                     if retries > RETRIES_MAX {

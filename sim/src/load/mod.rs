@@ -8,10 +8,12 @@
 //!
 //! * `choice`: the random choice of the next operation.
 //! * `client`, `worker`: the machines and loops. `put`, `read`, `list`: the operations.
+//! * `availability`: the failures that no fault excuses.
 //! * `source`: the bytes of puts, which may arrive slowly, or never.
 //! * `running`: the operations in progress, and their time limits. `workload`: the state that all clients share.
 //! * [`gateway`]: the load on an S3 gateway.
 
+mod availability;
 mod choice;
 mod client;
 pub mod gateway;
@@ -57,6 +59,7 @@ pub fn start(cluster: &Arc<Cluster>) -> Load {
         versions: Mutex::default(),
         running: Running::default(),
     });
+    availability::watch(cluster);
     for number in 1..=cluster.plan.load.clients {
         client::start(cluster, &workload, number);
     }

@@ -7,12 +7,16 @@ use client::{Bucket, PutError, PutOptions, Receipt};
 use env::{Clock, Env};
 use simhost::SimEnv;
 
+use super::availability::Need;
 use super::choice::{SourceBehaviour, key_name};
 use super::outcome::{self, ledger_receipt, precondition};
+use super::running::RunningOperation;
 use super::source::ValueSource;
 use super::verify::VALUE;
 use super::worker::{Service, Worker};
 use crate::history::{Condition, Op, Outcome, ValueId};
+use crate::world::excuse::Excuse;
+use crate::world::fault_class::FaultClass;
 use crate::world::process::lock;
 
 impl Worker {
@@ -51,11 +55,12 @@ impl Worker {
         match result {
             Ok(receipt) => {
                 self.check_receipt(number, value, size, behaviour, &receipt);
+                self.cluster.faults.note_work(FaultClass::Clients);
                 begun.end(Outcome::Acknowledged(ledger_receipt(&receipt)));
                 Service::Reached
             }
             Err(error) => {
-                self.check_put_error(&error);
+                self.check_put_error(&begun, &error);
                 self.failed(begun, outcome::of_put(&error), &error)
             }
         }
@@ -111,10 +116,15 @@ impl Worker {
         self.saw(number, receipt.version, size);
     }
 
-    /// Reports errors that are impossible under any faults.
-    fn check_put_error(&self, error: &PutError) {
-        if matches!(error, PutError::Invalid(_)) {
-            self.broken(format!("a well-formed put was found invalid: {error}"));
+    /// Reports errors that the faults do not explain.
+    fn check_put_error(&self, begun: &RunningOperation, error: &PutError) {
+        match error {
+            PutError::Invalid(_) => self.broken(format!("a well-formed put was found invalid: {error}")),
+            PutError::NotDurable { .. } | PutError::PlacementChanged(_) | PutError::DeadlineExceeded(_) => {
+                self.unanswered(begun, Need::Places, error);
+            }
+            PutError::Service(client::Error::Refused(_)) => self.cluster.findings.excuse(Excuse::NoRoom),
+            _ => {}
         }
     }
 }

@@ -7,6 +7,7 @@ use client::{Bucket, GetError, GetOptions, ObjectInfo, ObjectStream};
 use env::{Clock, Env};
 use simhost::SimEnv;
 
+use super::availability::Need;
 use super::choice::key_name;
 use super::outcome;
 use super::running::{Limit, RunningOperation};
@@ -176,7 +177,7 @@ impl Worker {
         error: &GetError,
     ) -> Service {
         let Some(taken) = taken else { return self.get_failed(begun, number, asked, error) };
-        self.check_get_error(&key_name(number), asked, error);
+        self.check_get_error(&begun, &key_name(number), asked, error);
         let ended = outcome::of_get(error);
         self.failed(begun, outcome::Ended { outcome: Outcome::Read(Some(taken.found)), ..ended }, error)
     }
@@ -188,7 +189,7 @@ impl Worker {
         asked: Option<&Range<u64>>,
         error: &GetError,
     ) -> Service {
-        self.check_get_error(&key_name(number), asked, error);
+        self.check_get_error(&begun, &key_name(number), asked, error);
         let ended = outcome::of_get(error);
         if ended.outcome == Outcome::Read(None) {
             self.gone(number);
@@ -196,10 +197,19 @@ impl Worker {
         self.failed(begun, ended, error)
     }
 
-    /// Reports errors that are impossible under any faults.
-    fn check_get_error(&self, key: &Key, asked: Option<&Range<u64>>, error: &GetError) {
+    /// Reports errors that are impossible under the present faults.
+    fn check_get_error(
+        &self,
+        begun: &RunningOperation,
+        key: &Key,
+        asked: Option<&Range<u64>>,
+        error: &GetError,
+    ) {
         match error {
             GetError::Damaged(_) => self.broken(format!("{key}: {error}")),
+            GetError::Undecodable { .. } | GetError::DeadlineExceeded { .. } => {
+                self.unanswered(begun, Need::Shards(key), error)
+            }
             GetError::NoSuchBucket(_) => self.broken(format!("{key}: its bucket was acknowledged; {error}")),
             GetError::BadRange { size, .. } if range_of(asked, *size).is_ok() => {
                 self.broken(format!("{key}: {asked:?} was refused: {error}"));

@@ -202,6 +202,11 @@ impl RunningOperation {
         }
     }
 
+    /// The virtual time at which the operation began.
+    pub(super) fn began(&self) -> Duration {
+        lock(&self.workload.running.0).entries.get(&self.number).map_or(Duration::ZERO, |entry| entry.began)
+    }
+
     /// Sets the source of a put.
     pub(super) fn fed_by(&mut self, source: Ended) {
         self.source = Some(source);

@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use proto::{ErrorCode, Version};
 use simhost::{SimEnv, Stream};
 
+use super::availability::{self, Need};
 use super::choice::{Choice, Kind as Do, key_name};
 use super::client::Session;
 use super::outcome::{self, Ended, precondition};
@@ -152,6 +153,11 @@ impl Worker {
         RunningOperation::new(&self.cluster, &self.workload, &self.env, RunningKind::Operation(index), limit)
     }
 
+    /// Judges an operation that has failed for lack of an answer.
+    pub(super) fn unanswered(&self, begun: &RunningOperation, need: Need<'_>, error: &dyn std::error::Error) {
+        availability::judge(&self.cluster, &self.env.life().host(), begun.began(), need, error);
+    }
+
     /// Records an operation that ended without success.
     pub(super) fn failed(
         &self,
@@ -163,8 +169,11 @@ impl Worker {
         let code = ended.code.map_or("no code", ErrorCode::name);
         self.cluster.world.tell(Some(host), || format!("{} ({code}): {error}", ended.probe));
         self.cluster.world.probe(ended.probe);
+        if ended.is_unavailable {
+            self.unanswered(&begun, Need::Nothing, error);
+        }
         // The zombie's copy of a command is an attempt of which the client knows nothing. It may arrive when there is room again.
-        let may_come_again = self.cluster.plan.faults.contains_key(&FaultClass::LateRequests)
+        let may_come_again = self.cluster.plan.has(FaultClass::LateRequests)
             && matches!(ended.code, Some(ErrorCode::ClusterFull | ErrorCode::QuotaExceeded));
         begun.end(if may_come_again { Outcome::Unknown } else { ended.outcome });
         let text = error.to_string();

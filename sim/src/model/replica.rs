@@ -20,6 +20,7 @@ use super::restore::{Past, purged_ms};
 use super::state::Watch;
 use super::step::{Notes, Step, Stop};
 use super::{Checked, DAY_MS, HOUR_MS, State, made_ms, rights, same};
+use crate::world::excuse::Excuse;
 
 /// Applies commands to the production state machine and to the model, and compares them after each command.
 pub(crate) struct Replica {
@@ -37,6 +38,10 @@ pub(crate) struct Replica {
     pub(crate) outcomes: BTreeMap<Bytes, Outcome>,
     /// The restores whose results were compared with the past.
     pub(crate) restores_compared: u64,
+    /// The certificates whose commands are always well-formed.
+    pub(crate) honest: Vec<wire::Holder>,
+    /// The excuse for the refusal of the last command.
+    pub(crate) excuse: Option<Excuse>,
     /// The state in the rows.
     stored: State,
     past: Past,
@@ -73,6 +78,8 @@ impl Replica {
             has_model: true,
             outcomes,
             restores_compared: 0,
+            honest: Vec::new(),
+            excuse: None,
             stored,
             past: Past::default(),
         })
@@ -191,11 +198,13 @@ impl Replica {
             command,
             index: self.index + self.version_base,
             caller: command.caller.clone(),
+            is_honest: command.caller.as_ref().is_some_and(|caller| self.honest.contains(caller)),
             notes: Notes::default(),
         };
         let id = rights::id_of(action);
         if step.admits(action, id.and_then(|id| self.outcomes.get(id)))? {
             step.run(action, written)?;
+            self.excuse = step.notes.excuse;
             if matches!(step.refusal(), None | Some(PreconditionFailed)) {
                 self.outcomes.extend(id.map(|id| (id.clone(), outcome.clone())));
             }
@@ -280,7 +289,7 @@ impl Step<'_> {
             (Some(id), _) => self.check_age(id),
             (None, _) => {}
         }
-        if self.notes.reasons.is_empty() { Ok(true) } else { self.verdict().map(|()| false) }
+        if self.notes.reasons.is_empty() { Ok(true) } else { self.verdict().map(|_| false) }
     }
 
     fn run(&mut self, action: &Action, written: &Written) -> Checked {
@@ -303,7 +312,7 @@ impl Step<'_> {
         if let Err(Stop::Broken(text)) = self.act(action) {
             return Err(text.into());
         }
-        self.verdict()?;
+        self.notes.excuse = self.verdict()?;
         self.state.adopt_former_keys();
         self.check_disks(action)?;
         self.count_losses();

@@ -77,7 +77,7 @@ pub(crate) struct State {
     pub(crate) deleted: BTreeMap<Path, Version>,
     pub(crate) uploads: BTreeMap<Bytes, Upload>,
     /// The size and the MD5 of each part, by upload and number.
-    pub(crate) parts: BTreeMap<(Bytes, u32), (u64, Bytes)>,
+    pub(crate) parts: BTreeMap<(Bytes, u32), Part>,
     pub(crate) requests: BTreeMap<Bytes, wire::SignedChange>,
     pub(crate) revoked: BTreeSet<Bytes>,
     /// The extensions of locks that are counted, and not recorded yet.
@@ -262,14 +262,14 @@ impl State {
             }
             t::PARTS => {
                 let row = wire::PartRow::decode(value)?;
-                let part = (row.size, row.s3.unwrap_or_default().md5);
+                let part = part_of(row.size, row.s3);
                 set(&mut self.parts, (key.slice(..16), number_at(&key, 16)?), part, adds);
             }
             t::BUCKETS => {
                 let mut row = wire::BucketRow::decode(value)?;
                 (row.objects, row.bytes, row.older_versions, row.older_bytes, row.upload_bytes) =
                     (0, 0, 0, 0, 0);
-                (row.upload_objects, row.settings_bytes) = (0, 0);
+                (row.upload_objects, row.settings_bytes, row.feed) = (0, 0, None);
                 row.lock.iter_mut().for_each(|lock| lock.holds = 0);
                 row.clearing = row.clearing.map(|it| message!(Clearing { task: it.task }));
                 set(&mut self.buckets, row.id, row, adds);
@@ -378,4 +378,16 @@ pub(crate) fn same_entries<K: Ord + Debug, V: PartialEq + Debug>(
     }
     let mut keys = found.keys().chain(expected.keys());
     keys.try_for_each(|key| same(&format!("{subject} {key:?}"), found.get(key), expected.get(key)))
+}
+
+/// The size, the MD5 and the salts of a part.
+type Part = (u64, Bytes, Vec<u64>);
+
+pub(super) fn part_of(size: u64, facts: Option<wire::S3Facts>) -> Part {
+    let facts = facts.unwrap_or_default();
+    (size, facts.md5.clone(), salts_of(&facts))
+}
+
+pub(super) fn salts_of(facts: &wire::S3Facts) -> Vec<u64> {
+    facts.encryption.iter().flat_map(|it| it.salts.clone()).collect()
 }

@@ -8,9 +8,10 @@ use placement::SlotState;
 use proto::ErrorCode::{self, *};
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
-use proto::{DiskId, TaskId, wire};
+use proto::{DiskId, GroupId, TaskId, wire};
 
 use super::{Checked, DAY_MS, GUESTS, HOUR_MS, State, made_ms};
+use crate::world::excuse::Excuse;
 
 /// The reason why a rule does not reach its end.
 pub(super) enum Stop {
@@ -41,6 +42,8 @@ pub(super) struct Step<'a> {
     /// The number of the versions that the command creates.
     pub(super) index: u64,
     pub(super) caller: Option<wire::Holder>,
+    /// The caller sends only well-formed commands.
+    pub(super) is_honest: bool,
     pub(super) notes: Notes,
 }
 
@@ -56,6 +59,8 @@ pub(super) struct Notes {
     pub(super) permitted: Vec<ErrorCode>,
     /// The model has no rule on whether the command is accepted.
     pub(super) is_free: bool,
+    /// The reason why the model has accepted a refusal that it cannot explain.
+    pub(super) excuse: Option<Excuse>,
     /// The command makes a retention longer, and changes nothing else.
     pub(super) only_extends: bool,
     /// The acts that the command adds to the audit log, besides its own.
@@ -88,22 +93,39 @@ impl Step<'_> {
         if self.notes.reasons.is_empty() && self.refusal().is_none() { Ok(()) } else { Err(Stop::Refused) }
     }
 
-    /// Compares the decisions of the product and the model.
-    pub(super) fn verdict(&self) -> Checked {
+    /// Compares the decisions of the product and the model. Returns the excuse if the model has no opinion.
+    pub(super) fn verdict(&self) -> Checked<Option<Excuse>> {
         let Notes { tenant, reasons, permitted, is_free, .. } = &self.notes;
         let Some(code) = self.refusal() else {
             ensure!(reasons.is_empty(), "the command had to be refused: {reasons:?}");
-            return Ok(());
+            return Ok(None);
         };
-        let may_be_malformed = !tenant.is_empty() && !GUESTS.contains(&tenant.as_str());
-        let is_malformed = may_be_malformed
-            && [InvalidRequest, ChecksumMismatch, StaleEpoch, CommandExpired].contains(&code);
-        let has_reason = reasons.iter().any(|reason| reason.0 == code) || permitted.contains(&code);
-        ensure!(
-            has_reason || is_malformed || *is_free,
-            "the refusal has no reason; the model has {reasons:?}"
-        );
-        Ok(())
+        if reasons.iter().any(|reason| reason.0 == code)
+            || permitted.contains(&code)
+            || self.is_outdated(code)
+        {
+            return Ok(None);
+        }
+        let may_be_malformed = !self.is_honest && !tenant.is_empty() && !GUESTS.contains(&tenant.as_str());
+        let is_malformed =
+            may_be_malformed && [InvalidRequest, ChecksumMismatch, CommandExpired].contains(&code);
+        ensure!(is_malformed || *is_free, "the refusal has no reason; the model has {reasons:?}");
+        Ok(Some(if is_malformed { Excuse::MalformedCommand } else { Excuse::NoRule }))
+    }
+
+    /// Whether an extent of a commit explains this refusal, by an old epoch or by a lease that is an hour off.
+    fn is_outdated(&self, code: ErrorCode) -> bool {
+        let Some(Action::CommitObject(commit)) = &self.command.action else { return false };
+        commit.extents.iter().any(|extent| match code {
+            StaleEpoch => self
+                .before
+                .map()
+                .groups()
+                .get(&GroupId(extent.group))
+                .is_none_or(|it| it.epoch.0 > extent.epoch),
+            CommandExpired | InvalidRequest => made_ms(&extent.id).abs_diff(self.state.now_ms) >= HOUR_MS,
+            _ => false,
+        })
     }
 
     /// An id is valid for an hour before and after its time.
@@ -161,6 +183,16 @@ impl Step<'_> {
             Action::AddMember(_) | Action::RemoveMember(_) => self.decide(),
             Action::RaiseLevel(raise) => self.raise_level(raise.level),
             Action::BeginProtection(begin) if !self.state.is_protected() => self.begin_protection(begin),
+            Action::NoteVault(note) => {
+                let follows = |state: &MetaState| {
+                    state.sites_status().iter().flat_map(|it| &it.copies).any(|it| it.vault == note.vault)
+                };
+                self.notes
+                    .acts
+                    .extend((!follows(self.before) && follows(self.after)).then_some("begin-vault"));
+                self.notes.is_free = true;
+                Ok(())
+            }
             // The other commands are about disks and groups. They must not change the state of the model.
             _ => {
                 self.notes.is_free = true;

@@ -6,6 +6,7 @@ use proto::wire::{self, BucketRow, Quantity};
 
 use super::keys::key_of;
 use super::state::{Upload, Version};
+use super::state::{part_of, salts_of};
 use super::step::{Ruled, Step};
 use super::{DAY_MS, State, made_ms};
 
@@ -69,7 +70,7 @@ impl Step<'_> {
             Quantity { versions: 0, bytes: freed },
         );
         self.decide()?;
-        self.state.parts.insert(name, (put.size, put.s3.clone().unwrap_or_default().md5));
+        self.state.parts.insert(name, part_of(put.size, put.s3.clone()));
         Ok(())
     }
 
@@ -103,6 +104,10 @@ impl Step<'_> {
             InvalidRequest,
             "the gateway has seen other parts",
         );
+        let stored = parts.iter().filter_map(|named| self.state.parts.get(&(id.clone(), named.number)));
+        let salts = Vec::from_iter(stored.flat_map(|part| part.2.clone()));
+        let has_other_salts = complete.s3.iter().any(|it| it.parts > 0 && salts_of(it) != salts);
+        self.notes.permitted.extend(has_other_salts.then_some(InvalidRequest));
         for named in parts {
             let part = self.state.parts.get(&(id.clone(), named.number)).filter(|part| part.1 == named.md5);
             upload.object.size += self.need(part.map(|part| part.0), InvalidRequest)?;

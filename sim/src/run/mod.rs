@@ -1,52 +1,57 @@
-//! One run in its phases.
+//! One run in its phases. Each feature of the plan takes part in them.
 //!
-//! 1. Bootstrap: daemons with invalid settings are started, and must refuse to run. Then the cluster of the plan is
-//!    started and bootstrapped without faults, which must succeed.
-//! 2. Storm: faults and load. Safety is checked all the time.
-//! 3. Calm: the faults end, the remaining machines return, and the load ends. Some clients send and receive invalid
-//!    messages, and daemons stop if the cluster allows it. Operations must end in time and without wrong bytes, and all
-//!    data must be available without the stopped daemons.
-//! 4. Healing: the cluster must be whole within [`HEALING_LIMIT`], and later also without suspect machines. New
-//!    operations begin as soon as it is whole.
-//! 5. Scrub: shards with wrong content and valid checksums are written, and all disks are scrubbed. The wrong shards
-//!    must be found, and nodes must remember their progress after a restart.
-//! 6. Status: an operator queries the status, which must be correct. Invalid requests are sent, and must be refused.
-//! 7. Corrupt disks: copies of disks are damaged and served. They must return no wrong bytes, and keep all shards that were
-//!    acknowledged since the damage.
-//! 8. Audit: every object and every disk is read, and everything is checked.
+//! 1. Founding: daemons with invalid settings must refuse to run. Then the cluster is bootstrapped without faults, and so is its vault.
+//! 2. Storm: faults, and the work of all features. Safety is checked all the time.
+//! 3. Calm: the faults end, the remaining machines return, and the load ends. Operators recover the victim of an attack. Some clients
+//!    send and receive invalid messages, and daemons stop if the cluster allows it.
+//! 4. Healing: the cluster must be whole within [`HEALING_LIMIT`], and later also without suspect machines.
+//! 5. Inspection: proofs, scrubs, the status and invalid requests, and copies of disks that are damaged and served.
+//! 6. Audit: every object and every disk is read, and everything is checked.
+//! 7. The vault takes over, and fails back. Or the metadata is lost, and operators restore a backup and salvage the later objects.
 //!
-//! A run with a lying metadata server has other phases: see `byzantine`. So has an attack on a tenant: see `attack`. A run with
-//! two sites is in `vault`.
+//! A run with a lying metadata server has other phases: see `byzantine`.
 
 mod attack;
 mod byzantine;
 mod options;
 pub mod rehearsal;
+mod salvage;
 pub mod speed;
 mod vault;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use proto::wire::OnFullDisks;
 use proto::wire::change_request::Change;
-use simhost::{Stuck, World, WorldOptions};
+use simhost::{Stream, Stuck, World, WorldOptions};
 
-use crate::checkers::{self, tap};
+use crate::checkers::rules::Guests;
+use crate::checkers::{self, proofs, tap};
 use crate::faults::{self, late};
 use crate::load::{self, gateway};
+use crate::model::Checked;
 use crate::plants;
 use crate::world::cluster::Cluster;
+use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
+use crate::world::plan::Plan;
 use crate::world::process::lock;
-use crate::world::recipe::PACE;
+use crate::world::recipe::{PACE, Recipe};
 use crate::world::verdict::{Kind, Report, millis};
 use crate::world::{logs, oracle, probes};
+use attack::Attack;
+use vault::Sites;
 
 pub use options::{HEALING_LIMIT, RunOptions, VARIED};
 
 /// The longest duration of a run, in virtual time.
 const RUN_LIMIT: Duration = Duration::from_secs(3_600);
+/// The share of the attacks that run alone although no fault requires it, in a million. Only then are the disks nearly full.
+const ATTACK_ALONE_PPM: u32 = 150_000;
+/// The largest object of the clients in a run with a vault.
+const VAULT_BYTES_MAX: u64 = 300_000;
 
 /// Runs a seed to its end.
 pub fn run(options: &RunOptions, story: simhost::TraceOutput) -> Report {
@@ -56,16 +61,13 @@ pub fn run(options: &RunOptions, story: simhost::TraceOutput) -> Report {
     let _logs = logs::into_world(&world);
     world.set_until(options.until.clone());
     let cluster = Cluster::build(&world, plan);
-    let ended = if cluster.plan.has_vault() {
-        world.run(RUN_LIMIT, vault::run(cluster.clone(), options.clone()))
-    } else if cluster.plan.is_byzantine() {
+    let ended = if cluster.plan.has(FaultClass::LyingMeta) {
+        cluster.faults.note_work(FaultClass::LyingMeta);
         world.run(RUN_LIMIT, byzantine::run(cluster.clone(), options.clone()))
-    } else if cluster.plan.is_attack() {
-        world.run(RUN_LIMIT, attack::run(cluster.clone(), options.clone()))
     } else {
         tap::install(&cluster);
         plants::install(&cluster, options.plant.as_deref());
-        world.run(RUN_LIMIT, phases(cluster.clone(), options.clone()))
+        world.run(RUN_LIMIT, phases(&cluster, options))
     };
     judge_end(&cluster, ended);
     let report = report(&cluster, options);
@@ -94,35 +96,40 @@ pub fn journeys(options: &RunOptions, numbers: std::ops::Range<u64>, story: simh
 }
 
 /// The plan of the seed, changed by the options.
-pub fn plan_of(options: &RunOptions) -> crate::world::plan::Plan {
-    let mut plan = crate::world::plan::Plan::draw(options.seed, options.beyond);
-    let recipe = options.chosen_recipe();
+pub fn plan_of(options: &RunOptions) -> Plan {
+    use FaultClass::{Gateway, LyingMeta, Ransomware, Salvage, Vault};
+    let (mut plan, recipe) = (Plan::draw(options.seed, options.beyond), options.chosen_recipe());
+    let mut wanted = options.with.clone();
+    if plan.beyond {
+        plan.faults.retain(|class, _| ![LyingMeta, Ransomware, Vault, Gateway, Salvage].contains(class));
+    }
     if let Some(recipe) = &recipe {
         recipe.prepare(&mut plan);
     }
-    let with = &options.with;
-    for class in with {
+    wanted.extend(options.with.iter().filter_map(|class| class.needs()));
+    for class in &wanted {
         let pace = plan.faults.entry(*class).or_insert(PACE);
         *pace = PACE.min(*pace);
     }
-    if with.iter().any(|class| class.is_of_attack()) {
-        plan.faults.insert(FaultClass::Ransomware, PACE);
-        plan.faults.remove(&FaultClass::LyingMeta);
-    } else if recipe.is_none() && (options.beyond || !with.is_empty()) {
-        plan.faults.remove(&FaultClass::Ransomware);
-    }
+    wanted.extend(recipe.iter().flat_map(Recipe::classes));
     plan.faults.retain(|class, _| !options.without.contains(class));
-    if recipe.is_none() && options.beyond && !with.contains(&FaultClass::LyingMeta) {
-        plan.faults.remove(&FaultClass::LyingMeta);
-    }
-    if plan.has_vault() {
-        vault::adapt(&mut plan);
-    } else if plan.is_byzantine() {
+    plan.resolve_conflicts(&wanted);
+    plan.beyond &= ![Ransomware, Vault, Salvage].iter().any(|feature| plan.has(*feature));
+    let draws = Stream::new(plan.seed).fork("features");
+    let is_alone = recipe.is_some() || plan.faults.keys().any(|class| class.rewinds());
+    if plan.has(LyingMeta) {
         byzantine::adapt(&mut plan);
-    } else if plan.is_attack() {
-        attack::adapt(&mut plan);
-    } else {
-        plan.faults.retain(|class, _| !class.is_of_attack());
+    } else if plan.has(Vault) && is_alone {
+        vault::isolate(&mut plan);
+    } else if plan.has(Ransomware) && (is_alone || wanted.is_empty() && draws.chance(ATTACK_ALONE_PPM)) {
+        attack::isolate(&mut plan);
+    } else if plan.has(Ransomware) {
+        // A restore needs a grace period, and the cluster counts as healed only after its purge.
+        plan.tunables.grace = Duration::from_millis(draws.between(2_000, 60_000));
+    }
+    if plan.has(Vault) {
+        // Two sites and their copies take three times as long to simulate.
+        (plan.storm, plan.load.size_max) = (plan.storm / 2, plan.load.size_max.min(VAULT_BYTES_MAX));
     }
     if let Some(recipe) = &recipe {
         recipe.adjust(&mut plan);
@@ -133,58 +140,92 @@ pub fn plan_of(options: &RunOptions) -> crate::world::plan::Plan {
     plan
 }
 
-async fn phases(cluster: Arc<Cluster>, options: RunOptions) {
-    let world = cluster.world.clone();
-    world.event(None, "phase", &[1], || format!("founding: {:?}", cluster.plan));
-    checkers::settings(&cluster).await;
-    if let Err(error) = found(&cluster).await {
-        cluster.findings.report(&world, Kind::Liveness, "founding", error);
-        return;
-    }
-    let watch = checkers::watch(&cluster);
-    let guests = checkers::rules::start(&cluster);
-    let load = load::start(&cluster);
-    let gateway = gateway::start(&cluster);
+async fn phases(cluster: &Arc<Cluster>, options: &RunOptions) {
+    let (world, plan) = (&cluster.world, &cluster.plan);
+    world.event(None, "phase", &[1], || format!("founding: {plan:?}"));
+    let (attack, sites) = match found(cluster, options).await {
+        Ok(features) => features,
+        Err(error) => return cluster.findings.report(world, Kind::Liveness, "founding", error.to_string()),
+    };
+    let checks = (!plan.focus.is_alone).then(|| (checkers::watch(cluster), checkers::rules::start(cluster)));
+    let load = plan.has(FaultClass::Clients).then(|| load::start(cluster));
+    let gateway = gateway::start(cluster);
     world.event(None, "phase", &[2], || "storm".to_owned());
-    faults::storm(&cluster, |number| options.skips(number)).await;
-    if cluster.plan.focus.ends_with_storm {
-        return;
+    let storm = async {
+        faults::storm(cluster, |number| options.skips(number)).await;
+        if plan.focus.ends_with_storm {
+            return world.stop("the storm has ended");
+        }
+        world.event(None, "phase", &[3], || "calm".to_owned());
+        faults::calm(cluster).await;
+        gateway.end();
+        OptionFuture::from(load.map(|load| load.end(cluster))).await;
+    };
+    let (.., backup) = tokio::join!(
+        biased;
+        storm,
+        OptionFuture::from(attack.as_ref().map(Attack::work)),
+        OptionFuture::from(sites.as_ref().map(|sites| sites.copy(options))),
+        proofs::during_faults(cluster),
+        gateway::rotation::during_faults(cluster),
+        OptionFuture::from(plan.has(FaultClass::Salvage).then(|| salvage::back_up(cluster))),
+    );
+    OptionFuture::from(attack.as_ref().map(Attack::end)).await;
+    let resting = sites.as_ref().map(Sites::rest);
+    if let Some((watch, guests)) = checks {
+        heal_and_audit(cluster, options, &guests, &gateway).await;
+        watch.end();
+        guests.end();
+    } else {
+        cluster.findings.excuse(Excuse::RanAlone);
     }
-    world.event(None, "phase", &[3], || "calm".to_owned());
-    faults::calm(&cluster).await;
-    gateway.end();
-    load.end(&cluster).await;
-    late::send_invalid_messages(&cluster).await;
-    faults::leap(&cluster);
+    if let Some((sites, resting)) = sites.zip(resting).filter(|_| cluster.findings.is_empty()) {
+        sites.end(options, resting, &gateway).await;
+    }
+    if let Some(backup) = backup.filter(|_| cluster.findings.is_empty()) {
+        salvage::recover(cluster, backup).await;
+    }
+}
+
+/// Founds the cluster, and the features that need tenants or a site of their own.
+async fn found(cluster: &Arc<Cluster>, options: &RunOptions) -> Checked<(Option<Attack>, Option<Sites>)> {
+    let plan = &cluster.plan;
+    checkers::settings(cluster).await;
+    cluster.found().await?;
+    if plan.purges_early && oracle::latest(cluster).is_some_and(|latest| latest.machine.has_ledgers()) {
+        cluster.admin().await?.request_change(Change::OnFullDisks(OnFullDisks::PurgeEarly.into())).await?;
+    }
+    let attack = OptionFuture::from(plan.has(FaultClass::Ransomware).then(|| Attack::found(cluster)));
+    let sites = OptionFuture::from(plan.has(FaultClass::Vault).then(|| Sites::found(cluster, options)));
+    Ok((attack.await.transpose()?, sites.await.transpose()?))
+}
+
+async fn heal_and_audit(
+    cluster: &Arc<Cluster>,
+    options: &RunOptions,
+    guests: &Guests,
+    gateway: &gateway::Load,
+) {
+    late::send_invalid_messages(cluster).await;
+    faults::leap(cluster);
     guests.leave().await;
-    checkers::stops(&cluster).await;
-    world.event(None, "phase", &[4], || "healing".to_owned());
-    checkers::healing(&cluster, cluster.plan.focus.healing_limit.unwrap_or(HEALING_LIMIT)).await;
+    checkers::stops(cluster).await;
+    cluster.world.event(None, "phase", &[4], || "healing".to_owned());
+    checkers::healing(cluster, cluster.plan.focus.healing_limit.unwrap_or(HEALING_LIMIT)).await;
     // One finding is enough for a planted bug, and the later phases are slow in a cluster that does not heal.
     if options.plant.is_some() && !cluster.findings.is_empty() {
         return;
     }
-    checkers::scrub(&cluster).await;
-    checkers::lifetime(&cluster).await;
-    checkers::status(&cluster).await;
-    checkers::refusals(&cluster).await;
+    proofs::after_healing(cluster).await;
+    checkers::scrub(cluster).await;
+    checkers::lifetime(cluster).await;
+    checkers::status(cluster).await;
+    checkers::refusals(cluster).await;
     guests.check_access().await;
-    checkers::serve_corrupt_disks(&cluster).await;
-    world.event(None, "phase", &[5], || "audit".to_owned());
-    watch.end();
-    gateway.check(&cluster).await;
-    checkers::audit(&cluster).await;
-}
-
-/// Founds a cluster that purges early when its disks are full, so that the load goes on. Attacks test the refusal of writes.
-async fn found(cluster: &Cluster) -> Result<(), String> {
-    cluster.found().await?;
-    if oracle::latest(cluster).is_some_and(|latest| latest.machine.has_ledgers()) {
-        let change = Change::OnFullDisks(OnFullDisks::PurgeEarly.into());
-        let chosen = async { cluster.admin().await?.request_change(change).await };
-        chosen.await.map_err(|error| error.to_string())?;
-    }
-    Ok(())
+    checkers::serve_corrupt_disks(cluster).await;
+    cluster.world.event(None, "phase", &[5], || "audit".to_owned());
+    gateway.check(cluster).await;
+    checkers::audit(cluster).await;
 }
 
 fn judge_end(cluster: &Cluster, ended: Result<(), Stuck>) {
@@ -205,11 +246,7 @@ fn report(cluster: &Cluster, options: &RunOptions) -> Report {
     let world = &cluster.world;
     let (hash, events) = world.trace_hash();
     let findings = cluster.findings.all();
-    let (operations, acknowledged) = if cluster.plan.is_attack() || cluster.plan.has_vault() {
-        *lock(&cluster.attack_operations)
-    } else {
-        load::counts(cluster)
-    };
+    let (recorded, others) = (load::counts(cluster), *lock(&cluster.other_operations));
     Report {
         seed: options.seed,
         planted: options.plant.clone(),
@@ -218,8 +255,11 @@ fn report(cluster: &Cluster, options: &RunOptions) -> Report {
         trace_hash: format!("{hash:016x}"),
         events,
         simulated_ms: millis(world.now()),
-        operations,
-        acknowledged,
+        operations: recorded.0 + others.0,
+        acknowledged: recorded.1 + others.1,
+        features: cluster.plan.faults.keys().filter(|it| it.is_feature()).map(|it| it.name()).collect(),
+        crossed: cluster.faults.crossed(),
+        excuses: cluster.findings.excuses(),
         faults: cluster.faults.counts(),
         probes: probes::reached(world),
         polls: world.costs().polls,

@@ -10,10 +10,13 @@ use placement::FailureDomain;
 use proto::wire::command::Action;
 use proto::wire::outcome::Outcome;
 use proto::{BucketName, ByteSize, Failure, Identity, Label, MetaId, NodeId, TenantName, Timestamp, wire};
+use s3::KeyRing;
 use simdaemons::{MetaServer, StorageNode};
-use simhost::{Death, Host, SimEnv, World};
+use simhost::kv::KvAct;
+use simhost::{Death, DiskDevice, Host, SimEnv, World};
 
 use crate::history::Ledger;
+use crate::world::fault_class::FaultClass;
 use crate::world::fault_state::FaultState;
 use crate::world::late_state::LateState;
 use crate::world::plan::{NodePlan, Plan};
@@ -32,7 +35,7 @@ pub(crate) const MISBEHAVING_BUCKET: &str = "rude";
 /// The name of the profile.
 pub const PROFILE: &str = "coded";
 /// If more than this share of the disks is down at once, none of them is marked as out.
-const OUT_SHARE_MAX_PERCENT: u8 = 50;
+pub(crate) const OUT_SHARE_MAX_PERCENT: u8 = 50;
 /// How often leaders search for expired objects.
 const EXPIRY_EVERY: Duration = Duration::from_secs(2);
 /// Port of metadata servers.
@@ -50,6 +53,9 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(3);
 type RunningMeta = Option<(u64, Arc<dyn MetaServer>)>;
 /// A running node, the number of its host's start, and the node's environment.
 type RunningNode = Option<(u64, Box<dyn StorageNode>, SimEnv)>;
+
+/// Sees each action of a metadata server on the store with this name, directly after its effect.
+type Observer = Arc<dyn Fn(&MetaHost, &str, KvAct<'_>) + Send + Sync>;
 
 /// The machine of a metadata server.
 pub struct MetaHost {
@@ -87,8 +93,13 @@ pub struct Cluster {
     pub findings: Findings,
     /// The operations of all clients.
     pub ledger: Mutex<Ledger>,
-    /// Number of all operations of an attack or a vault run, and of the acknowledged ones. The ledger does not record them.
-    pub(crate) attack_operations: Mutex<(u64, u64)>,
+    /// Number of the operations that the ledger does not record, and of the acknowledged ones among them.
+    pub(crate) other_operations: Mutex<(u64, u64)>,
+    /// The disks that the oracle has opened before.
+    pub(super) opened: Mutex<Vec<DiskDevice>>,
+    /// The file with the sealing keys. Half of the runs begin with only a legacy key.
+    pub(crate) sealing: Mutex<KeyRing>,
+    observers: Arc<Mutex<Vec<Observer>>>,
     metas: Mutex<Vec<Arc<MetaHost>>>,
     nodes: Mutex<Vec<Arc<NodeHost>>>,
     clients: Mutex<Vec<Process>>,
@@ -135,13 +146,17 @@ impl Cluster {
         world.network().set_tcp(plan.has_tcp);
         let operator = world.add_host(&format!("{prefix}operator"), identity("operator/alice"));
         let late = LateState::new(world, &plan);
+        let legacy = KeyRing::parse(&"07".repeat(32)).ok().filter(|_| plan.seed % 8 < 4);
         let cluster = Arc::new(Self {
+            sealing: Mutex::new(legacy.unwrap_or_else(|| KeyRing::generate(&simhost::Stream::new(7)))),
             world: world.clone(),
             plan,
             prefix,
             findings: Findings::default(),
             ledger: Mutex::default(),
-            attack_operations: Mutex::default(),
+            other_operations: Mutex::default(),
+            opened: Mutex::default(),
+            observers: Arc::default(),
             metas: Mutex::default(),
             nodes: Mutex::default(),
             clients: Mutex::default(),
@@ -233,8 +248,46 @@ impl Cluster {
             env::Spawn::spawn(env::Env::spawn(&env), "main", main);
         });
         let meta = Arc::new(MetaHost { id, process, running });
+        let (weak, observers) = (Arc::downgrade(&meta), self.observers.clone());
+        meta.process.host().kvs().set_witness(Arc::new(move |store: &str, act: KvAct<'_>| {
+            let (Some(meta), observers) = (weak.upgrade(), lock(&observers).clone()) else { return };
+            observers.iter().for_each(|observe| observe(&meta, store, act));
+        }));
         lock(&self.metas).push(meta.clone());
         meta
+    }
+
+    /// Shows `observe` each action of the present and the future metadata servers on their stores.
+    pub(crate) fn observe(&self, observe: impl Fn(&MetaHost, &str, KvAct<'_>) + Send + Sync + 'static) {
+        lock(&self.observers).push(Arc::new(observe));
+    }
+
+    /// Repeats a step of an operator until it succeeds, at most for `limit`.
+    pub(crate) async fn persist<T, E: std::fmt::Display>(
+        &self,
+        limit: Duration,
+        pause: Duration,
+        step: impl AsyncFn() -> Result<T, E>,
+    ) -> Result<T, E> {
+        let end = self.world.now() + limit;
+        loop {
+            match step().await {
+                Err(error) if self.world.now() < end => {
+                    self.world.tell(None, || format!("an operator tries again: {error}"))
+                }
+                result => return result,
+            }
+            self.world.sleep(pause).await;
+        }
+    }
+
+    /// Counts an operation of a feature whose operations the ledger does not record.
+    pub(crate) fn count_operation(&self, feature: FaultClass, is_acknowledged: bool) {
+        let (all, acknowledged) = &mut *lock(&self.other_operations);
+        (*all, *acknowledged) = (*all + 1, *acknowledged + u64::from(is_acknowledged));
+        if is_acknowledged {
+            self.faults.note_work(feature);
+        }
     }
 
     pub(crate) fn meta_options(&self, id: MetaId, host: &Host) -> meta::Options {
@@ -359,9 +412,17 @@ impl Cluster {
         Ok(made)
     }
 
-    /// The random numbers of the operators' machine.
-    pub(crate) fn operator_rng(&self) -> simhost::Stream {
-        self.world.stream("operators' secrets")
+    /// Creates an access key with all rights, and seals its secret with the present key file.
+    pub(crate) async fn add_access_key(
+        &self,
+        operator: &Client<SimEnv>,
+        id: &str,
+        tenant: &str,
+    ) -> Result<(), s3::KeyError> {
+        let (ring, grants) = (lock(&self.sealing).clone(), vec![s3::keys::Preset::Full.grant(None, "")]);
+        let key = wire::AccessKey { id: id.into(), tenant: tenant.into(), grants, ..Default::default() };
+        let key = ring.sealer(operator).await?.seal_secret(env::Env::rng(operator.env()), key, "secret");
+        Ok(operator.admin().add_access_key(key).await.map(drop)?)
     }
 
     fn operator_env(&self) -> SimEnv {

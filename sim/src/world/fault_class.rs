@@ -1,4 +1,4 @@
-//! The classes of faults. To add one, add a line here, a function in the file of its topic in `faults`, and an arm in
+//! The features of a run, and the classes of faults. To add a class, add a line here, a function in the file of its topic in `faults`, and an arm in
 //! `faults/dispatch.rs`.
 
 use std::fmt;
@@ -8,7 +8,7 @@ use serde::{Serialize, Serializer};
 
 macro_rules! classes {
     ($($(#[$doc:meta])+ $class:ident = $name:literal,)+) => {
-        /// A class of faults that a seed may switch on.
+        /// A class of faults or a feature, which a seed may switch on.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum FaultClass {
             $($(#[$doc])+ $class,)+
@@ -137,14 +137,26 @@ classes! {
     OddAnswers = "odd-answers",
     /// One metadata server lies. The run then has the phases of `run/byzantine`.
     LyingMeta = "lying-meta",
-    /// An intruder attacks a tenant, and operators stop and undo the attack. The run then has the phases of `run/attack`.
+    /// An intruder attacks a tenant, and operators stop and undo the attack.
     Ransomware = "ransomware",
     /// The clocks of all machines jump by days or years, and return. Only in runs with `ransomware`.
     AllClocksJump = "all-clocks-jump",
     /// The metadata servers lose their disks, and an operator restores an earlier state. Only in runs with `ransomware`.
     MetaRestore = "meta-restore",
-    /// A second cluster is the vault of the first. The run then has the phases of `run/vault`. No seed draws this class.
+    /// A second cluster is the vault of the first. It takes over at the end of the run, and fails back.
     Vault = "vault",
+    /// Clients put, read, list and delete objects, and the ledger records their operations.
+    Clients = "clients",
+    /// Two tenants and their operators send random commands.
+    Guests = "guests",
+    /// An S3 gateway serves versioned and encrypted objects.
+    Gateway = "gateway",
+    /// An operator rotates the sealing key. Only in runs with `gateway`.
+    Rotation = "rotation",
+    /// An operator makes a backup. At the end of the run, it is restored, and the later objects are salvaged.
+    Salvage = "salvage",
+    /// An operator runs proofs.
+    Prove = "prove",
 }
 
 impl FaultClass {
@@ -153,14 +165,80 @@ impl FaultClass {
         matches!(self, Self::MoveSlots | Self::LateRequests | Self::RudeClient | Self::OldWork)
     }
 
-    /// Returns true if only the checkers of an attack apply after faults of this class.
-    pub(crate) fn is_of_attack(self) -> bool {
-        matches!(self, Self::Ransomware | Self::AllClocksJump | Self::MetaRestore)
+    /// Returns true if the metadata or its time go back after such a fault. Only the checkers of an attack can follow that.
+    pub(crate) fn rewinds(self) -> bool {
+        matches!(self, Self::AllClocksJump | Self::MetaRestore)
     }
 
-    /// Returns true if the class selects a kind of run, and has no faults of its own.
-    pub(crate) fn is_kind_of_run(self) -> bool {
-        matches!(self, Self::LyingMeta | Self::Ransomware | Self::Vault)
+    /// The feature without which a run cannot have this class.
+    pub(crate) fn needs(self) -> Option<Self> {
+        if self.rewinds() {
+            Some(Self::Ransomware)
+        } else {
+            (self == Self::Rotation).then_some(Self::Gateway)
+        }
+    }
+
+    /// Returns true for a feature. It works throughout the storm, and has no numbered faults.
+    pub fn is_feature(self) -> bool {
+        self >= Self::LyingMeta && !self.rewinds()
+    }
+
+    /// Returns true if the class only interrupts or delays servers and messages.
+    pub(crate) fn only_interrupts(self) -> bool {
+        let others = [Self::DiskSlow, Self::KvSlow, Self::TransferLeader];
+        let exceptions = [Self::RackOutage, Self::Doom, Self::ClientVanishes];
+        self <= Self::LatencySpikes && !exceptions.contains(&self) || others.contains(&self)
+    }
+
+    /// Returns true if one run can have both.
+    pub fn can_meet(self, other: Self) -> bool {
+        self.admits(other) && other.admits(self)
+    }
+
+    fn admits(self, other: Self) -> bool {
+        use FaultClass::*;
+        match self {
+            LyingMeta => matches!(
+                other,
+                KillProcess
+                    | PowerMachine
+                    | CleanRestart
+                    | Pause
+                    | Partition
+                    | IsolateSome
+                    | BreakConnections
+                    | ClockJump
+                    | ClockDrift
+                    | KvSlow
+            ),
+            AllClocksJump | MetaRestore => other.only_interrupts() || other.rewinds() || other == Ransomware,
+            // The model of a vault compares the times in its reports with the clocks of the servers.
+            Vault => !matches!(other, ClockJump | ClockDrift),
+            // No sealing key opens the invented keys of the guests, so a rotation would refuse to retire a key.
+            Rotation => other != Guests,
+            // Both end the run in their own way.
+            Salvage => other != Vault,
+            _ => true,
+        }
+    }
+
+    /// Returns true if both features work on some of the same objects. Each load has buckets of its own.
+    pub(crate) fn shares_data(self, other: Self) -> bool {
+        let covers = |one, other| match one {
+            Self::Salvage => other == Self::Clients,
+            Self::Prove => other != Self::Guests,
+            Self::Rotation => matches!(other, Self::Gateway | Self::Ransomware),
+            _ => one == Self::Vault,
+        };
+        covers(self, other) || covers(other, self)
+    }
+
+    /// Each pair of a feature with a later feature or a class of faults that one run can have.
+    pub fn pairs() -> impl Iterator<Item = [Self; 2]> {
+        let features = Self::ALL.into_iter().filter(|class| class.is_feature());
+        let all = features.flat_map(|feature| Self::ALL.map(|other| [feature, other]));
+        all.filter(|[feature, other]| (!other.is_feature() || feature < other) && feature.can_meet(*other))
     }
 
     /// Returns true if operators do this to the disks of a cluster that may be healthy.
@@ -199,7 +277,7 @@ impl Serialize for FaultClass {
 
 /// The error for an unknown name of a class.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no class of faults is named {name:?}; there are {}", FaultClass::ALL.map(FaultClass::name).join(", "))]
+#[error("no feature or class of faults is named {name:?}; there are {}", FaultClass::ALL.map(FaultClass::name).join(", "))]
 pub struct UnknownClass {
     name: String,
 }

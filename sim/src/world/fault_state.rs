@@ -11,6 +11,7 @@ use simhost::SimEnv;
 use crate::world::active_fault::ActiveFaults;
 use crate::world::fault_class::FaultClass;
 use crate::world::process::lock;
+use crate::world::reach::Reach;
 
 /// The state of the faults in a run, as a part of the cluster.
 #[derive(Default)]
@@ -35,6 +36,10 @@ pub struct FaultState {
     pub(crate) clocks: Mutex<ClockJumps>,
     /// The restores of the metadata.
     pub(crate) restores: Mutex<Restores>,
+    /// The machines that faults have disturbed.
+    pub(crate) reach: Mutex<Reach>,
+    /// The features that have completed some work, each with whether it did so during the faults.
+    worked: Mutex<BTreeMap<FaultClass, bool>>,
     calm: AtomicBool,
     counts: Mutex<BTreeMap<String, u64>>,
 }
@@ -95,6 +100,21 @@ impl FaultState {
     /// Counts a fault of a class.
     pub(crate) fn count(&self, class: FaultClass) {
         *lock(&self.counts).entry(class.name().to_owned()).or_insert(0) += 1;
+    }
+
+    /// Records that a feature has completed some work.
+    pub(crate) fn note_work(&self, feature: FaultClass) {
+        *lock(&self.worked).entry(feature).or_default() |= !self.is_calm();
+    }
+
+    /// The pairs of features that have worked on the same data, and of a feature and a fault that struck while it worked.
+    pub(crate) fn crossed(&self) -> Vec<[&'static str; 2]> {
+        let (worked, counts) = (lock(&self.worked), lock(&self.counts));
+        let have_met = |[feature, other]: &[FaultClass; 2]| match worked.get(feature) {
+            Some(_) if other.is_feature() => worked.contains_key(other) && feature.shares_data(*other),
+            during_faults => during_faults == Some(&true) && counts.contains_key(other.name()),
+        };
+        FaultClass::pairs().filter(have_met).map(|pair| pair.map(FaultClass::name)).collect()
     }
 
     /// Counts a refusal by the fault budget.

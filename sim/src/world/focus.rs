@@ -10,6 +10,8 @@ use proto::Level;
 pub struct Focus {
     /// The level at which the cluster begins.
     pub(crate) first_level: Option<Level>,
+    /// An attack or a vault runs alone on a small cluster, with only its own checkers.
+    pub(crate) is_alone: bool,
     /// The run ends with its storm.
     pub(crate) ends_with_storm: bool,
     /// A shorter time limit for healing.
@@ -24,7 +26,7 @@ pub struct Focus {
     pub(crate) lies: Vec<Lie>,
     /// The orders among which operators choose during an attack.
     pub(crate) orders: Vec<Order>,
-    /// How full the disks are before an attack. With this choice, operators do not choose `purge-early`.
+    /// How full the disks are before an attack.
     pub(crate) full_percent: Option<u64>,
     /// The longest pause of an intruder.
     pub(crate) intruder_pause_ms_max: Option<u64>,

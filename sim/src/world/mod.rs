@@ -1,14 +1,15 @@
 //! The simulated cluster and its state, on which the load, the faults and the checkers work.
 //!
-//! * [`plan`]: the parameters of a seed. [`fault_class`]: the classes of faults that it may enable.
+//! * [`plan`]: the parameters of a seed. [`fault_class`]: the features and the classes of faults that it may enable.
 //! * [`cluster`], [`process`], `versions`: machines and daemons.
 //! * [`oracle`]: the actual state of metadata and disks.
 //! * [`traffic`]: the records of the messages on the network.
-//! * [`fault_state`], `active_fault`, [`late_state`], [`unrepaired_damage`]: the effects of the faults so far.
-//! * [`verdict`], [`probes`], [`logs`]: findings, rare situations and log messages.
+//! * [`fault_state`], `active_fault`, `reach`, [`late_state`], [`unrepaired_damage`]: the effects of the faults so far.
+//! * [`verdict`], `excuse`, [`probes`], [`logs`]: findings, gaps in the checks, rare situations and log messages.
 
 pub(crate) mod active_fault;
 pub mod cluster;
+pub(crate) mod excuse;
 pub mod fault_class;
 pub mod fault_state;
 pub mod focus;
@@ -18,6 +19,7 @@ pub mod oracle;
 pub mod plan;
 pub mod probes;
 pub mod process;
+pub(crate) mod reach;
 pub mod recipe;
 #[cfg(test)]
 pub(crate) mod testing;

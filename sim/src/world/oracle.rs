@@ -5,9 +5,11 @@
 //! later part of the log or, if the index is lost, the log alone.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
-use env::{KvRead, Order};
+use bytes::Bytes;
+use env::{AlignedBuf, Disk, DiskFile, FileName, KvRead, Order, Priority, Read};
 use meta::raft::inspect;
 use meta::state::MetaState;
 use meta::state::db::tables;
@@ -15,13 +17,20 @@ use placement::{AdminState, Group, SlotState};
 use proto::limits::GRANT_MS;
 use proto::prost::Message;
 use proto::{DiskId, DiskUuid, ExtentId, GroupId, NodeId, ShardName, SlotIndex, StripeIndex, wire};
+use simhost::DiskDevice;
+use simhost::disk::ForensicDisk;
 use simhost::kv::ForensicKv;
 use store::LogDamage;
 use store::offline::{Inventory, RecordPlace, open, open_with};
 
 use crate::world::cluster::{Cluster, MetaHost, NodeHost, index_of};
 use crate::world::logs::quietly;
+use crate::world::process::lock;
 use crate::world::unrepaired_damage::UnrepairedDamage;
+use crate::world::verdict::{Kind, WRECKS};
+
+/// The unit of reads.
+const PAGE_BYTES: u64 = 4096;
 
 /// The rows of one metadata server.
 pub struct Rows {
@@ -176,6 +185,8 @@ pub struct Surveyed {
     pub rack: u32,
     /// The path at which the disk is mounted.
     pub path: String,
+    /// The device of the disk.
+    pub device: DiskDevice,
     /// The shards on the disk, with true for intact ones.
     pub shards: BTreeMap<ShardName, bool>,
     /// The places of the shards' records.
@@ -184,36 +195,57 @@ pub struct Surveyed {
     pub survey: Inventory,
 }
 
-/// Reads all present disks without changing them, and without virtual time.
+/// Reads all present disks without changing them, and without virtual time. No fault may keep a formatted disk from opening.
 pub fn disks(cluster: &Cluster) -> Disks {
     let mut by_uuid = BTreeMap::new();
     for node in cluster.nodes() {
-        for path in &node.disks {
-            if let Some((uuid, surveyed)) = look_at(&node, path) {
-                by_uuid.insert(uuid, surveyed);
+        for device in
+            node.disks.iter().filter_map(|path| node.process.host().disk(path)).filter(|it| !it.is_gone())
+        {
+            let mut opened = lock(&cluster.opened);
+            let was_opened = opened.iter().any(|known| known.is(&device));
+            match look_at(&node, &device) {
+                Ok(surveyed) => {
+                    opened.extend((!was_opened).then_some(device));
+                    by_uuid.insert(surveyed.survey.superblock.uuid, surveyed);
+                }
+                Err(problem) if was_opened => {
+                    let text = format!("node {} {} no longer opens: {problem}", node.id, device.path());
+                    cluster.findings.report(&cluster.world, Kind::Correctness, WRECKS, text);
+                }
+                Err(_) => {}
             }
         }
     }
     Disks { by_uuid }
 }
 
-fn look_at(node: &NodeHost, path: &str) -> Option<(DiskUuid, Surveyed)> {
-    let device = node.process.host().disk(path)?;
-    if device.is_gone() {
-        return None;
-    }
-    let index = node.process.host().kvs().forensic(&index_of(path));
+fn look_at(node: &NodeHost, device: &DiskDevice) -> Result<Surveyed, String> {
+    let index = node.process.host().kvs().forensic(&index_of(device.path()));
     let survey = quietly(async {
         match index {
-            Some(index) => open_with(device.forensic(), index.scratch()).await.ok()?.inventory().await.ok(),
-            None => open(device.forensic()).await.ok()?.inventory().await.ok(),
+            Some(index) => open_with(device.forensic(), index.scratch()).await?.inventory().await,
+            None => open(device.forensic()).await?.inventory().await,
         }
     });
-    let survey = survey??;
-    let uuid = survey.superblock.uuid;
+    let survey = survey.ok_or("opening it does not end")?.map_err(|error| error.to_string())?;
     let shards = survey.shards.iter().map(|shard| (shard.name, shard.whole)).collect();
     let places = survey.shards.iter().map(|shard| (shard.name, shard.place.clone())).collect();
-    Some((uuid, Surveyed { node: node.id, rack: node.rack, path: path.to_owned(), shards, places, survey }))
+    let (path, device) = (device.path().to_owned(), device.clone());
+    Ok(Surveyed { node: node.id, rack: node.rack, path, device, shards, places, survey })
+}
+
+/// Reads bytes of a file, without the code of a node.
+pub fn read(disk: &ForensicDisk, file: &FileName, range: Range<u64>) -> Option<Bytes> {
+    let offset = range.start / PAGE_BYTES * PAGE_BYTES;
+    let within = |position: u64| usize::try_from(position - offset).ok();
+    let buf = AlignedBuf::zeroed(within(range.end.next_multiple_of(PAGE_BYTES))?);
+    let reading = async {
+        let file = disk.open(file).await.ok()?;
+        file.read(vec![Read { offset, buf }], Priority::Scrub).await.pop()?.ok()
+    };
+    let pages = quietly(reading)??;
+    pages.as_slice().get(within(range.start)?..within(range.end)?).map(Bytes::copy_from_slice)
 }
 
 /// The shards that a node would find on its disk without an index, and the damage that `clusterctl offline check` would

@@ -1,6 +1,6 @@
 //! The plan that follows from a seed: the cluster, its settings, the load, and the faults.
 //!
-//! This is swarm testing: each seed draws the enabled classes of faults and their frequency, the size of the
+//! This is swarm testing: each seed draws the enabled features, the classes of faults and their frequency, the size of the
 //! cluster and its settings. So rare combinations occur, and no class hides the effects of another.
 
 use std::collections::BTreeMap;
@@ -35,11 +35,13 @@ pub struct Plan {
     pub tunables: Tunables,
     /// The load of the clients.
     pub load: Load,
-    /// The longest pause between two operations of the S3 gateway, in milliseconds. `None` in runs without a gateway.
-    pub gateway_pause_ms_max: Option<u64>,
+    /// The longest pause between two operations of the S3 gateway, in milliseconds.
+    pub gateway_pause_ms_max: u64,
+    /// True if operators choose to end grace periods when the disks are full, so that the load goes on.
+    pub purges_early: bool,
     /// Duration of the faults and the load.
     pub storm: Duration,
-    /// The enabled classes of faults, each with the mean interval of its faults.
+    /// The enabled features, and the enabled classes of faults with the mean interval of their faults.
     pub faults: BTreeMap<FaultClass, Duration>,
     /// The normal latencies and errors of the network.
     pub network: NetworkPlan,
@@ -226,7 +228,8 @@ impl Plan {
             profile,
             tunables: Tunables::draw(&root.fork("tunables")),
             load,
-            gateway_pause_ms_max: (seed % 2 == 1).then_some(600),
+            gateway_pause_ms_max: 600,
+            purges_early: true,
             storm: ms(&stream, 10_000, 40_000),
             faults: draw_faults(&root.fork("faults")),
             network: NetworkPlan::draw(&root.fork("network")),
@@ -273,7 +276,8 @@ impl Plan {
             disk_us_max: 1_000,
             disk_bytes_min: 128 << 20,
             room: None,
-            gateway_pause_ms_max: None,
+            gateway_pause_ms_max: 600,
+            purges_early: true,
             focus: Focus::default(),
             tunables: Tunables {
                 raft_heartbeat: Duration::from_millis(150),
@@ -308,19 +312,26 @@ impl Plan {
         }
     }
 
-    /// Whether a metadata server lies in this run.
-    pub fn is_byzantine(&self) -> bool {
-        self.faults.contains_key(&FaultClass::LyingMeta)
+    /// Whether the run has this feature or class of faults.
+    pub fn has(&self, class: FaultClass) -> bool {
+        self.faults.contains_key(&class)
     }
 
-    /// Whether a tenant is attacked in this run.
-    pub fn is_attack(&self) -> bool {
-        self.faults.contains_key(&FaultClass::Ransomware)
-    }
-
-    /// Whether the cluster has a vault in this run.
-    pub fn has_vault(&self) -> bool {
-        self.faults.contains_key(&FaultClass::Vault)
+    /// Leaves out the features and classes that cannot meet a `wanted` or a rarer one.
+    pub(crate) fn resolve_conflicts(&mut self, wanted: &[FaultClass]) {
+        use FaultClass::{AllClocksJump, LyingMeta, MetaRestore, Rotation, Vault};
+        let mut kept = Vec::from_iter(wanted.iter().copied().filter(|class| self.has(*class)));
+        for class in
+            [LyingMeta, AllClocksJump, MetaRestore, Vault, Rotation].into_iter().chain(FaultClass::ALL)
+        {
+            if self.has(class)
+                && class.needs().is_none_or(|needed| self.has(needed))
+                && kept.iter().all(|other| class.can_meet(*other))
+            {
+                kept.push(class);
+            }
+        }
+        self.faults.retain(|class, _| kept.contains(class));
     }
 
     /// Number of nodes at the beginning.
@@ -517,16 +528,7 @@ const MILD_SHARE_PPM: u32 = 600_000;
 /// The smallest share of runs that have each class of operators' tasks, in a million.
 const OPERATOR_SHARE_PPM: u32 = 350_000;
 
-/// The share of runs that are sieges, in a million.
-const BYZANTINE_PPM: u32 = 100_000;
-
-/// The share of the other runs in which a tenant is attacked, in a million.
-const ATTACK_PPM: u32 = 200_000;
-
-/// The share of these runs that have each class of faults that is only for them, in a million.
-const ATTACK_FAULT_PPM: u32 = 350_000;
-
-/// Enables random classes, each with its own interval.
+/// Enables random features and classes, each with its own interval.
 fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
     let share = [100_000, 300_000, 500_000][stream.index(3)];
     let mut faults = BTreeMap::new();
@@ -536,12 +538,15 @@ fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
             if class.is_mild() { (share.max(MILD_SHARE_PPM), pace / 2) } else { (share, pace) };
         let share = if class.is_by_operator() { share.max(OPERATOR_SHARE_PPM) } else { share };
         let share = match class {
-            FaultClass::LyingMeta => BYZANTINE_PPM,
-            FaultClass::Vault => 0,
-            FaultClass::Ransomware if faults.contains_key(&FaultClass::LyingMeta) => 0,
-            FaultClass::Ransomware => ATTACK_PPM,
-            _ if class.is_of_attack() && !faults.contains_key(&FaultClass::Ransomware) => 0,
-            _ if class.is_of_attack() => ATTACK_FAULT_PPM,
+            FaultClass::LyingMeta => 100_000,
+            FaultClass::Ransomware => 350_000,
+            FaultClass::AllClocksJump | FaultClass::MetaRestore => 200_000,
+            FaultClass::Vault => 180_000,
+            FaultClass::Gateway | FaultClass::Prove => 500_000,
+            FaultClass::Rotation => 400_000,
+            FaultClass::Salvage => 300_000,
+            FaultClass::Guests => 800_000,
+            FaultClass::Clients => 1_000_000,
             _ => share,
         };
         if stream.chance(share) {

@@ -27,10 +27,4 @@ impl UnrepairedDamage {
     pub fn excuse(&self, disk: DiskUuid, shard: ShardName) -> bool {
         self.damaged.contains(&(disk, shard)) || self.wrong_shards.contains(&(disk, shard))
     }
-
-    /// Returns true if there is no unrepaired damage.
-    pub fn is_empty(&self) -> bool {
-        let Self { damaged, endangered, wrong_shards, logs, .. } = self;
-        damaged.is_empty() && endangered.is_empty() && wrong_shards.is_empty() && logs.is_empty()
-    }
 }

@@ -7,6 +7,8 @@ use std::time::Duration;
 use serde::Serialize;
 use simhost::World;
 
+use crate::world::excuse::{Excuse, NAMES};
+
 /// The severity of a finding. Each has its own exit status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -45,8 +47,12 @@ pub struct Finding {
 
 /// All findings of a run. The first one of the worst severity is reported.
 #[derive(Debug, Default)]
-pub struct Findings(Mutex<Vec<Finding>>);
+pub struct Findings(Mutex<Vec<Finding>>, Mutex<BTreeMap<&'static str, u64>>);
 
+/// The name of the checker for operations that have to succeed. The load reports under it, too.
+pub(crate) const AVAILABILITY: &str = "availability";
+/// The name of the checker for damaged disks. The oracle and the fault budget report under it, too.
+pub(crate) const WRECKS: &str = "wrecks";
 /// The name of the checker for invalid requests that were not refused. Faults report under it, too.
 pub(crate) const REFUSALS: &str = "refusals";
 
@@ -66,6 +72,16 @@ impl Findings {
             // After this violation, further results would be meaningless.
             world.stop(checker);
         }
+    }
+
+    /// Counts a case that no checker judges.
+    pub(crate) fn excuse(&self, excuse: Excuse) {
+        *simhost::lock(&self.1).entry(NAMES[excuse as usize]).or_default() += 1;
+    }
+
+    /// The uses of each excuse.
+    pub fn excuses(&self) -> BTreeMap<&'static str, u64> {
+        simhost::lock(&self.1).clone()
     }
 
     /// All findings, the worst first.
@@ -107,6 +123,12 @@ pub struct Report {
     pub acknowledged: u64,
     /// Number of faults by class.
     pub faults: BTreeMap<String, u64>,
+    /// The features of the plan.
+    pub features: Vec<&'static str>,
+    /// Each feature that has worked, with the features and faults that it has met on the same data.
+    pub crossed: Vec<[&'static str; 2]>,
+    /// Number of uses of each excuse.
+    pub excuses: BTreeMap<&'static str, u64>,
     /// Number of occurrences of each rare situation.
     pub probes: BTreeMap<String, u64>,
     /// Number of task polls.

@@ -8,13 +8,15 @@ use crate::world::plan::Plan;
 
 /// The version of a daemon on a new machine. Only machines from the beginning of the run may have an old version.
 pub(crate) fn first_version(world: &World, plan: &Plan, daemon: &Identity) -> Level {
-    let has_old_versions = plan.faults.contains_key(&FaultClass::Upgrade)
-        || plan.is_byzantine()
-        || plan.focus.first_level.is_some();
+    let has_old_versions =
+        plan.has(FaultClass::Upgrade) || plan.has(FaultClass::LyingMeta) || plan.focus.first_level.is_some();
     if !has_old_versions || !world.now().is_zero() {
         return Level::NEWEST;
     }
-    let drawn = old_version(&Stream::new(world.seed()).fork("oldest version"), Level::FIRST);
+    let needs_recovery =
+        [FaultClass::Ransomware, FaultClass::Vault, FaultClass::Rotation].iter().any(|it| plan.has(*it));
+    let least = if needs_recovery { Level::RECOVERY } else { Level::FIRST };
+    let drawn = old_version(&Stream::new(world.seed()).fork("oldest version"), least);
     let oldest = plan.focus.first_level.unwrap_or(drawn);
     // The first metadata server has the oldest version, so that the cluster begins at a level that all daemons know.
     if *daemon == Identity::Meta(MetaId(1)) {

@@ -126,6 +126,27 @@ fn nodes_connect_to_a_restarted_follower() {
     });
 }
 
+/// A server whose clock is ahead begins to lead, and gets a command before any other server has sent it a clock.
+#[test]
+fn a_new_leader_does_not_trust_its_own_clock() {
+    scenario(Plan::bench(5), async |cluster, world| {
+        let wrong = leader_and_followers(cluster).1.remove(0);
+        wrong.process.host().jump_wall(60_000);
+        let (admin, server) = (cluster.admin().await.unwrap(), wrong.server().unwrap());
+        let id = cluster.operator().await.unwrap().command_id();
+        let command = async {
+            while !server.leadership().is_some_and(|leadership| leadership.leads) {
+                world.sleep(Duration::from_micros(20)).await;
+            }
+            let create = wire::CreateTenant { tenant: "beaune".to_owned(), command_id: id };
+            server.propose(wire::command::Action::CreateTenant(create)).await.unwrap();
+        };
+        tokio::join!(biased; admin.transfer_leader(wrong.id), command).0.unwrap();
+        let time_ms = sim::world::oracle::latest(cluster).unwrap().machine.cluster_time().as_millis();
+        assert!(time_ms <= cluster.operator_host().wall_ms() + 1_000, "cluster time is {time_ms}");
+    });
+}
+
 /// Founds the cluster of the plan, and plays `story` on it.
 fn scenario(plan: Plan, story: impl AsyncFnOnce(&Arc<Cluster>, &World)) {
     scenario_within(Duration::from_secs(900), plan, story);

@@ -129,6 +129,7 @@ impl Outcome {
     pub(crate) fn report(&self, program: &Program, commit: &Commit, json: bool) -> anyhow::Result<ExitCode> {
         let told = self.told(program, commit)?;
         let (probes, classes) = (program.list("probes")?, program.list("faults")?);
+        let pairs = program.list("pairs")?;
         let interrupted = program.stop().is_interrupted();
         let status = match self.summary.worst {
             Some(kind) => kind.exit_status(),
@@ -145,6 +146,7 @@ impl Outcome {
             simulated_per_core: ratio(self.summary.simulated_s, self.summary.busy_s),
             summary: &self.summary,
             never_struck: self.summary.never_struck(&classes),
+            never_crossed: self.summary.never_crossed(&pairs),
             unreached: self.summary.unreached(&probes),
             failed_commands: self.failures.iter().map(|run| run.case.command()).collect(),
             failures: &told,
@@ -152,7 +154,7 @@ impl Outcome {
         if json {
             println!("{}", serde_json::to_string(&report)?);
         } else {
-            report.print(probes.len());
+            report.print(pairs.len(), probes.len());
         }
         Ok(ExitCode::from(status))
     }
@@ -170,13 +172,14 @@ struct Report<'a> {
     #[serde(flatten)]
     summary: &'a Summary,
     never_struck: Vec<&'a str>,
+    never_crossed: Vec<&'a str>,
     unreached: Vec<&'a str>,
     failed_commands: Vec<String>,
     failures: &'a [Failure],
 }
 
 impl Report<'_> {
-    fn print(&self, probes: usize) {
+    fn print(&self, pairs: usize, probes: usize) {
         println!("{}", self.summary);
         println!(
             "{:.1} s of real time, {:.0} of virtual time for each second; commit {}",
@@ -184,6 +187,15 @@ impl Report<'_> {
         );
         if !self.never_struck.is_empty() {
             println!("faults that never struck: {}", self.never_struck.join(", "));
+        }
+        println!("{} of {pairs} possible pairs were crossed", pairs - self.never_crossed.len());
+        let split = Vec::from_iter(self.never_crossed.iter().filter_map(|pair| pair.split_once(' ')));
+        for pairs in split.chunk_by(|one, other| one.0 == other.0) {
+            println!(
+                "  {} never met {}",
+                pairs[0].0,
+                Vec::from_iter(pairs.iter().map(|pair| pair.1)).join(", ")
+            );
         }
         println!("{} of {probes} rare situations were reached", probes - self.unreached.len());
         if !self.unreached.is_empty() {

@@ -15,9 +15,9 @@ pub(crate) struct Case {
     pub(crate) plant: Option<String>,
     /// The kind of run, in the format of `cadole-sim run --recipe`.
     pub(crate) recipe: Option<String>,
-    /// Classes of faults that are enabled, whatever the seed says.
+    /// Features and classes of faults that are enabled, whatever the seed says.
     pub(crate) with: Vec<String>,
-    /// Classes of faults that are disabled.
+    /// Features and classes of faults that are disabled.
     pub(crate) without: Vec<String>,
     /// Numbers of faults that are skipped.
     pub(crate) skip: Vec<u64>,
@@ -29,23 +29,12 @@ pub(crate) struct Case {
 
 /// In a campaign, faults may exceed the promises in all seeds with this last digit.
 const BEYOND_DIGIT: u64 = 9;
-/// The fresh seeds with this last digit have a vault.
-const VAULT_DIGIT: u64 = 8;
 
 impl Case {
     /// The case for a seed of a campaign. In one of ten seeds, faults may exceed the promises, depending only on the
     /// seed.
     pub(crate) fn of_campaign(seed: u64) -> Self {
         Self { seed, beyond: seed % 10 == BEYOND_DIGIT, ..Self::default() }
-    }
-
-    /// Gives one of ten seeds a vault, unless the case asks for certain faults.
-    pub(crate) fn sometimes_with_vault(mut self) -> Self {
-        let is_plain = self.with.is_empty() && self.plant.is_none() && self.recipe.is_none();
-        if self.seed % 10 == VAULT_DIGIT && is_plain && !self.beyond {
-            self.with.push("vault".to_owned());
-        }
-        self
     }
 
     /// The case for a seed with a planted bug.

@@ -49,7 +49,7 @@ pub(crate) fn run(program: &Program, jobs: usize) -> anyhow::Result<ExitCode> {
     steps.step("determinism", |steps| steps.determinism(first))?;
     steps.step("canary", |steps| steps.canary(first))?;
     steps.step("planted bugs", |steps| steps.planted(first))?;
-    let fresh = Seeds::new(first + TWICE, Some(ONCE)).map(Case::of_campaign).map(Case::sometimes_with_vault);
+    let fresh = Seeds::new(first + TWICE, Some(ONCE)).map(Case::of_campaign);
     steps.step("fresh seeds", |steps| steps.keep(fresh))?;
     if program.stop().is_interrupted() {
         return Ok(ExitCode::from(INTERRUPTED));
@@ -90,7 +90,7 @@ impl Steps<'_> {
     /// Running a seed twice gives the same report, including the trace hash and the number of events, and keeps all
     /// promises.
     fn determinism(&mut self, first: u64) -> anyhow::Result<Result<String, String>> {
-        let cases = Seeds::new(first, Some(TWICE)).map(Case::of_campaign).map(Case::sometimes_with_vault);
+        let cases = Seeds::new(first, Some(TWICE)).map(Case::of_campaign);
         let campaign = Campaign::new("determinism", cases, None, FAILURES_MAX, self.program.stop())?;
         let mut twice = Twice { campaign, differing: Vec::new() };
         let program = self.program;

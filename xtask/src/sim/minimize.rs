@@ -1,4 +1,4 @@
-//! Reduces a failing case to fewer operations and faults with the same failure.
+//! Reduces a failing case to fewer features, operations and faults with the same failure.
 //!
 //! This module runs nothing itself. An [`Oracle`] decides whether a smaller case still fails. Each change leads to a
 //! different run, so a smaller case may pass although an even smaller one fails. A case is therefore accepted only
@@ -15,6 +15,8 @@ use super::program::Fault;
 /// The events of a failing run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Facts {
+    /// The features of the plan.
+    pub(crate) features: Vec<String>,
     /// Operations of clients.
     pub(crate) operations: u64,
     /// The faults before the failure, by number.
@@ -51,12 +53,14 @@ struct Smallest<'a, O> {
 /// When the oracle fails.
 pub(crate) fn minimize<O: Oracle>(oracle: &mut O, case: Case, facts: Facts) -> anyhow::Result<(Case, Facts)> {
     let mut smallest = Smallest { oracle, case, facts };
+    smallest.fewer_features()?;
     smallest.fewer_operations()?;
     smallest.fewer_faults_at_the_end()?;
     if smallest.fewer_classes()? {
         smallest.fewer_faults_at_the_end()?;
     }
     smallest.fewer_faults()?;
+    smallest.fewer_features()?;
     smallest.fewer_operations()?;
     Ok((smallest.case, smallest.facts))
 }
@@ -82,6 +86,17 @@ impl<O: Oracle> Smallest<'_, O> {
             } else {
                 passes_below = middle + 1;
             }
+        }
+        Ok(())
+    }
+
+    /// Tries to disable each feature.
+    fn fewer_features(&mut self) -> anyhow::Result<()> {
+        for feature in self.facts.features.clone() {
+            let mut candidate = self.case.clone();
+            candidate.with.retain(|wanted| *wanted != feature);
+            candidate.without.push(feature);
+            self.offer(candidate)?;
         }
         Ok(())
     }
@@ -138,7 +153,7 @@ mod tests {
     use super::*;
 
     /// A simple fake of the simulator. A seed has a fixed sequence of fault classes, and a run fails if all culprits
-    /// take effect and there are enough operations.
+    /// take effect, there are enough operations, and there is a vault.
     struct Fake {
         row: Vec<&'static str>,
         /// The positions of the culprits in the sequence.
@@ -163,7 +178,10 @@ mod tests {
                 places.insert(place);
             }
             facts.operations = case.operations.unwrap_or(600).min(600);
+            facts.features = ["guests", "vault"].map(String::from).into();
+            facts.features.retain(|feature| !case.without.contains(feature));
             let fails = facts.operations >= self.operations_min
+                && facts.features.contains(&"vault".to_owned())
                 && self.culprits.iter().all(|place| places.contains(place));
             (facts, fails)
         }
@@ -200,6 +218,7 @@ mod tests {
             let (case, facts, fake) = shrink(fake);
             assert!(fake.run(&case).1, "{case:?} does not fail");
             assert_eq!(case.operations, Some(13), "{case:?}");
+            assert_eq!(facts.features, ["vault"], "{case:?}");
             assert_eq!(facts.struck().len(), culprits.len(), "culprits {culprits:?}: {case:?}");
             assert!(fake.tries_left > 850, "{} tries for {culprits:?}", 1_000 - fake.tries_left);
         }

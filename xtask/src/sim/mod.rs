@@ -48,7 +48,7 @@ pub(crate) use summary::align_right;
 /// The default duration of a campaign.
 const CAMPAIGN: Duration = Duration::from_secs(60);
 /// A seed that takes longer than this in real time has failed.
-const TIME_LIMIT_S: u64 = 120;
+const TIME_LIMIT_S: u64 = 300;
 
 /// Runs fresh seeds for a minute, unless seeds are selected.
 #[derive(Debug, Args)]
@@ -131,10 +131,10 @@ struct Change {
     /// Skips all faults after this number, as in the story.
     #[arg(long, value_name = "NUMBER")]
     faults: Option<u64>,
-    /// Injects a class of faults every few seconds, whatever the seed says.
+    /// Adds a feature, or injects a class of faults every few seconds, whatever the seed says.
     #[arg(long, value_name = "CLASS")]
     with: Vec<String>,
-    /// Disables a class of faults.
+    /// Disables a feature or a class of faults.
     #[arg(long, value_name = "CLASS")]
     without: Vec<String>,
     /// Skips the faults with these numbers.
@@ -294,7 +294,7 @@ fn campaign(arguments: &Arguments, program: &Program, jobs: usize) -> anyhow::Re
     let change = arguments.change.clone();
     let cases = seeds.map(move |seed| {
         let beyond = change.beyond || Case::of_campaign(seed).beyond;
-        Case { beyond, ..change.case(seed) }.sometimes_with_vault()
+        Case { beyond, ..change.case(seed) }
     });
     let failures_max = if arguments.keep_going { usize::MAX } else { 1 };
     let campaign = Campaign::new("seeds", cases, time, failures_max, program.stop())?;

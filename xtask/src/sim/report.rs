@@ -71,6 +71,12 @@ pub(crate) struct Report {
     pub(crate) acknowledged: u64,
     /// Number of faults by class. Refused faults are counted separately, under the class and "refused".
     pub(crate) faults: BTreeMap<String, u64>,
+    /// The features of the plan.
+    pub(crate) features: Vec<String>,
+    /// Each feature that has worked, with the features and faults that it has met on the same data.
+    pub(crate) crossed: Vec<[String; 2]>,
+    /// Number of uses of each excuse.
+    pub(crate) excuses: BTreeMap<String, u64>,
     /// Number of occurrences of each rare situation.
     pub(crate) probes: BTreeMap<String, u64>,
     /// Number of messages.

@@ -47,7 +47,11 @@ impl Oracle for Simulator<'_> {
 }
 
 fn facts(run: &Run) -> Facts {
-    Facts { operations: run.report.operations, faults: run.faults.clone() }
+    Facts {
+        features: run.report.features.clone(),
+        operations: run.report.operations,
+        faults: run.faults.clone(),
+    }
 }
 
 /// Reduces a failing case within `budget` of real time, and prints the result.
@@ -83,12 +87,13 @@ pub(crate) fn run(
         ""
     };
     println!(
-        "\nafter {} tries: {} of {} operations and {} of {} faults are left{spent}\n{}",
+        "\nafter {} tries: {} of {} operations and {} of {} faults are left{spent}\nfeatures that are left: {}\n{}",
         simulator.tries,
         after.operations,
         before.operations,
         after.struck().len(),
         before.struck().len(),
+        if after.features.is_empty() { "none".to_owned() } else { after.features.join(", ") },
         smallest.command()
     );
     Ok(ExitCode::from(worst.kind.exit_status()))

@@ -35,6 +35,10 @@ pub(crate) struct Summary {
     pub(crate) events: u64,
     /// Number of faults by class. Refused faults are counted separately, under the class and "refused".
     pub(crate) faults: BTreeMap<String, u64>,
+    /// For each feature, the number of seeds in which it has met each later feature and each class of faults.
+    pub(crate) crossed: BTreeMap<String, BTreeMap<String, u64>>,
+    /// For each excuse, the number of seeds that used it, and the number of its uses.
+    pub(crate) excuses: BTreeMap<String, [u64; 2]>,
     /// For each rare situation, the number of seeds that reached it.
     pub(crate) probes: BTreeMap<String, u64>,
 }
@@ -55,6 +59,13 @@ impl Summary {
         self.events += report.events;
         for (class, count) in &report.faults {
             *self.faults.entry(class.clone()).or_default() += count;
+        }
+        for [feature, other] in &report.crossed {
+            *self.crossed.entry(feature.clone()).or_default().entry(other.clone()).or_default() += 1;
+        }
+        for (excuse, count) in &report.excuses {
+            let [seeds, uses] = self.excuses.entry(excuse.clone()).or_default();
+            (*seeds, *uses) = (*seeds + 1, *uses + count);
         }
         for (probe, count) in &report.probes {
             *self.probes.entry(probe.clone()).or_default() += u64::from(*count > 0);
@@ -81,10 +92,33 @@ impl Summary {
         classes.iter().map(String::as_str).filter(|class| !self.faults.contains_key(*class)).collect()
     }
 
+    /// The `pairs` that no seed has crossed. Each is a feature, a space, and another feature or a class of faults.
+    pub(crate) fn never_crossed<'a>(&self, pairs: &'a [String]) -> Vec<&'a str> {
+        let seeds = |pair: &str| {
+            pair.split_once(' ').and_then(|(feature, other)| self.crossed.get(feature)?.get(other))
+        };
+        pairs.iter().map(String::as_str).filter(|pair| seeds(pair).is_none()).collect()
+    }
+
+    fn excuse_table(&self) -> Table {
+        let mut table = Table::new();
+        table.load_preset(presets::UTF8_BORDERS_ONLY).set_header(["excuse", "seeds", "uses"]);
+        for (excuse, [seeds, uses]) in &self.excuses {
+            table.add_row([excuse.clone(), seeds.to_string(), uses.to_string()]);
+        }
+        align_right(&mut table, 1..3);
+        table
+    }
+
+    /// The faults, and below each feature the number of seeds in which it has met them, or the feature of the row.
     fn fault_table(&self) -> Table {
         let mut table = Table::new();
-        table.load_preset(presets::UTF8_BORDERS_ONLY).set_header(["fault", "struck", "refused: too much"]);
-        let mut rows: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
+        let header = ["fault or feature", "struck", "refused"]
+            .into_iter()
+            .chain(self.crossed.keys().map(String::as_str));
+        table.load_preset(presets::UTF8_BORDERS_ONLY).set_header(header);
+        let met = self.crossed.values().flat_map(BTreeMap::keys);
+        let mut rows: BTreeMap<&str, (u64, u64)> = met.map(|name| (name.as_str(), (0, 0))).collect();
         for (name, count) in &self.faults {
             match refused(name) {
                 Some(class) => rows.entry(class).or_default().1 += count,
@@ -92,9 +126,14 @@ impl Summary {
             }
         }
         for (class, (struck, refused)) in rows {
-            table.add_row([class.to_owned(), struck.to_string(), refused.to_string()]);
+            let seeds = self.crossed.values().map(|met| met.get(class).copied().unwrap_or(0));
+            let cells = [struck, refused]
+                .into_iter()
+                .chain(seeds)
+                .map(|count| if count == 0 { String::new() } else { count.to_string() });
+            table.add_row([class.to_owned()].into_iter().chain(cells));
         }
-        align_right(&mut table, 1..3);
+        align_right(&mut table, 1..3 + self.crossed.len());
         table
     }
 }
@@ -103,6 +142,9 @@ impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.faults.is_empty() {
             writeln!(f, "{}", self.fault_table())?;
+        }
+        if !self.excuses.is_empty() {
+            writeln!(f, "{}", self.excuse_table())?;
         }
         writeln!(
             f,
@@ -155,6 +197,8 @@ mod tests {
             operations: 10,
             acknowledged: 8,
             faults: counts(&[("pause", 2), ("doom refused", 1)]),
+            crossed: vec![["vault".to_owned(), "pause".to_owned()]],
+            excuses: counts(&[("torn-end", 3)]),
             probes: counts(&[("a put failed: its source did", seed), ("never", 0)]),
             ..Report::default()
         };
@@ -181,6 +225,7 @@ mod tests {
         assert_eq!(summary.worst, Some(Kind::Correctness));
         assert_eq!((summary.operations, summary.acknowledged, summary.faults_struck()), (40, 32, 8));
         assert!((summary.simulated_s - 6.0).abs() < 1e-9, "{}", summary.simulated_s);
+        assert_eq!((summary.crossed["vault"]["pause"], summary.excuses["torn-end"]), (4, [4, 12]));
         let text = summary.to_string();
         assert!(text.contains("doom") && text.contains("4 seeds, 1 of them beyond"), "{text}");
     }
@@ -198,5 +243,7 @@ mod tests {
         assert_eq!(summary.unreached(&listed), ["a put failed: other: x", "never: y", "unknown: z"]);
         let classes: Vec<String> = ["pause", "doom"].map(String::from).into();
         assert_eq!(summary.never_struck(&classes), ["doom"]);
+        let pairs = ["vault pause", "vault doom", "prove pause"].map(String::from);
+        assert_eq!(summary.never_crossed(&pairs), ["vault doom", "prove pause"]);
     }
 }

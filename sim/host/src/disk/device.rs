@@ -247,6 +247,11 @@ impl DiskDevice {
         done
     }
 
+    /// Returns true if both are the same disk.
+    pub fn is(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     /// Returns true if the disk was removed permanently.
     pub fn is_removed(&self) -> bool {
         self.with(|state| state.removed)

@@ -1,4 +1,4 @@
-//! After any damage to a disk, its node opens it and finds all undamaged shards, or reports why it cannot.
+//! After any damage to a disk, its node opens it and finds all undamaged shards, as long as it has a superblock.
 //!
 //! The checker damages a copy of a disk in ways that the storm does not: flipped bits, lost blocks, blocks of other places, fields
 //! with a wrong value and a valid checksum, and changed rows of the index. Production code then opens the copy. It must end soon
@@ -9,10 +9,11 @@ mod served;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use bytes::Bytes;
 use codec::Crc32c;
-use env::{AlignedBuf, Batch, Disk, DiskFile, FileName, KeyRange, Kv, KvRead, Order, Priority, Read};
+use env::{Batch, FileName, KeyRange, Kv, KvRead, Order};
 use proto::ShardName;
-use simhost::disk::{Damage, DiskDevice, ForensicDisk};
+use simhost::disk::{Damage, DiskDevice};
 use simhost::kv::ScratchKv;
 use simhost::{Host, Stream};
 use store::LogDamage;
@@ -20,15 +21,16 @@ use store::offline::{Inventory, OfflineError, inventory, open, open_with};
 use store::superblock;
 
 use crate::world::cluster::{Cluster, index_of};
+use crate::world::excuse::Excuse;
 use crate::world::logs::quietly;
 use crate::world::oracle::{self, Disks, Surveyed};
 use crate::world::traffic::changed;
-use crate::world::verdict::Kind;
+use crate::world::verdict::{Kind, WRECKS};
 
 pub use served::serve_corrupt_disks;
 
 /// The name of this checker in [`super::TABLE`].
-pub(super) const NAME: &str = "wrecks";
+pub(super) const NAME: &str = WRECKS;
 
 /// Bytes of a page, the unit of the log.
 const PAGE: usize = 4096;
@@ -64,7 +66,7 @@ pub(super) fn check(cluster: &Cluster, disks: &Disks, turn: usize) {
         1 => forge(&copy, disk, &draws).and_then(|()| {
             examine(&copy, host.kvs().durable(&index_of(&disk.path)).map(|index| index.scratch()))
         }),
-        _ => lose(&copy, || strike(&copy, disk, &draws)).map(|has_cost| {
+        _ => lose(cluster, &copy, || strike(&copy, disk, &draws)).map(|has_cost| {
             if has_cost {
                 cluster.world.probe("damage to the copy of a disk cost a shard");
             }
@@ -97,11 +99,16 @@ fn survey_of(survey: Option<Result<Inventory, OfflineError>>) -> Result<Option<I
 }
 
 /// Damages the log, and opens the disk without an index. At most the shards in the damaged places are lost.
-fn lose(copy: &DiskDevice, strike: impl FnOnce() -> Vec<(FileName, u64)>) -> Result<bool, String> {
+fn lose(
+    cluster: &Cluster,
+    copy: &DiskDevice,
+    strike: impl FnOnce() -> Vec<(FileName, u64)>,
+) -> Result<bool, String> {
     let before = survey_of(quietly(inventory(copy.forensic())))?;
     let struck = strike();
     let after = survey_of(quietly(inventory(copy.forensic())))?;
-    let (Some(before), Some(after)) = (before, after) else { return Ok(false) };
+    let before = before.ok_or("it does not open without its index")?;
+    let Some(after) = after else { return refused_to_open(cluster, copy).map(|()| false) };
     let whole = |survey: &Inventory| -> BTreeSet<ShardName> {
         survey.shards.iter().filter(|shard| shard.whole).map(|shard| shard.name).collect()
     };
@@ -127,6 +134,7 @@ fn lose(copy: &DiskDevice, strike: impl FnOnce() -> Vec<(FileName, u64)>) -> Res
         })
     };
     if lost.iter().all(is_recent) && log_damage(copy)?.iter().any(|damage| damage.is_torn_end) {
+        cluster.findings.excuse(Excuse::TornEnd);
         return Ok(true);
     }
     let named: Vec<String> = lost.iter().take(NAMED).map(ToString::to_string).collect();
@@ -137,12 +145,31 @@ fn lose(copy: &DiskDevice, strike: impl FnOnce() -> Vec<(FileName, u64)>) -> Res
     ))
 }
 
+/// A damaged disk has to open as long as one of its superblocks is intact.
+fn refused_to_open(cluster: &Cluster, copy: &DiskDevice) -> Result<(), String> {
+    let is_intact = |(file, _): &(FileName, u64)| {
+        file.as_str().starts_with("super") && sealed_page(copy, file, 0).is_some()
+    };
+    if copy.files().iter().any(is_intact) {
+        return Err("it has a superblock, and no longer opens".to_owned());
+    }
+    cluster.findings.excuse(Excuse::NoSuperblock);
+    Ok(())
+}
+
+/// A page with a valid checksum.
+fn sealed_page(device: &DiskDevice, file: &FileName, offset: u64) -> Option<Bytes> {
+    let page = oracle::read(&device.forensic(), file, offset..offset + PAGE as u64)?;
+    let mut sealed = page.to_vec();
+    seal(&mut sealed);
+    (sealed == page).then_some(page)
+}
+
 /// The sequence of a record, or the last durable sequence in the header of a segment. 0 if the page is damaged.
 fn sequence_at(device: &DiskDevice, file: &FileName, offset: u64) -> u64 {
-    let Some(page) = quietly(read(device.forensic(), file, offset)).flatten() else { return 0 };
-    let mut sealed = page.clone();
-    seal(&mut sealed);
-    page[SEQUENCE].try_into().ok().filter(|_| sealed == page).map_or(0, u64::from_le_bytes)
+    sealed_page(device, file, offset)
+        .and_then(|page| page[SEQUENCE].try_into().ok())
+        .map_or(0, u64::from_le_bytes)
 }
 
 /// The last record that the header of a segment confirms as durable.
@@ -175,7 +202,7 @@ async fn check_idle_end(cluster: &Cluster, draws: &Stream) -> Result<(), String>
                         .then(|| (place.file.clone(), offset)),
                 )
             };
-            return lose(&copy, flip).map(drop);
+            return lose(cluster, &copy, flip).map(drop);
         }
         cluster.world.sleep(Duration::from_secs(1)).await;
     }
@@ -186,13 +213,13 @@ async fn check_idle_end(cluster: &Cluster, draws: &Stream) -> Result<(), String>
 fn forge(copy: &DiskDevice, disk: &Surveyed, draws: &Stream) -> Result<(), String> {
     for _ in 0..draws.between(1, BLOWS_MAX) {
         let Some((file, page)) = target(copy, disk, draws) else { continue };
-        let Some(before) = quietly(read(copy.forensic(), &file, page)).flatten() else { continue };
-        let mut after = before.clone();
+        let Some(before) = oracle::read(&copy.forensic(), &file, page..page + PAGE as u64) else { continue };
+        let mut after = before.to_vec();
         let at = if draws.chance(200_000) { 8 } else { draws.index(FIELDS) };
         let value = draws.pick(&[0, 1, 2, 0x7f, 0xff]).copied().unwrap_or_default();
         after.iter_mut().skip(at).take(draws.index(8) + 1).for_each(|byte| *byte = value);
         seal(&mut after);
-        for ((offset, old), new) in (page..).zip(&before).zip(&after) {
+        for ((offset, old), new) in (page..).zip(&before[..]).zip(&after) {
             copy.damage(&file, Damage::Flip { offset, mask: old ^ new });
         }
     }
@@ -255,13 +282,6 @@ fn target(copy: &DiskDevice, disk: &Surveyed, draws: &Stream) -> Option<(FileNam
         _ => draws.pick(&records).copied().unwrap_or_default(),
     };
     Some((file, page))
-}
-
-/// Reads one page.
-pub(super) async fn read(disk: ForensicDisk, file: &FileName, offset: u64) -> Option<Vec<u8>> {
-    let batch = vec![Read { offset, buf: AlignedBuf::zeroed(PAGE) }];
-    let page = disk.open(file).await.ok()?.read(batch, Priority::Scrub).await.pop()?.ok()?;
-    Some(page.as_slice().to_vec()).filter(|page| page.len() == PAGE)
 }
 
 /// Gives a page the checksum of its bytes.

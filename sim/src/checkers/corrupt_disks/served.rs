@@ -20,6 +20,7 @@ use store::{INDEX_TABLES, NewShard, ShardRead, ShardStore, StoreError, open_inde
 
 use super::{NAME, garble, strike};
 use crate::world::cluster::{Cluster, index_of};
+use crate::world::excuse::Excuse;
 use crate::world::logs::quietly;
 use crate::world::oracle::{self, Surveyed};
 use crate::world::process::lock;
@@ -107,7 +108,14 @@ async fn serve(cluster: &Cluster, host: &Host, draws: &Stream) -> Result<(), Str
     }
     let superblock = disk.survey.superblock;
     let told = format!("disk {} of node {}", disk.path, disk.node);
-    if let Some(store) = open_store(&env, superblock).await? {
+    let open = async |env: &SimEnv| match open_store(env, superblock).await {
+        Err(_) if is_garbled => {
+            cluster.findings.excuse(Excuse::ForgedIndex);
+            Ok(None)
+        }
+        opened => opened.map(Some).map_err(|text| format!("{told}: {text}")),
+    };
+    if let Some(store) = open(&env).await? {
         work(&store, &mut ledger, draws).await.map_err(|text| format!("{told}: {text}"))?;
         tear(host, &store, &mut ledger, draws).await;
         if !ledger.unanswered.is_empty()
@@ -115,7 +123,7 @@ async fn serve(cluster: &Cluster, host: &Host, draws: &Stream) -> Result<(), Str
         {
             cluster.world.probe("a pack was torn");
         }
-        let store = open_store(&host.boot(), superblock).await?;
+        let store = open(&host.boot()).await?;
         // A store with a damaged index gives no guarantee after a power loss.
         if let Some(store) = store.filter(|_| !is_garbled) {
             look_again(&store, &ledger)
@@ -168,8 +176,8 @@ async fn copy_index(env: &SimEnv, index: &ScratchKv) -> Result<(), env::StorageE
     store.flush().await
 }
 
-/// Opens the disk as a node does. `None` if the store reports that it cannot serve the disk.
-async fn open_store(env: &SimEnv, superblock: Superblock) -> Result<Option<Store>, String> {
+/// Opens the disk as a node does.
+async fn open_store(env: &SimEnv, superblock: Superblock) -> Result<Store, String> {
     for _ in 0..ATTEMPTS {
         let opened = async {
             let disk = env.disks().open(PATH).await.map_err(|error| StoreError::Failed(error.to_string()))?;
@@ -180,13 +188,10 @@ async fn open_store(env: &SimEnv, superblock: Superblock) -> Result<Option<Store
         match opened.await {
             Ok((store, writer)) => {
                 env.spawn().spawn("log", writer);
-                return Ok(Some(store));
+                return Ok(store);
             }
             Err(StoreError::IndexDamaged(_)) => {}
-            Err(error) if error.to_string().is_empty() => {
-                return Err("nothing says why the disk cannot be served".to_owned());
-            }
-            Err(_) => return Ok(None),
+            Err(error) => return Err(format!("it cannot be served: {error}")),
         }
     }
     Err("an index that is damaged is not made anew".to_owned())

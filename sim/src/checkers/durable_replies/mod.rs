@@ -310,13 +310,12 @@ fn last_of(append: &wire::RaftAppend) -> Option<wire::LogId> {
 
 /// After every change of its stores, a metadata server must be able to start from them.
 fn watch(cluster: &Arc<Cluster>, host: &Host) {
-    let (cluster, id) = (Arc::downgrade(cluster), host.id());
-    host.kvs().set_witness(Arc::new(move |store: &str, act: KvAct<'_>| {
-        let Some(cluster) = cluster.upgrade() else { return };
-        let metas = cluster.metas();
-        let Some(meta) = metas.iter().find(|meta| meta.process.host().id() == id) else { return };
-        report(&cluster, id, metas::acted(meta.process.host().kvs(), store, act));
-    }));
+    let (weak, id) = (Arc::downgrade(cluster), host.id());
+    cluster.observe(move |meta, store, act| {
+        if let Some(cluster) = weak.upgrade().filter(|_| meta.process.host().id() == id) {
+            report(&cluster, id, metas::acted(meta.process.host().kvs(), store, act));
+        }
+    });
 }
 
 /// After every write, a node must be able to start from its disks and their indexes. The disks may have been replaced.

@@ -13,9 +13,9 @@ use store::StoreError;
 use store::offline::{OfflineReader, RecordPlace, known_to, open, open_with, places, shards_in};
 
 use super::Rule;
-use crate::checkers::corrupt_disks::read;
 use crate::world::cluster::index_of;
 use crate::world::logs::quietly;
+use crate::world::oracle;
 
 /// The files that identify the disk.
 const SUPERBLOCKS: [&str; 2] = ["superblock", "superblock.copy"];
@@ -164,7 +164,8 @@ fn is_durable_to(disk: &DiskDevice, file: &FileName, end: u64) -> bool {
         return true;
     }
     let pages = |offset| {
-        [disk.durable(), disk.forensic()].map(|it| quietly(read(it, file, offset)).flatten().map(Bytes::from))
+        [disk.durable(), disk.forensic()]
+            .map(|it| oracle::read(&it, file, offset..offset + store::HEADER_BYTES as u64))
     };
     let [old, new] = pages(0);
     let is_same_use = old.as_ref().and_then(incarnation) == new.as_ref().and_then(incarnation);

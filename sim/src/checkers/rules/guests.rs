@@ -17,6 +17,7 @@ use simhost::{SimEnv, Stream};
 use super::{Follower, NAME, action_of, changes_voters, report};
 use crate::model::{Checked, Draft, Draw, Focus, GUESTS, HOLDERS, call, ensure, rights};
 use crate::world::cluster::Cluster;
+use crate::world::fault_class::FaultClass;
 use crate::world::oracle::{self, Rows};
 use crate::world::process::lock;
 use crate::world::verdict::Kind;
@@ -66,7 +67,7 @@ impl Guests {
         let own = guests.clone();
         cluster.world.spawn("guests", async move {
             let _working = own.working.lock().await;
-            while !own.cluster.faults.is_calm() {
+            while own.cluster.plan.has(FaultClass::Guests) && !own.cluster.faults.is_calm() {
                 report(&own.cluster, own.act(false).await);
                 own.cluster.world.sleep(Duration::from_millis(own.draws.below(PAUSE_MS_MAX))).await;
             }
@@ -93,9 +94,9 @@ impl Guests {
     /// Sends one command. With `is_settled`, every server knows that the log has to name the sender.
     async fn act(&self, is_settled: bool) -> Checked {
         let Some(draft) = self.look(|draw| draw.command()) else { return Ok(()) };
-        // The operators who replace servers work alone.
+        // The operators who replace servers or fight an attack work alone.
         if let Call::SignChange(sign) = &draft.call
-            && changes_voters(&self.cluster)
+            && (changes_voters(&self.cluster) || self.cluster.plan.has(FaultClass::Ransomware))
             && wire::ChangeRequest::decode(sign.request.clone())?.change
                 == Some(Change::NeedsTwoPersons(true))
         {
@@ -112,7 +113,7 @@ impl Guests {
             Ok(()) => {
                 ensure!(may_send, "{} may not send {draft:?}", holder.identity);
                 ensure!(!is_forged, "a forged signature was accepted: {draft:?}");
-                self.cluster.world.probe("a guest's command was carried out");
+                self.cluster.faults.note_work(FaultClass::Guests);
             }
             Err(error) if is_settled && may_send && error.code() == Some(ErrorCode::Forbidden) => {
                 // The model judges these refusals in the log.
@@ -149,7 +150,7 @@ impl Guests {
         let running = oracle::rows(cluster).into_iter().filter(|rows| rows.meta.process.is_wanted());
         let is_settled =
             running.filter_map(Rows::load).all(|it| it.machine.has_ledgers() && it.machine.is_protected());
-        for _ in 0..CALM_COMMANDS {
+        for _ in (0..CALM_COMMANDS).filter(|_| cluster.plan.has(FaultClass::Guests)) {
             report(cluster, self.act(is_settled).await);
         }
         let deadline = world.now() + LIMIT;
@@ -171,6 +172,11 @@ impl Guests {
             }
             world.sleep(Duration::from_millis(PAUSE_MS_MAX)).await;
         }
+    }
+
+    /// Ends the model's reading of the log.
+    pub(crate) fn end(&self) {
+        lock(&self.follower).is_over = true;
     }
 
     /// All daemons refuse revoked certificates, also on open connections, and nodes serve a tenant only its own shards.
@@ -231,7 +237,10 @@ fn tidying(draw: &Draw<'_>) -> Vec<Call> {
     let (state, mut calls) = (draw.state, Vec::new());
     if state.safeguards().needs_two_persons {
         let request = wire::ChangeRequest { id: draw.id(), change: Some(Change::NeedsTwoPersons(false)) };
-        calls = vec![call!(SignChange { request: request.encode_to_vec() }); 2];
+        // An operator can have only a few requests that wait.
+        let waiting = state.requests.values().filter(|it| it.done_index == 0 && !it.is_rejected);
+        calls.extend(waiting.map(|it| call!(RejectChange { number: it.number })));
+        calls.extend(vec![call!(SignChange { request: request.encode_to_vec() }); 2]);
     }
     for tenant in GUESTS {
         if state.watches.get(tenant).is_some_and(|watch| watch.limit.is_some() || watch.frozen_ms.is_some()) {

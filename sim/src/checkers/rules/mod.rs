@@ -24,6 +24,8 @@ use super::raft::is_log_of_state;
 use super::receipts::Receipts;
 use crate::model::{Checked, Replica, ensure, rights, same};
 use crate::world::cluster::Cluster;
+use crate::world::excuse::Excuse;
+use crate::world::fault_class::FaultClass;
 use crate::world::oracle::{self, Rows};
 use crate::world::process::lock;
 use crate::world::verdict::Kind;
@@ -45,14 +47,15 @@ struct Follower {
     /// For some command ids, the certificate and the access key that the log has to name.
     senders: BTreeMap<Bytes, (wire::Holder, &'static str)>,
     receipts: Receipts,
+    is_over: bool,
 }
 
-/// Follows the log until the run ends, and lets the guests work until the faults end.
+/// Follows the log until the audit ends, and lets the guests work until the faults end.
 pub(crate) fn start(cluster: &Arc<Cluster>) -> Arc<Guests> {
     let follower: Arc<Mutex<Follower>> = Arc::default();
     let (guests, cluster) = (Guests::start(cluster, follower.clone()), cluster.clone());
     cluster.world.clone().spawn("rules", async move {
-        for look in 0_u64.. {
+        for look in (0_u64..).take_while(|_| !lock(&follower).is_over) {
             let followed = lock(&follower).catch_up(&cluster, look.is_multiple_of(COMPARISONS));
             report(&cluster, followed);
             cluster.world.sleep(LOOK).await;
@@ -75,7 +78,7 @@ impl Follower {
         if let Some(replica) = known.as_mut().filter(|replica| replica.index < latest.applied)
             && !self.replay(cluster, replica, latest)?
         {
-            cluster.world.probe("the model skipped a part of the log");
+            cluster.findings.excuse(Excuse::SkippedLog);
             known = None;
         }
         let replica = known.map_or_else(|| Replica::new(latest.kv.scratch(), latest.applied), Ok)?;
@@ -101,6 +104,8 @@ impl Follower {
     fn replay(&mut self, cluster: &Cluster, replica: &mut Replica, latest: &Rows) -> Checked<bool> {
         let log = latest.meta.process.host().kvs().forensic("raft");
         let Some(log) = log.filter(|log| is_log_of_state(log, latest)) else { return Ok(false) };
+        let holder = |host: &simhost::Host| wire::Holder::new(host.identity(), &host.id().serial());
+        replica.honest = cluster.clients().iter().map(|client| holder(client.host())).collect();
         for entry in
             inspect::entries(&log, replica.index + 1, usize::try_from(latest.applied - replica.index)?)?
         {
@@ -143,6 +148,7 @@ impl Follower {
         }
         let outcome = replica.apply_within(position, command)?;
         cluster.world.probe("the model judged an entry of the log");
+        replica.excuse.take().into_iter().for_each(|excuse| cluster.findings.excuse(excuse));
         self.receipts.note(cluster, replica.machine.map(), action, &outcome);
         if replica.state.level > level { check_upgrade(cluster, replica) } else { Ok(()) }
     }
@@ -167,8 +173,7 @@ fn check_upgrade(cluster: &Cluster, replica: &Replica) -> Checked {
 
 /// Whether operators replace metadata servers in this run.
 fn changes_voters(cluster: &Cluster) -> bool {
-    use crate::world::fault_class::FaultClass::{MetaLost, SwapMeta};
-    [MetaLost, SwapMeta].iter().any(|class| cluster.plan.faults.contains_key(class))
+    cluster.plan.has(FaultClass::MetaLost) || cluster.plan.has(FaultClass::SwapMeta)
 }
 
 /// The command that a call asks for.

@@ -314,7 +314,7 @@ impl View {
 }
 
 /// The largest share of disks that are down, in percent, at which the metadata service still marks them as out.
-pub(super) fn out_share_max_percent() -> u8 {
+fn out_share_max_percent() -> u8 {
     meta::Options::new(MetaId(1), "").detection.out_share_max_percent
 }
 

@@ -3,11 +3,12 @@
 //!
 //! A machine runs the production code of gateways. One worker executes one operation at a time in buckets of its own,
 //! so that a small [`model`] can predict the result. If an operation has an unknown outcome, its key is doubtful from
-//! then on, and the worker uses another key. After the repairs, every version of the other keys must be listed and
-//! readable, the counters of each bucket must match its listing, and expired objects must be gone.
+//! then on, and the worker uses another key. After the repairs, every version must be listed and readable, with or without
+//! the effect of such an operation, the counters of each bucket must match its listing, and expired objects must be gone.
 
 mod model;
 mod repeats;
+pub mod rotation;
 mod worker;
 
 use std::collections::BTreeMap;
@@ -18,15 +19,15 @@ use std::time::Duration;
 use client::{Cluster as Client, Options};
 use env::{Clock, Env};
 use proto::{Level, wire};
-use s3::keys::Preset;
 use s3::list::ListRequest;
-use s3::{Gateway, KeyRing, Limits, RequestContext, Settings};
+use s3::{Gateway, KeyError, Limits, RequestContext, Settings};
 use simhost::{Host, SimEnv, Stream};
 
 use crate::world::cluster::{Cluster, PROFILE, TENANT};
+use crate::world::fault_class::FaultClass;
 use crate::world::process::{Process, lock};
 use crate::world::verdict::Kind;
-use model::Bucket;
+use model::{ANY_TAG, Bucket, Key, Version};
 use worker::Worker;
 
 /// The name of this checker in [`crate::checkers::TABLE`].
@@ -59,9 +60,10 @@ pub(crate) struct Load(Option<Arc<State>>);
 
 /// Starts the gateway's machine, if the plan has a gateway.
 pub(crate) fn start(cluster: &Arc<Cluster>) -> Load {
-    let Some(pause_ms_max) = cluster.plan.gateway_pause_ms_max.filter(|_| !cluster.plan.beyond) else {
+    if !cluster.plan.has(FaultClass::Gateway) {
         return Load(None);
-    };
+    }
+    let pause_ms_max = cluster.plan.gateway_pause_ms_max;
     let draws = cluster.world.stream("gateway");
     cluster.world.spawn("access-key", make_key(cluster.clone()));
     let state = Arc::new(State::default());
@@ -86,28 +88,16 @@ fn add_host(cluster: &Cluster, name: &str) -> Host {
 /// Creates the access key as soon as the cluster allows it.
 async fn make_key(cluster: Arc<Cluster>) {
     loop {
-        if let (Ok(operator), Some(ring)) = (cluster.operator().await, ring(&cluster))
-            && let Ok(sealer) = ring.sealer(&operator).await
-        {
-            let grants = vec![Preset::Full.grant(None, "")];
-            let key = wire::AccessKey { id: KEY.into(), tenant: TENANT.into(), grants, ..Default::default() };
-            let key = sealer.seal_secret(&cluster.operator_rng(), key, "secret");
-            let made = operator.admin().add_access_key(key).await;
-            let is_there = |error: &client::Error| error.code() == Some(proto::ErrorCode::AlreadyExists);
-            if made.is_ok() || made.is_err_and(|error| is_there(&error)) {
-                return;
+        if let Ok(operator) = cluster.operator().await {
+            match cluster.add_access_key(&operator, KEY, TENANT).await {
+                Ok(()) => return,
+                Err(KeyError::Cluster(error)) if error.code() == Some(proto::ErrorCode::AlreadyExists) => {
+                    return;
+                }
+                Err(_) => {}
             }
         }
         cluster.world.sleep(REST).await;
-    }
-}
-
-/// Half of the runs have only a legacy key. In the others, the first encrypted put at level 3 makes the tenant's key.
-fn ring(cluster: &Cluster) -> Option<KeyRing> {
-    if cluster.plan.seed % 8 < 4 {
-        KeyRing::parse(&"07".repeat(32)).ok()
-    } else {
-        Some(KeyRing::generate(&Stream::new(7)))
     }
 }
 
@@ -120,7 +110,7 @@ async fn connect(cluster: &Cluster, env: SimEnv) -> Option<Gateway<SimEnv>> {
     let client = Client::connect(env.clone(), options).await.ok()?;
     client.set_extent_stripes_max(tunables.extent_stripes_max);
     let settings = Settings { profile: PROFILE.parse().ok()?, public: BTreeMap::new(), limits: LIMITS };
-    Some(Gateway::new(env, client, ring(cluster)?, settings))
+    Some(Gateway::new(env, client, lock(&cluster.sealing).clone(), settings))
 }
 
 impl Load {
@@ -131,8 +121,8 @@ impl Load {
         }
     }
 
-    /// Compares the repaired cluster with the expected buckets.
-    pub(crate) async fn check(self, cluster: &Cluster) {
+    /// Compares a repaired cluster with the expected buckets. That may be a vault which has taken over.
+    pub(crate) async fn check(&self, cluster: &Cluster) {
         let Load(Some(state)) = self else { return };
         let buckets = lock(&state.buckets).clone();
         if buckets.is_empty() {
@@ -144,11 +134,14 @@ impl Load {
             let signer = gateway.signer(KEY).await.map_err(|refusal| refusal.to_string())?;
             let work = gateway.context(signer.caller.clone());
             let draws = cluster.world.stream("s3 auditor");
-            for (name, bucket) in buckets.iter().filter(|(_, bucket)| !bucket.is_doubtful) {
+            for (name, bucket) in buckets.iter().filter(|(_, bucket)| !bucket.may_be_absent) {
                 check_bucket(cluster, &work, name, bucket, &draws)
                     .await
                     .map_err(|text| format!("{name}: {text}"))?;
-                cluster.world.probe("a bucket of the gateway was audited");
+                cluster.world.probe(match cluster.prefix {
+                    "" => "a bucket of the gateway was audited",
+                    _ => "a vault served the gateway's objects",
+                });
             }
             for name in buckets.iter().filter(|(_, bucket)| bucket.is_gone).map(|(name, _)| name) {
                 deleted(cluster, &work, name).await?;
@@ -195,9 +188,15 @@ async fn check_bucket(
     expired(work, name, draws).await?;
     let all = list(work, name, draws).await.map_err(text)?;
     compare(bucket, &all)?;
-    for (key, versions) in bucket.keys.iter().filter(|(_, key)| !key.is_doubtful) {
-        for version in &versions.versions {
-            worker::read(work, name, key, version).await.map_err(text)??;
+    for (key, expected) in &bucket.keys {
+        if expected.is_doubtful {
+            let listed = all.iter().filter(|found| found.info.key.as_str() == key);
+            check_doubtful(work, (name, key), expected, &Vec::from_iter(listed)).await?;
+            cluster.world.probe("a doubtful key was audited");
+            continue;
+        }
+        for version in &expected.versions {
+            worker::read(work, name, key, version, None).await.map_err(text)??;
         }
     }
     let counted = work.head_bucket(name).await.map_err(text)?;
@@ -213,6 +212,34 @@ async fn check_bucket(
         Some(quota) if total > quota => Err(format!("it has {total} bytes, and a quota of {quota}")),
         _ => Ok(()),
     }
+}
+
+/// A key has its acknowledged versions, with or without the effect of its last operation.
+async fn check_doubtful(
+    work: &RequestContext<SimEnv>,
+    (bucket, key): (&str, &str),
+    expected: &Key,
+    listed: &[&client::S3Object],
+) -> Result<(), String> {
+    let ids =
+        Vec::from_iter(listed.iter().map(|found| s3::versions::name(found.is_named, found.info.version)));
+    if let Some(gone) =
+        expected.versions.iter().find(|it| !ids.contains(&it.id) && !expected.may_lack(&it.id))
+    {
+        return Err(format!("{key} lacks the acknowledged version {}, after {:?}", gone.id, expected.intent));
+    }
+    for (id, found) in ids.into_iter().zip(listed) {
+        let mut verdict = Err(format!("{key} has the version {id}, which no operation has made"));
+        for pieces in expected.may_have(&id).into_iter().filter(|pieces| pieces.is_none() == found.is_marker)
+        {
+            let needs_key = found.facts.encryption.as_ref().is_some_and(|it| it.is_customers);
+            let version = Version { id: id.clone(), pieces, tag: Some(ANY_TAG), needs_key };
+            verdict = verdict
+                .or(worker::read(work, bucket, key, &version, None).await.map_err(|it| it.to_string())?);
+        }
+        verdict?;
+    }
+    Ok(())
 }
 
 /// The bytes of all versions as the cluster lists them. Unlike the sizes that a gateway lists, they include the tags of segments.

@@ -10,6 +10,9 @@ use crate::history::content::fill;
 /// The version id of objects without versioning.
 pub(super) const NULL: &str = "null";
 
+/// The tag of a version of a doubtful key, which is not compared.
+pub(super) const ANY_TAG: u64 = u64::MAX;
+
 /// The content of an object: consecutive values.
 pub(super) type Pieces = Vec<(ValueId, u64)>;
 
@@ -41,6 +44,38 @@ pub(super) struct Key {
     pub(super) versions: Vec<Version>,
     /// An operation on the key has an unknown outcome, and may still take effect.
     pub(super) is_doubtful: bool,
+    /// The effect of the last operation, if it has one.
+    pub(super) intent: Intent,
+}
+
+/// The effect of an operation on the versions of its key.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) enum Intent {
+    #[default]
+    Nothing,
+    /// It adds a version with this content, or a delete marker. That may replace the version `null`.
+    Add(Option<Pieces>),
+    /// It deletes the version with this id.
+    Remove(String),
+}
+
+impl Key {
+    /// Whether a version of a doubtful key may be gone.
+    pub(super) fn may_lack(&self, id: &str) -> bool {
+        self.intent == Intent::Remove(id.to_owned()) || id == NULL && self.intent == Intent::Add(None)
+    }
+
+    /// The contents that the version with this id of a doubtful key may have. `None` is a delete marker.
+    pub(super) fn may_have(&self, id: &str) -> Vec<Option<Pieces>> {
+        let known =
+            self.versions.iter().find(|version| version.id == id).map(|version| version.pieces.clone());
+        match &self.intent {
+            Intent::Add(pieces) if known.is_none() || id == NULL => {
+                known.into_iter().chain([pieces.clone()]).collect()
+            }
+            _ => Vec::from_iter(known),
+        }
+    }
 }
 
 /// A bucket.
@@ -49,6 +84,8 @@ pub(super) struct Bucket {
     pub(super) versioning: Versioning,
     /// The versioning of the bucket is unknown.
     pub(super) is_doubtful: bool,
+    /// The creation or the deletion of the bucket has an unknown outcome.
+    pub(super) may_be_absent: bool,
     /// The bucket is being deleted with all its objects, or has been deleted.
     pub(super) is_gone: bool,
     pub(super) keys: BTreeMap<String, Key>,

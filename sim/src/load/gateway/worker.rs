@@ -1,30 +1,32 @@
 //! The worker of a gateway: one operation at a time.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use env::Clock;
-use env::Env;
+use env::{Env, Spawn, Task};
 use futures_util::future::join_all;
 use proto::wire::{BeginTask, ExpiryRule, ExpiryRules, Quota, SetBucket, TaskKind, Versioning};
 use s3::cipher::{CustomerKey, SseMode};
 use s3::copy::CopyOptions;
 use s3::delete::Deletion;
 use s3::digest::ExpectedBody;
-use s3::get::GetRequest;
+use s3::get::{GetRequest, RangeSpec};
 use s3::put::{Attributes, Condition, PutResult};
 use s3::uploads::UploadRef;
 use s3::{Code, RequestContext};
 use simhost::{SimEnv, Stream};
 
-use super::model::{Bucket, NULL, Pieces, Version, bytes_of};
+use super::model::{ANY_TAG, Bucket, Intent, NULL, Pieces, Version, bytes_of};
 use super::repeats::{Completed, Listed, Resent};
 use super::{EXPIRING, EXPIRY_MS, KEY, NAME, State, compare, connect, list};
 use crate::history::ValueId;
 use crate::world::cluster::{Cluster, TENANT};
+use crate::world::fault_class::FaultClass;
 use crate::world::process::lock;
 use crate::world::verdict::Kind;
 
@@ -53,16 +55,25 @@ impl Worker {
     pub(super) async fn run(self, pause_ms_max: u64) {
         while !self.state.is_over.load(Ordering::Relaxed) {
             if let Some(gateway) = connect(&self.cluster, self.env.clone()).await {
-                let mut failures = 0;
+                let (mut failures, reporter) = (0, gateway.clone());
+                let reports = self
+                    .env
+                    .spawn()
+                    .spawn("reports", async move { match reporter.report_key_uses().await {} });
                 while failures < FAILURES_MAX && !self.state.is_over.load(Ordering::Relaxed) {
                     let pause = self.draws.between(PAUSE_MS_MIN, pause_ms_max);
                     self.env.clock().sleep(Duration::from_millis(pause)).await;
+                    if self.draws.chance(200_000) {
+                        gateway.set_ring(lock(&self.cluster.sealing).clone());
+                    }
                     let done = match gateway.signer(KEY).await {
                         Ok(signer) => self.one(&gateway.context(signer.caller.clone())).await,
                         Err(_) => None,
                     };
+                    self.cluster.count_operation(FaultClass::Gateway, done.is_some());
                     failures = if done.is_some() { 0 } else { failures + 1 };
                 }
+                reports.abort();
             }
             self.env.clock().sleep(Duration::from_secs(1)).await;
         }
@@ -104,7 +115,10 @@ impl Worker {
             }
             _ => {
                 let (key, version) = self.version(&bucket)?;
-                self.judge(read(work, &bucket, &key, &version).await.ok()?);
+                let size: u64 = version.pieces.iter().flatten().map(|(_, size)| size).sum();
+                let first = (size > 0 && draws.chance(500_000)).then(|| draws.below(size));
+                let range = first.map(|first| first..draws.between(first + 1, size));
+                self.judge(read(work, &bucket, &key, &version, range).await.ok()?);
                 Some(())
             }
         }
@@ -131,7 +145,7 @@ impl Worker {
             return newest;
         }
         let name = format!("s3-{number:03}");
-        self.with(&name, |bucket| bucket.is_doubtful = true);
+        self.with(&name, |bucket| (bucket.is_doubtful, bucket.may_be_absent) = (true, true));
         work.create_bucket(&name, false).await.ok()?;
         let quota = self.draws.chance(500_000).then(|| self.draws.between(BYTES_MAX / 3, 4 * BYTES_MAX));
         let rule = ExpiryRule {
@@ -149,7 +163,7 @@ impl Worker {
             ..Default::default()
         };
         work.set_bucket(&name, set).await.ok()?;
-        self.with(&name, |bucket| (bucket.is_doubtful, bucket.quota) = (false, quota));
+        self.with(&name, |bucket| *bucket = Bucket { quota, ..Bucket::default() });
         Some(name)
     }
 
@@ -176,9 +190,18 @@ impl Worker {
                 (0..).map(|age: u32| format!("{}k{drawn}.{age:03}", ["", "d/"][usize::from(drawn > 1)]));
             let mut free = names.filter(|name| bucket.keys.get(name).is_none_or(|key| !key.is_doubtful));
             let name = free.next().unwrap_or_default();
-            bucket.keys.entry(name.clone()).or_default().is_doubtful = true;
+            let key = bucket.keys.entry(name.clone()).or_default();
+            (key.is_doubtful, key.intent) = (true, Intent::Nothing);
             name
         })
+    }
+
+    /// Makes a key doubtful until the outcome of the next operation is known.
+    fn intend(&self, bucket: &str, key: &str, intent: Intent) {
+        self.with(bucket, |bucket| {
+            let key = bucket.keys.entry(key.to_owned()).or_default();
+            (key.is_doubtful, key.intent) = (true, intent);
+        });
     }
 
     /// A random version of a key that is not doubtful.
@@ -254,8 +277,21 @@ impl Worker {
             md5: is_wrong.then(|| vec![0; 16].into()),
             ..Default::default()
         };
-        let put = work.put_object(bucket, key, sent, self.attributes(), Condition::None, announced);
-        let expected = is_wrong.then_some(Code::BadDigest);
+        let is_new = !is_wrong && self.draws.chance(200_000);
+        let exists =
+            self.with(bucket, |bucket| bucket.versions(key).first().is_some_and(|it| it.pieces.is_some()));
+        let expected = if is_wrong {
+            Some(Code::BadDigest)
+        } else {
+            (is_new && exists).then_some(Code::PreconditionFailed)
+        };
+        self.intend(
+            bucket,
+            key,
+            expected.map_or_else(|| Intent::Add(Some(pieces.clone())), |_| Intent::Nothing),
+        );
+        let condition = if is_new { Condition::Absent } else { Condition::None };
+        let put = work.put_object(bucket, key, sent, self.attributes(), condition, announced);
         if let Some(done) = self.ended((bucket, key), put.await, expected)? {
             self.add(bucket, key, done, pieces);
         }
@@ -295,6 +331,8 @@ impl Worker {
         let listed: Listed = parts.iter().map(|(number, (etag, _))| (*number, etag.clone())).collect();
         let number = self.draws.pick(&listed)?.0;
         let resent = Resent { number, bytes: bytes_of(&vec![parts.get(&number)?.1]).into(), took };
+        let pieces: Pieces = parts.into_values().map(|(_, piece)| piece).collect();
+        self.intend(bucket, key, Intent::Add(Some(pieces.clone())));
         let completed = Box::pin(self.complete_among_repeats(work, named, &listed, resent)).await;
         if let Some(done) = self.ended((bucket, key), completed, None)? {
             self.cluster.world.probe("parts became an object");
@@ -306,7 +344,7 @@ impl Worker {
                 listed,
                 done: done.clone(),
             });
-            self.add(bucket, key, done, parts.into_values().map(|(_, piece)| piece).collect());
+            self.add(bucket, key, done, pieces);
         }
         Some(())
     }
@@ -328,6 +366,7 @@ impl Worker {
         let copy =
             |_| work.copy_object((bucket, asked.clone()), (bucket, &key), options.clone(), Condition::None);
         let mut made = Vec::new();
+        self.intend(bucket, &key, Intent::Add(Some(pieces.clone())));
         for copied in join_all((0..times).map(copy)).await {
             self.with(bucket, |bucket| bucket.keys.entry(key.clone()).or_default().is_doubtful = true);
             made.extend(self.ended((bucket, &key), copied, None)?.map(|(done, _)| done));
@@ -343,6 +382,7 @@ impl Worker {
         let version =
             self.draws.pick(&versions).filter(|_| self.draws.chance(500_000)).map(|it| it.id.clone());
         let deletion = Deletion { key: key.to_owned(), version: version.clone(), ..Default::default() };
+        self.intend(bucket, key, version.clone().map_or(Intent::Add(None), Intent::Remove));
         let deleted = work.delete_object(bucket, &deletion).await;
         let deleted = self.ended((bucket, key), deleted, None)??;
         self.with(bucket, |bucket| match version {
@@ -362,7 +402,7 @@ impl Worker {
         let (key, version) = self.version(bucket)?;
         version.pieces?;
         let value = self.draws.below(1_000);
-        self.with(bucket, |bucket| bucket.keys.entry(key.clone()).or_default().is_doubtful = true);
+        self.intend(bucket, &key, Intent::Nothing);
         let tags = BTreeMap::from([("tag".to_owned(), value.to_string())]);
         let put = work.put_tags(bucket, &key, Some(&version.id), tags).await;
         self.ended((bucket, &key), put, None)?;
@@ -375,7 +415,7 @@ impl Worker {
 
     /// Deletes the bucket with all its objects, as an operator.
     async fn remove(&self, bucket: &str) -> Option<()> {
-        self.with(bucket, |bucket| bucket.is_doubtful = true);
+        self.with(bucket, |bucket| (bucket.is_doubtful, bucket.may_be_absent) = (true, true));
         let kind = TaskKind::DeleteBucket.into();
         let (tenant, name) = (TENANT.to_owned(), bucket.to_owned());
         let begin = BeginTask { kind, tenant, bucket: name, ..Default::default() };
@@ -402,16 +442,18 @@ pub(super) fn own_key() -> Option<CustomerKey> {
     CustomerKey::new(&[7; 32])
 }
 
-/// Reads a version. The inner error describes a broken promise.
+/// Reads a version, or a range of it. The inner error describes a broken promise.
 pub(super) async fn read(
     work: &RequestContext<SimEnv>,
     bucket: &str,
     key: &str,
     version: &Version,
+    range: Option<Range<u64>>,
 ) -> Result<Result<(), String>, s3::Error> {
     let broken = |text: String| Ok(Err(format!("{bucket}/{key}, version {}: {text}", version.id)));
     let asked = GetRequest::new(key, Some(&version.id))?;
-    let asked = GetRequest { customer_key: own_key().filter(|_| version.needs_key), ..asked };
+    let spec = range.as_ref().map(|range| RangeSpec::From(range.start, Some(range.end - 1)));
+    let asked = GetRequest { customer_key: own_key().filter(|_| version.needs_key), range: spec, ..asked };
     let mut found = match (work.get_object(bucket, asked).await, &version.pieces) {
         (Err(refusal), None) if refusal.code == Code::MethodNotAllowed => return Ok(Ok(())),
         (Err(refusal), _) if refusal.code.status() < 500 => return broken(refusal.to_string()),
@@ -419,7 +461,7 @@ pub(super) async fn read(
     };
     let Some(pieces) = &version.pieces else { return broken("a marker has bytes".to_owned()) };
     let tag = found.head.object.facts.tags.get("tag").cloned();
-    if tag != version.tag.map(|tag| tag.to_string()) {
+    if version.tag != Some(ANY_TAG) && tag != version.tag.map(|tag| tag.to_string()) {
         return broken(format!("its tag should be {:?}, not {tag:?}", version.tag));
     }
     let mut bytes = Vec::new();
@@ -434,7 +476,8 @@ pub(super) async fn read(
             Err(refusal) => return Err(refusal),
         }
     }
-    if bytes == bytes_of(pieces) {
+    let (whole, index) = (bytes_of(pieces), |offset| usize::try_from(offset).unwrap_or_default());
+    if bytes == whole[range.map_or(0..whole.len(), |range| index(range.start)..index(range.end))] {
         Ok(Ok(()))
     } else {
         broken("its bytes are not those that were put".to_owned())

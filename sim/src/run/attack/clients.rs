@@ -16,6 +16,7 @@ use super::contents::Name;
 use super::{Attack, BUCKETS, DISK_BYTES, Outcome, SECOND, VAULT, VICTIM};
 use crate::checkers::attack::GRACE;
 use crate::world::cluster::PROFILE;
+use crate::world::fault_class::FaultClass;
 use crate::world::oracle;
 use crate::world::process::lock;
 
@@ -66,7 +67,7 @@ impl Attack {
         while !self.cluster.faults.is_calm() {
             let changed = self.change(tenant, &draws).await;
             world.event(None, "client", &[u64::from(changed.is_ok())], || format!("{name}: {changed:?}"));
-            self.count_operation(changed.is_ok());
+            self.cluster.count_operation(FaultClass::Ransomware, changed.is_ok());
             world.sleep(Duration::from_millis(draws.between(1, pause_ms_max))).await;
         }
     }
@@ -129,8 +130,8 @@ impl Attack {
     }
 
     /// Creates the buckets and objects that the victim has before the attack.
-    pub(super) async fn fill(&self, tenant: &Tenant<SimEnv>) -> Outcome {
-        let profile = PROFILE.parse()?;
+    pub(super) async fn fill(&self) -> Outcome {
+        let (tenant, profile) = (&self.owner, PROFILE.parse()?);
         for name in BUCKETS {
             let bucket = tenant.bucket(name.parse()?);
             match name {
@@ -147,7 +148,11 @@ impl Attack {
                     .then_some(wire::Lock { retention: Some(retention), hold: 0 });
                 let facts = wire::S3Facts { tags: tags(&self.draws), lock, ..Default::default() };
                 let key = format!("key-{}", self.draws.below(KEYS)).parse()?;
-                self.put(&bucket, &key, self.size(&self.draws), Some(facts)).await?;
+                let put = self.put(&bucket, &key, self.size(&self.draws), Some(facts)).await;
+                // Other files may leave the disks little room.
+                if self.cluster.plan.room.is_none() {
+                    put?;
+                }
             }
         }
         self.cluster.world.tell(None, || format!("tenant {VICTIM} has its data"));
@@ -155,13 +160,14 @@ impl Attack {
     }
 
     /// Another tenant overwrites small objects until the faults end. It must not suffer for the deletions of the victim.
-    pub(super) async fn work_beside(&self, bucket: &Bucket<SimEnv>) -> Outcome {
+    pub(super) async fn work_beside(&self) -> Outcome {
+        let bucket = &self.neighbour.bucket("plain".parse()?);
         let (world, draws) = (&self.cluster.world, self.cluster.world.stream("load").fork("neighbour"));
         while !self.cluster.faults.is_calm() {
             let put = self
                 .put(bucket, &format!("key-{}", draws.below(3)).parse()?, draws.between(1, 500), None)
                 .await;
-            self.count_operation(put.is_ok());
+            self.cluster.count_operation(FaultClass::Ransomware, put.is_ok());
             if let Some(error) = put.err().filter(|error| error.code() == Some(ErrorCode::QuotaExceeded)) {
                 let disks = oracle::disks(&self.cluster).by_uuid;
                 let used = disks
@@ -178,11 +184,6 @@ impl Attack {
             world.sleep(SECOND / 2).await;
         }
         Ok(())
-    }
-
-    fn count_operation(&self, is_acknowledged: bool) {
-        let (all, acknowledged) = &mut *lock(&self.cluster.attack_operations);
-        (*all, *acknowledged) = (*all + 1, *acknowledged + u64::from(is_acknowledged));
     }
 
     /// A retention from the right time on.

@@ -19,7 +19,10 @@ use proto::wire::entry::Payload;
 use super::contents::{Contents, Name, Version, rows};
 use super::{NEIGHBOUR, STOLEN_KEY, VICTIM};
 use crate::checkers::attack::{FREEZE, GRACE, LIMITS, LOCKS, SALVAGE};
+use crate::world::excuse::Excuse;
 use crate::world::fault_state::Restores;
+use crate::world::plan::Plan;
+use crate::world::verdict::millis;
 
 /// Jumps of a day count as ordinary time, and cluster time may be some minutes ahead of the signed time.
 const JUMPS_MS: u64 = JUMPS_MS_MAX + HOUR_MS;
@@ -68,8 +71,10 @@ pub(super) struct Allowance {
 #[derive(Default)]
 pub(super) struct Model {
     pub(super) state: State,
-    pub(super) grace_ms: u64,
-    pub(super) purges_early: bool,
+    /// The victim is recovered, and later steps are not judged.
+    pub(super) is_over: bool,
+    grace_ms: u64,
+    purges_early: bool,
     /// A freeze of the victim was acknowledged, and no thaw has been applied since.
     pub(super) is_frozen: bool,
     /// Number of thaws and restores of the metadata. Each ends a freeze.
@@ -97,13 +102,14 @@ pub(super) struct Model {
     is_order_lost: bool,
     /// The rare situations since the last look.
     pub(super) probes: Vec<&'static str>,
+    pub(super) excuses: Vec<Excuse>,
 }
 
 impl State {
     fn read(kv: &impl KvRead, applied: u64) -> Self {
         let totals = rows::<wire::Totals>(kv, t::TOTALS, &t::whole_table()).pop();
         let is_restore = |task: &wire::Task| {
-            task.kind() == wire::TaskKind::Restore && task.state() == wire::TaskState::Running
+            task.kind() == wire::TaskKind::Restore && task.tenant == VICTIM && task.is_active()
         };
         Self {
             applied,
@@ -172,6 +178,10 @@ impl Allowance {
 }
 
 impl Model {
+    pub(super) fn new(plan: &Plan) -> Self {
+        Self { grace_ms: millis(plan.tunables.grace), purges_early: plan.purges_early, ..Self::default() }
+    }
+
     /// Takes note of a write to a state store. `raft` is the store with the log of the same server.
     pub(super) fn observe(
         &mut self,
@@ -223,7 +233,9 @@ impl Model {
     }
 
     fn check(&mut self, step: &Step<'_>) -> Result<(), Broken> {
-        let thaws = step.has(|action| matches!(action, Action::Thaw(_)));
+        let thaws = step.has(
+            |action| matches!(action, Action::Thaw(thaw) if ["", VICTIM].contains(&thaw.tenant.as_str())),
+        );
         if thaws {
             if self.is_frozen {
                 let anew_ms = step.before.time_ms.min(step.facts.now_ms);
@@ -273,7 +285,7 @@ impl Model {
             } else if began_ms + self.grace_ms <= step.latest_ms() {
                 self.probes.push("a grace period ended during an attack");
             } else if self.purges_early {
-                self.probes.push("full disks ended a grace period");
+                self.excuses.push(Excuse::PurgedEarly);
             } else {
                 return Err((GRACE, format!("{text}, which lasts {} ms", self.grace_ms)));
             }

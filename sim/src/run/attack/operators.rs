@@ -37,7 +37,7 @@ impl Attack {
             let done = match order {
                 Order::Freeze => self.freeze_for_a_while(&draws).await,
                 Order::Thaw => self.thaw().await,
-                Order::LimitTenant => self.limit_tenant(&draws).await,
+                Order::LimitTenant => self.set_limit(self.draw_limit(&draws)).await,
                 Order::LimitKey => self.limit_key(&draws).await,
                 Order::Purge => self.purge(&draws).await,
                 Order::DeleteBucket => self.delete_bucket(&draws).await,
@@ -83,7 +83,8 @@ impl Attack {
     }
 
     async fn freeze(&self, draws: &Stream) -> Outcome {
-        let tenant = if draws.chance(200_000) { "" } else { VICTIM };
+        // The other loads expect no freeze.
+        let tenant = if self.cluster.plan.focus.is_alone && draws.chance(200_000) { "" } else { VICTIM };
         let freeze = |command_id| wire::Freeze { tenant: tenant.to_owned(), command_id };
         self.establish(freeze, |model| model.is_frozen = true).await
     }
@@ -98,8 +99,8 @@ impl Attack {
         self.thaw().await
     }
 
-    async fn limit_tenant(&self, draws: &Stream) -> Outcome {
-        let limit = Some(self.draw_limit(draws));
+    pub(super) async fn set_limit(&self, limit: wire::LossLimit) -> Outcome {
+        let limit = Some(limit);
         lock(&self.model).of_tenant.limit = None;
         let set = |command_id| wire::SetLossRules {
             tenant: VICTIM.to_owned(),
@@ -184,7 +185,8 @@ impl Attack {
         }
         let wrong = match (task.state(), &model.restored) {
             (wire::TaskState::Done, Some(restored)) => mismatch(&restore, &then, restored),
-            (wire::TaskState::Done, None) => return Ok(()),
+            // Other operators pause and cancel any task.
+            (wire::TaskState::Done, None) | (wire::TaskState::Cancelled, _) => return Ok(()),
             _ => Some(format!("the task has not succeeded: {task:?}")),
         };
         match wrong {
@@ -221,7 +223,7 @@ impl Attack {
         while world.now() < end {
             let tasks = self.order(|_| wire::ListTasks {}).await?.tasks;
             let task = tasks.into_iter().find(|task| task.id == id).ok_or("the task is gone")?;
-            if task.state() != wire::TaskState::Running {
+            if !task.is_active() {
                 return Ok(task);
             }
             let strikes = kills > 0 && task.slots_done > 0 && !self.cluster.faults.is_calm();

@@ -28,7 +28,6 @@ use simhost::{Death, SimEnv, Stream};
 use crate::plants::{self, DisabledGuard};
 use crate::run::options::{HEALING_LIMIT, RunOptions};
 use crate::world::cluster::{BUCKET, Cluster, MetaHost, PROFILE, TENANT};
-use crate::world::fault_class::FaultClass;
 use crate::world::oracle;
 use crate::world::plan::{NodePlan, Plan};
 use crate::world::process::{Process, lock};
@@ -49,21 +48,6 @@ type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 
 /// Makes a plan fit for a Byzantine run: a small cluster with several servers, and faults that destroy nothing by themselves.
 pub(crate) fn adapt(plan: &mut Plan) {
-    use FaultClass as F;
-    let harmless = [
-        F::LyingMeta,
-        F::KillProcess,
-        F::PowerMachine,
-        F::CleanRestart,
-        F::Pause,
-        F::Partition,
-        F::IsolateSome,
-        F::BreakConnections,
-        F::ClockJump,
-        F::ClockDrift,
-        F::KvSlow,
-    ];
-    plan.faults.retain(|class, _| harmless.contains(class));
     (plan.metas, plan.beyond) = (plan.metas.max(3), false);
     plan.profile =
         crate::world::plan::ProfilePlan { k: 2, m: 1, slots_per_disk: 1, ..Plan::bench(0).profile };

@@ -11,6 +11,7 @@ use proto::wire::{self, Collection, ObjectRow};
 
 use crate::model::message;
 use crate::run::attack::contents::rows;
+use crate::world::cluster::MISBEHAVING_BUCKET;
 
 /// The versions of a collection without their placement, by key and number. Settings and access keys have the number 0.
 pub(super) type Rows = BTreeMap<(Bytes, u64), Arc<ObjectRow>>;
@@ -49,7 +50,17 @@ fn record(key: &str, record: &impl Message) -> ((Bytes, u64), Arc<ObjectRow>) {
     )
 }
 
-/// The site's own tenants and buckets.
+/// A row of a copy, as [`own`] would give it. The keys of a tenant are not compared: a gateway reads with them after a take-over.
+fn copied(of: &Collection, key: Bytes, row: ObjectRow) -> Option<((Bytes, u64), Arc<ObjectRow>)> {
+    if of.is_bucket() || !key.is_empty() {
+        return Some(entry(key, row));
+    }
+    let wire::TenantRecord { created_ms, quota, rate_limit, is_removed, .. } =
+        Message::decode(row.inline).ok()?;
+    (!is_removed).then(|| record("", &message!(TenantRecord { created_ms, quota, rate_limit })))
+}
+
+/// The site's own tenants and buckets, without that of the clients that break the rules.
 pub(super) fn own(kv: &impl KvRead) -> Contents {
     let (mut contents, mut tenants) = (Contents::new(), BTreeMap::new());
     for (_, wire::TenantRow { id, name, created_ms, quota, rate_limit, .. }) in all(kv, t::TENANTS) {
@@ -58,10 +69,14 @@ pub(super) fn own(kv: &impl KvRead) -> Contents {
         tenants.insert(id, name);
     }
     for (_, key) in all::<wire::AccessKey>(kv, t::ACCESS_KEYS) {
+        let key = wire::AccessKey { losses: Vec::new(), last_use: None, ..key };
         contents.entry(Collection::new(&key.tenant, "")).or_default().extend([record(&key.id, &key)]);
     }
     for (base, bucket) in all::<wire::BucketRow>(kv, t::BUCKETS) {
-        let Some(tenant) = tenants.get(&bucket.tenant).filter(|_| bucket.clearing.is_none()) else {
+        let Some(tenant) = tenants
+            .get(&bucket.tenant)
+            .filter(|_| bucket.clearing.is_none() && bucket.name != MISBEHAVING_BUCKET)
+        else {
             continue;
         };
         let (range, wire::BucketRow { created_ms, versioning, quota, .. }) =
@@ -70,6 +85,7 @@ pub(super) fn own(kv: &impl KvRead) -> Contents {
             created_ms: *created_ms,
             versioning: *versioning,
             quota: *quota,
+            is_quota_of_tenant: bucket.is_quota_of_tenant,
             lock: bucket.lock.map(|lock| wire::BucketLock { retained_until_ms: 0, holds: 0, ..lock }),
             settings: rows::<wire::BucketSettings>(kv, t::BUCKET_SETTINGS, &range).pop().map(|(_, row)| row),
         });
@@ -91,9 +107,9 @@ impl Copied {
         let stored = kv.scan(t::COPIES, &range, Order::Ascending, usize::MAX).unwrap_or_default();
         let decoded = std::cell::LazyCell::new(|| {
             let decode = |(key, row): (Bytes, ObjectRow)| {
-                (row.stay.unwrap_or_default(), entry(key.slice(base.len()..key.len() - 17), row))
+                Some((row.stay.unwrap_or_default(), copied(of, key.slice(base.len()..key.len() - 17), row)?))
             };
-            Vec::from_iter(rows(kv, t::COPIES, &range).into_iter().map(decode))
+            Vec::from_iter(rows(kv, t::COPIES, &range).into_iter().filter_map(decode))
         });
         let (is_same, mut points) = (stored == self.stored, BTreeMap::new());
         for (_, point @ wire::Point { number, .. }) in rows(kv, t::POINTS, &range) {

@@ -15,6 +15,7 @@ use super::{MAIN, NEIGHBOUR, Sites};
 use crate::model::{Checked, message};
 use crate::run::attack::clients::{bytes_of, tags};
 use crate::world::cluster::{PROFILE, TENANT};
+use crate::world::fault_class::FaultClass;
 use crate::world::process::lock;
 
 /// The versioning of `switching` is enabled and suspended at random.
@@ -60,7 +61,11 @@ impl Sites {
         for names in BUCKETS {
             let bucket = self.create(MAIN, names).await?;
             for _ in 0..self.load.between(1, 8) {
-                self.put(&bucket, &key(&self.load)?).await?;
+                let put = self.put(&bucket, &key(&self.load)?).await;
+                // Other files may leave the disks little room.
+                if self.clusters[MAIN].plan.room.is_none() {
+                    put?;
+                }
             }
         }
         Ok(())
@@ -69,12 +74,11 @@ impl Sites {
     /// Changes a site at random for some time. Many changes are refused.
     pub(super) async fn work(&self, site: usize, time: Duration) {
         let (end, main) = (self.world.now() + time, &self.clusters[MAIN]);
-        while self.world.now() < end && lock(&main.attack_operations).0 < main.plan.load.operations_max {
+        for _ in (0..main.plan.load.operations_max).take_while(|_| self.world.now() < end) {
             self.world.sleep(Duration::from_millis(self.load.skewed(5, 1_000))).await;
             let changed = self.change(site, &self.load).await;
             self.world.event(None, "client", &[u64::from(changed.is_ok())], || format!("{changed:?}"));
-            let (all, acknowledged) = &mut *lock(&main.attack_operations);
-            (*all, *acknowledged) = (*all + 1, *acknowledged + u64::from(changed.is_ok()));
+            main.count_operation(FaultClass::Vault, changed.is_ok());
         }
     }
 
@@ -117,16 +121,7 @@ impl Sites {
                 client.ask(copy).await?;
             }
             89..92 => bucket.set(message!(SetBucket { tags: wire::Tags { tags: tags(draws) } })).await?,
-            92..95 => {
-                let grants = [message!(Grant { rights: [i32::from(wire::Right::Write)] })];
-                let key = message!(AccessKey {
-                    id: tenant.to_uppercase(),
-                    tenant,
-                    grants,
-                    sealed_secret: vec![7; 32]
-                });
-                client.admin().add_access_key(key).await?;
-            }
+            92..95 => self.clusters[MAIN].add_access_key(client, &tenant.to_uppercase(), tenant).await?,
             95 => {
                 client.ask(message!(DeleteAccessKey { command_id, id: tenant.to_uppercase() })).await?;
             }
@@ -164,7 +159,9 @@ impl Sites {
                 .await
                 .map(drop)?);
         }
-        let sizes = [size + 1, draws.skewed(1, 20_000), draws.below(3)];
+        // Each part is an extent, and a reader gets the places of many extents in several pages.
+        let further = (0..[1, 1, 4, 22][draws.index(4)]).map(|_| draws.skewed(1, 5_000));
+        let sizes = Vec::from_iter([size + 1].into_iter().chain(further).chain([draws.below(3)]));
         let (mut bytes, mut parts) = (bytes_of(&content_type, sizes.iter().sum()), Vec::new());
         facts.encryption = Some(message!(Encryption { sealed_key: vec![9; 32] }));
         let upload =

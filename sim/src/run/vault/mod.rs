@@ -1,8 +1,9 @@
-//! A run with two sites. The [`model`] checks each change of their metadata.
+//! A second site is the vault of the first. The [`model`] checks each change of their metadata.
 //!
 //! 1. The main site gets data, and the second site becomes its vault.
-//! 2. Faults strike both sites, the puller and its link, while clients work ([`load`]). Afterwards the vault must catch up.
-//! 3. A point is restored ([`reads`]). In half of the runs, the main site then becomes [`hostile`].
+//! 2. Faults strike both sites, the puller and its link, while clients work ([`load`]). The vault copies all tenants of the run.
+//! 3. After the audit of the main site, the vault must catch up, and a point is restored ([`reads`]). In half of the runs, the main
+//!    site then becomes [`hostile`].
 //! 4. The main site stops during a copy. The vault reads its points alone, takes over, and serves.
 //! 5. The main site returns, follows the second site, and takes over. The second site becomes its vault again.
 
@@ -29,11 +30,13 @@ use vault::{Link, Puller};
 use super::attack;
 use super::options::RunOptions;
 use crate::checkers::vault::{EXACT, HONEST, LIVE, REVERSIBLE};
+use crate::load::gateway;
 use crate::model::{Checked, ensure, message, same};
-use crate::world::cluster::{Cluster, PROFILE, TENANT};
+use crate::world::cluster::{Cluster, MISBEHAVING_BUCKET, PROFILE, TENANT};
 use crate::world::fault_class::FaultClass;
+use crate::world::focus::Focus;
 use crate::world::oracle;
-use crate::world::plan::{Plan, ProfilePlan};
+use crate::world::plan::{NodePlan, Plan, ProfilePlan};
 use crate::world::process::{Process, lock};
 use crate::world::verdict::Kind;
 use crate::{faults, plants};
@@ -42,7 +45,9 @@ use model::{Model, Write, same_contents};
 /// The places of the two sites in all arrays.
 const MAIN: usize = 0;
 const SECOND_SITE: usize = 1;
-const NEIGHBOUR: &str = "rennes";
+const NEIGHBOUR: &str = "brest";
+/// The capacity of each disk of the second site.
+const DISK_BYTES: u64 = 512 << 20;
 const SECOND: Duration = Duration::from_secs(1);
 /// Without faults, each step succeeds within this time.
 const STEP_LIMIT: Duration = Duration::from_secs(90);
@@ -61,8 +66,8 @@ impl Blame for Checked {
     }
 }
 
-/// Makes a plan fit for two sites: the small cluster of an attack, failing disks and stores, and work in many steps.
-pub(crate) fn adapt(plan: &mut Plan) {
+/// Makes a plan fit for a site that runs alone: a small cluster that loses no shard, and work in many steps.
+pub(super) fn isolate(plan: &mut Plan) {
     use FaultClass as F;
     let further = [
         F::Vault,
@@ -75,16 +80,24 @@ pub(crate) fn adapt(plan: &mut Plan) {
         F::KvStuck,
         F::KvErrors,
     ];
-    let (drawn, storm, draws) = (plan.faults.clone(), plan.storm, Stream::new(plan.seed).fork("vault"));
-    attack::adapt(plan);
-    plan.faults.retain(|class, _| !class.is_of_attack());
-    plan.faults.extend(drawn.into_iter().filter(|(class, _)| further.contains(class)));
-    (plan.storm, plan.metas) = (storm / 2, plan.metas.min(3));
+    plan.faults.retain(|class, _| class.only_interrupts() || further.contains(class));
+    attack::make_small(plan);
+    let draws = Stream::new(plan.seed).fork("vault");
+    plan.metas = plan.metas.min(3);
     plan.tunables.restore_step_versions = [1, 2, 5][draws.index(3)];
     plan.tunables.snapshot_every = draws.skewed(20, 200);
 }
 
-struct Sites {
+/// The plan of the second site. The network has the spikes of the main site.
+fn second_plan(main: &Plan) -> Plan {
+    let mut plan = Plan { focus: Focus::default(), ..main.clone() };
+    isolate(&mut plan);
+    plan.faults.remove(&FaultClass::LatencySpikes);
+    plan.racks.fill(vec![NodePlan { disks: vec![DISK_BYTES] }]);
+    Plan { profile: ProfilePlan { m: 2, ..plan.profile.clone() }, ..plan }
+}
+
+pub(super) struct Sites {
     world: World,
     clusters: [Arc<Cluster>; 2],
     /// No fault affects the machines of the operators.
@@ -98,27 +111,17 @@ struct Sites {
     load: Stream,
 }
 
-/// Runs all phases.
-pub(crate) async fn run(main: Arc<Cluster>, options: RunOptions) {
-    let plan = Plan { profile: ProfilePlan { m: 2, ..main.plan.profile.clone() }, ..main.plan.clone() };
-    let second = Cluster::build_with_prefix(&main.world, plan, "second-");
-    attack::tap::install(&main);
-    main.faults.count(FaultClass::Vault);
-    let outcome = match Sites::found([main.clone(), second.clone()], &options).await {
-        Ok(sites) => sites.phases(&options).await,
-        Err(error) => Err(error).blame("founding"),
-    };
-    for finding in second.findings.all() {
-        main.findings.report(&main.world, finding.kind, finding.checker, finding.text);
-    }
-    report(&main, outcome);
-}
-
 fn report(main: &Cluster, outcome: Outcome) {
     if let Err((checker, text)) = outcome {
-        let kind = if [LIVE, "founding"].contains(&checker) { Kind::Liveness } else { Kind::Correctness };
+        let kind = if checker == LIVE { Kind::Liveness } else { Kind::Correctness };
         main.findings.report(&main.world, kind, checker, text);
     }
+}
+
+/// The servers that should run.
+fn servers(cluster: &Cluster) -> Vec<Process> {
+    let metas = cluster.metas().into_iter().map(|it| it.process.clone());
+    metas.chain(cluster.nodes().iter().map(|it| it.process.clone())).filter(Process::is_wanted).collect()
 }
 
 /// Ends the process of a machine, and starts another one.
@@ -128,15 +131,18 @@ fn reboot(host: &Host) -> SimEnv {
 }
 
 impl Sites {
-    async fn found(clusters: [Arc<Cluster>; 2], options: &RunOptions) -> Checked<Self> {
-        for cluster in &clusters {
-            plants::install(cluster, options.plant.as_deref());
-            cluster.found().await?;
+    /// Founds the second site, and makes it the vault of the main site.
+    pub(super) async fn found(main: &Arc<Cluster>, options: &RunOptions) -> Checked<Self> {
+        let second = Cluster::build_with_prefix(&main.world, second_plan(&main.plan), "second-");
+        if let Some(traffic) = main.traffic() {
+            lock(&traffic.state).unchecked = servers(&second).iter().map(|it| it.host().id()).collect();
         }
-        let (world, operators) =
-            (clusters[MAIN].world.clone(), [clusters[0].operator().await?, clusters[1].operator().await?]);
-        let (draws, load) = (world.stream("nemesis").fork("sites"), world.stream("load"));
+        plants::install(&second, options.plant.as_deref());
+        second.found().await?;
+        let (world, operators) = (main.world.clone(), [main.operator().await?, second.operator().await?]);
+        let (draws, load) = (world.stream("nemesis").fork("sites"), world.stream("load").fork("sites"));
         let (keeps_long, (model, pullers)) = (draws.chance(400_000), Default::default());
+        let clusters = [main.clone(), second];
         let mut sites = Self { world, clusters, operators, pullers, model, keeps_long, draws, load };
         lock(&sites.model).keep_ms = if keeps_long { DAY_MS } else { sites.draws.between(1_000, 10_000) };
         for site in [MAIN, SECOND_SITE] {
@@ -146,12 +152,43 @@ impl Sites {
             sites.pull(site, false);
         }
         sites.fill().await?;
+        sites.follow(SECOND_SITE, 0).await?;
         Ok(sites)
     }
 
-    async fn phases(&self, options: &RunOptions) -> Outcome {
-        self.follow(SECOND_SITE, 0).await.blame(LIVE)?;
-        self.storm(options).await;
+    /// The vault copies, under faults of its own, until the faults of the main site end.
+    pub(super) async fn copy(&self, options: &RunOptions) {
+        self.accept(SECOND_SITE).await;
+        self.pull(SECOND_SITE, true);
+        let second = &self.clusters[SECOND_SITE];
+        let faults = async {
+            faults::storm(second, |number| options.skips(number)).await;
+            faults::calm(second).await;
+        };
+        tokio::join!(biased; faults, self.work(MAIN, second.plan.storm), self.disturb_puller());
+    }
+
+    /// Switches the vault off until [`end`](Self::end), since an idle site would slow the other phases down. Returns its servers.
+    pub(super) fn rest(&self) -> Vec<Process> {
+        self.pull(SECOND_SITE, false);
+        self.switch_off(SECOND_SITE)
+    }
+
+    /// Runs the phases after the storm. `resting` are the servers of the vault, and `gateway` reads its objects after the take-over.
+    pub(super) async fn end(&self, options: &RunOptions, resting: Vec<Process>, gateway: &gateway::Load) {
+        resting.iter().for_each(|server| server.want(true));
+        self.pull(SECOND_SITE, true);
+        self.phase(3, "the vault catches up");
+        // The servers start, and broken connections take some seconds to end.
+        self.world.sleep(5 * SECOND).await;
+        let (outcome, [main, second]) = (self.phases(options, gateway).await, &self.clusters);
+        for finding in second.findings.all() {
+            main.findings.report(&main.world, finding.kind, finding.checker, finding.text);
+        }
+        report(main, outcome);
+    }
+
+    async fn phases(&self, options: &RunOptions, gateway: &gateway::Load) -> Outcome {
         self.catch_up(SECOND_SITE).await.blame(LIVE)?;
         self.restore().await.blame(EXACT)?;
         let mut as_of_ms = None;
@@ -172,32 +209,26 @@ impl Sites {
         self.phase(5, "the main site is lost");
         self.pull(SECOND_SITE, true);
         self.work(MAIN, 3 * SECOND).await;
-        self.switch(MAIN, false);
+        let lost = self.switch_off(MAIN);
+        let safe = lock(&self.clusters[MAIN].sealing).clone();
+        *lock(&self.clusters[SECOND_SITE].sealing) = safe;
         self.persist(async || self.read_points(SECOND_SITE).await).await.blame(HONEST)?;
         self.take_over(SECOND_SITE, as_of_ms).await.blame(REVERSIBLE)?;
+        gateway.check(&self.clusters[SECOND_SITE]).await;
         as_of_ms.inspect(|_| self.world.probe("a vault took over an earlier time"));
         self.work(SECOND_SITE, 4 * SECOND).await;
+        // A node that was lost for good keeps the main site from finishing its upgrade, and such a site cannot follow a newer one.
+        if oracle::latest(&self.clusters[MAIN]).is_some_and(|main| main.machine.level() < Level::NEWEST) {
+            return Ok(());
+        }
         self.phase(6, "failback");
+        lost.iter().for_each(|server| server.want(true));
         self.fail_back().await.blame(REVERSIBLE)?;
         self.work(MAIN, 2 * SECOND).await;
         self.catch_up(SECOND_SITE).await.blame(LIVE)?;
         self.persist(async || self.read_points(SECOND_SITE).await).await.blame(HONEST)?;
         self.world.probe("a site failed back");
         self.audit().await
-    }
-
-    async fn storm(&self, options: &RunOptions) {
-        self.phase(2, "storm");
-        self.accept(SECOND_SITE).await;
-        self.pull(SECOND_SITE, true);
-        let [main, second] = self.clusters.each_ref().map(async |cluster| {
-            faults::storm(cluster, |number| options.skips(number)).await;
-            faults::calm(cluster).await;
-        });
-        tokio::join!(biased; main, second, self.work(MAIN, self.clusters[MAIN].plan.storm), self.disturb_puller());
-        self.phase(3, "calm");
-        // Broken connections take some seconds to end.
-        self.world.sleep(5 * SECOND).await;
     }
 
     /// Kills and pauses the puller, and cuts its link.
@@ -209,7 +240,7 @@ impl Sites {
             match draws.below(6) {
                 0 => puller.host().doom(draws.below(60), Death::Process, true),
                 1 => puller.host().pause(),
-                2 => cut.extend(self.servers(MAIN).into_iter().filter(|_| draws.chance(800_000))),
+                2 => cut.extend(servers(&self.clusters[MAIN]).into_iter().filter(|_| draws.chance(800_000))),
                 _ => self.accept(SECOND_SITE).await,
             }
             let set = |link| {
@@ -258,7 +289,8 @@ impl Sites {
         };
         let clock = self.operators[vault].env().clock();
         let failed = clock.timeout(STEP_LIMIT, rounds).await.map_err(|_| "a round does not end")??;
-        Ok((failed.iter().map(|(of, reason)| format!("{of}: {reason}")).collect(), link.bytes()))
+        let failed = failed.iter().filter(|(of, _)| of.bucket != MISBEHAVING_BUCKET);
+        Ok((failed.map(|(of, reason)| format!("{of}: {reason}")).collect(), link.bytes()))
     }
 
     /// Makes a site the vault of the other one, with a budget of versions for each tenant.
@@ -298,7 +330,6 @@ impl Sites {
     }
 
     async fn fail_back(&self) -> Checked {
-        self.switch(MAIN, true);
         self.pull(MAIN, true);
         tokio::join!(biased; self.follow(MAIN, 0), self.work(SECOND_SITE, 5 * SECOND)).0?;
         self.persist(async || Ok(self.operators[SECOND_SITE].admin().freeze(None).await?)).await?;
@@ -337,37 +368,37 @@ impl Sites {
 
     /// Shows the model each write to the state of a metadata server.
     fn watch(&self, site: usize) {
-        for meta in self.clusters[site].metas() {
-            let (main, server) = (Arc::downgrade(&self.clusters[MAIN]), Arc::downgrade(&meta));
-            let (model, draws) = (self.model.clone(), self.draws.fork(meta.process.host().name()));
-            meta.process.host().kvs().set_witness(Arc::new(move |store: &str, act: KvAct<'_>| {
-                let (Some(main), Some(server), KvAct::Written(changes)) =
-                    (main.upgrade(), server.upgrade(), act)
-                else {
-                    return;
+        let (main, model, draws) = (
+            Arc::downgrade(&self.clusters[MAIN]),
+            self.model.clone(),
+            self.draws.fork(&format!("site {site}")),
+        );
+        self.clusters[site].observe(move |server, store, act| {
+            let (Some(main), KvAct::Written(changes)) = (main.upgrade().filter(|_| store != "raft"), act)
+            else {
+                return;
+            };
+            let host = server.process.host();
+            let Some((kv, raft)) = host.kvs().forensic(store).zip(host.kvs().forensic("raft")) else {
+                return;
+            };
+            if inspect::state_store(&raft).is_ok_and(|name| name == store) {
+                let write = Write {
+                    world: &main.world,
+                    draws: &draws,
+                    site,
+                    now_ms: host.wall_ms(),
+                    kv,
+                    raft,
+                    changes,
                 };
-                let host = server.process.host();
-                let Some((kv, raft)) = host.kvs().forensic(store).zip(host.kvs().forensic("raft")) else {
-                    return;
-                };
-                if store != "raft" && inspect::state_store(&raft).is_ok_and(|name| name == store) {
-                    let write = Write {
-                        world: &main.world,
-                        draws: &draws,
-                        site,
-                        now_ms: host.wall_ms(),
-                        kv,
-                        raft,
-                        changes,
-                    };
-                    let outcome = lock(&model).observe(&write);
-                    report(
-                        &main,
-                        outcome.map_err(|(checker, text)| (checker, format!("{text}; on {}", host.name()))),
-                    );
-                }
-            }));
-        }
+                let outcome = lock(&model).observe(&write);
+                report(
+                    &main,
+                    outcome.map_err(|(checker, text)| (checker, format!("{text}; on {}", host.name()))),
+                );
+            }
+        });
     }
 
     fn install_puller(&self, vault: usize) -> Checked<(Process, Host)> {
@@ -398,17 +429,14 @@ impl Sites {
         self.pullers[vault].0.want(is_on);
     }
 
-    /// Cuts the power of a site. With `is_on`, it returns.
-    fn switch(&self, site: usize, is_on: bool) {
-        for server in self.servers(site) {
+    /// Cuts the power of a site. Returns its servers.
+    fn switch_off(&self, site: usize) -> Vec<Process> {
+        let servers = servers(&self.clusters[site]);
+        for server in &servers {
             server.kill(Death::Power, Duration::ZERO);
-            server.want(is_on);
+            server.want(false);
         }
-    }
-
-    fn servers(&self, site: usize) -> Vec<Process> {
-        let (metas, nodes) = (self.clusters[site].metas(), self.clusters[site].nodes());
-        metas.iter().map(|it| it.process.clone()).chain(nodes.iter().map(|it| it.process.clone())).collect()
+        servers
     }
 
     fn options(&self, site: usize) -> client::Options {
@@ -439,16 +467,7 @@ impl Sites {
 
     /// Repeats a step until it succeeds, at most for [`STEP_LIMIT`].
     async fn persist(&self, step: impl AsyncFn() -> Checked) -> Checked {
-        let end = self.world.now() + STEP_LIMIT;
-        loop {
-            match step().await {
-                Err(error) if self.world.now() < end => {
-                    self.world.tell(None, || format!("an operator tries again: {error}"))
-                }
-                result => return result,
-            }
-            self.world.sleep(SECOND / 2).await;
-        }
+        self.clusters[MAIN].persist(STEP_LIMIT, SECOND / 2, step).await
     }
 
     fn phase(&self, number: u64, name: &str) {

@@ -18,6 +18,7 @@ use super::contents::{self, Contents, Copied, Rows, sites};
 use super::{Blame, Outcome};
 use crate::checkers::vault::{EXACT, HARMLESS, HONEST, IMMUTABLE, LIVE, REVERSIBLE};
 use crate::model::{Checked, ensure, same_entries};
+use crate::world::cluster::MISBEHAVING_BUCKET;
 
 /// Clocks count whole milliseconds, and a reported time is computed from three of them.
 const ROUNDING_MS: u64 = 3;
@@ -43,7 +44,9 @@ pub(super) struct Model {
     pub(super) keep_ms: u64,
     /// The newest points may have rows that the source has invented.
     pub(super) has_lies: bool,
-    highest_version: u64,
+    /// The highest number that each site has given a version, and all versions so far. A restore may bring one of them back.
+    highest_versions: [u64; 2],
+    versions: BTreeSet<(bytes::Bytes, u64)>,
 }
 
 /// A write to the state of a metadata server.
@@ -173,15 +176,18 @@ impl Model {
     }
 
     fn check_numbers(&mut self, site: usize, contents: &Contents) -> Checked {
-        let highest = self.highest_version;
+        let highest = self.highest_versions[1 - site];
         for (of, rows) in contents {
             let known = rows_of(self.sites[site].own(), of);
             for name in rows.keys().filter(|name| name.1 != 0 && !known.contains_key(name)) {
+                if !self.versions.insert(name.clone()) {
+                    continue;
+                }
                 ensure!(
                     name.1 > highest,
-                    "{name:?} of {of} is new, but a site has used the number {highest}"
+                    "{name:?} of {of} is new, but the other site has used the number {highest}"
                 );
-                self.highest_version = self.highest_version.max(name.1);
+                self.highest_versions[site] = self.highest_versions[site].max(name.1);
             }
         }
         Ok(())
@@ -195,7 +201,12 @@ impl Model {
         let held = &had_alarms & &site.alarms;
         site.heads = sites(&write.kv, 3).collect();
         let mut copies = std::mem::take(&mut site.copies);
-        for of in site.heads.iter().map(wire::CopyHead::collection).filter(|of| !of.is_audit()) {
+        for of in site
+            .heads
+            .iter()
+            .map(wire::CopyHead::collection)
+            .filter(|of| !of.is_audit() && of.bucket != MISBEHAVING_BUCKET)
+        {
             copies.entry(of.clone()).or_default();
         }
         for (of, before) in copies.iter_mut().filter(|_| write.touches(&[t::COPIES, t::POINTS])) {
@@ -278,11 +289,11 @@ impl Model {
         let status = MetaState::load(&write.kv)?.sites_status().filter(|_| !self.has_lies);
         for copy in status.unwrap_or_default().copies {
             let vault = if copy.vault.is_empty() { write.site } else { 1 - write.site };
-            for named in copy
-                .points
-                .iter()
-                .filter(|it| it.point_ms != 0 && self.sites[vault].phase == SitePhase::Following)
-            {
+            for named in copy.points.iter().filter(|it| {
+                it.point_ms != 0
+                    && it.bucket != MISBEHAVING_BUCKET
+                    && self.sites[vault].phase == SitePhase::Following
+            }) {
                 let of = Collection::new(&named.tenant, &named.bucket);
                 let points =
                     self.sites[vault].copies.get(&of).into_iter().flat_map(|it| it.points.values().rev());

@@ -9,6 +9,8 @@ use vault::{Check, CheckState, Link, Restore, RestoreCounts};
 use super::contents::Rows;
 use super::model::rows_of;
 use super::{MAIN, SECOND_SITE, Sites};
+use crate::history::verify::VALUE;
+use crate::history::{ValueId, content};
 use crate::model::{Checked, ensure, same, same_entries};
 use crate::run::attack::clients::bytes_of;
 use crate::world::cluster::TENANT;
@@ -41,7 +43,7 @@ impl Sites {
                 while let Some(piece) = stream.next().await? {
                     bytes.extend_from_slice(&piece);
                 }
-                ensure!(bytes == bytes_of(&row.content_type, row.size), "{name:?} of {of} has wrong bytes");
+                ensure!(is_content_of(row, &bytes), "{name:?} of {of} has wrong bytes");
             }
             count += 1;
         }
@@ -94,6 +96,17 @@ impl Sites {
         same_entries("restored object", &objects(&found), &objects(rows))?;
         self.persist(async || self.read(MAIN, &restore.into, 0, &found).await).await
     }
+}
+
+/// Whether a version has these bytes. Those of the gateway and of the guests are known only by their checksum.
+fn is_content_of(row: &wire::ObjectRow, bytes: &[u8]) -> bool {
+    if row.content_type.starts_with("put/") {
+        return bytes == bytes_of(&row.content_type, row.size);
+    }
+    let value = row.user_metadata.get(VALUE).and_then(|value| value.parse().ok()).map(ValueId);
+    let mut crc = codec::Crc32c::new();
+    crc.update(bytes);
+    crc.finish() == row.crc32c && value.is_none_or(|value| content::verify(value, row.size, 0, bytes).is_ok())
 }
 
 /// The latest version of each key, with the attributes that a restore into a bucket without locks keeps.

@@ -3,9 +3,9 @@
 //! It is a list of words with commas between them, such as `small,storm-s=10,drain=2000`. The first word is the base:
 //!
 //! - `small` is a small cluster under a short, busy load, without faults and without a gateway.
-//! - `drawn` has the cluster, the load and the faults of the seed, but no Byzantine server and no attack.
+//! - `drawn` has the cluster, the load and the faults of the seed, but no Byzantine server, no attack and no vault.
 //!
-//! Each further word is a class of faults with its mean interval in milliseconds, one of the [`SETTINGS`] with its value,
+//! Each further word is a feature, a class of faults with its mean interval in milliseconds, one of the [`SETTINGS`] with its value,
 //! `lie=NAME` or `order=NAME`.
 
 mod settings;
@@ -50,8 +50,15 @@ impl Recipe {
         if self.is_small {
             make_small(plan);
         }
-        plan.faults.retain(|class, _| !class.is_kind_of_run());
+        plan.faults.retain(|class, _| {
+            ![FaultClass::LyingMeta, FaultClass::Ransomware, FaultClass::Vault].contains(class)
+        });
         plan.faults.extend(self.faults.iter().copied());
+    }
+
+    /// The features and classes of faults that the recipe names.
+    pub(crate) fn classes(&self) -> impl Iterator<Item = FaultClass> {
+        self.faults.iter().map(|(class, _)| *class)
     }
 
     /// Applies the other words, after the plan was adapted to its kind of run.
@@ -75,7 +82,7 @@ impl Recipe {
         } else if let Ok(class) = name.parse() {
             self.faults.push((class, interval(value)?));
         } else {
-            return Err("a name from `cadole-sim list faults` or `cadole-sim list settings`".to_owned());
+            return Err("a name from `cadole-sim list features`, `faults` or `settings`".to_owned());
         }
         Ok(())
     }
@@ -132,26 +139,29 @@ fn make_small(plan: &mut Plan) {
         operations_max: 600,
         weights: [30, 5, 25, 5, 5, 15, 4, 6, 0],
     };
-    plan.gateway_pause_ms_max = None;
     plan.storm = Duration::from_secs(8);
-    plan.faults.clear();
+    plan.faults = [(FaultClass::Clients, PACE), (FaultClass::Guests, PACE)].into();
     plan.focus.full_percent = Some(0);
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     /// A small run has exactly the faults and settings of its recipe, whatever the seed has drawn.
     #[test]
     fn recipes_override_the_seed() {
         let recipe: Recipe = "small,drain=500,pause,storm-s=3,stops,lie=snapshot".parse().unwrap();
-        let faults = [(FaultClass::Drain, Duration::from_millis(500)), (FaultClass::Pause, PACE)];
+        let mut faults =
+            BTreeMap::from([FaultClass::Pause, FaultClass::Clients, FaultClass::Guests].map(|it| (it, PACE)));
+        faults.insert(FaultClass::Drain, Duration::from_millis(500));
         for seed in 0..20 {
             let mut plan = Plan::draw(seed, false);
             recipe.prepare(&mut plan);
             recipe.adjust(&mut plan);
-            assert_eq!(plan.faults, faults.into(), "seed {seed}");
+            assert_eq!(plan.faults, faults, "seed {seed}");
             assert_eq!(plan.storm, Duration::from_secs(3), "seed {seed}");
             assert_eq!(plan.focus.lies, [Lie::Snapshot], "seed {seed}");
             assert!(plan.focus.stops_daemons, "seed {seed}");

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use proto::Level;
 
+use crate::world::fault_class::FaultClass;
 use crate::world::plan::{Plan, RoomPlan};
 
 /// A word of recipes.
@@ -74,7 +75,8 @@ pub const SETTINGS: &[Setting] = &[
         "the longest pause of an S3 gateway, which this setting adds",
         10..=10_000,
         |plan, ms| {
-            plan.gateway_pause_ms_max = Some(ms.into());
+            plan.gateway_pause_ms_max = ms.into();
+            plan.faults.insert(FaultClass::Gateway, super::PACE);
         },
     ),
     number("loss-limit", "the versions that operators allow an attack to lose", 1..=100, |plan, count| {
@@ -89,7 +91,7 @@ pub const SETTINGS: &[Setting] = &[
     number("healing-s", "the time limit for healing", 10..=600, |plan, seconds| {
         plan.focus.healing_limit = Some(Duration::from_secs(seconds.into()));
     }),
-    switch("storm-only", "a run of the usual kind ends with its storm", |plan, _| {
+    switch("storm-only", "the run ends with its storm", |plan, _| {
         plan.focus.ends_with_storm = true;
     }),
     switch("stops", "operators ask which daemons can stop, and stop them", |plan, _| {

@@ -15,6 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use proto::ShardName;
 use proto::frame::{self, LENGTH_BYTES};
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
@@ -55,14 +56,20 @@ pub struct Traffic {
 pub(crate) struct State {
     pub(crate) asked: BTreeMap<(u64, u64), PendingRequest>,
     knowledge: BTreeMap<HostId, Knowledge>,
+    /// The servers of another cluster, or of one whose metadata was restored.
+    pub(crate) unchecked: BTreeSet<HostId>,
     /// Hosts that have run two daemons of one node.
     doubled: BTreeSet<HostId>,
     leaders: BTreeMap<u64, u64>,
-    places: Places,
+    pub(crate) places: Places,
     pub(crate) out_of_service: Arc<OutOfService>,
     pub(crate) done: ExecutedCommands,
     /// For each extent, the mask of the slots of which nodes have acknowledged a shard.
     pub(crate) written: BTreeMap<Bytes, u32>,
+    /// The checksums of the blocks of each shard that a node has acknowledged.
+    pub(crate) acknowledged: BTreeMap<ShardName, Vec<u32>>,
+    /// The checksums that the shards of the ledger's committed puts must have.
+    pub(crate) committed: BTreeMap<ShardName, Vec<u32>>,
     reported: ReportedWork,
     old_work: Option<OldWork>,
     pub(crate) odd_answers: Option<OddAnswers>,
@@ -181,9 +188,11 @@ impl State {
     }
 
     pub(crate) fn note_reply(&mut self, to: HostId, asked: &Call, reply: &Reply) {
-        if let (Call::WriteShard(proto::wire::WriteShard { shard: Some(shard), .. }), Reply::WriteShard(_)) =
-            (asked, reply)
+        if let (Call::WriteShard(write), Reply::WriteShard(_)) = (asked, reply)
+            && let Some(shard) = &write.shard
         {
+            self.acknowledged
+                .extend(ShardName::try_from(shard.clone()).map(|name| (name, write.block_crc32c.clone())));
             *self.written.entry(Bytes::copy_from_slice(&shard.extent)).or_default() |=
                 1_u32.unbounded_shl(shard.slot);
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use codec::Geometry;
 use proto::wire;
 
 /// Number of epochs that are recorded for each group.
@@ -31,6 +32,7 @@ pub(crate) struct Places {
 #[derive(Debug, Default)]
 struct Group {
     min_durable: u32,
+    geometry: Option<Geometry>,
     epochs: BTreeMap<u64, Vec<SlotPlace>>,
 }
 
@@ -46,6 +48,8 @@ impl Places {
             self.changes.push(placement.group);
         }
         group.min_durable = placement.min_durable;
+        let geometry = Geometry::new(placement.k, placement.m, placement.shard_bytes);
+        group.geometry = geometry.and_then(|it| it.with_local_groups(placement.local_groups)).ok();
         let place =
             |place: &wire::Place| SlotPlace { disk: place.disk, node: place.node, since: place.since_epoch };
         group.epochs.insert(placement.epoch, placement.places.iter().map(place).collect());
@@ -68,6 +72,11 @@ impl Places {
     pub(crate) fn now(&self, group: u32) -> &[SlotPlace] {
         let newest = self.groups.get(&group).and_then(|group| group.epochs.last_key_value());
         newest.map_or(&[], |(_, places)| places.as_slice())
+    }
+
+    /// The erasure code of a group.
+    pub(crate) fn geometry(&self, group: u32) -> Option<Geometry> {
+        self.groups.get(&group)?.geometry
     }
 
     /// Number of durable slots that a commit must name.

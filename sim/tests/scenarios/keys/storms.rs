@@ -2,21 +2,17 @@
 
 use std::cell::Cell;
 use std::pin::pin;
+use std::sync::Mutex;
 use std::time::Duration;
 
-use client::Cluster;
-use env::Lock;
-use futures_util::future::{Either, join3, select};
-use proto::Timestamp;
-use proto::wire::change_request::Change;
-use proto::wire::{RetireSealingKeys, TenantKeys};
+use futures_util::future::{join3, select};
 use s3::cipher::is_authenticated;
-use s3::rotation::{Operator, Progress, Rotation, RotationError, Start};
-use s3::{Code, Gateway, KeyError, KeyId, KeyRing, TENANT_KEY_TTL};
+use s3::{Code, Gateway, KeyRing, TENANT_KEY_TTL};
 use sim::faults;
+use sim::load::gateway::rotation::{self, interrupted};
 use sim::world::fault_class::FaultClass;
 use sim::world::plan::Plan;
-use simhost::{SimEnv, Stream};
+use simhost::{SimEnv, Stream, lock};
 
 use super::site::{Object, Site, TENANTS, legacy_ring};
 use crate::scenario;
@@ -68,7 +64,7 @@ fn run(seed: u64) -> bool {
             while doomed.put(&gateways[0]).await.is_err() {
                 world.sleep(Duration::from_secs(1)).await;
             }
-            interrupted(&site, &draws, async || site.erase(ERASED).await).await;
+            interrupted(world, &draws, async || Ok(site.erase(ERASED).await?)).await.unwrap();
             erased_in_storm = !is_calm.get();
             while !is_over.get() {
                 rotate(&site, &gateways, &mut ring, &draws).await;
@@ -104,119 +100,18 @@ fn run(seed: u64) -> bool {
 
 /// Runs the rotation of `clusterctl`, while the file reaches each gateway at a random time.
 async fn rotate(site: &Site, gateways: &[Gateway<SimEnv>], ring: &mut KeyRing, draws: &Stream) {
-    let stored = Lock::new(ring.text());
+    let (stored, first, world) = (Mutex::new(ring.clone()), ring.newest(), &site.cluster.world);
     let distribute = async {
         loop {
-            site.cluster.world.sleep(Duration::from_millis(draws.below(2_000))).await;
-            gateways[draws.index(gateways.len())].set_ring(KeyRing::parse(&stored.lock()).unwrap());
+            world.sleep(Duration::from_millis(draws.below(2_000))).await;
+            gateways[draws.index(gateways.len())].set_ring(lock(&stored).clone());
         }
     };
-    let first = ring.newest();
-    let command = async || {
-        let ring = KeyRing::parse(&stored.lock()).unwrap();
-        let mut operator = Alice { cluster: &site.alice, draws, stored: &stored, ring, first };
-        let rotation = Rotation { wait: Duration::MAX, ..Rotation::default() };
-        match rotation.run(&site.alice, &mut operator).await {
-            Ok(_) | Err(Stop::Complete) => Ok(()),
-            Err(Stop::Failed(error)) => Err(error),
-        }
-    };
-    select(pin!(interrupted(site, draws, command)), pin!(distribute)).await;
-    *ring = KeyRing::parse(&stored.lock()).unwrap();
+    let rotation = async { rotation::rotate(world, &site.alice, &stored, draws).await.unwrap() };
+    select(pin!(rotation), pin!(distribute)).await;
+    *ring = lock(&stored).clone();
     assert!(ring.newest() != first && !ring.is_rotating());
     gateways.iter().for_each(|gateway| gateway.set_ring(ring.clone()));
-}
-
-/// The operator in one run of the command. Only the stored file outlives the run.
-struct Alice<'a> {
-    cluster: &'a Cluster<SimEnv>,
-    draws: &'a Stream,
-    stored: &'a Lock<String>,
-    ring: KeyRing,
-    /// The newest key before the first run.
-    first: Option<KeyId>,
-}
-
-enum Stop {
-    /// A cancelled run had done all steps, so this one would begin another rotation.
-    Complete,
-    Failed(KeyError),
-}
-
-impl From<KeyError> for Stop {
-    fn from(error: KeyError) -> Self {
-        Self::Failed(error)
-    }
-}
-
-impl From<client::Error> for Stop {
-    fn from(error: client::Error) -> Self {
-        Self::Failed(error.into())
-    }
-}
-
-impl From<RotationError> for Stop {
-    fn from(error: RotationError) -> Self {
-        match error {
-            RotationError::Stopped(error) => Self::Failed(error),
-            refusal => unreachable!("a guard has refused an honest rotation: {refusal}"),
-        }
-    }
-}
-
-impl Operator for Alice<'_> {
-    type Error = Stop;
-
-    fn file_name(&self) -> String {
-        "sealing.key".to_owned()
-    }
-
-    fn ring(&self) -> &KeyRing {
-        &self.ring
-    }
-
-    fn has_erased(&self, _: u64) -> bool {
-        false
-    }
-
-    fn confirm(&mut self, start: Start) -> Result<(), Stop> {
-        if start == Start::New && self.ring.newest() != self.first { Err(Stop::Complete) } else { Ok(()) }
-    }
-
-    fn add_key(&mut self) -> Result<(), Stop> {
-        self.ring.add(self.draws).unwrap();
-        *self.stored.lock() = self.ring.text();
-        Ok(())
-    }
-
-    fn retire_others(&mut self, kept: KeyId, _: &[TenantKeys], _: Timestamp) -> Result<(), Stop> {
-        self.ring.retire_others(kept);
-        *self.stored.lock() = self.ring.text();
-        Ok(())
-    }
-
-    async fn sign(&mut self, change: RetireSealingKeys) -> Result<(), Stop> {
-        Ok(self.cluster.admin().request_change(Change::RetireSealingKeys(change)).await.map(drop)?)
-    }
-
-    fn report(&mut self, _: Progress<'_>) {}
-}
-
-/// Cancels a command at random times, most often between two of its calls, and repeats it until it succeeds.
-async fn interrupted(site: &Site, draws: &Stream, command: impl AsyncFn() -> Result<(), KeyError>) {
-    let world = &site.cluster.world;
-    loop {
-        let limit =
-            Duration::from_micros(draws.below(if draws.chance(750_000) { 15_000 } else { 15_000_000 }));
-        if let Either::Left((result, _)) = select(pin!(command()), pin!(world.sleep(limit))).await {
-            match result {
-                Ok(()) => return,
-                Err(KeyError::Cluster(_) | KeyError::Lagging(_)) => {}
-                Err(error) => unreachable!("{error}"),
-            }
-        }
-        world.sleep(Duration::from_millis(draws.below(1_000))).await;
-    }
 }
 
 /// Puts and reads objects. Returns the acknowledged ones, and for each whether the erasure covers it.

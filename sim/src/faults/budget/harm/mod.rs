@@ -11,13 +11,15 @@ use proto::{DiskUuid, ShardName};
 use simhost::disk::{Damage, ForensicDisk};
 use simhost::kv::ScratchKv;
 use simhost::{DiskDevice, Host};
-use store::Presence;
 use store::offline::{OfflineReader, RecordPlace, open, open_with};
+use store::{INDEX_TABLES, Presence};
 
 use super::View;
 use crate::world::cluster::{Cluster, index_of};
+use crate::world::excuse::Excuse;
 use crate::world::logs::quietly;
 use crate::world::process::lock;
+use crate::world::verdict::{Kind, WRECKS};
 
 /// Length of a segment's header.
 const HEADER_BYTES: u64 = 4096;
@@ -63,6 +65,21 @@ impl View {
         let at = (machine.node.process.host().id(), device.path().to_owned());
         let weighed = quietly(weigh(machine.node.process.host(), &device, &whole, (file, damage)));
         let Some(harm) = weighed.flatten() else { return Ok(false) };
+        // The store's answer counts only within the cost that the place of the damage explains.
+        let is_explained = |name: &ShardName| {
+            whole
+                .get(name)
+                .is_some_and(|at| is_hit(at, file, damage) || at.file == *file && hits_header(file, damage))
+        };
+        if let Some(name) =
+            harm.now.iter().find(|name| !is_explained(name) && !self.endangered.contains(&(disk, **name)))
+        {
+            let text = format!(
+                "{damage:?} in {file} of disk {disk} would cost {name}, which lies at {:?}",
+                whole.get(name)
+            );
+            cluster.findings.report(&cluster.world, Kind::Correctness, WRECKS, text);
+        }
         self.damage(cluster, disk, &harm.now.union(&harm.later).copied().collect())?;
         tell();
         if !device.damage(file, damage.clone()) {
@@ -72,7 +89,7 @@ impl View {
         unrepaired.damaged.extend(harm.now.iter().map(|shard| (disk, *shard)));
         for shard in harm.later.difference(&harm.now) {
             if let Some(place) = whole.get(shard) {
-                cluster.world.probe("damage put shards in danger that it did not hit");
+                cluster.findings.excuse(Excuse::EndangeredShards);
                 unrepaired.endangered.insert((disk, *shard), place.clone());
             }
         }
@@ -108,11 +125,12 @@ async fn weigh(
         let before = found(device.durable(), Some(durable.scratch())).await;
         harm.compare(&before, &found(copy.durable(), Some(durable.scratch())).await);
     }
-    let still = match kvs.forensic(&index) {
-        Some(index) => {
-            still_whole(&open_with(copy.forensic(), index.scratch()).await.ok()?, whole, file, damage).await
-        }
-        None => still_whole(&open(copy.forensic()).await.ok()?, whole, file, damage).await,
+    let index = kvs.forensic(&index).map_or_else(|| ScratchKv::new(INDEX_TABLES), |index| index.scratch());
+    let still = match open_with(copy.forensic(), index).await {
+        Ok(store) => still_whole(&store, whole, file, damage).await,
+        // No fault destroys the last superblock.
+        Err(_) if !file.as_str().starts_with("seg-") => return None,
+        Err(_) => BTreeSet::new(),
     };
     harm.now = whole.keys().filter(|name| !still.contains(*name)).copied().collect();
     harm.later.retain(|name| whole.contains_key(name));
@@ -127,6 +145,12 @@ async fn weigh(
 fn hits_header(file: &FileName, damage: &Damage) -> bool {
     let (start, bytes) = extent(damage);
     file.as_str().starts_with("seg-") && bytes > 0 && start < HEADER_BYTES
+}
+
+/// Returns true if the damage hits this record.
+fn is_hit(at: &RecordPlace, file: &FileName, damage: &Damage) -> bool {
+    let (start, bytes) = extent(damage);
+    at.file == *file && at.offset < start.saturating_add(bytes) && start < at.offset + at.bytes
 }
 
 /// The offset and length of the damage in its file.
@@ -147,14 +171,10 @@ async fn still_whole<K: Kv>(
     file: &FileName,
     damage: &Damage,
 ) -> BTreeSet<ShardName> {
-    let (start, bytes) = extent(damage);
-    let is_hit = |at: &RecordPlace| {
-        at.file == *file && at.offset < start.saturating_add(bytes) && start < at.offset + at.bytes
-    };
     let mut still = BTreeSet::new();
     for (stat, place) in evidence.listed().await.unwrap_or_default() {
         let Some(before) = whole.get(&stat.name) else { continue };
-        let is_same = *before == place && !is_hit(&place);
+        let is_same = *before == place && !is_hit(&place, file, damage);
         if is_same || matches!(evidence.check(stat.name, Priority::Scrub).await, Ok(Presence::Whole(_))) {
             still.insert(stat.name);
         }

@@ -1,0 +1,85 @@
+//! `clusterctl prove` names each extent that lacks a shard, and passes once the cluster has healed.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use proof::{Options, Prover, Report};
+use proto::{DiskId, ShardName, StripeIndex};
+use simhost::{Death, Host};
+
+use crate::model::{Checked, ensure};
+use crate::world::cluster::{Cluster, MISBEHAVING_BUCKET};
+use crate::world::fault_class::FaultClass;
+use crate::world::oracle;
+use crate::world::verdict::Kind;
+
+/// The name of this checker in [`super::TABLE`].
+pub(super) const NAME: &str = "proofs";
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// An operator runs proofs until the faults end. They may fail, but a report must have each shortfall that has outlasted its proof.
+pub(crate) async fn during_faults(cluster: &Cluster) {
+    let draws = cluster.world.stream(NAME);
+    while cluster.plan.has(FaultClass::Prove) && !cluster.faults.is_calm() {
+        cluster.world.sleep(Duration::from_millis(draws.between(1_000, 12_000))).await;
+        let before = shortfalls(cluster);
+        let Ok(report) = prove(cluster).await else { continue };
+        for (disk, shard) in before.intersection(&shortfalls(cluster)) {
+            cluster.world.probe("a proof met a shortfall");
+            if !report.findings.iter().any(|finding| finding.extent == shard.extent.to_string()) {
+                let text =
+                    format!("disk {disk} lacks {shard}, and a proof does not name it: {:?}", report.verdict);
+                cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
+            }
+        }
+    }
+}
+
+/// The proof of a healed cluster has no finding, except in the bucket of clients that break the rules.
+pub(crate) async fn after_healing(cluster: &Cluster) {
+    let checked = async {
+        let is_honest =
+            |finding: &proof::Finding| finding.objects.iter().any(|it| it.bucket != MISBEHAVING_BUCKET);
+        let finding = prove(cluster).await?.findings.into_iter().find(is_honest);
+        ensure!(finding.is_none(), "a proof of the healed cluster has found {finding:?}");
+        Checked::Ok(())
+    };
+    let is_healed = !cluster.plan.beyond && cluster.findings.is_empty();
+    if is_healed
+        && cluster.plan.has(FaultClass::Prove)
+        && let Err(error) = checked.await
+    {
+        cluster.findings.report(&cluster.world, Kind::Liveness, NAME, error.to_string());
+    }
+}
+
+async fn prove(cluster: &Cluster) -> Checked<Report> {
+    let host: Host = cluster.world.add_host("prover", "operator/prover".parse()?);
+    let options = Options { page_extents: 3, timeout: TIMEOUT, ..Options::default() };
+    let signed = Prover::new(host.boot(), cluster.meta_addresses(), options).run(&|_| {}).await;
+    host.kill(Death::Process);
+    let report = signed?.report;
+    cluster.faults.note_work(FaultClass::Prove);
+    Ok(report)
+}
+
+/// The shards of committed extents that are absent or damaged on a present disk, and on the source of their move.
+fn shortfalls(cluster: &Cluster) -> BTreeSet<(DiskId, ShardName)> {
+    let (Some(latest), disks) = (oracle::latest(cluster), oracle::disks(cluster)) else {
+        return BTreeSet::new();
+    };
+    let is_present = |disk| latest.disk_uuid(disk).is_some_and(|uuid| disks.by_uuid.contains_key(&uuid));
+    let mut shortfalls = BTreeSet::new();
+    for extent in latest.committed() {
+        for stripe in (0..latest.stripes(&extent)).map(StripeIndex) {
+            let intact = disks.intact(&latest, &extent, stripe);
+            for (slot, place) in extent.group.indexed_slots().filter(|(slot, _)| !intact.contains(slot)) {
+                if is_present(place.disk) && place.source().is_none_or(is_present) {
+                    shortfalls
+                        .insert((place.disk, oracle::shard_name(extent.group.id, extent.id, stripe, slot)));
+                }
+            }
+        }
+    }
+    shortfalls
+}

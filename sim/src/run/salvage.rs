@@ -1,0 +1,201 @@
+//! An operator makes a backup during the storm. After the audit, the metadata is lost, and operators follow docs/backup.md.
+//!
+//! Slots have moved since the backup, and disks and servers were replaced. The disks have exactly the versions that were alive at
+//! the loss, so the salvage has to bring back each larger object, and the scrub has to complete each extent that can be decoded.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use backup::salvage::plan::Filter;
+use backup::salvage::{Event, Options, Salvage};
+use bytes::Bytes;
+use client::{Bucket, GetError, ObjectInfo};
+use proto::limits::INLINE_BYTES_MAX;
+use proto::{ObjectKey, StripeIndex, wire};
+use simhost::SimEnv;
+
+use crate::checkers::RESTORED;
+use crate::faults::restores;
+use crate::history::{ValueId, content, verify};
+use crate::model::{Checked, ensure, message};
+use crate::world::cluster::{BUCKET, Cluster, TENANT};
+use crate::world::excuse::Excuse;
+use crate::world::fault_class::FaultClass;
+use crate::world::oracle::{self, Committed};
+use crate::world::process::lock;
+use crate::world::verdict::{Kind, millis};
+
+/// Each step succeeds within this time.
+const LIMIT: Duration = Duration::from_secs(240);
+/// The pause between two attempts.
+const PAUSE: Duration = Duration::from_secs(5);
+/// A salvage orders a put by its lease, which may be this much older than the put.
+const LEASE: Duration = Duration::from_secs(3);
+
+/// A full backup.
+pub(super) struct Backup {
+    file: Bytes,
+    /// The virtual time at which it was complete.
+    ended: Duration,
+}
+
+/// Makes a backup at a random time of the storm.
+pub(super) async fn back_up(cluster: &Cluster) -> Backup {
+    let draws = cluster.world.stream("backup");
+    cluster.world.sleep(Duration::from_millis(draws.below(millis(cluster.plan.storm)))).await;
+    let file = restores::back_up(cluster, &draws).await;
+    cluster.faults.note_work(FaultClass::Salvage);
+    Backup { file, ended: cluster.world.now() }
+}
+
+/// Loses the metadata, restores the backup, and salvages the clients' bucket.
+pub(super) async fn recover(cluster: &Arc<Cluster>, backup: Backup) {
+    cluster.world.event(None, "phase", &[7], || "the metadata is lost".to_owned());
+    if let Err(error) = steps(cluster, backup).await {
+        cluster.findings.report(&cluster.world, Kind::Liveness, RESTORED, error.to_string());
+    }
+}
+
+async fn steps(cluster: &Arc<Cluster>, backup: Backup) -> Checked {
+    let operator = cluster.operator().await?;
+    let bucket = operator.tenant(TENANT.parse()?).bucket(BUCKET.parse()?);
+    let alive = persist(cluster, async || list(&bucket).await).await?;
+    if let Some(traffic) = cluster.traffic() {
+        lock(&traffic.state).unchecked = cluster.world.hosts().iter().map(simhost::Host::id).collect();
+    }
+    let first = cluster.metas().into_iter().find(|meta| meta.process.is_wanted()).ok_or("no server runs")?;
+    restores::lose_and_restore(cluster, &first, Some(backup.file)).await;
+
+    let env = cluster.world.add_host("rescuer", "operator/bob".parse()?).boot();
+    let connect = async || {
+        Ok(client::Cluster::connect(env.clone(), client::Options::new(cluster.meta_addresses())).await?)
+    };
+    let operator = persist(cluster, connect).await?;
+    let bucket = operator.tenant(TENANT.parse()?).bucket(BUCKET.parse()?);
+    let restored = persist(cluster, async || list(&bucket).await).await?;
+    persist(cluster, async || have_returned(cluster, &operator.admin().status().await?)).await?;
+    persist(cluster, async || {
+        Ok(operator.admin().begin_task(message!(BeginTask { kind: wire::TaskKind::Scrub })).await?)
+    })
+    .await?;
+
+    let is_later = |info: &ObjectInfo| {
+        let began = verify::value_of(info).and_then(|value| Some(lock(&cluster.ledger).put_of(value)?.began));
+        began.is_some_and(|began| began > backup.ended + LEASE)
+    };
+    let lost =
+        Vec::from_iter(alive.values().filter(|info| is_later(info) && info.size > INLINE_BYTES_MAX as u64));
+    persist(cluster, async || salvage(cluster, &operator, &bucket, &lost).await).await?;
+    for info in
+        alive.values().filter(|info| restored.get(&info.key).is_some_and(|it| it.version == info.version))
+    {
+        persist(cluster, async || read_old(cluster, &bucket, info).await).await?;
+    }
+    persist(cluster, async || are_complete(cluster)).await
+}
+
+/// Repeats a step until it succeeds, at most for [`LIMIT`].
+async fn persist<T>(cluster: &Cluster, step: impl AsyncFn() -> Checked<T>) -> Checked<T> {
+    cluster.persist(LIMIT, PAUSE, step).await
+}
+
+async fn list(bucket: &Bucket<SimEnv>) -> Checked<BTreeMap<ObjectKey, ObjectInfo>> {
+    let (mut listing, mut objects) = (bucket.list(Default::default()), BTreeMap::new());
+    while let Some(page) = listing.next_page().await? {
+        for info in page.objects {
+            objects.insert(info.key.clone(), bucket.head(&info.key).await?);
+        }
+    }
+    Ok(objects)
+}
+
+/// Each node that runs has registered, also one that was added after the backup.
+fn have_returned(cluster: &Cluster, status: &wire::GetStatusReply) -> Checked {
+    for node in cluster.nodes().iter().filter(|node| node.process.is_wanted()) {
+        let is_heard =
+            |it: &wire::NodeStatus| it.heard_ms_ago.is_some() && it.node.iter().any(|it| it.id == node.id.0);
+        ensure!(status.nodes.iter().any(is_heard), "node {} has not returned", node.id);
+    }
+    Ok(())
+}
+
+async fn salvage(
+    cluster: &Cluster,
+    operator: &client::Cluster<SimEnv>,
+    bucket: &Bucket<SimEnv>,
+    lost: &[&ObjectInfo],
+) -> Checked {
+    let filter = Filter { tenant: Some(TENANT.parse()?), bucket: Some(BUCKET.parse()?), ..Filter::default() };
+    let (options, mut fates) = (Options { filter, takes_open_ends: true, ..Options::default() }, Vec::new());
+    let note = |event| {
+        if let Event::Version(found) = event {
+            fates.push((found.name.key, found.fate));
+        }
+    };
+    Salvage::new(operator.clone(), options).await?.run(note).await?;
+    for info in lost {
+        let fates = Vec::from_iter(fates.iter().filter(|(key, _)| *key == info.key));
+        let is_back = has_content(bucket, info).await;
+        ensure!(
+            matches!(is_back, Ok(true)),
+            "{} is not back: {is_back:?}; the salvage says {fates:?}",
+            info.key
+        );
+        cluster.world.probe("a salvage took an object back");
+    }
+    Ok(())
+}
+
+/// Reads an object from before the backup. It is out of reach while too many of its slots are not where the restored map has them.
+async fn read_old(cluster: &Cluster, bucket: &Bucket<SimEnv>, info: &ObjectInfo) -> Checked {
+    let read = has_content(bucket, info).await;
+    if matches!(read, Ok(false)) {
+        cluster.findings.report(
+            &cluster.world,
+            Kind::Correctness,
+            RESTORED,
+            format!("{} has wrong bytes", info.key),
+        );
+    }
+    let (latest, disks) = (oracle::latest(cluster).ok_or("no metadata can be read")?, oracle::disks(cluster));
+    let has_moved =
+        |extent: &Committed| extent.row.key == info.key.as_bytes() && !latest.is_decodable(&disks, extent);
+    match read {
+        Err(_) if latest.committed().iter().any(has_moved) => cluster.findings.excuse(Excuse::MovedSlots),
+        read => drop(read?),
+    }
+    Ok(())
+}
+
+/// Whether the key has the bytes of this version.
+async fn has_content(bucket: &Bucket<SimEnv>, info: &ObjectInfo) -> Result<bool, GetError> {
+    let (mut stream, mut bytes) = (bucket.get(&info.key, Default::default()).await?, Vec::new());
+    while let Some(piece) = stream.next().await? {
+        bytes.extend_from_slice(&piece);
+    }
+    let is_of = |value: ValueId| content::verify(value, info.size, 0, &bytes).is_ok();
+    Ok(bytes.len() as u64 == info.size && verify::value_of(info).is_some_and(is_of))
+}
+
+/// Each extent that can be decoded has its shards again, on all disks of its group that still exist.
+fn are_complete(cluster: &Cluster) -> Checked {
+    let (latest, disks) = (oracle::latest(cluster).ok_or("no metadata can be read")?, oracle::disks(cluster));
+    let exists = |disk| latest.disk_uuid(disk).is_some_and(|uuid| disks.by_uuid.contains_key(&uuid));
+    for extent in latest.committed().iter().filter(|extent| latest.is_decodable(&disks, extent)) {
+        for stripe in (0..latest.stripes(extent)).map(StripeIndex) {
+            let intact = disks.intact(&latest, extent, stripe);
+            let absent = extent
+                .group
+                .indexed_slots()
+                .find(|(slot, place)| exists(place.disk) && !intact.contains(slot));
+            ensure!(
+                absent.is_none(),
+                "stripe {stripe} of extent {} in group {} lacks {absent:?}",
+                extent.id,
+                extent.group.id
+            );
+        }
+    }
+    Ok(())
+}

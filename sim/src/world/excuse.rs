@@ -1,0 +1,64 @@
+//! The cases in which a checker does not judge, or the cluster gets help. Each run counts them, and the manual gives their reasons.
+
+macro_rules! excuses {
+    ($($(#[$doc:meta])+ $excuse:ident = $name:literal,)+) => {
+        /// A gap in the checks.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum Excuse {
+            $($(#[$doc])+ $excuse,)+
+        }
+
+        /// The names of all excuses, in the order of [`Excuse`].
+        pub(crate) const NAMES: &[&str] = &[$($name),+];
+    };
+}
+
+excuses! {
+    /// An operation failed while too few servers or shards were steadily in reach.
+    OutOfReach = "out-of-reach",
+    /// A put failed while disks may have been full, or no legal place may have been left.
+    NoRoom = "no-room",
+    /// Beyond the promises, an object has too few shards. It cannot be read or repaired.
+    TooFewShards = "too-few-shards",
+    /// After a power loss, the logs have entries that no server has applied again, so the true state is not known.
+    LogsAhead = "logs-ahead",
+    /// The store itself tells which further shards a damage may cost after the loss of the index.
+    EndangeredShards = "endangered-shards",
+    /// Damage at the unconfirmed end of a log has cost the later records.
+    TornEnd = "torn-end",
+    /// A copy of a disk does not open without its superblocks.
+    NoSuperblock = "no-superblock",
+    /// A copy of a disk has forged rows in its index.
+    ForgedIndex = "forged-index",
+    /// `can-stop` has said yes, and only damage that no daemon has read yet makes this wrong.
+    UnreadDamage = "unread-damage",
+    /// After a restore of the metadata, too many slots of an object are not where the restored map has them.
+    MovedSlots = "moved-slots",
+    /// Operators have removed other files from the disks.
+    RoomMade = "room-made",
+    /// Operators have replaced or added a disk or a node.
+    HardwareAdded = "hardware-added",
+    /// Operators have restarted a node whose disk refuses writes.
+    NodeRestarted = "node-restarted",
+    /// The model has no rule on whether a command is accepted.
+    NoRule = "no-rule",
+    /// A sender of malformed commands was refused, for a reason that the model does not check.
+    MalformedCommand = "malformed-command",
+    /// The model has skipped a part of the log.
+    SkippedLog = "skipped-log",
+    /// A grace period has ended early in a cluster that purges when its disks are full.
+    PurgedEarly = "purged-early",
+    /// An attack or a vault has run alone, with only its own checkers.
+    RanAlone = "ran-alone",
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_manual_has_each_excuse() {
+        let manual = include_str!("../../../docs/internals/simulator.md");
+        for name in super::NAMES {
+            assert!(manual.contains(&format!("\n| `{name}` | ")), "{name}");
+        }
+    }
+}
