@@ -46,7 +46,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::faults::late;
-use crate::load::gateway;
+use crate::load::{gateway, import};
 use crate::world::cluster::Cluster;
 use crate::world::oracle::{self, Metadata, Rows};
 use crate::world::traffic::rules::{FENCING, QUORUM};
@@ -207,6 +207,12 @@ pub const TABLE: &[Checker] = &[
         "an operation succeeds while a majority and enough shards are steadily in reach; a repaired cluster completes all operations",
         "clients need access to their data",
         "load/availability.rs, checkers/durability.rs",
+    ),
+    checker(
+        import::NAME,
+        "an interrupted import doubles no version, and a last one makes the bucket equal to its source",
+        "the old store is switched off after the import",
+        "load/import/",
     ),
     checker(
         RESTORED,

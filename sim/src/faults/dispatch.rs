@@ -73,6 +73,7 @@ fn perform(fault: &Fault<'_>) -> Outcome {
         | FaultClass::Clients
         | FaultClass::Guests
         | FaultClass::Gateway
+        | FaultClass::Import
         | FaultClass::Salvage
         | FaultClass::Rotation
         | FaultClass::Prove => Outcome::Nobody,

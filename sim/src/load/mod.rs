@@ -11,12 +11,13 @@
 //! * `availability`: the failures that no fault excuses.
 //! * `source`: the bytes of puts, which may arrive slowly, or never.
 //! * `running`: the operations in progress, and their time limits. `workload`: the state that all clients share.
-//! * [`gateway`]: the load on an S3 gateway.
+//! * [`gateway`]: the load on an S3 gateway. [`import`]: an import from another S3 store.
 
 mod availability;
 mod choice;
 mod client;
 pub mod gateway;
+pub mod import;
 mod list;
 mod put;
 mod read;

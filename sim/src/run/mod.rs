@@ -30,6 +30,7 @@ use simhost::{Stream, Stuck, World, WorldOptions};
 use crate::checkers::rules::Guests;
 use crate::checkers::{self, proofs, tap};
 use crate::faults::{self, late};
+use crate::load::import::{self, Importer};
 use crate::load::{self, gateway};
 use crate::model::Checked;
 use crate::plants;
@@ -97,11 +98,12 @@ pub fn journeys(options: &RunOptions, numbers: std::ops::Range<u64>, story: simh
 
 /// The plan of the seed, changed by the options.
 pub fn plan_of(options: &RunOptions) -> Plan {
-    use FaultClass::{Gateway, LyingMeta, Ransomware, Salvage, Vault};
+    use FaultClass::{Gateway, Import, LyingMeta, Ransomware, Salvage, Vault};
     let (mut plan, recipe) = (Plan::draw(options.seed, options.beyond), options.chosen_recipe());
     let mut wanted = options.with.clone();
     if plan.beyond {
-        plan.faults.retain(|class, _| ![LyingMeta, Ransomware, Vault, Gateway, Salvage].contains(class));
+        plan.faults
+            .retain(|class, _| ![LyingMeta, Ransomware, Vault, Gateway, Salvage, Import].contains(class));
     }
     if let Some(recipe) = &recipe {
         recipe.prepare(&mut plan);
@@ -114,7 +116,7 @@ pub fn plan_of(options: &RunOptions) -> Plan {
     wanted.extend(recipe.iter().flat_map(Recipe::classes));
     plan.faults.retain(|class, _| !options.without.contains(class));
     plan.resolve_conflicts(&wanted);
-    plan.beyond &= ![Ransomware, Vault, Salvage].iter().any(|feature| plan.has(*feature));
+    plan.beyond &= ![Ransomware, Vault, Salvage, Import].iter().any(|feature| plan.has(*feature));
     let draws = Stream::new(plan.seed).fork("features");
     let is_alone = recipe.is_some() || plan.faults.keys().any(|class| class.rewinds());
     if plan.has(LyingMeta) {
@@ -143,7 +145,7 @@ pub fn plan_of(options: &RunOptions) -> Plan {
 async fn phases(cluster: &Arc<Cluster>, options: &RunOptions) {
     let (world, plan) = (&cluster.world, &cluster.plan);
     world.event(None, "phase", &[1], || format!("founding: {plan:?}"));
-    let (attack, sites) = match found(cluster, options).await {
+    let (attack, sites, importer) = match found(cluster, options).await {
         Ok(features) => features,
         Err(error) => return cluster.findings.report(world, Kind::Liveness, "founding", error.to_string()),
     };
@@ -166,6 +168,7 @@ async fn phases(cluster: &Arc<Cluster>, options: &RunOptions) {
         storm,
         OptionFuture::from(attack.as_ref().map(Attack::work)),
         OptionFuture::from(sites.as_ref().map(|sites| sites.copy(options))),
+        OptionFuture::from(importer.as_ref().map(|importer| import(cluster, importer))),
         proofs::during_faults(cluster),
         gateway::rotation::during_faults(cluster),
         OptionFuture::from(plan.has(FaultClass::Salvage).then(|| salvage::back_up(cluster))),
@@ -173,7 +176,7 @@ async fn phases(cluster: &Arc<Cluster>, options: &RunOptions) {
     OptionFuture::from(attack.as_ref().map(Attack::end)).await;
     let resting = sites.as_ref().map(Sites::rest);
     if let Some((watch, guests)) = checks {
-        heal_and_audit(cluster, options, &guests, &gateway).await;
+        heal_and_audit(cluster, options, &guests, &gateway, importer.as_ref()).await;
         watch.end();
         guests.end();
     } else {
@@ -188,7 +191,10 @@ async fn phases(cluster: &Arc<Cluster>, options: &RunOptions) {
 }
 
 /// Founds the cluster, and the features that need tenants or a site of their own.
-async fn found(cluster: &Arc<Cluster>, options: &RunOptions) -> Checked<(Option<Attack>, Option<Sites>)> {
+async fn found(
+    cluster: &Arc<Cluster>,
+    options: &RunOptions,
+) -> Checked<(Option<Attack>, Option<Sites>, Option<Importer>)> {
     let plan = &cluster.plan;
     checkers::settings(cluster).await;
     cluster.found().await?;
@@ -197,7 +203,20 @@ async fn found(cluster: &Arc<Cluster>, options: &RunOptions) -> Checked<(Option<
     }
     let attack = OptionFuture::from(plan.has(FaultClass::Ransomware).then(|| Attack::found(cluster)));
     let sites = OptionFuture::from(plan.has(FaultClass::Vault).then(|| Sites::found(cluster, options)));
-    Ok((attack.await.transpose()?, sites.await.transpose()?))
+    let importer =
+        plan.has(FaultClass::Import).then(|| Importer::new(cluster, !plan.seed.is_multiple_of(3), 8, 24));
+    Ok((attack.await.transpose()?, sites.await.transpose()?, importer.transpose()?))
+}
+
+/// Imports follow their source during the faults. Afterwards one of them has to succeed while the cluster heals.
+async fn import(cluster: &Cluster, importer: &Importer) {
+    let report = |kind, text: String| cluster.findings.report(&cluster.world, kind, import::NAME, text);
+    if let Err(error) = importer.work(true).await {
+        return report(Kind::Correctness, error.to_string());
+    }
+    let finished =
+        cluster.persist(HEALING_LIMIT, Duration::from_secs(3), async || importer.finish(true).await);
+    finished.await.unwrap_or_else(|error| report(Kind::Liveness, error.to_string()));
 }
 
 async fn heal_and_audit(
@@ -205,6 +224,7 @@ async fn heal_and_audit(
     options: &RunOptions,
     guests: &Guests,
     gateway: &gateway::Load,
+    importer: Option<&Importer>,
 ) {
     late::send_invalid_messages(cluster).await;
     faults::leap(cluster);
@@ -217,6 +237,9 @@ async fn heal_and_audit(
         return;
     }
     proofs::after_healing(cluster).await;
+    if let Some(Err(error)) = OptionFuture::from(importer.map(Importer::check_copies)).await {
+        cluster.findings.report(&cluster.world, Kind::Correctness, import::NAME, error.to_string());
+    }
     checkers::scrub(cluster).await;
     checkers::lifetime(cluster).await;
     checkers::status(cluster).await;

@@ -155,6 +155,8 @@ classes! {
     Rotation = "rotation",
     /// An operator makes a backup. At the end of the run, it is restored, and the later objects are salvaged.
     Salvage = "salvage",
+    /// An operator imports a bucket from a store that changes and fails.
+    Import = "import",
     /// An operator runs proofs.
     Prove = "prove",
 }
@@ -228,7 +230,7 @@ impl FaultClass {
         let covers = |one, other| match one {
             Self::Salvage => other == Self::Clients,
             Self::Prove => other != Self::Guests,
-            Self::Rotation => matches!(other, Self::Gateway | Self::Ransomware),
+            Self::Rotation => matches!(other, Self::Gateway | Self::Ransomware | Self::Import),
             _ => one == Self::Vault,
         };
         covers(self, other) || covers(other, self)

@@ -14,7 +14,9 @@ pub(crate) fn first_version(world: &World, plan: &Plan, daemon: &Identity) -> Le
         return Level::NEWEST;
     }
     let needs_recovery =
-        [FaultClass::Ransomware, FaultClass::Vault, FaultClass::Rotation].iter().any(|it| plan.has(*it));
+        [FaultClass::Ransomware, FaultClass::Vault, FaultClass::Rotation, FaultClass::Import]
+            .iter()
+            .any(|it| plan.has(*it));
     let least = if needs_recovery { Level::RECOVERY } else { Level::FIRST };
     let drawn = old_version(&Stream::new(world.seed()).fork("oldest version"), least);
     let oldest = plan.focus.first_level.unwrap_or(drawn);

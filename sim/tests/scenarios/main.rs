@@ -20,7 +20,6 @@ mod scrubs;
 mod seeds;
 mod seeks;
 mod small;
-mod source_store;
 mod uploads;
 mod volumes;
 

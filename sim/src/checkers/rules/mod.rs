@@ -146,6 +146,8 @@ impl Follower {
                 (Some(holder), *key),
             )?;
         }
+        // The import's own checker judges the versions that it adds.
+        replica.has_model = !matches!(action, Action::ImportVersions(_));
         let outcome = replica.apply_within(position, command)?;
         cluster.world.probe("the model judged an entry of the log");
         replica.excuse.take().into_iter().for_each(|excuse| cluster.findings.excuse(excuse));

@@ -79,7 +79,7 @@ pub(crate) fn start(cluster: &Arc<Cluster>) -> Load {
     Load(Some(state))
 }
 
-fn add_host(cluster: &Cluster, name: &str) -> Host {
+pub(super) fn add_host(cluster: &Cluster, name: &str) -> Host {
     // These names are valid.
     let identity = format!("gateway/{name}").parse().unwrap_or_else(|error| unreachable!("{error}"));
     cluster.world.add_host(name, identity)
@@ -102,7 +102,7 @@ async fn make_key(cluster: Arc<Cluster>) {
 }
 
 /// Creates a gateway with the production code of `cadole-s3`.
-async fn connect(cluster: &Cluster, env: SimEnv) -> Option<Gateway<SimEnv>> {
+pub(super) async fn connect(cluster: &Cluster, env: SimEnv) -> Option<Gateway<SimEnv>> {
     let tunables = &cluster.plan.tunables;
     let mut options = Options::new(cluster.meta_addresses());
     options.timeout = tunables.timeout;

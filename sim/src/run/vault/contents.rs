@@ -35,8 +35,9 @@ pub(super) fn sites<M: Message + Default>(kv: &impl KvRead, kind: u8) -> impl It
     rows(kv, t::SITES, &KeyRange::prefix(&[0, 0, kind])).into_iter().map(|(_, row)| row)
 }
 
+/// A row without the fields that describe its stay at one site.
 fn entry(key: Bytes, mut row: ObjectRow) -> ((Bytes, u64), Arc<ObjectRow>) {
-    (row.extents, row.content, row.replaced_ms, row.stay) = Default::default();
+    (row.extents, row.content, row.replaced_ms, row.arrived_ms, row.stay) = Default::default();
     if row.version != 0 {
         row.inline.clear();
     }

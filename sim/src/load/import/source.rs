@@ -1,4 +1,4 @@
-//! A bucket in another S3 store, from which the scenarios import. It is slow, fails, and changes.
+//! A bucket in another S3 store, from which an operator imports. It is slow, fails, and changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -12,62 +12,67 @@ use md5::{Digest, Md5};
 use proto::limits::DAY_MS;
 use proto::text::hex;
 use proto::wire::{Hold, Lock, LockMode, Retention};
-use sim::world::cluster::Cluster;
 use simhost::{Host, Stream, World};
+
+use crate::world::cluster::Cluster;
 
 const PAGE_ENTRIES_MAX: u64 = 40;
 const CHUNK_BYTES_MAX: u64 = 200_000;
 
 /// The attributes that a copy must keep. A marker has only a time.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Attributes {
-    pub(crate) modified_ms: u64,
-    pub(crate) is_marker: bool,
-    pub(crate) etag: String,
-    pub(crate) part_sizes: Vec<u64>,
-    pub(crate) content_type: String,
-    pub(crate) metadata: Texts,
-    pub(crate) headers: Texts,
-    pub(crate) tags: Texts,
-    pub(crate) lock: Lock,
-    pub(crate) is_encrypted: bool,
+pub(super) struct Attributes {
+    pub(super) modified_ms: u64,
+    pub(super) is_marker: bool,
+    pub(super) etag: String,
+    pub(super) part_sizes: Vec<u64>,
+    pub(super) content_type: String,
+    pub(super) metadata: Texts,
+    pub(super) headers: Texts,
+    pub(super) tags: Texts,
+    pub(super) lock: Lock,
+    pub(super) is_encrypted: bool,
 }
 
 /// A version or a marker. No two of a store have the same time, so the time is also the id.
-#[derive(Clone, Default)]
-pub(crate) struct Version {
-    pub(crate) attributes: Attributes,
-    pub(crate) bytes: Bytes,
+#[derive(Clone, Default, PartialEq)]
+pub struct Version {
+    pub(super) attributes: Attributes,
+    pub(super) bytes: Bytes,
 }
 
 /// The end of the next download that reaches an offset.
 #[derive(Clone, Copy)]
-pub(crate) struct Cut {
-    pub(crate) offset: u64,
+pub struct Cut {
+    /// The offset in the object.
+    pub offset: u64,
     /// The bytes before the cut are wrong.
-    pub(crate) is_damaged: bool,
+    pub is_damaged: bool,
 }
 
+/// The content of the store, and its faults.
 #[derive(Default)]
-pub(crate) struct State {
+pub struct State {
     /// The versions of each key, the oldest first.
-    pub(crate) keys: BTreeMap<String, Vec<Version>>,
+    pub keys: BTreeMap<String, Vec<Version>>,
     /// These keys are served, but not listed.
-    pub(crate) hidden: BTreeSet<String>,
+    pub hidden: BTreeSet<String>,
     /// Requests fail at random, downloads are cut, and the store has outages.
-    pub(crate) is_faulty: bool,
-    pub(crate) cut: Option<Cut>,
+    pub(super) is_faulty: bool,
+    /// The next cut of a download.
+    pub cut: Option<Cut>,
     /// The ranges of all downloads.
-    pub(crate) reads: Vec<Range<u64>>,
+    pub reads: Vec<Range<u64>>,
     down_until: Duration,
     last_ms: u64,
 }
 
 /// Clones are the same store. With versions, it also has object lock.
 #[derive(Clone)]
-pub(crate) struct Store {
-    pub(crate) state: Arc<env::Lock<State>>,
-    pub(crate) has_versions: bool,
+pub struct Store {
+    /// The state that all clones share.
+    pub state: Arc<env::Lock<State>>,
+    pub(super) has_versions: bool,
     world: World,
     /// The machine whose clock dates the versions.
     host: Host,
@@ -75,14 +80,14 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    pub(crate) fn new(cluster: &Cluster, has_versions: bool) -> Self {
+    pub(super) fn new(cluster: &Cluster, has_versions: bool) -> Self {
         let world = cluster.world.clone();
         let draws = world.stream("source");
         Self { state: Arc::default(), has_versions, world, host: cluster.operator_host().clone(), draws }
     }
 
     /// Adds a version with random bytes and attributes. It has no parts if only one size is given.
-    pub(crate) fn put(&self, key: &str, sizes: &[u64], is_encrypted: bool) {
+    pub fn put(&self, key: &str, sizes: &[u64], is_encrypted: bool) {
         let mut bytes = vec![0; index(sizes.iter().sum())];
         self.draws.fork(&self.draws.u64().to_string()).fill(&mut bytes);
         let part_sizes = if sizes.len() > 1 { sizes.to_vec() } else { Vec::new() };
@@ -100,7 +105,7 @@ impl Store {
     }
 
     /// Adds a marker, or removes the key of a store without versions.
-    pub(crate) fn delete(&self, key: &str) {
+    pub fn delete(&self, key: &str) {
         if self.has_versions {
             let attributes = Attributes { is_marker: true, ..Attributes::default() };
             self.add(key, Version { attributes, bytes: Bytes::new() });
@@ -110,7 +115,7 @@ impl Store {
     }
 
     /// Makes a random change of a key. No change needs `--overwrite`: locks only get stronger, and markers stay.
-    pub(crate) fn change(&self, key: &str) {
+    pub(super) fn change(&self, key: &str) {
         let size = || self.draws.skewed(0, 60_000);
         let is_encrypted = self.draws.chance(300_000);
         match self.draws.below(10) {
@@ -177,7 +182,7 @@ impl Store {
         let is_named =
             |it: &&Version| listed.id.iter().all(|id| *id == it.attributes.modified_ms.to_string());
         let state = self.state.lock();
-        let versions = state.keys.get(str::from_utf8(&listed.key).unwrap()).ok_or(Error::Changed)?;
+        let versions = state.keys.get(&*String::from_utf8_lossy(&listed.key)).ok_or(Error::Changed)?;
         versions.iter().rfind(is_named).filter(|it| !it.attributes.is_marker).cloned().ok_or(Error::Changed)
     }
 
@@ -242,7 +247,7 @@ impl SourceStore for Store {
     async fn serves(&self, key: &Bytes, with_markers: bool) -> Result<bool> {
         self.request().await?;
         let state = self.state.lock();
-        let latest = state.keys.get(str::from_utf8(key).unwrap()).and_then(|versions| versions.last());
+        let latest = state.keys.get(&*String::from_utf8_lossy(key)).and_then(|versions| versions.last());
         Ok(latest.is_some_and(|it| with_markers || !it.attributes.is_marker))
     }
 
@@ -286,11 +291,11 @@ fn etag(mut bytes: &[u8], part_sizes: &[u64]) -> String {
     }
     let mut md5s = Md5::new();
     for size in part_sizes {
-        md5s.update(Md5::digest(bytes.split_off(..index(*size)).unwrap()));
+        md5s.update(Md5::digest(bytes.split_off(..index(*size)).unwrap_or_default()));
     }
     format!("{}-{}", hex(&md5s.finalize()[..]), part_sizes.len())
 }
 
 fn index(offset: u64) -> usize {
-    usize::try_from(offset).unwrap()
+    usize::try_from(offset).unwrap_or(usize::MAX)
 }
