@@ -4,6 +4,7 @@ use proto::limits::WORK_PAGE_MAX;
 
 use super::*;
 use crate::heal::{DiskConditions, Healer};
+use crate::state::cluster::status::left_of;
 use crate::state::work::assign::Cursors;
 use crate::state::work::batching::Batching;
 
@@ -160,6 +161,25 @@ fn moves() {
     assert_eq!(cluster.work(node(from)), 1);
     cluster.done(move_to(2, from, 0));
     cluster.verify();
+}
+
+/// Extents from before a move need its source, and later ones its new disk. So the status counts the slot only with both.
+#[test]
+fn a_moving_slot_needs_both_disks() {
+    let mut cluster = Cluster::with_racks(4);
+    let group = cluster.state.map().groups().values().next().unwrap().clone();
+    let used: Vec<u32> = group.slots.iter().map(|slot| slot.disk.0.div_ceil(2)).collect();
+    let to_disk = (1..=4).find(|node| !used.contains(node)).unwrap() * 2;
+    cluster.done(Action::MoveSlot(wire::MoveSlot { group: group.id.0, slot: 0, epoch: 1, to_disk, task: 0 }));
+    let tolerated = |down: Option<proto::DiskId>| {
+        let mut map = cluster.state.map().clone();
+        if let Some(disk) = down.map(|disk| map.disks()[&disk].clone()) {
+            map.put_disk(placement::Disk { health: placement::Health::Down, ..disk }).unwrap();
+        }
+        let (profile, group) = (&map.profiles()[&group.profile], &map.groups()[&group.id]);
+        left_of(&cluster.state, &cluster.kv, &map, profile, group).unwrap().disks
+    };
+    assert_eq!([None, Some(group.slots[0].disk), Some(proto::DiskId(to_disk))].map(tolerated), [1, 0, 0]);
 }
 
 /// An extent that is deleted during a move is dropped from both disks of the slot.
