@@ -29,6 +29,7 @@ mod raft;
 mod rebalance;
 mod receipts;
 mod refusals;
+pub(crate) mod reports;
 pub(crate) mod rules;
 mod scrub;
 mod settings;
@@ -231,6 +232,12 @@ pub const TABLE: &[Checker] = &[
         "a proof names each extent that lacks a shard, and passes once the cluster has healed",
         "auditors rely on the proof",
         "checkers/proofs.rs",
+    ),
+    checker(
+        reports::NAME,
+        "during the faults, status and whatif promise no more tolerance than the shards give, and health names each dead node",
+        "operators decide by these reports whether a failure can wait until the morning",
+        "checkers/reports.rs",
     ),
     checker(
         promised::NAME,

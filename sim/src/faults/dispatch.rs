@@ -76,7 +76,8 @@ fn perform(fault: &Fault<'_>) -> Outcome {
         | FaultClass::Import
         | FaultClass::Salvage
         | FaultClass::Rotation
-        | FaultClass::Prove => Outcome::Nobody,
+        | FaultClass::Prove
+        | FaultClass::Reports => Outcome::Nobody,
         FaultClass::AllClocksJump => clocks::jump_all(fault),
         FaultClass::MetaRestore => restores::restore(fault),
         FaultClass::Ambush => power::ambush(fault),

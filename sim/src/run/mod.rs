@@ -28,7 +28,7 @@ use proto::wire::change_request::Change;
 use simhost::{Stream, Stuck, World, WorldOptions};
 
 use crate::checkers::rules::Guests;
-use crate::checkers::{self, proofs, tap};
+use crate::checkers::{self, proofs, reports, tap};
 use crate::faults::{self, late};
 use crate::load::import::{self, Importer};
 use crate::load::{self, gateway};
@@ -170,6 +170,7 @@ async fn phases(cluster: &Arc<Cluster>, options: &RunOptions) {
         OptionFuture::from(sites.as_ref().map(|sites| sites.copy(options))),
         OptionFuture::from(importer.as_ref().map(|importer| import(cluster, importer))),
         proofs::during_faults(cluster),
+        reports::during_faults(cluster),
         gateway::rotation::during_faults(cluster),
         OptionFuture::from(plan.has(FaultClass::Salvage).then(|| salvage::back_up(cluster))),
     );

@@ -76,6 +76,13 @@ async fn steps(cluster: &Arc<Cluster>, backup: Backup) -> Checked {
     let restored = persist(cluster, async || list(&bucket).await).await?;
     persist(cluster, async || have_returned(cluster, &operator.admin().status().await?)).await?;
     persist(cluster, async || {
+        // The restored state may have a scrub of a node that is gone, which would keep a new one from beginning.
+        for task in operator.admin().tasks().await?.tasks {
+            if task.kind() == wire::TaskKind::Scrub && task.ended_ms == 0 {
+                let cancel = message!(SetTask { id: task.id, state: wire::TaskState::Cancelled });
+                operator.admin().set_task(cancel).await?;
+            }
+        }
         Ok(operator.admin().begin_task(message!(BeginTask { kind: wire::TaskKind::Scrub })).await?)
     })
     .await?;

@@ -30,7 +30,7 @@ excuses! {
     NoSuperblock = "no-superblock",
     /// A copy of a disk has forged rows in its index.
     ForgedIndex = "forged-index",
-    /// `can-stop` has said yes, and only damage that no daemon has read yet makes this wrong.
+    /// A report promises more shards than there are, and only damage that no daemon has noticed yet makes it wrong.
     UnreadDamage = "unread-damage",
     /// After a restore of the metadata, too many slots of an object are not where the restored map has them.
     MovedSlots = "moved-slots",

@@ -159,6 +159,8 @@ classes! {
     Import = "import",
     /// An operator runs proofs.
     Prove = "prove",
+    /// An operator asks for the status, the health, and the effects of further failures.
+    Reports = "reports",
 }
 
 impl FaultClass {
@@ -230,6 +232,7 @@ impl FaultClass {
         let covers = |one, other| match one {
             Self::Salvage => other == Self::Clients,
             Self::Prove => other != Self::Guests,
+            Self::Reports => true,
             Self::Rotation => matches!(other, Self::Gateway | Self::Ransomware | Self::Import),
             _ => one == Self::Vault,
         };

@@ -545,7 +545,7 @@ fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
             FaultClass::Gateway | FaultClass::Prove => 500_000,
             FaultClass::Rotation => 400_000,
             FaultClass::Salvage | FaultClass::Import => 300_000,
-            FaultClass::Guests => 800_000,
+            FaultClass::Guests | FaultClass::Reports => 800_000,
             FaultClass::Clients => 1_000_000,
             _ => share,
         };

@@ -16,6 +16,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("the model judged an entry of the log", "it predicted the outcome, the new state and the audit records"),
     ("a salvage took an object back", "it was put after the backup from which the metadata was restored"),
     ("a proof met a shortfall", "a shard was absent or damaged from its beginning to its end"),
+    ("health was asked about a dead node", "the node had been dead for as long as a leader needs to notice"),
     ("a doubtful key was audited", "an operation of the gateway on it had ended with an error"),
     ("a vault served the gateway's objects", "after its take-over, with the keys that it had copied"),
     ("a command of a journey was carried out", "on a copy of the metadata"),

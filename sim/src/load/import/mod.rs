@@ -52,9 +52,10 @@ impl Importer {
     ///
     /// When the simulator has an invalid name.
     pub fn new(cluster: &Arc<Cluster>, has_versions: bool, keys: usize, changes: usize) -> Checked<Self> {
-        let (world, source) = (&cluster.world, Store::new(cluster, has_versions));
-        (0..changes).for_each(|number| source.change(&key(number % keys)));
+        let world = &cluster.world;
         let host = world.add_host("s3-importer", "operator/bob".parse()?);
+        let source = Store::new(cluster, host.clone(), has_versions);
+        (0..changes).for_each(|number| source.change(&key(number % keys)));
         Ok(Self {
             source,
             cache: Arc::default(),

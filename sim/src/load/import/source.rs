@@ -80,10 +80,11 @@ pub struct Store {
 }
 
 impl Store {
-    pub(super) fn new(cluster: &Cluster, has_versions: bool) -> Self {
+    /// The store takes its times from the clock of `host`.
+    pub(super) fn new(cluster: &Cluster, host: Host, has_versions: bool) -> Self {
         let world = cluster.world.clone();
         let draws = world.stream("source");
-        Self { state: Arc::default(), has_versions, world, host: cluster.operator_host().clone(), draws }
+        Self { state: Arc::default(), has_versions, world, host, draws }
     }
 
     /// Adds a version with random bytes and attributes. It has no parts if only one size is given.
