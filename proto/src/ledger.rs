@@ -117,7 +117,7 @@ impl Restore {
 
     /// Whether the restore is about this key of its bucket.
     pub fn covers(&self, key: &[u8]) -> bool {
-        if self.is_key { *key == self.prefix } else { key.starts_with(&self.prefix) }
+        selects(&self.prefix, self.is_key, key)
     }
 
     /// `key "a" of `, `prefix "a/" of `, or nothing for whole buckets.
@@ -128,6 +128,11 @@ impl Restore {
             (false, false) => format!("prefix {} of ", quoted(&self.prefix)),
         }
     }
+}
+
+/// Whether a recovery of this prefix is about `key`. With `is_key`, the prefix is the one key to recover.
+pub fn selects(prefix: &[u8], is_key: bool, key: &[u8]) -> bool {
+    if is_key { key == prefix } else { key.starts_with(prefix) }
 }
 
 impl fmt::Display for Restore {

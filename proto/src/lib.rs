@@ -47,6 +47,7 @@ pub use id::{
     PartitionId, ProfileId, ShardName, SlotIndex, StripeIndex, TaskId, TenantId, TenantTag, Version,
 };
 pub use identity::{Identity, Role};
+pub use ledger::selects;
 pub use level::Level;
 pub use local::LocalGroups;
 pub use name::{BucketName, GatewayName, Label, ObjectKey, OperatorName, ProfileName, TenantName};

@@ -51,9 +51,12 @@ impl From<Tolerance> for wire::Tolerance {
 /// The failures that data tolerates now, if it was written some time ago. Bit `i` of `missing` says that slot `i` misses shards.
 ///
 /// A shard counts as lost when it is missing, when its disk is down or unknown, or when its slot is being rebuilt without a
-/// source. While a slot moves, its shards count at the source. Suspect disks count as present.
+/// source. Suspect disks count as present. While a slot moves, older data has its shard at the source, and newer data on the new
+/// disk. The result holds for data of any age.
 pub fn tolerance(map: &ClusterMap, profile: &Profile, slots: &[Slot], missing: u32) -> Tolerance {
-    worst_case(map, profile, &present(map, slots, missing, None))
+    let of = |written| worst_case(map, profile, &present(map, slots, missing, written));
+    let moves = slots.iter().filter(|slot| slot.source().is_some());
+    moves.map(|slot| of(Some(slot.since_epoch))).fold(of(None), Tolerance::min_of)
 }
 
 /// The failures that data tolerates if it was written in the group's epoch `written`. A slot whose disk took it in that epoch or

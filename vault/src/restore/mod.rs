@@ -229,7 +229,7 @@ impl<E: Env> Restore<E> {
     }
 
     fn covers(&self, key: &[u8]) -> bool {
-        if self.is_key { key == self.prefix.as_bytes() } else { key.starts_with(self.prefix.as_bytes()) }
+        proto::selects(self.prefix.as_bytes(), self.is_key, key)
     }
 }
 

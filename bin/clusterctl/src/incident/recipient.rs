@@ -22,28 +22,26 @@ impl Recipient {
         Ok(Self { cluster: session.connect().await?, name: name.clone(), is_visible: session.is_operator() })
     }
 
-    /// The warnings for a recovery of the data that was stored under the tenant's name at this time.
-    pub(crate) async fn warnings(&self, time_ms: u64) -> anyhow::Result<Vec<String>> {
+    /// The warnings for a recovery of the data that was stored under the tenant's name at this time. An imported version may be
+    /// older than its tenant, so a time that `is_date` of a version counts only if an earlier tenant has left a tombstone.
+    pub(crate) async fn warnings(&self, time_ms: u64, is_date: bool) -> anyhow::Result<Vec<String>> {
         let mut warnings = Vec::new();
-        let created_ms = self.row().await?.map(|it| it.created_ms).filter(|created_ms| time_ms < *created_ms);
+        let keys = self.keys().await?;
+        let is_later = |created_ms: &u64| time_ms < *created_ms && (!is_date || keys.removed_ms != 0);
+        let created_ms = self.row().await?.map(|it| it.created_ms).filter(is_later);
         warnings.extend(created_ms.map(|created_ms| {
             let created = exact_time(created_ms);
             format!(
                 "the tenant was created at {created}, so it gets the data of a removed tenant of its name"
             )
         }));
-        if self.keys().await?.erased.iter().any(|key| !key.is_former || created_ms.is_some()) {
+        if keys.erased.iter().any(|key| !key.is_former || created_ms.is_some()) {
             warnings.push(format!(
                 "keys of the tenant are erased, so their objects stay unreadable; {}",
                 self.remedy()
             ));
         }
         Ok(warnings)
-    }
-
-    /// Whether an earlier tenant of this name has left a tombstone.
-    pub(crate) async fn has_predecessor(&self) -> anyhow::Result<bool> {
-        Ok(self.keys().await?.removed_ms != 0)
     }
 
     /// The bucket of this name if it exists, or all buckets if the name is empty.

@@ -239,7 +239,7 @@ async fn warnings(
         ));
     }
     if brings_versions {
-        warnings.extend(recipient.warnings(restore.as_of_ms).await?);
+        warnings.extend(recipient.warnings(restore.as_of_ms, false).await?);
     }
     if !restore.into.is_empty() {
         return Ok(warnings);

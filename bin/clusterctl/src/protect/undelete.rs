@@ -184,9 +184,11 @@ pub(crate) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Res
     }
     let recipient = Recipient::new(session, bucket.tenant()).await?;
     if let Some(oldest_ms) = oldest_ms {
-        // An imported version may be older than its tenant, so the date alone proves nothing.
-        let time_ms = if recipient.has_predecessor().await? { oldest_ms } else { u64::MAX };
-        recipient.warnings(time_ms).await?.iter().for_each(|warning| note(&format!("warning: {warning}")));
+        recipient
+            .warnings(oldest_ms, true)
+            .await?
+            .iter()
+            .for_each(|warning| note(&format!("warning: {warning}")));
     }
     if arguments.dry_run
         && objects > 0

@@ -224,7 +224,8 @@ impl<E: Env> Salvage<E> {
         last: &LastOwners,
     ) -> Result<Vec<Found>, Error> {
         let objects = plan::plan(&inventory, &Filter::default()).objects;
-        let (mut own, mut all) = (Vec::new(), Vec::new());
+        let mut own = Vec::new();
+        let mut all = Vec::new();
         for version in objects.into_iter().flat_map(|object| object.versions.into_iter().chain(object.lost)) {
             let refusal = self.owners.refusal(last, &name.tenant, version.tenant_created_ms);
             match refusal.filter(|_| !self.options.is_same_customer) {

@@ -40,27 +40,28 @@ proptest! {
         let mut group = groups[0].clone();
         let used: BTreeSet<DiskId> = group.disks().collect();
         let mut spare: Vec<DiskId> = map.disks().keys().copied().filter(|d| !used.contains(d)).collect();
-        let mut shards = Vec::new();
-        for (place, (state, since, health)) in states.iter().enumerate().take(profile.slots()) {
-            let slot = &mut group.slots[place];
+        for (slot, (state, since, health)) in group.slots.iter_mut().zip(&states) {
             slot.since_epoch = Epoch(*since);
             set_health(&mut map, slot.disk, *health);
-            let holder = match state {
-                0 => { slot.state = SlotState::Rebuilding { source: None }; None }
-                1 if !spare.is_empty() => {
-                    let source = spare.pop();
-                    slot.state = SlotState::Rebuilding { source };
-                    source
-                }
-                _ => Some(slot.disk),
-            };
-            let gone = missing >> place & 1 == 1;
-            if let Some(disk) = holder && !gone && map.disk_health(disk) != Health::Down { shards.push(disk); }
+            match state {
+                0 => slot.state = SlotState::Rebuilding { source: None },
+                1 if !spare.is_empty() => slot.state = SlotState::Rebuilding { source: spare.pop() },
+                _ => {}
+            }
         }
+        // The disks with the shards of an extent, for each epoch in which it may have been written.
+        let ages = [0, 1, 2, 3].map(|written| {
+            let slots = group.slots.iter().enumerate().filter(|(place, _)| missing >> place & 1 == 0);
+            let disks = slots.filter_map(|(_, slot)| match slot.state {
+                SlotState::Rebuilding { source } if Epoch(written) < slot.since_epoch => source,
+                _ => Some(slot.disk),
+            });
+            Vec::from_iter(disks.filter(|disk| map.disk_health(*disk) != Health::Down))
+        });
         let found = tolerance(&map, &profile, &group.slots, missing);
-        let domains = |kind| shards.iter().map(|d| domain_of(&map, kind, *d)).collect::<Vec<_>>();
-        let of = |kind| brute_force(profile.k(), &domains(kind));
-        prop_assert_eq!(found.readable, shards.len() >= profile.k());
+        let domains = |kind, disks: &[DiskId]| Vec::from_iter(disks.iter().map(|d| domain_of(&map, kind, *d)));
+        let of = |kind| ages.iter().map(|disks| brute_force(profile.k(), &domains(kind, disks))).min().unwrap();
+        prop_assert_eq!(found.readable, ages.iter().all(|disks| disks.len() >= profile.k()));
         if found.readable {
             prop_assert_eq!(found.disks, of(FailureDomain::Disk));
             prop_assert_eq!(found.nodes, of(FailureDomain::Node));

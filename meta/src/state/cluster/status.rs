@@ -145,10 +145,7 @@ pub(crate) fn left_of(
     profile: &Profile,
     group: &Group,
 ) -> Result<Tolerance, StorageError> {
-    // During a move, new extents have their shards only on the new disk.
-    let on_down_disks = group.indexed_slots().filter(|(_, slot)| map.disk_health(slot.disk) == Health::Down);
-    let away = on_down_disks.fold(0, |mask, (index, _)| mask | slot_bit(index));
-    let of = |missing: u32| tolerance(map, profile, &group.slots, missing | away);
+    let of = |missing: u32| tolerance(map, profile, &group.slots, missing);
     Ok(missing_of(state, kv, group)?.into_iter().map(of).reduce(Tolerance::min_of).unwrap_or_else(|| of(0)))
 }
 

@@ -176,8 +176,8 @@ fn a_moving_slot_needs_both_disks() {
         if let Some(disk) = down.map(|disk| map.disks()[&disk].clone()) {
             map.put_disk(placement::Disk { health: placement::Health::Down, ..disk }).unwrap();
         }
-        let (profile, group) = (&map.profiles()[&group.profile], &map.groups()[&group.id]);
-        left_of(&cluster.state, &cluster.kv, &map, profile, group).unwrap().disks
+        let profile = &map.profiles()[&group.profile];
+        left_of(&cluster.state, &cluster.kv, &map, profile, &map.groups()[&group.id]).unwrap().disks
     };
     assert_eq!([None, Some(group.slots[0].disk), Some(proto::DiskId(to_disk))].map(tolerated), [1, 0, 0]);
 }

@@ -405,7 +405,7 @@ impl Copy {
 }
 
 fn mark_directories(objects: &mut [Object]) {
-    let path = |object: &Object| format!("{}/{}/{}", object.owner(), object.name.bucket, object.name.key);
+    let path = |object: &Object| object.name.path_below(&object.owner());
     let keys: BTreeSet<String> = objects.iter().map(path).collect();
     for object in objects {
         let directory = format!("{}/", path(object));
@@ -421,7 +421,11 @@ impl ObjectName {
 
     /// `TENANT/BUCKET/KEY`.
     pub fn path(&self) -> String {
-        format!("{}/{}/{}", self.tenant, self.bucket, self.key)
+        self.path_below(self.tenant.as_str())
+    }
+
+    fn path_below(&self, owner: &str) -> String {
+        format!("{owner}/{}/{}", self.bucket, self.key)
     }
 }
 
