@@ -279,6 +279,32 @@ fn wrong_clocks_do_not_mislead_a_restore() {
     }
 }
 
+/// A restore to a time under clocks that were ahead must not end as done once those clocks have returned.
+#[test]
+fn a_restore_fails_when_time_goes_back_before_it() {
+    let mut cluster = Cluster::with_ledgers();
+    cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: Level::SOUND_RESTORES.number() }));
+    let set_clocks = |cluster: &mut Cluster, now_ms| {
+        cluster.now_ms = now_ms;
+        let clocks = protection::testimonies(&["meta/1", "meta/2"], now_ms);
+        let action = Some(Action::WitnessTime(message!(WitnessTime, clocks: clocks)));
+        cluster.apply_command(wire::Command { action, ..Default::default() });
+    };
+    set_clocks(&mut cluster, START_MS + MINUTE_MS);
+    set_clocks(&mut cluster, START_MS + 400 * DAY_MS);
+    let restore = exactly(cluster.now_ms);
+    cluster.pass(1);
+    cluster.store("newer", 100_001);
+    let task = cluster.state.totals.next_task.max(1);
+    let id = cluster.command_id();
+    cluster.done(Action::BeginRestore(message!(BeginRestore, command_id: id, restore: restore)));
+    set_clocks(&mut cluster, START_MS + 5 * MINUTE_MS);
+    cluster.done(Action::ContinueRestore(wire::ContinueRestore { task, versions_max: 0 }));
+    let task = cluster.state.tasks().get(proto::TaskId(task)).unwrap();
+    assert_eq!(task.state(), wire::TaskState::Failed, "{task:?}");
+    assert!(task.reason.contains("set back"), "{task:?}");
+}
+
 /// Begins an upload of the key `x`, sends one part, and returns the completion.
 fn upload_a_part(cluster: &mut Cluster, bucket: &str, s3: wire::S3Facts) -> Action {
     let (upload, id) = (cluster.command_id(), cluster.command_id());

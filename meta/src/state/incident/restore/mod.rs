@@ -190,6 +190,7 @@ impl MetaState {
         let mut step = Step::new(&restore, task.created_ms, task.restored.take());
         let ending = match self
             .check_restorable(&restore.tenant)
+            .and_then(|()| self.check_still_past(tx, &restore))
             .and_then(|()| self.take_step(tx, &mut step, next.versions_max))
         {
             Ok(is_done) => is_done.then(Ending::done),
@@ -208,6 +209,17 @@ impl MetaState {
             self.finish_task(tx, next.task, &ending);
         }
         Ok(Outcome::Done(true))
+    }
+
+    /// Once cluster time has gone back before the time of a restore, the dates no longer tell which changes came after that time.
+    fn check_still_past(&self, tx: &Tx<'_>, restore: &wire::Restore) -> Result<()> {
+        if restore.as_of_ms < tx.now.as_millis() || self.level() < proto::Level::SOUND_RESTORES {
+            return Ok(());
+        }
+        Err(invalid(format!(
+            "cluster time was set back to before the time of this restore, and is {} now: restore to an earlier time",
+            tx.now
+        )))
     }
 
     /// Returns whether the restore is complete.
