@@ -41,8 +41,8 @@ pub struct Options {
     pub site: Option<proto::Label>,
     /// The rack of the server. Without it, the server is in the rack of the storage nodes on its host, if there are any.
     pub rack: Option<proto::Label>,
-    /// The bytes of a page of the map or of the status. Simulations set a small number, since their clusters would otherwise have a
-    /// single page.
+    /// The bytes of a page of the map or of the status, and at most of a chunk of a snapshot. Simulations set a small number, since
+    /// their clusters would otherwise have a single page.
     pub page_bytes: usize,
     /// Number of proposals that may wait for their commit. The server refuses more of them as `Overloaded`.
     pub proposals_in_flight_max: usize,

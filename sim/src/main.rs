@@ -11,6 +11,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use sim::run::rehearsal::{Event, Rehearsal, rehearse};
 use sim::run::{RunOptions, VARIED, run};
 use sim::world::fault_class::FaultClass;
+use sim::world::logs::PLANTED_PANIC;
 use sim::world::probes;
 use sim::world::recipe::{Recipe, SETTINGS};
 use sim::world::verdict::{Finding, Kind, Report};
@@ -250,7 +251,7 @@ fn catch_panics() -> Arc<Mutex<String>> {
     let kept = text.clone();
     std::panic::set_hook(Box::new(move |info| {
         let backtrace = Backtrace::capture();
-        if backtrace.status() == BacktraceStatus::Captured {
+        if backtrace.status() == BacktraceStatus::Captured && info.payload_as_str() != Some(PLANTED_PANIC) {
             drop(writeln!(std::io::stderr(), "{backtrace}"));
         }
         let host = simhost::current_host().map_or(0, |host| host.0);

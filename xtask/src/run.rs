@@ -74,6 +74,8 @@ pub(crate) enum Profile {
     Packaged,
     /// Like `Dev`, with optimised daemons and benches. This takes minutes, and shares RocksDB and most libraries with `Dev`.
     Optimized,
+    /// Only for the simulator: optimised throughout. This takes ten minutes, and shares nothing with `Dev`.
+    Campaign,
     /// As operators install the programs.
     Release,
 }
@@ -114,6 +116,7 @@ pub(crate) fn build(profile: Profile, programs: &[&str]) -> anyhow::Result<PathB
     let (options, folder) = match profile {
         Profile::Dev | Profile::Packaged => (&[][..], "debug"),
         Profile::Optimized => (&optimized[..], "debug"),
+        Profile::Campaign => (&["--profile=campaign"][..], "campaign"),
         Profile::Release => (&["--release"][..], "release"),
     };
     let dir = target_directory()?.join(folder);
@@ -128,7 +131,11 @@ pub(crate) fn build(profile: Profile, programs: &[&str]) -> anyhow::Result<PathB
     // and tests share all libraries. Programs that operators install must not get the features of the tests.
     let is_installed =
         profile == Profile::Release && programs.iter().all(|program| INSTALLED.contains(program));
-    let selection = if is_installed { &INSTALLED_PACKAGES[..] } else { &["--workspace"] };
+    let selection = match profile {
+        Profile::Campaign => &["--package=cadole-sim"][..],
+        _ if is_installed => &INSTALLED_PACKAGES,
+        _ => &["--workspace"],
+    };
     let programs: Vec<&str> = programs.iter().flat_map(|program| ["--bin", program]).collect();
     let from_source = (profile == Profile::Packaged).then_some((rocksdb::FROM_SOURCE, "1"));
     cargo(&[&["build", ANY_COMPILER], selection, options, &programs].concat(), from_source.as_slice())?;

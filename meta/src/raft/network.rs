@@ -235,6 +235,7 @@ impl<E: DaemonEnv> RaftNetworkV2<TypeConfig> for Peer<E> {
             target: self.target(),
             snapshot: snapshot.snapshot,
             request,
+            chunk_bytes_max: peers.chunk_bytes_max.unwrap_or(usize::MAX),
             timeout: option.soft_ttl(),
         };
         let reply = tokio::select! {

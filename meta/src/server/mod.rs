@@ -137,7 +137,7 @@ impl<E: DaemonEnv> Server<E> {
         let addresses = Addresses::new(moved::reachable(&advertised).unwrap_or_default(), members);
         let rack =
             Vec::from_iter(options.site.iter().chain(&options.rack).map(proto::Label::as_str)).join("/");
-        let peers = Peers { addresses, rack, ..Peers::default() };
+        let peers = Peers { addresses, rack, chunk_bytes_max: Some(options.page_bytes), ..Peers::default() };
         let (id, caller_of) = (options.id, caller.clone());
         let raft = RaftNode::start(env.clone(), id, peers, &options.raft, root.clone(), &user, caller_of);
         let raft = raft.await.map_err(StartError::Stores)?;

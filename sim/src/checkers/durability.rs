@@ -7,12 +7,13 @@ use std::time::Duration;
 use client::{Bucket, Cluster as Client, GetError, GetOptions, ObjectInfo, PutOptions};
 use placement::Tolerance;
 use proto::limits::INLINE_BYTES_MAX;
-use simhost::{Death, Host, SimEnv};
+use simhost::{Death, DiskDevice, Host, SimEnv, Stream};
 
 use crate::faults;
 use crate::history::{Condition, Key, ObjectRead, Op, Outcome, content};
 use crate::load::ledger_receipt;
 use crate::load::verify::{Reading, VALUE, check_info};
+use crate::world::active_fault::DiskAt;
 use crate::world::cluster::{BUCKET, Cluster, TENANT};
 use crate::world::excuse::Excuse;
 use crate::world::oracle;
@@ -191,12 +192,24 @@ pub(super) async fn tolerate(cluster: &Arc<Cluster>) {
         let mut disks: Vec<_> =
             nodes.iter().flat_map(|node| node.process.host().disks().into_values()).collect();
         stream.shuffle(&mut disks);
+        let aimed = aim(cluster, &latest, &stream);
+        disks.sort_by_key(|disk| !aimed.iter().any(|other| other.is(disk)));
         disks.truncate(usize::try_from(least.disks).unwrap_or(1));
         disks.iter().for_each(|disk| disk.set_gone(true));
         read_all(cluster, "without as many disks as may be lost").await;
         cluster.world.probe("everything was read without as many disks as may be lost");
         disks.iter().for_each(|disk| disk.set_gone(false));
     }
+}
+
+/// The disks of one extent's complete slots. An extent with a moving slot is preferred, so that its source has to be read.
+fn aim(cluster: &Cluster, latest: &oracle::Metadata, stream: &Stream) -> Vec<DiskDevice> {
+    let mut extents = latest.committed();
+    stream.shuffle(&mut extents);
+    extents.sort_by_key(|extent| extent.group.slots.iter().all(|slot| slot.source().is_none()));
+    let slots = extents.first().into_iter().flat_map(|extent| &extent.group.slots);
+    let complete = slots.filter(|slot| slot.source().is_none());
+    complete.filter_map(|slot| DiskAt::of(cluster, latest, slot.disk)?.device()).collect()
 }
 
 /// The failures that all extents tolerate, computed from the places of their shards.

@@ -1,5 +1,5 @@
-//! A bucket lives and ends under its clients: an object disappears in the middle of a get, and the bucket is deleted with open
-//! uploads.
+//! A bucket lives and ends under its clients: an object moves, is replaced or disappears during slow gets, and the bucket is deleted
+//! with open uploads.
 //!
 //! The ordinary load hardly meets these situations, because its readers are faster than the removal of shards.
 
@@ -8,12 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{Bucket, GetError, GetOptions, Precondition, PutOptions, Source, SourceError, Tenant};
+use client::{
+    Bucket, GetError, GetOptions, ObjectStream, Precondition, PutOptions, Source, SourceError, Tenant,
+};
 use proto::limits::NULL_VERSION;
 use proto::{Level, ObjectKey, wire};
 use simhost::{SimEnv, Stream, World};
 
 use super::convergence::whole_again;
+use crate::faults;
+use crate::model::{Checked, ensure};
 use crate::world::cluster::{Cluster, PROFILE, TENANT};
 use crate::world::oracle;
 use crate::world::verdict::Kind;
@@ -22,15 +26,13 @@ use crate::world::verdict::Kind;
 pub(super) const NAME: &str = "lifetime";
 
 /// How often a run has this check, in a million.
-const SHARE_PPM: u32 = 150_000;
+const SHARE_PPM: u32 = 250_000;
 /// Stripes of the object: more than a get reads ahead.
-const STRIPES: usize = 5;
+const STRIPES: usize = 9;
 const REMOVAL_LIMIT: Duration = Duration::from_secs(600);
 const DELETION_LIMIT: Duration = Duration::from_secs(60);
 /// A slow source pauses this many times, for a third of the put's timeout each.
 const PAUSES: u32 = 5;
-
-type Checked = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
 /// Plays the life of a bucket in the repaired cluster.
 pub async fn lifetime(cluster: &Arc<Cluster>) {
@@ -54,7 +56,8 @@ pub async fn lifetime(cluster: &Arc<Cluster>) {
     }
 }
 
-/// A get whose version is removed returns a beginning of that version, and then says that the object has changed.
+/// A get whose version is removed returns a beginning of that version, and then says that the object has changed. If it has returned
+/// nothing yet, it may return the newer version instead.
 async fn interrupt_get(
     cluster: &Cluster,
     bucket: &Bucket<SimEnv>,
@@ -75,10 +78,14 @@ async fn interrupt_get(
     if bucket.stat(key).await?.info.version != version {
         return Err(format!("stat does not find {version}").into());
     }
+    read_during_moves(cluster, bucket, key, &content, draws).await?;
     let mut stream = bucket.get(key, GetOptions::default()).await?;
     let mut read = stream.next().await?.unwrap_or_default().to_vec();
-    if draws.chance(500_000) {
-        bucket.put(key, Bytes::from_static(b"newer"), PutOptions::default()).await?;
+    let mut unbegun = bucket.get(key, GetOptions::default()).await?;
+    let newer: Bytes = (0..241).cycle().take(draws.index(2 * content.len())).collect();
+    let is_replaced = draws.chance(700_000);
+    if is_replaced {
+        bucket.put(key, newer.clone(), PutOptions::default()).await?;
     } else {
         bucket.delete(key, Precondition::None).await?;
         if !matches!(bucket.stat(key).await, Err(GetError::NoSuchObject(_))) {
@@ -89,19 +96,60 @@ async fn interrupt_get(
         bucket.delete_many(&[(key.clone(), version.0)]).await?;
     }
     whole_again(cluster, REMOVAL_LIMIT).await;
-    loop {
-        match stream.next().await {
-            Ok(Some(piece)) => read.extend_from_slice(&piece),
-            Err(GetError::Changed { .. }) if content.starts_with(&read) => return Ok(()),
-            end => {
-                return Err(format!(
-                    "the get of a removed version ends after {} bytes with {end:?}",
-                    read.len()
-                )
-                .into());
+    let end = read_on(&mut stream, &mut read).await;
+    let is_right = matches!(end, Err(GetError::Changed { .. })) && content.starts_with(&read);
+    ensure!(is_right, "the get of a removed version ends after {} bytes with {end:?}", read.len());
+    read.clear();
+    let end = read_on(&mut unbegun, &mut read).await;
+    let is_right = if is_replaced {
+        end.is_ok() && read == newer
+    } else {
+        matches!(end, Err(GetError::NoSuchObject(_)))
+    };
+    ensure!(
+        is_right,
+        "a get that had not begun ends after {} of {} bytes with {end:?}",
+        read.len(),
+        newer.len()
+    );
+    Ok(())
+}
+
+/// A get returns all bytes, although all slots of its object move twice while it rests for longer than its timeout.
+async fn read_during_moves(
+    cluster: &Cluster,
+    bucket: &Bucket<SimEnv>,
+    key: &ObjectKey,
+    content: &[u8],
+    draws: &Stream,
+) -> Checked {
+    let timeout = Duration::from_secs(3);
+    let mut stream = bucket.get(key, GetOptions { range: None, timeout: Some(timeout) }).await?;
+    let mut read = Vec::new();
+    for length in [1, content.len() * 5 / STRIPES] {
+        while read.len() < length {
+            read.extend_from_slice(&stream.next().await?.ok_or("a slow get ends early")?);
+        }
+        let committed = oracle::latest(cluster).ok_or("no metadata can be read")?.committed();
+        let share_ppm = [300_000, 1_000_000, 1_000_000][draws.index(3)];
+        for extent in committed.iter().filter(|extent| extent.row.key == key.as_bytes()) {
+            for (slot, _) in extent.group.indexed_slots().filter(|_| draws.chance(share_ppm)) {
+                faults::move_off(cluster, extent.group.id, slot).await;
             }
         }
+        cluster.world.sleep(timeout).await;
+        whole_again(cluster, REMOVAL_LIMIT).await;
     }
+    read_on(&mut stream, &mut read).await?;
+    ensure!(read == content, "a slow get has returned {} bytes that are not those of its object", read.len());
+    Ok(())
+}
+
+async fn read_on(stream: &mut ObjectStream<SimEnv>, read: &mut Vec<u8>) -> Result<(), GetError> {
+    while let Some(piece) = stream.next().await? {
+        read.extend_from_slice(&piece);
+    }
+    Ok(())
 }
 
 /// Open uploads do not keep an empty bucket, not even the hidden one that a gateway leaves when it dies during a put.

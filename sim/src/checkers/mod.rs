@@ -10,6 +10,7 @@ mod clocks;
 mod commands;
 mod convergence;
 mod corrupt_disks;
+mod drains;
 mod durability;
 mod durable_replies;
 mod epochs;
@@ -20,6 +21,7 @@ mod log_alone;
 mod memory;
 mod metadata;
 pub mod metrics;
+pub(crate) mod outages;
 mod placement;
 mod planners;
 mod plans;
@@ -47,15 +49,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::faults::late;
-use crate::load::{gateway, import};
+use crate::load::{gateway, import, portal};
 use crate::world::cluster::Cluster;
 use crate::world::oracle::{self, Metadata, Rows};
 use crate::world::traffic::rules::{FENCING, QUORUM};
-use crate::world::verdict::AVAILABILITY;
+use crate::world::verdict::{AVAILABILITY, RESTORED};
 
 pub use convergence::healing;
 pub use corrupt_disks::serve_corrupt_disks;
 pub use lifetime::lifetime;
+pub(crate) use placement::check_spread;
 pub use refusals::refusals;
 pub use scrub::scrub;
 pub use settings::settings;
@@ -64,9 +67,6 @@ pub use stops::stops;
 
 /// The name of the checker for runs with a lying metadata server.
 pub(crate) const BYZANTINE: &str = "siege";
-
-/// The name of the checker for a restore of the metadata at the end of a run.
-pub(crate) const RESTORED: &str = "restored";
 
 /// The interval between two samples during a storm.
 const SAMPLE: Duration = Duration::from_millis(1_500);
@@ -80,8 +80,8 @@ const CORRUPT_DISKS: usize = 3;
 
 /// This sample begins a journey. The faults last longer in every run without a recipe.
 const JOURNEY: usize = 6;
-/// The number of journeys from the last state of a run.
-const LAST_JOURNEYS: u64 = 2;
+/// The journeys at the end of a run. The first begins with the last state, and the others are hunts.
+const LAST_JOURNEYS: std::ops::Range<u64> = 10..16;
 
 /// A checker.
 #[derive(Clone, Copy, Debug)]
@@ -238,6 +238,24 @@ pub const TABLE: &[Checker] = &[
         "during the faults, status and whatif promise no more tolerance than the shards give, and health names each dead node",
         "operators decide by these reports whether a failure can wait until the morning",
         "checkers/reports.rs",
+    ),
+    checker(
+        drains::NAME,
+        "a paused drain costs no redundancy, and a drain whose target fills up ends or says what blocks it",
+        "drains take days, and disks fail meanwhile",
+        "checkers/drains.rs",
+    ),
+    checker(
+        outages::NAME,
+        "health names a single lasting fault within 30 s, and the metadata service goes on; full volumes refuse new rows",
+        "a daemon that is alive may still be of no use",
+        "checkers/outages.rs",
+    ),
+    checker(
+        portal::NAME,
+        "an invitation and a form work at most once, an acknowledged key opens, and a removed member has no rights",
+        "tenants manage their keys without an operator",
+        "load/portal.rs",
     ),
     checker(
         promised::NAME,
@@ -537,7 +555,7 @@ pub async fn audit(cluster: &Arc<Cluster>) {
         promised::check(cluster, latest, &disks);
         log_alone::check_all(cluster, &disks);
         tenancy::check(cluster, latest);
-        (1..=LAST_JOURNEYS).for_each(|number| rules::journey(cluster, &latest.rows, number));
+        rules::journeys(cluster, &latest.rows, LAST_JOURNEYS);
         if !cluster.plan.beyond {
             // Extents that cannot be decoded any more prevent the removal of old shards.
             space::check(cluster, latest, &disks);

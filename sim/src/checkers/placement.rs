@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use meta::state::Invariant;
 use placement::{FailureDomain, Group, SlotState, check_group};
-use proto::NodeId;
+use proto::{Level, NodeId};
 
 use crate::world::cluster::Cluster;
-use crate::world::oracle::Metadata;
+use crate::world::oracle::{self, Metadata};
 use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
@@ -25,6 +25,26 @@ pub(super) fn check(cluster: &Cluster, latest: &Metadata) {
     }
     if let Err(text) = explained(latest) {
         cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
+    }
+}
+
+/// In a new cluster of equal racks, no rack has more than its share of a group's slots.
+pub(crate) fn check_spread(cluster: &Cluster) {
+    let racks = &cluster.plan.racks;
+    let is_due =
+        |it: &Metadata| it.machine.level() == Level::NEWEST && racks.iter().all(|rack| *rack == racks[0]);
+    let Some(latest) = oracle::latest(cluster).filter(is_due) else { return };
+    let map = latest.machine.map();
+    for group in map.groups().values() {
+        let mut used = Vec::from_iter(
+            group.disks().filter_map(|disk| Some(&map.nodes().get(&map.disks().get(&disk)?.node)?.rack)),
+        );
+        used.sort();
+        if used.chunk_by(PartialEq::eq).any(|slots| slots.len() > used.len().div_ceil(racks.len())) {
+            let text =
+                format!("group {} has its slots in {used:?}, of {} equal racks", group.id, racks.len());
+            cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
+        }
     }
 }
 

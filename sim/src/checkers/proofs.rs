@@ -65,9 +65,8 @@ async fn prove(cluster: &Cluster) -> Checked<Report> {
 
 /// The shards of committed extents that are absent or damaged on a present disk, and on the source of their move.
 fn shortfalls(cluster: &Cluster) -> BTreeSet<(DiskId, ShardName)> {
-    let (Some(latest), disks) = (oracle::latest(cluster), oracle::disks(cluster)) else {
-        return BTreeSet::new();
-    };
+    let Some(latest) = oracle::latest(cluster) else { return BTreeSet::new() };
+    let disks = oracle::disks(cluster);
     let is_present = |disk| latest.disk_uuid(disk).is_some_and(|uuid| disks.by_uuid.contains_key(&uuid));
     let mut shortfalls = BTreeSet::new();
     for extent in latest.committed() {

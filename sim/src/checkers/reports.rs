@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use monitor::health::{Subject, problems};
 use placement::Health;
-use proto::{DiskId, NodeId, ShardName, StripeIndex, wire};
+use proto::{NodeId, StripeIndex, wire};
 use simhost::Stream;
 
 use crate::model::{Checked, ensure};
@@ -27,7 +27,8 @@ const COMPARED_PPM: u32 = 200_000;
 
 /// An operator looks at the cluster again and again until the faults end.
 pub(crate) async fn during_faults(cluster: &Cluster) {
-    let (draws, mut deaths) = (cluster.world.stream(NAME), Deaths::default());
+    let draws = cluster.world.stream(NAME);
+    let mut deaths = Deaths::default();
     while cluster.plan.has(FaultClass::Reports) && !cluster.faults.is_calm() {
         cluster.world.sleep(PAUSE).await;
         let mut checked = deaths.check(cluster).await;
@@ -51,7 +52,8 @@ struct Deaths {
 impl Deaths {
     /// Checks that `health` names each node with data that has been dead for as long as a steady leader needs to notice.
     async fn check(&mut self, cluster: &Cluster) -> Checked {
-        let (asked, tunables) = (cluster.world.now(), &cluster.plan.tunables);
+        let asked = cluster.world.now();
+        let tunables = &cluster.plan.tunables;
         let Ok(admin) = cluster.admin().await else { return Ok(()) };
         let Ok(status) = admin.status().await else { return Ok(()) };
         let mut known = std::mem::take(&mut self.since);
@@ -91,7 +93,8 @@ async fn check_tolerance(cluster: &Cluster, draws: &Stream) -> Checked {
     let applied = || oracle::rows(cluster).first().map(|rows| rows.applied);
     let Ok(admin) = cluster.admin().await else { return Ok(()) };
     let failed = Vec::from_iter(cluster.nodes().iter().filter(|_| draws.chance(200_000)).map(|it| it.id.0));
-    let (before, question) = (applied(), wire::WhatIf { failed_nodes: failed.clone(), ..Default::default() });
+    let before = applied();
+    let question = wire::WhatIf { failed_nodes: failed.clone(), ..Default::default() };
     let (Ok(status), Ok(outlook)) = tokio::join!(biased; admin.status(), admin.what_if(question)) else {
         return Ok(());
     };
@@ -101,47 +104,38 @@ async fn check_tolerance(cluster: &Cluster, draws: &Stream) -> Checked {
     };
     let Some(latest) = oracle::latest(cluster).filter(is_answered) else { return Ok(()) };
     cluster.faults.note_work(FaultClass::Reports);
-    let disks = oracle::disks(cluster);
     let least = status.groups_by_disks_tolerated.iter().position(|groups| *groups > 0);
     if let Some(told) = least.filter(|_| status.groups_unreadable == 0) {
-        check_spare(cluster, &latest, &disks, &[], told).map_err(|error| format!("status: {error}"))?;
+        check_spare(cluster, &latest, &[], told).map_err(|error| format!("status: {error}"))?;
     }
     if let Some(told) = outlook.tolerance.filter(|_| outlook.unreadable.is_none()) {
-        check_spare(cluster, &latest, &disks, &failed, told.disks as usize)
+        check_spare(cluster, &latest, &failed, told.disks as usize)
             .map_err(|error| format!("whatif for the nodes {failed:?}: {error}"))?;
     }
     Ok(())
 }
 
 /// Checks that each stripe has `told` shards more than it needs, without the `failed` nodes and the disks that are marked as down.
-fn check_spare(
-    cluster: &Cluster,
-    latest: &Metadata,
-    disks: &oracle::Disks,
-    failed: &[u32],
-    told: usize,
-) -> Checked {
-    let (map, damage) = (latest.machine.map(), lock(&cluster.damage));
-    let serving = |id: DiskId| {
-        map.disks().get(&id).filter(|it| map.disk_health(id) != Health::Down && !failed.contains(&it.node.0))
-    };
-    let is_intact = |id, shard: &ShardName| serving(id).is_some() && disks.has(latest, id, shard);
-    let is_struck = |id, shard: &ShardName| {
-        serving(id).is_some_and(|it| !disks.by_uuid.contains_key(&it.uuid) || damage.excuse(it.uuid, *shard))
-    };
+fn check_spare(cluster: &Cluster, latest: &Metadata, failed: &[u32], told: usize) -> Checked {
+    let map = latest.machine.map();
+    let damage = lock(&cluster.damage);
+    let mut serving = Vec::from_iter(map.disks().values());
+    serving.retain(|disk| map.disk_health(disk.id) != Health::Down && !failed.contains(&disk.node.0));
+    let mut disks = oracle::disks(cluster);
+    disks.by_uuid.retain(|uuid, _| serving.iter().any(|disk| disk.uuid == *uuid));
     for extent in latest.committed() {
         let k = map.profiles().get(&extent.group.profile).map_or(0, placement::Profile::k);
         for stripe in (0..latest.stripes(&extent)).map(StripeIndex) {
-            let (mut intact, mut unreported) = (0, 0);
-            for (index, slot) in extent.group.indexed_slots() {
-                let shard = oracle::shard_name(extent.group.id, extent.id, stripe, index);
-                let mut places = slot.source().into_iter().chain([slot.disk]);
-                if places.clone().any(|disk| is_intact(disk, &shard)) {
-                    intact += 1;
-                } else if extent.missing & 1 << index.0 == 0 && places.any(|disk| is_struck(disk, &shard)) {
-                    unreported += 1;
-                }
-            }
+            let found = disks.intact(latest, &extent, stripe);
+            let absent = extent.group.indexed_slots().filter(|(index, _)| !found.contains(index));
+            let unmarked = absent.filter(|(index, _)| extent.missing & 1 << index.0 == 0);
+            let struck = unmarked.filter(|(index, slot)| {
+                let shard = oracle::shard_name(extent.group.id, extent.id, stripe, *index);
+                let mut places = serving.iter().filter(|disk| slot.disks().any(|id| id == disk.id));
+                places.any(|disk| !disks.by_uuid.contains_key(&disk.uuid) || damage.excuse(disk.uuid, shard))
+            });
+            let intact = found.len();
+            let unreported = struck.count();
             ensure!(
                 intact + unreported >= k + told,
                 "the data tolerates {told} more disks, and stripe {stripe} of {extent:?} has {intact} shards and needs {k}"

@@ -26,11 +26,13 @@ pub(super) const NAME: &str = "shards";
 pub(super) fn check_commit(state: &mut State, commit: &wire::CommitObject) -> Checked {
     let is_recorded = commit.tenant == TENANT && commit.bucket == BUCKET;
     let Some(value) = commit.user_metadata.get(VALUE).filter(|_| is_recorded) else { return Ok(()) };
-    let (value, mut offset) = (ValueId(value.parse()?), 0);
+    let value = ValueId(value.parse()?);
+    let mut offset = 0;
     for extent in &commit.extents {
         let geometry =
             state.places.geometry(extent.group).ok_or("a commit names a group that no lease has named")?;
-        let (layout, codec) = (geometry.extent(extent.length)?, Codec::new(geometry));
+        let layout = geometry.extent(extent.length)?;
+        let codec = Codec::new(geometry);
         for stripe in (0..layout.stripes()).map(StripeIndex) {
             let mut bytes = vec![0; layout.stripe_bytes(stripe).unwrap_or_default()];
             content::fill(value, offset, &mut bytes);
@@ -42,7 +44,8 @@ pub(super) fn check_commit(state: &mut State, commit: &wire::CommitObject) -> Ch
                     stripe,
                     slot,
                 };
-                let (right, is_missing) = (block_checksums(shard), extent.missing & 1 << slot.0 != 0);
+                let right = block_checksums(shard);
+                let is_missing = extent.missing & 1 << slot.0 != 0;
                 let sent = state.acknowledged.get(&name);
                 ensure!(
                     sent.map_or(is_missing, |sent| *sent == right),

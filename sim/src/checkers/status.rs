@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use client::Admin;
-use placement::ClusterMap;
+use placement::{AdminState, ClusterMap};
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{DiskId, GroupId, NodeId, ShardName, TaskId, wire};
@@ -13,6 +13,7 @@ use simhost::SimEnv;
 
 use super::metrics::Scrape;
 use crate::faults::ask;
+use crate::faults::topology::fits;
 use crate::world::cluster::{Cluster, certificate_end};
 use crate::world::fault_class::FaultClass;
 use crate::world::oracle;
@@ -111,7 +112,34 @@ fn at_rest(cluster: &Cluster, status: &wire::GetStatusReply) -> Result<(), Strin
             return Err(format!("node {} runs alone, and the status tells of {told:?}", node.id));
         }
     }
+    check_room(cluster, &latest, status)?;
     Scrape::of(status).check(cluster, &latest)
+}
+
+/// The promised bytes fit on the disks with all their shards, and a rack is said to have a reserve only if the others keep the policy.
+fn check_room(
+    cluster: &Cluster,
+    latest: &oracle::Metadata,
+    status: &wire::GetStatusReply,
+) -> Result<(), String> {
+    let map = latest.machine.map();
+    let found = oracle::disks(cluster).by_uuid;
+    let free = |disk: &placement::Disk| {
+        let there = found.get(&disk.uuid)?;
+        let used: u64 = there.survey.shards.iter().map(|shard| u64::from(shard.shard_bytes)).sum();
+        Some((there.rack, there.node, disk.capacity_bytes.saturating_sub(used)))
+    };
+    let places =
+        Vec::from_iter(map.disks().values().filter(|it| it.duty == AdminState::InService).filter_map(free));
+    for told in &status.profiles {
+        let profile = map.profile_named(&told.name).ok_or("the status has an unknown profile")?;
+        let others = places.iter().filter(|(rack, ..)| !told.reserve_rack.ends_with(&format!("r{rack}")));
+        let has_reserve = told.reserve_rack.is_empty() || fits(&Vec::from_iter(others.copied()), profile, 1);
+        if !has_reserve || !fits(&places, profile, told.writable_bytes / profile.k() as u64) {
+            return Err(format!("the status promises {told:?}, and the free bytes are {places:?}"));
+        }
+    }
+    Ok(())
 }
 
 /// Compares the listed tenants, buckets, tasks, the map and the shards of a group with the stores.

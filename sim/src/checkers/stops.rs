@@ -135,7 +135,8 @@ fn undecodable_without(cluster: &Cluster, nodes: &BTreeSet<NodeId>, trusts_marks
     let latest = oracle::latest(cluster)?;
     let mut disks = oracle::disks(cluster);
     disks.by_uuid.retain(|_, disk| !nodes.contains(&disk.node));
-    let (committed, mut damage) = (latest.committed(), lock(&cluster.damage));
+    let committed = latest.committed();
+    let mut damage = lock(&cluster.damage);
     disks.forget_repaired(&mut damage);
     for (uuid, shard) in damage.damaged.iter().filter(|_| trusts_marks) {
         let is_marked =

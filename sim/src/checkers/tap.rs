@@ -12,7 +12,7 @@ use placement::AdminState;
 use proto::calls::Access;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
-use proto::{DiskId, GroupId, calls, frame, wire};
+use proto::{DiskId, ErrorCode, GroupId, calls, frame, wire};
 use simhost::net::{Sent, Tap, Verdict};
 
 use super::durable_replies::ReplyChecks;
@@ -24,6 +24,9 @@ use crate::world::traffic::rules::{self, Violation};
 use crate::world::traffic::{PendingRequest, Traffic, parse};
 use crate::world::verdict::Kind;
 use crate::world::{oracle, probes};
+
+/// How often a piece of a snapshot is lost in runs with `break-snapshots`, in a million.
+const SNAPSHOT_BREAK_PPM: u32 = 150_000;
 
 /// The tap of a cluster.
 struct CheckingTap {
@@ -110,6 +113,7 @@ impl CheckingTap {
         {
             cluster.late.remember_done(sent, &asked.call);
         }
+        let is_snapshot = matches!(asked.call, Call::RaftSnapshot(_)) && !cluster.late.is_odd(sent.to);
         let again = state.done.note(&asked.call, &result);
         let broken = asked.violation.clone().filter(|_| is_accepted(&result)).or(again);
         let broken = broken.map(|(checker, text)| (checker, format!("accepted {text}"))).or_else(|| {
@@ -147,6 +151,14 @@ impl CheckingTap {
             cluster.findings.report(&cluster.world, Kind::Correctness, checker, text);
         }
         if let Reply::Failure(failure) = &result {
+            // The store may fail, and the leader may give the transfer up.
+            let is_fault =
+                [ErrorCode::Unavailable, ErrorCode::Internal].map(ErrorCode::number).contains(&failure.code)
+                    || failure.message.ends_with("without its last chunk");
+            if is_snapshot && !is_fault {
+                let text = format!("a server has refused the snapshot of an honest leader: {failure:?}");
+                cluster.findings.report(&cluster.world, Kind::Correctness, "raft", text);
+            }
             if let Some(probe) = probes::of_code(failure.code) {
                 cluster.world.probe(probe);
             }
@@ -187,7 +199,8 @@ impl CheckingTap {
 
     /// Only lets planted bugs change a message.
     fn mutate(&self, sent: Sent<'_>) -> Option<bytes::Bytes> {
-        let (stream, mut state) = ((sent.connection, sent.stream), lock(&self.traffic.state));
+        let stream = (sent.connection, sent.stream);
+        let mut state = lock(&self.traffic.state);
         let bug = state.mutation.as_mut().filter(|_| sent.index == 0)?;
         if sent.opener {
             let mut request: wire::Request = parse(sent.bytes)?;
@@ -198,6 +211,16 @@ impl CheckingTap {
             let asked = lock(&self.asked).remove(&stream)?;
             let mut response: wire::Response = parse(sent.bytes)?;
             bug.reply(&asked, response.result.as_mut()?).then(|| frame::encode(&response).ok())?
+        }
+    }
+
+    /// Whether this piece of a snapshot is lost with its stream.
+    fn breaks_snapshot(&self, sent: Sent<'_>) -> bool {
+        let state = lock(&self.traffic.state);
+        let Some(draws) = &state.snapshot_breaks else { return false };
+        match state.asked.get(&(sent.connection, sent.stream)).map(|asked| &asked.call) {
+            Some(Call::RaftFile(_) | Call::RaftSnapshot(_)) => draws.chance(SNAPSHOT_BREAK_PPM),
+            _ => false,
         }
     }
 
@@ -238,6 +261,10 @@ impl Tap for CheckingTap {
             (false, 0) => (self.reply(&cluster, sent), garbled(sent.to, sent.bytes, false)),
             _ => (self.payload(&cluster, sent), None),
         };
+        if sent.opener && !cluster.faults.is_calm() && self.breaks_snapshot(sent) {
+            cluster.world.probe("the transfer of a snapshot broke");
+            return Verdict::Reset;
+        }
         match changed {
             Some(bytes) if verdict == Verdict::Pass => Verdict::Replace(bytes),
             _ => verdict,

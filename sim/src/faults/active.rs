@@ -16,6 +16,8 @@ use crate::world::process::lock;
 
 /// Page size of the file system, the unit of used space.
 const PAGE_BYTES: u64 = 4096;
+/// The volume of a metadata server, of which a quarter is the reserve.
+const VOLUME_BYTES: u64 = 1 << 30;
 /// A capacity that is smaller than the spare segments of any disk.
 const LIMITED: proto::ByteSize = proto::ByteSize(128 << 10);
 
@@ -32,7 +34,7 @@ pub(super) fn apply_normal_delays(cluster: &Cluster) {
 }
 
 /// Begins the effects of a fault.
-pub(super) fn begin(cluster: &Cluster, number: u64, effects: Vec<ActiveFault>) {
+pub(crate) fn begin(cluster: &Cluster, number: u64, effects: Vec<ActiveFault>) {
     lock(&cluster.faults.active).0.insert(number, effects.clone());
     for effect in &effects {
         settle(cluster, effect);
@@ -40,7 +42,7 @@ pub(super) fn begin(cluster: &Cluster, number: u64, effects: Vec<ActiveFault>) {
 }
 
 /// Ends the effects of a fault, unless they have ended already.
-pub(super) fn end(cluster: &Cluster, number: u64) {
+pub(crate) fn end(cluster: &Cluster, number: u64) {
     let ended = lock(&cluster.faults.active).0.remove(&number).unwrap_or_default();
     if !ended.is_empty() {
         cluster.world.event(None, "fault-ends", &[number], || number.to_string());
@@ -73,6 +75,7 @@ fn settle(cluster: &Cluster, changed: &ActiveFault) {
     let same = lock(&cluster.faults.active).of(&changed.subject());
     match changed {
         ActiveFault::Link { from, to, .. } => cluster.world.network().set_link(*from, *to, worst_link(&same)),
+        ActiveFault::Firewall(host) => cluster.world.network().set_firewall(host.id(), !same.is_empty()),
         ActiveFault::Spikes { .. } => settle_network(cluster, &same),
         ActiveFault::Disk { disk, .. } => settle_disk(cluster, disk),
         ActiveFault::DiskLimited(disk) => limit(cluster, disk, !same.is_empty()),
@@ -102,6 +105,9 @@ fn settle(cluster: &Cluster, changed: &ActiveFault) {
         ActiveFault::KvStuck(host) => host.kvs().set_stuck(!same.is_empty()),
         ActiveFault::KvReadsStuck(host) => host.kvs().set_reads_stuck(!same.is_empty()),
         ActiveFault::KvFull(host) => host.kvs().set_full(!same.is_empty()),
+        ActiveFault::VolumeFull(host) => {
+            host.kvs().set_volume(VOLUME_BYTES, if same.is_empty() { 0 } else { VOLUME_BYTES / 8 * 7 });
+        }
         ActiveFault::Pause(host) => match (same.is_empty(), host.is_paused()) {
             (false, false) if host.is_alive() => host.pause(),
             // If the process has died, it is no longer paused.

@@ -45,7 +45,6 @@ const BEYOND_GRANTS_MS: u64 = GRANT_MS + 60_000;
 /// Ends all faults. Returns when all machines that should run are running, and operators have completed their tasks.
 pub async fn calm(cluster: &Arc<Cluster>) {
     end_faults(cluster);
-    make_room(cluster);
     let processes = everything(cluster);
     for process in &processes {
         // Postpones the planned death of the host beyond the end of any run.
@@ -60,6 +59,8 @@ pub async fn calm(cluster: &Arc<Cluster>) {
     wait(cluster, BOOT_LIMIT, "machines are not up", all_are_up).await;
     // The tasks of operators may depend on these nodes.
     restart_nodes_with_broken_disks(cluster).await;
+    admin::await_tasks(cluster).await;
+    make_room(cluster);
     // Beyond the promises, a slot may have shards that cannot be reconstructed, so a drain of its disk would never end.
     let in_vain = cluster.world.now() + OPERATORS_LIMIT / 2;
     let idle = |cluster: &Cluster| {

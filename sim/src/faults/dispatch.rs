@@ -66,6 +66,11 @@ fn perform(fault: &Fault<'_>) -> Outcome {
         FaultClass::RudeClient => requests::rude_client(fault),
         FaultClass::OldWork => requests::old_work(fault),
         FaultClass::OddAnswers => requests::odd_answers(fault),
+        FaultClass::Firewall => network::firewall(fault),
+        FaultClass::VolumesFull => stores::volumes_full(fault),
+        FaultClass::BreakSnapshots => metas::break_snapshots(fault),
+        FaultClass::Poison => metas::poison(fault),
+        FaultClass::StrikeMove => moves::strike_move(fault),
         // Features have no numbered faults.
         FaultClass::LyingMeta
         | FaultClass::Ransomware
@@ -76,6 +81,7 @@ fn perform(fault: &Fault<'_>) -> Outcome {
         | FaultClass::Import
         | FaultClass::Salvage
         | FaultClass::Rotation
+        | FaultClass::Portal
         | FaultClass::Prove
         | FaultClass::Reports => Outcome::Nobody,
         FaultClass::AllClocksJump => clocks::jump_all(fault),

@@ -25,8 +25,12 @@ const REPLACED_MS: (u64, u64) = (500, 20_000);
 
 /// A disk is lost permanently.
 pub(super) fn disk(fault: &Fault<'_>) -> Outcome {
+    fault.pick(&victims::disks(fault.cluster)).map_or(Outcome::Nobody, |disk| lose(fault, disk))
+}
+
+/// Destroys a disk, if the fault budget allows it.
+pub(super) fn lose(fault: &Fault<'_>, disk: DiskAt) -> Outcome {
     let cluster = fault.cluster;
-    let Some(disk) = fault.pick(&victims::disks(cluster)) else { return Outcome::Nobody };
     let Some(view) = View::now(cluster) else { return Outcome::Nobody };
     let Some(uuid) = view.uuid_at(disk.node, &disk.path) else { return Outcome::Nobody };
     if let Err(reason) = view.lose(cluster, &BTreeSet::from([uuid])) {

@@ -9,15 +9,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::MetaId;
+use proto::{MetaId, wire};
 use simhost::Death;
 
 use super::operators::{insist, operate};
 use super::victims;
 use crate::faults::active;
 use crate::faults::fault::{Fault, Outcome};
-use crate::world::cluster::{Cluster, MetaHost};
+use crate::world::cluster::{Cluster, MISBEHAVING_BUCKET, MetaHost, POISON, TENANT};
 use crate::world::process::lock;
+use crate::world::verdict::{Kind, REFUSALS};
 
 /// One voter may lose its store if there are at least this many.
 const VOTERS_MIN: usize = 3;
@@ -43,6 +44,42 @@ pub(super) fn lost(fault: &Fault<'_>) -> Outcome {
     let outcome = fault.hits(Some(meta.process.host()), || "its disk is gone for good".to_owned());
     give_away(fault.cluster, &meta);
     replace(fault.cluster, &meta, Change::RemoveFirst);
+    outcome
+}
+
+/// A follower is away for so long that it may need a snapshot. From now on, transfers of snapshots often break.
+pub(super) fn break_snapshots(fault: &Fault<'_>) -> Outcome {
+    let leader = fault.cluster.leader().map(|leader| leader.id);
+    let mut followers = victims::metas(fault.cluster);
+    followers.retain(|meta| Some(meta.id) != leader);
+    let Some((follower, traffic)) = fault.pick(&followers).zip(fault.cluster.traffic()) else {
+        return Outcome::Nobody;
+    };
+    let rest = Duration::from_millis(fault.draws.between(1_000, 6_000));
+    let outcome = fault.hits(Some(follower.process.host()), || format!("killed, for {rest:?}"));
+    lock(&traffic.state).snapshot_breaks = Some(fault.draws.clone());
+    follower.process.kill(Death::Process, rest);
+    outcome
+}
+
+/// An operator puts a key whose command panics on all servers. The put has to fail, and the servers have to go on.
+pub(super) fn poison(fault: &Fault<'_>) -> Outcome {
+    let outcome = fault.hits(None, || "a command panics".to_owned());
+    let cluster = fault.cluster.clone();
+    fault.cluster.world.spawn("poison", async move {
+        let Ok(operator) = cluster.operator().await else { return };
+        let put = wire::CommitObject {
+            tenant: TENANT.to_owned(),
+            bucket: MISBEHAVING_BUCKET.to_owned(),
+            key: POISON.into(),
+            command_id: operator.command_id(),
+            ..Default::default()
+        };
+        if let Ok(reply) = operator.ask(put).await {
+            let text = format!("a command that panics was answered with {reply:?}");
+            cluster.findings.report(&cluster.world, Kind::Correctness, REFUSALS, text);
+        }
+    });
     outcome
 }
 

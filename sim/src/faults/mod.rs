@@ -14,7 +14,7 @@
 //!
 //! [`late`] has the clients and processes that send late or invalid requests.
 
-mod active;
+pub(crate) mod active;
 mod admin;
 mod budget;
 mod calm;
@@ -35,7 +35,7 @@ pub(crate) mod restores;
 mod storage;
 mod stores;
 mod storm;
-mod topology;
+pub(crate) mod topology;
 mod victims;
 mod wrong_disk;
 

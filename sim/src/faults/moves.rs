@@ -12,7 +12,9 @@ use proto::{DiskId, GroupId, SlotIndex, wire};
 use simhost::Stream;
 
 use super::operators::operate;
+use super::{losses, victims};
 use crate::faults::fault::{Fault, Outcome};
+use crate::world::active_fault::{ActiveFault, DiskAt};
 use crate::world::cluster::Cluster;
 use crate::world::oracle;
 
@@ -46,6 +48,39 @@ pub(super) fn move_slots(fault: &Fault<'_>) -> Outcome {
         for to in moves {
             decide(&cluster, to).await;
         }
+    });
+    outcome
+}
+
+/// Moves a slot with data. Then some disks of its group fail at once, mostly the old and the new one of that slot.
+pub(super) fn strike_move(fault: &Fault<'_>) -> Outcome {
+    let Some(latest) = oracle::latest(fault.cluster) else { return Outcome::Nobody };
+    let Some(extent) = fault.pick(&latest.committed()) else { return Outcome::Nobody };
+    let map = latest.machine.map();
+    let slots = Vec::from_iter(extent.group.indexed_slots());
+    let Some((slot, place)) = fault.pick(&slots) else { return Outcome::Nobody };
+    let Some(to) = move_of(map, &extent.group, slot) else { return Outcome::Nobody };
+    let mut disks = vec![DiskId(to.to_disk), place.disk];
+    disks.retain(|_| fault.draws.chance(700_000));
+    disks.extend(extent.group.disks().filter(|disk| *disk != place.disk && fault.draws.chance(200_000)));
+    let mut struck =
+        Vec::from_iter(disks.iter().filter_map(|disk| DiskAt::of(fault.cluster, &latest, *disk)));
+    let outcome = fault.hits(None, || format!("{to:?}, and then {disks:?} fail"));
+    let Fault { number, class, .. } = *fault;
+    let cluster = fault.cluster.clone();
+    let draws = fault.draws.clone();
+    operate(fault.cluster, async move {
+        decide(&cluster, to).await;
+        let present = victims::disks(&cluster);
+        let is_present =
+            |disk: &DiskAt| present.iter().any(|it| it.node == disk.node && it.path == disk.path);
+        struck.retain(|disk| is_present(disk) && !cluster.faults.is_calm());
+        let fault = Fault { cluster: &cluster, number, class, draws };
+        if fault.draws.chance(500_000) {
+            struck.retain(|disk| losses::lose(&fault, disk.clone()) != Outcome::Injected);
+        }
+        let lasting = Duration::from_millis(fault.draws.between(1_000, 20_000));
+        fault.begin_effects(struck.into_iter().map(ActiveFault::DiskAway).collect(), lasting);
     });
     outcome
 }

@@ -46,6 +46,16 @@ pub(super) fn isolate_some(fault: &Fault<'_>) -> Outcome {
     cut(fault, &[one], &others, fault.draws.chance(500_000))
 }
 
+/// A node takes no connections, and still sends its heartbeats.
+pub(super) fn firewall(fault: &Fault<'_>) -> Outcome {
+    let Some(node) = fault.pick(&victims::nodes(fault.cluster)) else { return Outcome::Nobody };
+    let host = node.process.host();
+    let lasting = fault.lasting(CUT_MS_MIN, CUT_MS_MAX);
+    let outcome = fault.hits(Some(host), || format!("takes no connections for {lasting:?}"));
+    fault.begin_effects(vec![ActiveFault::Firewall(host.clone())], lasting);
+    outcome
+}
+
 /// All messages to and from a host are delayed.
 pub(super) fn slow_links(fault: &Fault<'_>) -> Outcome {
     let everybody = victims::everybody(fault.cluster);

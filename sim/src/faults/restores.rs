@@ -17,6 +17,7 @@ use super::victims;
 use crate::faults::fault::{Fault, Outcome};
 use crate::world::cluster::{Cluster, MetaHost};
 use crate::world::process::lock;
+use crate::world::verdict::{Kind, RESTORED};
 
 /// The most restores of a run.
 const RESTORES_MAX: u64 = 2;
@@ -85,7 +86,8 @@ async fn try_to_back_up(cluster: &Cluster, draws: &Stream) -> Attempt<Bytes> {
 
 /// Follows the steps of `docs/backup.md`. Without a file, `first` keeps its disk.
 pub(crate) async fn lose_and_restore(cluster: &Cluster, first: &Arc<MetaHost>, file: Option<Bytes>) {
-    let (metas, host) = (victims::metas(cluster), first.process.host());
+    let metas = victims::metas(cluster);
+    let host = first.process.host();
     let members = Vec::from_iter(metas.iter().map(|meta| meta.member()));
     {
         let mut restores = lock(&cluster.faults.restores);
@@ -145,7 +147,17 @@ async fn try_to_restore(
             Reader::open(file, &key).await?.restore_into(&mut restore).await?;
             restore
         }
-        None => Restore::survivor(env.kvs().clone(), meta.id, None).await?,
+        None => {
+            let mut restore = Restore::survivor(env.kvs().clone(), meta.id, None).await?;
+            let log = meta.process.host().kvs().durable("raft").ok_or("the server has no log")?;
+            let next = restore.next_index()?;
+            if !inspect::entries(&log, next, 1)?.is_empty() {
+                let text =
+                    format!("a recovery ends before entry {next}, which the log of meta-{} has", meta.id);
+                cluster.findings.report(&cluster.world, Kind::Correctness, RESTORED, text);
+            }
+            restore
+        }
     };
     let now_ms = env.clock().wall().as_millis().saturating_add_signed(-lock(&cluster.faults.clocks).error_ms);
     Ok(restore.finish(members, Timestamp::from_millis(now_ms)).await?)

@@ -62,6 +62,18 @@ pub(super) fn full(fault: &Fault<'_>) -> Outcome {
     affect_store(fault, "full", ActiveFault::KvFull)
 }
 
+/// Other files fill the volumes of some or all metadata servers into their reserve.
+pub(super) fn volumes_full(fault: &Fault<'_>) -> Outcome {
+    let mut metas = victims::metas(fault.cluster);
+    fault.draws.shuffle(&mut metas);
+    metas.truncate(1 + fault.draws.index(metas.len()));
+    let lasting = fault.lasting(500, LASTING_MS_MAX);
+    let outcome = fault.hits(None, || format!("{} volumes are nearly full, for {lasting:?}", metas.len()));
+    let effects = metas.iter().map(|meta| ActiveFault::VolumeFull(meta.process.host().clone()));
+    fault.begin_effects(effects.collect(), lasting);
+    outcome
+}
+
 /// Some writes and flushes fail.
 pub(super) fn errors(fault: &Fault<'_>) -> Outcome {
     let rates = FaultRates {

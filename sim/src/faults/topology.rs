@@ -3,15 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use placement::{AdminState, FailureDomain};
+use placement::{AdminState, FailureDomain, Profile};
 use proto::{NodeId, wire};
 
 use super::victims;
 use crate::world::cluster::{Cluster, OUT_SHARE_MAX_PERCENT};
 use crate::world::oracle::{self, Metadata};
 
-/// The rack and the node of a disk.
-type Place = (u32, NodeId);
+/// The rack and the node of a disk, and the room that it offers.
+pub(crate) type Place = (u32, NodeId, u64);
 
 /// Returns true if the metadata service treats the loss of `down` disks, with `up` other disks, as an outage and moves
 /// no slots.
@@ -22,14 +22,17 @@ pub(super) fn is_held_back(down: usize, up: usize, share_max_percent: u8) -> boo
 /// Returns true if a group of each profile has legal places on the disks that stay in service, and the metadata service will move the
 /// slots of the lost disks. It moves none while a whole rack or a large share of the disks is down.
 pub(super) fn can_heal(cluster: &Cluster, latest: &Metadata) -> bool {
-    let (map, found, nodes) = (latest.machine.map(), oracle::disks(cluster).by_uuid, cluster.nodes());
+    let map = latest.machine.map();
+    let found = oracle::disks(cluster).by_uuid;
+    let nodes = cluster.nodes();
     let rack_of = |id| nodes.iter().find(|node| node.id == id).map_or(0, |node| node.rack);
     let drains = |task: &&wire::Task| {
         task.kind() == wire::TaskKind::DrainNode && task.state() != wire::TaskState::Cancelled
     };
     let drained =
         BTreeSet::from_iter(latest.machine.tasks().all().filter(drains).map(|task| NodeId(task.node)));
-    let (mut usable, mut lit) = (Vec::new(), Vec::new());
+    let mut usable = Vec::new();
+    let mut lit = Vec::new();
     for disk in victims::disks(cluster) {
         let uuid =
             found.iter().find(|(_, it)| it.node == disk.node && it.path == disk.path).map(|(uuid, _)| *uuid);
@@ -38,30 +41,34 @@ pub(super) fn can_heal(cluster: &Cluster, latest: &Metadata) -> bool {
         let duty =
             map.disks().values().find(|known| Some(known.uuid) == uuid).map_or(new, |known| known.duty);
         lit.extend((duty != AdminState::Retired).then(|| rack_of(disk.node)));
-        usable.extend((duty == AdminState::InService).then(|| (rack_of(disk.node), disk.node)));
+        usable.extend((duty == AdminState::InService).then(|| (rack_of(disk.node), disk.node, 1)));
     }
     let is_lost =
         |disk: &&placement::Disk| disk.duty != AdminState::Retired && !found.contains_key(&disk.uuid);
     let lost = Vec::from_iter(map.disks().values().filter(is_lost).map(|disk| rack_of(disk.node)));
     !is_held_back(lost.len(), lit.len(), OUT_SHARE_MAX_PERCENT)
         && lost.iter().all(|rack| lit.contains(rack))
-        && map
-            .profiles()
-            .values()
-            .all(|it| spaces(&usable, it.failure_domain(), it.losses_max()) >= it.slots())
+        && map.profiles().values().all(|profile| fits(&usable, profile, 1))
 }
 
-/// The slots of one group that these disks can take. In runs with the domain `site`, each rack is a site.
-fn spaces(disks: &[Place], domain: FailureDomain, losses_max: usize) -> usize {
-    let mut counts: BTreeMap<u32, usize> = BTreeMap::new();
-    for (rack, node) in disks {
-        match domain {
-            FailureDomain::Disk => return disks.len(),
-            FailureDomain::Node => *counts.entry(node.0).or_default() += 1,
-            FailureDomain::Rack | FailureDomain::Site => *counts.entry(*rack).or_default() += 1,
-        }
+/// Whether these disks have legal room for stripes whose shards add up to `size` in each slot.
+pub(crate) fn fits(disks: &[Place], profile: &Profile, size: u64) -> bool {
+    usable_room(disks, profile.failure_domain(), profile.losses_max() as u64, size)
+        >= profile.slots() as u64 * size
+}
+
+/// A disk takes one shard of each stripe, and a domain as many as may be lost. In runs with the domain `site`, each rack is a site.
+fn usable_room(disks: &[Place], domain: FailureDomain, losses_max: u64, size: u64) -> u64 {
+    let mut rooms: BTreeMap<u32, u64> = BTreeMap::new();
+    for (number, (rack, node, room)) in (0..).zip(disks) {
+        let key = match domain {
+            FailureDomain::Disk => number,
+            FailureDomain::Node => node.0,
+            FailureDomain::Rack | FailureDomain::Site => *rack,
+        };
+        *rooms.entry(key).or_default() += size.min(*room);
     }
-    counts.values().map(|count| losses_max.min(*count)).sum()
+    rooms.values().map(|room| (losses_max * size).min(*room)).sum()
 }
 
 #[cfg(test)]
@@ -71,9 +78,9 @@ mod tests {
     /// A domain takes as many slots as may be lost, if it has that many disks.
     #[test]
     fn spaces_are_counted() {
-        let disks = [(1, 1), (1, 1), (1, 1), (1, 2), (2, 3)].map(|(rack, node)| (rack, NodeId(node)));
+        let disks = [(1, 1), (1, 1), (1, 1), (1, 2), (2, 3)].map(|(rack, node)| (rack, NodeId(node), 1));
         let domains = [FailureDomain::Disk, FailureDomain::Node, FailureDomain::Rack];
-        assert_eq!(domains.map(|domain| spaces(&disks, domain, 2)), [5, 4, 3]);
+        assert_eq!(domains.map(|domain| usable_room(&disks, domain, 2, 1)), [5, 4, 3]);
     }
 
     /// The share is computed like in the metadata service: of all disks, except lost disks that are not in use.

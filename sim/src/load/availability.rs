@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::{ShardName, SlotIndex, StripeIndex};
+use proto::{SlotIndex, StripeIndex};
 use simhost::Host;
 
 use crate::history::Key;
@@ -76,7 +76,9 @@ fn has_disks(cluster: &Cluster, reach: &Reach, since: Duration, need: Need<'_>) 
     if matches!(need, Need::Nothing) {
         return Some(true);
     }
-    let (latest, mut disks, nodes) = (oracle::latest(cluster)?, oracle::disks(cluster), cluster.nodes());
+    let latest = oracle::latest(cluster)?;
+    let mut disks = oracle::disks(cluster);
+    let nodes = cluster.nodes();
     let is_steady =
         |id| nodes.iter().any(|node| node.id == id && reach.is_steady(node.process.host(), since));
     disks.by_uuid.retain(|_, disk| is_steady(disk.node));
@@ -92,12 +94,12 @@ fn has_disks(cluster: &Cluster, reach: &Reach, since: Duration, need: Need<'_>) 
     };
     let is_readable = |extent: &Committed| {
         (0..latest.stripes(extent)).map(StripeIndex).all(|stripe| {
-            let has = |slot: SlotIndex, disk| {
-                let name = ShardName { group: extent.group.id, extent: extent.id, stripe, slot };
-                extent.is_promised(slot) && disks.has(&latest, disk, &name)
+            let is_known = |slot: &SlotIndex| {
+                let is_moving = extent.group.slot(*slot).is_ok_and(|place| place.source().is_some());
+                extent.is_promised(*slot) || is_moving && extent.missing & 1 << slot.0 == 0
             };
-            let slots = extent.group.indexed_slots().filter(|(slot, place)| has(*slot, place.disk));
-            let mask = slots.fold(0, |mask, (slot, _)| mask | 1 << slot.0);
+            let slots = disks.intact(&latest, extent, stripe).into_iter().filter(is_known);
+            let mask = slots.fold(0, |mask, slot| mask | 1 << slot.0);
             map.profiles().get(&extent.group.profile).is_some_and(|profile| profile.can_read(mask))
         })
     };

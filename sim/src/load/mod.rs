@@ -11,7 +11,7 @@
 //! * `availability`: the failures that no fault excuses.
 //! * `source`: the bytes of puts, which may arrive slowly, or never.
 //! * `running`: the operations in progress, and their time limits. `workload`: the state that all clients share.
-//! * [`gateway`]: the load on an S3 gateway. [`import`]: an import from another S3 store.
+//! * [`gateway`]: the load on an S3 gateway. [`import`]: an import from another S3 store. `portal`: members of the portal.
 
 mod availability;
 mod choice;
@@ -19,6 +19,7 @@ mod client;
 pub mod gateway;
 pub mod import;
 mod list;
+pub(crate) mod portal;
 mod put;
 mod read;
 mod running;

@@ -51,6 +51,8 @@ pub use options::{HEALING_LIMIT, RunOptions, VARIED};
 const RUN_LIMIT: Duration = Duration::from_secs(3_600);
 /// The share of the attacks that run alone although no fault requires it, in a million. Only then are the disks nearly full.
 const ATTACK_ALONE_PPM: u32 = 150_000;
+/// The time in which operators undo an import.
+const UNDO_LIMIT: Duration = Duration::from_secs(90);
 /// The largest object of the clients in a run with a vault.
 const VAULT_BYTES_MAX: u64 = 300_000;
 
@@ -99,7 +101,8 @@ pub fn journeys(options: &RunOptions, numbers: std::ops::Range<u64>, story: simh
 /// The plan of the seed, changed by the options.
 pub fn plan_of(options: &RunOptions) -> Plan {
     use FaultClass::{Gateway, Import, LyingMeta, Ransomware, Salvage, Vault};
-    let (mut plan, recipe) = (Plan::draw(options.seed, options.beyond), options.chosen_recipe());
+    let mut plan = Plan::draw(options.seed, options.beyond);
+    let recipe = options.chosen_recipe();
     let mut wanted = options.with.clone();
     if plan.beyond {
         plan.faults
@@ -143,7 +146,8 @@ pub fn plan_of(options: &RunOptions) -> Plan {
 }
 
 async fn phases(cluster: &Arc<Cluster>, options: &RunOptions) {
-    let (world, plan) = (&cluster.world, &cluster.plan);
+    let world = &cluster.world;
+    let plan = &cluster.plan;
     world.event(None, "phase", &[1], || format!("founding: {plan:?}"));
     let (attack, sites, importer) = match found(cluster, options).await {
         Ok(features) => features,
@@ -169,6 +173,7 @@ async fn phases(cluster: &Arc<Cluster>, options: &RunOptions) {
         OptionFuture::from(attack.as_ref().map(Attack::work)),
         OptionFuture::from(sites.as_ref().map(|sites| sites.copy(options))),
         OptionFuture::from(importer.as_ref().map(|importer| import(cluster, importer))),
+        load::portal::during_faults(cluster),
         proofs::during_faults(cluster),
         reports::during_faults(cluster),
         gateway::rotation::during_faults(cluster),
@@ -180,6 +185,9 @@ async fn phases(cluster: &Arc<Cluster>, options: &RunOptions) {
         heal_and_audit(cluster, options, &guests, &gateway, importer.as_ref()).await;
         watch.end();
         guests.end();
+        if sites.is_none() && backup.is_none() {
+            checkers::outages::check(cluster).await;
+        }
     } else {
         cluster.findings.excuse(Excuse::RanAlone);
     }
@@ -199,6 +207,7 @@ async fn found(
     let plan = &cluster.plan;
     checkers::settings(cluster).await;
     cluster.found().await?;
+    checkers::check_spread(cluster);
     if plan.purges_early && oracle::latest(cluster).is_some_and(|latest| latest.machine.has_ledgers()) {
         cluster.admin().await?.request_change(Change::OnFullDisks(OnFullDisks::PurgeEarly.into())).await?;
     }
@@ -217,7 +226,18 @@ async fn import(cluster: &Cluster, importer: &Importer) {
     }
     let finished =
         cluster.persist(HEALING_LIMIT, Duration::from_secs(3), async || importer.finish(true).await);
-    finished.await.unwrap_or_else(|error| report(Kind::Liveness, error.to_string()));
+    if let Err(error) = finished.await {
+        return report(Kind::Liveness, error.to_string());
+    }
+    // The clocks of the source and of the cluster have to agree on the order of the steps.
+    let has_right_clocks =
+        !cluster.plan.has(FaultClass::ClockJump) && !cluster.plan.has(FaultClass::ClockDrift);
+    if has_right_clocks
+        && oracle::latest(cluster).is_some_and(|it| it.machine.level() == proto::Level::NEWEST)
+    {
+        let undone = cluster.persist(UNDO_LIMIT, Duration::from_secs(3), async || importer.undo().await);
+        undone.await.unwrap_or_else(|error| report(Kind::Correctness, error.to_string()));
+    }
 }
 
 async fn heal_and_audit(
@@ -270,7 +290,8 @@ fn report(cluster: &Cluster, options: &RunOptions) -> Report {
     let world = &cluster.world;
     let (hash, events) = world.trace_hash();
     let findings = cluster.findings.all();
-    let (recorded, others) = (load::counts(cluster), *lock(&cluster.other_operations));
+    let recorded = load::counts(cluster);
+    let others = *lock(&cluster.other_operations);
     Report {
         seed: options.seed,
         planted: options.plant.clone(),

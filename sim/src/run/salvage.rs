@@ -11,20 +11,20 @@ use backup::salvage::plan::Filter;
 use backup::salvage::{Event, Options, Salvage};
 use bytes::Bytes;
 use client::{Bucket, GetError, ObjectInfo};
+use futures_util::future::OptionFuture;
 use proto::limits::INLINE_BYTES_MAX;
 use proto::{ObjectKey, StripeIndex, wire};
 use simhost::SimEnv;
 
-use crate::checkers::RESTORED;
 use crate::faults::restores;
 use crate::history::{ValueId, content, verify};
 use crate::model::{Checked, ensure, message};
-use crate::world::cluster::{BUCKET, Cluster, TENANT};
+use crate::world::cluster::{BUCKET, Cluster, MetaHost, TENANT};
 use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
 use crate::world::oracle::{self, Committed};
 use crate::world::process::lock;
-use crate::world::verdict::{Kind, millis};
+use crate::world::verdict::{Kind, RESTORED, millis};
 
 /// Each step succeeds within this time.
 const LIMIT: Duration = Duration::from_secs(240);
@@ -74,6 +74,7 @@ async fn steps(cluster: &Arc<Cluster>, backup: Backup) -> Checked {
     let operator = persist(cluster, connect).await?;
     let bucket = operator.tenant(TENANT.parse()?).bucket(BUCKET.parse()?);
     let restored = persist(cluster, async || list(&bucket).await).await?;
+    lose_again(cluster, &operator, &first).await?;
     persist(cluster, async || have_returned(cluster, &operator.admin().status().await?)).await?;
     persist(cluster, async || {
         // The restored state may have a scrub of a node that is gone, which would keep a new one from beginning.
@@ -102,13 +103,33 @@ async fn steps(cluster: &Arc<Cluster>, backup: Backup) -> Checked {
     persist(cluster, async || are_complete(cluster)).await
 }
 
+/// In most runs, the metadata is lost once more, and returns from a new backup or from the last server. Then the nodes have time
+/// to search for orphans, and must still keep the shards for the salvage.
+async fn lose_again(
+    cluster: &Arc<Cluster>,
+    operator: &client::Cluster<SimEnv>,
+    first: &Arc<MetaHost>,
+) -> Checked {
+    let draws = cluster.world.stream("second loss");
+    persist(cluster, async || have_returned(cluster, &operator.admin().status().await?)).await?;
+    if draws.chance(700_000) {
+        let file =
+            OptionFuture::from(draws.chance(500_000).then(|| restores::back_up(cluster, &draws))).await;
+        persist(cluster, async || Ok(operator.admin().create_tenant(&"last".parse()?).await?)).await?;
+        restores::lose_and_restore(cluster, first, file).await;
+    }
+    cluster.world.sleep(cluster.plan.tunables.orphan_period).await;
+    Ok(())
+}
+
 /// Repeats a step until it succeeds, at most for [`LIMIT`].
 async fn persist<T>(cluster: &Cluster, step: impl AsyncFn() -> Checked<T>) -> Checked<T> {
     cluster.persist(LIMIT, PAUSE, step).await
 }
 
 async fn list(bucket: &Bucket<SimEnv>) -> Checked<BTreeMap<ObjectKey, ObjectInfo>> {
-    let (mut listing, mut objects) = (bucket.list(Default::default()), BTreeMap::new());
+    let mut listing = bucket.list(Default::default());
+    let mut objects = BTreeMap::new();
     while let Some(page) = listing.next_page().await? {
         for info in page.objects {
             objects.insert(info.key.clone(), bucket.head(&info.key).await?);
@@ -134,7 +155,8 @@ async fn salvage(
     lost: &[&ObjectInfo],
 ) -> Checked {
     let filter = Filter { tenant: Some(TENANT.parse()?), bucket: Some(BUCKET.parse()?), ..Filter::default() };
-    let (options, mut fates) = (Options { filter, takes_open_ends: true, ..Options::default() }, Vec::new());
+    let options = Options { filter, takes_open_ends: true, ..Options::default() };
+    let mut fates = Vec::new();
     let note = |event| {
         if let Event::Version(found) = event {
             fates.push((found.name.key, found.fate));
@@ -165,7 +187,8 @@ async fn read_old(cluster: &Cluster, bucket: &Bucket<SimEnv>, info: &ObjectInfo)
             format!("{} has wrong bytes", info.key),
         );
     }
-    let (latest, disks) = (oracle::latest(cluster).ok_or("no metadata can be read")?, oracle::disks(cluster));
+    let latest = oracle::latest(cluster).ok_or("no metadata can be read")?;
+    let disks = oracle::disks(cluster);
     let has_moved =
         |extent: &Committed| extent.row.key == info.key.as_bytes() && !latest.is_decodable(&disks, extent);
     match read {
@@ -177,7 +200,8 @@ async fn read_old(cluster: &Cluster, bucket: &Bucket<SimEnv>, info: &ObjectInfo)
 
 /// Whether the key has the bytes of this version.
 async fn has_content(bucket: &Bucket<SimEnv>, info: &ObjectInfo) -> Result<bool, GetError> {
-    let (mut stream, mut bytes) = (bucket.get(&info.key, Default::default()).await?, Vec::new());
+    let mut stream = bucket.get(&info.key, Default::default()).await?;
+    let mut bytes = Vec::new();
     while let Some(piece) = stream.next().await? {
         bytes.extend_from_slice(&piece);
     }
@@ -187,7 +211,8 @@ async fn has_content(bucket: &Bucket<SimEnv>, info: &ObjectInfo) -> Result<bool,
 
 /// Each extent that can be decoded has its shards again, on all disks of its group that still exist.
 fn are_complete(cluster: &Cluster) -> Checked {
-    let (latest, disks) = (oracle::latest(cluster).ok_or("no metadata can be read")?, oracle::disks(cluster));
+    let latest = oracle::latest(cluster).ok_or("no metadata can be read")?;
+    let disks = oracle::disks(cluster);
     let exists = |disk| latest.disk_uuid(disk).is_some_and(|uuid| disks.by_uuid.contains_key(&uuid));
     for extent in latest.committed().iter().filter(|extent| latest.is_decodable(&disks, extent)) {
         for stripe in (0..latest.stripes(extent)).map(StripeIndex) {

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use proto::NodeId;
+use proto::{DiskId, NodeId};
 use simhost::net::Link;
 use simhost::{DiskDevice, Host, HostId};
+
+use crate::world::cluster::Cluster;
+use crate::world::oracle::Metadata;
 
 /// A disk in its machine.
 #[derive(Clone)]
@@ -18,6 +21,13 @@ pub(crate) struct DiskAt {
 }
 
 impl DiskAt {
+    /// The place of a disk of the map.
+    pub(crate) fn of(cluster: &Cluster, latest: &Metadata, disk: DiskId) -> Option<Self> {
+        let disk = latest.machine.map().disks().get(&disk)?;
+        let host = cluster.nodes().iter().find(|node| node.id == disk.node)?.process.host().clone();
+        Some(Self { host, node: disk.node, path: format!("/{}", disk.name) })
+    }
+
     /// The disk that is present now.
     pub(crate) fn device(&self) -> Option<DiskDevice> {
         self.host.disk(&self.path)
@@ -60,6 +70,8 @@ impl FaultRates {
 pub(crate) enum ActiveFault {
     /// The link from one host to another is cut or slow.
     Link { from: HostId, to: HostId, link: Link },
+    /// A machine takes no connections, but opens its own.
+    Firewall(Host),
     /// Some messages between all hosts are delayed.
     Spikes { ppm: u32, us_max: u64 },
     /// A disk is slow or fails.
@@ -83,6 +95,8 @@ pub(crate) enum ActiveFault {
     KvReadsStuck(Host),
     /// A store is full.
     KvFull(Host),
+    /// Other files take so much of a metadata server's volume that only a part of its reserve is free.
+    VolumeFull(Host),
     /// A process is paused.
     Pause(Host),
     /// A clock runs too fast or too slow.
@@ -93,6 +107,7 @@ pub(crate) enum ActiveFault {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Subject {
     Link(HostId, HostId),
+    Firewall(HostId),
     Spikes,
     Disk(HostId, String),
     DiskStuck(HostId, String),
@@ -104,6 +119,7 @@ pub(crate) enum Subject {
     KvStuck(HostId),
     KvReadsStuck(HostId),
     KvFull(HostId),
+    VolumeFull(HostId),
     Pause(HostId),
     Drift(HostId),
 }
@@ -118,6 +134,7 @@ impl ActiveFault {
         let at = |disk: &DiskAt| (disk.host.id(), disk.path.clone());
         match self {
             Self::Link { from, to, .. } => Subject::Link(*from, *to),
+            Self::Firewall(host) => Subject::Firewall(host.id()),
             Self::Spikes { .. } => Subject::Spikes,
             Self::Disk { disk, .. } => Subject::Disk(at(disk).0, at(disk).1),
             Self::DiskStuck(disk) => Subject::DiskStuck(at(disk).0, at(disk).1),
@@ -129,6 +146,7 @@ impl ActiveFault {
             Self::KvStuck(host) => Subject::KvStuck(host.id()),
             Self::KvReadsStuck(host) => Subject::KvReadsStuck(host.id()),
             Self::KvFull(host) => Subject::KvFull(host.id()),
+            Self::VolumeFull(host) => Subject::VolumeFull(host.id()),
             Self::Pause(host) => Subject::Pause(host.id()),
             Self::Drift { host, .. } => Subject::Drift(host.id()),
         }

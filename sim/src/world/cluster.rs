@@ -12,7 +12,7 @@ use proto::wire::outcome::Outcome;
 use proto::{BucketName, ByteSize, Failure, Identity, Label, MetaId, NodeId, TenantName, Timestamp, wire};
 use s3::KeyRing;
 use simdaemons::{MetaServer, StorageNode};
-use simhost::kv::KvAct;
+use simhost::kv::{KvAct, KvBugs};
 use simhost::{Death, DiskDevice, Host, SimEnv, World};
 
 use crate::history::Ledger;
@@ -32,6 +32,8 @@ pub const TENANT: &str = "dijon";
 pub const BUCKET: &str = "archive";
 /// The bucket of clients that break the rules. The ledger does not record its objects.
 pub(crate) const MISBEHAVING_BUCKET: &str = "rude";
+/// In runs with `poison`, metadata servers panic when they look up a key with this end.
+pub(crate) const POISON: &str = "poisoned key";
 /// The name of the profile.
 pub const PROFILE: &str = "coded";
 /// If more than this share of the disks is down at once, none of them is marked as out.
@@ -97,7 +99,7 @@ pub struct Cluster {
     pub(crate) other_operations: Mutex<(u64, u64)>,
     /// The disks that the oracle has opened before.
     pub(super) opened: Mutex<Vec<DiskDevice>>,
-    /// The file with the sealing keys. Half of the runs begin with only a legacy key.
+    /// The file with the sealing keys. Some runs begin with only a legacy key.
     pub(crate) sealing: Mutex<KeyRing>,
     observers: Arc<Mutex<Vec<Observer>>>,
     metas: Mutex<Vec<Arc<MetaHost>>>,
@@ -146,7 +148,10 @@ impl Cluster {
         world.network().set_tcp(plan.has_tcp);
         let operator = world.add_host(&format!("{prefix}operator"), identity("operator/alice"));
         let late = LateState::new(world, &plan);
-        let legacy = KeyRing::parse(&"07".repeat(32)).ok().filter(|_| plan.seed % 8 < 4);
+        let needs_tenant_keys =
+            plan.has(FaultClass::Portal) || plan.has(FaultClass::Vault) && plan.has(FaultClass::Rotation);
+        let legacy =
+            KeyRing::parse(&"07".repeat(32)).ok().filter(|_| plan.seed % 8 < 4 && !needs_tenant_keys);
         let cluster = Arc::new(Self {
             sealing: Mutex::new(legacy.unwrap_or_else(|| KeyRing::generate(&simhost::Stream::new(7)))),
             world: world.clone(),
@@ -237,6 +242,9 @@ impl Cluster {
         let id = MetaId(self.next_meta.fetch_add(1, Ordering::Relaxed));
         let host = self.world.add_host(&format!("{}meta-{id}", self.prefix), identity(&format!("meta/{id}")));
         host.set_certificate_end(certificate_end(&host));
+        if self.plan.has(FaultClass::Poison) {
+            host.kvs().set_bugs(KvBugs { panics_at: Some(POISON), ..KvBugs::default() });
+        }
         let running: Arc<Mutex<RunningMeta>> = Arc::default();
         let options = self.meta_options(id, &host);
         let (shared, machine) = (running.clone(), host.clone());
@@ -248,7 +256,8 @@ impl Cluster {
             env::Spawn::spawn(env::Env::spawn(&env), "main", main);
         });
         let meta = Arc::new(MetaHost { id, process, running });
-        let (weak, observers) = (Arc::downgrade(&meta), self.observers.clone());
+        let weak = Arc::downgrade(&meta);
+        let observers = self.observers.clone();
         meta.process.host().kvs().set_witness(Arc::new(move |store: &str, act: KvAct<'_>| {
             let (Some(meta), observers) = (weak.upgrade(), lock(&observers).clone()) else { return };
             observers.iter().for_each(|observe| observe(&meta, store, act));
@@ -419,7 +428,8 @@ impl Cluster {
         id: &str,
         tenant: &str,
     ) -> Result<(), s3::KeyError> {
-        let (ring, grants) = (lock(&self.sealing).clone(), vec![s3::keys::Preset::Full.grant(None, "")]);
+        let ring = lock(&self.sealing).clone();
+        let grants = vec![s3::keys::Preset::Full.grant(None, "")];
         let key = wire::AccessKey { id: id.into(), tenant: tenant.into(), grants, ..Default::default() };
         let key = ring.sealer(operator).await?.seal_secret(env::Env::rng(operator.env()), key, "secret");
         Ok(operator.admin().add_access_key(key).await.map(drop)?)

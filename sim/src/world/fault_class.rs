@@ -135,6 +135,16 @@ classes! {
     DiskReadOnly = "disk-read-only",
     /// Some replies have the wrong type, as from a daemon with a bug.
     OddAnswers = "odd-answers",
+    /// A node takes no connections, and still sends its heartbeats.
+    Firewall = "firewall",
+    /// Other files fill the volumes of metadata servers into their reserve.
+    VolumesFull = "volumes-full",
+    /// A follower falls behind, and transfers of snapshots break.
+    BreakSnapshots = "break-snapshots",
+    /// A command panics on all metadata servers.
+    Poison = "poison",
+    /// Disks of a group fail just when one of its slots begins to move.
+    StrikeMove = "strike-move",
     /// One metadata server lies. The run then has the phases of `run/byzantine`.
     LyingMeta = "lying-meta",
     /// An intruder attacks a tenant, and operators stop and undo the attack.
@@ -157,6 +167,8 @@ classes! {
     Salvage = "salvage",
     /// An operator imports a bucket from a store that changes and fails.
     Import = "import",
+    /// Members of the portal join, sign in, create access keys, and are removed.
+    Portal = "portal",
     /// An operator runs proofs.
     Prove = "prove",
     /// An operator asks for the status, the health, and the effects of further failures.
@@ -231,9 +243,10 @@ impl FaultClass {
     pub(crate) fn shares_data(self, other: Self) -> bool {
         let covers = |one, other| match one {
             Self::Salvage => other == Self::Clients,
-            Self::Prove => other != Self::Guests,
+            Self::Prove => !matches!(other, Self::Guests | Self::Portal),
+            Self::Portal => matches!(other, Self::Gateway | Self::Import),
             Self::Reports => true,
-            Self::Rotation => matches!(other, Self::Gateway | Self::Ransomware | Self::Import),
+            Self::Rotation => matches!(other, Self::Gateway | Self::Ransomware | Self::Import | Self::Portal),
             _ => one == Self::Vault,
         };
         covers(self, other) || covers(other, self)

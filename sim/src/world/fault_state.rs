@@ -109,7 +109,8 @@ impl FaultState {
 
     /// The pairs of features that have worked on the same data, and of a feature and a fault that struck while it worked.
     pub(crate) fn crossed(&self) -> Vec<[&'static str; 2]> {
-        let (worked, counts) = (lock(&self.worked), lock(&self.counts));
+        let worked = lock(&self.worked);
+        let counts = lock(&self.counts);
         let have_met = |[feature, other]: &[FaultClass; 2]| match worked.get(feature) {
             Some(_) if other.is_feature() => worked.contains_key(other) && feature.shares_data(*other),
             during_faults => during_faults == Some(&true) && counts.contains_key(other.name()),

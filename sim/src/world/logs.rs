@@ -16,6 +16,9 @@ use crate::world::probes;
 /// The crates whose log messages are forwarded.
 const TARGETS: [&str; 8] = ["meta", "node", "store", "client", "env", "placement", "s3", "vault"];
 
+/// The message with which a simulated store panics at a poisoned key.
+pub const PLANTED_PANIC: &str = "a planted panic";
+
 thread_local! {
     /// True while a checker runs production code. Its log messages are then ignored.
     static LOOKING: Cell<bool> = const { Cell::new(false) };
@@ -85,7 +88,7 @@ impl Subscriber for ToWorld {
         let fields = self.0.wants_story().then(String::new);
         let mut line = Line { message: String::new(), fields };
         event.record(&mut line);
-        if line.message == meta::raft::BREACH_LOGGED {
+        if line.message == meta::raft::BREACH_LOGGED && !format!("{event:?}").contains(PLANTED_PANIC) {
             // The cluster survives a breach, but the run has found a bug.
             unreachable!("{event:?}");
         }

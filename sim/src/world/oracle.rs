@@ -231,7 +231,8 @@ fn look_at(node: &NodeHost, device: &DiskDevice) -> Result<Surveyed, String> {
     let survey = survey.ok_or("opening it does not end")?.map_err(|error| error.to_string())?;
     let shards = survey.shards.iter().map(|shard| (shard.name, shard.whole)).collect();
     let places = survey.shards.iter().map(|shard| (shard.name, shard.place.clone())).collect();
-    let (path, device) = (device.path().to_owned(), device.clone());
+    let path = device.path().to_owned();
+    let device = device.clone();
     Ok(Surveyed { node: node.id, rack: node.rack, path, device, shards, places, survey })
 }
 

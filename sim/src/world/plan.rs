@@ -75,7 +75,7 @@ impl RoomPlan {
 }
 
 /// A storage node.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct NodePlan {
     /// Capacity of each disk in bytes.
     pub disks: Vec<u64>,
@@ -213,6 +213,11 @@ impl Plan {
             load.size_max = load.size_max.max(BULKY_BYTES);
         }
         let room_plan = draw_room(&room, &racks, &profile, &load);
+        let faults = draw_faults(&root.fork("faults"));
+        let mut tunables = Tunables::draw(&root.fork("tunables"));
+        if faults.contains_key(&FaultClass::BreakSnapshots) {
+            tunables.snapshot_every = tunables.snapshot_every.min(SNAPSHOTS_OFTEN);
+        }
         let stream = root.fork("rest");
         let schedule = match stream.below(4) {
             0 => Schedule::Fifo,
@@ -226,12 +231,12 @@ impl Plan {
             metas: [1, 3, 3, 3, 3, 5][stream.index(6)],
             racks,
             profile,
-            tunables: Tunables::draw(&root.fork("tunables")),
+            tunables,
             load,
             gateway_pause_ms_max: 600,
             purges_early: true,
             storm: ms(&stream, 10_000, 40_000),
-            faults: draw_faults(&root.fork("faults")),
+            faults,
             network: NetworkPlan::draw(&root.fork("network")),
             has_tcp: root.fork("transport").chance(500_000),
             disk_us_max: stream.skewed(10, 20_000),
@@ -358,7 +363,7 @@ impl ProfilePlan {
             small_bytes_max: [0, 8_192, 16_384][stream.index(3)],
             min_durable: u32::try_from(min_durable).unwrap_or(0),
             refuse_below_policy: stream.chance(150_000),
-            slots_per_disk: u32::try_from(stream.between(4, 10)).unwrap_or(4),
+            slots_per_disk: u32::try_from(stream.between(1, 10)).unwrap_or(4),
         };
         if stream.chance(LOCAL_GROUPS_PPM) {
             return Self { k: 4, m: 4, local_groups: 2, min_durable: 0, ..plain };
@@ -372,6 +377,8 @@ impl ProfilePlan {
     }
 }
 
+/// With this number of entries between two snapshots, a server that was away for some seconds needs one.
+const SNAPSHOTS_OFTEN: u64 = 50;
 /// One of this many seeds has a wide profile, which needs a large cluster.
 const WIDE_EVERY: u64 = 25;
 /// How often the profile has local groups, in a million.
@@ -384,6 +391,9 @@ const BULKY_BYTES: u64 = 500_000;
 const OF_LARGEST: u64 = 10;
 /// The most nodes of a rack.
 const NODES_MAX: u64 = 4;
+
+/// The most racks of a cluster whose racks are all equal.
+const EQUAL_RACKS_MAX: u64 = 6;
 
 /// Racks, nodes and disks that provide legal places for the profile, with a small or large reserve.
 fn draw_racks(stream: &Stream, profile: &ProfilePlan, disk_bytes_min: u64) -> Vec<Vec<NodePlan>> {
@@ -403,6 +413,11 @@ fn draw_racks(stream: &Stream, profile: &ProfilePlan, disk_bytes_min: u64) -> Ve
         (0..nodes).map(|_| NodePlan::draw(stream, disks_min, disk_bytes_min)).collect()
     };
     let mut racks: Vec<Vec<NodePlan>> = (0..racks).map(rack).collect();
+    // Some clusters have as many equal racks as a group has slots.
+    if slots <= EQUAL_RACKS_MAX && stream.chance(300_000) {
+        let rack = vec![NodePlan { disks: vec![disk_bytes_min] }; 2];
+        return (0..slots).map(|_| rack.clone()).collect();
+    }
     // Some clusters have grown by small racks, and have larger disks in one rack.
     if stream.chance(300_000) {
         racks.extend((0..stream.below(3)).map(|_| vec![NodePlan::draw(stream, 1, disk_bytes_min)]));
@@ -482,7 +497,7 @@ impl Tunables {
             page_bytes: [1_000, 4_000, PAGE_BYTES][stream.fork("pages").index(3)],
             delete_objects_per_s: [0, 20, 5_000][stream.fork("deletions").index(3)],
             scale: None,
-            page_max: [1, 2, 5, 1_000][stream.index(4)],
+            page_max: [1, 2, 2, 3, 5, 1_000][stream.index(6)],
             extent_stripes_max: [1, 2, 5, u64::MAX][stream.fork("extents").index(4)],
         }
     }
@@ -542,9 +557,11 @@ fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
             FaultClass::Ransomware => 350_000,
             FaultClass::AllClocksJump | FaultClass::MetaRestore => 200_000,
             FaultClass::Vault => 180_000,
+            FaultClass::Gateway if faults.contains_key(&FaultClass::Vault) => 800_000,
             FaultClass::Gateway | FaultClass::Prove => 500_000,
-            FaultClass::Rotation => 400_000,
-            FaultClass::Salvage | FaultClass::Import => 300_000,
+            FaultClass::Rotation if faults.contains_key(&FaultClass::Vault) => 700_000,
+            FaultClass::Rotation | FaultClass::BreakSnapshots | FaultClass::StrikeMove => 400_000,
+            FaultClass::Salvage | FaultClass::Import | FaultClass::Portal => 300_000,
             FaultClass::Guests | FaultClass::Reports => 800_000,
             FaultClass::Clients => 1_000_000,
             _ => share,
@@ -552,6 +569,10 @@ fn draw_faults(stream: &Stream) -> BTreeMap<FaultClass, Duration> {
         if stream.chance(share) {
             faults.insert(class, pace);
         }
+    }
+    // Only a new server gets a snapshot as files.
+    if faults.contains_key(&FaultClass::BreakSnapshots) && stream.chance(500_000) {
+        faults.entry(FaultClass::SwapMeta).or_insert(Duration::from_secs(8));
     }
     faults
 }

@@ -66,7 +66,9 @@ impl Reach {
                 ActiveFault::Drift { .. } => continue,
                 ActiveFault::Disk { disk, rates } => (&disk.host, !only_slows(rates)),
                 ActiveFault::Kv { host, rates } => (host, !only_slows(rates)),
-                ActiveFault::Pause(host) => (host, false),
+                ActiveFault::Pause(host) | ActiveFault::Firewall(host) | ActiveFault::VolumeFull(host) => {
+                    (host, false)
+                }
                 ActiveFault::KvStuck(host) | ActiveFault::KvReadsStuck(host) | ActiveFault::KvFull(host) => {
                     (host, true)
                 }

@@ -53,6 +53,8 @@ pub struct Findings(Mutex<Vec<Finding>>, Mutex<BTreeMap<&'static str, u64>>);
 pub(crate) const AVAILABILITY: &str = "availability";
 /// The name of the checker for damaged disks. The oracle and the fault budget report under it, too.
 pub(crate) const WRECKS: &str = "wrecks";
+/// The name of the checker for restores of the metadata. Faults report under it, too.
+pub(crate) const RESTORED: &str = "restored";
 /// The name of the checker for invalid requests that were not refused. Faults report under it, too.
 pub(crate) const REFUSALS: &str = "refusals";
 

@@ -13,10 +13,15 @@ pub(crate) fn first_version(world: &World, plan: &Plan, daemon: &Identity) -> Le
     if !has_old_versions || !world.now().is_zero() {
         return Level::NEWEST;
     }
-    let needs_recovery =
-        [FaultClass::Ransomware, FaultClass::Vault, FaultClass::Rotation, FaultClass::Import]
-            .iter()
-            .any(|it| plan.has(*it));
+    let needs_recovery = [
+        FaultClass::Ransomware,
+        FaultClass::Vault,
+        FaultClass::Rotation,
+        FaultClass::Import,
+        FaultClass::Portal,
+    ]
+    .iter()
+    .any(|it| plan.has(*it));
     let least = if needs_recovery { Level::RECOVERY } else { Level::FIRST };
     let drawn = old_version(&Stream::new(world.seed()).fork("oldest version"), least);
     let oldest = plan.focus.first_level.unwrap_or(drawn);

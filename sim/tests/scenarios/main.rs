@@ -131,7 +131,8 @@ fn a_new_leader_does_not_trust_its_own_clock() {
     scenario(Plan::bench(5), async |cluster, world| {
         let wrong = leader_and_followers(cluster).1.remove(0);
         wrong.process.host().jump_wall(60_000);
-        let (admin, server) = (cluster.admin().await.unwrap(), wrong.server().unwrap());
+        let admin = cluster.admin().await.unwrap();
+        let server = wrong.server().unwrap();
         let id = cluster.operator().await.unwrap().command_id();
         let command = async {
             while !server.leadership().is_some_and(|leadership| leadership.leads) {

@@ -34,6 +34,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
+use crate::run::Profile;
 use campaign::Campaign;
 use case::Case;
 use commit::Commit;
@@ -180,6 +181,9 @@ struct DriverOptions {
     /// Kills a seed after this real time in seconds, and counts it as a crash.
     #[arg(long, value_name = "SECONDS", default_value_t = TIME_LIMIT_S, global = true)]
     time_limit: u64,
+    /// Builds an optimised simulator, which takes minutes longer and runs half as many seeds again.
+    #[arg(long, global = true, conflicts_with = "program")]
+    optimized: bool,
     /// Uses this build of cadole-sim instead of building one.
     #[arg(long, value_name = "PATH", global = true)]
     program: Option<PathBuf>,
@@ -218,7 +222,8 @@ impl DriverOptions {
         let (stop, limit) = (Stop::on_signals()?, Duration::from_secs(self.time_limit));
         match &self.program {
             Some(path) => Ok(Program::of(path, limit, &stop)),
-            None => Program::build(limit, &stop),
+            None if self.optimized => Program::build(Profile::Campaign, limit, &stop),
+            None => Program::build(Profile::Dev, limit, &stop),
         }
     }
 

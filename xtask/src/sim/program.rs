@@ -60,9 +60,9 @@ impl Program {
     /// # Errors
     ///
     /// When the build fails.
-    pub(crate) fn build(limit: Duration, stop: &Stop) -> anyhow::Result<Self> {
+    pub(crate) fn build(profile: run::Profile, limit: Duration, stop: &Stop) -> anyhow::Result<Self> {
         packages::ensure_compilers()?;
-        Ok(Self::of(&run::build(run::Profile::Dev, &["cadole-sim"])?.join("cadole-sim"), limit, stop))
+        Ok(Self::of(&run::build(profile, &["cadole-sim"])?.join("cadole-sim"), limit, stop))
     }
 
     /// Uses the existing program at `path`.

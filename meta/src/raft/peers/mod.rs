@@ -26,6 +26,8 @@ pub struct Peers {
     pub volumes: Volumes,
     /// The configured rack of this server as RACK or SITE/RACK; empty if there is none.
     pub rack: String,
+    /// The most bytes of a chunk of a snapshot; `None` for the usual size.
+    pub chunk_bytes_max: Option<usize>,
     /// The members' addresses.
     pub addresses: Addresses,
     /// The members that catch up from a snapshot.

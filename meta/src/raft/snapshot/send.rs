@@ -23,7 +23,8 @@ pub(in crate::raft) struct Outbox<'a, E: DaemonEnv> {
     pub(in crate::raft) snapshot: SnapshotData<E::Kvs>,
     /// The call that installs the snapshot.
     pub(in crate::raft) request: wire::RaftSnapshot,
-    /// Time for that call, which includes the member's checks.
+    pub(in crate::raft) chunk_bytes_max: usize,
+    /// Time for the call that installs the snapshot, which includes the member's checks.
     pub(in crate::raft) timeout: Duration,
 }
 
@@ -118,7 +119,7 @@ impl<E: DaemonEnv> Outbox<'_, E> {
             None => attempt.set_progress(wire::SnapshotProgress::default()),
         }
         let call = wire::RaftSnapshot { rows_before: had, ..self.request.clone() }.into_call();
-        let next = || Ok(chunks.next()?.inspect(|chunk| attempt.sent(chunk.len())));
+        let next = || Ok(chunks.next(self.chunk_bytes_max)?.inspect(|chunk| attempt.sent(chunk.len())));
         let reply = self.caller.call_streaming(&self.target, call, self.timeout, next).await;
         Ok(reply.and_then(Reply::of::<wire::RaftSnapshot>)?.0)
     }

@@ -56,13 +56,13 @@ impl<K: Kv> Chunks<K> {
     }
 
     /// The next chunk; `None` after the chunk that is marked as the last.
-    pub(crate) fn next(&mut self) -> Result<Option<Bytes>, Failure> {
+    pub(crate) fn next(&mut self, bytes_max: usize) -> Result<Option<Bytes>, Failure> {
         if self.ended {
             return Ok(None);
         }
         let mut chunk = wire::SnapshotChunk::default();
         let mut bytes = 0;
-        while bytes < CHUNK_BYTES {
+        while bytes < CHUNK_BYTES.min(bytes_max) {
             let Some(row) = self.row()? else {
                 self.ended = true;
                 chunk.last = true;

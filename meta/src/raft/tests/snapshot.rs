@@ -53,7 +53,7 @@ async fn chunks(machine: &mut Machine) -> Vec<wire::SnapshotChunk> {
     let snapshot = machine.get_snapshot_builder().await.build_snapshot().await.expect("snapshot");
     let mut chunks = Chunks::new(snapshot.snapshot.open().await.expect("open"));
     let mut all = Vec::new();
-    while let Some(chunk) = chunks.next().expect("read") {
+    while let Some(chunk) = chunks.next(usize::MAX).expect("read") {
         all.push(frame::decode(chunk.slice(frame::LENGTH_BYTES..)).expect("a chunk"));
     }
     all

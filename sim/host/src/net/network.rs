@@ -70,6 +70,8 @@ struct Registry {
     pauses: BTreeMap<HostId, u64>,
     /// Machines whose kernels answer for their last dead process.
     refusing: BTreeSet<HostId>,
+    /// Machines that drop the packets of incoming connections.
+    firewalled: BTreeSet<HostId>,
 }
 
 /// The random decisions about a write, made before it is sent.
@@ -149,6 +151,22 @@ impl Network {
                 _ => {}
             }
         }
+    }
+
+    /// While a machine is behind a firewall, no connection to it succeeds, and the existing ones break. Its own connections work.
+    pub fn set_firewall(&self, host: HostId, is_on: bool) {
+        if !is_on {
+            lock(&self.registry).firewalled.remove(&host);
+            return;
+        }
+        lock(&self.registry).firewalled.insert(host);
+        for (conn, _) in self.conns_of(host).iter().filter(|(_, side)| *side == Side::Listening) {
+            self.break_one(conn);
+        }
+    }
+
+    pub(super) fn has_firewall(&self, host: HostId) -> bool {
+        lock(&self.registry).firewalled.contains(&host)
     }
 
     /// The link from one host to another.

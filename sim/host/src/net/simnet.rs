@@ -85,7 +85,7 @@ impl SimNet {
         world.sleep_until(at).await;
         let network = world.network();
         let is_open = network.cut_of(from, to).is_none() && network.cut_of(to, from).is_none();
-        network.inbox(to, port).filter(|inbox| is_open && inbox.answers())
+        network.inbox(to, port).filter(|inbox| is_open && !network.has_firewall(to) && inbox.answers())
     }
 
     /// Creates both ends of a new connection, and puts the listener's end into its inbox.

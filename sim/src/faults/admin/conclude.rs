@@ -12,11 +12,14 @@ use simhost::Stream;
 use super::order;
 use crate::world::cluster::Cluster;
 use crate::world::oracle;
+use crate::world::verdict::Kind;
 
 /// Interval between two checks.
 const LOOK: Duration = Duration::from_millis(250);
 /// Commands in progress are answered, or fail, within this time.
 const ORDERS_LIMIT: Duration = Duration::from_secs(30);
+/// The time in which a task ends, or finds an obstacle.
+const TASKS_LIMIT: Duration = Duration::from_secs(300);
 /// Tasks with a smaller rate limit would not end in time.
 const LIMIT_MIN_BYTES_PER_S: u64 = 1 << 20;
 /// How often a paused task is cancelled, in a million. `RUNNING_CANCELLED_PPM` is the same for a running task.
@@ -40,10 +43,34 @@ pub(in super::super) async fn conclude(cluster: &Arc<Cluster>) {
     }
 }
 
+/// Before operators make room, each drain and replacement has to end, or to say what blocks it.
+pub(in super::super) async fn await_tasks(cluster: &Cluster) {
+    if cluster.plan.room.is_none() || cluster.plan.beyond {
+        return;
+    }
+    let are_explained = async || {
+        let listed = async { cluster.admin().await?.tasks().await };
+        let listed = listed.await.map_err(|error| error.to_string())?;
+        let is_stuck =
+            |task: &wire::Task| listed.paces.iter().any(|it| it.id == task.id && !it.stuck.is_empty());
+        let mut leaving =
+            listed.tasks.iter().filter(|task| task.state() == TaskState::Running && !task.disks.is_empty());
+        match leaving.find(|task| task.kind() != wire::TaskKind::Scrub && !is_stuck(task)) {
+            Some(task) => Err(format!("after {TASKS_LIMIT:?}, a task neither ends nor says why: {task:?}")),
+            None => Ok(()),
+        }
+    };
+    if let Err(text) = cluster.persist(TASKS_LIMIT, LOOK * 4, are_explained).await {
+        cluster.findings.report(&cluster.world, Kind::Liveness, "tasks", text);
+    }
+}
+
 /// The change that a task needs, if any, so that it can end.
 fn settle(draws: &Stream, task: &wire::Task) -> Option<wire::SetTask> {
     let is_paused = task.state() == TaskState::Paused;
-    let cancelled = draws.chance(if is_paused { CANCELLED_PPM } else { RUNNING_CANCELLED_PPM });
+    // A deletion cannot be cancelled.
+    let cancelled = !task.kind().is_deletion()
+        && draws.chance(if is_paused { CANCELLED_PPM } else { RUNNING_CANCELLED_PPM });
     let state = match (cancelled, is_paused) {
         (true, _) => TaskState::Cancelled,
         (false, true) => TaskState::Running,

@@ -24,7 +24,7 @@ use crate::world::cluster::Cluster;
 use crate::world::oracle;
 
 pub(super) use begin::{drain, fail_disk, rebalance, scrub, set_task, undrain};
-pub(super) use conclude::conclude;
+pub(super) use conclude::{await_tasks, conclude};
 pub(super) use leave::{replace_disk, retire_node};
 pub(crate) use order::ask;
 pub(super) use upgrade::{conclude as finalize, install_everywhere, upgrade};

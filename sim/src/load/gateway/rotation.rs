@@ -52,11 +52,22 @@ impl From<RotationError> for Stop {
 
 /// Rotates the key again and again until the faults end. The last rotation has to end, too.
 pub(crate) async fn during_faults(cluster: &Cluster) {
-    let (world, draws) = (&cluster.world, cluster.world.stream("rotations"));
+    let world = &cluster.world;
+    let draws = cluster.world.stream("rotations");
     let rotations = async {
-        while cluster.plan.has(FaultClass::Rotation) && !cluster.faults.is_calm() {
+        if !cluster.plan.has(FaultClass::Rotation) {
+            return Ok(());
+        }
+        let env = world
+            .add_host("approver", "operator/bob".parse().unwrap_or_else(|error| unreachable!("{error}")))
+            .boot();
+        let connect = async || {
+            client::Cluster::connect(env.clone(), client::Options::new(cluster.meta_addresses())).await
+        };
+        let second = cluster.persist(LIMIT, Duration::from_secs(1), connect).await?;
+        while !cluster.faults.is_calm() {
             world.sleep(Duration::from_millis(draws.between(1_000, 8_000))).await;
-            rotate(world, &cluster.operator().await?, &cluster.sealing, &draws).await?;
+            rotate(world, [&cluster.operator().await?, &second], &cluster.sealing, &draws).await?;
             cluster.faults.note_work(FaultClass::Rotation);
         }
         Ok::<_, Stop>(())
@@ -69,21 +80,21 @@ pub(crate) async fn during_faults(cluster: &Cluster) {
     cluster.findings.report(world, Kind::Liveness, NAME, text);
 }
 
-/// Makes one rotation of the key file `stored`.
+/// Makes one rotation of the key file `stored`. The second operator approves the retirement of the old key if that is needed.
 ///
 /// # Errors
 ///
 /// The first error that no fault explains.
 pub async fn rotate(
     world: &World,
-    cluster: &client::Cluster<SimEnv>,
+    [cluster, second]: [&client::Cluster<SimEnv>; 2],
     stored: &Mutex<KeyRing>,
     draws: &Stream,
 ) -> Result<(), Stop> {
     let first = lock(stored).newest();
     let command = async || {
         let ring = lock(stored).clone();
-        let mut operator = Alice { cluster, draws, stored, ring, first };
+        let mut operator = Alice { cluster, second, draws, stored, ring, first };
         match (Rotation { wait: Duration::MAX, ..Rotation::default() }).run(cluster, &mut operator).await {
             Ok(_) | Err(Stop::Complete) => Ok(()),
             Err(error) => Err(error),
@@ -117,6 +128,7 @@ pub async fn interrupted(
 /// The operator in one run of the command. Only the stored file outlives the run.
 struct Alice<'a> {
     cluster: &'a client::Cluster<SimEnv>,
+    second: &'a client::Cluster<SimEnv>,
     draws: &'a Stream,
     stored: &'a Mutex<KeyRing>,
     ring: KeyRing,
@@ -156,7 +168,11 @@ impl Operator for Alice<'_> {
     }
 
     async fn sign(&mut self, change: RetireSealingKeys) -> Result<(), Stop> {
-        Ok(self.cluster.admin().request_change(Change::RetireSealingKeys(change)).await.map(drop)?)
+        let signed = self.cluster.admin().request_change(Change::RetireSealingKeys(change)).await?;
+        if !signed.is_done() {
+            self.second.admin().sign_change(signed.request).await?;
+        }
+        Ok(())
     }
 
     fn report(&mut self, _: Progress<'_>) {}

@@ -55,7 +55,8 @@ impl Worker {
     pub(super) async fn run(self, pause_ms_max: u64) {
         while !self.state.is_over.load(Ordering::Relaxed) {
             if let Some(gateway) = connect(&self.cluster, self.env.clone()).await {
-                let (mut failures, reporter) = (0, gateway.clone());
+                let mut failures = 0;
+                let reporter = gateway.clone();
                 let reports = self
                     .env
                     .spawn()
@@ -476,7 +477,8 @@ pub(super) async fn read(
             Err(refusal) => return Err(refusal),
         }
     }
-    let (whole, index) = (bytes_of(pieces), |offset| usize::try_from(offset).unwrap_or_default());
+    let whole = bytes_of(pieces);
+    let index = |offset| usize::try_from(offset).unwrap_or_default();
     if bytes == whole[range.map_or(0..whole.len(), |range| index(range.start)..index(range.end))] {
         Ok(Ok(()))
     } else {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use env::Lock;
 use import::{Checkpoints, Counts, Import, Options, Outcome, Pass, Passes, Resources, Target};
-use proto::wire::{Collection, Hold, Object};
+use proto::wire::{self, Collection, Hold, Object};
 use s3::RequestContext;
 use s3::get::GetRequest;
 use simhost::{Death, Host, SimEnv, Stream};
@@ -111,6 +111,39 @@ impl Importer {
         if is_exact { Ok(()) } else { Err(format!("the last import has ended with {outcome:?}").into()) }
     }
 
+    /// Imports a further key, and restores the bucket to the time before. The key has to go, although its date is older.
+    ///
+    /// # Errors
+    ///
+    /// When it stays, or a step fails.
+    pub(crate) async fn undo(&self) -> Checked {
+        let key = format!("mistake/{}", self.draws.u64());
+        self.source.put(&key, &[100], false);
+        self.cluster.world.sleep(Duration::from_secs(2)).await;
+        let operator = self.cluster.operator().await?;
+        let as_of_ms = operator.admin().status().await?.cluster_time_ms;
+        self.cluster.world.sleep(Duration::from_secs(1)).await;
+        self.finish(true).await?;
+        let restore = wire::Restore {
+            tenant: TENANT.into(),
+            bucket: BUCKET.into(),
+            prefix: key.clone().into(),
+            is_key: true,
+            as_of_ms,
+            removes_newer: true,
+            ..Default::default()
+        };
+        let id = operator.admin().begin_restore(&restore, &Default::default()).await?.id;
+        while operator.admin().tasks().await?.tasks.iter().any(|task| task.id == id && task.is_active()) {
+            self.cluster.world.sleep(Duration::from_millis(200)).await;
+        }
+        if self.rows().await?.iter().any(|row| row.key == key) {
+            return Err(format!("a restore to {as_of_ms} has left {key}, which was imported later").into());
+        }
+        self.cluster.world.probe("a restore undid an import");
+        self.finish(true).await
+    }
+
     /// Runs an import in a new process. Returns `None` if `end` comes first, and kills the process.
     pub async fn import_until(
         &self,
@@ -159,8 +192,8 @@ impl Importer {
     /// When the cluster does not answer.
     pub async fn rows(&self) -> Checked<Vec<Object>> {
         let operator = self.cluster.operator().await?;
-        let (mut rows, mut objects) =
-            (Rows::new(&operator, &Collection::new(TENANT, BUCKET), 0, None), Vec::new());
+        let mut rows = Rows::new(&operator, &Collection::new(TENANT, BUCKET), 0, None);
+        let mut objects = Vec::new();
         while let Some(row) = rows.next().await? {
             objects.extend((!row.is_record()).then_some(row.object).flatten());
         }
@@ -174,7 +207,8 @@ impl Importer {
     /// Describes the first difference.
     pub async fn check_copies(&self) -> Checked {
         // The listing comes first, because its answer tells the operator's client the cluster time, which may have leapt.
-        let (rows, id) = (self.rows().await?, format!("READER{}", self.draws.u64()));
+        let rows = self.rows().await?;
+        let id = format!("READER{}", self.draws.u64());
         self.cluster.add_access_key(&self.cluster.operator().await?, &id, TENANT).await?;
         let gateway = gateway::connect(&self.cluster, self.reader.boot())
             .await
@@ -196,7 +230,8 @@ impl Importer {
         let attributes = |versions: Option<&Vec<Version>>| {
             Vec::from_iter(versions.into_iter().flatten().map(|it| it.attributes.clone()))
         };
-        let (found, expected) = (attributes(copies.get(key)), attributes(originals.get(key)));
+        let found = attributes(copies.get(key));
+        let expected = attributes(originals.get(key));
         Err(format!("the bytes or attributes of {key} differ: found {found:?}, expected {expected:?}").into())
     }
 }

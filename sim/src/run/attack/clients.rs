@@ -131,7 +131,8 @@ impl Attack {
 
     /// Creates the buckets and objects that the victim has before the attack.
     pub(super) async fn fill(&self) -> Outcome {
-        let (tenant, profile) = (&self.owner, PROFILE.parse()?);
+        let tenant = &self.owner;
+        let profile = PROFILE.parse()?;
         for name in BUCKETS {
             let bucket = tenant.bucket(name.parse()?);
             match name {

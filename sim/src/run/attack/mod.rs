@@ -110,7 +110,8 @@ impl Attack {
         admin.create_tenant(&VICTIM.parse()?).await?;
         admin.create_tenant(&NEIGHBOUR.parse()?).await?;
         cluster.add_access_key(&cluster.operator().await?, STOLEN_KEY, VICTIM).await?;
-        let (plan, desk) = (&cluster.plan, cluster.world.add_host("desk", "operator/bob".parse()?));
+        let plan = &cluster.plan;
+        let desk = cluster.world.add_host("desk", "operator/bob".parse()?);
         let attack = Self {
             cluster: cluster.clone(),
             draws: cluster.world.stream("attack"),
@@ -175,7 +176,9 @@ impl Attack {
 
     /// Shows the model each write to the state of a metadata server.
     fn watch(&self) {
-        let (cluster, model, desk) = (Arc::downgrade(&self.cluster), self.model.clone(), self.desk.clone());
+        let cluster = Arc::downgrade(&self.cluster);
+        let model = self.model.clone();
+        let desk = self.desk.clone();
         self.cluster.observe(move |meta, store, act| {
             let is_state = store.starts_with("state-") && matches!(act, KvAct::Written(_));
             let Some(cluster) = cluster.upgrade().filter(|_| is_state && !lock(&model).is_over) else {

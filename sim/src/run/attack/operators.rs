@@ -187,6 +187,8 @@ impl Attack {
             (wire::TaskState::Done, Some(restored)) => mismatch(&restore, &then, restored),
             // Other operators pause and cancel any task.
             (wire::TaskState::Done, None) | (wire::TaskState::Cancelled, _) => return Ok(()),
+            // Cluster time has gone back before the time of the restore.
+            (wire::TaskState::Failed, _) if task.ended_ms <= restore.as_of_ms => return Ok(()),
             _ => Some(format!("the task has not succeeded: {task:?}")),
         };
         match wrong {

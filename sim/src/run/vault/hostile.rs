@@ -3,15 +3,16 @@
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use proto::wire::change_request::Change;
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::wire::{self, Collection, CopyRow};
 use simhost::Stream;
 
-use super::load::BUCKETS;
+use super::load::{BUCKETS, KEYS};
 use super::model::{Model, rows_of};
 use super::{Blame, MAIN, NEIGHBOUR, Outcome, SECOND, SECOND_SITE, Sites};
-use crate::checkers::vault::{IMMUTABLE, LIVE};
+use crate::checkers::vault::{HONEST, IMMUTABLE, LIVE};
 use crate::model::{Checked, ensure, message, same, same_entries};
 use crate::world::cluster::TENANT;
 use crate::world::oracle;
@@ -29,6 +30,7 @@ struct Liar {
 
 impl Sites {
     pub(super) async fn attack(&self) -> Outcome {
+        self.encrypt().await.blame(HONEST)?;
         self.flood().await.blame(LIVE)?;
         self.change_lineage().await.blame(IMMUTABLE)?;
         lock(&self.model).has_lies = true;
@@ -49,6 +51,30 @@ impl Sites {
         let (Some(traffic), model) = (self.clusters[MAIN].traffic(), self.model.clone()) else { return };
         lock(&traffic.state).mutation = is_restored
             .map(|is_restored| Box::new(Liar { draws: self.draws.fork("lies"), model, is_restored }) as _);
+    }
+
+    /// The vault raises its alarm once the intruder has overwritten or hidden half as many versions as a tenant had.
+    async fn encrypt(&self) -> Checked {
+        let bucket = self.create(MAIN, (NEIGHBOUR, "versioned")).await?;
+        let overwrite = async || {
+            for key in KEYS {
+                self.persist(async || self.put(&bucket, &key.parse()?).await).await?;
+            }
+            self.rounds(SECOND_SITE).await
+        };
+        overwrite().await?;
+        let accept =
+            Change::AcceptChanges(message!(AcceptChanges { tenant: NEIGHBOUR, alarm_percent: 10_u32 }));
+        self.operators[SECOND_SITE].admin().request_change(accept).await?;
+        let own = lock(&self.model).sites[MAIN].own().clone();
+        let stored: usize =
+            own.iter().filter(|(of, _)| of.tenant == NEIGHBOUR).map(|(_, rows)| rows.len()).sum();
+        for _ in 0..stored.div_ceil(2 * KEYS.len()) {
+            overwrite().await?;
+        }
+        let has_alarm = lock(&self.model).sites[SECOND_SITE].alarms.contains(NEIGHBOUR);
+        ensure!(has_alarm, "half of {stored} versions were replaced, and the vault has no alarm");
+        Ok(())
     }
 
     /// A tenant that has used up its budget falls behind alone.

@@ -24,9 +24,9 @@ pub(super) const BUCKETS: [(&str, &str); 5] = [
     (TENANT, "locked"),
     (TENANT, "switching"),
     (TENANT, "versioned"),
-    (NEIGHBOUR, "plain"),
+    (NEIGHBOUR, "versioned"),
 ];
-const KEYS: [&str; 4] = ["a", "a/1", "a/10", "b"];
+pub(super) const KEYS: [&str; 4] = ["a", "a/1", "a/10", "b"];
 
 impl Sites {
     pub(super) fn bucket(&self, site: usize, (tenant, name): (&str, &str)) -> Checked<Bucket<SimEnv>> {

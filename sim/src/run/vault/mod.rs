@@ -8,6 +8,7 @@
 //! 5. The main site returns, follows the second site, and takes over. The second site becomes its vault again.
 
 mod contents;
+mod drill;
 mod hostile;
 mod load;
 mod model;
@@ -107,6 +108,7 @@ pub(super) struct Sites {
     model: Arc<Mutex<Model>>,
     /// No point expires in this run.
     keeps_long: bool,
+    drill: Option<drill::Drill>,
     draws: Stream,
     load: Stream,
 }
@@ -139,11 +141,14 @@ impl Sites {
         }
         plants::install(&second, options.plant.as_deref());
         second.found().await?;
-        let (world, operators) = (main.world.clone(), [main.operator().await?, second.operator().await?]);
-        let (draws, load) = (world.stream("nemesis").fork("sites"), world.stream("load").fork("sites"));
+        let world = main.world.clone();
+        let operators = [main.operator().await?, second.operator().await?];
+        let draws = world.stream("nemesis").fork("sites");
+        let load = world.stream("load").fork("sites");
         let (keeps_long, (model, pullers)) = (draws.chance(400_000), Default::default());
         let clusters = [main.clone(), second];
-        let mut sites = Self { world, clusters, operators, pullers, model, keeps_long, draws, load };
+        let mut sites =
+            Self { world, clusters, operators, pullers, model, keeps_long, drill: None, draws, load };
         lock(&sites.model).keep_ms = if keeps_long { DAY_MS } else { sites.draws.between(1_000, 10_000) };
         for site in [MAIN, SECOND_SITE] {
             sites.watch(site);
@@ -153,6 +158,7 @@ impl Sites {
         }
         sites.fill().await?;
         sites.follow(SECOND_SITE, 0).await?;
+        sites.drill = sites.drill().await?;
         Ok(sites)
     }
 
@@ -181,7 +187,8 @@ impl Sites {
         self.phase(3, "the vault catches up");
         // The servers start, and broken connections take some seconds to end.
         self.world.sleep(5 * SECOND).await;
-        let (outcome, [main, second]) = (self.phases(options, gateway).await, &self.clusters);
+        let outcome = self.phases(options, gateway).await;
+        let [main, second] = &self.clusters;
         for finding in second.findings.all() {
             main.findings.report(&main.world, finding.kind, finding.checker, finding.text);
         }
@@ -214,6 +221,7 @@ impl Sites {
         *lock(&self.clusters[SECOND_SITE].sealing) = safe;
         self.persist(async || self.read_points(SECOND_SITE).await).await.blame(HONEST)?;
         self.take_over(SECOND_SITE, as_of_ms).await.blame(REVERSIBLE)?;
+        self.persist(async || self.check_drill().await).await.blame(REVERSIBLE)?;
         gateway.check(&self.clusters[SECOND_SITE]).await;
         as_of_ms.inspect(|_| self.world.probe("a vault took over an earlier time"));
         self.work(SECOND_SITE, 4 * SECOND).await;
@@ -368,11 +376,9 @@ impl Sites {
 
     /// Shows the model each write to the state of a metadata server.
     fn watch(&self, site: usize) {
-        let (main, model, draws) = (
-            Arc::downgrade(&self.clusters[MAIN]),
-            self.model.clone(),
-            self.draws.fork(&format!("site {site}")),
-        );
+        let main = Arc::downgrade(&self.clusters[MAIN]);
+        let model = self.model.clone();
+        let draws = self.draws.fork(&format!("site {site}"));
         self.clusters[site].observe(move |server, store, act| {
             let (Some(main), KvAct::Written(changes)) = (main.upgrade().filter(|_| store != "raft"), act)
             else {

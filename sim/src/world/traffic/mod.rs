@@ -73,6 +73,8 @@ pub(crate) struct State {
     reported: ReportedWork,
     old_work: Option<OldWork>,
     pub(crate) odd_answers: Option<OddAnswers>,
+    /// Present if transfers of snapshots break at random until the faults end.
+    pub(crate) snapshot_breaks: Option<simhost::Stream>,
     pub(crate) mutation: Option<Box<dyn Mutation>>,
     /// Machines whose messages are changed on the way.
     pub(crate) garbled: BTreeMap<HostId, Garbled>,

@@ -34,7 +34,7 @@ const LIMITS: Limits = Limits {
 pub(super) struct Site {
     pub(super) cluster: Arc<Cluster>,
     pub(super) alice: Client,
-    bob: Client,
+    pub(super) bob: Client,
 }
 
 pub(super) async fn connect(cluster: &Cluster, role: &str, name: &str) -> Client {

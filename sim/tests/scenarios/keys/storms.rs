@@ -100,14 +100,16 @@ fn run(seed: u64) -> bool {
 
 /// Runs the rotation of `clusterctl`, while the file reaches each gateway at a random time.
 async fn rotate(site: &Site, gateways: &[Gateway<SimEnv>], ring: &mut KeyRing, draws: &Stream) {
-    let (stored, first, world) = (Mutex::new(ring.clone()), ring.newest(), &site.cluster.world);
+    let stored = Mutex::new(ring.clone());
+    let first = ring.newest();
+    let world = &site.cluster.world;
     let distribute = async {
         loop {
             world.sleep(Duration::from_millis(draws.below(2_000))).await;
             gateways[draws.index(gateways.len())].set_ring(lock(&stored).clone());
         }
     };
-    let rotation = async { rotation::rotate(world, &site.alice, &stored, draws).await.unwrap() };
+    let rotation = async { rotation::rotate(world, [&site.alice, &site.bob], &stored, draws).await.unwrap() };
     select(pin!(rotation), pin!(distribute)).await;
     *ring = lock(&stored).clone();
     assert!(ring.newest() != first && !ring.is_rotating());

@@ -1,0 +1,145 @@
+//! Members of the clients' tenant use the portal through two gateways at once, until the faults end.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use env::Env;
+use futures_util::future::join;
+use proto::wire::manage_portal::Order;
+use proto::wire::portal_reply::Answer;
+use proto::wire::portal_request::Call;
+use proto::wire::{self, PortalProblem};
+use s3::portal::{Portal, VerifiedToken};
+use simhost::{Death, Host, SimEnv};
+
+use super::gateway;
+use super::import::Checked;
+use crate::world::cluster::{Cluster, TENANT};
+use crate::world::fault_class::FaultClass;
+use crate::world::process::lock;
+use crate::world::verdict::Kind;
+
+/// The name of this checker in [`crate::checkers::TABLE`].
+pub(crate) const NAME: &str = "portal";
+/// The time in which the cluster answers after the last fault.
+const LIMIT: Duration = Duration::from_secs(120);
+
+struct Members<'a> {
+    cluster: &'a Cluster,
+    hosts: [Host; 2],
+    /// The secrets of the acknowledged access keys, by their ids.
+    secrets: BTreeMap<String, String>,
+}
+
+/// One member after another joins, creates a key, and is removed. Afterwards each acknowledged key has to exist once, and to open.
+pub(crate) async fn during_faults(cluster: &Cluster) {
+    if !cluster.plan.has(FaultClass::Portal) {
+        return;
+    }
+    let hosts = ["portal-1", "portal-2"].map(|name| gateway::add_host(cluster, name));
+    let mut members = Members { cluster, hosts, secrets: BTreeMap::new() };
+    let draws = cluster.world.stream(NAME);
+    for round in (1..).take_while(|_| !cluster.faults.is_calm()) {
+        let done = members.round(round).await;
+        cluster.world.tell(None, || format!("member {round} has ended with {done:?}"));
+        cluster.count_operation(FaultClass::Portal, done.is_ok());
+        members.hosts.iter().for_each(|host| host.kill(Death::Process));
+        cluster.world.sleep(Duration::from_millis(draws.between(500, 4_000))).await;
+    }
+    if let Err(error) =
+        cluster.persist(LIMIT, Duration::from_secs(1), async || members.check_keys().await).await
+    {
+        members.broken(error.to_string());
+    }
+}
+
+impl Members<'_> {
+    /// An error only says that a step had no known outcome.
+    async fn round(&mut self, round: u64) -> Checked {
+        let operator = self.cluster.operator().await?;
+        let tenant = TENANT.parse()?;
+        let ring = lock(&self.cluster.sealing).clone();
+        let role = wire::PortalRole::Administrator;
+        let (code, invitation) =
+            s3::portal::invite(operator.env(), &operator, &ring, &tenant, "Camille", role).await?;
+        let portals = [self.portal(0).await?, self.portal(1).await?];
+        let accept = async |at: usize| {
+            let account = wire::PortalAccount {
+                issuer: "https://id.example.org".into(),
+                subject: format!("{round}-{at}"),
+            };
+            let token = VerifiedToken {
+                account,
+                signed_part: operator.env().rng().u64().to_be_bytes().into(),
+                issued_ms: operator.now().as_millis(),
+                has_second_factor: true,
+            };
+            portals[at].sign_in(token, &code).await.map_err(|refusal| refusal.problem())
+        };
+        let ticket = self.at_most_once("an invitation", join(accept(0), accept(1)).await)?.ticket;
+        let create = async |at: usize, form_id: u64| {
+            let key = wire::PortalCreateKey {
+                description: format!("form {form_id}"),
+                access: wire::PortalAccess::Write.into(),
+                days: 30,
+                ..Default::default()
+            };
+            let call = Some(Call::CreateKey(key));
+            let request =
+                wire::PortalRequest { ticket: ticket.clone(), tenant: TENANT.into(), form_id, call };
+            portals[at].call(request).await.map_err(|refusal| refusal.problem())
+        };
+        if let Answer::NewKey(new) =
+            self.at_most_once("a form", join(create(0, 2 * round), create(1, 2 * round)).await)?
+        {
+            self.secrets.insert(new.key.unwrap_or_default().id, new.secret);
+        }
+        operator.admin().manage_portal(Some(&tenant), Order::Remove(invitation.id)).await?;
+        if create(0, 2 * round + 1).await.is_ok() {
+            self.broken(format!("member {round} has created a key after the removal"));
+        }
+        Ok(())
+    }
+
+    async fn portal(&self, at: usize) -> Checked<Portal<SimEnv>> {
+        let gateway = gateway::connect(self.cluster, self.hosts[at].boot()).await;
+        Ok(Portal::new(gateway.ok_or("no server answers the gateway")?))
+    }
+
+    fn at_most_once<T>(
+        &self,
+        what: &str,
+        (one, other): (Result<T, PortalProblem>, Result<T, PortalProblem>),
+    ) -> Checked<T> {
+        if one.is_ok() && other.is_ok() {
+            self.broken(format!("{what} has worked twice"));
+        }
+        Ok(one.or(other).map_err(|problem| format!("{what} was refused: {problem:?}"))?)
+    }
+
+    async fn check_keys(&self) -> Checked {
+        let operator = self.cluster.operator().await?;
+        let keys = operator.admin().access_keys(Some(&TENANT.parse()?)).await?;
+        let mut forms =
+            Vec::from_iter(keys.iter().map(|key| &key.description).filter(|it| it.starts_with("form ")));
+        forms.sort();
+        if forms.windows(2).any(|pair| pair[0] == pair[1]) {
+            return Err(format!("a form has created two keys: {forms:?}").into());
+        }
+        self.hosts[0].kill(Death::Process);
+        let gateway = gateway::connect(self.cluster, self.hosts[0].boot())
+            .await
+            .ok_or("no server answers the gateway")?;
+        for (id, secret) in &self.secrets {
+            if gateway.signer(id).await?.secret != *secret {
+                return Err(format!("the key {id} has another secret than its member was shown").into());
+            }
+        }
+        self.hosts[0].kill(Death::Process);
+        Ok(())
+    }
+
+    fn broken(&self, text: String) {
+        self.cluster.findings.report(&self.cluster.world, Kind::Correctness, NAME, text);
+    }
+}
