@@ -51,6 +51,8 @@ impl<S: Kvs> StateMachine<S> {
             }
         }
         let live = Live::open(&stores, user, number, root.knows()).await?;
+        // The last process may have made a snapshot without flushing the state, and the log may be purged up to that snapshot.
+        live.kv.flush().await.map_err(io_error)?;
         let snapshots = SnapshotStore::open(stores.clone(), user.clone()).await?;
         let spares = Spares::new(stores, user.clone(), highest);
         Ok(Self {

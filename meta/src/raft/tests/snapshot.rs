@@ -1,7 +1,7 @@
 //! Tests of snapshots: making, sending, receiving, installing and finding them again.
 
 use env::rpc::Local;
-use env::{DaemonEnv, KeyRange, KvRead, Kvs, Order};
+use env::{DaemonEnv, KeyRange, Kv, KvRead, Kvs, Order};
 use futures_util::stream;
 use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use proto::wire::command::Action;
@@ -173,6 +173,22 @@ fn state_is_durable_behind_a_snapshot() {
         assert_eq!(again.applied_state().await.expect("state").0, meta.last_log_id);
         let names = server.kvs().list().await.expect("list");
         assert_eq!(names.iter().filter(|name| name.starts_with("snapshot-")).count(), 1, "{names:?}");
+    });
+}
+
+/// A process may die between the checkpoint and the flush. The next process takes the checkpoint as its snapshot.
+#[test]
+fn state_is_durable_behind_an_interrupted_snapshot() {
+    on_servers(async |server| {
+        let machine = populated(&server, 5).await;
+        let kv = machine.replica().live().kv.clone();
+        kv.checkpoint("snapshot-5-1").await.expect("checkpoint");
+        let host = server.life().host();
+        host.kill(simhost::Death::Process);
+        let server = host.boot();
+        let snapshot = open(&server).await.get_current_snapshot().await.expect("read").expect("a snapshot");
+        let mut again = open(&crashed(&server)).await;
+        assert_eq!(again.applied_state().await.expect("state").0, snapshot.meta.last_log_id);
     });
 }
 
