@@ -118,8 +118,9 @@ fn state_amiss(cluster: &Cluster, latest: &oracle::Metadata, worst: Health) -> R
     if let Some(group) = machine.map().groups().values().find(unmade) {
         return Err(format!("{} slots are being rebuilt, of {group:?}", machine.slots_rebuilding()));
     }
-    if !machine.groups_below_policy().is_empty() {
-        return Err(format!("groups are below policy: {:?}", machine.groups_below_policy()));
+    if let Some(first) = machine.groups_below_policy().first() {
+        let (count, first) = (machine.groups_below_policy().len(), &machine.map().groups()[first]);
+        return Err(format!("{count} groups are below policy, such as {first:?}"));
     }
     if totals.deleted_versions > 0 {
         return Err(format!("{} deleted versions are not purged", totals.deleted_versions));

@@ -52,8 +52,10 @@ pub async fn lifetime(cluster: &Arc<Cluster>) {
         delete_with_uploads(cluster, &tenant, &bucket, &key).await
     };
     if let Err(error) = life.await {
-        cluster.findings.report(&cluster.world, Kind::Correctness, NAME, error.to_string());
+        return cluster.findings.report(&cluster.world, Kind::Correctness, NAME, error.to_string());
     }
+    // Later checkers expect a cluster that has nothing left to purge.
+    whole_again(cluster, REMOVAL_LIMIT).await;
 }
 
 /// A get whose version is removed returns a beginning of that version, and then says that the object has changed. If it has returned

@@ -35,7 +35,8 @@ pub(super) fn check(cluster: &Cluster, latest: &Metadata, disks: &Disks) {
     let named: Vec<String> = named.collect();
     if !named.is_empty() {
         let text = format!(
-            "promised by the metadata at entry {}, and not there whole: {}",
+            "promised by {} at entry {}, and not there whole: {}",
+            latest.rows.meta.id,
             latest.rows.applied,
             named.join(", ")
         );

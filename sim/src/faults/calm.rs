@@ -59,6 +59,7 @@ pub async fn calm(cluster: &Arc<Cluster>) {
     wait(cluster, BOOT_LIMIT, "machines are not up", all_are_up).await;
     // The tasks of operators may depend on these nodes.
     restart_nodes_with_broken_disks(cluster).await;
+    confirm_labels(cluster).await;
     admin::await_tasks(cluster).await;
     make_room(cluster);
     // Beyond the promises, a slot may have shards that cannot be reconstructed, so a drain of its disk would never end.
@@ -151,6 +152,23 @@ fn replace_what_is_needed(cluster: &Arc<Cluster>) {
             active::apply_normal_delays(cluster);
         }
         cluster.findings.excuse(Excuse::HardwareAdded);
+    }
+}
+
+/// Confirms the labels of new nodes. A node needs this if all other disks of its site are out of service.
+async fn confirm_labels(cluster: &Cluster) {
+    let deadline = cluster.world.now() + BOOT_LIMIT;
+    while cluster.world.now() < deadline
+        && let Some(latest) = oracle::latest(cluster)
+    {
+        let map = latest.machine.map();
+        let waiting = map.disks().values().find(|disk| disk.duty_reason == placement::labels::UNCONFIRMED);
+        if let (Some(disk), Ok(admin)) = (waiting, cluster.admin().await) {
+            admin.undrain_disk(disk.id).await.ok();
+        } else if victims::nodes(cluster).iter().all(|node| map.nodes().contains_key(&node.id)) {
+            return;
+        }
+        cluster.world.sleep(LOOK).await;
     }
 }
 

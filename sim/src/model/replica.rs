@@ -177,16 +177,16 @@ impl Replica {
                 written.effects
             );
         }
-        if !self.has_model {
-            self.state = self.stored.clone();
-            return Ok(());
-        }
         if self.stored.now_ms != self.state.now_ms {
             self.past.remember(&self.state);
         }
         for bucket in &written.buckets {
             let tenant = self.state.names(*bucket).0.max(self.stored.names(*bucket).0);
             self.past.note_change(&self.state, tenant, matches!(action, Action::ContinueRestore(_)));
+        }
+        if !self.has_model {
+            self.state = self.stored.clone();
+            return Ok(());
         }
         self.state.now_ms = self.state.time_of(command.proposed_ms);
         let mut step = Step {
