@@ -118,10 +118,11 @@ async fn check_tolerance(cluster: &Cluster, draws: &Stream) -> Checked {
 /// Checks that each stripe has `told` shards more than it needs, without the `failed` nodes and the disks that are marked as down.
 fn check_spare(cluster: &Cluster, latest: &Metadata, failed: &[u32], told: usize) -> Checked {
     let map = latest.machine.map();
-    let damage = lock(&cluster.damage);
+    let mut damage = lock(&cluster.damage);
     let mut serving = Vec::from_iter(map.disks().values());
     serving.retain(|disk| map.disk_health(disk.id) != Health::Down && !failed.contains(&disk.node.0));
     let mut disks = oracle::disks(cluster);
+    disks.forget_repaired(&mut damage);
     disks.by_uuid.retain(|uuid, _| serving.iter().any(|disk| disk.uuid == *uuid));
     for extent in latest.committed() {
         let k = map.profiles().get(&extent.group.profile).map_or(0, placement::Profile::k);

@@ -274,7 +274,8 @@ impl Attack {
                 Err(error) if error.code() == Some(ErrorCode::QuotaExceeded) => return Ok(()),
                 put => put?,
             };
-        if !(before_ms..=self.now_ms()).contains(&receipt.modified.as_millis()) {
+        // The leader dates a version by the clocks of a majority, which it knows only to a few milliseconds.
+        if !(before_ms - 10..=self.now_ms()).contains(&receipt.modified.as_millis()) {
             return Err(format!("a new version has the time {}", receipt.modified).into());
         }
         self.persist(async || Ok(bucket.delete_version(&key, receipt.version.0, Default::default()).await?))
