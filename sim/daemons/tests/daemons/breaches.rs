@@ -100,7 +100,8 @@ fn a_panic_costs_one_command() {
             }
             scene.start(fixed).await;
             assert_eq!(scene.all_answer().await.objects, 57);
-            scene.world.sleep(Duration::from_secs(2)).await;
+            // The leader may wait for the connection to the dead process to time out.
+            scene.world.sleep(Duration::from_secs(10)).await;
             assert!((1..=3).all(|id| rows(scene, id) == rows(scene, leader)));
 
             scene.ask(Call::TransferLeader(wire::TransferLeader { to: follower })).await.unwrap();
