@@ -3,7 +3,7 @@
 pub mod capacity;
 pub mod demand;
 pub mod metadata_room;
-mod obstacles;
+pub(crate) mod obstacles;
 pub mod pace;
 pub mod plan;
 pub mod room;

@@ -1,6 +1,6 @@
 //! Why a task that moves slots stands still, and what to type.
 
-use placement::{Health, Slot};
+use placement::{Health, Slot, SlotState};
 use proto::{DiskId, GroupId, TaskId, wire};
 use wire::{TaskKind, TaskState};
 
@@ -9,7 +9,7 @@ use crate::planning::capacity::layout;
 use crate::state::MetaState;
 
 /// `None` while a slot of the task is being copied, or can move.
-pub(super) fn why_stuck(state: &MetaState, task: &wire::Task, conditions: &DiskConditions) -> Option<String> {
+pub(crate) fn why_stuck(state: &MetaState, task: &wire::Task, conditions: &DiskConditions) -> Option<String> {
     let map = state.map();
     if task.state() != TaskState::Running {
         return None;
@@ -34,6 +34,9 @@ pub(super) fn why_stuck(state: &MetaState, task: &wire::Task, conditions: &DiskC
             "disk {disk} keeps its shards of group {group}: it may have the last copy of an extent that cannot be reconstructed. See SET_ASIDE in \
              `clusterctl health`"
         ));
+    }
+    if let Some(reason) = awaited_move(state, task, conditions) {
+        return Some(reason);
     }
     let disks = task.disks.iter().copied().map(DiskId).filter(|disk| map.slots_on(*disk) > 0);
     let first = disks.clone().next()?;
@@ -69,7 +72,28 @@ fn absence(state: &MetaState, disk: DiskId) -> Option<String> {
 /// A disk without slots that still keeps shards of a group, since a slot misses an extent of which this disk may have the last
 /// copy.
 fn only_copies(state: &MetaState, task: &wire::Task) -> Option<(DiskId, GroupId)> {
-    let disks = task.disks.iter().map(|disk| DiskId(*disk));
-    let mut empty = disks.filter(|disk| state.map().groups_on(*disk).next().is_none());
-    empty.find_map(|disk| Some((disk, state.missed_elsewhere(disk)?)))
+    without_slots(state, task).find_map(|disk| Some((disk, state.missed_elsewhere(disk)?)))
+}
+
+/// A disk without slots keeps its shards of a group until the slot's newest disk has them. The slot may have moved on since, and
+/// that move may stand still.
+fn awaited_move(state: &MetaState, task: &wire::Task, conditions: &DiskConditions) -> Option<String> {
+    let mut kept = without_slots(state, task)
+        .flat_map(|disk| state.work().drops(disk).map(move |(group, _)| (disk, group)));
+    kept.find_map(|(disk, group)| {
+        let mut moving =
+            state.map().groups().get(&group)?.slots.iter().filter(|slot| slot.state != SlotState::Whole);
+        let reason = moving
+            .find_map(|slot| of_pause(state, slot).or_else(|| of_move(state, conditions, group, slot)))?;
+        Some(format!("disk {disk} keeps its shards of group {group} until another move ends: {reason}"))
+    })
+}
+
+fn of_pause(state: &MetaState, slot: &Slot) -> Option<String> {
+    let id = state.tasks().get(slot.task?).filter(|task| task.state() == TaskState::Paused)?.id;
+    Some(format!("task {id} is paused; type `clusterctl task resume {id}`"))
+}
+
+fn without_slots(state: &MetaState, task: &wire::Task) -> impl Iterator<Item = DiskId> {
+    task.disks.iter().map(|disk| DiskId(*disk)).filter(|disk| state.map().groups_on(*disk).next().is_none())
 }

@@ -7,6 +7,7 @@ use env::Monotonic;
 use super::*;
 use crate::health::liveness::Liveness;
 use crate::options::Detection;
+use crate::planning::obstacles::why_stuck;
 use crate::planning::pace::Pace;
 use crate::planning::plan::plan;
 
@@ -85,6 +86,29 @@ fn who_stands_still_says_why() {
     assert_eq!(stuck(&cluster, &[7]), "");
     one_round(&mut cluster);
     assert_eq!(stuck(&cluster, &[7, 8]), "", "some are under way");
+}
+
+/// The drained disk has no slot left, but keeps shards while their slot moves on.
+#[test]
+fn a_drain_names_the_move_that_it_waits_for() {
+    let mut cluster = Cluster::with_racks(6);
+    puts(&mut cluster, 100);
+    let drain = begun(&mut cluster, TaskKind::DrainDisk, 0, 9);
+    while groups_on(&cluster, 9) > 0 {
+        one_round(&mut cluster);
+        [1, 2, 3, 4, 6].into_iter().for_each(|node| _ = cluster.work(node));
+    }
+    let stuck = |cluster: &Cluster, conditions| why_stuck(&cluster.state, &drain, conditions);
+    let normal = conditions();
+    let kept = cluster.state.work().drops(DiskId(9)).next().unwrap().0;
+    let group = &cluster.state.map().groups()[&kept];
+    let to = placement::relocate(cluster.state.map(), group, proto::SlotIndex(0)).unwrap().to;
+    let step = wire::MoveSlot { group: kept.0, epoch: group.epoch.0, to_disk: to.0, ..Default::default() };
+    cluster.done(Action::MoveSlot(step));
+    assert_eq!(stuck(&cluster, &normal), None);
+    let full = DiskConditions { without_room: [(to, kept)].into(), ..conditions() };
+    let reason = stuck(&cluster, &full).unwrap();
+    assert!(reason.contains(&format!("until another move ends: disk {to} has filled up")), "{reason}");
 }
 
 /// There is room for either of two drains, but not for both, so only the first one begins.
