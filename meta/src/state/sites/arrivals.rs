@@ -206,6 +206,13 @@ impl MetaState {
             let given = arrival.row.take().unwrap_or_default();
             check_version(&given)?;
             let (key, mut row) = (given.name().key, from_copy(&given));
+            // An import knows its copies by their times, so it would take a copy with another time for a foreign version.
+            if !import.is_restore && row.modified_ms > now_ms && self.level() >= proto::Level::HISTORIES {
+                return Err(invalid(format!(
+                    "the time of {} is later than cluster time: check the clocks of both sides, and import again later",
+                    quoted(&key)
+                )));
+            }
             (row.version, row.modified_ms) =
                 (tx.version.0, if import.is_restore { now_ms } else { row.modified_ms.min(now_ms) });
             if row.is_missing {

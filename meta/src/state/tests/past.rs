@@ -60,6 +60,17 @@ fn an_import_is_undone_by_its_arrival() {
     assert_eq!(["edited", "new"].map(|key| cluster.size_of(key)), [Some(3), None]);
 }
 
+/// Cluster time may stand still after the importer has looked at it. A version with another time would count as foreign for ever.
+#[test]
+fn an_import_keeps_its_time_or_is_refused() {
+    let mut cluster = cluster();
+    let row = wire::CopyRow::from(message!(Object, key: "early", modified_ms: cluster.now_ms + 2_000));
+    let id = cluster.command_id();
+    let import = message!(ImportVersions, command_id: id, tenant: "t", bucket: "b", added: [message!(Arrival, row: row)]);
+    cluster.refused(Action::ImportVersions(import), ErrorCode::InvalidRequest, "later than cluster time");
+    assert_eq!(cluster.size_of("early"), None);
+}
+
 #[test]
 fn a_restore_takes_a_prefix_or_one_key() {
     for (is_key, sizes) in [(true, [1, 3, 1, 1]), (false, [1, 3, 3, 1])] {
