@@ -37,7 +37,8 @@ pub struct PutOptions {
     pub user_metadata: BTreeMap<String, String>,
     /// The condition that must hold at the commit.
     pub precondition: Precondition,
-    /// Size of the object in bytes, if known. The hint helps to choose places; a wrong hint does no harm.
+    /// Size of the object in bytes, if known. The hint helps to choose places, and a wrong hint fails no put.
+    /// But after a loss of the metadata, a salvage may take an object that is smaller than its hint for an interrupted put.
     pub size_hint: Option<u64>,
     /// How long the put may make no progress before it fails; the cluster's default when absent. This limit
     /// covers the source, too: the put fails when the source gives no bytes for this time. The whole put of a
