@@ -41,7 +41,7 @@ pub async fn healing(cluster: &Arc<Cluster>, limit: Duration) {
 }
 
 /// The same check later, after a time without faults.
-pub(super) async fn whole_again(cluster: &Cluster, limit: Duration) {
+pub(crate) async fn whole_again(cluster: &Cluster, limit: Duration) {
     whole_within(cluster, limit, Health::Up).await;
 }
 

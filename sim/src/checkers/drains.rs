@@ -7,7 +7,7 @@ use std::time::Duration;
 use proto::wire::{TaskKind, TaskState};
 use proto::{DiskId, TaskId};
 
-use super::durability;
+use super::{durability, tasks};
 use crate::faults::active;
 use crate::model::{Checked, ensure, message};
 use crate::world::active_fault::{ActiveFault, DiskAt};
@@ -19,6 +19,8 @@ use crate::world::verdict::Kind;
 pub(super) const NAME: &str = "drains";
 /// The time in which a drain reacts to a fault.
 const LIMIT: Duration = Duration::from_secs(120);
+/// A rebalance gives up after ten minutes without a move.
+const REBALANCE_LIMIT: Duration = Duration::from_mins(12);
 const PAUSE: Duration = Duration::from_secs(2);
 
 /// Leaves its fault in place, so this is the last step of a run.
@@ -31,7 +33,8 @@ pub(super) async fn check(cluster: &Arc<Cluster>) {
 async fn interrupt(cluster: &Arc<Cluster>) -> Checked {
     let draws = cluster.world.stream(NAME);
     let admin = cluster.admin().await?;
-    let used = Vec::from_iter(metadata(cluster)?.committed().iter().flat_map(|extent| extent.group.disks()));
+    let extents = durability::coded_extents(cluster, &metadata(cluster)?);
+    let used = Vec::from_iter(extents.iter().flat_map(|extent| extent.group.disks()));
     let Some(source) = draws.pick(&used).copied() else { return Ok(()) };
     // The client learns the cluster time from this answer.
     admin.status().await?;
@@ -48,7 +51,10 @@ async fn interrupt(cluster: &Arc<Cluster>) -> Checked {
     }
     durability::tolerate(cluster).await;
     cluster.world.probe("disks failed during a paused drain");
-    if draws.chance(400_000) {
+    if draws.chance(250_000) {
+        return rebalance(cluster).await;
+    }
+    if draws.chance(500_000) {
         active::begin(cluster, u64::MAX, vec![ActiveFault::DiskAway(place(cluster, source)?)]);
         let is_rebuilt = async || {
             let waiting = targets(cluster, source)?;
@@ -75,6 +81,14 @@ async fn interrupt(cluster: &Arc<Cluster>) -> Checked {
     cluster.persist(LIMIT, PAUSE, is_explained).await
 }
 
+/// A rebalance waits for the slots of the paused drain, but not for ever.
+async fn rebalance(cluster: &Cluster) -> Checked {
+    let begun = cluster.admin().await?.begin_task(message!(BeginTask { kind: TaskKind::Rebalance })).await?;
+    tasks::ended(cluster, begun.task.unwrap_or_default().id, REBALANCE_LIMIT).await?;
+    cluster.world.probe("a rebalance ended beside a paused drain");
+    Ok(())
+}
+
 fn place(cluster: &Cluster, disk: DiskId) -> Checked<DiskAt> {
     Ok(DiskAt::of(cluster, &metadata(cluster)?, disk).ok_or("a disk is unknown")?)
 }
@@ -85,6 +99,7 @@ fn metadata(cluster: &Cluster) -> Checked<Metadata> {
 
 /// The disks to which slots with data are moving from `source`.
 fn targets(cluster: &Cluster, source: DiskId) -> Checked<Vec<DiskId>> {
-    let slots = metadata(cluster)?.committed().into_iter().flat_map(|extent| extent.group.slots);
+    let extents = durability::coded_extents(cluster, &metadata(cluster)?);
+    let slots = extents.into_iter().flat_map(|extent| extent.group.slots);
     Ok(slots.filter(|slot| slot.source() == Some(source)).map(|slot| slot.disk).collect())
 }

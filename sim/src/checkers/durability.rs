@@ -202,9 +202,18 @@ pub(super) async fn tolerate(cluster: &Arc<Cluster>) {
     }
 }
 
+/// The extents that [`read_all`] reads, without the replicated ones.
+pub(super) fn coded_extents(cluster: &Cluster, latest: &oracle::Metadata) -> Vec<oracle::Committed> {
+    let keys = lock(&cluster.ledger).keys();
+    let mut extents = latest.committed();
+    extents.retain(|extent| extent.length > cluster.plan.profile.small_bytes_max.into());
+    extents.retain(|extent| keys.iter().any(|key| extent.row.key == key.name.as_bytes()));
+    extents
+}
+
 /// The disks of one extent's complete slots. An extent with a moving slot is preferred, so that its source has to be read.
 fn aim(cluster: &Cluster, latest: &oracle::Metadata, stream: &Stream) -> Vec<DiskDevice> {
-    let mut extents = latest.committed();
+    let mut extents = coded_extents(cluster, latest);
     stream.shuffle(&mut extents);
     extents.sort_by_key(|extent| extent.group.slots.iter().all(|slot| slot.source().is_none()));
     let slots = extents.first().into_iter().flat_map(|extent| &extent.group.slots);

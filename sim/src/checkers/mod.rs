@@ -56,6 +56,7 @@ use crate::world::traffic::rules::{FENCING, QUORUM};
 use crate::world::verdict::{AVAILABILITY, RESTORED};
 
 pub use convergence::healing;
+pub(crate) use convergence::whole_again;
 pub use corrupt_disks::serve_corrupt_disks;
 pub use lifetime::lifetime;
 pub(crate) use placement::check_spread;

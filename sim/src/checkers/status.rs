@@ -127,7 +127,7 @@ fn check_room(
     let free = |disk: &placement::Disk| {
         let there = found.get(&disk.uuid)?;
         let used: u64 = there.survey.shards.iter().map(|shard| u64::from(shard.shard_bytes)).sum();
-        Some((there.rack, there.node, disk.capacity_bytes.saturating_sub(used)))
+        Some((there.rack, there.node, there.device.capacity_bytes().saturating_sub(used)))
     };
     let places =
         Vec::from_iter(map.disks().values().filter(|it| it.duty == AdminState::InService).filter_map(free));

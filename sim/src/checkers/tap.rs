@@ -263,6 +263,7 @@ impl Tap for CheckingTap {
         };
         if sent.opener && !cluster.faults.is_calm() && self.breaks_snapshot(sent) {
             cluster.world.probe("the transfer of a snapshot broke");
+            cluster.faults.snapshot_has_broken.notify_waiters();
             return Verdict::Reset;
         }
         match changed {

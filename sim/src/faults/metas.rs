@@ -47,7 +47,8 @@ pub(super) fn lost(fault: &Fault<'_>) -> Outcome {
     outcome
 }
 
-/// A follower is away for so long that it may need a snapshot. From now on, transfers of snapshots often break.
+/// A follower is away for so long that it may need a snapshot. From now on, transfers of snapshots often break, and sometimes
+/// their sender dies, so that another snapshot follows.
 pub(super) fn break_snapshots(fault: &Fault<'_>) -> Outcome {
     let leader = fault.cluster.leader().map(|leader| leader.id);
     let mut followers = victims::metas(fault.cluster);
@@ -55,10 +56,18 @@ pub(super) fn break_snapshots(fault: &Fault<'_>) -> Outcome {
     let Some((follower, traffic)) = fault.pick(&followers).zip(fault.cluster.traffic()) else {
         return Outcome::Nobody;
     };
-    let rest = Duration::from_millis(fault.draws.between(1_000, 6_000));
+    let rest = Duration::from_millis(fault.draws.between(2_000, 9_000));
     let outcome = fault.hits(Some(follower.process.host()), || format!("killed, for {rest:?}"));
     lock(&traffic.state).snapshot_breaks = Some(fault.draws.clone());
     follower.process.kill(Death::Process, rest);
+    let cluster = fault.cluster.clone();
+    let breaks = fault.draws.below(4);
+    fault.cluster.world.spawn("snapshot's sender", async move {
+        for _ in 0..=breaks {
+            cluster.faults.snapshot_has_broken.notified().await;
+        }
+        cluster.leader().inspect(|leader| leader.process.kill(Death::Process, Duration::ZERO));
+    });
     outcome
 }
 

@@ -24,11 +24,59 @@ pub(crate) const NAME: &str = "portal";
 /// The time in which the cluster answers after the last fault.
 const LIMIT: Duration = Duration::from_secs(120);
 
+type Client = client::Cluster<SimEnv>;
+
 struct Members<'a> {
     cluster: &'a Cluster,
     hosts: [Host; 2],
     /// The secrets of the acknowledged access keys, by their ids.
     secrets: BTreeMap<String, String>,
+}
+
+/// An administrator who has signed in at a gateway of its own, in a cluster without faults.
+pub(crate) struct Member {
+    portal: Portal<SimEnv>,
+    ticket: String,
+}
+
+impl Member {
+    pub(crate) async fn join(cluster: &Cluster) -> Checked<Self> {
+        let operator = cluster.operator().await?;
+        let code = invite(cluster, &operator).await?.0;
+        let portal = open(cluster, &gateway::add_host(cluster, "portal-3")).await?;
+        let signed_in = portal.sign_in(token(&operator, "chief".into()), &code).await;
+        Ok(Self { ticket: signed_in.map_err(|it| format!("{:?}", it.problem()))?.ticket, portal })
+    }
+
+    pub(crate) async fn ask(&self, call: Call) -> Checked<Answer> {
+        let answer = self.portal.call(request(&self.ticket, 0, call.clone())).await;
+        Ok(answer.map_err(|refusal| format!("the portal refuses {call:?}: {:?}", refusal.problem()))?)
+    }
+}
+
+async fn invite(cluster: &Cluster, operator: &Client) -> Checked<(String, wire::PortalInvitation)> {
+    let ring = lock(&cluster.sealing).clone();
+    let role = wire::PortalRole::Administrator;
+    Ok(s3::portal::invite(operator.env(), operator, &ring, &TENANT.parse()?, "Camille", role).await?)
+}
+
+async fn open(cluster: &Cluster, host: &Host) -> Checked<Portal<SimEnv>> {
+    let gateway = gateway::connect(cluster, host.boot()).await.ok_or("no server answers the gateway")?;
+    gateway::start_reports(&gateway);
+    Ok(Portal::new(gateway))
+}
+
+fn token(operator: &Client, subject: String) -> VerifiedToken {
+    VerifiedToken {
+        account: wire::PortalAccount { issuer: "https://id.example.org".into(), subject },
+        signed_part: operator.env().rng().u64().to_be_bytes().into(),
+        issued_ms: operator.now().as_millis(),
+        has_second_factor: true,
+    }
+}
+
+fn request(ticket: &str, form_id: u64, call: Call) -> wire::PortalRequest {
+    wire::PortalRequest { ticket: ticket.into(), tenant: TENANT.into(), form_id, call: Some(call) }
 }
 
 /// One member after another joins, creates a key, and is removed. Afterwards each acknowledged key has to exist once, and to open.
@@ -58,22 +106,10 @@ impl Members<'_> {
     async fn round(&mut self, round: u64) -> Checked {
         let operator = self.cluster.operator().await?;
         let tenant = TENANT.parse()?;
-        let ring = lock(&self.cluster.sealing).clone();
-        let role = wire::PortalRole::Administrator;
-        let (code, invitation) =
-            s3::portal::invite(operator.env(), &operator, &ring, &tenant, "Camille", role).await?;
-        let portals = [self.portal(0).await?, self.portal(1).await?];
+        let (code, invitation) = invite(self.cluster, &operator).await?;
+        let portals = [open(self.cluster, &self.hosts[0]).await?, open(self.cluster, &self.hosts[1]).await?];
         let accept = async |at: usize| {
-            let account = wire::PortalAccount {
-                issuer: "https://id.example.org".into(),
-                subject: format!("{round}-{at}"),
-            };
-            let token = VerifiedToken {
-                account,
-                signed_part: operator.env().rng().u64().to_be_bytes().into(),
-                issued_ms: operator.now().as_millis(),
-                has_second_factor: true,
-            };
+            let token = token(&operator, format!("{round}-{at}"));
             portals[at].sign_in(token, &code).await.map_err(|refusal| refusal.problem())
         };
         let ticket = self.at_most_once("an invitation", join(accept(0), accept(1)).await)?.ticket;
@@ -84,9 +120,7 @@ impl Members<'_> {
                 days: 30,
                 ..Default::default()
             };
-            let call = Some(Call::CreateKey(key));
-            let request =
-                wire::PortalRequest { ticket: ticket.clone(), tenant: TENANT.into(), form_id, call };
+            let request = request(&ticket, form_id, Call::CreateKey(key));
             portals[at].call(request).await.map_err(|refusal| refusal.problem())
         };
         if let Answer::NewKey(new) =
@@ -99,11 +133,6 @@ impl Members<'_> {
             self.broken(format!("member {round} has created a key after the removal"));
         }
         Ok(())
-    }
-
-    async fn portal(&self, at: usize) -> Checked<Portal<SimEnv>> {
-        let gateway = gateway::connect(self.cluster, self.hosts[at].boot()).await;
-        Ok(Portal::new(gateway.ok_or("no server answers the gateway")?))
     }
 
     fn at_most_once<T>(

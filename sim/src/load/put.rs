@@ -69,6 +69,8 @@ impl Worker {
     fn put_options(&self, value: ValueId, size: u64, condition: Condition) -> PutOptions {
         let size_hint = match self.stream.below(4) {
             0 => None,
+            // A salvage cannot tell a put that ends at a stripe boundary before its hint from an interrupted put.
+            1 if self.cluster.plan.has(FaultClass::Salvage) => Some(self.stream.below(size + 1)),
             // A wrong hint must not cause an error.
             1 => Some(self.stream.below(size.saturating_mul(2).saturating_add(1))),
             _ => Some(size),

@@ -6,13 +6,16 @@
 //!    send and receive invalid messages, and daemons stop if the cluster allows it.
 //! 4. Healing: the cluster must be whole within [`HEALING_LIMIT`], and later also without suspect machines.
 //! 5. Inspection: proofs, scrubs, the status and invalid requests, and copies of disks that are damaged and served.
-//! 6. Audit: every object and every disk is read, and everything is checked.
-//! 7. The vault takes over, and fails back. Or the metadata is lost, and operators restore a backup and salvage the later objects.
+//! 6. Incident: an intruder changes the objects of all loads, and their tenant is restored.
+//! 7. Audit: every object and every disk is read, and everything is checked.
+//! 8. The metadata is lost, and operators restore a backup, salvage the later objects, and get the vault's copies. Or the vault takes
+//!    over, and fails back.
 //!
 //! A run with a lying metadata server has other phases: see `byzantine`.
 
 mod attack;
 mod byzantine;
+mod incident;
 mod options;
 pub mod rehearsal;
 mod salvage;
@@ -53,6 +56,8 @@ const RUN_LIMIT: Duration = Duration::from_secs(3_600);
 const ATTACK_ALONE_PPM: u32 = 150_000;
 /// The time in which operators undo an import.
 const UNDO_LIMIT: Duration = Duration::from_secs(90);
+/// A rotation waits about this long for the reports of gateways.
+const ROTATION_TIME: Duration = Duration::from_secs(15);
 /// The largest object of the clients in a run with a vault.
 const VAULT_BYTES_MAX: u64 = 300_000;
 
@@ -130,11 +135,14 @@ pub fn plan_of(options: &RunOptions) -> Plan {
         attack::isolate(&mut plan);
     } else if plan.has(Ransomware) {
         // A restore needs a grace period, and the cluster counts as healed only after its purge.
-        plan.tunables.grace = Duration::from_millis(draws.between(2_000, 60_000));
+        plan.tunables.grace = Duration::from_millis(draws.between(15_000, 45_000));
     }
     if plan.has(Vault) {
         // Two sites and their copies take three times as long to simulate.
         (plan.storm, plan.load.size_max) = (plan.storm / 2, plan.load.size_max.min(VAULT_BYTES_MAX));
+    }
+    if plan.has(FaultClass::Rotation) {
+        plan.storm += ROTATION_TIME;
     }
     if let Some(recipe) = &recipe {
         recipe.adjust(&mut plan);
@@ -191,11 +199,11 @@ async fn phases(cluster: &Arc<Cluster>, options: &RunOptions) {
     } else {
         cluster.findings.excuse(Excuse::RanAlone);
     }
-    if let Some((sites, resting)) = sites.zip(resting).filter(|_| cluster.findings.is_empty()) {
-        sites.end(options, resting, &gateway).await;
-    }
-    if let Some(backup) = backup.filter(|_| cluster.findings.is_empty()) {
-        salvage::recover(cluster, backup).await;
+    match (sites.zip(resting), backup) {
+        _ if !cluster.findings.is_empty() => {}
+        (Some((sites, resting)), backup) => sites.end(options, resting, &gateway, backup).await,
+        (None, Some(backup)) => drop(salvage::recover(cluster, backup).await),
+        (None, None) => {}
     }
 }
 
@@ -258,16 +266,17 @@ async fn heal_and_audit(
         return;
     }
     proofs::after_healing(cluster).await;
-    if let Some(Err(error)) = OptionFuture::from(importer.map(Importer::check_copies)).await {
-        cluster.findings.report(&cluster.world, Kind::Correctness, import::NAME, error.to_string());
-    }
     checkers::scrub(cluster).await;
     checkers::lifetime(cluster).await;
     checkers::status(cluster).await;
     checkers::refusals(cluster).await;
     guests.check_access().await;
     checkers::serve_corrupt_disks(cluster).await;
+    incident::run(cluster).await;
     cluster.world.event(None, "phase", &[5], || "audit".to_owned());
+    if let Some(Err(error)) = OptionFuture::from(importer.map(Importer::check_copies)).await {
+        cluster.findings.report(&cluster.world, Kind::Correctness, import::NAME, error.to_string());
+    }
     gateway.check(cluster).await;
     checkers::audit(cluster).await;
 }

@@ -7,22 +7,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::salvage::plan::Filter;
-use backup::salvage::{Event, Options, Salvage};
+use backup::salvage::{Event, MARK, Options, Salvage};
 use bytes::Bytes;
 use client::{Bucket, GetError, ObjectInfo};
 use futures_util::future::OptionFuture;
+use meta::state::db::tables;
 use proto::limits::INLINE_BYTES_MAX;
-use proto::{ObjectKey, StripeIndex, wire};
+use proto::{ExtentId, ObjectKey, StripeIndex, wire};
 use simhost::SimEnv;
 
+use super::attack::contents::rows;
 use crate::faults::restores;
 use crate::history::{ValueId, content, verify};
-use crate::model::{Checked, ensure, message};
+use crate::model::{Checked, ensure, message, same};
 use crate::world::cluster::{BUCKET, Cluster, MetaHost, TENANT};
 use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
-use crate::world::oracle::{self, Committed};
+use crate::world::oracle::{self, Committed, Metadata};
 use crate::world::process::lock;
 use crate::world::verdict::{Kind, RESTORED, millis};
 
@@ -49,15 +50,16 @@ pub(super) async fn back_up(cluster: &Cluster) -> Backup {
     Backup { file, ended: cluster.world.now() }
 }
 
-/// Loses the metadata, restores the backup, and salvages the clients' bucket.
-pub(super) async fn recover(cluster: &Arc<Cluster>, backup: Backup) {
+/// Loses the metadata, restores the backup, and salvages all tenants. Returns an operator's connection, unless a step has failed.
+pub(super) async fn recover(cluster: &Arc<Cluster>, backup: Backup) -> Option<client::Cluster<SimEnv>> {
     cluster.world.event(None, "phase", &[7], || "the metadata is lost".to_owned());
-    if let Err(error) = steps(cluster, backup).await {
-        cluster.findings.report(&cluster.world, Kind::Liveness, RESTORED, error.to_string());
-    }
+    let recovered = steps(cluster, backup).await;
+    recovered
+        .map_err(|error| cluster.findings.report(&cluster.world, Kind::Liveness, RESTORED, error.to_string()))
+        .ok()
 }
 
-async fn steps(cluster: &Arc<Cluster>, backup: Backup) -> Checked {
+async fn steps(cluster: &Arc<Cluster>, backup: Backup) -> Checked<client::Cluster<SimEnv>> {
     let operator = cluster.operator().await?;
     let bucket = operator.tenant(TENANT.parse()?).bucket(BUCKET.parse()?);
     let alive = persist(cluster, async || list(&bucket).await).await?;
@@ -65,7 +67,10 @@ async fn steps(cluster: &Arc<Cluster>, backup: Backup) -> Checked {
         lock(&traffic.state).unchecked = cluster.world.hosts().iter().map(simhost::Host::id).collect();
     }
     let first = cluster.metas().into_iter().find(|meta| meta.process.is_wanted()).ok_or("no server runs")?;
+    let before = metadata(cluster)?;
+    let originals = versions(&before);
     restores::lose_and_restore(cluster, &first, Some(backup.file)).await;
+    check_numbers(&before, &metadata(cluster)?)?;
 
     let env = cluster.world.add_host("rescuer", "operator/bob".parse()?).boot();
     let connect = async || {
@@ -95,12 +100,63 @@ async fn steps(cluster: &Arc<Cluster>, backup: Backup) -> Checked {
     let lost =
         Vec::from_iter(alive.values().filter(|info| is_later(info) && info.size > INLINE_BYTES_MAX as u64));
     persist(cluster, async || salvage(cluster, &operator, &bucket, &lost).await).await?;
+    compare_salvaged(cluster, &originals)?;
     for info in
         alive.values().filter(|info| restored.get(&info.key).is_some_and(|it| it.version == info.version))
     {
         persist(cluster, async || read_old(cluster, &bucket, info).await).await?;
     }
-    persist(cluster, async || are_complete(cluster)).await
+    persist(cluster, async || are_complete(cluster)).await?;
+    Ok(operator)
+}
+
+/// Daemons and clients may remember the numbers of the lost state, so the restored state has to go on above them.
+fn check_numbers(lost: &Metadata, restored: &Metadata) -> Checked {
+    let numbers =
+        |it: &Metadata| [("map version", it.machine.totals().map_version), ("version", it.last_version())];
+    for ((name, was), (_, is)) in numbers(lost).into_iter().zip(numbers(restored)) {
+        ensure!(is > was, "the {name} was {was} before the loss, and is {is} after the restore");
+    }
+    for (id, group) in restored.machine.map().groups() {
+        let was = lost.machine.map().groups().get(id).map(|group| group.epoch);
+        ensure!(
+            Some(group.epoch) > was,
+            "group {id} had the epoch {was:?}, and is restored with {}",
+            group.epoch
+        );
+    }
+    Ok(())
+}
+
+/// The versions of all tenants.
+fn versions(metadata: &Metadata) -> Vec<wire::ObjectRow> {
+    let table = |table| rows(&metadata.rows.kv, table, &tables::whole_table());
+    [tables::OBJECTS, tables::VERSIONS].into_iter().flat_map(table).map(|(_, row)| row).collect()
+}
+
+/// A salvaged version of any load has the bytes and the data key of the put that it names.
+fn compare_salvaged(cluster: &Cluster, originals: &[wire::ObjectRow]) -> Checked {
+    let facts = |row: &wire::ObjectRow| {
+        let key = row.s3.as_ref().and_then(|facts| facts.encryption.as_ref()).map(|it| it.sealed_key.clone());
+        (row.size, row.crc32c, key)
+    };
+    for row in versions(&metadata(cluster)?) {
+        let Some(put) = row.user_metadata.get(MARK) else { continue };
+        let is_original = |original: &&wire::ObjectRow| {
+            let first = original.extents.first().and_then(|extent| ExtentId::from_wire(&extent.id).ok());
+            // The shards of an upload do not say which of its parts the completion has named.
+            first.is_some_and(|id| id.to_string() == *put) && original.s3.iter().all(|facts| facts.parts == 0)
+        };
+        if let Some(original) = originals.iter().find(is_original) {
+            same(&format!("the salvaged put {put}"), facts(&row), facts(original))?;
+            cluster.world.probe("a salvaged version was compared with the lost one");
+        }
+    }
+    Ok(())
+}
+
+fn metadata(cluster: &Cluster) -> Checked<Metadata> {
+    Ok(oracle::latest(cluster).ok_or("no metadata can be read")?)
 }
 
 /// In most runs, the metadata is lost once more, and returns from a new backup or from the last server. Then the nodes have time
@@ -154,8 +210,8 @@ async fn salvage(
     bucket: &Bucket<SimEnv>,
     lost: &[&ObjectInfo],
 ) -> Checked {
-    let filter = Filter { tenant: Some(TENANT.parse()?), bucket: Some(BUCKET.parse()?), ..Filter::default() };
-    let options = Options { filter, takes_open_ends: true, ..Options::default() };
+    let sealing = Some(lock(&cluster.sealing).clone());
+    let options = Options { sealing, takes_open_ends: true, ..Options::default() };
     let mut fates = Vec::new();
     let note = |event| {
         if let Event::Version(found) = event {
@@ -187,7 +243,7 @@ async fn read_old(cluster: &Cluster, bucket: &Bucket<SimEnv>, info: &ObjectInfo)
             format!("{} has wrong bytes", info.key),
         );
     }
-    let latest = oracle::latest(cluster).ok_or("no metadata can be read")?;
+    let latest = metadata(cluster)?;
     let disks = oracle::disks(cluster);
     let has_moved =
         |extent: &Committed| extent.row.key == info.key.as_bytes() && !latest.is_decodable(&disks, extent);
@@ -211,7 +267,7 @@ async fn has_content(bucket: &Bucket<SimEnv>, info: &ObjectInfo) -> Result<bool,
 
 /// Each extent that can be decoded has its shards again, on all disks of its group that still exist.
 fn are_complete(cluster: &Cluster) -> Checked {
-    let latest = oracle::latest(cluster).ok_or("no metadata can be read")?;
+    let latest = metadata(cluster)?;
     let disks = oracle::disks(cluster);
     let exists = |disk| latest.disk_uuid(disk).is_some_and(|uuid| disks.by_uuid.contains_key(&uuid));
     for extent in latest.committed().iter().filter(|extent| latest.is_decodable(&disks, extent)) {

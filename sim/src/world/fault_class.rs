@@ -233,30 +233,34 @@ impl FaultClass {
             Vault => !matches!(other, ClockJump | ClockDrift),
             // No sealing key opens the invented keys of the guests, so a rotation would refuse to retire a key.
             Rotation => other != Guests,
-            // Both end the run in their own way.
-            Salvage => other != Vault,
             _ => true,
         }
     }
 
-    /// Returns true if both features work on some of the same objects. Each load has buckets of its own.
-    pub(crate) fn shares_data(self, other: Self) -> bool {
+    /// Returns true if both features work on some of the same objects or keys, in a run with the features for which `has` is true.
+    pub(crate) fn shares_data(self, other: Self, has: impl Fn(Self) -> bool) -> bool {
+        use FaultClass::*;
         let covers = |one, other| match one {
-            Self::Salvage => other == Self::Clients,
-            Self::Prove => !matches!(other, Self::Guests | Self::Portal),
-            Self::Portal => matches!(other, Self::Gateway | Self::Import),
-            Self::Reports => true,
-            Self::Rotation => matches!(other, Self::Gateway | Self::Ransomware | Self::Import | Self::Portal),
-            _ => one == Self::Vault,
+            Vault | Reports => true,
+            Prove | Salvage => !matches!(other, Guests | Portal),
+            Ransomware => matches!(other, Clients | Gateway | Import),
+            // Its members restore the tenant after an attack.
+            Portal => has(Ransomware) && matches!(other, Ransomware | Clients | Gateway | Import),
+            Rotation => matches!(other, Gateway | Ransomware | Import | Portal),
+            Gateway => matches!(other, Clients | Import),
+            _ => false,
         };
         covers(self, other) || covers(other, self)
     }
 
-    /// Each pair of a feature with a later feature or a class of faults that one run can have.
+    /// Each pair that can meet: a feature with a class of faults, or with a later feature that shares data with it.
     pub fn pairs() -> impl Iterator<Item = [Self; 2]> {
         let features = Self::ALL.into_iter().filter(|class| class.is_feature());
         let all = features.flat_map(|feature| Self::ALL.map(|other| [feature, other]));
-        all.filter(|[feature, other]| (!other.is_feature() || feature < other) && feature.can_meet(*other))
+        all.filter(|[feature, other]| {
+            feature.can_meet(*other)
+                && (!other.is_feature() || feature < other && feature.shares_data(*other, |_| true))
+        })
     }
 
     /// Returns true if operators do this to the disks of a cluster that may be healthy.

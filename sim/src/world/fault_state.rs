@@ -38,6 +38,8 @@ pub struct FaultState {
     pub(crate) restores: Mutex<Restores>,
     /// The machines that faults have disturbed.
     pub(crate) reach: Mutex<Reach>,
+    /// Wakes its waiters when the transfer of a snapshot breaks.
+    pub(crate) snapshot_has_broken: tokio::sync::Notify,
     /// The features that have completed some work, each with whether it did so during the faults.
     worked: Mutex<BTreeMap<FaultClass, bool>>,
     calm: AtomicBool,
@@ -111,8 +113,9 @@ impl FaultState {
     pub(crate) fn crossed(&self) -> Vec<[&'static str; 2]> {
         let worked = lock(&self.worked);
         let counts = lock(&self.counts);
+        let has_worked = |feature| worked.contains_key(&feature);
         let have_met = |[feature, other]: &[FaultClass; 2]| match worked.get(feature) {
-            Some(_) if other.is_feature() => worked.contains_key(other) && feature.shares_data(*other),
+            Some(_) if other.is_feature() => has_worked(*other) && feature.shares_data(*other, has_worked),
             during_faults => during_faults == Some(&true) && counts.contains_key(other.name()),
         };
         FaultClass::pairs().filter(have_met).map(|pair| pair.map(FaultClass::name)).collect()

@@ -203,7 +203,7 @@ impl Plan {
     /// Derives the plan from the seed. With `beyond`, faults may destroy more than the promises cover.
     pub fn draw(seed: u64, beyond: bool) -> Self {
         let root = Stream::new(seed).fork("plan");
-        let profile = ProfilePlan::draw(&root.fork("profile"), seed % WIDE_EVERY == WIDE_EVERY - 1);
+        let mut profile = ProfilePlan::draw(&root.fork("profile"), seed % WIDE_EVERY == WIDE_EVERY - 1);
         let room = root.fork("room");
         let shards = SHARDS_A_DISK_MIN[room.index(SHARDS_A_DISK_MIN.len())];
         let disk_bytes_min = u64::from(profile.shard_bytes) * shards;
@@ -211,6 +211,8 @@ impl Plan {
         let mut load = Load::draw(&root.fork("load"));
         if room.chance(BULKY_PPM) {
             load.size_max = load.size_max.max(BULKY_BYTES);
+            // In a few groups, each slot has many extents.
+            profile.slots_per_disk = profile.slots_per_disk.div_ceil(5);
         }
         let room_plan = draw_room(&room, &racks, &profile, &load);
         let faults = draw_faults(&root.fork("faults"));
@@ -378,7 +380,7 @@ impl ProfilePlan {
 }
 
 /// With this number of entries between two snapshots, a server that was away for some seconds needs one.
-const SNAPSHOTS_OFTEN: u64 = 50;
+const SNAPSHOTS_OFTEN: u64 = 30;
 /// One of this many seeds has a wide profile, which needs a large cluster.
 const WIDE_EVERY: u64 = 25;
 /// How often the profile has local groups, in a million.

@@ -186,6 +186,11 @@ impl DiskDevice {
         self.event("disk.capacity", &[capacity_bytes], || format!("{capacity_bytes} bytes"));
     }
 
+    /// The size of the file system.
+    pub fn capacity_bytes(&self) -> u64 {
+        self.with(|state| state.capacity_bytes)
+    }
+
     /// From now on, other files use this much of its space. They are not visible otherwise.
     pub fn set_occupied(&self, occupied_bytes: u64) {
         self.with(|state| state.occupied_bytes = occupied_bytes);

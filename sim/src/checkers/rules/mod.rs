@@ -19,6 +19,7 @@ use proto::prost::Message;
 use proto::wire;
 use proto::wire::command::Action;
 use proto::wire::entry::Payload;
+use proto::wire::portal_request::Call as PortalCall;
 
 use super::raft::is_log_of_state;
 use super::receipts::Receipts;
@@ -146,8 +147,17 @@ impl Follower {
                 (Some(holder), *key),
             )?;
         }
-        // The import's own checker judges the versions that it adds.
-        replica.has_model = !matches!(action, Action::ImportVersions(_));
+        // The checkers of the loads judge the versions that an import adds, and the incident that a member handles.
+        replica.has_model = match action {
+            Action::PortalAct(act) => !matches!(
+                act.request.as_ref().and_then(|request| request.call.as_ref()),
+                Some(PortalCall::Freeze(_) | PortalCall::StartRestore(_))
+            ),
+            Action::ContinueRestore(step) => {
+                replica.machine.tasks().get(proto::TaskId(step.task)).is_none_or(|task| task.member.is_none())
+            }
+            action => !matches!(action, Action::ImportVersions(_)),
+        };
         let outcome = replica.apply_within(position, command)?;
         cluster.world.probe("the model judged an entry of the log");
         replica.excuse.take().into_iter().for_each(|excuse| cluster.findings.excuse(excuse));

@@ -17,13 +17,16 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use client::{Cluster as Client, Options};
-use env::{Clock, Env};
+use env::{Clock, Env, Spawn};
 use proto::{Level, wire};
+use s3::get::GetRequest;
 use s3::list::ListRequest;
 use s3::{Gateway, KeyError, Limits, RequestContext, Settings};
-use simhost::{Host, SimEnv, Stream};
+use simhost::{Host, SimEnv, Stream, TaskHandle};
 
-use crate::world::cluster::{Cluster, PROFILE, TENANT};
+use super::import::Checked;
+use crate::history::{content, verify};
+use crate::world::cluster::{BUCKET, Cluster, PROFILE, TENANT};
 use crate::world::fault_class::FaultClass;
 use crate::world::process::{Process, lock};
 use crate::world::verdict::Kind;
@@ -73,7 +76,7 @@ pub(crate) fn start(cluster: &Arc<Cluster>) -> Load {
     let process = Process::supervise(host, Level::NEWEST, move |env, _| {
         let Some(cluster) = weak.upgrade() else { return };
         let worker = Worker { cluster, state: shared.clone(), env: env.clone(), draws: draws.clone() };
-        env::Spawn::spawn(env.spawn(), "gateway", worker.run(pause_ms_max));
+        env.spawn().spawn("gateway", worker.run(pause_ms_max));
     });
     cluster.add_client(process);
     Load(Some(state))
@@ -113,6 +116,12 @@ pub(super) async fn connect(cluster: &Cluster, env: SimEnv) -> Option<Gateway<Si
     Some(Gateway::new(env, client, lock(&cluster.sealing).clone(), settings))
 }
 
+/// Lets a gateway report its sealing keys and the uses of access keys. A rotation waits a minute for a gateway that does not.
+pub(super) fn start_reports(gateway: &Gateway<SimEnv>) -> TaskHandle {
+    let reporter = gateway.clone();
+    gateway.env().spawn().spawn("reports", async move { match reporter.report_key_uses().await {} })
+}
+
 impl Load {
     /// Prevents further operations of the worker. An operation in progress ends with the clients' machines.
     pub(crate) fn end(&self) {
@@ -146,13 +155,30 @@ impl Load {
             for name in buckets.iter().filter(|(_, bucket)| bucket.is_gone).map(|(name, _)| name) {
                 deleted(cluster, &work, name).await?;
             }
-            Ok::<(), String>(())
+            read_clients_objects(&work, &draws).await.map_err(|error| format!("{BUCKET}: {error}"))
         };
         if let Err(text) = found.await {
             cluster.findings.report(&cluster.world, Kind::Correctness, NAME, text);
         }
         host.kill(simhost::Death::Process);
     }
+}
+
+/// A gateway serves the objects that clients have put with the library.
+async fn read_clients_objects(work: &RequestContext<SimEnv>, draws: &Stream) -> Checked {
+    let all = list(work, BUCKET, draws).await?;
+    for client::S3Object { info, .. } in (0..3).filter_map(|_| draws.pick(&all)) {
+        let mut reader = work.get_object(BUCKET, GetRequest::new(info.key.as_str(), None)?).await?;
+        let mut bytes = Vec::new();
+        while let Some(piece) = reader.next().await? {
+            bytes.extend_from_slice(&piece);
+        }
+        let is_of = |value| content::verify(value, info.size, 0, &bytes).is_ok();
+        if bytes.len() as u64 != info.size || !verify::value_of(&reader.head.object.info).is_some_and(is_of) {
+            return Err(format!("{} has wrong bytes", info.key).into());
+        }
+    }
+    Ok(())
 }
 
 /// A deleted bucket is invisible at once, and all its data is removed after some time.

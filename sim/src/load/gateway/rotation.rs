@@ -66,7 +66,7 @@ pub(crate) async fn during_faults(cluster: &Cluster) {
         };
         let second = cluster.persist(LIMIT, Duration::from_secs(1), connect).await?;
         while !cluster.faults.is_calm() {
-            world.sleep(Duration::from_millis(draws.between(1_000, 8_000))).await;
+            world.sleep(Duration::from_millis(draws.between(100, 4_000))).await;
             rotate(world, [&cluster.operator().await?, &second], &cluster.sealing, &draws).await?;
             cluster.faults.note_work(FaultClass::Rotation);
         }
@@ -115,7 +115,7 @@ pub async fn interrupted(
 ) -> Result<(), Stop> {
     loop {
         let limit =
-            Duration::from_micros(draws.below(if draws.chance(750_000) { 15_000 } else { 15_000_000 }));
+            Duration::from_micros(draws.below(if draws.chance(500_000) { 15_000 } else { 25_000_000 }));
         match select(pin!(command()), pin!(world.sleep(limit))).await {
             Either::Left((Err(Stop::Failed(KeyError::Cluster(_) | KeyError::Lagging(_))), _))
             | Either::Right(_) => {}

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use env::Clock;
-use env::{Env, Spawn, Task};
+use env::{Env, Task};
 use futures_util::future::join_all;
 use proto::wire::{BeginTask, ExpiryRule, ExpiryRules, Quota, SetBucket, TaskKind, Versioning};
 use s3::cipher::{CustomerKey, SseMode};
@@ -56,11 +56,7 @@ impl Worker {
         while !self.state.is_over.load(Ordering::Relaxed) {
             if let Some(gateway) = connect(&self.cluster, self.env.clone()).await {
                 let mut failures = 0;
-                let reporter = gateway.clone();
-                let reports = self
-                    .env
-                    .spawn()
-                    .spawn("reports", async move { match reporter.report_key_uses().await {} });
+                let reports = super::start_reports(&gateway);
                 while failures < FAILURES_MAX && !self.state.is_over.load(Ordering::Relaxed) {
                     let pause = self.draws.between(PAUSE_MS_MIN, pause_ms_max);
                     self.env.clock().sleep(Duration::from_millis(pause)).await;

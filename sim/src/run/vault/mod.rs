@@ -6,6 +6,8 @@
 //!    site then becomes [`hostile`].
 //! 4. The main site stops during a copy. The vault reads its points alone, takes over, and serves.
 //! 5. The main site returns, follows the second site, and takes over. The second site becomes its vault again.
+//!
+//! In a run with a [salvage], the main site loses only its metadata once the vault has caught up, and gets the vault's copies.
 
 mod contents;
 mod drill;
@@ -30,6 +32,7 @@ use vault::{Link, Puller};
 
 use super::attack;
 use super::options::RunOptions;
+use super::salvage::{self, Backup};
 use crate::checkers::vault::{EXACT, HONEST, LIVE, REVERSIBLE};
 use crate::load::gateway;
 use crate::model::{Checked, ensure, message, same};
@@ -181,18 +184,35 @@ impl Sites {
     }
 
     /// Runs the phases after the storm. `resting` are the servers of the vault, and `gateway` reads its objects after the take-over.
-    pub(super) async fn end(&self, options: &RunOptions, resting: Vec<Process>, gateway: &gateway::Load) {
+    pub(super) async fn end(
+        &self,
+        options: &RunOptions,
+        resting: Vec<Process>,
+        gateway: &gateway::Load,
+        backup: Option<Backup>,
+    ) {
         resting.iter().for_each(|server| server.want(true));
         self.pull(SECOND_SITE, true);
         self.phase(3, "the vault catches up");
         // The servers start, and broken connections take some seconds to end.
         self.world.sleep(5 * SECOND).await;
-        let outcome = self.phases(options, gateway).await;
+        let outcome = match backup {
+            Some(backup) => self.lose_metadata(backup).await,
+            None => self.phases(options, gateway).await,
+        };
         let [main, second] = &self.clusters;
         for finding in second.findings.all() {
             main.findings.report(&main.world, finding.kind, finding.checker, finding.text);
         }
         report(main, outcome);
+    }
+
+    async fn lose_metadata(&self, backup: Backup) -> Outcome {
+        self.catch_up(SECOND_SITE).await.blame(LIVE)?;
+        self.pull(SECOND_SITE, false);
+        lock(&self.model).is_over = true;
+        let Some(operator) = salvage::recover(&self.clusters[MAIN], backup).await else { return Ok(()) };
+        self.restore_after_salvage(operator).await.blame(EXACT)
     }
 
     async fn phases(&self, options: &RunOptions, gateway: &gateway::Load) -> Outcome {
@@ -331,8 +351,10 @@ impl Sites {
         if self.draws.chance(500_000) {
             self.clusters[site].metas().iter().for_each(|it| it.process.kill(Death::Process, Duration::ZERO));
         }
-        for (of, rows) in &found {
-            self.persist(async || self.read(site, of, 0, rows).await).await?;
+        for of in found.keys() {
+            // The expiry rules of a bucket work again.
+            let rows = || model::rows_of(lock(&self.model).sites[site].own(), of).clone();
+            self.persist(async || reads::read(&self.operators[site], of, 0, &rows()).await).await?;
         }
         Ok(())
     }

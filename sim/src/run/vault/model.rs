@@ -44,6 +44,8 @@ pub(super) struct Model {
     pub(super) keep_ms: u64,
     /// The newest points may have rows that the source has invented.
     pub(super) has_lies: bool,
+    /// The main site has lost its metadata, so later writes are not judged.
+    pub(super) is_over: bool,
     /// The highest number that each site has given a version, and all versions so far. A restore may bring one of them back.
     highest_versions: [u64; 2],
     versions: BTreeSet<(bytes::Bytes, u64)>,
@@ -134,7 +136,7 @@ impl Site {
 
 impl Model {
     pub(super) fn observe(&mut self, write: &Write<'_>) -> Outcome {
-        let Ok(Some(applied)) = inspect::applied(&write.kv) else { return Ok(()) };
+        let (Ok(Some(applied)), false) = (inspect::applied(&write.kv), self.is_over) else { return Ok(()) };
         let (site, applied) = (&self.sites[write.site], applied.index);
         let (is_new, phase) = (
             applied > site.applied,

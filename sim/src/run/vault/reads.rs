@@ -3,18 +3,23 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use proto::ObjectKey;
 use proto::wire::{self, Collection, RowName};
+use simhost::SimEnv;
 use vault::{Check, CheckState, Link, Restore, RestoreCounts};
 
-use super::contents::Rows;
+use super::contents::{Rows, own};
 use super::model::rows_of;
 use super::{MAIN, SECOND_SITE, Sites};
 use crate::history::verify::VALUE;
 use crate::history::{ValueId, content};
 use crate::model::{Checked, ensure, same, same_entries};
 use crate::run::attack::clients::bytes_of;
-use crate::world::cluster::TENANT;
+use crate::world::cluster::{BUCKET, TENANT};
+use crate::world::oracle;
 use crate::world::process::lock;
+
+type Client = client::Cluster<SimEnv>;
 
 impl Sites {
     /// The points of a vault that do not expire soon: the newest of each collection, and with a long retention one more.
@@ -30,32 +35,12 @@ impl Sites {
         points
     }
 
-    /// Lists a point, or with the point 0 one of the site's own buckets, and reads each version.
-    pub(super) async fn read(&self, site: usize, of: &Collection, point: u64, expected: &Rows) -> Checked {
-        let client = &self.operators[site];
-        let (mut rows, mut count) = (vault::Rows::new(client, of, point, None), 0);
-        while let Some(name) = rows.next().await?.map(|row| row.name()) {
-            let RowName { key, version, .. } = name.clone();
-            let row = expected.get(&(key, version)).ok_or_else(|| format!("{of} lists {name:?}"))?;
-            if version != 0 && !row.is_marker {
-                let (mut stream, mut bytes) =
-                    (client.open_row(of, &name, None, 0..row.size).await?, Vec::new());
-                while let Some(piece) = stream.next().await? {
-                    bytes.extend_from_slice(&piece);
-                }
-                ensure!(is_content_of(row, &bytes), "{name:?} of {of} has wrong bytes");
-            }
-            count += 1;
-        }
-        same("the number of listed rows", (of, count), (of, expected.len()))
-    }
-
     /// Reads points, and lets the product check them, too.
     pub(super) async fn read_points(&self, site: usize) -> Checked {
         let (vault, link) = (self.operators[site].clone(), Link::new(Vec::new()));
         let check = Arc::new(Check { vault, link, sample: Some(2), sealing: None });
         for (of, point, rows) in self.lasting_points(site) {
-            self.read(site, &of, point.number, &rows).await?;
+            read(&self.operators[site], &of, point.number, &rows).await?;
             let mut state = CheckState::default();
             check.point(&of, &point, &mut state, &mut |_| {}).await?;
             same("the findings of a check", state.findings, Vec::new())?;
@@ -69,20 +54,58 @@ impl Sites {
         points.retain(|(of, _, rows)| of.is_bucket() && rows.len() > 1);
         let Some((from, point, rows)) = self.draws.pick(&points) else { return Ok(()) };
         self.create(MAIN, (TENANT, "restored")).await?;
+        let restore = self.restore_of(from, point, self.operators[MAIN].clone()).await?;
+        let restore = Restore { into: Collection::new(TENANT, "restored"), ..restore };
+        self.carry_out(&restore, rows).await
+    }
+
+    /// Restores the newest point of the clients' bucket as docs/data-is-gone.md says. Its copies have to replace the salvaged objects.
+    pub(super) async fn restore_after_salvage(&self, operator: Client) -> Checked {
+        let bucket = Collection::new(TENANT, BUCKET);
+        let points = self.lasting_points(SECOND_SITE);
+        let (.., point, rows) = points.iter().find(|it| it.0 == bucket).ok_or("the bucket has no point")?;
+        let restore = Restore { keeps_newer: true, ..self.restore_of(&bucket, point, operator).await? };
+        // Objects that were deleted after the backup are back, and the manual says to delete them again.
+        let target = restore.target.tenant(TENANT.parse()?).bucket(BUCKET.parse()?);
+        for key in
+            objects(&self.rows_of_main(&bucket)?).into_keys().filter(|key| !objects(rows).contains_key(key))
+        {
+            let key = ObjectKey::parse(key.to_vec())?;
+            self.persist(async || Ok(target.delete(&key, Default::default()).await.map(drop)?)).await?;
+        }
+        self.world.probe("a vault completed a salvage");
+        self.carry_out(&restore, rows).await
+    }
+
+    async fn restore_of(
+        &self,
+        from: &Collection,
+        point: &wire::Point,
+        target: Client,
+    ) -> Checked<Restore<SimEnv>> {
         let reader = self.world.add_host("restorer", "reader/restore".parse()?).boot();
-        let restore = Restore {
+        Ok(Restore {
             vault: client::Cluster::connect(reader, self.options(SECOND_SITE)).await?,
             from: from.clone(),
             point: Some(point.number),
             prefix: String::new(),
-            target: self.operators[MAIN].clone(),
-            into: Collection::new(TENANT, "restored"),
+            target,
+            into: from.clone(),
             keeps_newer: false,
             replaces_equal: false,
             unreadable: vault::Unreadable::Replace,
             is_key: false,
             link: Link::new(Vec::new()),
-        };
+        })
+    }
+
+    fn rows_of_main(&self, of: &Collection) -> Checked<Rows> {
+        let latest = oracle::latest(&self.clusters[MAIN]).ok_or("no metadata can be read")?;
+        Ok(rows_of(&own(&latest.rows.kv), of).clone())
+    }
+
+    /// Runs a restore to its end. The bucket has to have the objects of the point's `rows` then.
+    async fn carry_out(&self, restore: &Restore<SimEnv>, rows: &Rows) -> Checked {
         let run = async || {
             restore.run(&mut RestoreCounts::default()).await?;
             same(
@@ -92,10 +115,32 @@ impl Sites {
             )
         };
         self.with_a_crash(MAIN, self.persist(run)).await?;
-        let found = rows_of(lock(&self.model).sites[MAIN].own(), &restore.into).clone();
-        same_entries("restored object", &objects(&found), &objects(rows))?;
-        self.persist(async || self.read(MAIN, &restore.into, 0, &found).await).await
+        // After the power loss, a server may need some time to apply its log again.
+        self.persist(async || {
+            let found = self.rows_of_main(&restore.into)?;
+            same_entries("restored object", &objects(&found), &objects(rows))?;
+            read(&restore.target, &restore.into, 0, &found).await
+        })
+        .await
     }
+}
+
+/// Lists a point, or with the point 0 one of the site's own buckets, and reads each version.
+pub(super) async fn read(client: &Client, of: &Collection, point: u64, expected: &Rows) -> Checked {
+    let (mut rows, mut count) = (vault::Rows::new(client, of, point, None), 0);
+    while let Some(name) = rows.next().await?.map(|row| row.name()) {
+        let RowName { key, version, .. } = name.clone();
+        let row = expected.get(&(key, version)).ok_or_else(|| format!("{of} lists {name:?}"))?;
+        if version != 0 && !row.is_marker {
+            let (mut stream, mut bytes) = (client.open_row(of, &name, None, 0..row.size).await?, Vec::new());
+            while let Some(piece) = stream.next().await? {
+                bytes.extend_from_slice(&piece);
+            }
+            ensure!(is_content_of(row, &bytes), "{name:?} of {of} has wrong bytes");
+        }
+        count += 1;
+    }
+    same("the number of listed rows", (of, count), (of, expected.len()))
 }
 
 /// Whether a version has these bytes. Those of the gateway and of the guests are known only by their checksum.
