@@ -58,8 +58,8 @@ pub struct Options {
     /// Largest number of entries in a page of work, extents or shards. Simulations set a small one, since their clusters would
     /// otherwise have a single page.
     pub page_max: usize,
-    /// Largest number of lost shards that wait for a report, and of suspect shards that wait for their nodes. Further ones are
-    /// found again later. Simulations set a small one, too.
+    /// Largest number of lost shards that wait for a report, and of suspect shards that wait for their nodes. A scrub waits
+    /// for room; other findings are dropped and made again later. Simulations set a small one, too.
     pub queue_max: usize,
     /// The newest level that this node knows. Only simulations of older software set an older one.
     pub knows: Level,

@@ -4,12 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::MutexGuard;
 
 use env::Lock;
-use proto::{DiskId, ErrorCode, ExtentId, Failure, GroupId, ShardName, SlotIndex};
-
-/// The failure for callers that may not continue as if the loss had been recorded.
-pub(crate) fn too_many_lost() -> Failure {
-    Failure::new(ErrorCode::Overloaded, "more is lost than the metadata service has heard of: the rest waits")
-}
+use proto::{DiskId, ExtentId, GroupId, ShardName, SlotIndex};
 
 /// An extent that misses a shard in a slot of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,11 +2,28 @@
 
 use env::DaemonEnv;
 use proto::limits::WORK_PAGE_MAX;
-use proto::{Failure, wire};
+use proto::{DiskId, Failure, ShardName, wire};
 use tracing::info;
 
 use super::damage::{Loss, Lost};
 use crate::node::Node;
+
+/// Records a lost shard that must not be left out. While the queue is full, reports make room for the shard.
+///
+/// # Errors
+///
+/// When the queue is full, and the metadata service does not answer.
+pub(crate) async fn record_lost<E: DaemonEnv>(
+    node: &Node<E>,
+    disk: DiskId,
+    shard: &ShardName,
+    loss: Loss,
+) -> Result<(), Failure> {
+    while !node.repair.lost.push(disk, shard, loss) {
+        report_lost(node).await?;
+    }
+    Ok(())
+}
 
 /// Reports all shards that were found lost until now to the metadata service.
 ///

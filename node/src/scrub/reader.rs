@@ -13,8 +13,9 @@ use super::period_of;
 use super::schedule::{Urgency, even_bytes_per_s, interval};
 use crate::disks::StoreOf;
 use crate::node::Node;
-use crate::repair::damage::{Loss, too_many_lost};
+use crate::repair::damage::Loss;
 use crate::repair::reconcile::Pass;
+use crate::repair::report::record_lost;
 use store::{Presence, StoreError};
 
 /// The bytes that a hard disk reads in about the time of a seek.
@@ -185,11 +186,7 @@ impl<E: DaemonEnv> Reader<'_, E> {
             }
             Err(error) => return Err(error.into()),
         };
-        if good || self.node.repair.lost.push(self.disk, &name, Loss::Damaged) {
-            Ok(())
-        } else {
-            Err(too_many_lost())
-        }
+        if good { Ok(()) } else { record_lost(self.node, self.disk, &name, Loss::Damaged).await }
     }
 
     /// Compares a stripe. Returns the number of shards that were read.

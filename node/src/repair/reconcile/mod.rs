@@ -37,7 +37,8 @@ use tracing::{debug, info, warn};
 use crate::disks::StoreOf;
 use crate::membership::quorum::unconfirmed;
 use crate::node::Node;
-use crate::repair::damage::{Loss, too_many_lost};
+use crate::repair::damage::Loss;
+use crate::repair::report::record_lost;
 use crate::repair::work::needs;
 use crate::scrub;
 use compare::{Answer, Duty, LAST};
@@ -253,7 +254,7 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
         if self.reads {
             self.check_epoch(group, &answer)?;
         }
-        let to_verify = self.settle(group, after, &answer)?;
+        let to_verify = self.settle(group, after, &answer).await?;
         let next_after = Some(answer.through).filter(|through| *through < LAST);
         Ok(Page { as_of: answer.as_of, next_after, to_verify })
     }
@@ -309,7 +310,7 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
     }
 
     /// Records lost shards. Returns the shards that are to be verified.
-    fn settle(
+    async fn settle(
         &self,
         group: GroupId,
         after: Option<ExtentId>,
@@ -324,15 +325,12 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
         if let Some(first) = lost.first() {
             warn!(disk = %self.disk, %group, slot = %duty.slot, extents = lost.len(), %first, "shards are absent");
         }
-        let (stripe, slot) = (StripeIndex(0), duty.slot);
-        let mut names = lost.into_iter().map(|extent| ShardName { group, extent, stripe, slot });
-        let all_noted = names.all(|name| self.node.repair.lost.push(self.disk, &name, Loss::Absent));
-        match self.reads {
-            // A search may leave out a loss, since the next one finds it. A group that counts as read is not read again for days.
-            false => Ok(Vec::new()),
-            true if !all_noted => Err(too_many_lost()),
-            true => Ok(compare::to_verify(group, &here, answer, &duty)),
+        let to_verify = if self.reads { compare::to_verify(group, &here, answer, &duty) } else { Vec::new() };
+        for extent in lost {
+            let name = ShardName { group, extent, stripe: StripeIndex(0), slot: duty.slot };
+            record_lost(self.node, self.disk, &name, Loss::Absent).await?;
         }
+        Ok(to_verify)
     }
 
     /// Reports committed shards in slots that are not on this disk. The metadata service checks the report, keeps the
