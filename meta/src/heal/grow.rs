@@ -11,6 +11,7 @@ use placement::{Growth, check_hardware};
 use proto::{Level, ProfileId, wire};
 use tracing::info;
 
+use super::rebalance;
 use crate::state::MetaState;
 
 /// The growth of profiles under one leader.
@@ -18,12 +19,15 @@ use crate::state::MetaState;
 pub(super) struct Grower {
     /// The number of usable disks, and since when it is the same.
     disks: Option<(usize, Monotonic)>,
-    /// The profiles that were found to lack groups with this number of disks; `None` before the check.
+    /// The profiles that were found to lack groups with this number of disks; `None` before the first check.
     growing: Option<BTreeSet<ProfileId>>,
 }
 
 impl Grower {
     /// The next step of the growth. A profile without legal places waits.
+    ///
+    /// An operator who begins a rebalance has added all nodes, and its plan counts on the new groups. So a rebalance does not
+    /// wait, and has the profiles checked again: the estimate for a profile of level 1 rises as its slots move.
     pub(super) fn next(
         &mut self,
         state: &MetaState,
@@ -36,17 +40,19 @@ impl Grower {
             self.growing = None;
         }
         let (_, since) = *self.disks.get_or_insert((disks, now));
-        if state.level() < Level::GROWTH || settled_after.is_none_or(|wait| now.since(since) < wait) {
+        let is_rebalancing = rebalance::running(state).is_some();
+        let is_settled = settled_after.is_some_and(|wait| is_rebalancing || now.since(since) >= wait);
+        if state.level() < Level::GROWTH || !is_settled {
             return Vec::new();
         }
-        let growing = self.growing.get_or_insert_with(|| {
-            let all = map.profiles().values().map(|profile| (profile, Growth::of(map, profile)));
-            let due =
-                all.filter(|(_, growth)| growth.is_due()).inspect(|(profile, Growth { groups, wanted })| {
-                    info!(profile = %profile.name(), groups, wanted, disks, "a profile gets new groups");
-                });
-            due.map(|(profile, _)| profile.id()).collect()
-        });
+        let is_checked = self.growing.is_some() && !is_rebalancing;
+        let growing = self.growing.get_or_insert_default();
+        for profile in map.profiles().values().filter(|_| !is_checked) {
+            let growth @ Growth { groups, wanted } = Growth::of(map, profile);
+            if growth.is_due() && growing.insert(profile.id()) {
+                info!(profile = %profile.name(), groups, wanted, disks, "a profile gets new groups");
+            }
+        }
         growing.retain(|id| {
             map.profiles().get(id).is_some_and(|profile| Growth::of(map, profile).lacking() > 0)
         });

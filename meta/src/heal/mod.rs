@@ -105,11 +105,7 @@ impl Healer {
             actions.push(Action::Tick(wire::Tick {}));
         }
         actions.extend(judge::verdicts(state, now, conditions));
-        // An operator who begins a rebalance has added all nodes. The rebalance then plans with the new groups.
-        let is_rebalancing = rebalance::running(state).is_some();
-        let settled_after =
-            conditions.settled_after.map(|wait| if is_rebalancing { Duration::ZERO } else { wait });
-        let growth = self.grower.next(state, conditions.at, settled_after);
+        let growth = self.grower.next(state, conditions.at, conditions.settled_after);
         let mut conditions = judge::with_given_up(state, conditions);
         conditions.fills.closed.extend(&conditions.unheard);
         let conditions = &conditions;
@@ -238,7 +234,7 @@ impl<'a> Round<'a> {
     }
 }
 
-fn move_slot(group: &Group, to: Move) -> wire::MoveSlot {
+pub(crate) fn move_slot(group: &Group, to: Move) -> wire::MoveSlot {
     wire::MoveSlot {
         group: group.id.0,
         slot: u32::from(to.slot.0),

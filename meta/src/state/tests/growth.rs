@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use env::Monotonic;
-use proto::{ErrorCode, Level, Timestamp, wire};
+use proto::{DiskId, ErrorCode, Level, Timestamp, wire};
 use wire::command::Action;
 
 use super::{Cluster, register};
@@ -93,4 +93,26 @@ fn an_old_profile_keeps_its_number_of_slots() {
     let map = cluster.state.map();
     let profile = map.profile_named("rs-2-1").unwrap().id();
     assert_eq!(map.disks().keys().map(|disk| map.profile_slots_on(profile, *disk)).sum::<u64>(), 3 * 60);
+}
+
+/// Moves raise the estimate for a profile of the first level. A rebalance adds the groups that its plan has counted on.
+#[test]
+fn a_rebalance_adds_the_groups_of_its_plan() {
+    let (mut cluster, mut healer) = (Cluster::with_racks(3), Healer::new());
+    add_nodes(&mut cluster, 4..=4);
+    raise_level(&mut cluster);
+    grow(&mut cluster, &mut healer, 0);
+    grow(&mut cluster, &mut healer, 60);
+    for group in cluster.state.map().groups().clone().values() {
+        for (slot, place) in group.indexed_slots().filter(|(_, place)| place.disk.0 <= 2).take(1) {
+            let step = placement::Move { slot, from: place.disk, to: DiskId(place.disk.0 + 6) };
+            cluster.done(Action::MoveSlot(crate::heal::move_slot(group, step)));
+        }
+    }
+    let planned = cluster.state.with_growth(cluster.state.map()).groups().len();
+    assert!(planned > cluster.state.map().groups().len());
+    let (kind, command_id) = (wire::TaskKind::Rebalance.into(), cluster.command_id());
+    cluster.done(Action::BeginTask(wire::BeginTask { kind, command_id, ..Default::default() }));
+    grow(&mut cluster, &mut healer, 61);
+    assert_eq!(cluster.state.map().groups().len(), planned);
 }
