@@ -18,6 +18,12 @@ pub fn value_of(info: &ObjectInfo) -> Option<ValueId> {
     info.user_metadata.get(VALUE)?.parse().ok().map(ValueId)
 }
 
+/// Whether these are all bytes of the value that the object names.
+pub fn is_content_of(info: &ObjectInfo, bytes: &[u8]) -> bool {
+    let is_of = |value| verify(value, info.size, 0, bytes).is_ok();
+    bytes.len() as u64 == info.size && value_of(info).is_some_and(is_of)
+}
+
 /// Checks that the metadata of an object match a put of its key. Returns the value.
 ///
 /// # Errors

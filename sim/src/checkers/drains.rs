@@ -12,7 +12,7 @@ use crate::faults::active;
 use crate::model::{Checked, ensure, message};
 use crate::world::active_fault::{ActiveFault, DiskAt};
 use crate::world::cluster::Cluster;
-use crate::world::oracle::{self, Metadata};
+use crate::world::oracle::metadata;
 use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
@@ -91,10 +91,6 @@ async fn rebalance(cluster: &Cluster) -> Checked {
 
 fn place(cluster: &Cluster, disk: DiskId) -> Checked<DiskAt> {
     Ok(DiskAt::of(cluster, &metadata(cluster)?, disk).ok_or("a disk is unknown")?)
-}
-
-fn metadata(cluster: &Cluster) -> Checked<Metadata> {
-    Ok(oracle::latest(cluster).ok_or("no metadata can be read")?)
 }
 
 /// The disks to which slots with data are moving from `source`.

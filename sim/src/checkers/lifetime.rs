@@ -132,7 +132,7 @@ async fn read_during_moves(
         while read.len() < length {
             read.extend_from_slice(&stream.next().await?.ok_or("a slow get ends early")?);
         }
-        let committed = oracle::latest(cluster).ok_or("no metadata can be read")?.committed();
+        let committed = oracle::metadata(cluster)?.committed();
         let share_ppm = [300_000, 1_000_000, 1_000_000][draws.index(3)];
         for extent in committed.iter().filter(|extent| extent.row.key == key.as_bytes()) {
             for (slot, _) in extent.group.indexed_slots().filter(|_| draws.chance(share_ppm)) {

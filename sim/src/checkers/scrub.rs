@@ -28,7 +28,7 @@ use crate::world::cluster::Cluster;
 use crate::world::fault_class::FaultClass;
 use crate::world::oracle;
 use crate::world::process::lock;
-use crate::world::verdict::Kind;
+use crate::world::verdict::{Kind, millis};
 
 /// The name of this checker in [`super::TABLE`].
 pub(super) const NAME: &str = "scrub";
@@ -256,10 +256,16 @@ async fn remembers(cluster: &Arc<Cluster>, draws: &Stream) -> Result<(), String>
     let disks: Vec<u32> =
         map.disks_of(node.id).filter(|disk| map.slots_on(disk.id) > 0).map(|disk| disk.id.0).collect();
     let admin = cluster.admin().await.map_err(|error| error.to_string())?;
-    let restarted_ms = status(&admin).await?.cluster_time_ms;
+    let verified_since = |status: &wire::GetStatusReply| {
+        let of_node = status.disks.iter().filter(|it| it.disk.iter().any(|disk| disks.contains(&disk.id)));
+        Vec::from_iter(of_node.map(|it| it.report.as_ref().map_or(0, |report| report.verified_since_ms)))
+    };
+    let known = status(&admin).await?;
+    let restarted_ms = known.cluster_time_ms;
+    let read_ms = verified_since(&known).into_iter().min().unwrap_or(0);
+    let due_ms = read_ms + millis(cluster.plan.tunables.audit_period / 2);
     node.stop();
-    let stopped = cluster.world.now();
-    let deadline = stopped + RESTART_LIMIT;
+    let deadline = cluster.world.now() + RESTART_LIMIT;
     while cluster.world.now() < deadline {
         cluster.world.sleep(LOOK).await;
         let Ok(status) = admin.status().await else { continue };
@@ -268,16 +274,12 @@ async fn remembers(cluster: &Arc<Cluster>, draws: &Stream) -> Result<(), String>
             .iter()
             .filter_map(|status| status.node.as_ref())
             .any(|known| known.id == node.id.0 && known.incarnation > before.0);
-        let of_node =
-            |status: &&wire::DiskStatus| status.disk.as_ref().is_some_and(|disk| disks.contains(&disk.id));
-        let since =
-            |status: &wire::DiskStatus| status.report.as_ref().map_or(0, |report| report.verified_since_ms);
-        let since: Vec<u64> = status.disks.iter().filter(of_node).map(since).collect();
+        let since = verified_since(&status);
         if !is_back || since.contains(&0) {
             continue;
         }
         if since.iter().any(|since| *since > restarted_ms + CLOCKS_MS) {
-            if cluster.world.now().saturating_sub(stopped) > cluster.plan.tunables.audit_period / 2 {
+            if status.cluster_time_ms > due_ms {
                 return Ok(());
             }
             return Err(format!(

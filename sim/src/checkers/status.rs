@@ -65,7 +65,7 @@ async fn eventually(
 
 /// Compares the status with the running machines, and with the most recent state of all servers.
 fn at_rest(cluster: &Cluster, status: &wire::GetStatusReply) -> Result<(), String> {
-    let latest = oracle::latest(cluster).ok_or("no metadata can be read")?;
+    let latest = oracle::metadata(cluster)?;
     let totals = latest.machine.totals();
     let numbers = [
         ("objects", status.objects, totals.objects),
@@ -162,7 +162,7 @@ async fn lists(cluster: &Arc<Cluster>) -> Result<(), String> {
         }
     }
 
-    let machine = oracle::latest(cluster).ok_or("no metadata can be read")?.machine;
+    let machine = oracle::metadata(cluster)?.machine;
     let totals = (machine.totals().objects, machine.totals().object_bytes);
     let of_tenants = tenants.iter().fold((0, 0), |sum, next| (sum.0 + next.objects, sum.1 + next.bytes));
     let of_buckets = buckets.iter().fold((0, 0), |sum, next| (sum.0 + next.objects, sum.1 + next.bytes));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use env::{KvRead, Order};
 use meta::state::MetaState;
 use meta::state::db::tables;
-use placement::{AdminState, SlotState};
+use placement::{AdminState, Slot};
 use proto::prost::Message;
 use proto::wire::{Task, TaskKind, TaskState};
 use proto::{DiskId, TaskId, wire};
@@ -34,8 +34,6 @@ struct LastSample {
 pub(super) struct Tasks {
     applied: u64,
     seen: BTreeMap<u32, LastSample>,
-    /// Slots that were leaving each disk at the last sample.
-    leaving: BTreeMap<DiskId, u64>,
 }
 
 impl Tasks {
@@ -56,21 +54,14 @@ impl Tasks {
                 cluster.findings.report(&cluster.world, Kind::Correctness, NAME, format!("{text}: {task:?}"));
             }
         }
-        self.leaving = leaving(machine);
     }
 
     fn compare(&mut self, machine: &MetaState, task: &Task) -> Result<(), String> {
-        let now = leaving(machine);
         let Some(seen) = self.seen.get_mut(&task.id) else {
             if let Some((newest, _)) = self.seen.last_key_value().filter(|(newest, _)| **newest > task.id) {
                 return Err(format!("it is new, and there was one with id {newest}"));
             }
-            // A slot that was leaving when the task began may return, and must then leave again.
-            let disks = || task.disks.iter().map(|disk| DiskId(*disk));
-            let may_return = |disk: DiskId| {
-                [&self.leaving, &now].map(|all| all.get(&disk).copied().unwrap_or(0)).into_iter().sum::<u64>()
-            };
-            let slots_max = task.slots_total.saturating_add(disks().map(may_return).sum());
+            let slots_max = task.slots_done.saturating_add(slots_left(machine, task));
             self.seen.insert(task.id, LastSample { slots_max, last: task.clone() });
             return Ok(());
         };
@@ -117,16 +108,13 @@ fn ending(task: &Task) -> Option<&'static str> {
     }
 }
 
-/// Slots that are leaving each disk, or are not complete on it.
-fn leaving(machine: &MetaState) -> BTreeMap<DiskId, u64> {
-    let mut leaving = BTreeMap::new();
-    for slot in machine.map().groups().values().flat_map(|group| &group.slots) {
-        let unmade = (slot.state != SlotState::Whole).then_some(slot.disk);
-        for disk in slot.source().into_iter().chain(unmade) {
-            *leaving.entry(disk).or_insert(0) += 1;
-        }
-    }
-    leaving
+/// The slots that the task may still count. A slot that is leaving one of its disks may return, and must then leave again.
+fn slots_left(machine: &MetaState, task: &Task) -> u64 {
+    let is_left = |slot: &&Slot| {
+        slot.task == Some(TaskId(task.id))
+            || slot.source().into_iter().chain([slot.disk]).any(|disk| task.disks.contains(&disk.0))
+    };
+    machine.map().groups().values().flat_map(|group| &group.slots).filter(is_left).count() as u64
 }
 
 /// Returns an error if a completed task has not done its work.

@@ -18,12 +18,12 @@ use simhost::SimEnv;
 
 use super::attack::contents::rows;
 use crate::faults::restores;
-use crate::history::{ValueId, content, verify};
+use crate::history::verify;
 use crate::model::{Checked, ensure, message, same};
 use crate::world::cluster::{BUCKET, Cluster, MetaHost, TENANT};
 use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
-use crate::world::oracle::{self, Committed, Metadata};
+use crate::world::oracle::{self, Committed, Metadata, metadata};
 use crate::world::process::lock;
 use crate::world::verdict::{Kind, RESTORED, millis};
 
@@ -155,10 +155,6 @@ fn compare_salvaged(cluster: &Cluster, originals: &[wire::ObjectRow]) -> Checked
     Ok(())
 }
 
-fn metadata(cluster: &Cluster) -> Checked<Metadata> {
-    Ok(oracle::latest(cluster).ok_or("no metadata can be read")?)
-}
-
 /// In most runs, the metadata is lost once more, and returns from a new backup or from the last server. Then the nodes have time
 /// to search for orphans, and must still keep the shards for the salvage.
 async fn lose_again(
@@ -261,8 +257,7 @@ async fn has_content(bucket: &Bucket<SimEnv>, info: &ObjectInfo) -> Result<bool,
     while let Some(piece) = stream.next().await? {
         bytes.extend_from_slice(&piece);
     }
-    let is_of = |value: ValueId| content::verify(value, info.size, 0, &bytes).is_ok();
-    Ok(bytes.len() as u64 == info.size && verify::value_of(info).is_some_and(is_of))
+    Ok(verify::is_content_of(info, &bytes))
 }
 
 /// Each extent that can be decoded has its shards again, on all disks of its group that still exist.

@@ -110,6 +110,11 @@ pub fn latest(cluster: &Cluster) -> Option<Metadata> {
     rows(cluster).into_iter().find_map(Rows::load)
 }
 
+/// The [`latest`] metadata, for checks that fail without it.
+pub(crate) fn metadata(cluster: &Cluster) -> Result<Metadata, &'static str> {
+    latest(cluster).ok_or("no metadata can be read")
+}
+
 impl Metadata {
     /// The version that belongs to the last applied command.
     pub fn last_version(&self) -> u64 {

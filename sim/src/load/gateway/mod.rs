@@ -25,7 +25,7 @@ use s3::{Gateway, KeyError, Limits, RequestContext, Settings};
 use simhost::{Host, SimEnv, Stream, TaskHandle};
 
 use super::import::Checked;
-use crate::history::{content, verify};
+use crate::history::verify;
 use crate::world::cluster::{BUCKET, Cluster, PROFILE, TENANT};
 use crate::world::fault_class::FaultClass;
 use crate::world::process::{Process, lock};
@@ -173,8 +173,7 @@ async fn read_clients_objects(work: &RequestContext<SimEnv>, draws: &Stream) -> 
         while let Some(piece) = reader.next().await? {
             bytes.extend_from_slice(&piece);
         }
-        let is_of = |value| content::verify(value, info.size, 0, &bytes).is_ok();
-        if bytes.len() as u64 != info.size || !verify::value_of(&reader.head.object.info).is_some_and(is_of) {
+        if bytes.len() as u64 != info.size || !verify::is_content_of(&reader.head.object.info, &bytes) {
             return Err(format!("{} has wrong bytes", info.key).into());
         }
     }

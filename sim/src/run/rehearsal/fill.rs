@@ -44,7 +44,7 @@ pub(super) async fn groups_on(
     disks: &BTreeSet<DiskId>,
     objects: u64,
 ) -> Result<(), String> {
-    let metadata = oracle::latest(cluster).ok_or("there is no metadata")?;
+    let metadata = oracle::metadata(cluster)?;
     let map = metadata.machine.map();
     let profile = map.profile_named(PROFILE).ok_or("there is no profile")?.id();
     let groups = map.groups().values().filter(|group| group.profile == profile);

@@ -167,7 +167,7 @@ fn victims(cluster: &Cluster, event: Event) -> Vec<Arc<NodeHost>> {
 }
 
 fn lost_disks(cluster: &Cluster, event: Event) -> Result<BTreeSet<DiskId>, String> {
-    let metadata = oracle::latest(cluster).ok_or("there is no metadata")?;
+    let metadata = oracle::metadata(cluster)?;
     let disks = victims(cluster, event).into_iter().flat_map(|node| metadata.machine.map().disks_of(node.id));
     Ok(disks
         .filter(|disk| event != Event::Disk || disk.name.as_str() == "disk-0")

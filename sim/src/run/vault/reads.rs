@@ -100,7 +100,7 @@ impl Sites {
     }
 
     fn rows_of_main(&self, of: &Collection) -> Checked<Rows> {
-        let latest = oracle::latest(&self.clusters[MAIN]).ok_or("no metadata can be read")?;
+        let latest = oracle::metadata(&self.clusters[MAIN])?;
         Ok(rows_of(&own(&latest.rows.kv), of).clone())
     }
 
