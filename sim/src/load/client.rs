@@ -12,6 +12,7 @@ use super::choice::Choice;
 use super::worker::Worker;
 use super::workload::Workload;
 use crate::world::cluster::{BUCKET, Cluster, TENANT};
+use crate::world::fault_class::FaultClass;
 use crate::world::process::Process;
 
 /// Interval of the heartbeat that detects pauses of the machine.
@@ -22,8 +23,8 @@ const LATE: Duration = Duration::from_millis(50);
 /// Adds a machine with a client that works until the load ends.
 pub(super) fn start(cluster: &Arc<Cluster>, workload: &Arc<Workload>, number: u32) {
     let name = format!("client-{number}");
-    // The workers of a gateway share their lookups.
-    let is_gateway = number % 3 == 2;
+    // The workers of a gateway share their lookups. A gateway that reports no keys would hold each rotation until the load ends.
+    let is_gateway = number % 3 == 2 && !cluster.plan.has(FaultClass::Rotation);
     let identity = if is_gateway { format!("gateway/{name}") } else { format!("tenant/{TENANT}") };
     // These names are valid.
     let identity = identity.parse().unwrap_or_else(|error| unreachable!("{error}"));

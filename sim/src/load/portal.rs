@@ -13,11 +13,10 @@ use s3::portal::{Portal, VerifiedToken};
 use simhost::{Death, Host, SimEnv};
 
 use super::gateway;
-use super::import::Checked;
 use crate::world::cluster::{Cluster, TENANT};
 use crate::world::fault_class::FaultClass;
 use crate::world::process::lock;
-use crate::world::verdict::Kind;
+use crate::world::verdict::{Checked, Kind};
 
 /// The name of this checker in [`crate::checkers::TABLE`].
 pub(crate) const NAME: &str = "portal";

@@ -79,6 +79,7 @@ mod uploads;
 
 use std::fmt::Debug;
 
+pub(crate) use crate::world::verdict::Checked;
 pub(crate) use draw::{Draft, Draw, Focus, HOLDERS, Target};
 pub(crate) use replica::{Replica, refusal_of};
 pub(crate) use state::{State, made_ms, same_entries};
@@ -89,9 +90,6 @@ pub(crate) const GUESTS: [&str; 2] = ["lille", "lille-sud"];
 pub(crate) const MINUTE_MS: u64 = 60_000;
 pub(crate) const HOUR_MS: u64 = 60 * MINUTE_MS;
 pub(crate) const DAY_MS: u64 = 24 * HOUR_MS;
-
-/// The error describes a broken rule.
-pub(crate) type Checked<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 /// Compares a value of the product with that of the model.
 pub(crate) fn same<T: PartialEq + Debug>(subject: &str, found: T, expected: T) -> Checked {

@@ -9,6 +9,9 @@ use simhost::World;
 
 use crate::world::excuse::{Excuse, NAMES};
 
+/// The error describes a broken promise, or a call that has failed.
+pub type Checked<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
 /// The severity of a finding. Each has its own exit status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]

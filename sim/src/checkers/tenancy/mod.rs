@@ -26,7 +26,7 @@ use simhost::kv::ScratchKv;
 use super::commands::apply;
 use crate::world::cluster::{Cluster, PROFILE};
 use crate::world::oracle::Metadata;
-use crate::world::verdict::Kind;
+use crate::world::verdict::{Checked, Kind};
 
 /// The name of this checker in [`super::TABLE`], and of its tenant and bucket.
 pub(super) const NAME: &str = "tenancy";
@@ -40,8 +40,6 @@ const UPLOADS: usize = 60;
 const EXPIRING: &str = "0/";
 /// No listing, search or deletion takes more steps.
 const STEPS_MAX: usize = 2 * CHANGES;
-
-type Checked<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
 /// Plays the life of a tenant.
 pub(super) fn check(cluster: &Cluster, latest: &Metadata) {

@@ -24,12 +24,11 @@ use s3::list::ListRequest;
 use s3::{Gateway, KeyError, Limits, RequestContext, Settings};
 use simhost::{Host, SimEnv, Stream, TaskHandle};
 
-use super::import::Checked;
 use crate::history::verify;
 use crate::world::cluster::{BUCKET, Cluster, PROFILE, TENANT};
 use crate::world::fault_class::FaultClass;
 use crate::world::process::{Process, lock};
-use crate::world::verdict::Kind;
+use crate::world::verdict::{Checked, Kind};
 use model::{ANY_TAG, Bucket, Key, Version};
 use worker::Worker;
 

@@ -19,14 +19,12 @@ use super::gateway;
 use crate::world::cluster::{Cluster, PROFILE, TENANT};
 use crate::world::fault_class::FaultClass;
 use crate::world::process::lock;
+use crate::world::verdict::Checked;
 use source::{Attributes, Store, Version};
 
 /// The name of this checker in [`crate::checkers::TABLE`].
 pub(crate) const NAME: &str = "import";
 const BUCKET: &str = "share";
-
-/// The error describes a broken promise, or a call that has failed.
-pub type Checked<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 /// The source, and the machine on which an operator imports.
 pub struct Importer {
