@@ -141,7 +141,7 @@ impl<D: Disk, K: Kv> Replay<'_, '_, D, K> {
         Ok(next)
     }
 
-    /// Where the log goes on if only a seal is missing: in the segment that the writer would have chosen.
+    /// Where the log goes on if a seal is missing: in the segment that the writer would have chosen.
     async fn after_lost_seal(&mut self) -> Result<Option<(SegmentId, u64, u64)>, RecoveryError> {
         let parts = self.parts;
         // The index does not know yet what the waiting records say about segments.
@@ -154,8 +154,8 @@ impl<D: Disk, K: Kv> Replay<'_, '_, D, K> {
         let Ok(header) = read_header(&file, &parts.identity, segment).await? else { return Ok(None) };
         let at = (segment, header.incarnation);
         let mut scan = Scan::new(file, parts.identity, at, parts.segment_bytes, Priority::Client);
-        let goes_on = |there| matches!(there, PageContent::Record(record) if record.sequence > self.last);
-        Ok(goes_on(scan.record_at(PAGE).await?).then_some((segment, header.incarnation, PAGE)))
+        // The first record of that segment may be damaged, too.
+        Ok(self.after_gap(&mut scan, PAGE).await?.map(|_| (segment, header.incarnation, PAGE)))
     }
 
     /// Takes all durable records into the index, whether or not records before them are missing.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::join_all;
 use proto::limits::BLOCK_BYTES;
 
 use super::logs::heard;
@@ -490,4 +491,29 @@ fn a_rebuild_keeps_a_last_deletion_after_damage() {
             assert_eq!(fate(&store, number).await, expected, "{number}");
         }
     });
+}
+
+/// An index from before a seal learns of the records behind it, even if the seal and the record after it are damaged.
+#[test]
+fn a_replay_passes_a_damaged_seal_and_the_next_record() {
+    let (disk, kv) = (disk(), kv());
+    let put_all = |numbers: std::ops::Range<usize>| {
+        with(&disk, &kv, async |store| {
+            for number in numbers.clone() {
+                put(&store, name_of(number), &bytes_of(number)).await.unwrap();
+            }
+            Vec::from_iter((0..numbers.end).map(|number| place(&store, name_of(number))))
+        })
+    };
+    put_all(0..1);
+    let older = kv.copy();
+    let places = put_all(1..LENGTHS.len());
+    let prepared = PreparedDisk { disk, kv: older, places };
+    assert_eq!([3, 4].map(|number| prepared.places[number].0.as_str()), [SEALED, OPEN]);
+    prepared.flip(3, usize::try_from(record_bytes(LENGTHS[3])).unwrap() + 40);
+    prepared.flip(4, 40);
+    let fates = with(&prepared.disk, &prepared.kv, async |store| {
+        join_all((0..LENGTHS.len()).map(|number| fate(&store, number))).await
+    });
+    assert_eq!(fates, but(&[4], Gone));
 }
