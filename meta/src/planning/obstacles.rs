@@ -18,9 +18,11 @@ pub(crate) fn why_stuck(state: &MetaState, task: &wire::Task, conditions: &DiskC
         .work()
         .all_rebuilds()
         .filter_map(|(disk, group)| Some((group, map.groups().get(&group)?.slot_on(disk)?.1)));
-    // A slot that is being rebuilt on a drained disk has to be completed there first.
-    let moving =
-        moving.filter(|(_, slot)| slot.task == Some(TaskId(task.id)) || task.disks.contains(&slot.disk.0));
+    // A drain also waits for slots that others move to or from its disks.
+    let moving = moving.filter(|(_, slot)| {
+        slot.task == Some(TaskId(task.id))
+            || slot.source().into_iter().chain([slot.disk]).any(|disk| task.disks.contains(&disk.0))
+    });
     if let Some(reason) =
         moving.map(|(group, slot)| of_move(state, conditions, group, slot)).collect::<Option<Vec<_>>>()?.pop()
     {
@@ -53,6 +55,9 @@ pub(crate) fn why_stuck(state: &MetaState, task: &wire::Task, conditions: &DiskC
 /// Why a slot that is under way makes no progress.
 fn of_move(state: &MetaState, conditions: &DiskConditions, group: GroupId, slot: &Slot) -> Option<String> {
     let disk = slot.disk;
+    if let Some(reason) = of_pause(state, slot) {
+        return Some(reason);
+    }
     if conditions.without_room.contains(&(disk, group)) {
         return Some(format!(
             "disk {disk} has filled up while it receives a slot of group {group}, and passes other slots on. If this lasts, add disks \
@@ -83,8 +88,7 @@ fn awaited_move(state: &MetaState, task: &wire::Task, conditions: &DiskCondition
     kept.find_map(|(disk, group)| {
         let mut moving =
             state.map().groups().get(&group)?.slots.iter().filter(|slot| slot.state != SlotState::Whole);
-        let reason = moving
-            .find_map(|slot| of_pause(state, slot).or_else(|| of_move(state, conditions, group, slot)))?;
+        let reason = moving.find_map(|slot| of_move(state, conditions, group, slot))?;
         Some(format!("disk {disk} keeps its shards of group {group} until another move ends: {reason}"))
     })
 }

@@ -111,6 +111,20 @@ fn a_drain_names_the_move_that_it_waits_for() {
     assert!(reason.contains(&format!("until another move ends: disk {to} has filled up")), "{reason}");
 }
 
+/// A slot has begun to leave the disk before the drain, so its move belongs to no task.
+#[test]
+fn a_drain_names_an_earlier_move_from_its_disk() {
+    let mut cluster = Cluster::with_racks(6);
+    let group = cluster.state.map().groups_on(DiskId(9)).next().unwrap().clone();
+    let slot = group.slot_on(DiskId(9)).unwrap().0;
+    let step = placement::relocate(cluster.state.map(), &group, slot).unwrap();
+    cluster.done(Action::MoveSlot(crate::heal::move_slot(&group, step)));
+    let drain = begun(&mut cluster, TaskKind::DrainDisk, 0, 9);
+    let full = DiskConditions { without_room: [(step.to, group.id)].into(), ..conditions() };
+    let reason = why_stuck(&cluster.state, &drain, &full).unwrap();
+    assert!(reason.contains(&format!("disk {} has filled up", step.to)), "{reason}");
+}
+
 /// There is room for either of two drains, but not for both, so only the first one begins.
 #[test]
 fn drains_take_room_from_one_another() {
