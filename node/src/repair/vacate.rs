@@ -3,16 +3,18 @@
 //! The metadata is no proof that the new disk has the shards, since a leader can invent the report of a rebuild. So the node asks
 //! that disk. A shard that the new disk lacks stays, unless a majority of the metadata servers says that no object needs it.
 //!
-//! A disk that vacates a group lists no shards of it for other nodes. So two disks never rely on each other.
+//! A disk that vacates a group lists no shards of it for other nodes. So two disks never rely on each other. It takes no shards of
+//! the slot either: a drop may be offered twice, and the slot may return to the disk during the second one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use env::rpc::Target;
 use env::{DaemonEnv, Expect, Lock};
 use futures_util::future::try_join_all;
 use proto::{
-    DiskId, DiskUuid, ExtentId, Failure, GroupId, Identity, ShardName, SlotIndex, StripeIndex, wire,
+    DiskId, DiskUuid, ErrorCode, ExtentId, Failure, GroupId, Identity, ShardName, SlotIndex, StripeIndex,
+    wire,
 };
 use store::Held;
 use tracing::debug;
@@ -21,6 +23,7 @@ use crate::disks::StoreOf;
 use crate::failure::to_failure;
 use crate::membership::map::{DiskAt, Placement};
 use crate::node::Node;
+use crate::repair::work::needs;
 
 /// Shards that are compared at once.
 const PAGE_SHARDS: usize = 1_000;
@@ -29,17 +32,18 @@ const DROPS_AT_ONCE: usize = 32;
 /// How long the new disk may take for a page.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The groups that the disks of a node are leaving.
+/// The slots that the disks of a node are leaving.
 #[derive(Default)]
 pub(crate) struct Vacating {
-    under_way: Lock<BTreeSet<(DiskUuid, GroupId)>>,
+    under_way: Lock<BTreeMap<(DiskUuid, GroupId), SlotIndex>>,
     /// Groups of which shards had to stay. The next search for orphans reports them again.
     pub(crate) unfinished: Lock<BTreeSet<(DiskId, GroupId)>>,
 }
 
 impl Vacating {
-    pub(crate) fn is_under_way(&self, disk: DiskUuid, group: GroupId) -> bool {
-        self.under_way.lock().contains(&(disk, group))
+    /// The slot of the group whose shards the disk is dropping.
+    pub(crate) fn slot(&self, disk: DiskUuid, group: GroupId) -> Option<SlotIndex> {
+        self.under_way.lock().get(&(disk, group)).copied()
     }
 }
 
@@ -65,7 +69,12 @@ impl<E: DaemonEnv> LeftSlot<'_, E> {
     pub(super) async fn vacate(&self) -> Result<(), Failure> {
         let Self { node, ref store, disk, group, slot } = *self;
         let under_way = UnderWay(&node.repair.vacating, (store.superblock().uuid, group));
-        under_way.0.under_way.lock().insert(under_way.1);
+        under_way.0.under_way.lock().insert(under_way.1, slot);
+        // A write checks the map first and this mark second, so one of the two sees the other.
+        if node.membership.placement(group).is_some_and(|placement| needs(&placement, slot, disk)) {
+            let text = format!("slot {slot} of group {group} is still needed on disk {disk}");
+            return Err(Failure::new(ErrorCode::StaleEpoch, text));
+        }
         let staying =
             if node.membership.needs_quorum().await { self.unreplaced().await? } else { BTreeSet::new() };
         if staying.is_empty() {

@@ -261,10 +261,6 @@ async fn drop_slot<E: DaemonEnv>(
     let store = store_of(&node.disks, disk)?;
     let _alone = node.groups.lock(group).await;
     node.membership.refresh_map().await?;
-    if node.membership.placement(group).is_some_and(|placement| needs(&placement, slot, disk)) {
-        let text = format!("slot {slot} of group {group} is still needed on disk {disk}");
-        return Err(Failure::new(ErrorCode::StaleEpoch, text));
-    }
     LeftSlot { node, store, disk, group, slot }.vacate().await?;
     Ok(Done::Dropped)
 }

@@ -87,6 +87,9 @@ impl<E: DaemonEnv> ShardService<E> {
             return Err(invalid(text));
         }
         let store = self.store(disk)?;
+        if self.0.repair.vacating.slot(store.superblock().uuid, name.group) == Some(name.slot) {
+            return Err(is_dropping(name.group));
+        }
         let spent = self.0.traffic.writes.spend(disk, shard_bytes).await?;
         let mut shard = NewShard::new(name, epoch, tenant_tag, shard_bytes)?;
         shard = shard.with_code(code).with_hint(call.hint)?;
@@ -186,11 +189,9 @@ impl<E: DaemonEnv> ShardService<E> {
             limit => limit.min(LIST_PAGE_MAX),
         };
         let (store, group) = (self.store(DiskId(call.disk))?, GroupId(call.group));
-        if peer.role() == Role::Node && self.0.repair.vacating.is_under_way(store.superblock().uuid, group) {
-            return Err(Failure::new(
-                ErrorCode::Unavailable,
-                format!("this disk is dropping shards of group {group}"),
-            ));
+        if peer.role() == Role::Node && self.0.repair.vacating.slot(store.superblock().uuid, group).is_some()
+        {
+            return Err(is_dropping(group));
         }
         let page = store.list(group, after, limit).await?;
         let stat = |stat: ShardStat| wire::ShardStat {
@@ -283,6 +284,10 @@ fn hint_for(peer: &Identity, hint: Bytes) -> Bytes {
 
 fn shard_name(name: Option<wire::ShardName>) -> Result<ShardName, InvalidInput> {
     name.ok_or_else(|| InvalidInput::new("the request names no shard"))?.try_into()
+}
+
+fn is_dropping(group: GroupId) -> Failure {
+    Failure::new(ErrorCode::Unavailable, format!("this disk is dropping shards of group {group}"))
 }
 
 fn invalid(text: String) -> Failure {

@@ -74,8 +74,8 @@ impl OldWork {
     /// belongs to the node.
     pub(crate) fn done(&self, report: &wire::ReportWork) -> Vec<(SlotOnDisk, u64)> {
         let whole = report.dropped.iter().filter(|drop| drop.extent.is_empty());
-        let spots = whole.map(|drop| (drop.group, drop.slot, drop.disk));
-        spots.filter_map(|spot| Some((spot, *self.asked.get(&spot)?))).collect()
+        let spots = whole.map(|drop| ((drop.group, drop.slot, drop.disk), drop.epoch));
+        spots.filter(|(spot, since)| self.asked.get(spot) == Some(since)).collect()
     }
 }
 
@@ -102,7 +102,7 @@ mod tests {
         };
         assert!(!added(1));
         assert!(added(0));
-        let drop = |disk| wire::DropExtent { group: 7, slot: disk - 1, disk, ..Default::default() };
+        let drop = |disk| wire::DropExtent { group: 7, slot: disk - 1, disk, epoch: 3, ..Default::default() };
         let report = wire::ReportWork { dropped: vec![drop(1), drop(2)], ..Default::default() };
         assert_eq!(old.done(&report), [((7, 1, 2), 3)]);
     }
