@@ -90,8 +90,10 @@ struct Body {
     size: u64,
     crc32c: u32,
     facts: Option<wire::S3Facts>,
-    /// The bytes of an object that was written under a kept lease, which may be out of date.
+    /// The bytes of a short object, until they have been written a second time.
     again: Option<VecDeque<Bytes>>,
+    /// Whether an earlier put has requested the lease.
+    is_lease_kept: bool,
 }
 
 impl<'a, E: Env> Put<'a, E> {
@@ -148,8 +150,8 @@ impl<'a, E: Env> Put<'a, E> {
         Ok(Stored { inline, extents, size, crc32c })
     }
 
-    /// Writes all bytes of the source. A short object may use a kept lease if `may_reuse` is set.
-    async fn store<S: Source>(&self, source: S, may_reuse: bool) -> Result<Body, PutError> {
+    /// Writes all bytes of the source. In its first attempt, a short object may use a kept lease.
+    async fn store<S: Source>(&self, source: S, is_first: bool) -> Result<Body, PutError> {
         let mut feed = Feed::new(source, self.idle.clone());
         let mut early = None;
         if let Some(bytes) = self.options.size_hint.filter(|bytes| *bytes > INLINE_BYTES_MAX as u64) {
@@ -171,14 +173,14 @@ impl<'a, E: Env> Put<'a, E> {
         }
         let is_short = early.is_none() && self.moving(feed.ends_within(SHORT_BYTES_MAX)).await?;
         let now = self.session.env.clock().now();
-        let kept = if is_short && may_reuse {
+        let kept = if is_short && is_first {
             self.session.leases().reuse(self.tenant, self.bucket, feed.totals().0, now)
         } else {
             None
         };
-        let again = kept.is_some().then(|| feed.held());
+        let (again, is_lease_kept) = ((is_short && is_first).then(|| feed.held()), kept.is_some());
         let (lease, is_small) = self.first_lease(&mut feed, early.or(kept)).await?;
-        if is_short && again.is_none() {
+        if is_short && !is_lease_kept {
             self.session.leases().keep(self.tenant, self.bucket, &lease, now);
         }
         let geometry = lease.offered(is_small).first().ok_or_else(no_group)?.geometry();
@@ -188,7 +190,7 @@ impl<'a, E: Env> Put<'a, E> {
         let tenant_created_ms = lease.tenant_created_ms;
         let facts =
             ObjectFacts { tenant, tenant_created_ms, bucket, key, geometry, object_bytes, part, encryption };
-        let mut body = Body { again, ..Body::default() };
+        let mut body = Body { again, is_lease_kept, ..Body::default() };
         {
             let stripe_bytes = geometry.stripe_bytes();
             let stripes = unfold(&mut feed, move |feed| async move {
@@ -403,25 +405,30 @@ impl<'a, E: Env> Put<'a, E> {
     }
 
     /// Makes the object visible. When the commit is refused because slots of a group moved, the client commits
-    /// again and names these slots as missing, as long as enough slots remain.
+    /// again and names these slots as missing, as long as enough slots remain. Otherwise a short object is written again.
     async fn commit(&self, mut body: Body) -> Result<(Receipt, wire::Versioning), PutError> {
         let mut command_id = self.session.command_id();
         for _ in 0..STALE_COMMITS_MAX {
-            match self.session.ask_within(self.commit_call(&body, command_id), self.idle.limit).await {
+            let call = self.commit_call(&body, command_id);
+            let (error, may_repeat) = match self.session.ask_within(call, self.idle.limit).await {
                 Ok(reply) => return Ok((receipt(&reply, &body), reply.versioning())),
                 Err(Error::Refused(failure)) if failure.code == ErrorCode::StaleEpoch => {
-                    self.mark_moved(&mut body.extents, &failure).await?;
+                    match self.mark_moved(&mut body.extents, &failure).await {
+                        Ok(()) => continue,
+                        Err(error @ PutError::PlacementChanged(_)) => (error, true),
+                        Err(error) => return Err(error),
+                    }
                 }
                 Err(error) => {
-                    self.session.leases().forget(self.tenant, self.bucket);
-                    let Some(source) = body.again.take().filter(|_| is_invalid(&error)) else {
-                        return Err(commit_error(error));
-                    };
                     // The bucket may have been created anew, with another profile, since its lease was kept.
-                    body = Body { facts: body.facts, ..self.store(source, false).await? };
-                    command_id = self.session.command_id();
+                    let may_repeat = body.is_lease_kept && is_invalid(&error);
+                    (commit_error(error), may_repeat)
                 }
-            }
+            };
+            self.session.leases().forget(self.tenant, self.bucket);
+            let Some(source) = body.again.take().filter(|_| may_repeat) else { return Err(error) };
+            body = Body { facts: body.facts, ..self.store(source, false).await? };
+            command_id = self.session.command_id();
         }
         let text = "groups kept changing";
         Err(PutError::PlacementChanged(Failure::new(ErrorCode::StaleEpoch, text)))

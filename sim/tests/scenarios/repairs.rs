@@ -1,7 +1,9 @@
 //! Slots move while single calls fail or disks are full.
 
+use bytes::Bytes;
 use placement::SlotState;
-use proto::ByteSize;
+use proto::wire::command::Action;
+use proto::{ByteSize, wire};
 use sim::world::cluster::Cluster;
 
 use crate::calls::Calls;
@@ -121,5 +123,24 @@ fn strays_are_dropped() {
         assert!(has(cluster, before));
         world.sleep(60 * SECOND).await;
         assert!(!has(cluster, before) && has(cluster, first_shard(&extent(cluster))));
+    });
+}
+
+/// The code needs all slots, and the nodes accept the shards since they do not know yet that a slot has moved.
+#[test]
+fn a_short_put_is_written_again_after_a_move() {
+    scenario(plan(4), async |cluster, world| {
+        world.sleep(10 * SECOND).await;
+        let (bucket, key) = (bucket(cluster).await, "a".parse().unwrap());
+        let put = async || bucket.put(&key, Bytes::from(vec![7; SHARD_BYTES]), Default::default()).await;
+        put().await.unwrap();
+        for group in metadata(cluster).machine.map().groups().values() {
+            let to_disk = (1..).find(|disk| group.disks().all(|it| it.0 != *disk)).unwrap();
+            let slot = wire::MoveSlot { group: group.id.0, slot: 0, epoch: group.epoch.0, to_disk, task: 0 };
+            cluster.metas()[0].server().unwrap().propose(Action::MoveSlot(slot)).await.unwrap();
+        }
+        let calls = Calls::watch(world);
+        assert_eq!(put().await.unwrap().slots_missing, 0);
+        assert_eq!(calls.received("commit-object", cluster.metas()[0].process.host().id()), 2);
     });
 }
