@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use simhost::World;
 
-/// All rare situations, each with an explanation.
+/// All rare situations, each with an explanation. One that begins with "the log says: " quotes a constant message of the product.
 pub const ALL: &[(&str, &str)] = &[
     (
         "died just before a seam operation",
@@ -88,12 +88,12 @@ pub const ALL: &[(&str, &str)] = &[
         "a leader lost its place in the middle of a round",
         "the log says: a round of the leader failed; the next one starts over",
     ),
-    ("a slow object took several parts", "the log says: an object came so slowly that it took several parts"),
     ("a disk was far slower than its peers", "the log says: disk is slow: clients avoid it"),
     ("a disk stayed away and its slots moved", "the log says: disk is out: its slots move to other disks"),
     (
         "an outage was not taken for a loss",
-        "the log says: too many disks are down at once for a loss: none is out, no slot moves",
+        "the log says: many disks or a whole rack are down, which counts as an outage: their slots are not moved; \
+         drain nodes that are permanently lost",
     ),
     (
         "a leader ended without a successor",
@@ -117,9 +117,9 @@ pub const ALL: &[(&str, &str)] = &[
     ("lost shards were reported", "the log says: lost shards reported"),
     ("a slot was rebuilt", "the log says: rebuild begins"),
     ("a rebuild ended", "the log says: rebuild is whole"),
-    ("a rebuild left out what had no room", "the log says: rebuild leaves out what the disk has no room for"),
+    ("a rebuild left out some extents", "the log says: rebuild leaves out what cannot be made for now"),
     ("a slot left a full disk", "the log says: slot leaves a disk without room for its repair"),
-    ("a rebuild decoded because its source had gone", "the log says: shard not copied, decoding"),
+    ("a source did not give a shard", "the log says: shard not copied"),
     ("a rebuild asked a disk without the shard", "the log says: donor has no shard"),
     ("work failed several times in a row", "the log says: work keeps failing"),
     ("a report of work was lost", "the log says: report not delivered: the work will be offered again"),
@@ -128,7 +128,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("a metadata call was repeated", "the log says: metadata call repeated"),
     ("deleted shards were dropped", "the log says: shards dropped"),
     ("a segment was freed", "the log says: segment freed"),
-    ("what was left of a segment's shards was damaged", "the log says: damaged shard is not copied"),
+    ("what was left of a segment's shards was damaged", "the log says: damaged shards are not copied"),
     ("compaction had to wait", "the log says: compaction waits for the next request"),
     ("a log went on in another segment", "a node wrote a seal"),
     ("a log was cut at its end", "the log says: torn records at the end of the log are left out"),
@@ -225,59 +225,9 @@ pub const ALL: &[(&str, &str)] = &[
     ("a cluster worked by the right time again", "after a jump of all clocks"),
 ];
 
-/// Constant log messages of the production code, each with its rare situation.
-const LOGS: &[(&str, &str)] = &[
-    ("this metadata server leads", "a leader was elected"),
-    (
-        "a round of the leader failed; the next one starts over",
-        "a leader lost its place in the middle of a round",
-    ),
-    ("disk is slow: clients avoid it", "a disk was far slower than its peers"),
-    ("disk is out: its slots move to other disks", "a disk stayed away and its slots moved"),
-    (
-        "too many disks are down at once for a loss: none is out, no slot moves",
-        "an outage was not taken for a loss",
-    ),
-    ("leadership could not be handed over: there will be an election", "a leader ended without a successor"),
-    ("receiving a snapshot", "a snapshot was sent"),
-    ("snapshot installed", "a snapshot was installed"),
-    ("snapshot dropped: it cannot be read", "a snapshot was dropped"),
-    ("no snapshot could be made: the log keeps growing; look at the disk", "a snapshot could not be made"),
-    ("the metadata service does not know this process", "a node was told to register again"),
-    ("superblock healed from its other copy", "a superblock was healed from its copy"),
-    ("damaged shard", "damage was found by a reader"),
-    ("disk failed: it takes no more writes", "a disk went read-only"),
-    ("disk cannot be opened, will be tried again", "a disk could not be opened"),
-    ("disk refused", "a disk was refused"),
-    ("orphaned shards are dropped", "orphans were dropped"),
-    ("shards are absent", "shards were absent and noted"),
-    ("lost shards reported", "lost shards were reported"),
-    ("rebuild begins", "a slot was rebuilt"),
-    ("rebuild leaves out what the disk has no room for", "a rebuild left out what had no room"),
-    ("slot leaves a disk without room for its repair", "a slot left a full disk"),
-    ("rebuild is whole", "a rebuild ended"),
-    ("shard not copied, decoding", "a rebuild decoded because its source had gone"),
-    ("donor has no shard", "a rebuild asked a disk without the shard"),
-    ("work keeps failing", "work failed several times in a row"),
-    ("report not delivered: the work will be offered again", "a report of work was lost"),
-    ("put goes on in another group", "a put went on in another group"),
-    ("stripe did not come: asking where it lies", "a get looked for moved shards"),
-    ("metadata call repeated", "a metadata call was repeated"),
-    ("shards dropped", "deleted shards were dropped"),
-    ("segment freed", "a segment was freed"),
-    ("damaged shard is not copied", "what was left of a segment's shards was damaged"),
-    ("compaction waits for the next request", "compaction had to wait"),
-    ("torn records at the end of the log are left out", "a log was cut at its end"),
-    ("damaged log", "a log was found damaged"),
-    ("damaged segment header, written again", "a segment's header was damaged"),
-    ("the index is made anew", "an index did not fit its disk"),
-    ("the index is rebuilt from the segments", "an index was rebuilt"),
-    ("a free segment is not as the index has it", "a free segment was not what its index says"),
-];
-
 /// The rare situation that a log message indicates.
 pub fn of_log(message: &str) -> Option<&'static str> {
-    LOGS.iter().find(|(known, _)| *known == message).map(|(_, probe)| *probe)
+    ALL.iter().find(|(_, meaning)| meaning.strip_prefix("the log says: ") == Some(message)).map(|it| it.0)
 }
 
 /// The rare situation that an error code indicates.
