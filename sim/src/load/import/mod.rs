@@ -103,8 +103,12 @@ impl Importer {
     ///
     /// When it does not.
     pub async fn finish(&self, delete: bool) -> Checked {
-        let outcome =
-            self.import_until(std::future::pending(), delete, true).await.ok_or("it was killed")??;
+        self.complete(delete, true).await
+    }
+
+    async fn complete(&self, delete: bool, compares_bytes: bool) -> Checked {
+        let done = self.import_until(std::future::pending(), delete, compares_bytes).await;
+        let outcome = done.ok_or("it was killed")??;
         let is_exact = outcome.is_complete() && outcome.counts.surplus + outcome.counts.foreign == 0;
         if is_exact { Ok(()) } else { Err(format!("the last import has ended with {outcome:?}").into()) }
     }
@@ -121,7 +125,8 @@ impl Importer {
         let operator = self.cluster.operator().await?;
         let as_of_ms = operator.admin().status().await?.cluster_time_ms;
         self.cluster.world.sleep(Duration::from_secs(1)).await;
-        self.finish(true).await?;
+        // A comparison of all bytes might outlast the grace period, within which the restore has to begin.
+        self.complete(true, false).await?;
         let restore = wire::Restore {
             tenant: TENANT.into(),
             bucket: BUCKET.into(),

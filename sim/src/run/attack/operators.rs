@@ -278,8 +278,10 @@ impl Attack {
         if !(before_ms - 10..=self.now_ms()).contains(&receipt.modified.as_millis()) {
             return Err(format!("a new version has the time {}", receipt.modified).into());
         }
-        self.persist(async || Ok(bucket.delete_version(&key, receipt.version.0, Default::default()).await?))
-            .await?;
+        // The real time during which cluster time stood still may stay held back, and the lock ends that much later.
+        let limit = super::RECOVERY_LIMIT + self.cluster.world.now();
+        let delete = async || bucket.delete_version(&key, receipt.version.0, Default::default()).await;
+        self.cluster.persist(limit, SECOND, delete).await?;
         if self.now_ms() < before_ms + 3_000 {
             self.report(crate::checkers::attack::LOCKS, "a new lock has ended before its date");
         }
