@@ -9,6 +9,33 @@ use crate::volumes::Volume;
 
 const SHARD_BYTES: u64 = 64 << 10;
 const AT_ONCE: usize = 4;
+/// How often the writer tries again while space is promised and no put stores all its shards. A node may only have been slow.
+const RETRIES: u32 = 5;
+
+/// The state of a cluster whose disks are all up, and whose reports have stopped changing.
+#[derive(Clone, Copy, Debug)]
+struct Settled {
+    promised_bytes: u64,
+    /// The bytes of the objects that have all their shards, also if a repair has made one that a slow node missed.
+    stored_bytes: u64,
+}
+
+async fn settled(cluster: &TestCluster, object_bytes: u64) -> Settled {
+    let status = || cluster.run("--json status").json();
+    eventually("the reports are complete", async || {
+        let before = status();
+        tokio::time::sleep(std::time::Duration::from_millis(1500)).await;
+        let after = status();
+        let extents = |name: &str| after["redundancy"][name].as_u64().expect("a count");
+        let is_steady = ["space", "disks_up"].iter().all(|name| before[name] == after[name])
+            && before["redundancy"]["extents_incomplete"] == extents("extents_incomplete");
+        (is_steady && after["disks_up"] == after["disks"]).then_some(Settled {
+            promised_bytes: after["space"]["profiles"][0]["writable_bytes"].as_u64()?,
+            stored_bytes: (extents("extents") - extents("extents_incomplete")) * object_bytes,
+        })
+    })
+    .await
+}
 
 /// Fills a cluster with one node in each rack, whose two disks have these sizes in MiB. The promise is taken when a quarter is
 /// written, since the overhead of small shards on small segments is known only then.
@@ -59,33 +86,33 @@ async fn fill(racks: &[[u64; 2]], k: u64, m: u64) {
         }
         written
     };
-    let promise = async || {
-        let status = || cluster.run("--json status").json();
-        eventually("the reports are complete", async || {
-            let before = status()["space"].take();
-            tokio::time::sleep(std::time::Duration::from_millis(1500)).await;
-            before["profiles"][0]["writable_bytes"].as_u64().filter(|_| before == status()["space"])
-        })
-        .await
+    let mut fill_to = async |bytes_max: u64, mut state: Settled| {
+        let mut retries = 0;
+        while state.stored_bytes < bytes_max {
+            let written = write(bytes_max - state.stored_bytes).await;
+            state = settled(&cluster, object_bytes).await;
+            retries = if written == 0 { retries + 1 } else { 0 };
+            if written == 0 && (state.promised_bytes == 0 || retries > RETRIES) {
+                break;
+            }
+        }
+        state
     };
-    let when_empty = promise().await;
-    let first = write(when_empty / 4).await;
-    let promised = promise().await;
-    let mut written = write(promised / 100 * 95).await;
-    promise().await;
+    let empty = settled(&cluster, object_bytes).await;
+    let quarter = fill_to(empty.promised_bytes / 4, empty).await;
+    let promised = quarter.promised_bytes;
+    let nearly_full = fill_to(quarter.stored_bytes + promised / 100 * 95, quarter).await;
     assert!(
         cluster.problems().iter().any(|problem| problem["code"].to_string().contains("_FULL")),
         "no warning"
     );
-    while let more @ 1.. = write(u64::MAX).await {
-        written += more;
-        promise().await;
-    }
-    eprintln!(
-        "{racks:?}: {promised} promised, {written} written; when empty {when_empty} of {}",
-        first + written
+    let full = fill_to(u64::MAX, nearly_full).await;
+    let written = full.stored_bytes - quarter.stored_bytes;
+    eprintln!("{racks:?}: {promised} promised, {written} written; when empty {empty:?}, when full {full:?}");
+    assert!(
+        (written * 90..=written * 102).contains(&(promised * 100)),
+        "{promised} promised, {written} written"
     );
-    assert!((written * 90..=written * 102).contains(&(promised * 100)));
     cluster.kill("all");
 }
 
