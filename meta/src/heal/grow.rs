@@ -45,12 +45,14 @@ impl Grower {
         if state.level() < Level::GROWTH || !is_settled {
             return Vec::new();
         }
-        let is_checked = self.growing.is_some() && !is_rebalancing;
+        let needs_check = self.growing.is_none() || is_rebalancing;
         let growing = self.growing.get_or_insert_default();
-        for profile in map.profiles().values().filter(|_| !is_checked) {
-            let growth @ Growth { groups, wanted } = Growth::of(map, profile);
-            if growth.is_due() && growing.insert(profile.id()) {
-                info!(profile = %profile.name(), groups, wanted, disks, "a profile gets new groups");
+        if needs_check {
+            for profile in map.profiles().values() {
+                let growth @ Growth { groups, wanted } = Growth::of(map, profile);
+                if growth.is_due() && growing.insert(profile.id()) {
+                    info!(profile = %profile.name(), groups, wanted, disks, "a profile gets new groups");
+                }
             }
         }
         growing.retain(|id| {

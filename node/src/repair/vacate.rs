@@ -3,8 +3,8 @@
 //! The metadata is no proof that the new disk has the shards, since a leader can invent the report of a rebuild. So the node asks
 //! that disk. A shard that the new disk lacks stays, unless a majority of the metadata servers says that no object needs it.
 //!
-//! A disk that vacates a group lists no shards of it for other nodes. So two disks never rely on each other. It takes no shards of
-//! the slot either: a drop may be offered twice, and the slot may return to the disk during the second one.
+//! A disk that vacates a group lists no shards of it for other nodes. So two disks never rely on each other. The disk also refuses
+//! new shards of the slot: a drop may be offered twice, and the slot may return to the disk during the second one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -88,7 +88,7 @@ impl<E: DaemonEnv> ShardService<E> {
         }
         let store = self.store(disk)?;
         if self.0.repair.vacating.slot(store.superblock().uuid, name.group) == Some(name.slot) {
-            return Err(is_dropping(name.group));
+            return Err(busy_dropping(name.group));
         }
         let spent = self.0.traffic.writes.spend(disk, shard_bytes).await?;
         let mut shard = NewShard::new(name, epoch, tenant_tag, shard_bytes)?;
@@ -191,7 +191,7 @@ impl<E: DaemonEnv> ShardService<E> {
         let (store, group) = (self.store(DiskId(call.disk))?, GroupId(call.group));
         if peer.role() == Role::Node && self.0.repair.vacating.slot(store.superblock().uuid, group).is_some()
         {
-            return Err(is_dropping(group));
+            return Err(busy_dropping(group));
         }
         let page = store.list(group, after, limit).await?;
         let stat = |stat: ShardStat| wire::ShardStat {
@@ -286,7 +286,7 @@ fn shard_name(name: Option<wire::ShardName>) -> Result<ShardName, InvalidInput> 
     name.ok_or_else(|| InvalidInput::new("the request names no shard"))?.try_into()
 }
 
-fn is_dropping(group: GroupId) -> Failure {
+fn busy_dropping(group: GroupId) -> Failure {
     Failure::new(ErrorCode::Unavailable, format!("this disk is dropping shards of group {group}"))
 }
 

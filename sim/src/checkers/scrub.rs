@@ -260,9 +260,17 @@ async fn remembers(cluster: &Arc<Cluster>, draws: &Stream) -> Result<(), String>
         let of_node = status.disks.iter().filter(|it| it.disk.iter().any(|disk| disks.contains(&disk.id)));
         Vec::from_iter(of_node.map(|it| it.report.as_ref().map_or(0, |report| report.verified_since_ms)))
     };
-    let known = status(&admin).await?;
+    let mut known = status(&admin).await?;
+    let deadline = cluster.world.now() + RESTART_LIMIT;
+    while verified_since(&known).contains(&0) {
+        if cluster.world.now() >= deadline {
+            return Err(format!("node {} has a disk that does not count as verified after a scrub", node.id));
+        }
+        cluster.world.sleep(LOOK).await;
+        known = status(&admin).await?;
+    }
     let restarted_ms = known.cluster_time_ms;
-    let read_ms = verified_since(&known).into_iter().min().unwrap_or(0);
+    let Some(read_ms) = verified_since(&known).into_iter().min() else { return Ok(()) };
     let due_ms = read_ms + millis(cluster.plan.tunables.audit_period / 2);
     node.stop();
     let deadline = cluster.world.now() + RESTART_LIMIT;
