@@ -14,6 +14,7 @@ use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
 use crate::world::oracle::{self, Metadata};
 use crate::world::process::lock;
+use crate::world::reach::RETURN;
 use crate::world::verdict::Kind;
 
 /// The name of this checker in [`super::TABLE`].
@@ -68,7 +69,7 @@ impl Deaths {
         let mut reach = lock(&cluster.faults.reach);
         reach.look(cluster);
         let mut steady = cluster.metas();
-        steady.retain(|meta| reach.is_steady(meta.process.host(), notice));
+        steady.retain(|meta| reach.is_steady(meta.process.host(), notice.saturating_sub(RETURN)));
         if steady.len() <= status.members.len() / 2 || steady.iter().all(|it| it.id.0 != status.leader_id) {
             return Ok(());
         }

@@ -12,11 +12,8 @@ use crate::world::cluster::Cluster;
 use crate::world::excuse::Excuse;
 use crate::world::oracle::{self, Committed};
 use crate::world::process::lock;
-use crate::world::reach::{LOOK, Reach};
+use crate::world::reach::{LOOK, RETURN, Reach};
 use crate::world::verdict::{AVAILABILITY, Kind};
-
-/// The time in which a daemon that has returned reconnects and catches up.
-const RETURN: Duration = Duration::from_secs(3);
 
 /// The servers that an operation needs besides those of the metadata.
 #[derive(Clone, Copy)]

@@ -11,6 +11,8 @@ use crate::world::process::lock;
 
 /// The longest interval between two looks. No fault with a duration is shorter.
 pub(crate) const LOOK: Duration = Duration::from_millis(100);
+/// The time in which a daemon that has returned reconnects and catches up.
+pub(crate) const RETURN: Duration = Duration::from_secs(3);
 
 /// The last disturbances.
 #[derive(Default)]
