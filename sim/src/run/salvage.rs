@@ -82,12 +82,15 @@ async fn steps(cluster: &Arc<Cluster>, backup: Backup) -> Checked<client::Cluste
     lose_again(cluster, &operator, &first).await?;
     persist(cluster, async || have_returned(cluster, &operator.admin().status().await?)).await?;
     persist(cluster, async || {
-        // The restored state may have a scrub of a node that is gone, which would keep a new one from beginning.
-        for task in operator.admin().tasks().await?.tasks {
-            if task.kind() == wire::TaskKind::Scrub && task.ended_ms == 0 {
-                let cancel = message!(SetTask { id: task.id, state: wire::TaskState::Cancelled });
-                operator.admin().set_task(cancel).await?;
-            }
+        for task in operator.admin().tasks().await?.tasks.into_iter().filter(wire::Task::is_active) {
+            let state = match (task.kind(), task.state()) {
+                // The restored state may have a scrub of a node that is gone, which would keep a new one from beginning.
+                (wire::TaskKind::Scrub, _) => wire::TaskState::Cancelled,
+                // A paused move gets none of the shards that its slot lacks.
+                (_, wire::TaskState::Paused) => wire::TaskState::Running,
+                _ => continue,
+            };
+            operator.admin().set_task(message!(SetTask { id: task.id, state })).await?;
         }
         Ok(operator.admin().begin_task(message!(BeginTask { kind: wire::TaskKind::Scrub })).await?)
     })
