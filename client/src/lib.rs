@@ -75,6 +75,7 @@ mod latency;
 mod leases;
 mod listing;
 mod lookups;
+mod maintenance;
 mod object;
 mod options;
 mod portal;

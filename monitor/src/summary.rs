@@ -67,6 +67,7 @@ pub fn awaited_disks(status: &wire::GetStatusReply) -> Vec<&wire::Disk> {
     let is_down = |disk: &wire::Disk| is_down(status, disk);
     let missed: Vec<&wire::Disk> = served_disks(status)
         .filter(|(disk, of)| is_down(disk) && disk.duty() == wire::Duty::Unspecified && of.slots > 0)
+        .filter(|(disk, _)| status.maintenance_of(disk.node).is_none())
         .map(|(disk, _)| disk)
         .collect();
     let answering = Vec::from_iter(served_disks(status).map(|(disk, _)| disk).filter(|disk| !is_down(disk)));

@@ -5,10 +5,14 @@
 //!
 //! A disk may stop taking writes for a cause outside of it: its index has no room, or its file system was made read-only.
 //! When the cause has passed, the node opens the disk again. The log has every acknowledged shard, so nothing is lost.
+//!
+//! A disk that is retired or cannot be read any more is closed, so that it can be unmounted. The node keeps looking at the path of
+//! each disk that does not serve, and takes the disk that an operator mounts there. A disk that only refuses writes stays open,
+//! since a repair may need its shards.
 
 use std::pin::Pin;
 use std::sync::MutexGuard;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use env::{
@@ -68,7 +72,11 @@ struct Slot<E: DaemonEnv> {
     state: Lock<State<E>>,
     /// When the current attempt to open the disk began.
     attempt: Lock<Option<Monotonic>>,
+    /// The segments that this attempt has read.
+    segments_read: AtomicU64,
     question: Lock<Option<Question>>,
+    /// The disk could not be read at its last report.
+    is_unreadable: AtomicBool,
     /// Notified when the disk is closed to be opened again.
     left: Notify,
 }
@@ -82,14 +90,20 @@ struct Question {
 enum State<E: DaemonEnv> {
     /// The first attempt has not ended.
     Opening,
-    /// Not open, and another attempt may succeed.
+    /// Not open, and another attempt follows.
     Waiting(NotOpen),
-    /// Not open; an operator must act and start the node again.
-    Refused(NotOpen),
+    /// Closed until another disk takes its place, or the cluster needs it again after a restore of the metadata.
+    Retired(DiskId, DiskUuid),
     /// The disk serves. It gets its id with the registration.
     Open(StoreOf<E>, Option<DiskId>),
     /// The node has stopped.
     Closed,
+}
+
+impl<E: DaemonEnv> State<E> {
+    fn is_broken(&self) -> bool {
+        matches!(self, Self::Waiting(why) if why.trouble == DiskTrouble::Broken)
+    }
 }
 
 /// Why a disk is not open.
@@ -103,7 +117,7 @@ struct NotOpen {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Attempt {
     Serves,
-    MayPass,
+    Waits,
     Over,
 }
 
@@ -117,13 +131,16 @@ enum OpenError {
     Index(StorageError),
     #[error(transparent)]
     Store(#[from] StoreError),
+    #[error("it is retired")]
+    Retired,
 }
 
 impl OpenError {
+    /// Whether the cause may pass without an operator.
     fn may_pass(&self) -> bool {
         match self {
             Self::Superblock(SuperblockError::Storage(error)) => error.kind() != StorageErrorKind::Invalid,
-            Self::Superblock(_) => false,
+            Self::Superblock(_) | Self::Retired => false,
             Self::ReadOnly(_) | Self::Index(_) | Self::Store(_) => true,
         }
     }
@@ -136,7 +153,7 @@ impl OpenError {
     fn trouble(&self) -> DiskTrouble {
         match self {
             Self::Superblock(SuperblockError::Storage(error)) => fault_cause::of_disk(error),
-            Self::Superblock(_) => DiskTrouble::Refused,
+            Self::Superblock(_) | Self::Retired => DiskTrouble::Refused,
             Self::ReadOnly(_) => DiskTrouble::ReadOnly,
             Self::Index(error) => fault_cause::of_index(error),
             Self::Store(StoreError::IndexFailed(_) | StoreError::IndexDamaged(_)) => DiskTrouble::Index,
@@ -154,7 +171,9 @@ impl<E: DaemonEnv> DiskSet<E> {
             level: Lock::new(Level::FIRST),
             state: Lock::new(State::Opening),
             attempt: Lock::default(),
+            segments_read: AtomicU64::new(0),
             question: Lock::default(),
+            is_unreadable: AtomicBool::new(false),
             left: Notify::new(),
         };
         let slots = options.into_iter().map(slot).collect();
@@ -162,7 +181,7 @@ impl<E: DaemonEnv> DiskSet<E> {
     }
 
     /// Opens the disk at this place of the options, and opens it again whenever that is needed. A fresh disk is
-    /// formatted first. Returns when the disk is refused or the node has stopped.
+    /// formatted first. Returns when the node has stopped.
     pub(crate) async fn serve(&self, place: usize, env: &E, cluster: ClusterId, retry: Duration) {
         let Some(slot) = self.slots.get(place) else { return };
         let mut attempts = Retry::default();
@@ -175,11 +194,12 @@ impl<E: DaemonEnv> DiskSet<E> {
             self.tried.notify_waiters();
             match attempt {
                 Attempt::Serves => {
-                    slot.until_reopenable(env, retry, &mut attempts).await;
-                    slot.close_to_reopen();
+                    if let Some(why) = slot.until_to_close(env, retry, &mut attempts).await {
+                        slot.close(why);
+                    }
                     released_until = env.clock().now().after(RELEASE_TIMEOUT);
                 }
-                Attempt::MayPass => env.clock().sleep(retry).await,
+                Attempt::Waits => env.clock().sleep(retry).await,
                 Attempt::Over => return,
             }
         }
@@ -241,15 +261,34 @@ impl<E: DaemonEnv> DiskSet<E> {
         }
     }
 
+    /// Closes the disks with these ids, and opens those again that were closed for an earlier list.
+    pub(crate) fn close_retired(&self, retired: &[u32]) {
+        for slot in &self.slots {
+            let mut state = slot.state();
+            match &*state {
+                State::Open(store, Some(id)) if retired.contains(&id.0) => {
+                    info!(disk = %slot.options.name, "disk is retired and closed: it can be unmounted");
+                    *state = State::Retired(*id, store.superblock().uuid);
+                    slot.release();
+                }
+                State::Retired(id, _) if !retired.contains(&id.0) => {
+                    *state =
+                        State::Waiting(NotOpen { reason: OPENING.to_owned(), trouble: DiskTrouble::Opening });
+                }
+                _ => {}
+            }
+        }
+    }
+
     /// Raises the superblocks to the level of the cluster, so that software that does not know this level cannot open
     /// the disks. A disk that fails is tried again with the next call.
     pub(crate) async fn raise_formats(&self, level: Level) {
         join_all(self.slots.iter().map(|slot| slot.raise_format(level))).await;
     }
 
-    /// The state of each disk, including the disks that do not serve. An unresponsive disk does not delay the others.
+    /// The state of each disk that is not retired, including the disks that do not serve. An unresponsive disk does not delay the others.
     pub(crate) async fn reports(&self, clock: &E::Clock) -> Vec<wire::DiskReport> {
-        join_all(self.slots.iter().map(|slot| slot.report(clock))).await
+        join_all(self.slots.iter().map(|slot| slot.report(clock))).await.into_iter().flatten().collect()
     }
 
     /// Closes all disks.
@@ -299,6 +338,7 @@ impl<E: DaemonEnv> Slot<E> {
         let clock = env.clock();
         let attempt = || self.attempt.lock();
         *attempt() = Some(clock.now());
+        self.segments_read.store(0, Ordering::Relaxed);
         let opened = loop {
             match self.open(env, cluster).await {
                 Err(error) if error.is_in_use() && clock.now() < released_until => {
@@ -322,20 +362,22 @@ impl<E: DaemonEnv> Slot<E> {
                 info!(disk = %name, path, uuid = %store.superblock().uuid, "disk serves");
                 *state = State::Open(store, None);
                 *self.level() = Level::FIRST;
+                self.is_unreadable.store(false, Ordering::Relaxed);
                 Attempt::Serves
             }
-            Err(error) if error.may_pass() => {
+            Err(OpenError::Retired) => Attempt::Waits,
+            // Transfers of this node that hang on a dead disk keep its lock.
+            Err(error) if error.is_in_use() && state.is_broken() => Attempt::Waits,
+            Err(error) => {
                 let why = NotOpen { reason: error.to_string(), trouble: error.trouble() };
-                if !matches!(&*state, State::Waiting(before) if *before == why) {
+                let is_news = !matches!(&*state, State::Waiting(before) if *before == why);
+                if is_news && error.may_pass() {
                     warn!(disk = %name, path, error = why.reason, "disk cannot be opened, will be tried again");
+                } else if is_news {
+                    error!(disk = %name, path, %error, "disk refused");
                 }
                 *state = State::Waiting(why);
-                Attempt::MayPass
-            }
-            Err(error) => {
-                error!(disk = %name, path, %error, "disk refused");
-                *state = State::Refused(NotOpen { reason: error.to_string(), trouble: error.trouble() });
-                Attempt::Over
+                Attempt::Waits
             }
         }
     }
@@ -348,15 +390,22 @@ impl<E: DaemonEnv> Slot<E> {
         }
     }
 
-    /// Returns when an open disk takes no writes, and the cause, which lies outside of the disk, has passed. The
-    /// back-off grows when the index keeps failing.
-    async fn until_reopenable(&self, env: &E, retry: Duration, attempts: &mut Retry) {
+    /// Returns when an open disk stays unreadable; or when it takes no writes, and the cause, which lies outside of the disk, has
+    /// passed. The back-off grows when the index keeps failing. `None` when the disk is closed already.
+    async fn until_to_close(&self, env: &E, retry: Duration, attempts: &mut Retry) -> Option<NotOpen> {
         let (clock, opened) = (env.clock(), env.clock().now());
         let mut is_noted = false;
+        let mut was_unreadable = false;
         loop {
             clock.sleep(retry).await;
-            let Some(store) = self.store() else { return };
-            let trouble = store.last_report().trouble;
+            let store = self.store()?;
+            let StoreReport { failure, trouble, .. } = store.last_report();
+            let is_unreadable = self.is_unreadable.load(Ordering::Relaxed);
+            if std::mem::replace(&mut was_unreadable, is_unreadable) && is_unreadable {
+                warn!(disk = %self.options.name, "disk cannot be read and is closed: it can be unmounted");
+                let reason = failure.unwrap_or_else(|| "it cannot be read".to_owned());
+                return Some(NotOpen { reason, trouble: DiskTrouble::Broken });
+            }
             let now = clock.now();
             if !is_noted && trouble == DiskTrouble::Index {
                 is_noted = true;
@@ -371,22 +420,26 @@ impl<E: DaemonEnv> Slot<E> {
                 _ => false,
             };
             if has_passed {
-                return;
+                let reason = failure.unwrap_or_default();
+                info!(disk = %self.options.name, reason, "the cause has passed: the disk is opened anew");
+                return Some(NotOpen { reason, trouble });
             }
         }
     }
 
     /// Closes a disk that is to be opened again.
-    fn close_to_reopen(&self) {
+    fn close(&self, why: NotOpen) {
         let mut state = self.state();
-        if let State::Open(store, _) = &*state {
-            let report = store.last_report();
-            let reason = report.failure.unwrap_or_default();
-            info!(disk = %self.options.name, reason, "the cause has passed: the disk is opened anew");
-            *state = State::Waiting(NotOpen { reason, trouble: report.trouble });
-            drop(self.question().take());
-            self.left.notify_waiters();
+        if matches!(&*state, State::Open(..)) {
+            *state = State::Waiting(why);
+            self.release();
         }
+    }
+
+    /// Makes the tasks that use the disk for long let go of it.
+    fn release(&self) {
+        drop(self.question().take());
+        self.left.notify_waiters();
     }
 
     async fn open(&self, env: &E, cluster: ClusterId) -> Result<StoreOf<E>, OpenError> {
@@ -410,6 +463,9 @@ impl<E: DaemonEnv> Slot<E> {
     ) -> Result<StoreOf<E>, OpenError> {
         let limit_bytes = self.options.capacity.map(|capacity| capacity.0);
         let superblock = match superblock::inspect(&disk, cluster).await? {
+            DiskState::Ours(ours) if matches!(*self.state(), State::Retired(_, uuid) if uuid == ours.uuid) => {
+                return Err(OpenError::Retired);
+            }
             DiskState::Ours(superblock) => superblock,
             DiskState::Fresh => {
                 let (uuid, salt) = (DiskUuid(env.rng().u128()), env.rng().u64());
@@ -425,7 +481,8 @@ impl<E: DaemonEnv> Slot<E> {
         // Another disk may have had this name before. An index that belongs to another disk is rebuilt.
         let index = format!("index-{}", self.options.name);
         let index = open_index(&disk, env.kvs(), &index).await.map_err(OpenError::Index)?;
-        let (store, writer) = ShardStore::open(disk, index, superblock, limit_bytes).await?;
+        let (store, writer) =
+            ShardStore::open_counting(disk, index, superblock, limit_bytes, &self.segments_read).await?;
         env.spawn().spawn("log", writer);
         Ok(store)
     }
@@ -440,6 +497,7 @@ impl<E: DaemonEnv> Slot<E> {
             Question { since: clock.now(), answer: Box::pin(async move { store.report().await }) }
         });
         if let Ok(report) = clock.timeout(ANSWER_WITHIN, &mut question.answer).await {
+            self.is_unreadable.store(report.is_unreadable, Ordering::Relaxed);
             return report;
         }
         let silence = clock.now().since(question.since);
@@ -470,24 +528,38 @@ impl<E: DaemonEnv> Slot<E> {
         attempt.is_some_and(|since| now.since(since) >= ATTEMPT_TOLD_AFTER)
     }
 
-    async fn report(&self, clock: &E::Clock) -> wire::DiskReport {
+    /// `None` for a retired disk.
+    async fn report(&self, clock: &E::Clock) -> Option<wire::DiskReport> {
         let name = self.options.name.to_string();
+        let is_opening = self.is_opening(clock.now());
+        let segments_read = if is_opening { self.segments_read.load(Ordering::Relaxed) } else { 0 };
         let not_open = |reason: &str, trouble| NotOpen { reason: reason.to_owned(), trouble };
         let serving = match &*self.state() {
             State::Open(store, id) => Ok((store.clone(), *id)),
             State::Opening => Err(not_open(OPENING, DiskTrouble::Opening)),
-            State::Waiting(_) if self.is_opening(clock.now()) => Err(not_open(OPENING, DiskTrouble::Opening)),
-            State::Waiting(why) | State::Refused(why) => Err(why.clone()),
+            // An attempt to open a dead disk may hang.
+            state @ State::Waiting(_) if is_opening && (segments_read > 0 || !state.is_broken()) => {
+                Err(not_open(OPENING, DiskTrouble::Opening))
+            }
+            State::Waiting(why) => Err(why.clone()),
+            State::Retired(..) => return None,
             State::Closed => Err(not_open("the node is stopping", DiskTrouble::Unspecified)),
         };
         let (store, id) = match serving {
             Ok(serving) => serving,
             Err(NotOpen { reason: failure, trouble }) => {
-                return wire::DiskReport { name, failure, trouble: trouble.into(), ..Default::default() };
+                let trouble = trouble.into();
+                return Some(wire::DiskReport {
+                    name,
+                    failure,
+                    trouble,
+                    segments_read,
+                    ..Default::default()
+                });
             }
         };
         let report = self.ask(clock, &store).await;
-        wire::DiskReport {
+        Some(wire::DiskReport {
             disk: id.map_or(0, |id| id.0),
             uuid: store.superblock().uuid.to_wire(),
             name,
@@ -503,7 +575,7 @@ impl<E: DaemonEnv> Slot<E> {
             full: report.full,
             trouble: report.trouble.into(),
             ..Default::default()
-        }
+        })
     }
 }
 
@@ -530,7 +602,7 @@ mod tests {
         assert!(is_roomy(large, INDEX_ROOM_BYTES) && !is_roomy(large, INDEX_ROOM_BYTES - 1));
     }
 
-    /// A disk that is invalid or has a newer format is refused. A disk with an I/O error or a full index is tried again.
+    /// A disk that is invalid or has a newer format needs an operator. An I/O error or a full index may pass.
     #[test]
     fn what_may_pass() {
         let storage = |kind| OpenError::Superblock(SuperblockError::Storage(StorageError::new(kind, "x")));

@@ -1438,6 +1438,9 @@ pub struct DiskReport {
     /// The unused ends of segments that `usable_bytes` leaves out. They depend on the stored shards. It is never stored.
     #[prost(uint64, tag = "31")]
     pub unused_end_bytes: u64,
+    /// While the disk is being opened: the number of segments that the node has read for that. It is never stored.
+    #[prost(uint64, tag = "32")]
+    pub segments_read: u64,
 }
 /// A file system that a daemon itself needs: the one with its `data` directory, or the one with its log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1613,6 +1616,24 @@ pub struct Upkeep {
     /// The last restore or recovery.
     #[prost(message, optional, tag = "4")]
     pub restoration: ::core::option::Option<Restoration>,
+    /// The nodes in maintenance, by ascending id. From level 4 on.
+    #[prost(message, repeated, tag = "5")]
+    pub maintenance: ::prost::alloc::vec::Vec<Maintenance>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Maintenance {
+    #[prost(uint32, tag = "1")]
+    pub node: u32,
+    /// The cluster times at which the maintenance was last announced, and at which it ends.
+    #[prost(uint64, tag = "2")]
+    pub since_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub until_ms: u64,
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
+    /// The work is on the whole rack, so the metadata servers in the rack may be away, too.
+    #[prost(bool, tag = "5")]
+    pub with_rack: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UsageSample {
@@ -3205,6 +3226,9 @@ pub struct HeartbeatReply {
     pub may_register: bool,
     #[prost(message, optional, tag = "11")]
     pub grants: ::core::option::Option<GrantRules>,
+    /// The node keeps these disks closed, so that they can be unmounted.
+    #[prost(uint32, repeated, tag = "12")]
+    pub retired_disks: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScrubOrder {
@@ -3691,6 +3715,9 @@ pub struct GetStatusReply {
     /// Disks that have been down for a long time, and whose slots are being moved to other disks.
     #[prost(uint32, repeated, tag = "29")]
     pub disks_out: ::prost::alloc::vec::Vec<u32>,
+    /// Disks that have been down for long, and keep their slots: their node is in maintenance, or is rebuilding their index.
+    #[prost(uint32, repeated, tag = "48")]
+    pub disks_expected: ::prost::alloc::vec::Vec<u32>,
     /// Absent before the cluster has reached level 2.
     #[prost(message, optional, tag = "30")]
     pub protection: ::core::option::Option<ProtectionStatus>,
@@ -4139,6 +4166,35 @@ pub struct CanStopReply {
     #[prost(uint64, repeated, tag = "5")]
     pub members_without_rack: ::prost::alloc::vec::Vec<u64>,
 }
+/// Announces that a storage node or a rack may be away for a time. Its slots are not rebuilt on other disks meanwhile, unless a
+/// further failure endangers their groups. A running maintenance gets a new end.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartMaintenance {
+    #[prost(message, optional, tag = "1")]
+    pub of: ::core::option::Option<CanStop>,
+    #[prost(uint64, tag = "2")]
+    pub duration_ms: u64,
+    /// If empty, a running maintenance keeps its reason.
+    #[prost(string, tag = "3")]
+    pub reason: ::prost::alloc::string::String,
+    /// Without this, the leader refuses unless it answers `of` with yes.
+    #[prost(bool, tag = "4")]
+    pub force: bool,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub command_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartMaintenanceReply {}
+/// Ends the maintenance of those of the named nodes that have one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndMaintenance {
+    #[prost(message, optional, tag = "1")]
+    pub of: ::core::option::Option<CanStop>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub command_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndMaintenanceReply {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddMember {
     #[prost(uint64, tag = "1")]
@@ -6503,7 +6559,7 @@ pub struct Command {
     pub following: ::prost::alloc::vec::Vec<Command>,
     #[prost(
         oneof = "command::Action",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 150, 151, 152, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 150, 151, 152, 153, 154, 155, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
     )]
     pub action: ::core::option::Option<command::Action>,
 }
@@ -6550,6 +6606,12 @@ pub mod command {
         DeleteProfile(super::DeleteProfile),
         #[prost(message, tag = "152")]
         SetBucketProfile(super::SetBucketProfile),
+        #[prost(message, tag = "153")]
+        StartMaintenance(super::StartMaintenance),
+        #[prost(message, tag = "154")]
+        EndMaintenance(super::EndMaintenance),
+        #[prost(message, tag = "155")]
+        ExpireMaintenance(super::ExpireMaintenance),
         #[prost(message, tag = "26")]
         EndTask(super::EndTask),
         #[prost(message, tag = "27")]
@@ -6720,6 +6782,14 @@ pub struct FormSubstitutes {
 pub struct GrowProfile {
     #[prost(uint32, tag = "1")]
     pub profile: u32,
+}
+/// Ends the maintenance of a node whose time is over. Nothing happens if the maintenance has another end by now.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExpireMaintenance {
+    #[prost(uint32, tag = "1")]
+    pub node: u32,
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MoveSlot {
@@ -7579,7 +7649,7 @@ pub struct Request {
     pub access_key: ::prost::alloc::string::String,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -7693,6 +7763,10 @@ pub mod request {
         SetBucketProfile(super::SetBucketProfile),
         #[prost(message, tag = "94")]
         CanStop(super::CanStop),
+        #[prost(message, tag = "253")]
+        StartMaintenance(super::StartMaintenance),
+        #[prost(message, tag = "254")]
+        EndMaintenance(super::EndMaintenance),
         #[prost(message, tag = "95")]
         GetUpgrade(super::GetUpgrade),
         #[prost(message, tag = "96")]
@@ -7858,7 +7932,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "10, 20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -7970,6 +8044,10 @@ pub mod response {
         SetBucketProfile(super::SetBucketProfileReply),
         #[prost(message, tag = "94")]
         CanStop(super::CanStopReply),
+        #[prost(message, tag = "253")]
+        StartMaintenance(super::StartMaintenanceReply),
+        #[prost(message, tag = "254")]
+        EndMaintenance(super::EndMaintenanceReply),
         #[prost(message, tag = "95")]
         GetUpgrade(super::GetUpgradeReply),
         #[prost(message, tag = "96")]

@@ -10,7 +10,7 @@
 //! | 1 | 0.1.0 | everything before levels existed |
 //! | 2 | 0.2.0 | levels themselves, removal of buckets and tenants, S3 properties, packs of small shards, protection, growth of profiles |
 //! | 3 | 0.3.0 | checks of gateways' decisions in `apply`, rate limits of tenants, bounded audit of tenants' settings, recovery from attacks and wrong clocks, shared entries of the log, vaults, keys of tenants, the portal |
-//! | 4 | 0.4.0 | restores that keep object lock and versioning together, bounds on settings, markers and uploads, counted extensions of locks, widely spread groups, confirmed labels, changes of profiles, times of arrival, restores of a prefix, further guards of vaults, tombstones of tenants |
+//! | 4 | 0.4.0 | restores that keep object lock and versioning together, bounds on settings, markers and uploads, counted extensions of locks, widely spread groups, confirmed labels, changes of profiles, times of arrival, restores of a prefix, further guards of vaults, tombstones of tenants, maintenance of nodes |
 
 use std::fmt;
 
@@ -57,6 +57,8 @@ impl Level {
     pub const VAULT_GUARDS: Self = Self(4);
     /// The first level at which a removed tenant leaves a tombstone, and a later tenant of its name gets none of its keys and requests.
     pub const IDENTITIES: Self = Self(4);
+    /// The first level at which operators announce the maintenance of nodes.
+    pub const MAINTENANCE: Self = Self(4);
     /// The newest level that this software knows.
     pub const NEWEST: Self = Self(4);
 

@@ -131,6 +131,8 @@ pub const HOUR_MS: u64 = 60 * 60 * 1000;
 pub const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// How far cluster time may be ahead of the time that a majority of the metadata servers has signed.
 pub const UNWITNESSED_MS_MAX: u64 = 5 * 60 * 1000;
+/// The longest maintenance of a node that can be announced at once.
+pub const MAINTENANCE_MS_MAX: u64 = 3 * DAY_MS;
 /// How long a signed change waits for its approval.
 pub const APPROVAL_MS: u64 = DAY_MS;
 /// Deleted versions may be purged before the end of their grace when disks are this full.

@@ -29,6 +29,16 @@ impl wire::GetStatus {
 }
 
 impl wire::GetStatusReply {
+    /// The nodes in maintenance.
+    pub fn maintenance(&self) -> &[wire::Maintenance] {
+        self.upkeep.as_ref().map_or(&[], |upkeep| &upkeep.maintenance)
+    }
+
+    /// The maintenance of a node, if it has one.
+    pub fn maintenance_of(&self, node: u32) -> Option<&wire::Maintenance> {
+        self.maintenance().iter().find(|row| row.node == node)
+    }
+
     /// The request for the disks that are still missing; `None` when the status is complete.
     pub fn next_page(&self) -> Option<wire::GetStatus> {
         let last = self.disks.last().filter(|_| self.more_disks)?.disk.as_ref()?;

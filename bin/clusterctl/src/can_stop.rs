@@ -33,21 +33,33 @@ pub(crate) enum Command {
 ///
 /// When there is no such daemon, or no metadata server answers.
 pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<bool> {
-    let (name, daemons) = match command {
-        Command::Meta { id } => (format!("metadata server {id}"), Daemons::Meta(id)),
-        Command::Node { id } => (format!("node {id}"), Daemons::Node(id)),
-        Command::Rack { rack } => (format!("rack {rack}"), Daemons::Rack(rack)),
+    let daemons = match command {
+        Command::Meta { id } => Daemons::Meta(id),
+        Command::Node { id } => Daemons::Node(id),
+        Command::Rack { rack } => Daemons::Rack(rack),
     };
-    let answer = answer(session.admin().await?.can_stop(daemons).await)?;
+    let answer = answer(session.admin().await?.can_stop(daemons.clone()).await)?;
+    print(session, &daemons, &answer);
+    Ok(answer.yes)
+}
+
+pub(crate) fn print(session: &Session, daemons: &Daemons, answer: &wire::CanStopReply) {
     let json = json!({
         "can_stop": answer.yes, "obstacles": answer.obstacles, "nodes": answer.nodes,
         "metas": answer.members, "metas_without_rack": answer.members_without_rack,
     });
-    session.format.print(&json, || text(&name, &answer));
+    session.format.print(&json, || text(&name(daemons), answer));
     if let Some(warning) = not_counted(&answer.members_without_rack) {
         crate::output::note(&warning);
     }
-    Ok(answer.yes)
+}
+
+pub(crate) fn name(daemons: &Daemons) -> String {
+    match daemons {
+        Daemons::Meta(id) => format!("metadata server {id}"),
+        Daemons::Node(id) => format!("node {id}"),
+        Daemons::Rack(rack) => format!("rack {rack}"),
+    }
 }
 
 /// `meta-1, meta-2`.

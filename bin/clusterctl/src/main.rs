@@ -12,6 +12,7 @@ mod health;
 mod import;
 mod incident;
 mod keys;
+mod maintenance;
 mod names;
 mod object;
 mod offline;
@@ -103,6 +104,9 @@ enum Command {
     /// Check whether these daemons can stop now while all objects stay readable and writable. Exit status 5 if not.
     #[command(subcommand)]
     CanStop(can_stop::Command),
+    /// Announce planned work on a node or a rack, so that no repair begins while it is away.
+    #[command(subcommand)]
+    Maintenance(maintenance::Command),
     /// Show what failures or new nodes would do: what is unreadable, how long the repair takes, when the disks are full.
     Whatif(whatif::Arguments),
     /// Check that the data of all tenants is readable, and which failures it tolerates. Makes a signed report.
@@ -657,6 +661,11 @@ async fn run(session: &Session, command: Command) -> anyhow::Result<ExitCode> {
         }
         Command::CanStop(command) => {
             if !can_stop::run(session, command).await? {
+                return Ok(ExitCode::from(EXIT_CANNOT_STOP));
+            }
+        }
+        Command::Maintenance(command) => {
+            if !maintenance::run(session, command).await? {
                 return Ok(ExitCode::from(EXIT_CANNOT_STOP));
             }
         }

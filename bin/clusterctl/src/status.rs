@@ -195,7 +195,7 @@ fn to_json(status: &wire::GetStatusReply, tasks: &wire::ListTasksReply, problems
         "nodes": nodes,
         "disks_up": disks_up,
         "disks": disks,
-        "disks_held_back": status.disks_held_back, "disks_out": status.disks_out,
+        "disks_held_back": status.disks_held_back, "disks_out": status.disks_out, "disks_expected": status.disks_expected,
         "space": Space::of(status).to_json(),
         "tenants": status.tenants,
         "buckets": status.buckets,

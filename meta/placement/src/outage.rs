@@ -20,10 +20,17 @@ struct Rack {
 /// The disks that are down, and probably not lost. These are all missed disks while they are more than `share_max_percent` of
 /// the disks, and otherwise those of dark racks. With 100 percent there are none.
 ///
-/// A disk is missed if it is down, in service, and has slots.
-pub fn disks_in_outage(map: &ClusterMap, share_max_percent: u8) -> BTreeSet<DiskId> {
-    let is_missed =
-        |disk: &Disk| disk.duty == AdminState::InService && map.groups_on(disk.id).next().is_some();
+/// A disk is missed if it is down, in service, has slots, and is not on one of the `announced` nodes.
+pub fn disks_in_outage(
+    map: &ClusterMap,
+    share_max_percent: u8,
+    announced: &BTreeSet<NodeId>,
+) -> BTreeSet<DiskId> {
+    let is_missed = |disk: &Disk| {
+        disk.duty == AdminState::InService
+            && !announced.contains(&disk.node)
+            && map.groups_on(disk.id).next().is_some()
+    };
     let (down, up): (Vec<&Disk>, Vec<&Disk>) =
         map.disks().values().partition(|disk| map.disk_health(disk.id) == Health::Down);
     let missed: BTreeSet<DiskId> =

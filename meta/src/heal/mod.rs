@@ -9,7 +9,7 @@
 //! - Groups that were formed below their policy return to legal places, one slot at a time, once there are such places.
 //! - Slots move until groups are well spread and disks equally full ([`rebalance`]).
 //!
-//! It also finds tasks that are finished and disks that are unreliable ([`judge`]), and
+//! It also finds tasks that are finished and disks that are unreliable ([`judge`]), ends [`maintenance`], and
 //! adds groups as the cluster grows ([`grow`]). Each round is bounded. It uses the state and
 //! the leader's knowledge of disks ([`DiskConditions`]), and continues where the previous round ended. A leader that has lost this
 //! position begins again, without harm.
@@ -17,6 +17,7 @@
 mod drain;
 mod grow;
 mod judge;
+mod maintenance;
 mod rebalance;
 mod relieve;
 mod replace;
@@ -32,6 +33,7 @@ use wire::command::Action;
 
 use drain::Drainer;
 use grow::Grower;
+use maintenance::Deadlines;
 use rebalance::Rebalancer;
 use relieve::Reliever;
 use replace::Replacer;
@@ -55,6 +57,7 @@ pub struct Healer {
     replacer: Replacer,
     drainer: Drainer,
     grower: Grower,
+    deadlines: Deadlines,
     reliever: Reliever,
     rebalancer: Rebalancer,
 }
@@ -66,6 +69,8 @@ pub struct DiskConditions {
     pub at: Monotonic,
     /// Disks that have been down for long. Their slots move to other disks.
     pub out: BTreeSet<DiskId>,
+    /// Disks that have been down for long, and are expected back. Their slots move only if a further failure endangers the group.
+    pub expected: BTreeSet<DiskId>,
     /// The space of the disks.
     pub fills: Fills,
     /// Disks that have not reported to this leader yet. They may be full, so they get no slots.
@@ -105,11 +110,14 @@ impl Healer {
             actions.push(Action::Tick(wire::Tick {}));
         }
         actions.extend(judge::verdicts(state, now, conditions));
+        actions.extend(
+            self.deadlines.passed(state, now, conditions.at).into_iter().map(Action::ExpireMaintenance),
+        );
         let growth = self.grower.next(state, conditions.at, conditions.settled_after);
         let mut conditions = judge::with_given_up(state, conditions);
         conditions.fills.closed.extend(&conditions.unheard);
         let conditions = &conditions;
-        let budget = MoveBudget::of(state, &conditions.out);
+        let budget = MoveBudget::of(state, &(&conditions.out | &conditions.expected));
         let mut round =
             Round { state, kv, conditions, layout: None, moves: Vec::new(), limit: budget.repairs };
         self.replacer.next(&mut round)?;
@@ -159,12 +167,12 @@ struct MoveBudget {
 }
 
 impl MoveBudget {
-    /// Counts the slots that are rebuilding. Slots on disks that are out and slots of paused tasks make no progress, so they do
+    /// Counts the slots that are rebuilding. Slots on disks that are `away` and slots of paused tasks make no progress, so they do
     /// not count. Otherwise they would keep other slots, and themselves, from moving.
-    fn of(state: &MetaState, out: &BTreeSet<DiskId>) -> Self {
+    fn of(state: &MetaState, away: &BTreeSet<DiskId>) -> Self {
         let map = state.map();
         let (mut repairs, mut copies) = (0usize, 0usize);
-        for (disk, group) in state.work().all_rebuilds().filter(|(disk, _)| !out.contains(disk)) {
+        for (disk, group) in state.work().all_rebuilds().filter(|(disk, _)| !away.contains(disk)) {
             let slots = map.groups().get(&group).map_or(&[][..], |group| &group.slots);
             let slot = slots.iter().find(|slot| slot.disk == disk);
             if slot.is_some_and(|slot| state.is_paused(slot)) {

@@ -8,23 +8,23 @@
 //! tolerance of the first ones. Some of these may be unable to move for long, so a part of each round checks the other slots in
 //! turn.
 //!
+//! A disk that is expected back keeps its slots, except those of groups that a further failure has left without any tolerance.
+//!
 //! The garbage table has the shards that an abandoned disk keeps. The disk drops them once it is back and the slot is whole
 //! elsewhere. The row of a disk that never returns stays. It does no harm: only that disk gets no slot of the group meanwhile.
 
-use std::collections::BTreeSet;
-
 use env::StorageError;
-use placement::{Cause, Group, Health, Slot, tolerance};
+use placement::{Cause, Group, Health, Slot, SlotState, tolerance};
 use proto::{DiskId, GroupId, SlotIndex, Timestamp};
 
-use super::Round;
+use super::{DiskConditions, Round};
 use crate::state::MetaState;
 use crate::state::work::assign::{can_be_made, spare};
 
 /// Slots that one round checks. Half of them are the most urgent ones, and half are the other slots in turn.
 const SLOTS_MAX: usize = 1024;
 
-/// A slot on a disk that is out. The first number is how many further slots its group may lose.
+/// A slot that has to leave its disk. The first number is how many further slots its group may lose.
 type Ranked = (usize, DiskId, GroupId);
 
 /// Moves slots off these disks. It remembers where the last search ended.
@@ -46,11 +46,10 @@ impl Replacer {
     /// Plans moves off the disks that are out. Slots whose groups have the least tolerance come first, then those that were lost
     /// first. The next search continues after these slots once none of them can move any more.
     pub(super) fn next(&mut self, round: &mut Round<'_>) -> Result<(), StorageError> {
-        let (state, out) = (round.state, &round.conditions.out);
-        if round.left() == 0 || out.is_empty() {
+        if round.left() == 0 {
             return Ok(());
         }
-        let slots = self.to_check(state, out);
+        let slots = self.to_check(round.state, round.conditions);
         let mut candidates: Vec<Candidate<'_>> = Vec::new();
         for (_, disk, group) in &slots {
             candidates.extend(candidate(round, *disk, *group)?);
@@ -70,15 +69,18 @@ impl Replacer {
         Ok(())
     }
 
-    /// Slots on disks that are out: the most urgent ones, then the others, beginning behind the last checked one.
-    fn to_check(&self, state: &MetaState, out: &BTreeSet<DiskId>) -> Vec<Ranked> {
+    /// Slots that have to leave their disks: the most urgent ones, then the others, beginning behind the last checked one.
+    fn to_check(&self, state: &MetaState, conditions: &DiskConditions) -> Vec<Ranked> {
         let of_disk = |disk: &DiskId| {
             let disk = *disk;
             // Slots that cannot be reconstructed come last.
             let rank = |group: &Group| spare(state, group).unwrap_or(usize::MAX);
-            state.map().groups_on(disk).map(move |group| (rank(group), disk, group.id))
+            let must_leave = move |group: &&Group| {
+                conditions.out.contains(&disk) || is_endangered(state, conditions, group)
+            };
+            state.map().groups_on(disk).filter(must_leave).map(move |group| (rank(group), disk, group.id))
         };
-        let mut slots: Vec<Ranked> = out.iter().flat_map(of_disk).collect();
+        let mut slots: Vec<Ranked> = conditions.out.union(&conditions.expected).flat_map(of_disk).collect();
         slots.sort_unstable();
         let urgent = slots.len().min(SLOTS_MAX / 2);
         let (_, others) = slots.split_at_mut(urgent);
@@ -89,21 +91,35 @@ impl Replacer {
     }
 }
 
+/// Whether the group has lost a slot for good, and tolerates no further failure.
+fn is_endangered(state: &MetaState, conditions: &DiskConditions, group: &Group) -> bool {
+    let is_lost = |slot: &Slot| {
+        slot.state == SlotState::Rebuilding { source: None }
+            || slot.disks().any(|disk| conditions.out.contains(&disk))
+    };
+    group.slots.iter().any(is_lost) && spare(state, group) == Some(0)
+}
+
 fn candidate<'a>(
     round: &Round<'a>,
     disk: DiskId,
     group: GroupId,
 ) -> Result<Option<Candidate<'a>>, StorageError> {
-    let (state, map, out) = (round.state, round.state.map(), &round.conditions.out);
+    let Round { state, conditions, .. } = *round;
+    let map = state.map();
     let Some(group) = map.groups().get(&group) else { return Ok(None) };
     let Some(profile) = map.profiles().get(&group.profile) else { return Ok(None) };
     let place = group.slots.iter().position(|slot| slot.disk == disk);
     let Some(slot) = place.and_then(|place| u8::try_from(place).ok()).map(SlotIndex) else { return Ok(None) };
+    let is_given_up = |disk: &DiskId| {
+        conditions.out.contains(disk)
+            || (conditions.expected.contains(disk) && is_endangered(state, conditions, group))
+    };
     let may_go = match group.slot(slot).ok().and_then(Slot::source) {
         // The slot returns to the disk that has the older shards.
         Some(source) if map.disk_health(source) != Health::Down => true,
         // The source has the older shards, too, and may return soon.
-        Some(source) if !out.contains(&source) => false,
+        Some(source) if !is_given_up(&source) => false,
         _ => can_be_made(state, round.kv, group)?,
     };
     let left = tolerance(map, profile, &group.slots, 0);

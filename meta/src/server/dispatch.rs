@@ -37,6 +37,11 @@ impl<E: DaemonEnv> ServerState<E> {
                 self.check_room_for_domain(set).await?;
                 self.command(call, sender).await
             }
+            Call::StartMaintenance(ref start) => {
+                let _alone = self.starting_maintenance.lock().await;
+                self.check_maintenance(start).await?;
+                self.command(call, sender).await
+            }
             Call::NoteVault(note) => self.note_vault(note, sender).await,
             proto::any_command!() => self.command(call, sender).await,
 

@@ -104,8 +104,14 @@ async fn round<E: DaemonEnv>(
     update_health(shared, term).await?;
     let wall = shared.raft.wall();
     let out_disks = shared.read_local(|state| {
-        shared.leader_state(term).liveness.out_disks(now, state.map(), state.cluster_time())
+        shared.leader_state(term).liveness.out_disks(
+            now,
+            state.map(),
+            state.cluster_time(),
+            &state.nodes_in_maintenance(),
+        )
     });
+    let expected = out_disks.expected.clone();
     memory.learn(out_disks);
     let Memory { healer, scrubs, expiry, out, .. } = memory;
     let conditions = shared.read_local(|state| {
@@ -113,6 +119,7 @@ async fn round<E: DaemonEnv>(
         DiskConditions {
             at: now,
             out: out.clone(),
+            expected,
             fills: liveness.fills(state.map(), shared.options.fullness),
             unheard: liveness.unheard_disks(state.map()).collect(),
             without_room: liveness.without_room().collect(),

@@ -9,7 +9,7 @@ use env::{Clock, DaemonEnv, Rng, Spawn};
 use proto::limits::TIMEOUT_MS_MAX;
 use proto::wire::can_stop::Daemons;
 use proto::wire::command::Action;
-use proto::{ClusterId, DiskId, ErrorCode, Failure, InvalidInput, Level, MetaId, Serial, wire};
+use proto::{ClusterId, DiskId, ErrorCode, Failure, InvalidInput, Level, MetaId, NodeId, Serial, wire};
 use tokio::sync::{OwnedRwLockReadGuard, oneshot};
 use tracing::info;
 
@@ -164,7 +164,11 @@ impl<E: DaemonEnv> ServerState<E> {
                 Daemons::Node(_) => {}
             }
             if !reply.members.is_empty() {
-                reply.obstacles.extend(voters.obstacle_to_stop(&reply.members)?);
+                let in_racks = state.upkeep().maintenance.iter().filter(|row| row.with_rack);
+                let in_racks = in_racks.map(|row| NodeId(row.node)).collect();
+                let announced = voters.in_racks_of(map, &in_racks).filter(|id| !reply.members.contains(id));
+                let stopped = Vec::from_iter(reply.members.iter().copied().chain(announced));
+                reply.obstacles.extend(voters.obstacle_to_stop(&stopped)?);
                 if self.raft.is_membership_changing() {
                     reply
                         .obstacles
@@ -186,6 +190,19 @@ impl<E: DaemonEnv> ServerState<E> {
             Ok(wire::CanStopReply { yes: reply.obstacles.is_empty(), ..reply })
         });
         answered.map_err(failed)
+    }
+
+    /// Refuses a maintenance of daemons that cannot stop, unless it is forced.
+    pub(super) async fn check_maintenance(&self, start: &wire::StartMaintenance) -> Result<(), Failure> {
+        let Some(question) = start.of.clone().filter(|_| !start.force) else { return Ok(()) };
+        let answer = self.can_stop(question).await?;
+        let is_carried_out =
+            || self.raft.replica().read(|state, kv| state.is_carried_out(kv, &start.command_id));
+        if answer.yes || is_carried_out().map_err(failed)? {
+            return Ok(());
+        }
+        let sentence = format!("these daemons cannot stop now: {}", answer.obstacles.join("; "));
+        Err(Failure::new(ErrorCode::PreconditionFailed, sentence))
     }
 
     /// The metadata servers, as this leader sees them.

@@ -165,7 +165,10 @@ impl<E: DaemonEnv> ServerState<E> {
             known.insert(node, software);
             certificate_ends.insert(node, beat.certificate_end_ms);
             power.insert(node, beat.power);
+            let retired =
+                state.map().disks_of(node).filter(|disk| disk.duty == placement::AdminState::Retired);
             Ok(wire::HeartbeatReply {
+                retired_disks: retired.map(|disk| disk.id.0).collect(),
                 map_version: state.map().version(),
                 work: assign::has_work(state, node),
                 repair_bytes_per_s: self.options.throttle.repair_bytes_per_s,

@@ -61,6 +61,8 @@ pub(super) struct ServerState<E: DaemonEnv> {
     pub(super) forecasting: tokio::sync::Mutex<()>,
     /// Held while changes of health are proposed, so that each is proposed once.
     pub(super) updating_health: tokio::sync::Mutex<()>,
+    /// Held from the check of a maintenance until it is recorded, so that the next check knows of it.
+    pub(super) starting_maintenance: tokio::sync::Mutex<()>,
     /// Held while all nodes are probed. The value is the end of the last such probe.
     pub(super) probing: tokio::sync::Mutex<Monotonic>,
     /// The time at which each node last answered a probe.
@@ -183,6 +185,7 @@ impl<E: DaemonEnv> ServerState<E> {
             joining: tokio::sync::Mutex::default(),
             forecasting: tokio::sync::Mutex::default(),
             updating_health: tokio::sync::Mutex::default(),
+            starting_maintenance: tokio::sync::Mutex::default(),
             probing: tokio::sync::Mutex::default(),
             answered_probes: Lock::default(),
             warned_of_lost_data: AtomicBool::new(false),

@@ -84,6 +84,7 @@ impl<E: DaemonEnv> ServerState<E> {
         let out_disks = leader_state.liveness.last_out_disks();
         reply.disks_held_back = out_disks.held_back.iter().map(|disk| disk.0).collect();
         reply.disks_out = out_disks.disks.iter().map(|disk| disk.0).collect();
+        reply.disks_expected = out_disks.expected.iter().map(|disk| disk.0).collect();
         Ok(reply)
     }
 }

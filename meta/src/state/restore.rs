@@ -54,7 +54,7 @@ impl MetaState {
             state_ms: self.orphan_time().as_millis(),
             orphans_kept_until_ms: now.as_millis().saturating_add(ORPHANS_KEPT_MS),
         };
-        self.change_maintenance(&mut tx, |row| row.restoration = Some(restoration));
+        self.change_upkeep(&mut tx, |row| row.restoration = Some(restoration));
         self.record(&mut tx, None, Act::new("restore-metadata", format!("changes until {now} are lost")))?;
         for tenant in removed {
             self.forget_access_keys(&mut tx, tenant);

@@ -79,6 +79,9 @@ codes! {
     NODE_SILENT, Storage, Warning, "2m", "clusterctl node ls",
         "A storage server does not answer.",
         "Un serveur de stockage ne répond pas.";
+    NODE_AWAY, Storage, Info, "2m", "clusterctl maintenance ls",
+        "A storage server is switched off for planned work.",
+        "Un serveur de stockage est arrêté pour une intervention prévue.";
     NODE_UNREACHABLE, Storage, Critical, "1m", "clusterctl health",
         "A storage server is running, but cannot be reached over the network.",
         "Un serveur de stockage fonctionne, mais reste injoignable par le réseau.";
@@ -202,6 +205,9 @@ codes! {
     FULL_DISKS_UNDECIDED, Notice, Warning, "1h", "clusterctl protect full-disks refuse-writes",
         "When the disks fill up, deleted files are erased early. The operators have to confirm or change this.",
         "Si les disques se remplissent, les fichiers supprimés sont effacés plus tôt. Les exploitants doivent confirmer ou changer ce réglage.";
+    MAINTENANCE, Notice, Info, "0s", "clusterctl maintenance ls",
+        "The operators have announced work on a storage server.",
+        "Les exploitants ont annoncé une intervention sur un serveur de stockage.";
     VAULT_NO_DRILL, Notice, Warning, "1h", "clusterctl vault status",
         "The operators have never checked that they can open the encrypted copy.",
         "Les exploitants n’ont jamais vérifié qu’ils peuvent ouvrir la copie chiffrée.";

@@ -1,6 +1,7 @@
 //! Advice for a cluster that works. Notices have codes and alerts, but do not change the exit status of `clusterctl`.
 
 use proto::limits::DAY_MS;
+use proto::text::quoted;
 use proto::{Timestamp, wire};
 
 use super::{Problem, Subject};
@@ -18,6 +19,7 @@ pub fn notices(status: &wire::GetStatusReply, tenants: &[wire::Tenant]) -> Vec<P
     let of_cluster = [purges_held(status), undecided(status), backups(status)].into_iter().flatten();
     let gateways = status.gateways.iter().filter_map(silent_gateway).chain(super::sealing::notices(status));
     of_cluster
+        .chain(status.maintenance().iter().map(maintenance))
         .chain(gateways)
         .chain(super::vault::undrilled(status, false))
         .chain(tenants.iter().filter_map(quota))
@@ -28,6 +30,20 @@ pub fn notices(status: &wire::GetStatusReply, tenants: &[wire::Tenant]) -> Vec<P
 
 pub(super) fn of_cluster(code: &'static str, text: String, next: &str) -> Problem {
     Problem { code, subject: Subject::Cluster, text, next: next.to_owned() }
+}
+
+fn maintenance(row: &wire::Maintenance) -> Problem {
+    let reason = if row.reason.is_empty() { String::new() } else { format!(": {}", quoted(&row.reason)) };
+    Problem {
+        code: "MAINTENANCE",
+        subject: Subject::Node(row.node),
+        text: format!(
+            "node {} is in maintenance until {}{reason}",
+            row.node,
+            Timestamp::from_millis(row.until_ms)
+        ),
+        next: format!("when the work is done: clusterctl maintenance end node {}", row.node),
+    }
 }
 
 fn purges_held(status: &wire::GetStatusReply) -> Option<Problem> {

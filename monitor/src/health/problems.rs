@@ -125,7 +125,20 @@ fn nodes(status: &wire::GetStatusReply, list: &mut List) {
         // A node that was removed, or has no disk, stores nothing.
         let keeps = served_disks(status).any(|(disk, _)| disk.node == node.id);
         let is_heard = of.heard_ms_ago.is_some_and(|ms| ms <= HEARD_MS_MAX);
-        if keeps && of.is_unreachable {
+        let maintenance = status.maintenance_of(node.id).filter(|_| health(node.health) != "up" && !is_heard);
+        if let Some(maintenance) = maintenance.filter(|_| keeps) {
+            let until = proto::Timestamp::from_millis(maintenance.until_ms);
+            let text = format!(
+                "node {} in rack {} is away for maintenance: its slots stay until {until}, unless a further failure endangers \
+                 their groups",
+                node.id, node.rack
+            );
+            let next = format!(
+                "start it before then; for more time: clusterctl maintenance start node {} --for TIME",
+                node.id
+            );
+            list.add("NODE_AWAY", Subject::Node(node.id), text, &next);
+        } else if keeps && of.is_unreachable {
             let text = format!(
                 "node {} in rack {} does not answer the leader at {}, though it has registered or sends heartbeats",
                 node.id, node.rack, node.address

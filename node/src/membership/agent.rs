@@ -262,6 +262,7 @@ async fn beat_once<E: DaemonEnv>(node: &Node<E>) -> Result<(), Failure> {
     node.repair.repair_pace.set(reply.repair_bytes_per_s);
     node.repair.move_pace.set(reply.move_bytes_per_s);
     node.scrub.orders.set(reply.scrubs);
+    node.disks.close_retired(&reply.retired_disks);
     if reply.map_version != known {
         node.membership.outdated.notify_one();
     } else if reply.work {

@@ -1,6 +1,7 @@
 //! The parts of a log while its index is brought up to date, and the errors that can prevent it.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::AtomicU64;
 
 use env::{Disk, Kv};
 
@@ -49,6 +50,8 @@ pub(super) struct LogParts<'a, D: Disk, K: Kv> {
     pub(super) index: Index<K>,
     /// The segments whose files exist.
     pub(super) there: BTreeSet<SegmentId>,
+    /// Counts each segment that is opened to be read.
+    pub(super) segments_read: &'a AtomicU64,
 }
 
 /// The store's error for a problem of its index.

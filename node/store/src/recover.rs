@@ -1,6 +1,7 @@
 //! Opening a log: from the index's position on, or from all segments.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use env::{AlignedBuf, Disk, DiskFile, Kv, Priority, Read, StorageError, StorageErrorKind};
 use tracing::{info, warn};
@@ -31,6 +32,7 @@ pub(super) async fn recover<D: Disk, K: Kv>(
     kv: K,
     identity: DiskIdentity,
     segment_bytes: u64,
+    segments_read: &AtomicU64,
 ) -> Result<(Index<K>, Tail), StoreError> {
     let names = disk.list().await.map_err(|error| StoreError::failed(&error))?;
     // A process that died may have created segments whose names are not flushed.
@@ -45,7 +47,7 @@ pub(super) async fn recover<D: Disk, K: Kv>(
             (index, None)
         }
     };
-    let mut parts = LogParts { disk, identity, segment_bytes, index, there };
+    let mut parts = LogParts { disk, identity, segment_bytes, index, there, segments_read };
     let resumed = match position {
         Some(position) => parts.resume(position).await,
         None => Ok(None),
@@ -94,6 +96,7 @@ impl<D: Disk, K: Kv> LogParts<'_, D, K> {
     }
 
     pub(super) async fn open(&self, segment: SegmentId) -> Result<D::File, StorageError> {
+        self.segments_read.fetch_add(1, Ordering::Relaxed);
         self.disk.open(&segment_file(segment)).await
     }
 

@@ -281,6 +281,8 @@ pub struct StoreReport {
     pub engine: String,
     /// Damaged blocks and records that were found since the store was opened.
     pub damaged_blocks: u64,
+    /// True when the disk cannot even be read. A disk that only refuses writes still serves its shards.
+    pub is_unreadable: bool,
     /// True when there is no room for an ordinary write.
     pub full: bool,
 }

@@ -69,8 +69,24 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
         superblock: Superblock,
         limit_bytes: Option<u64>,
     ) -> Result<(Self, impl Future<Output = ()> + Send + 'static), StoreError> {
+        Self::open_counting(disk, kv, superblock, limit_bytes, &AtomicU64::new(0)).await
+    }
+
+    /// Opens the store as [`open`](Self::open) does, and counts the segments that it reads for that. A rebuild of the index reads
+    /// all segments, which takes hours on a large disk.
+    ///
+    /// # Errors
+    ///
+    /// Those of `open`.
+    pub async fn open_counting(
+        disk: D,
+        kv: K,
+        superblock: Superblock,
+        limit_bytes: Option<u64>,
+        segments_read: &AtomicU64,
+    ) -> Result<(Self, impl Future<Output = ()> + Send + use<D, K>), StoreError> {
         let (identity, segment_bytes) = (superblock.identity(), superblock.segment_bytes);
-        let recovered = recover::recover(&disk, kv, identity, segment_bytes).await;
+        let recovered = recover::recover(&disk, kv, identity, segment_bytes, segments_read).await;
         if matches!(recovered, Err(StoreError::IndexDamaged(_))) {
             mark::leave(&disk).await;
         }
@@ -382,6 +398,7 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
     fn report_with(&self, silence: Option<String>) -> StoreReport {
         let inner = &*self.inner;
         let failed = inner.failure.get();
+        let is_unreadable = silence.is_some();
         let (failure, trouble) = match (failed, silence) {
             (Some(failed), _) => (Some(failed.cause.clone()), failed.trouble),
             (None, Some(silence)) => (Some(silence), DiskTrouble::Broken),
@@ -398,6 +415,7 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
             shards: inner.index.shards(),
             failure,
             trouble,
+            is_unreadable,
             engine: inner.disk.engine(),
             damaged_blocks: inner.damaged_blocks.load(Ordering::Relaxed),
             full: free_space.is_full(used_bytes),

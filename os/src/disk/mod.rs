@@ -19,11 +19,11 @@ mod errors;
 mod file;
 mod lanes;
 mod load;
+mod mounts;
 mod response_timer;
 mod ring;
 mod transfer;
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -39,6 +39,7 @@ pub use self::engine::EngineChoice;
 use self::engine::{Cache, IoFailure};
 pub use self::file::OsFile;
 use self::lanes::Lanes;
+pub use self::mounts::is_mount_point;
 use self::ring::Ring;
 use crate::flush::{self, Broken, GroupFlush};
 use crate::locked::Locked;
@@ -72,27 +73,15 @@ impl OsDisks {
     }
 }
 
-/// Whether a file system is mounted at this directory. If not, the directory lies on the file system of its parent.
-///
-/// # Errors
-///
-/// The errors of the system.
-pub fn is_mount_point(path: &Path) -> io::Result<bool> {
-    let (own, above) = (fs::stat(path)?, fs::stat(path.join(".."))?);
-    Ok(own.st_dev != above.st_dev || own.st_ino == above.st_ino)
-}
-
 impl Disks for OsDisks {
     type Disk = OsDisk;
 
     async fn open(&self, path: &str) -> Result<OsDisk, StorageError> {
         let (path, Self { choice, only_mounted }) = (PathBuf::from(path), *self);
         flush::run(move || {
-            if only_mounted && matches!(is_mount_point(&path), Ok(false)) {
-                let what = format!("nothing is mounted at {}", path.display());
-                return Err(StorageError::new(StorageErrorKind::NotFound, what));
-            }
-            OsDisk::open_now(path, choice)
+            limits::raise_open_files();
+            let directory = mounts::open_directory(&path, only_mounted)?;
+            OsDisk::open_now(path, directory, choice)
         })
         .await
     }
@@ -117,11 +106,7 @@ struct OpenDisk {
 }
 
 impl OsDisk {
-    fn open_now(path: PathBuf, choice: EngineChoice) -> Result<Self, StorageError> {
-        limits::raise_open_files();
-        let what = || format!("cannot open the disk {}", path.display());
-        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let directory = fs::open(&path, flags, Mode::empty()).map_err(|e| errors::from(e, what()))?;
+    fn open_now(path: PathBuf, directory: OwnedFd, choice: EngineChoice) -> Result<Self, StorageError> {
         let lock = lock(&directory, &path)?;
         let cache = Cache::of(&lock);
         let ring = match choice {

@@ -12,8 +12,8 @@
 
 use super::Allowance::{Locks, Settings};
 use super::texts::{
-    bypass, key_change, loss_rules, one_or_all, quota, rate_limit, settings, signed_change, span, task,
-    task_change,
+    bypass, daemons, key_change, loss_rules, maintenance, one_or_all, quota, rate_limit, settings,
+    signed_change, span, task, task_change,
 };
 use super::{Approval, AuditContext, AuditText, ToReply, attested, record, s3_level};
 use crate::change::path;
@@ -327,6 +327,16 @@ commands! {
             handler: set_task -> Task, id: Some(&set.command_id), level: Level::FIRST,
             audit: Some(record("set-task", task_change(set))), approval: Approval::None,
         }
+        StartMaintenance(start) {
+            call: "start-maintenance" -> StartMaintenanceReply, nobody, [Operator],
+            handler: start_maintenance -> Done, id: Some(&start.command_id), level: Level::MAINTENANCE,
+            audit: Some(record("start-maintenance", maintenance(start))), approval: Approval::None,
+        }
+        EndMaintenance(end) {
+            call: "end-maintenance" -> EndMaintenanceReply, nobody, [Operator],
+            handler: end_maintenance -> Done, id: Some(&end.command_id), level: Level::MAINTENANCE,
+            audit: Some(record("end-maintenance", daemons(end.of.as_ref()))), approval: Approval::None,
+        }
         Undrain(undrain) {
             call: "undrain" -> UndrainReply, nobody, [Operator],
             handler: undrain -> Done, id: Some(&undrain.command_id), level: Level::FIRST,
@@ -377,6 +387,7 @@ commands! {
             handler: fail_disk -> Task, id: None, level: Level::FIRST,
             audit: Some(record("fail-disk", format!("disk {}, {}", fail.disk, quoted(&fail.reason)))), approval: Approval::None,
         }
+        ExpireMaintenance(_) { handler: expire_maintenance -> Done, id: None, level: Level::MAINTENANCE, audit: None, approval: Approval::None, }
         Tick(_) { handler: tick -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
         SetHealth(_) { handler: set_health -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
         FormSubstitutes(_) { handler: form_substitutes -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }

@@ -6,6 +6,7 @@ use crate::change::path;
 use crate::limits::NO_QUOTA;
 use crate::text::quoted;
 use crate::time::Period;
+use crate::wire::can_stop::Daemons;
 use crate::{Level, Timestamp, wire};
 
 pub(super) fn bypass(is_set: bool) -> &'static str {
@@ -61,6 +62,25 @@ pub(super) fn task(begin: &wire::BeginTask) -> String {
         text("bucket", &begin.bucket),
     ]
     .concat()
+}
+
+pub(super) fn daemons(of: Option<&wire::CanStop>) -> String {
+    match of.and_then(|of| of.daemons.as_ref()) {
+        Some(Daemons::Meta(id)) => format!("metadata server {id}"),
+        Some(Daemons::Node(id)) => format!("node {id}"),
+        Some(Daemons::Rack(rack)) => format!("rack {}", quoted(rack)),
+        None => String::new(),
+    }
+}
+
+pub(super) fn maintenance(start: &wire::StartMaintenance) -> String {
+    let forced = if start.force { ", forced" } else { "" };
+    format!(
+        "{} for {}{forced}, {}",
+        daemons(start.of.as_ref()),
+        Period(start.duration_ms),
+        quoted(&start.reason)
+    )
 }
 
 /// The text of an expiry rule below level 3.

@@ -53,7 +53,7 @@ use crate::load::{gateway, import, portal};
 use crate::world::cluster::Cluster;
 use crate::world::oracle::{self, Metadata, Rows};
 use crate::world::traffic::rules::{FENCING, QUORUM};
-use crate::world::verdict::{AVAILABILITY, RESTORED};
+use crate::world::verdict::{AVAILABILITY, MAINTENANCE, RESTORED};
 
 pub use convergence::healing;
 pub(crate) use convergence::whole_again;
@@ -245,6 +245,12 @@ pub const TABLE: &[Checker] = &[
         "a paused drain costs no redundancy, and a drain whose target fills up ends or says what blocks it",
         "drains take days, and disks fail meanwhile",
         "checkers/drains.rs",
+    ),
+    checker(
+        MAINTENANCE,
+        "no slot leaves a node in maintenance unless its group has another failure",
+        "a short absence would cost days of repair and rebalance",
+        "faults/admin/maintenance.rs",
     ),
     checker(
         outages::NAME,

@@ -57,6 +57,7 @@ pub async fn calm(cluster: &Arc<Cluster>) {
     admin::conclude(cluster).await;
     replace_what_is_needed(cluster);
     wait(cluster, BOOT_LIMIT, "machines are not up", all_are_up).await;
+    wait(cluster, BOOT_LIMIT, "a running node has not taken a new disk", all_are_formatted).await;
     // The tasks of operators may depend on these nodes.
     restart_nodes_with_broken_disks(cluster).await;
     confirm_labels(cluster).await;
@@ -102,6 +103,12 @@ fn everything(cluster: &Cluster) -> Vec<Process> {
 
 fn all_are_up(cluster: &Cluster) -> bool {
     everything(cluster).iter().all(|process| process.host().is_alive())
+}
+
+/// Whether each disk that has room for a superblock has files.
+fn all_are_formatted(cluster: &Cluster) -> bool {
+    let devices = victims::disks(cluster).into_iter().filter_map(|disk| disk.device());
+    devices.filter(|device| device.occupied_bytes() == 0).all(|device| !device.files().is_empty())
 }
 
 async fn wait(cluster: &Cluster, limit: Duration, what: &str, done: impl Fn(&Cluster) -> bool) {

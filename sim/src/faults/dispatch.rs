@@ -97,6 +97,7 @@ fn perform(fault: &Fault<'_>) -> Outcome {
         FaultClass::Rebalance => admin::rebalance(fault),
         FaultClass::SetTask => admin::set_task(fault),
         FaultClass::Scrub => admin::scrub(fault),
+        FaultClass::Maintenance => admin::maintain(fault),
         FaultClass::Upgrade => admin::upgrade(fault),
         FaultClass::SecondDaemon => processes::second_daemon(fault),
         FaultClass::DiskReadOnly => storage::read_only(fault),

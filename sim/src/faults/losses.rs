@@ -20,6 +20,8 @@ use crate::world::process::lock;
 const REPLACED_PPM: u32 = 500_000;
 /// How often the operator first inserts a wrong disk, in a million.
 const WRONG_PPM: u32 = 400_000;
+/// How often the operator restarts the node for a new disk, in a million.
+const RESTARTED_PPM: u32 = 250_000;
 /// Delay until the replacement, in milliseconds.
 const REPLACED_MS: (u64, u64) = (500, 20_000);
 
@@ -101,7 +103,7 @@ fn take_away(disk: &DiskAt) {
     }
 }
 
-/// An operator replaces a disk that is no longer needed by a new empty disk, and restarts the node.
+/// An operator replaces a disk that is no longer needed by a new empty disk.
 pub(super) fn swap_disk(cluster: &Arc<Cluster>, disk: &DiskAt) {
     let capacity_bytes = active::capacity_bytes(cluster, disk);
     lock(&cluster.faults.lost).disks.insert((disk.node, disk.path.clone()), capacity_bytes);
@@ -120,7 +122,7 @@ pub(super) fn take_away_all(cluster: &Cluster, node: &NodeHost) {
     }
 }
 
-/// An operator puts a new empty disk in the place of one that is lost, and restarts the node.
+/// An operator puts a new empty disk in the place of one that is lost. The running node has to take it.
 pub(super) fn replace_disk(cluster: &Arc<Cluster>, node: NodeId, path: &str) {
     let Some(capacity_bytes) = lock(&cluster.faults.lost).disks.remove(&(node, path.to_owned())) else {
         return;
@@ -134,7 +136,13 @@ pub(super) fn replace_disk(cluster: &Arc<Cluster>, node: NodeId, path: &str) {
     cluster.world.probe("a lost disk was replaced");
     cluster.insert_disk(host, path, capacity_bytes);
     active::apply_normal_delays(cluster);
-    node.stop();
+    if cluster
+        .world
+        .stream(&format!("swap {} {path} {:?}", node.id, cluster.world.now()))
+        .chance(RESTARTED_PPM)
+    {
+        node.stop();
+    }
 }
 
 /// An operator puts a new node in the rack of one that is lost, with the same disks.

@@ -65,6 +65,8 @@ impl Step<'_> {
             Action::CreateProfile(_) => "create-profile",
             Action::BeginTask(_) => "begin-task",
             Action::SetTask(_) => "set-task",
+            Action::StartMaintenance(_) => "start-maintenance",
+            Action::EndMaintenance(_) => "end-maintenance",
             Action::Undrain(_) => "undrain",
             Action::SetProfile(_) => "set-profile",
             Action::DeleteProfile(_) => "delete-profile",

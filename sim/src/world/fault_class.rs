@@ -129,6 +129,8 @@ classes! {
     Scrub = "scrub",
     /// An operator upgrades daemons, returns to the previous version, and finalizes the upgrade.
     Upgrade = "upgrade",
+    /// An operator announces work on a node or a rack, and switches it off for a while.
+    Maintenance = "maintenance",
     /// An operator starts a second daemon of a node, which finds the disks in use.
     SecondDaemon = "second-daemon",
     /// The file system of a disk is read-only for a while.
@@ -276,6 +278,7 @@ impl FaultClass {
                 | Self::SetTask
                 | Self::Scrub
                 | Self::Upgrade
+                | Self::Maintenance
         )
     }
 

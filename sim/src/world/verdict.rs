@@ -58,6 +58,8 @@ pub(crate) const AVAILABILITY: &str = "availability";
 pub(crate) const WRECKS: &str = "wrecks";
 /// The name of the checker for restores of the metadata. Faults report under it, too.
 pub(crate) const RESTORED: &str = "restored";
+/// The name of the checker for slots that leave a node in maintenance. It is part of that fault.
+pub(crate) const MAINTENANCE: &str = "maintenance";
 /// The name of the checker for invalid requests that were not refused. Faults report under it, too.
 pub(crate) const REFUSALS: &str = "refusals";
 

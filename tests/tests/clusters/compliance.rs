@@ -59,6 +59,7 @@ impl Attack {
             wire::ExpiryRule { id: "all".into(), after_ms: 1, older_after_ms: 1, ..Default::default() };
         let (tag, mut crc) = (TenantTag::of(&"demo".parse().expect("a name")).0, codec::Crc32c::new());
         crc.update(PAYLOAD);
+        let node = wire::CanStop { daemons: Some(wire::can_stop::Daemons::Node(place.node)) };
         match call {
             Call::WriteShard(_) => vec![
                 call!(WriteShard, shard: shard, disk: place.disk, epoch: extent.epoch, tenant_tag: tag, block_crc32c: [crc.finish()]),
@@ -105,6 +106,12 @@ impl Attack {
             Call::DeleteProfile(_) => {
                 vec![call!(DeleteProfile, name: "rs-4-2", command_id: self.command_id())]
             }
+            Call::StartMaintenance(_) => {
+                vec![
+                    call!(StartMaintenance, of: node, duration_ms: 1000_u64, force: true, command_id: self.command_id()),
+                ]
+            }
+            Call::EndMaintenance(_) => vec![call!(EndMaintenance, of: node, command_id: self.command_id())],
             Call::SetBucketProfile(_) => vec![command!(SetBucketProfile, profile: "rs-4-2")],
             Call::ForgetNode(_) => vec![call!(ForgetNode, node: place.node, command_id: self.command_id())],
             Call::RemoveMember(_) => vec![call!(RemoveMember, id: LIAR)],

@@ -18,6 +18,7 @@ mod healing;
 mod hostile;
 mod init;
 mod library;
+mod maintenance;
 mod monitoring;
 mod objects;
 mod offline;

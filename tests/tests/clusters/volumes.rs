@@ -20,10 +20,17 @@ impl Volume {
     /// A real file system in an image beside `path`.
     pub(crate) fn ext4(path: PathBuf, mebibytes: u64) -> Self {
         let image = path.with_extension("image");
+        // An earlier image here may still belong to a loop device.
+        fs::remove_file(&image).ok();
         File::create(&image).and_then(|file| file.set_len(mebibytes << 20)).expect("an image");
         program::run(Command::new("mkfs.ext4").args(["-q", "-b", "4096"]).arg(&image)).ok();
         program::run(Command::new("mount").args(["-o", "loop,nobarrier"]).args([&image, &path])).ok();
         Self(path)
+    }
+
+    /// Returns false while a process uses the file system.
+    pub(crate) fn unmount(&self) -> bool {
+        program::run(Command::new("umount").arg(&self.0)).code == Some(0)
     }
 
     fn mount(path: PathBuf) -> Self {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use client::Admin;
 use os::Host;
-use proto::{DiskId, wire};
+use proto::{DiskId, NodeId, wire};
 use serde_json::json;
 use wire::{Duty, TaskKind};
 
@@ -96,19 +96,17 @@ fn steps(old: &wire::Disk, has_new: bool) -> String {
     let pull = if serves {
         "after step 1, since it still serves data"
     } else {
-        "now or later, since it serves no data"
+        "after step 1; or now, if the node has closed it because it cannot be read"
     };
     let mut lines = vec![
         format!("steps to replace disk {id} ({name} of node {node}, {}):", health(old.health)),
         "  1. the cluster moves its slots to other disks; this command waits".to_owned(),
     ];
-    if has_new {
-        lines.push(format!("  2. remove the disk {pull}"));
-    } else {
-        lines.push(format!("  2. stop the daemon of node {node} and remove the disk {pull}"));
+    lines.push(format!("  2. unmount and remove the disk {pull}"));
+    if !has_new {
         lines.push(format!(
-            "  3. mount the new disk, empty, at the path of {name} in the node's configuration, and start the daemon: it \
-             begins to use the disk automatically"
+            "  3. mount the new disk, empty, at the path of {name} in the node's configuration: the running node takes it \
+             (a node older than 0.4.0 has to be stopped for steps 2 and 3)"
         ));
     }
     lines.push("  4. the new disk registers and gets a new id; this command waits".to_owned());
@@ -134,6 +132,7 @@ async fn wait_for_new(
     new: Option<DiskId>,
 ) -> anyhow::Result<wire::Disk> {
     let mut is_announced = false;
+    let mut told = None;
     loop {
         let map = admin.map().await?;
         if let Some(new) = successor(&map, old, new) {
@@ -148,7 +147,22 @@ async fn wait_for_new(
         if !std::mem::replace(&mut is_announced, true) {
             say(session, "waiting for the new disk; you can interrupt this command and run it again");
         }
+        let bay = state_of_bay(admin, &map, old).await;
+        if let Some(bay) = bay.filter(|bay| new.is_none() && told.as_ref() != Some(bay)) {
+            say(session, &format!("{} of node {}: {bay}", old.name, old.node));
+            told = Some(bay);
+        }
         tokio::time::sleep(POLL).await;
+    }
+}
+
+/// The node's own words about the place of a retired disk. `None` while it has a working disk open there, or does not answer.
+async fn state_of_bay(admin: &Admin<Host>, map: &wire::Map, old: &wire::Disk) -> Option<String> {
+    let node = map.nodes.iter().find(|node| node.id == old.node && node.health() == wire::Health::Up)?;
+    let info = admin.node_info(&node.address, NodeId(node.id)).await.ok()?;
+    match info.disks.into_iter().find(|report| report.name == old.name) {
+        None => Some("the disk is closed, and can be unmounted".to_owned()),
+        Some(report) => Some(report.failure).filter(|failure| !failure.is_empty()),
     }
 }
 
@@ -204,7 +218,7 @@ mod tests {
         assert_eq!(successor(&map, &old, None), None);
     }
 
-    /// A disk that still serves must not be removed yet. A failed disk can be removed at once.
+    /// A disk that still serves must not be removed yet. A dead disk can be removed at once.
     #[test]
     fn steps_fit_the_disk() {
         let (up, down) = (wire::Health::Up, wire::Health::Down);
@@ -212,6 +226,6 @@ mod tests {
         assert!(text.contains("destroy its encryption key"), "{text}");
         assert!(text.contains("after step 1") && text.contains("path of bay-1"), "{text}");
         let text = steps(&disk(7, 3, "bay-1", down, Duty::Failed), true);
-        assert!(text.contains("now or later") && !text.contains("3. mount"), "{text}");
+        assert!(text.contains("or now, if") && !text.contains("3. mount"), "{text}");
     }
 }

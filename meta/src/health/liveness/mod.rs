@@ -49,6 +49,8 @@ pub struct Liveness {
     nodes: BTreeMap<NodeId, NodeReport>,
     /// For each disk that was down at every check, the time of the first such check.
     down_since: BTreeMap<DiskId, Monotonic>,
+    /// For each disk that is being opened, the most segments that its node has read for that, and when it reported this number.
+    opening: BTreeMap<DiskId, (u64, Monotonic)>,
     returns: BTreeMap<NodeId, Returns>,
     slowness: Slowness,
     pub(crate) reachability: Reachability,
@@ -73,6 +75,8 @@ pub struct OutDisks {
     /// Disks that are not out, since their failure looks like an outage. Their slots stay until an operator says that the disks
     /// are lost.
     pub held_back: BTreeSet<DiskId>,
+    /// Disks that are not out, since they are expected back: their node is in maintenance, or makes progress in opening them.
+    pub expected: BTreeSet<DiskId>,
 }
 
 #[derive(Clone, Debug)]
@@ -117,6 +121,7 @@ impl Liveness {
             detection: detection.clone(),
             nodes: BTreeMap::new(),
             down_since: BTreeMap::new(),
+            opening: BTreeMap::new(),
             returns: BTreeMap::new(),
             slowness: Slowness::default(),
             reachability: Reachability::default(),
@@ -167,8 +172,15 @@ impl Liveness {
             known.filter(|disk| disk.duty != AdminState::Retired).map(|disk| disk.id).max()
         };
         let closed = others.into_iter().filter(|report| !report.failure.is_empty());
-        let closed = closed.filter_map(|report| Some((of_name(&report.name)?, DiskFailure::of(&report))));
-        let closed = closed.filter(|(disk, _)| !disks.contains_key(disk)).collect();
+        let closed = closed.filter_map(|report| Some((of_name(&report.name)?, report)));
+        let closed = Vec::from_iter(closed.filter(|(disk, _)| !disks.contains_key(disk)));
+        for (disk, report) in &closed {
+            // A node that begins again and again makes no progress.
+            if report.segments_read > self.opening.get(disk).map_or(0, |(most, _)| *most) {
+                self.opening.insert(*disk, (report.segments_read, now));
+            }
+        }
+        let closed = closed.iter().map(|(disk, report)| (*disk, DiskFailure::of(report))).collect();
         let fullest_percent = disks.values().map(fill_percent).max().unwrap_or(0);
         let unheard = NodeReport::unheard(incarnation, now);
         self.nodes.insert(node, NodeReport { disks: Some(disks), fullest_percent, closed, ..unheard });
@@ -365,14 +377,21 @@ impl Liveness {
     ///
     /// All disks are held back while more than [`Detection::out_share_max_percent`] of the disks are down at once. The disks of a
     /// rack that is down as a whole are held back, too, unless that setting is 100. Disks that are drained or given up are never
-    /// held back.
+    /// held back, and never expected. Neither is a disk expected that its node reports as broken.
     ///
     /// A disk without a slot in any group has no data to lose, so it does not count among the disks that are down. Otherwise dead
     /// disks that were replaced would add up over the years.
-    pub fn out_disks(&mut self, now: Monotonic, map: &ClusterMap, cluster_time: Timestamp) -> OutDisks {
+    pub fn out_disks(
+        &mut self,
+        now: Monotonic,
+        map: &ClusterMap,
+        cluster_time: Timestamp,
+        in_maintenance: &BTreeSet<NodeId>,
+    ) -> OutDisks {
         let is_down = |disk: DiskId| map.disk_health(disk) == Health::Down;
         let down: Vec<DiskId> = map.disks().keys().copied().filter(|disk| is_down(*disk)).collect();
         self.down_since.retain(|disk, _| is_down(*disk));
+        self.opening.retain(|disk, _| is_down(*disk));
         for disk in &down {
             self.down_since.entry(*disk).or_insert(now);
         }
@@ -392,14 +411,20 @@ impl Liveness {
             let seen = self.down_since.get(disk).map_or(Duration::ZERO, |since| now.since(*since));
             seen >= out_after || (seen >= down_after && known_down(disk) >= out_after)
         };
-        let out: BTreeSet<DiskId> = missed.into_iter().filter(is_out).collect();
+        let is_expected = |disk: &DiskId| {
+            let is_broken = self.failure(map, *disk).is_some_and(|it| it.trouble == DiskTrouble::Broken);
+            let is_opening = self.opening.get(disk).is_some_and(|(_, at)| now.since(*at) < out_after);
+            is_opening || (in_maintenance.contains(&map.disks()[disk].node) && !is_broken)
+        };
+        let (expected, out): (BTreeSet<DiskId>, BTreeSet<DiskId>) =
+            missed.into_iter().filter(is_out).partition(is_expected);
         let held_back = if out.is_empty() {
             BTreeSet::new()
         } else {
-            &out & &disks_in_outage(map, self.detection.out_share_max_percent)
+            &out & &disks_in_outage(map, self.detection.out_share_max_percent, in_maintenance)
         };
         let disks = out.difference(&held_back).copied().chain(left.into_iter().filter(is_out)).collect();
-        self.out_disks = OutDisks { disks, held_back };
+        self.out_disks = OutDisks { disks, held_back, expected };
         self.out_disks.clone()
     }
 

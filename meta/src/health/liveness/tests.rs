@@ -5,6 +5,9 @@ use proto::{DiskUuid, Epoch, GroupId, Label, ProfileId};
 
 use super::*;
 
+/// No node is in maintenance.
+const NONE: BTreeSet<NodeId> = BTreeSet::new();
+
 fn liveness() -> Liveness {
     Liveness::new(&Detection {
         suspect_after: Duration::from_secs(3),
@@ -198,7 +201,7 @@ fn map_with_group() -> ClusterMap {
 fn disks_go_out() {
     let (mut liveness, mut map) = (liveness(), map_with_group());
     let mut out = |map: &ClusterMap, seconds| {
-        let out_disks = liveness.out_disks(at(seconds), map, Timestamp::ZERO);
+        let out_disks = liveness.out_disks(at(seconds), map, Timestamp::ZERO, &NONE);
         assert_eq!(out_disks.held_back, BTreeSet::new(), "at {seconds} s");
         out_disks.disks.into_iter().map(|disk| disk.0).collect::<Vec<_>>()
     };
@@ -227,15 +230,56 @@ fn leaders_may_change() {
     map.put_disk(disk).unwrap();
     let after = |seconds: u64| Timestamp::from_millis(5_000 + seconds * 1_000);
     let mut liveness = liveness();
-    assert_eq!(liveness.out_disks(at(0), &map, after(59)), out_disks(&[], &[]));
-    assert_eq!(liveness.out_disks(at(14), &map, after(73)), out_disks(&[], &[]));
-    assert_eq!(liveness.out_disks(at(15), &map, after(59)), out_disks(&[], &[]));
-    assert_eq!(liveness.out_disks(at(15), &map, after(60)), out_disks(&[1], &[]));
+    assert_eq!(liveness.out_disks(at(0), &map, after(59), &NONE), out_disks(&[], &[]));
+    assert_eq!(liveness.out_disks(at(14), &map, after(73), &NONE), out_disks(&[], &[]));
+    assert_eq!(liveness.out_disks(at(15), &map, after(59), &NONE), out_disks(&[], &[]));
+    assert_eq!(liveness.out_disks(at(15), &map, after(60), &NONE), out_disks(&[1], &[]));
+}
+
+/// The disks of a node in maintenance wait, and do not make another failure look like an outage. A broken one does not wait.
+#[test]
+fn maintenance_holds_disks() {
+    let (mut liveness, mut map) = (liveness(), map_with_group());
+    let announced = BTreeSet::from([NodeId(1)]);
+    [1, 3].into_iter().for_each(|disk| disk_down(&mut map, disk, Health::Down));
+    liveness.out_disks(at(0), &map, Timestamp::ZERO, &announced);
+    let held = OutDisks { expected: [DiskId(1)].into(), ..out_disks(&[3], &[]) };
+    assert_eq!(liveness.out_disks(at(60), &map, Timestamp::ZERO, &announced), held);
+    let trouble = DiskTrouble::Broken.into();
+    let broken = wire::DiskReport { disk: 1, failure: "I/O error".into(), trouble, ..Default::default() };
+    liveness.heard(&map, NodeId(1), Incarnation(1), at(61), vec![broken]).unwrap();
+    assert_eq!(liveness.out_disks(at(61), &map, Timestamp::ZERO, &announced), out_disks(&[1, 3], &[]));
+}
+
+/// A disk that is being opened waits while its node reads more segments than before.
+#[test]
+fn progress_holds_a_disk() {
+    let (mut liveness, mut map) = (liveness(), map_with_group());
+    map.put_disk(Disk {
+        name: "bay".parse().unwrap(),
+        health: Health::Down,
+        ..map.disks()[&DiskId(1)].clone()
+    })
+    .unwrap();
+    let mut is_out = |seconds, segments_read| {
+        let report = wire::DiskReport {
+            name: "bay".into(),
+            failure: "opening".into(),
+            segments_read,
+            ..Default::default()
+        };
+        liveness.heard(&map, NodeId(1), Incarnation(1), at(seconds), vec![report]).unwrap();
+        !liveness.out_disks(at(seconds), &map, Timestamp::ZERO, &NONE).disks.is_empty()
+    };
+    for (seconds, segments_read) in [(0, 0), (50, 10), (100, 20), (3_000, 900), (3_030, 5), (3_059, 900)] {
+        assert!(!is_out(seconds, segments_read), "at {seconds} s");
+    }
+    assert!(is_out(3_060, 900));
 }
 
 fn out_disks(disks: &[u32], held_back: &[u32]) -> OutDisks {
     let ids = |disks: &[u32]| disks.iter().copied().map(DiskId).collect();
-    OutDisks { disks: ids(disks), held_back: ids(held_back) }
+    OutDisks { disks: ids(disks), held_back: ids(held_back), expected: BTreeSet::new() }
 }
 
 /// While too many disks are down at once, none is out. As soon as enough of them are back, the others are out.
@@ -244,11 +288,11 @@ fn an_outage_is_no_loss() {
     let (mut liveness, mut map) = (liveness(), map_with_group());
     disk_down(&mut map, 1, Health::Down);
     disk_down(&mut map, 3, Health::Down);
-    assert_eq!(liveness.out_disks(at(0), &map, Timestamp::ZERO), OutDisks::default());
-    assert_eq!(liveness.out_disks(at(60), &map, Timestamp::ZERO), out_disks(&[], &[1, 3]));
+    assert_eq!(liveness.out_disks(at(0), &map, Timestamp::ZERO, &NONE), OutDisks::default());
+    assert_eq!(liveness.out_disks(at(60), &map, Timestamp::ZERO, &NONE), out_disks(&[], &[1, 3]));
     assert_eq!(liveness.last_out_disks(), &out_disks(&[], &[1, 3]));
     disk_down(&mut map, 3, Health::Up);
-    assert_eq!(liveness.out_disks(at(61), &map, Timestamp::ZERO), out_disks(&[1], &[]));
+    assert_eq!(liveness.out_disks(at(61), &map, Timestamp::ZERO, &NONE), out_disks(&[1], &[]));
     assert_eq!(liveness.last_out_disks(), &out_disks(&[1], &[]));
 }
 
@@ -272,8 +316,8 @@ fn a_dark_rack_is_no_loss() {
     }
     let looks = |detection: &Detection, map: &ClusterMap| {
         let mut liveness = Liveness::new(detection);
-        liveness.out_disks(at(0), map, Timestamp::ZERO);
-        liveness.out_disks(at(60), map, Timestamp::ZERO)
+        liveness.out_disks(at(0), map, Timestamp::ZERO, &NONE);
+        liveness.out_disks(at(60), map, Timestamp::ZERO, &NONE)
     };
     let mut detection = liveness().detection;
     assert_eq!(looks(&detection, &map), out_disks(&[], &[1, 2, 3]));
@@ -297,12 +341,12 @@ fn given_up_disks_are_no_outage() {
     };
     set(&mut map, 1, AdminState::InService);
     set(&mut map, 3, AdminState::InService);
-    liveness.out_disks(at(0), &map, Timestamp::ZERO);
-    assert_eq!(liveness.out_disks(at(60), &map, Timestamp::ZERO), out_disks(&[], &[1, 3]));
+    liveness.out_disks(at(0), &map, Timestamp::ZERO, &NONE);
+    assert_eq!(liveness.out_disks(at(60), &map, Timestamp::ZERO, &NONE), out_disks(&[], &[1, 3]));
     set(&mut map, 3, AdminState::Draining);
-    assert_eq!(liveness.out_disks(at(61), &map, Timestamp::ZERO), out_disks(&[1, 3], &[]));
+    assert_eq!(liveness.out_disks(at(61), &map, Timestamp::ZERO, &NONE), out_disks(&[1, 3], &[]));
     set(&mut map, 3, AdminState::Failed);
-    assert_eq!(liveness.out_disks(at(61), &map, Timestamp::ZERO), out_disks(&[1, 3], &[]));
+    assert_eq!(liveness.out_disks(at(61), &map, Timestamp::ZERO, &NONE), out_disks(&[1, 3], &[]));
     beat(&mut liveness, &map, 1, 62);
     beat(&mut liveness, &map, 2, 62);
     let up = |set: Option<wire::SetHealth>| {

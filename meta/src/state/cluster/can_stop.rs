@@ -1,7 +1,8 @@
 //! Whether daemons may stop for a while, as for a restart. They may if every object can be read and new objects can be written
 //! all that time.
 //!
-//! Uncertainty is a reason to say no: disks without a recent report, or slots that are about to move.
+//! Uncertainty is a reason to say no: disks without a recent report, or slots that are about to move. Nodes in maintenance count as
+//! stopped.
 
 use std::collections::BTreeSet;
 
@@ -73,6 +74,8 @@ pub fn obstacles(
     heard: &ReportedDisks,
 ) -> Result<Vec<String>, StorageError> {
     let map = state.map();
+    let announced = &state.nodes_in_maintenance() - stopped;
+    let stopped = &(stopped | &announced);
     let stays = |disk: &&DiskId| map.disks().get(disk).is_some_and(|disk| !stopped.contains(&disk.node));
     let serving: BTreeSet<DiskId> = heard.serving.iter().filter(stays).copied().collect();
     let now = StopCheck { map, serving: &heard.serving, full: &heard.full };
@@ -82,6 +85,10 @@ pub fn obstacles(
     obstacles.extend(unwritable(state, &now, &then));
     if !obstacles.is_empty() {
         obstacles.extend(not_counted_on(state, stopped, &heard.serving));
+        if !announced.is_empty() {
+            let nodes = Vec::from_iter(announced.iter().map(|node| format!("node {node}"))).join(", ");
+            obstacles.push(format!("not counted on, since they are in maintenance: {nodes}"));
+        }
     }
     Ok(obstacles)
 }

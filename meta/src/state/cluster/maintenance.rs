@@ -1,61 +1,87 @@
-//! The row with backups, growth and the last restore.
+//! Announced maintenance of storage nodes. The slots of such a node stay on its disks while the node is away.
+//!
+//! A maintenance holds for as long as its row exists. The leader removes the row when the time is over.
 
-use proto::limits::DAY_MS;
-use proto::{Timestamp, wire};
+use std::collections::BTreeSet;
+
+use proto::limits::MAINTENANCE_MS_MAX;
+use proto::time::Period;
+use proto::wire::can_stop::Daemons;
+use proto::{NodeId, wire};
 use wire::outcome::Outcome;
 
-use crate::state::db::tables as t;
-use crate::state::{MetaState, Result, Tx};
+use super::can_stop::nodes_meant;
+use crate::state::error::{Result, invalid};
+use crate::state::{MetaState, Tx};
 
-/// Samples of the usage that are kept: those of a month.
-const SAMPLES_MAX: usize = 31;
+/// The longest reason, in bytes.
+const REASON_BYTES_MAX: usize = 200;
 
 impl MetaState {
-    /// Backups, growth and the last restore.
-    pub fn upkeep(&self) -> &wire::Upkeep {
-        &self.upkeep
+    /// The nodes in maintenance.
+    pub fn nodes_in_maintenance(&self) -> BTreeSet<NodeId> {
+        self.upkeep.maintenance.iter().map(|row| NodeId(row.node)).collect()
     }
 
-    /// The time by which grants are judged when nodes search for orphans. This is settled time, but for some days after a
-    /// restore it stays at the time of the restored state. So the shards of the objects that were lost can still be salvaged.
-    pub fn orphan_time(&self) -> Timestamp {
-        let (restoration, settled) = (self.upkeep.restoration, self.settled_time());
-        let keeping = restoration.filter(|_| self.is_salvaging());
-        keeping.map_or(settled, |last| settled.min(Timestamp::from_millis(last.state_ms)))
-    }
-
-    /// Whether the metadata was restored lately. The lost changes may have kept versions that this state would purge or expire.
-    pub fn is_salvaging(&self) -> bool {
-        self.upkeep
-            .restoration
-            .is_some_and(|last| self.retention_time().as_millis() < last.orphans_kept_until_ms)
-    }
-
-    pub(crate) fn record_backup(&mut self, tx: &mut Tx<'_>, note: wire::NoteBackup) -> Result<Outcome> {
-        let now_ms = tx.now.as_millis();
-        self.change_maintenance(tx, |row| {
-            if note.is_drill { row.drill_ms = now_ms } else { row.backup_ms = now_ms }
+    /// Begins a maintenance, or gives a running one a new end.
+    pub(crate) fn start_maintenance(
+        &mut self,
+        tx: &mut Tx<'_>,
+        start: wire::StartMaintenance,
+    ) -> Result<Outcome> {
+        if !(1..=MAINTENANCE_MS_MAX).contains(&start.duration_ms) {
+            return Err(invalid(format!(
+                "a maintenance lasts more than 0s and at most {}: extend it later, or drain a node that stays away longer",
+                Period(MAINTENANCE_MS_MAX)
+            )));
+        }
+        if start.reason.len() > REASON_BYTES_MAX {
+            return Err(invalid(format!("the reason has more than {REASON_BYTES_MAX} bytes: shorten it")));
+        }
+        let nodes = self.storage_nodes(start.of.as_ref())?;
+        let is_rack = matches!(start.of.and_then(|of| of.daemons), Some(Daemons::Rack(_)));
+        let since_ms = tx.now.as_millis();
+        let until_ms = since_ms.saturating_add(start.duration_ms);
+        self.change_upkeep(tx, |upkeep| {
+            for node in nodes {
+                let earlier = upkeep.maintenance.extract_if(.., |row| row.node == node.0).last();
+                let earlier = earlier.unwrap_or_default();
+                upkeep.maintenance.push(wire::Maintenance {
+                    node: node.0,
+                    since_ms,
+                    until_ms,
+                    reason: if start.reason.is_empty() { earlier.reason } else { start.reason.clone() },
+                    with_rack: is_rack || earlier.with_rack,
+                });
+            }
+            upkeep.maintenance.sort_by_key(|row| row.node);
         });
         Ok(Outcome::Done(true))
     }
 
-    /// Adds a sample of the usage, if the last one is a day old.
-    pub(crate) fn sample_usage(&mut self, tx: &mut Tx<'_>) {
-        let time_ms = tx.now.as_millis();
-        if self.upkeep.usage.last().is_some_and(|last| time_ms < last.time_ms.saturating_add(DAY_MS)) {
-            return;
-        }
-        let groups = self.map.groups().values();
-        let bytes = groups.map(|group| self.slot_bytes(group.id).saturating_mul(group.slots.len() as u64));
-        let sample = wire::UsageSample { time_ms, bytes: bytes.fold(0, u64::saturating_add) };
-        self.change_maintenance(tx, |row| {
-            row.usage.push(sample);
-            row.usage.drain(..row.usage.len().saturating_sub(SAMPLES_MAX));
-        });
+    /// Ends the maintenance of those of the named nodes that have one.
+    pub(crate) fn end_maintenance(&mut self, tx: &mut Tx<'_>, end: wire::EndMaintenance) -> Result<Outcome> {
+        let nodes = self.storage_nodes(end.of.as_ref())?;
+        self.change_upkeep(tx, |upkeep| upkeep.maintenance.retain(|row| !nodes.contains(&NodeId(row.node))));
+        Ok(Outcome::Done(true))
     }
 
-    pub(crate) fn change_maintenance(&mut self, tx: &mut Tx<'_>, change: impl FnOnce(&mut wire::Upkeep)) {
-        change(&mut self.upkeep);
-        tx.put(t::UPKEEP, t::totals_key(), &*self.upkeep);
+    /// Ends a maintenance whose time is over, unless an operator has given it a new end meanwhile.
+    pub(crate) fn expire_maintenance(
+        &mut self,
+        tx: &mut Tx<'_>,
+        over: wire::ExpireMaintenance,
+    ) -> Result<Outcome> {
+        self.change_upkeep(tx, |upkeep| {
+            upkeep.maintenance.retain(|row| (row.node, row.until_ms) != (over.node, over.until_ms));
+        });
+        Ok(Outcome::Done(true))
+    }
+
+    fn storage_nodes(&self, of: Option<&wire::CanStop>) -> Result<BTreeSet<NodeId>> {
+        match of.and_then(|of| of.daemons.as_ref()) {
+            None | Some(Daemons::Meta(_)) => Err(invalid("a maintenance is of a storage node or of a rack")),
+            Some(daemons) => nodes_meant(self, daemons),
+        }
     }
 }

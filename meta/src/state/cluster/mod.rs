@@ -11,6 +11,7 @@ pub(super) mod profiles;
 pub(super) mod register;
 pub mod status;
 pub(super) mod topology;
+pub(super) mod upkeep;
 
 use env::StorageError;
 use proto::{ErrorCode, NodeId};

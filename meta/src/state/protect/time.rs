@@ -231,10 +231,11 @@ impl MetaState {
         let lower = |ms: &mut u64| *ms = now_ms.min(*ms);
         lower(&mut self.totals.purged_to_ms);
         self.change_protection(tx, |row| row.alarm.iter_mut().for_each(|alarm| lower(&mut alarm.time_ms)));
-        self.change_maintenance(tx, |row| {
+        self.change_upkeep(tx, |row| {
             lower(&mut row.backup_ms);
             lower(&mut row.drill_ms);
             row.usage.retain(|sample| sample.time_ms <= now_ms);
+            row.maintenance.retain(|maintenance| maintenance.since_ms <= now_ms);
         });
         // These requests would not lapse.
         self.reject_requests(tx, |id, _| id.made().as_millis() > now_ms);

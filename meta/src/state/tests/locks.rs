@@ -213,6 +213,9 @@ message!($kind, tenant: "t", bucket: "b", command_id: id $(, $field: $value)*)
             PortalAct => message!(PortalAct, command_id: id),
             ManagePortal => message!(ManagePortal, command_id: id, tenant: "t"),
             TendSites => wire::TendSites { rows_max: 2 },
+            StartMaintenance => message!(StartMaintenance, command_id: id, of: super::tasks::maintenance::node(1), duration_ms: 1000_u64),
+            EndMaintenance => message!(EndMaintenance, command_id: id, of: super::tasks::maintenance::node(1)),
+            ExpireMaintenance => wire::ExpireMaintenance { node: 1, until_ms: 0 },
             ForgetLeftovers => wire::ForgetLeftovers { disk },
         }
     }

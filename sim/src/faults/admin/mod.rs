@@ -9,6 +9,7 @@
 mod begin;
 mod conclude;
 mod leave;
+mod maintenance;
 mod order;
 mod upgrade;
 
@@ -26,6 +27,7 @@ use crate::world::oracle;
 pub(super) use begin::{drain, fail_disk, rebalance, scrub, set_task, undrain};
 pub(super) use conclude::{await_tasks, conclude};
 pub(super) use leave::{replace_disk, retire_node};
+pub(super) use maintenance::maintain;
 pub(crate) use order::ask;
 pub(super) use upgrade::{conclude as finalize, install_everywhere, upgrade};
 

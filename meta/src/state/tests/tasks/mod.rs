@@ -1,6 +1,7 @@
 //! Tests of drains, failures, replacements and rebalances: their results, and their progress.
 
 mod given_up;
+pub(super) mod maintenance;
 mod pace;
 mod rebalancing;
 mod scrubs;

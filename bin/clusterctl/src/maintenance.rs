@@ -1,0 +1,157 @@
+//! `clusterctl maintenance`: planned work on a storage node or a rack.
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use monitor::text::duration;
+use proto::time::Period;
+use proto::wire;
+use proto::wire::can_stop::Daemons;
+use serde_json::{Value, json};
+
+use crate::output::{health, note, table};
+use crate::protect::parse_period;
+use crate::status::time;
+use crate::{Session, can_stop};
+
+/// The commands.
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Announce that a node or a rack will be away, so that its slots are not rebuilt elsewhere. Exit status 5 if it cannot stop.
+    ///
+    /// A second start gives a running maintenance a new end. Example: clusterctl maintenance start node 7 --for 4h
+    Start {
+        #[command(flatten)]
+        of: Place,
+        /// The time after which the maintenance ends by itself, at most 3d.
+        #[arg(long = "for", value_name = "TIME", value_parser = parse_period)]
+        lasts: Period,
+        /// A note for other operators.
+        #[arg(long, default_value = "", hide_default_value = true)]
+        reason: String,
+        /// Start although `can-stop` says no.
+        #[arg(long)]
+        force: bool,
+    },
+    /// List the nodes in maintenance.
+    Ls,
+    /// End a maintenance early. The slots of disks that are still away are then rebuilt elsewhere.
+    End(Place),
+}
+
+/// A storage node or a rack.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Place {
+    #[arg(value_enum)]
+    kind: Kind,
+    /// The id of the node; or RACK, or SITE/RACK if several sites have a rack of this name.
+    name: String,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Kind {
+    Node,
+    Rack,
+}
+
+impl Place {
+    fn daemons(&self) -> anyhow::Result<Daemons> {
+        match self.kind {
+            Kind::Rack => Ok(Daemons::Rack(self.name.clone())),
+            Kind::Node => self.name.parse().map(Daemons::Node).map_err(|_| {
+                anyhow::anyhow!("{:?} is not the id of a node: see `clusterctl node ls`", self.name)
+            }),
+        }
+    }
+}
+
+/// Runs a command. Returns false if a maintenance was not started, because its daemons cannot stop.
+///
+/// # Errors
+///
+/// When there is no such node or rack, or the cluster refuses.
+pub(crate) async fn run(session: &Session, command: Command) -> anyhow::Result<bool> {
+    match command {
+        Command::Start { of, lasts, reason, force } => {
+            return start(session, of.daemons()?, Duration::from_millis(lasts.0), &reason, force).await;
+        }
+        Command::Ls => list(session, &session.admin().await?.status().await?),
+        Command::End(of) => end(session, of.daemons()?).await?,
+    }
+    Ok(true)
+}
+
+async fn start(
+    session: &Session,
+    daemons: Daemons,
+    lasts: Duration,
+    reason: &str,
+    force: bool,
+) -> anyhow::Result<bool> {
+    let admin = session.admin().await?;
+    let answer = admin.can_stop(daemons.clone()).await?;
+    if !answer.yes && !force {
+        can_stop::print(session, &daemons, &answer);
+        note("no maintenance was started; --force starts it nevertheless");
+        return Ok(false);
+    }
+    admin.start_maintenance(daemons.clone(), lasts, reason, force).await?;
+    list(session, &admin.status().await?);
+    let name = can_stop::name(&daemons);
+    if answer.yes {
+        note(&format!("{name} may stop now; after the work: clusterctl maintenance end {name}"));
+    } else {
+        note(&format!("{name} cannot stop safely: {}", answer.obstacles.join("; ")));
+    }
+    can_stop::not_counted(&answer.members_without_rack).iter().for_each(|warning| note(warning));
+    Ok(true)
+}
+
+async fn end(session: &Session, daemons: Daemons) -> anyhow::Result<()> {
+    let admin = session.admin().await?;
+    let before = admin.status().await?;
+    admin.end_maintenance(daemons.clone()).await?;
+    let after = admin.status().await?;
+    let remains = |node: &u32| after.maintenance_of(*node).is_some();
+    let ended = Vec::from_iter(before.maintenance().iter().map(|row| row.node).filter(|node| !remains(node)));
+    let name = can_stop::name(&daemons);
+    session.format.print(&json!({ "ended": ended }), || match ended.as_slice() {
+        [] => format!("{name} is not in maintenance"),
+        _ => format!("the maintenance of {name} has ended"),
+    });
+    let is_away = |disk: &wire::Disk| ended.contains(&disk.node) && monitor::summary::is_down(&after, disk);
+    if monitor::summary::served_disks(&after).any(|(disk, _)| is_away(disk)) {
+        note(
+            "some of its disks are still down, so their slots will be rebuilt elsewhere: see `clusterctl health`",
+        );
+    }
+    Ok(())
+}
+
+fn list(session: &Session, status: &wire::GetStatusReply) {
+    let mut json = Vec::new();
+    let mut rows = Vec::new();
+    for row in status.maintenance() {
+        let mut nodes = status.nodes.iter().flat_map(|status| &status.node);
+        let node = nodes.find(|node| node.id == row.node).cloned().unwrap_or_default();
+        let left_s = row.until_ms.saturating_sub(status.cluster_time_ms) / 1000;
+        json.push(json!({
+            "node": row.node, "site": node.site, "rack": node.rack, "with_rack": row.with_rack,
+            "health": health(node.health), "since_ms": row.since_ms, "until_ms": row.until_ms, "reason": row.reason,
+        }));
+        rows.push(vec![
+            row.node.to_string(),
+            node.rack,
+            health(node.health).to_owned(),
+            time(row.until_ms),
+            duration(left_s),
+            row.reason.escape_debug().to_string(),
+        ]);
+    }
+    session.format.print(&Value::Array(json), || {
+        if rows.is_empty() {
+            return "no node is in maintenance".to_owned();
+        }
+        table(&["node", "rack", "health", "ends at", "left", "reason"], &[0], rows)
+    });
+}
