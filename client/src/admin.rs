@@ -248,7 +248,7 @@ impl<E: Env> Admin<E> {
     ) -> Result<wire::ListGroupExtentsReply, Error> {
         let after = after.map_or_else(Bytes::new, ExtentId::to_wire);
         let list = wire::ListGroupExtents { group: group.0, after, limit, not_before_ms: 0 };
-        self.session.ask(list).await
+        self.session.ask(list).await?.checked().map_err(|_| Error::odd_reply("list-group-extents"))
     }
 
     /// Adds a metadata server that waits to join.

@@ -42,7 +42,14 @@ impl<E: Env> Lookups<E> {
         if is_shared && let Some(Some(found)) = self.rounds.join(env, get.clone(), self, Self::round).await {
             return found;
         }
-        self.leader.ask(get, began.after(timeout).since(env.clock().now())).await
+        let found = self.leader.ask(get, began.after(timeout).since(env.clock().now())).await;
+        found.map_err(|error| match error {
+            // The shared call may have taken all of the time.
+            CallError::TimedOut { address, call, .. } => {
+                CallError::TimedOut { address, call, after: timeout }
+            }
+            error => error,
+        })
     }
 
     async fn round(self: Arc<Self>, gets: Vec<wire::GetObject>) -> Vec<Found> {

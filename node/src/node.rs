@@ -66,11 +66,7 @@ impl<E: DaemonEnv> Node<E> {
             .membership
             .ask(wire::ListGroupExtents { group: group.0, after, limit, not_before_ms })
             .await?;
-        // Callers take an extent that a page lacks for a deleted one.
-        if page.more && page.extents.is_empty() {
-            return Err(Failure::new(ErrorCode::Internal, "a page of no extents that is not the last"));
-        }
-        Ok(page)
+        page.checked().map_err(|error| Failure::new(ErrorCode::Internal, error.to_string()))
     }
 
     /// Records a shard that should be whole and is not, so that the shard is repaired.

@@ -1,8 +1,22 @@
-//! Joins the pages of the cluster map and of the status. A server that knows no pages sends everything as the only page.
+//! Checks and joins pages. A server that knows no pages sends everything as the only page.
 
 use std::collections::BTreeSet;
 
-use crate::wire;
+use crate::{InvalidInput, wire};
+
+impl wire::ListGroupExtentsReply {
+    /// Returns the page if a listing can go on from it. Callers take an extent that a listing lacks for a deleted one.
+    ///
+    /// # Errors
+    ///
+    /// When the page is empty and is not the last.
+    pub fn checked(self) -> Result<Self, InvalidInput> {
+        if self.more && self.extents.is_empty() {
+            return Err(InvalidInput::new("a page of no extents is not the last"));
+        }
+        Ok(self)
+    }
+}
 
 impl wire::GetMap {
     /// The request for the first page.

@@ -249,8 +249,9 @@ impl<E: Env> Walk<'_, E> {
         group: GroupId,
         after: Bytes,
         limit: u32,
-    ) -> Result<wire::ListGroupExtentsReply, CallError> {
-        self.prover.ask(wire::ListGroupExtents { group: group.0, after, limit, not_before_ms: 0 }).await
+    ) -> Result<wire::ListGroupExtentsReply, Error> {
+        let list = wire::ListGroupExtents { group: group.0, after, limit, not_before_ms: 0 };
+        Ok(self.prover.ask(list).await?.checked()?)
     }
 
     /// The present places of a group. The map is fetched again if they have a new disk.

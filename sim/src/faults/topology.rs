@@ -40,7 +40,9 @@ pub(super) fn can_heal(cluster: &Cluster, latest: &Metadata) -> bool {
         let new = if drained.contains(&disk.node) { AdminState::Retired } else { AdminState::InService };
         let duty =
             map.disks().values().find(|known| Some(known.uuid) == uuid).map_or(new, |known| known.duty);
-        lit.extend((duty != AdminState::Retired).then(|| rack_of(disk.node)));
+        // Operators switch a node off when it is drained.
+        let stays = duty != AdminState::Retired && !drained.contains(&disk.node);
+        lit.extend((stays || duty == AdminState::InService).then(|| rack_of(disk.node)));
         usable.extend((duty == AdminState::InService).then(|| (rack_of(disk.node), disk.node, 1)));
     }
     let is_lost =

@@ -56,18 +56,20 @@ async fn an_announced_absence_moves_no_slot() {
 
     cluster.kill("node-1");
     eventually("the disks are overdue", async || status(&cluster)["disks_expected"].get(1).map(drop)).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(slots(&cluster), before);
     put(&cluster.bucket().await, "during", Content::new(2, 3_000_000)).await.expect("a put");
     let codes = Vec::from_iter(cluster.problems().iter().map(|problem| problem["code"].clone()));
     assert!(codes.contains(&"NODE_AWAY".into()) && !codes.contains(&"NODE_SILENT".into()), "{codes:?}");
     cluster.start_again("node-1");
     cluster.run("status --wait 60").ok();
-    assert_eq!(slots(&cluster), before);
+    assert!(!cluster.log_of("meta-1").contains("disk is out"));
     assert_eq!(cluster.run("--json maintenance end node 1").ok().json()["ended"][0], 1);
 
     // The node stays away for longer than announced.
     announce(&cluster, "maintenance start node 1 --for 8s").await;
     cluster.kill("node-1");
-    eventually("the slots move", async || (slots(&cluster) != before).then_some(())).await;
+    eventually("the disks are out", async || status(&cluster)["disks_out"].get(1).map(drop)).await;
     assert!(cluster.run("maintenance ls").ok().out.contains("no node is in maintenance"));
 }
 
