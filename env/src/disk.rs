@@ -55,6 +55,11 @@ pub trait Disk: Clone + Send + Sync + 'static {
     /// All names, in byte order.
     fn list(&self) -> impl Future<Output = Result<Vec<FileName>, StorageError>> + Send;
 
+    /// The name of an entry that somebody has put on the disk and [`list`](Self::list) leaves out, such as a folder.
+    fn foreign_entry(&self) -> impl Future<Output = Result<Option<String>, StorageError>> + Send {
+        std::future::ready(Ok(None))
+    }
+
     /// Opens a file that exists.
     ///
     /// # Errors

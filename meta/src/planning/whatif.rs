@@ -58,8 +58,12 @@ pub fn what_if(
     let mut reply = wire::WhatIfReply {
         failed_disks: failed.iter().map(|disk| disk.0).collect(),
         unwritable_profiles: unwritable.map(|profile| profile.name().to_string()).collect(),
-        is_outage: !disks_in_outage(&map, options.detection.out_share_max_percent, &BTreeSet::new())
-            .is_empty(),
+        is_outage: !disks_in_outage(
+            &map,
+            options.detection.out_share_max_percent,
+            &state.nodes_in_maintenance(),
+        )
+        .is_empty(),
         capacity_bytes: left().map(|disk| disk.capacity_bytes).fold(0, u64::saturating_add),
         repair_limit_bytes_per_s: options.throttle.repair_bytes_per_s.saturating_mul(nodes_left),
         rebalance_limit_bytes_per_s: move_limits.fold(0, u64::saturating_add),

@@ -181,25 +181,22 @@ impl OsDisk {
         })
     }
 
-    fn list_now(&self) -> Result<Vec<FileName>, StorageError> {
+    /// The files, and the first of the other entries. Hidden entries and `lost+found` belong to the system or to this module.
+    fn list_now(&self) -> Result<(Vec<FileName>, Option<String>), StorageError> {
         let what = |e| errors::from(e, self.what("list", ""));
-        let mut names = Vec::new();
+        let (mut names, mut foreign) = (Vec::new(), None);
         for entry in Dir::read_from(&self.0.directory).map_err(what)? {
             let entry = entry.map_err(what)?;
-            let Some(name) = entry.file_name().to_str().ok().and_then(|name| name.parse::<FileName>().ok())
-            else {
-                continue;
-            };
-            let regular = match entry.file_type() {
-                FileType::Unknown => self.is_regular(&name).map_err(what)?,
-                kind => kind == FileType::RegularFile,
-            };
-            if regular {
-                names.push(name);
+            let text = entry.file_name().to_string_lossy();
+            match (text.parse::<FileName>(), entry.file_type()) {
+                (Ok(name), FileType::RegularFile) => names.push(name),
+                (Ok(name), FileType::Unknown) if self.is_regular(&name).map_err(what)? => names.push(name),
+                _ if text.starts_with('.') || text == "lost+found" => {}
+                _ => foreign = foreign.or_else(|| Some(text.into_owned())),
             }
         }
         names.sort();
-        Ok(names)
+        Ok((names, foreign))
     }
 
     /// For file systems whose directories do not tell the type of a file.
@@ -232,7 +229,11 @@ impl Disk for OsDisk {
     type File = OsFile;
 
     async fn list(&self) -> Result<Vec<FileName>, StorageError> {
-        self.call(Self::list_now).await
+        Ok(self.call(Self::list_now).await?.0)
+    }
+
+    async fn foreign_entry(&self) -> Result<Option<String>, StorageError> {
+        Ok(self.call(Self::list_now).await?.1)
     }
 
     async fn open(&self, name: &FileName) -> Result<OsFile, StorageError> {

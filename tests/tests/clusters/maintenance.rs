@@ -1,5 +1,7 @@
 //! Planned work on real processes: a node that is away for its announced time, and disks that are swapped while their node runs.
 
+use std::fs;
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -73,6 +75,23 @@ async fn an_announced_absence_moves_no_slot() {
     assert!(cluster.run("maintenance ls").ok().out.contains("no node is in maintenance"));
 }
 
+/// Mounts a disk that has only a folder, which the node has to leave alone.
+async fn refuses_a_used_disk(cluster: &TestCluster, path: &Path) {
+    let elsewhere = cluster.path().join("used");
+    fs::create_dir(&elsewhere).expect("a mount point");
+    let _used = Volume::ext4(elsewhere.clone(), 16);
+    fs::create_dir(elsewhere.join("My photos")).expect("a folder");
+    program::run(Command::new("mount").arg("--bind").arg(&elsewhere).arg(path)).ok();
+    let is_refused = || cluster.log_of("node-1").contains("is not empty (it has \"My photos\")");
+    eventually("the used disk is refused", async || is_refused().then_some(())).await;
+    eventually("it can be unmounted", async || unmount(path).then_some(())).await;
+}
+
+/// Returns false while a process uses the file system.
+fn unmount(path: &Path) -> bool {
+    program::run(Command::new("umount").arg(path)).code == Some(0)
+}
+
 /// One disk dies under load, and a working one is retired. Both are swapped by the runbook, and no operation fails.
 #[tokio::test(flavor = "multi_thread")]
 async fn disks_are_swapped_while_their_node_serves() {
@@ -82,7 +101,7 @@ async fn disks_are_swapped_while_their_node_serves() {
     let cluster = impatient().await;
     let bays = ["disk-0", "disk-1"];
     let path = |bay: &str| cluster.path().join("node-1").join(bay);
-    let volumes = bays.map(|bay| Volume::ext4(path(bay), 300));
+    let _old = bays.map(|bay| Volume::ext4(path(bay), 300));
     cluster.start_again("all");
     cluster.found().await;
     let bucket = cluster.bucket().await;
@@ -96,7 +115,7 @@ async fn disks_are_swapped_while_their_node_serves() {
         }
     });
     let mut new = Vec::new();
-    for (bay, old) in bays.into_iter().zip(&volumes) {
+    for bay in bays {
         tokio::time::sleep(Duration::from_secs(2)).await;
         let of_bay =
             || Vec::from_iter(disks(&cluster).into_iter().filter(|it| it["node"] == 1 && it["name"] == bay));
@@ -106,12 +125,15 @@ async fn disks_are_swapped_while_their_node_serves() {
         } else {
             cluster.run(&format!("{replace} --no-wait")).ok();
         }
-        eventually("the disk can be unmounted", async || old.unmount().then_some(())).await;
+        eventually("the disk can be unmounted", async || unmount(&path(bay)).then_some(())).await;
         let missed = || {
             cluster.log_of("node-1").lines().any(|it| it.contains("nothing is mounted") && it.contains(bay))
         };
         eventually("the node misses the mount", async || missed().then_some(())).await;
-        assert_eq!(std::fs::read_dir(path(bay)).expect("the mount point").count(), 0);
+        assert_eq!(fs::read_dir(path(bay)).expect("the mount point").count(), 0);
+        if bay == "disk-1" {
+            refuses_a_used_disk(&cluster, &path(bay)).await;
+        }
         new.push(Volume::ext4(path(bay), 300));
         eventually("the new disk is taken", async || of_bay().get(1).map(drop)).await;
         assert!(cluster.run(&replace).ok().out.contains("is replaced by disk"));

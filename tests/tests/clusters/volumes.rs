@@ -28,11 +28,6 @@ impl Volume {
         Self(path)
     }
 
-    /// Returns false while a process uses the file system.
-    pub(crate) fn unmount(&self) -> bool {
-        program::run(Command::new("umount").arg(&self.0)).code == Some(0)
-    }
-
     fn mount(path: PathBuf) -> Self {
         fs::create_dir_all(&path).expect("a directory");
         program::run(

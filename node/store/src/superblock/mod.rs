@@ -283,7 +283,10 @@ pub async fn inspect<D: Disk>(disk: &D, expected: ClusterId) -> Result<DiskState
     let primary = read(disk, PRIMARY).await?;
     let copy = read(disk, COPY).await?;
     match judge(&primary, &copy, other_file, expected)? {
-        Verdict::Fresh => Ok(DiskState::Fresh),
+        Verdict::Fresh => match disk.foreign_entry().await? {
+            Some(example) => Err(SuperblockError::NotEmpty { example }),
+            None => Ok(DiskState::Fresh),
+        },
         Verdict::Ours(superblock) => Ok(DiskState::Ours(superblock)),
         Verdict::Heal(superblock, file) => {
             warn!(disk = %superblock.uuid, file, "superblock healed from its other copy");

@@ -31,7 +31,14 @@ pub(crate) fn command(draw: &Draw<'_>, replica: &Replica) -> Action {
     let id = draw.any(replica.machine.tasks().active()).map_or(0, |task| task.id);
     let health = draw.one_of(&[Health::Up, Health::Up, Health::Suspect, Health::Down]);
     let command_id = draw.id();
-    match draw.draws.below(46) {
+    match draw.draws.below(48) {
+        46 | 47 => {
+            let of = wire::CanStop { daemons: Some(wire::can_stop::Daemons::Node(node)) };
+            match draw.draws.below(3) {
+                0 => action!(EndMaintenance { of, command_id }),
+                _ => action!(StartMaintenance { of, duration_ms: draw.draws.below(3) * 1000, command_id }),
+            }
+        }
         40 => action!(SetProfile {
             name: "other",
             failure_domain: draw.one_of(&[wire::Domain::Node, wire::Domain::Rack]),
