@@ -70,3 +70,18 @@ impl wire::GetStatusReply {
         self.more_disks = page.more_disks && self.disks.len() > before;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Only the last page of extents may be empty.
+    #[test]
+    fn an_empty_page_is_the_last() {
+        let page = |extents, more| {
+            let extents = vec![wire::Extent::default(); extents];
+            wire::ListGroupExtentsReply { extents, more, ..Default::default() }.checked().is_ok()
+        };
+        assert_eq!([page(0, false), page(1, true), page(0, true)], [true, true, false]);
+    }
+}

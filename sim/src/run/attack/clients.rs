@@ -29,6 +29,8 @@ const RANSOM: &str = "ransom";
 /// Until shards fill this share of some disk, a tenant with few deleted bytes must find room. Headers and reserves take a quarter of
 /// these small disks.
 const ROOM_PERCENT: u64 = 72;
+/// The leader knows within this time that disks have become emptier.
+const ROOM_REPORTED: Duration = Duration::from_secs(3);
 
 /// The bytes of the version with this label.
 pub(crate) fn bytes_of(label: &str, size: u64) -> Bytes {
@@ -164,18 +166,21 @@ impl Attack {
     pub(super) async fn work_beside(&self) -> Outcome {
         let bucket = &self.neighbour.bucket("plain".parse()?);
         let (world, draws) = (&self.cluster.world, self.cluster.world.stream("load").fork("neighbour"));
+        let mut refused_since = None;
         while !self.cluster.faults.is_calm() {
             let put = self
                 .put(bucket, &format!("key-{}", draws.below(3)).parse()?, draws.between(1, 500), None)
                 .await;
             self.cluster.count_operation(FaultClass::Ransomware, put.is_ok());
+            let since = refused_since.take().unwrap_or(world.now());
             if let Some(error) = put.err().filter(|error| error.code() == Some(ErrorCode::QuotaExceeded)) {
                 let disks = oracle::disks(&self.cluster).by_uuid;
                 let used = disks
                     .values()
                     .map(|disk| disk.survey.shards.iter().map(|it| u64::from(it.shard_bytes)).sum::<u64>());
                 let percent = used.max().unwrap_or_default() * 100 / DISK_BYTES;
-                if percent < ROOM_PERCENT {
+                refused_since = (percent < ROOM_PERCENT).then_some(since);
+                if refused_since.is_some_and(|since| world.now() > since + ROOM_REPORTED) {
                     self.report(
                         GRACE,
                         format!("another tenant is refused, with disks {percent} % full: {error}"),
