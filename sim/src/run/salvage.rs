@@ -95,6 +95,7 @@ async fn steps(cluster: &Arc<Cluster>, backup: Backup) -> Checked<client::Cluste
         Ok(operator.admin().begin_task(message!(BeginTask { kind: wire::TaskKind::Scrub })).await?)
     })
     .await?;
+    persist(cluster, async || undo_drains(cluster, &operator).await).await?;
 
     let is_later = |info: &ObjectInfo| {
         let began = verify::value_of(info).and_then(|value| Some(lock(&cluster.ledger).put_of(value)?.began));
@@ -111,6 +112,17 @@ async fn steps(cluster: &Arc<Cluster>, backup: Backup) -> Checked<client::Cluste
     }
     persist(cluster, async || are_complete(cluster)).await?;
     Ok(operator)
+}
+
+/// The restored state lacks the later return of drained disks. Operators repeat it if the salvage has no place to write otherwise.
+async fn undo_drains(cluster: &Cluster, operator: &client::Cluster<SimEnv>) -> Checked {
+    let latest = metadata(cluster)?;
+    if !crate::faults::topology::has_places(cluster, &latest) {
+        for node in crate::faults::nodes(cluster) {
+            operator.admin().undrain_node(node.id).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Daemons and clients may remember the numbers of the lost state, so the restored state has to go on above them.
