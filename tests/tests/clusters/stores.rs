@@ -13,8 +13,10 @@ use tests::{Content, TestCluster, shape};
 /// openraft's own storage suite passes on the store of production servers: RocksDB on a real disk.
 #[test]
 fn openraft_suite_on_rocksdb() {
+    // Stores that are still closing keep the directory of their case from being removed.
+    let root = tempfile::tempdir().expect("a directory");
     let make = || async {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir_in(root.path()).expect("a directory");
         let stores = OsKvs::new(Some(dir.path().to_owned()));
         (dir, stores)
     };
