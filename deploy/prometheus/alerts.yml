@@ -56,6 +56,15 @@ groups:
           summary: "{{ $labels.place }}: A storage server does not answer."
           command: "clusterctl node ls"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#node_silent"
+      - alert: CadoleNodeAway
+        expr: "max by (code, id, place) (cadole_problem{code=\"NODE_AWAY\"})"
+        for: 2m
+        labels:
+          severity: info
+        annotations:
+          summary: "{{ $labels.place }}: A storage server is switched off for planned work."
+          command: "clusterctl maintenance ls"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#node_away"
       - alert: CadoleNodeUnreachable
         expr: "max by (code, id, place) (cadole_problem{code=\"NODE_UNREACHABLE\"})"
         for: 1m
@@ -425,6 +434,15 @@ groups:
           summary: "{{ $labels.place }}: When the disks fill up, deleted files are erased early. The operators have to confirm or change this."
           command: "clusterctl protect full-disks refuse-writes"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#full_disks_undecided"
+      - alert: CadoleMaintenance
+        expr: "max by (code, id, place) (cadole_problem{code=\"MAINTENANCE\"})"
+        for: 0s
+        labels:
+          severity: info
+        annotations:
+          summary: "{{ $labels.place }}: The operators have announced work on a storage server."
+          command: "clusterctl maintenance ls"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#maintenance"
       - alert: CadoleVaultNoDrill
         expr: "max by (code, id, place) (cadole_problem{code=\"VAULT_NO_DRILL\"})"
         for: 1h

@@ -99,7 +99,7 @@ async fn start(
     list(session, &admin.status().await?);
     let name = can_stop::name(&daemons);
     if answer.yes {
-        note(&format!("{name} may stop now; after the work: clusterctl maintenance end {name}"));
+        note(&format!("{name} may stop now; when the work is done, see `clusterctl maintenance end`"));
     } else {
         note(&format!("{name} cannot stop safely: {}", answer.obstacles.join("; ")));
     }

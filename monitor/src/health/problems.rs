@@ -134,7 +134,7 @@ fn nodes(status: &wire::GetStatusReply, list: &mut List) {
                 node.id, node.rack
             );
             let next = format!(
-                "start it before then; for more time: clusterctl maintenance start node {} --for TIME",
+                "start it before then; for more time: clusterctl maintenance start node {} --for 4h",
                 node.id
             );
             list.add("NODE_AWAY", Subject::Node(node.id), text, &next);
@@ -697,9 +697,19 @@ mod tests {
             gateways_behind: vec!["s3".into()],
             open_erasures: vec!["dijon".into()],
         });
-        for status in
-            [troubled, undrilled, crate::tests::mislabelled(), wire::GetStatusReply { keys, ..status() }]
-        {
+        let mut announced = status();
+        announced.nodes[0] = node(1, wire::Health::Down);
+        announced.upkeep.get_or_insert_default().maintenance =
+            vec![wire::Maintenance { node: 1, ..Default::default() }];
+        assert_eq!(self::codes(&announced), ["NODE_AWAY"]);
+        codes.extend(self::codes(&announced));
+        for status in [
+            troubled,
+            undrilled,
+            announced,
+            crate::tests::mislabelled(),
+            wire::GetStatusReply { keys, ..status() },
+        ] {
             let notices = crate::health::notices(&status, &crate::tests::towns());
             codes.extend(notices.iter().map(|notice| notice.code));
         }

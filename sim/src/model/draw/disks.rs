@@ -34,8 +34,10 @@ pub(crate) fn command(draw: &Draw<'_>, replica: &Replica) -> Action {
     match draw.draws.below(48) {
         46 | 47 => {
             let of = wire::CanStop { daemons: Some(wire::can_stop::Daemons::Node(node)) };
-            match draw.draws.below(3) {
+            let running = draw.any(replica.machine.upkeep().maintenance.iter());
+            match draw.draws.below(4) {
                 0 => action!(EndMaintenance { of, command_id }),
+                1 => action!(ExpireMaintenance { node, until_ms: running.map_or(0, |row| row.until_ms) }),
                 _ => action!(StartMaintenance { of, duration_ms: draw.draws.below(3) * 1000, command_id }),
             }
         }
