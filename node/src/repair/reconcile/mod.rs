@@ -138,7 +138,9 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
             groups.iter().for_each(|group| memory.set_searched(uuid, *group, Timestamp::ZERO));
         }
         for group in groups {
-            if self.node.repair.vacating.unfinished.lock().remove(&(self.disk, group)) {
+            // A leader may have swallowed the report of shards that have outlived their slot, and they may be the last ones.
+            if self.node.repair.vacating.unfinished.lock().remove(&(self.disk, group)) || self.has_left(group)
+            {
                 memory.set_searched(uuid, group, Timestamp::ZERO);
             }
             // A position in the future is from before operators set cluster time back.
@@ -166,6 +168,15 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
             warn!(disk = %self.disk, groups = left_out, "groups could not be reconciled, they come with the next pass");
         }
         complete
+    }
+
+    /// Whether the disk has no slot of the group, and is the source of no move in it.
+    fn has_left(&self, group: GroupId) -> bool {
+        self.node.membership.placement(group).is_none_or(|placement| {
+            let mut disks =
+                placement.places.iter().flat_map(|place| [Some(&place.at), place.source.as_ref()]).flatten();
+            disks.all(|at| at.disk != self.disk)
+        })
     }
 
     /// Logs how many shards were dropped.
