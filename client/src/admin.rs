@@ -404,6 +404,21 @@ impl<E: Env> Admin<E> {
         self.ask_at(node(address, id), wire::NodeInfo {}).await
     }
 
+    /// Switches the locator light of a bay of a storage node.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`]; `PreconditionFailed` when the node cannot switch the light.
+    pub async fn locate_bay(
+        &self,
+        address: &str,
+        id: NodeId,
+        bay: wire::Bay,
+        is_on: bool,
+    ) -> Result<(), Error> {
+        self.ask_at(node(address, id), wire::LocateBay { bay: Some(bay), is_on }).await.map(drop)
+    }
+
     /// Returns the shards of one group on a disk, in order, from the first shard after `after`. The reply has
     /// at most `limit` shards. If `limit` is 0, the reply has as many shards as fit.
     ///

@@ -33,6 +33,17 @@ impl<E: Env> Admin<E> {
         self.session.ask(start).await.map(drop)
     }
 
+    /// Sets the rates that `changes` has for the repairs and the moves of each node. With `None`, the configuration of the
+    /// metadata servers holds again.
+    ///
+    /// # Errors
+    ///
+    /// See [`Admin`].
+    pub async fn set_node_limits(&self, changes: Option<wire::NodeLimits>) -> Result<(), Error> {
+        let command_id = self.session.command_id().to_wire();
+        self.session.ask(wire::SetNodeLimits { changes, command_id }).await.map(drop)
+    }
+
     /// Ends the maintenance of a storage node or a rack, if it has one.
     ///
     /// # Errors

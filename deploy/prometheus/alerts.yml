@@ -182,6 +182,24 @@ groups:
           summary: "{{ $labels.place }}: A disk is slow."
           command: "clusterctl disk ls"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#disk_slow"
+      - alert: CadoleDiskOftenSlow
+        expr: "max by (code, id, place) (cadole_problem{code=\"DISK_OFTEN_SLOW\"})"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: A disk is slow again and again."
+          command: "clusterctl disk show {{ $labels.id }}"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#disk_often_slow"
+      - alert: CadoleDiskWearing
+        expr: "max by (code, id, place) (cadole_problem{code=\"DISK_WEARING\"})"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: A disk shows signs of wear."
+          command: "clusterctl disk show {{ $labels.id }}"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#disk_wearing"
       - alert: CadoleDiskFailed
         expr: "max by (code, id, place) (cadole_problem{code=\"DISK_FAILED\"})"
         for: 5m

@@ -79,8 +79,8 @@ impl Default for RaftTimings {
     }
 }
 
-/// How fast one node may work for the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How fast one node may work for the cluster. By default, only the queues of the disks set the pace.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Throttle {
     /// Bytes of lost shards that a node reconstructs; 0 for no limit.
     pub repair_bytes_per_s: u64,
@@ -100,9 +100,9 @@ impl Throttle {
     }
 }
 
-impl Default for Throttle {
-    fn default() -> Self {
-        Self { repair_bytes_per_s: 0, move_bytes_per_s: 64 << 20, move_bytes_per_s_per_disk: 24 << 20 }
+impl From<Throttle> for proto::wire::Throttle {
+    fn from(Throttle { repair_bytes_per_s, move_bytes_per_s, move_bytes_per_s_per_disk }: Throttle) -> Self {
+        Self { repair_bytes_per_s, move_bytes_per_s, move_bytes_per_s_per_disk }
     }
 }
 

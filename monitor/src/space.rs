@@ -200,7 +200,7 @@ mod tests {
             let disk =
                 wire::Disk { node: *node, capacity_bytes: 1000, duty: (*duty).into(), ..Default::default() };
             let report = wire::DiskReport { used_bytes: 101, ..Default::default() };
-            wire::DiskStatus { disk: Some(disk), report: Some(report), slots: 0 }
+            wire::DiskStatus { history: None, disk: Some(disk), report: Some(report), slots: 0 }
         };
         wire::GetStatusReply {
             nodes: [1, 2, 3]

@@ -50,7 +50,7 @@ fn status() -> wire::GetStatusReply {
         };
         let report =
             wire::DiskReport { used_bytes: 30 * TB, made_bytes_per_s: 100_000_000, ..Default::default() };
-        wire::DiskStatus { disk: Some(disk), report: Some(report), slots: 1 }
+        wire::DiskStatus { history: None, disk: Some(disk), report: Some(report), slots: 1 }
     };
     let usage = [(70, 60), (100, 90)]
         .map(|(day, used)| wire::UsageSample { time_ms: day * DAY_MS, bytes: used * TB });
@@ -110,7 +110,7 @@ pub(crate) fn healthy() -> wire::GetStatusReply {
             ..Default::default()
         };
         let disk = wire::Disk { id, node, name, capacity_bytes, health, ..Default::default() };
-        wire::DiskStatus { disk: Some(disk), report: Some(report), slots: 40 }
+        wire::DiskStatus { history: None, disk: Some(disk), report: Some(report), slots: 40 }
     };
     let member = |id| wire::MemberStatus {
         member: Some(wire::Member { id, ..Default::default() }),

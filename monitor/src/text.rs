@@ -33,6 +33,11 @@ pub fn count(number: u64, noun: &str) -> String {
     if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
 }
 
+/// A disk with its name and its node: `disk 7 (bay-1 of node 3)`.
+pub fn disk_place(disk: &wire::Disk) -> String {
+    format!("disk {} ({} of node {})", disk.id, disk.name, disk.node)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

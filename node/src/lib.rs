@@ -28,6 +28,7 @@
 //! of a disk and the records of its log.
 
 mod coalesce;
+mod devices;
 mod disks;
 mod failure;
 mod hours;
@@ -37,6 +38,7 @@ mod options;
 mod pace;
 mod repair;
 mod retry;
+mod run;
 mod scrub;
 mod server;
 mod traffic;

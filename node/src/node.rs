@@ -9,6 +9,7 @@ use store::{KeyedLocks, StoreError};
 use tokio::sync::oneshot;
 use tracing::warn;
 
+use crate::devices::Devices;
 use crate::disks::{DiskSet, KvOf};
 use crate::membership::Membership;
 use crate::options::Options;
@@ -24,6 +25,7 @@ pub(crate) struct Node<E: DaemonEnv> {
     pub(crate) env: E,
     pub(crate) options: Options,
     pub(crate) disks: DiskSet<E>,
+    pub(crate) devices: Devices,
     /// Held while shards of a group are dropped or repaired. Otherwise a repair that learned of an extent before its
     /// deletion could bring the dropped shards back.
     pub(crate) groups: KeyedLocks<GroupId>,
@@ -37,6 +39,7 @@ impl<E: DaemonEnv> Node<E> {
     pub(crate) fn new(env: E, options: Options, advertised: String) -> Self {
         Self {
             disks: DiskSet::new(options.disks.clone()),
+            devices: Devices::default(),
             groups: KeyedLocks::default(),
             membership: Membership::new(env.clone(), &options, advertised),
             repair: Repair::new(&options),

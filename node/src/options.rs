@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use proto::limits::RUN_BYTES_MAX;
 use proto::{ByteSize, Label, Level, NodeId};
 
 use env::NetError;
 
 use crate::hours::Hours;
 
-/// The memory for repairs, for each disk: two stripes of `rs-4-2` with shards of 1 MiB.
-const REPAIR_BYTES_OF_DISK: u64 = 16 << 20;
+/// The memory for repairs, for each disk: two runs of `rs-4-2`, with their sources.
+const REPAIR_BYTES_OF_DISK: u64 = 64 << 20;
 
 /// The settings of a storage node.
 ///
@@ -37,12 +38,13 @@ pub struct Options {
     pub heartbeat: Duration,
     /// Time between two attempts to open a disk that could not be opened.
     pub disk_retry: Duration,
-    /// Largest number of bytes of shards in flight. Writes, reads of clients and reads of other nodes each have this bound.
+    /// Largest number of bytes of shards in flight. Writes and reads of clients each have this bound, and reads of other nodes
+    /// four times as much.
     pub payload_bytes_in_flight: ByteSize,
     /// Bytes of shards that the node reconstructs at the same time.
     pub repair_bytes_in_flight: ByteSize,
-    /// Stripes of one extent that the node reconstructs at the same time.
-    pub repair_stripes_in_flight: usize,
+    /// Bytes of consecutive shards that repairs, moves and the scrub transfer at once; at most [`RUN_BYTES_MAX`].
+    pub run_bytes: usize,
     /// The node reads and verifies each shard once in about this time.
     pub scrub_period: Duration,
     /// The node compares the shards of each stripe with one another once in about this time; [`Duration::MAX`] to compare
@@ -86,7 +88,7 @@ impl Options {
         metas: Vec<String>,
         disks: Vec<DiskOptions>,
     ) -> Self {
-        let repair_bytes_in_flight = ByteSize((disks.len() as u64 * REPAIR_BYTES_OF_DISK).max(64 << 20));
+        let repair_bytes_in_flight = ByteSize(disks.len().max(1) as u64 * REPAIR_BYTES_OF_DISK);
         Self {
             id,
             site,
@@ -99,7 +101,7 @@ impl Options {
             disk_retry: Duration::from_secs(10),
             payload_bytes_in_flight: ByteSize(64 << 20),
             repair_bytes_in_flight,
-            repair_stripes_in_flight: 4,
+            run_bytes: RUN_BYTES_MAX,
             scrub_period: Duration::from_hours(14 * 24),
             parity_period: Duration::from_hours(56 * 24),
             scrub_bytes_per_s: 64 << 20,
@@ -155,8 +157,8 @@ impl Options {
         if let Some((key, _)) = periods.iter().find(|(_, period)| period.is_zero()) {
             return refuse(format!("node.{key} is 0: the node would read its disks without a pause"));
         }
-        if self.repair_stripes_in_flight == 0 {
-            return refuse("repair_stripes_in_flight cannot be 0".to_owned());
+        if !(1..=RUN_BYTES_MAX).contains(&self.run_bytes) {
+            return refuse(format!("run_bytes must be between 1 and {RUN_BYTES_MAX}"));
         }
         let shard = proto::limits::SHARD_BYTES_MAX as u64;
         if self.payload_bytes_in_flight.0 < shard || self.repair_bytes_in_flight.0 < shard {

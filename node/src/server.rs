@@ -6,6 +6,7 @@ use std::time::Duration;
 use env::{Clock, DaemonEnv, Elapsed, Listener, Net, Spawn, Task, rpc};
 use tracing::{info, warn};
 
+use crate::devices;
 use crate::membership::agent;
 use crate::node::Node;
 use crate::options::{Options, StartError};
@@ -52,6 +53,7 @@ impl<E: DaemonEnv> Server<E> {
         let mut tasks = vec![
             env.spawn().spawn("serve", serving),
             env.spawn().spawn("agent", agent::run(node.clone())),
+            env.spawn().spawn("devices", devices::follow(node.clone())),
             env.spawn().spawn("work", work::run(node.clone())),
             env.spawn().spawn("reconcile", reconcile::run(node.clone())),
         ];

@@ -158,6 +158,7 @@ with_commands!({
     ListOrphans -> ListOrphansReply, "list-orphans", Shard, nobody, [Operator];
     ListShards -> ListShardsReply, "list-shards", Shard, nobody, [Meta, Node, Operator];
     NodeInfo -> NodeInfoReply, "node-info", Shard, nobody, [Viewer, Meta, Node, Operator];
+    LocateBay -> LocateBayReply, "locate-bay", Shard, nobody, [Operator];
     DoubtShard -> DoubtShardReply, "doubt-shard", Shard, nobody, [Node];
 
     ClusterInfo -> ClusterInfoReply, "cluster-info", Meta, nobody, [Viewer, Writer, Tenant, Gateway, Operator, Node, Meta, Reader, Importer];

@@ -537,6 +537,126 @@ impl KeyOrigin {
         }
     }
 }
+/// The block device that has the file system of a disk. Unknown texts are empty.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Device {
+    /// The kernel's name, such as `sdb`. It may change when the machine starts.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub model: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub serial: ::prost::alloc::string::String,
+    /// Absent unless the device is in an enclosure that the kernel knows.
+    #[prost(message, optional, tag = "4")]
+    pub bay: ::core::option::Option<Bay>,
+    #[prost(bool, tag = "5")]
+    pub is_rotating: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Bay {
+    /// The logical id of the enclosure, or its name in the kernel if it has none.
+    #[prost(string, tag = "1")]
+    pub enclosure: ::prost::alloc::string::String,
+    /// The enclosure's name for the bay.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+}
+/// A reading of `smartctl`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Smart {
+    /// The time of the reading, by the node's clock.
+    #[prost(uint64, tag = "1")]
+    pub read_ms: u64,
+    /// The device expects to fail.
+    #[prost(bool, tag = "2")]
+    pub is_failing: bool,
+    /// Reallocated and pending sectors; grown defects of SCSI devices; media errors of NVMe devices.
+    #[prost(uint64, optional, tag = "3")]
+    pub defects: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "4")]
+    pub power_on_hours: ::core::option::Option<u64>,
+    #[prost(uint32, optional, tag = "5")]
+    pub celsius: ::core::option::Option<u32>,
+}
+/// The facts about a disk that outlast its node and the leader. It is a row of the state from level 4 on.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DiskHistory {
+    /// The device on which the disk was last seen.
+    #[prost(message, optional, tag = "1")]
+    pub device: ::core::option::Option<Device>,
+    /// The highest count of defects so far.
+    #[prost(uint64, optional, tag = "2")]
+    pub defects: ::core::option::Option<u64>,
+    /// The last events of each kind, the oldest first.
+    #[prost(message, repeated, tag = "3")]
+    pub events: ::prost::alloc::vec::Vec<DiskEvent>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DiskEvent {
+    #[prost(uint64, tag = "1")]
+    pub time_ms: u64,
+    #[prost(enumeration = "DiskEventKind", tag = "2")]
+    pub kind: i32,
+    /// The count of defects after they have grown.
+    #[prost(uint64, tag = "3")]
+    pub defects: u64,
+}
+/// The leader adds to the history of a disk.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NoteDisk {
+    #[prost(uint32, tag = "1")]
+    pub disk: u32,
+    #[prost(message, optional, tag = "2")]
+    pub device: ::core::option::Option<Device>,
+    #[prost(message, optional, tag = "3")]
+    pub smart: ::core::option::Option<Smart>,
+    /// The disk has begun to count as slow.
+    #[prost(bool, tag = "4")]
+    pub became_slow: bool,
+}
+/// Switches the locator light of one of a node's bays.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LocateBay {
+    #[prost(message, optional, tag = "1")]
+    pub bay: ::core::option::Option<Bay>,
+    #[prost(bool, tag = "2")]
+    pub is_on: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LocateBayReply {}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DiskEventKind {
+    Unspecified = 0,
+    Slow = 1,
+    DefectsGrew = 2,
+    ExpectsFailure = 3,
+}
+impl DiskEventKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DISK_EVENT_KIND_UNSPECIFIED",
+            Self::Slow => "DISK_EVENT_KIND_SLOW",
+            Self::DefectsGrew => "DISK_EVENT_KIND_DEFECTS_GREW",
+            Self::ExpectsFailure => "DISK_EVENT_KIND_EXPECTS_FAILURE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DISK_EVENT_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "DISK_EVENT_KIND_SLOW" => Some(Self::Slow),
+            "DISK_EVENT_KIND_DEFECTS_GREW" => Some(Self::DefectsGrew),
+            "DISK_EVENT_KIND_EXPECTS_FAILURE" => Some(Self::ExpectsFailure),
+            _ => None,
+        }
+    }
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Map {
     /// Incremented by every change of the map.
@@ -1200,8 +1320,15 @@ pub struct ReadShard {
     /// The capability token from `GetObjectReply`.
     #[prost(bytes = "bytes", tag = "6")]
     pub grant: ::prost::bytes::Bytes,
+    /// A storage node also asks for the slot's whole shards in this many following stripes. The reply may have fewer of them, and that
+    /// of an older node has none.
+    #[prost(uint32, tag = "7")]
+    pub following: u32,
+    /// A storage node reads for a move, which waits behind repairs.
+    #[prost(bool, tag = "8")]
+    pub is_move: bool,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadShardReply {
     /// Length of the whole shard.
     #[prost(uint32, tag = "1")]
@@ -1217,6 +1344,9 @@ pub struct ReadShardReply {
     /// The `codec::digest` of the blocks that were read, sent instead of the blocks.
     #[prost(fixed64, optional, tag = "6")]
     pub digest: ::core::option::Option<u64>,
+    /// The following shards. The payload has all shards, one after another.
+    #[prost(message, repeated, tag = "7")]
+    pub following: ::prost::alloc::vec::Vec<ReadShardReply>,
 }
 /// Reports a suspect shard, which is inconsistent with the other shards of its stripe. The node verifies the claim, and then
 /// discards the shard so that it is reconstructed.
@@ -1441,6 +1571,11 @@ pub struct DiskReport {
     /// While the disk is being opened: the number of segments that the node has read for that. It is never stored.
     #[prost(uint64, tag = "32")]
     pub segments_read: u64,
+    /// Only heartbeats have these two. Older nodes omit them.
+    #[prost(message, optional, tag = "33")]
+    pub device: ::core::option::Option<Device>,
+    #[prost(message, optional, tag = "34")]
+    pub smart: ::core::option::Option<Smart>,
 }
 /// A file system that a daemon itself needs: the one with its `data` directory, or the one with its log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1619,7 +1754,38 @@ pub struct Upkeep {
     /// The nodes in maintenance, by ascending id. From level 4 on.
     #[prost(message, repeated, tag = "5")]
     pub maintenance: ::prost::alloc::vec::Vec<Maintenance>,
+    /// From level 4 on.
+    #[prost(message, optional, tag = "6")]
+    pub node_limits: ::core::option::Option<NodeLimits>,
 }
+/// The rates that operators have set for each node, in place of those in the configuration of the leader. 0 is no limit.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeLimits {
+    #[prost(uint64, optional, tag = "1")]
+    pub repair_bytes_per_s: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "2")]
+    pub move_bytes_per_s: ::core::option::Option<u64>,
+}
+/// The limits of each node, as the configuration of a metadata server names them.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Throttle {
+    #[prost(uint64, tag = "1")]
+    pub repair_bytes_per_s: u64,
+    #[prost(uint64, tag = "2")]
+    pub move_bytes_per_s: u64,
+    #[prost(uint64, tag = "3")]
+    pub move_bytes_per_s_per_disk: u64,
+}
+/// Sets the limits that `changes` has. Without `changes`, the configuration holds again.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetNodeLimits {
+    #[prost(message, optional, tag = "1")]
+    pub changes: ::core::option::Option<NodeLimits>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub command_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetNodeLimitsReply {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Maintenance {
     #[prost(uint32, tag = "1")]
@@ -3718,6 +3884,9 @@ pub struct GetStatusReply {
     /// Disks that have been down for long, and keep their slots: their node is in maintenance, or is rebuilding their index.
     #[prost(uint32, repeated, tag = "48")]
     pub disks_expected: ::prost::alloc::vec::Vec<u32>,
+    /// The limits that hold now. Older leaders omit them.
+    #[prost(message, optional, tag = "49")]
+    pub throttle: ::core::option::Option<Throttle>,
     /// Absent before the cluster has reached level 2.
     #[prost(message, optional, tag = "30")]
     pub protection: ::core::option::Option<ProtectionStatus>,
@@ -3856,6 +4025,8 @@ pub struct DiskStatus {
     pub report: ::core::option::Option<DiskReport>,
     #[prost(uint32, tag = "3")]
     pub slots: u32,
+    #[prost(message, optional, tag = "4")]
+    pub history: ::core::option::Option<DiskHistory>,
 }
 /// A long-running operation, such as a drain. Its remaining steps are derived from the map.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6559,7 +6730,7 @@ pub struct Command {
     pub following: ::prost::alloc::vec::Vec<Command>,
     #[prost(
         oneof = "command::Action",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 150, 151, 152, 153, 154, 155, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 150, 151, 152, 153, 154, 155, 156, 157, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, 62, 63, 64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76, 77, 78"
     )]
     pub action: ::core::option::Option<command::Action>,
 }
@@ -6612,6 +6783,10 @@ pub mod command {
         EndMaintenance(super::EndMaintenance),
         #[prost(message, tag = "155")]
         ExpireMaintenance(super::ExpireMaintenance),
+        #[prost(message, tag = "156")]
+        SetNodeLimits(super::SetNodeLimits),
+        #[prost(message, tag = "157")]
+        NoteDisk(super::NoteDisk),
         #[prost(message, tag = "26")]
         EndTask(super::EndTask),
         #[prost(message, tag = "27")]
@@ -7649,7 +7824,7 @@ pub struct Request {
     pub access_key: ::prost::alloc::string::String,
     #[prost(
         oneof = "request::Call",
-        tags = "20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "20, 21, 23, 24, 25, 180, 256, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub call: ::core::option::Option<request::Call>,
 }
@@ -7670,6 +7845,8 @@ pub mod request {
         DoubtShard(super::DoubtShard),
         #[prost(message, tag = "180")]
         ListOrphans(super::ListOrphans),
+        #[prost(message, tag = "256")]
+        LocateBay(super::LocateBay),
         /// Metadata service, for tenants and S3 gateways.
         #[prost(message, tag = "40")]
         ClusterInfo(super::ClusterInfo),
@@ -7767,6 +7944,8 @@ pub mod request {
         StartMaintenance(super::StartMaintenance),
         #[prost(message, tag = "254")]
         EndMaintenance(super::EndMaintenance),
+        #[prost(message, tag = "255")]
+        SetNodeLimits(super::SetNodeLimits),
         #[prost(message, tag = "95")]
         GetUpgrade(super::GetUpgrade),
         #[prost(message, tag = "96")]
@@ -7932,7 +8111,7 @@ pub struct Response {
     pub members_version: u64,
     #[prost(
         oneof = "response::Result",
-        tags = "10, 20, 21, 23, 24, 25, 180, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
+        tags = "10, 20, 21, 23, 24, 25, 180, 256, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 54, 55, 56, 57, 58, 59, 121, 60, 61, 62, 63, 64, 65, 80, 81, 82, 83, 84, 85, 86, 87, 88, 89, 90, 91, 92, 93, 250, 251, 252, 94, 253, 254, 255, 95, 96, 97, 98, 99, 120, 122, 123, 124, 100, 101, 102, 103, 104, 105, 106, 107, 108, 140, 141, 142, 143, 144, 145, 146, 147, 148, 149, 150, 151, 152, 170, 171, 172, 173, 174, 175, 176, 177, 178, 160, 161, 162, 163, 200, 201, 202, 203, 204, 205, 206, 207, 208, 209, 210, 211, 212, 213, 214, 220, 221, 222, 223, 224, 225, 226, 227, 228, 240, 241, 242, 243"
     )]
     pub result: ::core::option::Option<response::Result>,
 }
@@ -7954,6 +8133,8 @@ pub mod response {
         DoubtShard(super::DoubtShardReply),
         #[prost(message, tag = "180")]
         ListOrphans(super::ListOrphansReply),
+        #[prost(message, tag = "256")]
+        LocateBay(super::LocateBayReply),
         #[prost(message, tag = "40")]
         ClusterInfo(super::ClusterInfoReply),
         #[prost(message, tag = "41")]
@@ -8048,6 +8229,8 @@ pub mod response {
         StartMaintenance(super::StartMaintenanceReply),
         #[prost(message, tag = "254")]
         EndMaintenance(super::EndMaintenanceReply),
+        #[prost(message, tag = "255")]
+        SetNodeLimits(super::SetNodeLimitsReply),
         #[prost(message, tag = "95")]
         GetUpgrade(super::GetUpgradeReply),
         #[prost(message, tag = "96")]

@@ -94,8 +94,12 @@ pub const HINT_BYTES_MAX: usize = 2 * 1024;
 
 /// Longest header of a request or reply.
 pub const HEADER_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Longest payload of a request or reply: one shard.
+/// Longest payload of a request: one shard.
 pub const PAYLOAD_BYTES_MAX: usize = SHARD_BYTES_MAX;
+/// The most bytes of consecutive shards that a node reads from another one at once. This is the longest payload of a reply.
+pub const RUN_BYTES_MAX: usize = 5 * 1024 * 1024;
+/// The most shards of such a run.
+pub const RUN_SHARDS_MAX: usize = 16;
 /// Longest time that a caller may wait for an answer.
 pub const TIMEOUT_MS_MAX: u64 = 10 * 60 * 1000;
 /// Longest time that a caller may wait for a snapshot, which holds the whole state of a metadata server.
@@ -177,7 +181,7 @@ pub const VAULT_BEHIND_MS: u64 = 30 * HOUR_MS;
 const _: () = assert!(SHARD_BYTES_MAX.is_multiple_of(BLOCK_BYTES));
 const _: () = assert!(BLOCK_BYTES.is_multiple_of(SHARD_ALIGN_BYTES));
 const _: () = assert!(SHARD_BYTES_MIN >= BLOCK_BYTES && SHARD_BYTES_DEFAULT <= SHARD_BYTES_MAX);
-const _: () = assert!(PAYLOAD_BYTES_MAX >= SHARD_BYTES_MAX);
+const _: () = assert!(PAYLOAD_BYTES_MAX >= SHARD_BYTES_MAX && RUN_BYTES_MAX >= SHARD_BYTES_MAX);
 const _: () = assert!(SLOTS_MAX <= u32::BITS as usize);
 const _: () = assert!(EXTENTS_MAX as u64 * EXTENT_BYTES_MAX >= OBJECT_BYTES_MAX);
 // A page of the largest rows fits a header: key, user metadata, content type, 128 bytes of numbers and as many of checksums.

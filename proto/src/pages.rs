@@ -42,6 +42,19 @@ impl wire::GetStatus {
     }
 }
 
+impl wire::DiskStatus {
+    /// The device of the disk, or the one on which it was last seen.
+    pub fn device(&self) -> Option<&wire::Device> {
+        let noted = self.history.as_ref().and_then(|history| history.device.as_ref());
+        noted.or(self.report.as_ref().and_then(|report| report.device.as_ref()))
+    }
+
+    /// The bay of that device.
+    pub fn bay(&self) -> Option<&wire::Bay> {
+        self.device()?.bay.as_ref()
+    }
+}
+
 impl wire::GetStatusReply {
     /// The nodes in maintenance.
     pub fn maintenance(&self) -> &[wire::Maintenance] {

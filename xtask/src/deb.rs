@@ -22,12 +22,13 @@ const PROGRAMS: [(&str, &str); 4] =
     [("cadoled", SERVERS), ("cadole-s3", SERVERS), ("cadole-portal", SERVERS), ("clusterctl", CLIENT)];
 
 /// Files and folders of the repository, with their places in the package of the servers.
-const FILES: [(&str, &str); 10] = [
+const FILES: [(&str, &str); 11] = [
     ("deploy/debian/preinst", "DEBIAN/preinst"),
     ("deploy/debian/postinst", "DEBIAN/postinst"),
     ("deploy/debian/prerm", "DEBIAN/prerm"),
     ("deploy/systemd/prepare-drill", "usr/libexec/cadole/prepare-drill"),
     ("deploy/systemd/raise-socket-buffers", "usr/libexec/cadole/raise-socket-buffers"),
+    ("deploy/systemd/read-smart", "usr/libexec/cadole/read-smart"),
     ("deploy/systemd/sysusers.conf", "usr/lib/sysusers.d/cadole.conf"),
     ("deploy/systemd/tmpfiles.conf", "usr/lib/tmpfiles.d/cadole.conf"),
     ("deploy/prometheus", "usr/share/cadole/prometheus"),

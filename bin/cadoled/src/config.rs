@@ -42,6 +42,9 @@ pub struct Config {
     pub node: Option<Node>,
 }
 
+/// The limit of a node's moves in a file that limits only each disk.
+const MOVE_BYTES_PER_S_MIN: u64 = 64 << 20;
+
 /// The network settings.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
@@ -156,6 +159,10 @@ pub struct Node {
     pub disk_engine: DiskEngine,
     #[serde(default = "defaults::only_mounted")]
     pub only_mounted: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sysfs: Option<PathBuf>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub smart: Option<PathBuf>,
     #[serde(default, rename = "disk")]
     pub disks: Vec<Disk>,
 }
@@ -278,6 +285,8 @@ impl Config {
         }
         if let Some(node) = &mut self.node {
             paths.push(("node.data", &mut node.data));
+            paths.extend(node.sysfs.as_mut().map(|sysfs| ("node.sysfs", sysfs)));
+            paths.extend(node.smart.as_mut().map(|smart| ("node.smart", smart)));
             paths.extend(node.disks.iter_mut().map(|disk| ("node.disk.path", &mut disk.path)));
         }
         os::text::resolve(base, paths)
@@ -370,12 +379,11 @@ impl Meta {
             out_after: Duration::from_millis(self.out_after_ms),
             out_share_max_percent: self.out_share_max_percent,
         };
-        // A file that limits only the node means exactly that limit.
-        let per_disk = self.move_bytes_per_s_per_disk.or(self.move_bytes_per_s.map(|_| 0));
+        let per_disk = self.move_bytes_per_s_per_disk;
         options.throttle = meta::Throttle {
             repair_bytes_per_s: self.repair_bytes_per_s,
-            move_bytes_per_s: self.move_bytes_per_s.unwrap_or(options.throttle.move_bytes_per_s),
-            move_bytes_per_s_per_disk: per_disk.unwrap_or(options.throttle.move_bytes_per_s_per_disk),
+            move_bytes_per_s: self.move_bytes_per_s.or(per_disk.map(|_| MOVE_BYTES_PER_S_MIN)).unwrap_or(0),
+            move_bytes_per_s_per_disk: per_disk.unwrap_or(0),
         };
         (options.delete_objects_per_s, options.follower_reads) =
             (self.delete_objects_per_s, self.follower_reads);

@@ -12,6 +12,7 @@ use daemon::renewals::Renewals;
 use daemon::runtime;
 use daemon::signals::Signals;
 use env::Env;
+use os::disk::DeviceSources;
 use os::{Host, HostOptions};
 use proto::Identity;
 use tracing::{error, info, warn};
@@ -136,6 +137,9 @@ pub fn run_node(file: &Path) -> anyhow::Result<End> {
         );
     }
     init_log(&config.log)?;
+    let DeviceSources { sysfs, smart } = DeviceSources::default();
+    DeviceSources { sysfs: node.sysfs.clone().unwrap_or(sysfs), smart: node.smart.clone().unwrap_or(smart) }
+        .install();
     runtime.block_on(async {
         let options = HostOptions::new(credentials)
             .disk_engine(node.disk_engine.into())

@@ -7,6 +7,7 @@ mod backup;
 mod bench;
 mod can_stop;
 mod catch_up;
+mod device;
 mod energy;
 mod health;
 mod import;
@@ -14,6 +15,7 @@ mod incident;
 mod keys;
 mod maintenance;
 mod names;
+mod node_limits;
 mod object;
 mod offline;
 mod output;
@@ -239,6 +241,11 @@ enum NodeCommand {
         /// Id of the node.
         node: u32,
     },
+    /// Show or set the rates at which each node repairs and moves shards. A change takes effect within seconds.
+    #[command(
+        after_help = "Examples:\n  clusterctl node limit --moves 200MB/s\n  clusterctl node limit --reset"
+    )]
+    Limit(node_limits::Arguments),
     /// Remove a drained and stopped node permanently.
     Rm {
         /// Id of the node.
@@ -253,6 +260,19 @@ enum NodeCommand {
 enum DiskCommand {
     /// List the disks.
     Ls,
+    /// Show a disk's device, serial number, bay, SMART data and history.
+    Show {
+        /// Id of the disk.
+        disk: u32,
+    },
+    /// Switch on the light of a disk's bay, also after the disk has died.
+    Locate {
+        /// Id of the disk.
+        disk: u32,
+        /// Switch the light off.
+        #[arg(long)]
+        off: bool,
+    },
     /// Move all slots off the disk, and wait. The disk still serves reads and writes meanwhile.
     Drain {
         /// Id of the disk.
@@ -765,6 +785,7 @@ async fn node(session: &Session, command: NodeCommand) -> anyhow::Result<()> {
         NodeCommand::Drain { node, options } => task::drain_node(session, NodeId(node), &options).await,
         NodeCommand::Confirm { node } => task::confirm_node(session, NodeId(node)).await,
         NodeCommand::Undrain { node } => task::undrain_node(session, NodeId(node)).await,
+        NodeCommand::Limit(arguments) => node_limits::run(session, arguments).await,
         NodeCommand::Rm { node, yes } => task::remove_node(session, NodeId(node), yes).await,
     }
 }
@@ -772,6 +793,8 @@ async fn node(session: &Session, command: NodeCommand) -> anyhow::Result<()> {
 async fn disk(session: &Session, command: DiskCommand) -> anyhow::Result<()> {
     match command {
         DiskCommand::Ls => topology::disks(session).await,
+        DiskCommand::Show { disk } => device::show(session, disk).await,
+        DiskCommand::Locate { disk, off } => device::locate(session, disk, !off).await,
         DiskCommand::Drain { disk, options } => task::drain_disk(session, DiskId(disk), &options).await,
         DiskCommand::Undrain { disk } => task::undrain_disk(session, DiskId(disk)).await,
         DiskCommand::Replace { disk, new, options } => {

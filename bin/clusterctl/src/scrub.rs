@@ -128,8 +128,12 @@ mod tests {
         let disk =
             wire::Disk { id: 4, node: 2, name: "bay-1".into(), damaged_shards: 1, ..Default::default() };
         let report = |scrub| wire::DiskReport { scrub: Some(scrub), ..Default::default() };
-        let status =
-            |scrub| wire::DiskStatus { disk: Some(disk.clone()), report: Some(report(scrub)), slots: 8 };
+        let status = |scrub| wire::DiskStatus {
+            history: None,
+            disk: Some(disk.clone()),
+            report: Some(report(scrub)),
+            slots: 8,
+        };
         let row_of = |scrub| row(&disk, &status(scrub)).join("|");
         assert_eq!(
             row_of(scrub.clone()),

@@ -257,7 +257,7 @@ mod tests {
             leader_id: 2,
             term: 3,
             nodes: vec![wire::NodeStatus { node: Some(node), ..Default::default() }],
-            disks: vec![wire::DiskStatus { disk: Some(disk), report: Some(report), slots: 1 }],
+            disks: vec![wire::DiskStatus { history: None, disk: Some(disk), report: Some(report), slots: 1 }],
             fullness: Some(wire::Fullness { full_percent: 95, ..Default::default() }),
             groups_by_disks_tolerated: vec![3, 0, 40],
             bytes_by_disks_tolerated: vec![1 << 20, 0, 5 << 30],

@@ -5,9 +5,9 @@ use proto::{ShardName, wire};
 use serde_json::{Value, json};
 use wire::DiskTrouble;
 
-use crate::Session;
 use crate::output::{duty, health, size, table, volumes};
 use crate::status::time;
+use crate::{Session, device};
 
 /// Prints the nodes.
 ///
@@ -69,76 +69,67 @@ fn is_removed(status: &wire::GetStatusReply, node: &wire::Node) -> bool {
 /// When no metadata server answers.
 pub(crate) async fn disks(session: &Session) -> anyhow::Result<()> {
     let status = session.admin().await?.status().await?;
-    let disks: Vec<(wire::Disk, wire::DiskReport, u32, u32)> = status
-        .disks
-        .iter()
-        .filter_map(|d| {
-            Some((
-                d.disk.clone()?,
-                d.report.clone().unwrap_or_default(),
-                d.slots,
-                monitor::space::disk_space(&status, d).percent(),
-            ))
-        })
-        .collect();
-    // A disk is out when it has been down so long that its slots move to other disks.
-    let health_of = |disk: &wire::Disk| {
-        if status.disks_out.contains(&disk.id) { "out" } else { health(disk.health) }
-    };
-    let to_json = |(disk, report, slots, percent): &(wire::Disk, wire::DiskReport, u32, u32)| {
-        json!({
-            "id": disk.id, "uuid": hex(&disk.uuid), "node": disk.node, "name": disk.name,
-            "health": health_of(disk), "reason": disk.reason, "trouble": trouble(report.trouble()), "slots": slots,
-            "duty": duty(disk.duty), "duty_reason": disk.duty_reason, "damaged_extents": disk.damaged_shards,
-            "verified_since_ms": (report.verified_since_ms != 0).then_some(report.verified_since_ms),
-            "made_bytes_per_s": report.made_bytes_per_s, "stripes_set_aside": report.set_aside_total,
-            "set_aside": report.set_aside.iter().map(aside_json).collect::<Value>(),
-            "capacity_bytes": disk.capacity_bytes, "used_bytes": report.used_bytes, "shards": report.shards,
-            "damaged_blocks": report.damaged_blocks, "full": report.full, "fill_percent": percent,
-            "groups_without_room": report.groups_without_room, "engine": report.engine,
-        })
-    };
-    session.format.print(&disks.iter().map(to_json).collect::<Value>(), || {
-        let row = |(disk, report, slots, percent): &(wire::Disk, wire::DiskReport, u32, u32)| {
-            vec![
+    let disks = || status.disks.iter().filter_map(|of_disk| Some((of_disk.disk.as_ref()?, of_disk)));
+    session.format.print(&disks().map(|(disk, of_disk)| disk_json(&status, disk, of_disk)).collect::<Value>(), || {
+        let row = |(disk, of_disk): (&wire::Disk, &wire::DiskStatus)| {
+            let (report, health) = (of_disk.report.clone().unwrap_or_default(), health_of(&status, disk));
+            let mut row = vec![
                 disk.id.to_string(),
                 disk.node.to_string(),
                 disk.name.clone(),
                 match disk.reason.as_str() {
                     _ if disk.duty() == wire::Duty::Retired => "-".to_owned(),
-                    reason if health_of(disk) == "out" && !reason.is_empty() => format!("out: {reason}"),
-                    "" => health_of(disk).to_owned(),
+                    "" => health.to_owned(),
+                    reason if health == "out" => format!("out: {reason}"),
                     reason => reason.to_owned(),
                 },
                 duty(disk.duty).to_owned(),
-                slots.to_string(),
+                of_disk.slots.to_string(),
                 report.shards.to_string(),
                 size(report.used_bytes),
                 size(disk.capacity_bytes),
-                format!("{percent} %"),
+                format!("{} %", monitor::space::disk_space(&status, of_disk).percent()),
                 report.damaged_blocks.to_string(),
                 time(report.verified_since_ms),
-                report.engine.clone(),
-            ]
+                report.engine,
+            ];
+            row.extend(device::columns(of_disk));
+            row
         };
-        let header = [
-            "disk",
-            "node",
-            "name",
-            "health",
-            "duty",
-            "slots",
-            "shards",
-            "used",
-            "capacity",
-            "fill",
-            "damaged",
-            "read since",
-            "engine",
-        ];
-        view(&status, table(&header, &[0, 1, 5, 6, 7, 8, 9, 10], disks.iter().map(row).collect()))
+        let header = "disk,node,name,health,duty,slots,shards,used,capacity,fill,damaged,read since,engine,device,model,serial,bay";
+        view(&status, table(&Vec::from_iter(header.split(',')), &[0, 1, 5, 6, 7, 8, 9, 10], disks().map(row).collect()))
     });
     Ok(())
+}
+
+/// A disk is out when it has been down so long that its slots move to other disks.
+fn health_of(status: &wire::GetStatusReply, disk: &wire::Disk) -> &'static str {
+    if status.disks_out.contains(&disk.id) { "out" } else { health(disk.health) }
+}
+
+/// A disk as JSON.
+pub(crate) fn disk_json(
+    status: &wire::GetStatusReply,
+    disk: &wire::Disk,
+    of_disk: &wire::DiskStatus,
+) -> Value {
+    let report = of_disk.report.clone().unwrap_or_default();
+    let mut json = json!({
+        "id": disk.id, "uuid": hex(&disk.uuid), "node": disk.node, "name": disk.name,
+        "health": health_of(status, disk), "reason": disk.reason, "trouble": trouble(report.trouble()), "slots": of_disk.slots,
+        "duty": duty(disk.duty), "duty_reason": disk.duty_reason, "damaged_extents": disk.damaged_shards,
+        "verified_since_ms": (report.verified_since_ms != 0).then_some(report.verified_since_ms),
+        "made_bytes_per_s": report.made_bytes_per_s, "stripes_set_aside": report.set_aside_total,
+        "set_aside": report.set_aside.iter().map(aside_json).collect::<Value>(),
+        "capacity_bytes": disk.capacity_bytes, "used_bytes": report.used_bytes, "shards": report.shards,
+        "damaged_blocks": report.damaged_blocks, "full": report.full,
+        "fill_percent": monitor::space::disk_space(status, of_disk).percent(),
+        "groups_without_room": report.groups_without_room, "engine": report.engine,
+    });
+    for (name, value) in device::to_json(of_disk) {
+        json[name] = value;
+    }
+    json
 }
 
 /// The JSON name of the cause that keeps a disk from serving. `None` while the disk serves, or if the cause is unknown.

@@ -156,6 +156,7 @@ impl<E: Env> Fetch<E> {
             blocks: blocks.end - blocks.first,
             digest: false,
             grant: extent.token.clone(),
+            ..Default::default()
         };
         let left = deadline.since(self.session.env.clock().now());
         if left.as_millis() == 0 {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proto::calls::Service;
-use proto::limits::PAYLOAD_BYTES_MAX;
+use proto::limits::RUN_BYTES_MAX;
 use proto::wire::request::Call;
 use proto::wire::response;
 use proto::{ErrorCode, Failure, Identity, Remedy, Request, calls, frame, wire};
@@ -340,7 +340,7 @@ impl<E: Env> Caller<E> {
         let wire::Response { cluster_time_ms, members_version, .. } = response;
         match response.result {
             Some(response::Result::Failure(failure)) => Err(Failure::from_wire(failure).into()),
-            Some(_) if response.payload_bytes > PAYLOAD_BYTES_MAX as u64 => {
+            Some(_) if response.payload_bytes > RUN_BYTES_MAX as u64 => {
                 Err(Failure::new(ErrorCode::TooLarge, "the reply's payload is over the limit").into())
             }
             Some(result) => {

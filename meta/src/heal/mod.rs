@@ -47,7 +47,7 @@ const MOVES_MAX: usize = 16;
 /// Most groups that one round checks.
 const GROUPS_MAX: usize = 256;
 /// Most slots that are reconstructed at a time in the whole cluster, and most slots that are copied at a time off disks that
-/// still have them. Copies are throttled and take long, so lost slots do not wait for them.
+/// still have them. Copies take long, so lost slots do not wait for them.
 const UNDER_WAY_MAX: usize = 256;
 
 /// The healer of a leader. It remembers where the last round ended.

@@ -2,6 +2,7 @@
 
 pub mod duplicate_nodes;
 pub(crate) mod flapping;
+pub(crate) mod history;
 pub(crate) mod key_reports;
 pub mod liveness;
 pub(crate) mod reachability;

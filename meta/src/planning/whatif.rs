@@ -54,7 +54,8 @@ pub fn what_if(
     let nodes_left = BTreeSet::from_iter(left().map(|disk| disk.node)).len() as u64;
     let standstill = StopCheck { map: &map, serving: &serving, full: &fills.closed };
     let unwritable = map.profiles().values().filter(|profile| !stays_open(&standstill, profile));
-    let move_limits = question.new_nodes.iter().map(|new| options.throttle.moves_to(new.disks as usize));
+    let throttle = state.throttle(options.throttle);
+    let move_limits = question.new_nodes.iter().map(|new| throttle.moves_to(new.disks as usize));
     let mut reply = wire::WhatIfReply {
         failed_disks: failed.iter().map(|disk| disk.0).collect(),
         unwritable_profiles: unwritable.map(|profile| profile.name().to_string()).collect(),
@@ -65,7 +66,7 @@ pub fn what_if(
         )
         .is_empty(),
         capacity_bytes: left().map(|disk| disk.capacity_bytes).fold(0, u64::saturating_add),
-        repair_limit_bytes_per_s: options.throttle.repair_bytes_per_s.saturating_mul(nodes_left),
+        repair_limit_bytes_per_s: throttle.repair_bytes_per_s.saturating_mul(nodes_left),
         rebalance_limit_bytes_per_s: move_limits.fold(0, u64::saturating_add),
         new_nodes,
         ..Default::default()

@@ -150,6 +150,7 @@ fn logged(mut register: wire::RegisterNode) -> wire::RegisterNode {
         disk.usable_bytes = None;
         disk.shard_bytes_max = None;
         disk.unused_end_bytes = 0;
+        (disk.device, disk.smart) = (None, None);
     }
     register
 }

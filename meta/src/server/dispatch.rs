@@ -181,6 +181,7 @@ impl<E: DaemonEnv> ServerState<E> {
             | Call::ListShards(_)
             | Call::ListOrphans(_)
             | Call::NodeInfo(_)
+            | Call::LocateBay(_)
             | Call::DoubtShard(_)
             | Call::WitnessDisks(_) => {
                 Err(Failure::new(ErrorCode::InvalidRequest, "only storage nodes answer this call"))

@@ -12,6 +12,7 @@ use tracing::{debug, error, info, warn};
 
 use super::service::{LeaderState, ServerState, Service};
 use crate::heal::{DiskConditions, Healer};
+use crate::health::history::{Historian, slow_disks};
 use crate::health::liveness::OutDisks;
 use crate::options::Options;
 use crate::planning::scrub::ScrubRecorder;
@@ -30,6 +31,7 @@ const REST: u32 = 4;
 struct Memory {
     healer: Healer,
     scrubs: ScrubRecorder,
+    historian: Historian,
     expiry: Search,
     /// The disks that are out, each of which was logged.
     out: BTreeSet<DiskId>,
@@ -113,7 +115,7 @@ async fn round<E: DaemonEnv>(
     });
     let expected = out_disks.expected.clone();
     memory.learn(out_disks);
-    let Memory { healer, scrubs, expiry, out, .. } = memory;
+    let Memory { healer, scrubs, historian, expiry, out, .. } = memory;
     let conditions = shared.read_local(|state| {
         let liveness = &shared.leader_state(term).liveness;
         DiskConditions {
@@ -133,7 +135,10 @@ async fn round<E: DaemonEnv>(
     });
     let actions =
         shared.read_long(|state, kv| healer.next(state, kv, wall, &conditions)).map_err(unreadable)?;
-    let noted = shared.read_local(|state| scrubs.next(state, &shared.leader_state(term).liveness, now));
+    let noted = shared.read_local(|state| {
+        let liveness = &shared.leader_state(term).liveness;
+        [scrubs.next(state, liveness, now), historian.next(state, liveness, now)].concat()
+    });
     let every = shared.options.expiry_every;
     let expired = if expiry.is_under_way() && !shared.admits_bulk_step() {
         Ok(None)
@@ -169,7 +174,10 @@ pub(super) async fn update_health<E: DaemonEnv>(shared: &ServerState<E>, term: u
     });
     if let Some(health) = health {
         tell(&health);
-        propose(shared, Action::SetHealth(health)).await?;
+        let notes = shared.read_local(|state| slow_disks(state, &health));
+        for action in std::iter::once(Action::SetHealth(health)).chain(notes) {
+            propose(shared, action).await?;
+        }
     }
     Ok(())
 }

@@ -167,12 +167,13 @@ impl<E: DaemonEnv> ServerState<E> {
             power.insert(node, beat.power);
             let retired =
                 state.map().disks_of(node).filter(|disk| disk.duty == placement::AdminState::Retired);
+            let throttle = state.throttle(self.options.throttle);
             Ok(wire::HeartbeatReply {
                 retired_disks: retired.map(|disk| disk.id.0).collect(),
                 map_version: state.map().version(),
                 work: assign::has_work(state, node),
-                repair_bytes_per_s: self.options.throttle.repair_bytes_per_s,
-                move_bytes_per_s: move_limit(state, node, &self.options.throttle),
+                repair_bytes_per_s: throttle.repair_bytes_per_s,
+                move_bytes_per_s: move_limit(state, node, &throttle),
                 scrubs: scrub::orders(state, node),
                 level: state.level().number(),
                 may_register: false,

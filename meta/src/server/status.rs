@@ -51,6 +51,7 @@ impl<E: DaemonEnv> ServerState<E> {
             }),
             cluster_time_ms: self.cluster_time_ms(),
             fullness: Some(self.options.fullness.into()),
+            throttle: Some(state.throttle(self.options.throttle).into()),
             out_share_max_percent: self.options.detection.out_share_max_percent.into(),
             leader_id: self.raft.leadership().leader.map_or(0, |leader| leader.0),
             term,

@@ -52,7 +52,8 @@ impl<E: DaemonEnv> ServerState<E> {
                 _ if reads => limit,
                 // Failed disks are not copied: their shards are reconstructed from others, as fast as all lost shards.
                 ExistingTask::New(disks) if self.are_down(disks) => {
-                    self.options.throttle.repair_bytes_per_s.saturating_mul(plan.receivers.max(1).into())
+                    let throttle = self.read_local(|state| state.throttle(self.options.throttle));
+                    throttle.repair_bytes_per_s.saturating_mul(plan.receivers.max(1).into())
                 }
                 _ => self.limit(limit, plan.receivers),
             };
@@ -134,7 +135,10 @@ impl<E: DaemonEnv> ServerState<E> {
             let disks = map.disks().values().filter(|disk| map.is_usable(disk)).count();
             let nodes = if receivers == 0 { up as u64 } else { receivers.into() };
             // A plan does not say how many disks receive slots, so the average node counts.
-            self.options.throttle.moves_to(disks.checked_div(up).unwrap_or(0)).saturating_mul(nodes)
+            state
+                .throttle(self.options.throttle)
+                .moves_to(disks.checked_div(up).unwrap_or(0))
+                .saturating_mul(nodes)
         })
     }
 

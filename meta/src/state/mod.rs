@@ -57,8 +57,8 @@ use env::{KvRead, StorageError, Table};
 use placement::{ClusterMap, Group};
 use proto::prost::Message;
 use proto::{
-    BucketId, BucketName, CommandId, ErrorCode, Failure, GroupId, InvalidInput, Serial, TenantId, TenantName,
-    Timestamp, wire,
+    BucketId, BucketName, CommandId, DiskId, ErrorCode, Failure, GroupId, InvalidInput, Serial, TenantId,
+    TenantName, Timestamp, wire,
 };
 
 pub use apply::refused;
@@ -71,6 +71,7 @@ pub use work::report::REPORT_ITEMS_MAX;
 
 pub(crate) use bounds::command_bytes_max;
 pub(crate) use cluster::admin_state::damage_is_old;
+pub(crate) use cluster::disk_history::printable;
 pub(crate) use cluster::moves::{leftover_disks, to_placement_with_kept};
 pub(crate) use cluster::register::shortened;
 pub(crate) use error::catch_panic;
@@ -100,6 +101,7 @@ pub struct MetaState {
     requests: CopyOnWrite<BTreeMap<CommandId, protect::changes::Request>>,
     revoked: CopyOnWrite<BTreeSet<Serial>>,
     upkeep: CopyOnWrite<wire::Upkeep>,
+    disk_histories: CopyOnWrite<BTreeMap<DiskId, wire::DiskHistory>>,
     ledgers: CopyOnWrite<BTreeMap<String, CopyOnWrite<wire::Ledger>>>,
     sites: sites::Sites,
     keys: CopyOnWrite<keys::Keys>,
@@ -132,6 +134,7 @@ impl MetaState {
         state.sites = sites::Sites::load(kv)?;
         *state.keys = keys::Keys::load(kv)?;
         *state.upkeep = row(kv, t::UPKEEP, &t::totals_key())?.unwrap_or_default();
+        *state.disk_histories = cluster::disk_history::load(kv)?;
         for_each_row(kv, t::TASKS, t::whole_table(), |_, value| {
             state.tasks.remember(decode(t::TASKS, value)?);
             Ok(())

@@ -18,6 +18,8 @@ pub enum Kind {
     Storage,
     /// A problem of a tenant, of a client's credentials or of the copy in a vault. It is no reason to delay maintenance.
     Tenant,
+    /// A sign that a working disk will fail. It is no reason to delay maintenance either.
+    Wear,
     /// Advice for a cluster that works. It leaves the exit status 0.
     Notice,
 }
@@ -121,6 +123,12 @@ codes! {
     DISK_SLOW, Storage, Warning, "30m", "clusterctl disk ls",
         "A disk is slow.",
         "Un disque est lent.";
+    DISK_OFTEN_SLOW, Wear, Warning, "5m", "clusterctl disk show {id}",
+        "A disk is slow again and again.",
+        "Un disque est souvent lent.";
+    DISK_WEARING, Wear, Warning, "5m", "clusterctl disk show {id}",
+        "A disk shows signs of wear.",
+        "Un disque montre des signes d’usure.";
     DISK_FAILED, Storage, Warning, "5m", "clusterctl disk replace {id} --dry-run",
         "A disk has failed.",
         "Un disque est en panne.";

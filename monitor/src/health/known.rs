@@ -60,7 +60,7 @@ mod tests {
         };
         wire::GetStatusReply {
             cluster_time_ms: 1_000_000,
-            disks: vec![wire::DiskStatus { disk: Some(disk), report: Some(report), slots }],
+            disks: vec![wire::DiskStatus { history: None, disk: Some(disk), report: Some(report), slots }],
             ..Default::default()
         }
     }

@@ -10,6 +10,7 @@ mod sealing;
 mod tenants;
 mod topology;
 mod vault;
+mod wear;
 
 use proto::wire;
 use serde_json::{Value, json};

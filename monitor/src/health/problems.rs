@@ -11,7 +11,7 @@ use super::certificates::certificates;
 use super::{Problem, Subject};
 use crate::space::Space;
 use crate::summary::{awaited_disks, is_member_up, served_disks};
-use crate::text::{count, health, size};
+use crate::text::{count, disk_place, health, size};
 
 /// A node whose last heartbeat is at most this many milliseconds old is responsive.
 const HEARD_MS_MAX: u64 = 2_500;
@@ -42,6 +42,7 @@ pub fn problems(status: &wire::GetStatusReply) -> Vec<Problem> {
         let report = status_of.report.clone().unwrap_or_default();
         disk_problems(status, disk, &report, status_of.slots, &mut list);
     }
+    list.0.extend(super::wear::worn_disks(status));
     room(status, &mut list);
     list.0.extend(super::tenants::restrictions(status));
     list.0.extend(super::vault::delays(status));
@@ -270,7 +271,7 @@ fn disk_problems(
     slots: u32,
     list: &mut List,
 ) {
-    let place = format!("disk {} ({} of node {})", disk.id, disk.name, disk.node);
+    let place = disk_place(disk);
     if disk.duty() == Duty::Failed {
         let left = if slots == 0 {
             String::new()
@@ -456,7 +457,7 @@ mod tests {
             wire::Disk { id, node: id, name: "bay".into(), capacity_bytes: 1000, ..Default::default() };
         let report =
             wire::DiskReport { used_bytes: used_percent * 10, capacity_bytes: 1000, ..Default::default() };
-        wire::DiskStatus { disk: Some(disk), report: Some(report), slots: 1 }
+        wire::DiskStatus { history: None, disk: Some(disk), report: Some(report), slots: 1 }
     }
 
     fn node(id: u32, health: wire::Health) -> wire::NodeStatus {
@@ -650,6 +651,9 @@ mod tests {
         let slow = disk_of(&mut avoided, 2);
         (slow.health, slow.reason) = (wire::Health::Suspect.into(), "slow".into());
         assert_eq!(self::codes(&avoided), ["NODE_UNSTEADY", "DISK_SLOW"]);
+        let events = [wire::DiskEventKind::Slow; 3].into_iter().chain([wire::DiskEventKind::DefectsGrew]);
+        let events = events.map(|kind| wire::DiskEvent { kind: kind.into(), ..Default::default() }).collect();
+        avoided.disks[2].history = Some(wire::DiskHistory { events, ..Default::default() });
         codes.extend(self::codes(&avoided));
         let mut damaging = status();
         disk_of(&mut damaging, 1).damaged_shards = 17;

@@ -278,6 +278,7 @@ fn complete_report<E: DaemonEnv>(node: &Node<E>, report: &mut wire::DiskReport) 
     report.groups_without_room = groups.into_iter().map(|group| group.0).collect();
     report.made_bytes_per_s = node.repair.made.per_s(disk, now);
     scrub::report::complete(node, report);
+    node.devices.complete(report);
     (report.set_aside, report.set_aside_total) = node.repair.quarantine.report(disk);
     (report.wait_us, report.operations) = node.traffic.waits.mean(disk, now);
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included};
 use std::sync::Arc;
+use std::time::Duration;
 
 use codec::{Geometry, SlotMask};
 use proto::hint::matrix;
@@ -27,6 +28,11 @@ impl DiskAt {
     /// Is the disk worth a request? The answer may be wrong, since the metadata service may be behind.
     pub(crate) fn may_answer(&self) -> bool {
         self.health < DOWN
+    }
+
+    /// Does the leader find the disk slow, or has it lost contact lately?
+    pub(crate) fn is_suspect(&self) -> bool {
+        self.health == health_rank(wire::Health::Suspect)
     }
 }
 
@@ -146,13 +152,19 @@ impl Placement {
 
     /// The other slots that may have their shards, the best first, each with the disks to ask in turn. Slots in
     /// `missing` come last, since it is not recorded in which stripes they miss shards.
-    pub(crate) fn donors(&self, slot: SlotIndex, missing: SlotMask) -> Vec<(SlotIndex, Vec<&DiskAt>)> {
+    pub(crate) fn donors(
+        &self,
+        slot: SlotIndex,
+        missing: SlotMask,
+        latency: impl Fn(DiskId) -> Duration,
+    ) -> Vec<(SlotIndex, Vec<&DiskAt>)> {
         let mut donors: Vec<_> = (0_u8..)
             .map(SlotIndex)
             .zip(&self.places)
             .filter(|(other, _)| *other != slot)
             .map(|(other, place)| {
-                let rank = (missing.contains(other), place.at.health, place.rebuilding);
+                let rank =
+                    (missing.contains(other), place.at.health, place.rebuilding, latency(place.at.disk));
                 let disks: Vec<_> =
                     std::iter::once(&place.at).chain(&place.source).chain(&place.kept).collect();
                 (rank, other, disks)
@@ -409,7 +421,8 @@ pub(crate) mod tests {
         wire.places[1].source_disk = 99;
         let placement = Placement::parse(wire.clone()).unwrap();
         let donors = |placement: &Placement, slot, missing| {
-            let donors = placement.donors(SlotIndex(slot), SlotMask::from_wire(missing, 3).unwrap());
+            let donors = placement
+                .donors(SlotIndex(slot), SlotMask::from_wire(missing, 3).unwrap(), |_| Duration::ZERO);
             let numbers = |disks: Vec<&DiskAt>| disks.iter().map(|at| at.disk.0).collect::<Vec<_>>();
             donors.into_iter().map(|(slot, disks)| (slot.0, numbers(disks))).collect::<Vec<_>>()
         };

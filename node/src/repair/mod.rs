@@ -1,11 +1,14 @@
 //! Repair: reconstructs lost shards, copies slots that move, and finds shards that are missing or should not be on a disk.
 //!
-//! [`work`] asks the metadata service for work and does it with [`slot`] and [`rebuild`]. [`scheduler`] decides which work comes
-//! first. [`reconcile`] compares disks with the committed extents. [`damage`] keeps lost shards until [`report`] has reported them.
+//! [`work`] asks the metadata service for work and does it with [`slot`] and [`rebuild`], which gets its shards from
+//! [`obtain`] and [`fetch`]. [`scheduler`] decides which work comes first.
+//! [`reconcile`] compares disks with the committed extents. [`damage`] keeps lost shards until [`report`] has reported them.
 //! [`quarantine`] keeps the shards whose repair fails again and again. [`resume`] keeps the progress of rebuilds that broke off.
 //! [`vacate`] drops the shards of slots that have moved away.
 
 pub(crate) mod damage;
+mod fetch;
+mod obtain;
 pub(crate) mod quarantine;
 pub(crate) mod rebuild;
 pub(crate) mod reconcile;
@@ -27,6 +30,7 @@ use crate::options::Options;
 use crate::pace::{Meter, Pacer};
 use crate::traffic::budget::FairBudget;
 use damage::LostQueue;
+use fetch::Latencies;
 use quarantine::Quarantine;
 use resume::Resume;
 
@@ -46,6 +50,7 @@ pub(crate) struct Repair {
     pub(crate) move_pace: Pacer,
     /// Measures the rate at which shards are reconstructed or copied.
     pub(crate) made: Meter,
+    latencies: Latencies,
     pub(crate) quarantine: Quarantine,
     /// The progress of rebuilds that broke off.
     pub(crate) resume: Resume,
@@ -66,6 +71,7 @@ impl Repair {
             repair_pace: Pacer::default(),
             move_pace: Pacer::default(),
             made: Meter::default(),
+            latencies: Latencies::default(),
             quarantine: Quarantine::default(),
             resume: Resume::default(),
             vacating: vacate::Vacating::default(),

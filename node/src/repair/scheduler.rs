@@ -5,7 +5,7 @@
 //! - A job that fails waits for a growing back-off, while the other jobs go on.
 //! - Repairs of the stripes with the least tolerance go first, then the work that was offered first. Stripes that
 //!   tolerate no further failure have extra room, so their repair does not wait for other work.
-//! - Copies of slots that move take no room from reconstructions, since copies are throttled and may take hours each.
+//! - Copies of slots that move take no room from reconstructions, since copies wait behind them and may take hours each.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -24,9 +24,8 @@ use crate::repair::resume::Progress;
 
 /// Extents per request to the metadata service.
 const EXTENTS_PER_PAGE: u32 = 256;
-/// Bytes that are repaired under one hold of a group's lock, for each entry of a page: 16 MiB unless pages are shortened.
-/// The last extent may exceed them.
-const HELD_BYTES_PER_ENTRY: u64 = 64 << 10;
+/// The bytes of this many runs are repaired under one hold of a group's lock. The last extent may exceed them.
+const HELD_RUNS: u64 = 16;
 /// Extents of one slot that are repaired at the same time.
 const EXTENTS_IN_FLIGHT: usize = 8;
 /// An attempt ends after this number of failed extents.
@@ -85,8 +84,8 @@ impl<'a, E: DaemonEnv> SlotRebuild<'a, E> {
         let page = node.group_extents(group, progress.after, EXTENTS_PER_PAGE, Timestamp::ZERO).await?;
         let parse = |found| ExtentToRepair::parse(found, &self.placement);
         let mut extents: Vec<ExtentToRepair> = page.extents.iter().map(parse).collect::<Result<_, _>>()?;
-        let entries = (node.options.page_max as u64).min(EXTENTS_PER_PAGE.into());
-        let held = held_at_once(&extents, self.placement.geometry, entries * HELD_BYTES_PER_ENTRY)?;
+        let held =
+            held_at_once(&extents, self.placement.geometry, HELD_RUNS * node.options.run_bytes as u64)?;
         let at_end = !page.more && held == extents.len();
         extents.truncate(held);
         let last = extents.last().map(|extent| extent.extent);
@@ -288,7 +287,7 @@ mod tests {
         let held = |length, count| {
             let missing = SlotMask::from_iter([]);
             let extents = vec![ExtentToRepair { extent: ExtentId(1), length, missing }; count];
-            held_at_once(&extents, geometry, u64::from(EXTENTS_PER_PAGE) * HELD_BYTES_PER_ENTRY).unwrap()
+            held_at_once(&extents, geometry, 16 << 20).unwrap()
         };
         assert_eq!([held(4 << 20, 100), held(4 << 20, 7), held(256 << 10, 100)], [16, 7, 100]);
         assert_eq!([held(1 << 30, 3), held(1, 0)], [1, 0]);

@@ -16,6 +16,7 @@ use crate::node::Node;
 use crate::repair::damage::Loss;
 use crate::repair::reconcile::Pass;
 use crate::repair::report::record_lost;
+use crate::run::{ExpectedShard, bytes_of, names_of, runs};
 use store::{Presence, StoreError};
 
 /// The bytes that a hard disk reads in about the time of a seek.
@@ -80,9 +81,11 @@ impl<E: DaemonEnv> Reader<'_, E> {
         let mut pass = Pass::reading(node, self.turn, self.disk, self.store.clone());
         loop {
             let page = pass.page(group, ExtentId::from_wire(&cursor.through).ok()).await?;
-            for (name, shard_bytes) in page.to_verify {
+            // Stripes are compared one by one.
+            let run_bytes = if self.level == Level::Shards { node.options.run_bytes } else { 0 };
+            for run in Vec::from_iter(runs(&page.to_verify, run_bytes)) {
                 self.take_time().await;
-                self.look_at(name, shard_bytes, &mut cursor).await?;
+                self.look_at(run, &mut cursor).await?;
             }
             let Some(through) = page.next_after else { break };
             cursor.through = through.to_wire();
@@ -109,7 +112,7 @@ impl<E: DaemonEnv> Reader<'_, E> {
             && !is_asked_later
     }
 
-    /// Waits until the next shard may be read.
+    /// Waits until the next run may be read.
     async fn take_time(&self) {
         let (node, clock) = (self.node, self.node.env.clock());
         loop {
@@ -154,39 +157,41 @@ impl<E: DaemonEnv> Reader<'_, E> {
 
     async fn look_at(
         &mut self,
-        name: ShardName,
-        shard_bytes: usize,
+        run: &[ExpectedShard],
         cursor: &mut wire::ScrubCursor,
     ) -> Result<(), Failure> {
-        let shards = match self.level {
-            Level::Shards => {
-                self.verify(name, shard_bytes).await?;
-                1
-            }
-            Level::Parity => self.compare(name, shard_bytes, cursor).await?,
+        let slots = match self.level {
+            Level::Shards => self.verify(run).await.map(|()| 1)?,
+            Level::Parity => self.compare(run[0].name, run[0].bytes, cursor).await?,
         };
         let now = self.node.env.clock().now();
-        let bytes = u64::try_from(shard_bytes).unwrap_or(u64::MAX).saturating_mul(shards);
+        let (bytes, shards) = (slots * bytes_of(run) as u64, slots * run.len() as u64);
         cursor.bytes = cursor.bytes.saturating_add(bytes);
         *self.stride = LastRead { bytes, shards, at: now };
         self.node.scrub.read_again.note(self.disk, bytes, now);
         Ok(())
     }
 
-    /// Reads a shard, and records it if it is damaged.
-    async fn verify(&self, name: ShardName, shard_bytes: usize) -> Result<(), Failure> {
-        let good = match self.store.check(name, Priority::Scrub).await {
-            Ok(Presence::Whole(stat)) => stat.shard_bytes as usize == shard_bytes,
-            Ok(Presence::Damaged) => false,
-            // The shard was dropped after the page was compared. If that was wrong, the next reading finds the loss.
-            Ok(Presence::Absent) => true,
-            Err(StoreError::Invalid(text)) => {
-                debug!(shard = %name, text, "shard of an odd length");
-                false
+    /// Reads shards, and records those that are damaged.
+    async fn verify(&self, run: &[ExpectedShard]) -> Result<(), Failure> {
+        let presences = self.store.check_run(&names_of(run), Priority::Scrub).await;
+        for (ExpectedShard { name, bytes }, presence) in run.iter().zip(presences) {
+            let good = match presence {
+                Ok(Presence::Whole(stat)) => stat.shard_bytes as usize == *bytes,
+                Ok(Presence::Damaged) => false,
+                // The shard was dropped after the page was compared. If that was wrong, the next reading finds the loss.
+                Ok(Presence::Absent) => true,
+                Err(StoreError::Invalid(text)) => {
+                    debug!(shard = %name, text, "shard of an odd length");
+                    false
+                }
+                Err(error) => return Err(error.into()),
+            };
+            if !good {
+                record_lost(self.node, self.disk, name, Loss::Damaged).await?;
             }
-            Err(error) => return Err(error.into()),
-        };
-        if good { Ok(()) } else { record_lost(self.node, self.disk, &name, Loss::Damaged).await }
+        }
+        Ok(())
     }
 
     /// Compares a stripe. Returns the number of shards that were read.

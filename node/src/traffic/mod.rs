@@ -10,6 +10,8 @@ use budget::DiskBudget;
 
 /// Largest number of requests that wait for memory.
 const WAITERS_MAX: usize = 1024;
+/// Other nodes read whole runs, which wait behind clients. So they get this multiple of the memory of clients.
+const PEER_READS_TIMES: u32 = 4;
 
 /// The memory for payloads, by purpose, and the waiting times of clients.
 pub(crate) struct Traffic {
@@ -25,7 +27,8 @@ pub(crate) struct Traffic {
 impl Traffic {
     pub(crate) fn new(options: &Options) -> Self {
         let bytes = u32::try_from(options.payload_bytes_in_flight.0).unwrap_or(u32::MAX);
-        let payloads = || DiskBudget::new(bytes, WAITERS_MAX, options.disks.len());
-        Self { writes: payloads(), reads: payloads(), peer_reads: payloads(), waits: Meter::default() }
+        let payloads = |bytes| DiskBudget::new(bytes, WAITERS_MAX, options.disks.len());
+        let peer_reads = payloads(bytes.saturating_mul(PEER_READS_TIMES));
+        Self { writes: payloads(bytes), reads: payloads(bytes), peer_reads, waits: Meter::default() }
     }
 }

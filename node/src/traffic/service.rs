@@ -6,10 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use codec::digest;
 use env::rpc::{Answer, Handler, Incoming};
-use env::{Clock, DaemonEnv, Elapsed, Net, Priority};
+use env::{Clock, DaemonEnv, Disks, Elapsed, Net, Priority};
 use proto::calls::Service;
 use proto::grant::Scope;
-use proto::limits::{BLOCK_BYTES, HINT_BYTES_MAX, LIST_PAGE_MAX, PURGE_PERCENT};
+use proto::limits::{
+    BLOCK_BYTES, HINT_BYTES_MAX, LIST_PAGE_MAX, PURGE_PERCENT, RUN_BYTES_MAX, RUN_SHARDS_MAX,
+};
 use proto::wire::request::Call;
 use proto::wire::response::Result as Reply;
 use proto::{
@@ -21,8 +23,9 @@ use super::orphans;
 use crate::disks::StoreOf;
 use crate::membership::map::WriteVerdict;
 use crate::node::Node;
+use crate::run::{self, ExpectedShard};
 use crate::scrub;
-use store::{Code, Durable, HEADER_BYTES, NewShard, ShardStat};
+use store::{Code, Durable, HEADER_BYTES, NewShard, ShardRead, ShardStat};
 
 /// Time for the bytes of a shard to arrive.
 const PAYLOAD_WITHIN: Duration = Duration::from_mins(1);
@@ -51,6 +54,7 @@ impl<E: DaemonEnv> Handler<E> for ShardService<E> {
         let call = std::mem::replace(&mut incoming.call, Call::NodeInfo(wire::NodeInfo {}));
         match call {
             Call::WriteShard(call) => self.write(call, incoming).await,
+            Call::ReadShard(call) if call.following > 0 => self.read_run(call, &incoming.peer).await,
             Call::ReadShard(call) => self.read(call, &incoming.peer).await,
             Call::ListShards(call) => self.list(call, &incoming.peer).await,
             Call::ListOrphans(call) => {
@@ -59,6 +63,7 @@ impl<E: DaemonEnv> Handler<E> for ShardService<E> {
             }
             Call::WitnessDisks(_) => self.witness().await,
             Call::NodeInfo(_) => Ok(self.info().await),
+            Call::LocateBay(call) => self.locate(call).await,
             Call::DoubtShard(call) => self.check_suspect(call).await,
             _ => Err(Failure::new(ErrorCode::InvalidRequest, "this is a storage node")),
         }
@@ -129,7 +134,7 @@ impl<E: DaemonEnv> ShardService<E> {
     }
 
     async fn read(&self, call: wire::ReadShard, peer: &Identity) -> Result<Answer, Failure> {
-        let name = shard_name(call.shard)?;
+        let name = shard_name(call.shard.clone())?;
         self.check_grant(peer, &call.grant, Scope::Read(name.extent))?;
         let disk = DiskId(call.disk);
         let store = self.store(disk)?;
@@ -138,11 +143,7 @@ impl<E: DaemonEnv> ShardService<E> {
         let record = store.record_bytes(name)?.and_then(|bytes| usize::try_from(bytes).ok());
         let record = record.unwrap_or(HEADER_BYTES);
         let bytes = if asked == 0 { record } else { record.min(asked) };
-        let priority = match peer {
-            Identity::Node(_) if call.digest => Priority::Scrub,
-            Identity::Node(_) => Priority::Repair,
-            _ => Priority::Client,
-        };
+        let priority = priority_of(&call, peer);
         let budget =
             if priority == Priority::Client { &self.0.traffic.reads } else { &self.0.traffic.peer_reads };
         let spent = budget.spend(disk, bytes).await?;
@@ -161,14 +162,43 @@ impl<E: DaemonEnv> ShardService<E> {
             let reply = wire::ReadShardReply { shard_bytes, digest, hint, ..Default::default() };
             return Ok(Answer::new(Reply::ReadShard(reply)));
         }
-        let reply = wire::ReadShardReply {
-            digest: None,
-            shard_bytes: read.shard_bytes,
-            block_crc32c: read.block_crcs,
-            tenant_tag: read.tenant_tag.0,
-            hint: hint_for(peer, read.hint),
-        };
-        Ok(Answer { payload: vec![spent.attach(read.bytes)], ..Answer::new(Reply::ReadShard(reply)) })
+        let (reply, bytes) = describe(read, peer);
+        Ok(Answer { payload: vec![spent.attach(bytes)], ..Answer::new(Reply::ReadShard(reply)) })
+    }
+
+    /// Answers with the shards of a run, up to the first one that cannot be read.
+    async fn read_run(&self, call: wire::ReadShard, peer: &Identity) -> Result<Answer, Failure> {
+        if peer.role() != Role::Node || call.digest || (call.first_block, call.blocks) != (0, 0) {
+            return Err(invalid("only storage nodes read following shards, and only whole ones".to_owned()));
+        }
+        let (disk, priority) = (DiskId(call.disk), priority_of(&call, peer));
+        let store = self.store(disk)?;
+        let names = std::iter::successors(Some(shard_name(call.shard)?), run::successor);
+        let mut asked = Vec::new();
+        for name in names.take(RUN_SHARDS_MAX.min((call.following as usize).saturating_add(1))) {
+            asked.push(ExpectedShard { name, bytes: store.shard_bytes(name)?.unwrap_or(0) as usize });
+        }
+        let run = run::runs(&asked, RUN_BYTES_MAX).next().unwrap_or_default();
+        let spent =
+            self.0.traffic.peer_reads.spend(disk, run::bytes_of(run) + run.len() * HEADER_BYTES).await?;
+        let read = store.read_run(&run::names_of(run), priority).await;
+        for (shard, error) in
+            run.iter().zip(&read).filter_map(|(shard, read)| Some((shard, read.as_ref().err()?)))
+        {
+            self.0.note_lost(disk, &shard.name, error);
+        }
+        let mut read = read.into_iter();
+        let first = read.next().ok_or_else(|| invalid("the request names no shard".to_owned()))??;
+        let (mut reply, bytes) = describe(first, peer);
+        let mut payload = vec![bytes];
+        for (following, bytes) in read.map_while(Result::ok).map(|read| describe(read, peer)) {
+            reply.following.push(following);
+            payload.push(bytes);
+        }
+        // The last shard is sent last.
+        let last = payload.pop().map(|last| spent.attach(last));
+        payload.extend(last);
+        Ok(Answer { payload, ..Answer::new(Reply::ReadShard(reply)) })
     }
 
     async fn check_suspect(&self, call: wire::DoubtShard) -> Result<Answer, Failure> {
@@ -176,6 +206,13 @@ impl<E: DaemonEnv> ShardService<E> {
         let given_up =
             self.0.finish("doubt-shard", scrub::parity::check_suspect(self.0.clone(), disk, name)).await??;
         Ok(Answer::new(Reply::DoubtShard(wire::DoubtShardReply { given_up })))
+    }
+
+    async fn locate(&self, wire::LocateBay { bay, is_on }: wire::LocateBay) -> Result<Answer, Failure> {
+        let bay = bay.ok_or_else(|| invalid("the request names no bay".to_owned()))?;
+        let switched = self.0.env.disks().locate(bay, is_on).await;
+        switched.map_err(|error| Failure::new(ErrorCode::PreconditionFailed, error.to_string()))?;
+        Ok(Answer::new(Reply::LocateBay(wire::LocateBayReply {})))
     }
 
     async fn list(&self, call: wire::ListShards, peer: &Identity) -> Result<Answer, Failure> {
@@ -265,6 +302,31 @@ impl<E: DaemonEnv> ShardService<E> {
 /// Cannot be called too early: [`Durable`] proves that the shard is on stable storage.
 fn acknowledge(_: &Durable<ShardStat>) -> wire::WriteShardReply {
     wire::WriteShardReply {}
+}
+
+fn priority_of(read: &wire::ReadShard, peer: &Identity) -> Priority {
+    match peer {
+        Identity::Node(_) if read.digest => Priority::Scrub,
+        Identity::Node(_) if read.is_move => Priority::Move,
+        Identity::Node(_) => Priority::Repair,
+        _ => Priority::Client,
+    }
+}
+
+/// The reply that describes the bytes of a read, and these bytes.
+fn describe(read: ShardRead, peer: &Identity) -> (wire::ReadShardReply, Bytes) {
+    let ShardRead { bytes, block_crcs, shard_bytes, tenant_tag, hint } = read;
+    let hint = hint_for(peer, hint);
+    (
+        wire::ReadShardReply {
+            shard_bytes,
+            block_crc32c: block_crcs,
+            tenant_tag: tenant_tag.0,
+            hint,
+            ..Default::default()
+        },
+        bytes,
+    )
 }
 
 /// Tenants write and read only their own shards.

@@ -49,6 +49,7 @@ mod rebuild;
 mod record;
 mod recover;
 mod replay;
+mod run;
 mod scan;
 mod seen;
 mod segment;

@@ -26,7 +26,7 @@ const ATTEMPTS: u32 = 2;
 const SEGMENTS_TRIED_MAX: usize = 4;
 
 /// Why a shard cannot be read from one place.
-enum ReadFailure {
+pub(super) enum ReadFailure {
     /// The number of damaged blocks, and the problem. A missing record counts as one block.
     Damaged(u64, String),
     /// The disk did not return the bytes.
@@ -215,7 +215,7 @@ impl<D: Disk, K: Kv> Inner<D, K> {
         Ok((meta, Some((bytes, range))))
     }
 
-    fn check_record(
+    pub(super) fn check_record(
         &self,
         name: ShardName,
         at: &Location,

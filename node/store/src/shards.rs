@@ -4,6 +4,7 @@ use std::future::Future;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use env::disk::Hardware;
 use env::{Disk, Kv, Lock, Priority, StorageError, StorageErrorKind};
 use futures_util::{StreamExt, stream};
 use proto::wire::DiskTrouble;
@@ -241,14 +242,34 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
     ///
     /// `Busy`, `Failed`. A missing or damaged shard is not an error but part of the result.
     pub async fn check(&self, name: ShardName, priority: Priority) -> Result<Presence, StoreError> {
-        match self.inner.read_verified(name, (0, 0), priority).await {
-            Ok((ShardMeta { epoch, shard_bytes, .. }, _, _)) => {
-                Ok(Presence::Whole(ShardStat { name, shard_bytes, epoch }))
-            }
-            Err(StoreError::NoSuchShard(_)) => Ok(Presence::Absent),
-            Err(StoreError::Damaged { .. }) => Ok(Presence::Damaged),
-            Err(error) => Err(error),
-        }
+        presence(self.inner.read_verified(name, (0, 0), priority).await.map(|(meta, _, _)| meta))
+    }
+
+    /// Reads whole shards as [`read`](Self::read) does, each with its own result. Shards that follow each other in the log share one
+    /// transfer. The caller bounds their bytes.
+    pub async fn read_run(
+        &self,
+        names: &[ShardName],
+        priority: Priority,
+    ) -> Vec<Result<ShardRead, StoreError>> {
+        let whole = |(ShardMeta { block_crcs, shard_bytes, tenant_tag, hint, .. }, bytes)| ShardRead {
+            bytes,
+            block_crcs,
+            shard_bytes,
+            tenant_tag,
+            hint,
+        };
+        self.inner.read_run(names, priority).await.into_iter().map(|read| read.map(whole)).collect()
+    }
+
+    /// Checks shards as [`check`](Self::check) does, with the transfers of [`read_run`](Self::read_run).
+    pub async fn check_run(
+        &self,
+        names: &[ShardName],
+        priority: Priority,
+    ) -> Vec<Result<Presence, StoreError>> {
+        let read = self.inner.read_run(names, priority).await;
+        read.into_iter().map(|read| presence(read.map(|(meta, _)| meta))).collect()
     }
 
     /// Deletes one shard, if there is one.
@@ -353,6 +374,11 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
         self.inner.index.shards()
     }
 
+    /// The device of the disk.
+    pub async fn hardware(&self) -> Hardware {
+        self.inner.disk.hardware().await
+    }
+
     /// Whether the disk's file system is read-only now.
     ///
     /// # Errors
@@ -429,6 +455,15 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
     /// `Failed` when the index cannot be read.
     pub fn record_bytes(&self, name: ShardName) -> Result<Option<u64>, StoreError> {
         Ok(self.inner.locate(name)?.map(|at| at.used_bytes()))
+    }
+
+    /// The length of a shard, if it is there.
+    ///
+    /// # Errors
+    ///
+    /// `Failed` when the index cannot be read.
+    pub fn shard_bytes(&self, name: ShardName) -> Result<Option<u32>, StoreError> {
+        Ok(self.inner.locate(name)?.map(|at| at.shard_bytes))
     }
 
     /// Where a shard lies, if it is there.
@@ -544,5 +579,16 @@ impl<D: Disk, K: Kv> ShardStore<D, K> {
             mpsc::error::TrySendError::Full(_) => StoreError::busy(),
             mpsc::error::TrySendError::Closed(_) => StoreError::closed(),
         })
+    }
+}
+
+fn presence(read: Result<ShardMeta, StoreError>) -> Result<Presence, StoreError> {
+    match read {
+        Ok(ShardMeta { name, epoch, shard_bytes, .. }) => {
+            Ok(Presence::Whole(ShardStat { name, shard_bytes, epoch }))
+        }
+        Err(StoreError::NoSuchShard(_)) => Ok(Presence::Absent),
+        Err(StoreError::Damaged { .. }) => Ok(Presence::Damaged),
+        Err(error) => Err(error),
     }
 }

@@ -152,6 +152,7 @@ impl DiskFile for OsFile {
     async fn write(&self, batch: Vec<Write>, priority: Priority) -> Result<(), StorageError> {
         batch.iter().try_for_each(|write| self.check_offset(write.offset))?;
         let transfer = |write: Write| Transfer::new(Direction::ToDisk, write.offset, write.buf);
+        let priority = self.0.disk.0.medium.priority_of_write(priority);
         let ended = self.transfer(batch.into_iter().map(transfer).collect(), priority).await;
         ended.into_iter().try_for_each(|result| result.map(drop))
     }

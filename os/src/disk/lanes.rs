@@ -21,7 +21,7 @@ use crate::flush::{Broken, GroupFlush};
 /// The most calls to one disk at the same time: enough to keep an SSD busy, and few enough that sixty disks do not
 /// need more threads than a runtime has.
 const IN_FLIGHT_MAX: usize = 8;
-/// The most of these calls that are repairs.
+/// The most of these calls that are repairs or moves.
 const REPAIRS_MAX: usize = 4;
 /// The most of these calls that are scrubs. The rest is always left to clients.
 const SCRUBS_MAX: usize = 2;
@@ -176,7 +176,7 @@ impl Lanes {
     async fn enter(&self, priority: Priority) -> Result<LanePermit, IoFailure> {
         let lane = match priority {
             Priority::Client => None,
-            Priority::Repair => Some(enter(&self.repairs).await?),
+            Priority::Repair | Priority::Move => Some(enter(&self.repairs).await?),
             Priority::Scrub => Some(enter(&self.scrubs).await?),
         };
         Ok(LanePermit { _lane: lane, _all: enter(&self.all).await? })

@@ -14,6 +14,7 @@
 //! After a flush has failed, no flush of that disk succeeds until the disk is opened again. The kernel reports lost
 //! pages once and forgets them, and an operator must examine a disk that loses pages.
 
+mod device;
 mod engine;
 mod errors;
 mod file;
@@ -22,19 +23,23 @@ mod load;
 mod mounts;
 mod response_timer;
 mod ring;
+mod smart;
 mod transfer;
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use env::disk::SILENCE_MAX;
+use env::disk::{Hardware, Medium, SILENCE_MAX};
 use env::{Disk, Disks, FileName, Priority, Space, StorageError, StorageErrorKind};
+use proto::wire;
 use rustix::fd::OwnedFd;
 use rustix::fs::{
     self, AtFlags, Dir, FallocateFlags, FileType, FlockOperation, Mode, OFlags, StatVfsMountFlags,
 };
 use rustix::io::Errno;
 
+pub use self::device::DeviceSources;
 pub use self::engine::EngineChoice;
 use self::engine::{Cache, IoFailure};
 pub use self::file::OsFile;
@@ -85,6 +90,22 @@ impl Disks for OsDisks {
         })
         .await
     }
+
+    async fn locate(&self, bay: wire::Bay, is_on: bool) -> Result<(), StorageError> {
+        flush::run(move || {
+            DeviceSources::of_process().locate(&bay, is_on).map_err(|error| match error.kind() {
+                ErrorKind::NotFound => {
+                    StorageError::new(StorageErrorKind::NotFound, "the enclosure has no light for this bay")
+                }
+                ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
+                    let text = "the daemon may not switch the light until cadole-smart.service has run";
+                    StorageError::new(StorageErrorKind::Io, text).because(error)
+                }
+                _ => StorageError::new(StorageErrorKind::Io, "the enclosure has refused").because(error),
+            })
+        })
+        .await
+    }
 }
 
 /// A directory that this process owns.
@@ -95,6 +116,9 @@ pub struct OsDisk(Arc<OpenDisk>);
 struct OpenDisk {
     path: PathBuf,
     directory: OwnedFd,
+    /// The number of the file system's device.
+    device: u64,
+    medium: Medium,
     cache: Cache,
     /// The ring, or why there is none.
     ring: Result<Ring, String>,
@@ -109,8 +133,13 @@ impl OsDisk {
     fn open_now(path: PathBuf, directory: OwnedFd, choice: EngineChoice) -> Result<Self, StorageError> {
         let lock = lock(&directory, &path)?;
         let cache = Cache::of(&lock);
+        let device = fs::fstat(&directory)
+            .map_err(|e| errors::from(e, format!("cannot open the disk {}", path.display())))?
+            .st_dev;
+        let is_rotating = DeviceSources::of_process().device(device).is_some_and(|device| device.is_rotating);
+        let medium = if is_rotating { Medium::Rotating } else { Medium::Solid };
         let ring = match choice {
-            EngineChoice::Best => Ring::start(SILENCE_MAX),
+            EngineChoice::Best => Ring::start(SILENCE_MAX, medium),
             EngineChoice::Threads => Err("threads were chosen".to_owned()),
         };
         if let Cache::Buffered { why } = cache {
@@ -122,6 +151,8 @@ impl OsDisk {
         Ok(Self(Arc::new(OpenDisk {
             path,
             directory,
+            device,
+            medium,
             cache,
             ring,
             lanes: Lanes::new(SILENCE_MAX),
@@ -289,6 +320,11 @@ impl Disk for OsDisk {
             Ok(stat.f_flag.contains(StatVfsMountFlags::RDONLY))
         })
         .await
+    }
+
+    async fn hardware(&self) -> Hardware {
+        let device = self.0.device;
+        flush::run(move || Ok(DeviceSources::of_process().hardware(device))).await.unwrap_or_default()
     }
 
     fn engine(&self) -> String {

@@ -12,8 +12,8 @@
 
 use super::Allowance::{Locks, Settings};
 use super::texts::{
-    bypass, daemons, key_change, loss_rules, maintenance, one_or_all, quota, rate_limit, settings,
-    signed_change, span, task, task_change,
+    bypass, daemons, key_change, loss_rules, maintenance, node_limits, one_or_all, quota, rate_limit,
+    settings, signed_change, span, task, task_change,
 };
 use super::{Approval, AuditContext, AuditText, ToReply, attested, record, s3_level};
 use crate::change::path;
@@ -337,6 +337,11 @@ commands! {
             handler: end_maintenance -> Done, id: Some(&end.command_id), level: Level::MAINTENANCE,
             audit: Some(record("end-maintenance", daemons(end.of.as_ref()))), approval: Approval::None,
         }
+        SetNodeLimits(set) {
+            call: "set-node-limits" -> SetNodeLimitsReply, nobody, [Operator],
+            handler: set_node_limits -> Done, id: Some(&set.command_id), level: Level::NODE_LIMITS,
+            audit: Some(record("set-node-limits", node_limits(set))), approval: Approval::None,
+        }
         Undrain(undrain) {
             call: "undrain" -> UndrainReply, nobody, [Operator],
             handler: undrain -> Done, id: Some(&undrain.command_id), level: Level::FIRST,
@@ -388,6 +393,7 @@ commands! {
             audit: Some(record("fail-disk", format!("disk {}, {}", fail.disk, quoted(&fail.reason)))), approval: Approval::None,
         }
         ExpireMaintenance(_) { handler: expire_maintenance -> Done, id: None, level: Level::MAINTENANCE, audit: None, approval: Approval::None, }
+        NoteDisk(_) { handler: note_disk -> Done, id: None, level: Level::DISK_HISTORY, audit: None, approval: Approval::None, }
         Tick(_) { handler: tick -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
         SetHealth(_) { handler: set_health -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }
         FormSubstitutes(_) { handler: form_substitutes -> Done, id: None, level: Level::FIRST, audit: None, approval: Approval::None, }

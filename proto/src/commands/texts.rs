@@ -83,6 +83,16 @@ pub(super) fn maintenance(start: &wire::StartMaintenance) -> String {
     )
 }
 
+pub(super) fn node_limits(set: &wire::SetNodeLimits) -> String {
+    let Some(changes) = set.changes else { return "as configured".to_owned() };
+    let rate = |(name, rate): (&str, Option<u64>)| match rate? {
+        0 => Some(format!("{name} without a limit")),
+        rate => Some(format!("{name} at {rate} bytes a second")),
+    };
+    let rates = [("repairs", changes.repair_bytes_per_s), ("moves", changes.move_bytes_per_s)];
+    Vec::from_iter(rates.into_iter().filter_map(rate)).join(", ")
+}
+
 /// The text of an expiry rule below level 3.
 fn short_rule(rule: &wire::ExpiryRule) -> String {
     rule_ages(rule, |ms| Period(ms).to_string())

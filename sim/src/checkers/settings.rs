@@ -51,7 +51,7 @@ async fn node(cluster: &Cluster, draws: &Stream) -> Result<(), String> {
         4 => options.disks.iter_mut().for_each(|other| other.capacity = Some(ByteSize(0))),
         5 => options.heartbeat = Duration::ZERO,
         6 => options.orphan_period = Duration::ZERO,
-        7 => options.repair_stripes_in_flight = 0,
+        7 => options.run_bytes = 0,
         _ => options.repair_bytes_in_flight = ByteSize(1),
     }
     let started = simdaemons::start_node(host.boot(), options.clone()).await;

@@ -67,6 +67,7 @@ impl Step<'_> {
             Action::SetTask(_) => "set-task",
             Action::StartMaintenance(_) => "start-maintenance",
             Action::EndMaintenance(_) => "end-maintenance",
+            Action::SetNodeLimits(_) => "set-node-limits",
             Action::Undrain(_) => "undrain",
             Action::SetProfile(_) => "set-profile",
             Action::DeleteProfile(_) => "delete-profile",

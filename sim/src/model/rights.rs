@@ -131,7 +131,7 @@ pub(crate) fn id_of(action: &Action) -> Option<&bytes::Bytes> {
     of!(CommitObject CopyObject DeleteObject DeleteObjects SetObjectTags SetLock CreateUpload CompleteUpload AbortUpload
         CreateBucket SetBucket SetBucketLock DeleteBucket CreateTenant SetTenant DeleteTenant AddAccessKey SetAccessKey
         DeleteAccessKey Undelete Freeze Thaw SetLossRules BeginRestore CreateProfile BeginTask SetTask Undrain ForgetNode
-        SetProfile DeleteProfile SetBucketProfile StartMaintenance EndMaintenance
+        SetProfile DeleteProfile SetBucketProfile StartMaintenance EndMaintenance SetNodeLimits
         CopyRows StagePiece MarkCopy NotePull ImportVersions SetSealingKey Rewrap RequireEncryption PortalAct ManagePortal)
 }
 
@@ -160,6 +160,7 @@ pub(crate) fn level_of(action: &Action) -> u32 {
         A::PortalAct(_) | A::ManagePortal(_) => 3,
         A::SetProfile(_) | A::DeleteProfile(_) | A::SetBucketProfile(_) => 4,
         A::StartMaintenance(_) | A::EndMaintenance(_) | A::ExpireMaintenance(_) => 4,
+        A::SetNodeLimits(_) | A::NoteDisk(_) => 4,
         A::CommitObject(put) if put.s3.is_none() && put.part.is_none() => 1,
         A::DeleteObject(delete) if delete.version == 0 && !delete.bypass => 1,
         A::CreateBucket(create) if !create.with_lock && !create.must_be_new => 1,

@@ -313,8 +313,6 @@ impl Cluster {
         options.follower_reads = tunables.follower_reads;
         options.page_bytes = tunables.page_bytes;
         options.delete_objects_per_s = tunables.delete_objects_per_s;
-        options.throttle.move_bytes_per_s /= tunables.scale.unwrap_or(1);
-        options.throttle.move_bytes_per_s_per_disk /= tunables.scale.unwrap_or(1);
         options.detection.suspect_after = tunables.suspect_after;
         options.detection.down_after = tunables.down_after;
         options.detection.out_after = tunables.out_after;
@@ -385,7 +383,8 @@ impl Cluster {
         );
         options.heartbeat = tunables.node_heartbeat;
         options.disk_retry = tunables.disk_retry;
-        options.repair_stripes_in_flight = tunables.repair_stripes;
+        options.run_bytes =
+            options.run_bytes.min(tunables.run_shards * self.plan.profile.shard_bytes as usize);
         for budget in [&mut options.payload_bytes_in_flight, &mut options.repair_bytes_in_flight] {
             budget.0 = tunables.scale.map_or(tunables.bytes_in_flight, |scale| budget.0 / scale);
         }

@@ -140,8 +140,8 @@ pub struct Tunables {
     /// The limit for the bytes of shards that are written, read or reconstructed at the same time. It applies to each
     /// of the three.
     pub bytes_in_flight: u64,
-    /// Number of stripes that are reconstructed at the same time.
-    pub repair_stripes: usize,
+    /// The most shards of full length in a run.
+    pub run_shards: usize,
     /// Timeout of a client's operation.
     pub timeout: Duration,
     /// The longest time that a put waits for its last shards.
@@ -303,7 +303,7 @@ impl Plan {
                 queue_max: 4_096,
                 scrubs_late: false,
                 bytes_in_flight: 64 << 20,
-                repair_stripes: 2,
+                run_shards: 2,
                 timeout: Duration::from_secs(10),
                 shard_timeout: Duration::from_secs(4),
                 extent_stripes_max: u64::MAX,
@@ -482,7 +482,7 @@ impl Tunables {
             audit_period: ms(stream, 5_000, 30_000),
             orphan_period: ms(stream, 2_000, 20_000),
             bytes_in_flight: [SHARD_BYTES_MAX as u64, 64 << 20][stream.fork("bytes").index(2)],
-            repair_stripes: 1 + stream.index(4),
+            run_shards: 1 + stream.index(5),
             timeout: ms(stream, 5_000, 20_000),
             shard_timeout: ms(stream, 500, 4_000),
             // With the default period, only scrubs that an operator begins read all shards.

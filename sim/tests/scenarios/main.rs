@@ -15,6 +15,7 @@ mod repairs;
 mod requests;
 mod restores;
 mod rounds;
+mod runs;
 mod scale;
 mod scrubs;
 mod seeds;

@@ -151,7 +151,7 @@ fn the_search_for_orphans_keeps_its_position() {
 #[test]
 fn a_small_rehearsal() {
     for (event, bytes_per_s) in
-        [(Event::Node, 50_000_000..400_000_000), (Event::Growth, 40_000_000..80_000_000)]
+        [(Event::Node, 50_000_000..400_000_000), (Event::Growth, 70_000_000..200_000_000)]
     {
         let mut rehearsal = Rehearsal { puts_per_s: 1, ..Rehearsal::reference(event, 300, 1) };
         let Plan { racks, profile, .. } = &mut rehearsal.plan;

@@ -92,7 +92,7 @@ fn count_seeks(object_bytes: usize, objects: usize, max: [f64; 5]) {
     let mut plan = Plan::bench(5);
     (plan.metas, plan.racks) = (1, vec![vec![NodePlan { disks: vec![256 << 30] }]; DISKS as usize]);
     (plan.profile.shard_bytes, plan.profile.small_bytes_max) = (1 << 20, 64 << 10);
-    (plan.tunables.out_after, plan.tunables.repair_stripes) = (20 * SECOND, 4);
+    (plan.tunables.out_after, plan.tunables.run_shards) = (20 * SECOND, 5);
     scenario(plan, async |cluster, world| {
         world.network().set_tap(None);
         // The first scrub ends while the disks are empty.
@@ -129,7 +129,7 @@ fn count_seeks(object_bytes: usize, objects: usize, max: [f64; 5]) {
 
 #[test]
 fn copies_cost_few_seeks() {
-    count_seeks(16 << 10, 64, [6.0, 1.0, 1.0, 1.0, 3.5]);
+    count_seeks(16 << 10, 64, [6.0, 1.0, 2.0, 2.0, 4.5]);
 }
 
 #[test]
@@ -139,7 +139,7 @@ fn single_stripes_cost_few_seeks() {
 
 #[test]
 fn large_objects_cost_few_seeks() {
-    count_seeks(16 << 20, 2, [48.0, 48.0, 16.0, 1.0, 7.0]);
+    count_seeks(16 << 20, 2, [48.0, 48.0, 16.0, 0.5, 2.5]);
 }
 
 /// The small puts of a client share flushes even if the cluster has far more disks than the client has puts under way.

@@ -38,6 +38,7 @@ pub(crate) enum Kind {
     DiskRot,
     DiskLost,
     CertRevoked,
+    Maintenance,
     Drain,
     Rebalance,
     ReplaceDisk,
@@ -151,6 +152,7 @@ impl Schedule {
             | Kind::DiskVanishes
             | Kind::DiskRot
             | Kind::DiskLost
+            | Kind::Maintenance
             | Kind::Drain
             | Kind::ReplaceDisk => {
                 vec![node]

@@ -111,6 +111,7 @@ impl Attack {
                     call!(StartMaintenance, of: node, duration_ms: 1000_u64, force: true, command_id: self.command_id()),
                 ]
             }
+            Call::SetNodeLimits(_) => vec![call!(SetNodeLimits, command_id: self.command_id())],
             Call::EndMaintenance(_) => vec![call!(EndMaintenance, of: node, command_id: self.command_id())],
             Call::SetBucketProfile(_) => vec![command!(SetBucketProfile, profile: "rs-4-2")],
             Call::ForgetNode(_) => vec![call!(ForgetNode, node: place.node, command_id: self.command_id())],

@@ -12,6 +12,7 @@ mod certificates;
 mod chaos;
 mod compliance;
 mod dev;
+mod devices;
 mod encryption;
 mod growth;
 mod healing;

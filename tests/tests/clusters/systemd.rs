@@ -27,9 +27,12 @@ fn the_units_are_valid() {
         "cadole-s3.service",
         "cadole-vault.service",
     ];
-    let timers = ["cadole-backup.timer", "cadole-drill.timer"];
-    fs::create_dir(copy.path().join("cadole-.service.d")).expect("made");
-    for name in services.iter().chain(&timers).chain(&["cadole-.service.d/hardening.conf"]) {
+    let timers = ["cadole-backup.timer", "cadole-drill.timer", "cadole-smart.timer"];
+    // This service needs root and the devices.
+    let helper = ["cadole-smart.service"];
+    let drop_ins = ["cadole-.service.d/hardening.conf", "cadole-smart.service.d/sees-devices.conf"];
+    for name in services.iter().chain(&timers).chain(&helper).chain(&drop_ins) {
+        fs::create_dir_all(copy.path().join(name).with_file_name("")).expect("made");
         let text = fs::read_to_string(source.join(name)).expect("a unit");
         assert_eq!(text.contains("WatchdogSec="), text.contains("Type=notify"), "{name}");
         fs::write(
@@ -41,7 +44,7 @@ fn the_units_are_valid() {
     let analyze = |options: &[&str], unit| {
         program::run(Command::new("systemd-analyze").args(options).arg(copy.path().join(unit))).ok()
     };
-    for unit in services.iter().chain(&timers) {
+    for unit in services.iter().chain(&timers).chain(&helper) {
         // An unknown key is only a warning.
         let said = analyze(&["verify", "--man=no"], unit);
         assert!(!said.err.contains("cadole"), "{}", said.err);

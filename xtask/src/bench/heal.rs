@@ -2,7 +2,7 @@
 //! operator.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
@@ -33,7 +33,13 @@ pub(crate) struct Arguments {
     /// Size of each object, in KiB.
     #[arg(long, default_value_t = 4096)]
     object_kibibytes: u64,
-    /// The node to remove. The cluster has nine nodes with two disks each, in three racks.
+    /// The disks of each node.
+    #[arg(long, default_value_t = 2)]
+    disks: u32,
+    /// Measure the `cadoled` and `clusterctl` in this directory, such as those of a release.
+    #[arg(long, value_name = "DIRECTORY")]
+    programs: Option<PathBuf>,
+    /// The node to remove. The cluster has nine nodes in three racks.
     #[arg(long, default_value = "node-5")]
     node: String,
 }
@@ -44,9 +50,13 @@ pub(super) fn run(arguments: &Arguments, profile: Profile, dir: &Path) -> anyhow
     stage(&original, files, arguments.object_kibibytes)?;
     let tree = Tree::of(&original)?;
     println!("{}", machine());
-    let bin = run::build(profile, &run::CLUSTER)?;
+    let bin = match &arguments.programs {
+        Some(programs) => std::path::absolute(programs)?,
+        None => run::build(profile, &run::CLUSTER)?,
+    };
     let home = dir.join("cluster");
-    let shape = ["--racks", "3", "--nodes-per-rack", "3"];
+    let disks = arguments.disks.to_string();
+    let shape = ["--racks", "3", "--nodes-per-rack", "3", "--disks", &disks];
     drop(Cluster::start_as(&bin, &home, &shape)?);
     home::set_metas(&home, "out_after_ms", OUT_AFTER_MS)?;
     let cluster = Cluster::start_as(&bin, &home, &[])?;

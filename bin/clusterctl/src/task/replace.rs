@@ -16,9 +16,9 @@ use wire::{Duty, TaskKind};
 use super::begin::{begin_or_find, say};
 use super::to_json;
 use super::watch::watch;
-use crate::Session;
 use crate::output::{count, health};
 use crate::prove::moved::{MoveOptions, MoveProof};
+use crate::{Session, device};
 
 /// The interval between two checks.
 const POLL: Duration = Duration::from_secs(1);
@@ -36,11 +36,19 @@ pub(crate) async fn replace(
 ) -> anyhow::Result<()> {
     let cluster = session.connect().await?;
     let admin = cluster.admin();
-    let old = find(&admin.map().await?, disk)?;
+    let status = admin.status().await?;
+    let (old, of_old) = device::find(&status, disk.0)?;
+    let old = old.clone();
     let (proof, options) = (options.prepare(&admin).await?, &options.task);
     let (mut task, mut is_new) = (None, false);
     if old.duty() != Duty::Retired {
         say(session, &steps(&old, new.is_some()));
+        if let Some(label) = device::label(of_old) {
+            let light = of_old
+                .bay()
+                .map_or(String::new(), |_| format!("; to light its bay: clusterctl disk locate {disk}"));
+            say(session, &format!("the old disk has {label}{light}"));
+        }
         let to_disk = new.map_or(0, |new| new.0);
         let kind = TaskKind::ReplaceDisk.into();
         let begin = wire::BeginTask { kind, disk: disk.0, to_disk, ..Default::default() };
@@ -147,8 +155,9 @@ async fn wait_for_new(
         if !std::mem::replace(&mut is_announced, true) {
             say(session, "waiting for the new disk; you can interrupt this command and run it again");
         }
-        let bay = state_of_bay(admin, &map, old).await;
-        if let Some(bay) = bay.filter(|bay| new.is_none() && told.as_ref() != Some(bay)) {
+        if new.is_none()
+            && let Some(bay) = state_of_bay(admin, &map, old).await.filter(|bay| told.as_ref() != Some(bay))
+        {
             say(session, &format!("{} of node {}: {bay}", old.name, old.node));
             told = Some(bay);
         }
@@ -161,7 +170,7 @@ async fn state_of_bay(admin: &Admin<Host>, map: &wire::Map, old: &wire::Disk) ->
     let node = map.nodes.iter().find(|node| node.id == old.node && node.health() == wire::Health::Up)?;
     let info = admin.node_info(&node.address, NodeId(node.id)).await.ok()?;
     match info.disks.into_iter().find(|report| report.name == old.name) {
-        None => Some("the disk is closed, and can be unmounted".to_owned()),
+        None => Some("the node has no disk of this name open, so the old one can be unmounted".to_owned()),
         Some(report) => Some(report.failure).filter(|failure| !failure.is_empty()),
     }
 }

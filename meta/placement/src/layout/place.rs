@@ -13,13 +13,16 @@ use super::Layout;
 /// Why a slot leaves its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// The disk is lost. Speed matters more than spread, so the slot goes to a disk that receives few others.
+    /// The disk is lost. Speed matters more than spread, so the slot goes to a disk and a node that receive few others.
     Repair,
     /// The slot has to leave its failure domain, which has too many slots of the group.
     Policy,
     /// The disk is being emptied, or is full. The slot goes to the disk that a plan has chosen, if that can still take it.
     Drain(Option<DiskId>),
 }
+
+/// A node's port carries the sources of about this many repairs. So only each further such number makes the node a worse place.
+const REPAIRS_OF_NODE: usize = 4;
 
 /// The harm of a place to the spread of its group over sites, racks and nodes; see [`Bounds::crowding`](crate::shares::Bounds).
 pub(super) type Crowding = [i8; 3];
@@ -120,9 +123,16 @@ impl Seeker<'_> {
                 continue;
             };
             let crowding = self.crowding(emptiest);
-            let key = |disk: usize| (is_excess, queue(disk), crowding, scale.fills[disk]);
-            if best.is_none_or(|(best, _, _)| (is_excess, 0, crowding, scale.fills[emptiest]) <= best) {
-                let of_node = tree.domains[tree.paths[emptiest][NODE]].disks.iter().copied();
+            let of_node = tree.domains[tree.paths[emptiest][NODE]].disks.iter().copied();
+            let node_queue = if cause == Cause::Repair {
+                of_node.clone().map(queue).sum::<usize>() / REPAIRS_OF_NODE
+            } else {
+                0
+            };
+            let key = |disk: usize| (is_excess, queue(disk), node_queue, crowding, scale.fills[disk]);
+            if best.is_none_or(|(best, _, _)| {
+                (is_excess, 0, node_queue, crowding, scale.fills[emptiest]) <= best
+            }) {
                 let better = of_node.filter(|disk| best.is_none_or(|(best, _, _)| key(*disk) <= best));
                 let lot = |disk: usize| rank(Purpose::Rebalance, group.row.id, tree.ids[disk].0);
                 best = better.filter(takes).map(|disk| (key(disk), lot(disk), disk)).chain(best).min();

@@ -565,6 +565,7 @@ fn bounded(mut report: wire::DiskReport) -> wire::DiskReport {
     wire::DiskReport {
         name: shortened(&report.name, NAME_BYTES_MAX),
         failure: shortened(&report.failure, REASON_BYTES_MAX),
+        device: report.device.take().map(crate::state::printable),
         engine: shortened(&report.engine, REASON_BYTES_MAX),
         uuid: report.uuid.slice(..report.uuid.len().min(size_of::<u128>())),
         ..report

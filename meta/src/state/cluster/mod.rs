@@ -2,6 +2,7 @@
 
 pub(super) mod admin_state;
 pub mod can_stop;
+pub(super) mod disk_history;
 pub(super) mod group_bytes;
 pub(super) mod maintenance;
 pub mod maps;

@@ -70,6 +70,7 @@ pub fn disks(state: &MetaState, after: u32) -> impl Iterator<Item = wire::DiskSt
             ..Default::default()
         }),
         slots: u32::try_from(map.slots_on(disk.id)).unwrap_or(u32::MAX),
+        history: state.disk_history(disk.id).cloned(),
     })
 }
 

@@ -1,9 +1,10 @@
-//! The row with backups, growth, the last restore and maintenance.
+//! The row with backups, growth, the last restore, maintenance and the limits of nodes.
 
 use proto::limits::DAY_MS;
 use proto::{Timestamp, wire};
 use wire::outcome::Outcome;
 
+use crate::options::Throttle;
 use crate::state::db::tables as t;
 use crate::state::{MetaState, Result, Tx};
 
@@ -40,6 +41,29 @@ impl MetaState {
             },
         );
         Ok(Outcome::Done(true))
+    }
+
+    pub(crate) fn set_node_limits(&mut self, tx: &mut Tx<'_>, set: wire::SetNodeLimits) -> Result<Outcome> {
+        self.change_upkeep(tx, |row| {
+            let before = row.node_limits.unwrap_or_default();
+            row.node_limits = set.changes.map(|changes| wire::NodeLimits {
+                repair_bytes_per_s: changes.repair_bytes_per_s.or(before.repair_bytes_per_s),
+                move_bytes_per_s: changes.move_bytes_per_s.or(before.move_bytes_per_s),
+            });
+        });
+        Ok(Outcome::Done(true))
+    }
+
+    /// The limits that hold: those that operators have set, or else the `configured` ones.
+    pub fn throttle(&self, configured: Throttle) -> Throttle {
+        let set = self.upkeep.node_limits.unwrap_or_default();
+        Throttle {
+            repair_bytes_per_s: set.repair_bytes_per_s.unwrap_or(configured.repair_bytes_per_s),
+            move_bytes_per_s: set.move_bytes_per_s.unwrap_or(configured.move_bytes_per_s),
+            move_bytes_per_s_per_disk: set
+                .move_bytes_per_s
+                .map_or(configured.move_bytes_per_s_per_disk, |_| 0),
+        }
     }
 
     /// Adds a sample of the usage, if the last one is a day old.

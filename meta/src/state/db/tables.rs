@@ -34,6 +34,7 @@
 //! revoked     partition u16 | serial                         serial
 //! audit       partition u16 | number u64                     AuditRecord
 //! upkeep      partition u16                                  Upkeep
+//! upkeep      partition u16 | disk u32                       DiskHistory
 //! ledgers     partition u16 | tenant name | 0                Ledger
 //! purges      partition u16 | tenant name | 0 | time u64 | key in `deleted` or `history`   nothing, or `h` for `history`
 //! history     partition u16 | tenant name | 0 | 1 | bucket name | 0 | time u64 | index u64   HistoryRow of a bucket
@@ -118,7 +119,7 @@ pub const CHANGES: Table = "changes";
 pub const REVOKED: Table = "revoked";
 /// The records of the audit log.
 pub const AUDIT: Table = "audit";
-/// Backups, growth and the last restore.
+/// Backups, growth and the last restore; and the histories of disks.
 pub const UPKEEP: Table = "upkeep";
 /// The deleted data, the freeze and the alarm of each tenant.
 pub const LEDGERS: Table = "ledgers";

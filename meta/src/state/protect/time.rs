@@ -237,6 +237,7 @@ impl MetaState {
             row.usage.retain(|sample| sample.time_ms <= now_ms);
             row.maintenance.retain(|maintenance| maintenance.since_ms <= now_ms);
         });
+        self.lower_disk_events(tx);
         // These requests would not lapse.
         self.reject_requests(tx, |id, _| id.made().as_millis() > now_ms);
         for tenant in self.ledgers.keys().cloned().collect::<Vec<_>>() {

@@ -16,6 +16,7 @@ use proto::limits::GRANT_MS;
 use proto::{DiskId, Epoch, ExtentId, Failure, GroupId, ShardName, SlotIndex, StripeIndex, Timestamp, wire};
 
 use crate::membership::map::Placement;
+use crate::run::ExpectedShard;
 use store::Held;
 
 /// The largest possible extent id, which ends every range that has no other end.
@@ -146,17 +147,15 @@ pub(super) fn lost(after: &[Held], answer: &Answer, duty: &Duty) -> Vec<ExtentId
 }
 
 /// The shards that are there and belong to committed extents, with the length that each should have.
-pub(super) fn to_verify(
-    group: GroupId,
-    after: &[Held],
-    answer: &Answer,
-    duty: &Duty,
-) -> Vec<(ShardName, usize)> {
+pub(super) fn to_verify(group: GroupId, after: &[Held], answer: &Answer, duty: &Duty) -> Vec<ExpectedShard> {
     let shards = |held: &Held| {
         let layout = answer.extents.get(&held.extent).and_then(|committed| duty.layout(committed));
         let (extent, slot) = (held.extent, held.slot);
         let one = move |stripe: StripeIndex| {
-            Some((ShardName { group, extent, stripe, slot }, layout?.shard_bytes(stripe)?))
+            Some(ExpectedShard {
+                name: ShardName { group, extent, stripe, slot },
+                bytes: layout?.shard_bytes(stripe)?,
+            })
         };
         held.stripes.clone().into_iter().filter_map(one)
     };
@@ -255,7 +254,7 @@ mod tests {
         let after = [held(known, 1, &[0, 2, 3]), held(known, 2, &[0]), held(other, 1, &[0])];
         let names: Vec<_> = to_verify(GROUP, &after, &answer(&[(known, COMMITTED)], 0), &duty())
             .into_iter()
-            .map(|(name, bytes)| (name.extent, name.stripe.0, name.slot.0, bytes))
+            .map(|ExpectedShard { name, bytes }| (name.extent, name.stripe.0, name.slot.0, bytes))
             .collect();
         assert_eq!(names, [(known, 0, 1, 65_536), (known, 2, 1, 32_768)]);
     }

@@ -40,6 +40,7 @@ use crate::node::Node;
 use crate::repair::damage::Loss;
 use crate::repair::report::record_lost;
 use crate::repair::work::needs;
+use crate::run::ExpectedShard;
 use crate::scrub;
 use compare::{Answer, Duty, LAST};
 use store::{Held, Removed, StoreError};
@@ -114,7 +115,7 @@ pub(crate) struct Page {
     /// The next page begins behind this extent; `None` after the last page.
     pub(crate) next_after: Option<ExtentId>,
     /// The committed shards on the disk, with the length that each should have. Empty unless the pass reads shards.
-    pub(crate) to_verify: Vec<(ShardName, usize)>,
+    pub(crate) to_verify: Vec<ExpectedShard>,
 }
 
 impl<'a, E: DaemonEnv> Pass<'a, E> {
@@ -326,7 +327,7 @@ impl<'a, E: DaemonEnv> Pass<'a, E> {
         group: GroupId,
         after: Option<ExtentId>,
         answer: &Answer,
-    ) -> Result<Vec<(ShardName, usize)>, Failure> {
+    ) -> Result<Vec<ExpectedShard>, Failure> {
         let duty =
             self.node.membership.placement(group).and_then(|placement| Duty::of(&placement, self.disk));
         let Some(duty) = duty else { return Ok(Vec::new()) };

@@ -12,6 +12,7 @@ mod index;
 mod logs;
 mod offline;
 mod packs;
+mod runs;
 mod strangers;
 
 use std::future::Future;

@@ -13,13 +13,13 @@
 //! page cache.
 
 mod inbox;
-mod shares;
 mod worker;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use env::Priority;
+use env::disk::Medium;
 use tokio::sync::oneshot;
 
 use self::inbox::{Batch, Ended, Flush, Inbox};
@@ -41,10 +41,10 @@ impl Ring {
     /// # Errors
     ///
     /// Why the kernel provides no ring, for operators.
-    pub(super) fn start(stuck_after: Duration) -> Result<Self, String> {
+    pub(super) fn start(stuck_after: Duration, medium: Medium) -> Result<Self, String> {
         let inbox = Inbox::new().map_err(|error| format!("no event descriptor: {error}"))?;
         let inbox = Arc::new(inbox);
-        let registers_files = Worker::start(Arc::clone(&inbox), stuck_after)?;
+        let registers_files = Worker::start(Arc::clone(&inbox), stuck_after, medium)?;
         Ok(Self { inbox, registers_files })
     }
 
@@ -124,7 +124,7 @@ mod tests {
     }
 
     fn ring_or_skip(limit: Duration) -> Option<Ring> {
-        Ring::start(limit).inspect_err(|reason| Prerequisite::IoUring.skip(reason)).ok()
+        Ring::start(limit, Medium::Solid).inspect_err(|reason| Prerequisite::IoUring.skip(reason)).ok()
     }
 
     /// When the kernel does not answer a call, its caller gets an error in time, and new calls are refused. Once the
@@ -218,7 +218,7 @@ mod tests {
             let disk = disk(&directory).await;
             let from = rustix::io::dup(rustix::stdio::stdin()).unwrap();
             let from = OsFile::new(disk, from, &"pipe".parse().unwrap()).unwrap();
-            let ring = Ring::start(Duration::from_secs(2)).unwrap();
+            let ring = Ring::start(Duration::from_secs(2), Medium::Solid).unwrap();
             let read = vec![Transfer::new(Direction::FromDisk, 0, AlignedBuf::zeroed(PAGE))];
             let read = ring.transfer(&from, read, Priority::Client);
             eprintln!("waits");

@@ -6,7 +6,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use env::Priority;
+use env::disk::{Medium, PLACES_MAX, Shares};
+use env::{Monotonic, Priority};
 use io_uring::squeue::Entry;
 use io_uring::{IoUring, Probe, opcode, types};
 use rustix::io::Errno;
@@ -14,7 +15,6 @@ use slab::Slab;
 use tokio::sync::oneshot;
 
 use super::inbox::{Batch, Ended, Flush, Inbox, PendingWork};
-use super::shares::{PLACES_MAX, Shares};
 use crate::disk::engine::{IoFailure, LOST_AFTER};
 use crate::disk::file::OsFile;
 use crate::disk::response_timer::{PAUSE_MIN, ResponseTimer};
@@ -25,9 +25,6 @@ use crate::fatal;
 const FLUSHES_MAX: usize = 16;
 /// The most files that are registered with the ring. Other files are used by their descriptor.
 const FILES_MAX: u32 = 256;
-/// The size of the pieces into which a transfer is split beside a more urgent priority, so that a client waits only
-/// for a few pieces. At other times transfers are not split, because disks that seek need large transfers.
-const PIECE_BYTES: u32 = 128 << 10;
 /// The most bytes that the kernel accepts in one call.
 const WHOLE_BYTES: u32 = 1 << 30;
 /// How often the thread checks whether the disk still answers.
@@ -75,6 +72,8 @@ pub(super) struct Worker {
     inbox: Arc<Inbox>,
     works: Slab<Work>,
     shares: Shares<TransferId>,
+    /// The start of the clock of `shares`.
+    started: Instant,
     flushing: BTreeMap<u64, Flushing>,
     flushes: usize,
     registered: BTreeMap<u64, u32>,
@@ -128,9 +127,9 @@ impl Worker {
     /// # Errors
     ///
     /// Why the thread cannot start, for operators.
-    pub(super) fn start(inbox: Arc<Inbox>, stuck_after: Duration) -> Result<bool, String> {
+    pub(super) fn start(inbox: Arc<Inbox>, stuck_after: Duration, medium: Medium) -> Result<bool, String> {
         let (ready, is_ready) = std::sync::mpsc::sync_channel(1);
-        let run = move || match Self::new(inbox, stuck_after) {
+        let run = move || match Self::new(inbox, stuck_after, medium) {
             Ok(mut worker) => {
                 let _ = ready.send(Ok(!worker.free.is_empty()));
                 if let Err(panic) = catch_unwind(AssertUnwindSafe(|| worker.run())) {
@@ -146,7 +145,7 @@ impl Worker {
         is_ready.recv().unwrap_or_else(|_| Err("its thread ended".to_owned()))
     }
 
-    fn new(inbox: Arc<Inbox>, stuck_after: Duration) -> Result<Self, String> {
+    fn new(inbox: Arc<Inbox>, stuck_after: Duration, medium: Medium) -> Result<Self, String> {
         let ring = build().map_err(|error| format!("the kernel gives no io_uring: {error}"))?;
         let mut probe = Probe::new();
         ring.submitter().register_probe(&mut probe).map_err(|error| format!("io_uring: {error}"))?;
@@ -167,7 +166,8 @@ impl Worker {
             ring,
             inbox,
             works: Slab::new(),
-            shares: Shares::new(),
+            shares: Shares::new(medium),
+            started: Instant::now(),
             flushing: BTreeMap::new(),
             flushes: 0,
             registered: BTreeMap::new(),
@@ -238,7 +238,7 @@ impl Worker {
     /// Submits the work that has a place at the disk.
     fn submit(&mut self) {
         let now = Instant::now();
-        while let Some((key, index)) = self.shares.next(now) {
+        while let Some((key, index)) = self.shares.next(Monotonic::new(now - self.started)) {
             self.submit_transfer(key, index, now);
         }
         let ready: Vec<u64> = self
@@ -268,8 +268,8 @@ impl Worker {
         work.timer.asked(now);
         self.timer.asked(now);
         let file = work.file.clone();
-        let piece = if self.shares.is_beside(work.priority, now) { PIECE_BYTES } else { WHOLE_BYTES };
-        let bytes = u32::try_from(rest.len()).unwrap_or(piece).min(piece);
+        let piece = self.shares.piece_bytes(work.priority, Monotonic::new(now - self.started));
+        let bytes = u32::try_from(rest.len().min(piece)).unwrap_or(WHOLE_BYTES).min(WHOLE_BYTES);
         let start = rest.as_mut_ptr();
         let entry = match (direction, self.target(&file)) {
             (Direction::FromDisk, Target::Slot(slot)) => {
@@ -398,7 +398,7 @@ impl Worker {
         work.timer.answered(now);
         let Some(transfer) = work.transfers.get_mut(index).and_then(Option::as_mut) else { return };
         match transfer.called(result) {
-            Next::Call => self.shares.piece_left(priority, (key, index), now),
+            Next::Call => self.shares.piece_left(priority, (key, index), Monotonic::new(now - self.started)),
             Next::End(result) => self.ended(key, index, result.map_err(IoFailure::Errno)),
         }
     }
@@ -407,7 +407,7 @@ impl Worker {
     fn ended(&mut self, key: usize, index: usize, result: Result<(), IoFailure>) {
         let Some(work) = self.works.get_mut(key) else { return };
         let Some(transfer) = work.transfers.get_mut(index).and_then(Option::take) else { return };
-        self.shares.left(work.priority, Instant::now());
+        self.shares.left(work.priority, Monotonic::new(self.started.elapsed()));
         work.ended.push((index, transfer, result));
         work.left -= 1;
         if work.left == 0 {

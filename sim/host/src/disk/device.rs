@@ -264,7 +264,7 @@ impl DiskDevice {
 
     /// Returns true if the disk was ever damaged at rest.
     pub fn was_damaged(&self) -> bool {
-        self.with(|state| state.was_damaged)
+        self.with(|state| state.defects > 0)
     }
 
     /// The present contents for checkers, without latency, errors or an owner, even if the host is down.

@@ -52,10 +52,10 @@ impl Default for DiskFaults {
     }
 }
 
-/// The speed of a disk that does one thing at a time, in the order of the requests.
+/// The speed of a hard disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpeed {
-    /// The time before each batch of transfers, and the time of a flush.
+    /// The time before a transfer that does not continue the previous one, and the time of a flush.
     pub seek: Duration,
     /// The rate of transfers.
     pub bytes_per_s: u64,
@@ -75,8 +75,7 @@ pub struct DiskBugs {
 /// Counters of the operations since the disk was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskCounters {
-    /// Number of seeks: one for each batch of transfers, and one for each file flush. This is a busy disk, whose head other
-    /// requests move between two batches.
+    /// Number of seeks: one for each transfer that does not continue the previous one, and one for each file flush.
     pub seeks: u64,
     /// Number of read transfers.
     pub reads: u64,

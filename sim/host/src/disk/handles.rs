@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use env::buf::ALIGN_BYTES;
+use env::disk::Hardware;
 use env::{
     AlignedBuf, Disk, DiskFile, Disks, FileName, Priority, Read, Space, StorageError, StorageErrorKind, Write,
 };
+use proto::wire;
 
+use super::head::{MEDIUM, Span};
 use super::names::FileNumber;
 use super::session::{Operation, Session};
 use super::state::{Change, State, error};
@@ -102,6 +105,13 @@ impl Disk for SimDisk {
         Ok(self.0.device().with(|state| state.read_only))
     }
 
+    async fn hardware(&self) -> Hardware {
+        let disk = self.0.device();
+        let device = wire::Device { name: disk.path().to_owned(), is_rotating: true, ..Default::default() };
+        let smart = wire::Smart { defects: Some(disk.with(|state| state.defects)), ..Default::default() };
+        Hardware { device: Some(device), smart: Some(smart) }
+    }
+
     fn engine(&self) -> String {
         "simulated".to_owned()
     }
@@ -134,6 +144,10 @@ impl Open {
         all.fold([self.file, u64::MAX, 0, 0], |[file, first, count, bytes], (offset, len)| {
             [file, first.min(offset), count + 1, bytes + len as u64]
         })
+    }
+
+    fn span(&self, offset: u64, bytes: usize) -> Span {
+        Span { file: self.file, offset, bytes: bytes as u64 }
     }
 
     fn read_one(&self, state: &mut State, read: Read) -> Result<AlignedBuf, StorageError> {
@@ -183,21 +197,23 @@ impl DiskFile for SimFile {
         });
         // The transfers may run in any order. If the batch fails or the process dies, some of them have been done.
         session.admit(&self.0.operation("disk.write", &numbers))?;
-        session.queue(numbers[3]).await;
+        let spans = transfers.iter().map(|(offset, data)| self.0.span(*offset, data.len()));
+        session.transfer(spans, MEDIUM.priority_of_write(priority)).await;
         transfers = session.device().passed(&self.0.name, transfers);
         session.device().0.failures.shuffle(&mut transfers);
         let change = Change::Write { file: *file, transfers };
         session.change(&self.0.operation("disk.write", &numbers), change, self.clone()).await.map(drop)
     }
 
-    async fn read(&self, batch: Vec<Read>, _: Priority) -> Vec<Result<AlignedBuf, StorageError>> {
+    async fn read(&self, batch: Vec<Read>, priority: Priority) -> Vec<Result<AlignedBuf, StorageError>> {
         let numbers = self.0.transfers(batch.iter().map(|read| (read.offset, read.buf.capacity())));
         let operation = self.0.operation("disk.read", &numbers);
         if self.0.session.admit(&operation).is_err() {
             let busy = || error(StorageErrorKind::Busy, "too much waits for the disk already");
             return batch.iter().map(|_| Err(busy())).collect();
         }
-        self.0.session.queue(numbers[3]).await;
+        let spans = batch.iter().map(|read| self.0.span(read.offset, read.buf.capacity()));
+        self.0.session.transfer(spans, priority).await;
         let count = batch.len();
         let all =
             |state: &mut State| Ok(batch.into_iter().map(|read| self.0.read_one(state, read)).collect());
@@ -209,7 +225,7 @@ impl DiskFile for SimFile {
 
     async fn flush(&self) -> Result<(), StorageError> {
         let numbers = [self.0.file];
-        self.0.session.queue(0).await;
+        self.0.session.use_head(None).await;
         self.0.session.flush(&self.0.operation("disk.flush", &numbers), self.0.file).await
     }
 

@@ -17,13 +17,15 @@
 //!
 //! [`SimDisk::scratch`] creates a disk without a machine and a simulated world, for tests.
 //!
-//! Priorities and bandwidth are not simulated. A batch takes as long as a single transfer, however many are in progress.
+//! A batch takes as long as a single transfer, however many are in progress, unless the disk has a [`DiskSpeed`]. Then it is a
+//! hard disk, with the priorities of the real engine.
 
 mod content;
 mod device;
 mod faults;
 mod forensic;
 mod handles;
+mod head;
 mod names;
 mod scratch;
 mod session;

@@ -3,15 +3,18 @@
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
-use env::{StorageError, StorageErrorKind};
+use env::{Priority, StorageError, StorageErrorKind};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 
 use super::content::{FlushTicket, Survival};
 use super::device::{DiskDevice, Pace};
+use super::head::{Span, Turns};
 use super::names::FileNumber;
 use super::state::{Change, Result, State, error};
 use crate::host::Life;
-use crate::world::time_for;
 
 /// The open disk of one process. While it exists, no other process can open the disk.
 pub(super) struct Session {
@@ -21,6 +24,7 @@ pub(super) struct Session {
     deaths: u64,
     /// The file system was read-only when the disk was opened, so its files can never be written.
     reads_only: bool,
+    turns: Turns,
 }
 
 /// An operation, as described in the trace and in errors.
@@ -35,7 +39,8 @@ impl Session {
     /// Opens the disk for a process.
     pub(super) async fn open(device: DiskDevice, life: Life) -> Result<Arc<Self>> {
         let (deaths, reads_only) = device.with(|state| (state.deaths, state.read_only));
-        let opening = Self { device: device.clone(), life: Some(life), deaths, reads_only };
+        let opening =
+            Self { device: device.clone(), life: Some(life), deaths, reads_only, turns: Turns::new() };
         let operation = Operation { what: "disk.open", to: "", numbers: &[] };
         opening.operate(&operation, |state| state.check()).await?;
         let session = Arc::new(opening);
@@ -55,7 +60,7 @@ impl Session {
 
     /// Opens a disk without a machine.
     pub(super) fn alone(device: DiskDevice) -> Arc<Self> {
-        Arc::new(Self { device, life: None, deaths: 0, reads_only: false })
+        Arc::new(Self { device, life: None, deaths: 0, reads_only: false, turns: Turns::new() })
     }
 
     pub(super) fn device(&self) -> &DiskDevice {
@@ -88,20 +93,41 @@ impl Session {
         }
     }
 
-    /// Counts a seek. Waits for the earlier requests and for the time of this one, if the speed of the disk is limited.
-    pub(super) async fn queue(&self, bytes: u64) {
-        self.device.with(|state| state.counters.seeks += 1);
-        let Some(life) = &self.life else { return };
-        let now = life.world().now();
-        let done = self.device.with(|state| {
-            let speed = state.speed?;
-            state.busy_until = state.busy_until.max(now) + speed.seek + time_for(bytes, speed.bytes_per_s);
-            Some(state.busy_until)
+    /// Counts the seeks of a batch. If the speed of the disk is limited, waits until each transfer has had its turn and its time.
+    pub(super) async fn transfer(&self, spans: impl Iterator<Item = Span>, priority: Priority) {
+        let is_timed = self.device.with(|state| state.speed.is_some());
+        let Some(life) = self.life.as_ref().filter(|_| is_timed) else {
+            for span in spans {
+                self.arrive(Some(span), Duration::ZERO);
+            }
+            return;
+        };
+        let transfers = spans.map(|span| {
+            let turn = self.turns.ask(life.world(), priority);
+            async move {
+                let _turn = turn.await;
+                self.use_head(Some(span)).await;
+            }
         });
-        if let Some(done) = done {
+        FuturesUnordered::from_iter(transfers).count().await;
+    }
+
+    /// Waits for the earlier requests at the device, and then for the time of a transfer, or of a flush for `None`.
+    pub(super) async fn use_head(&self, span: Option<Span>) {
+        let now = self.life.as_ref().map_or(Duration::ZERO, |life| life.world().now());
+        if let (Some(done), Some(life)) = (self.arrive(span, now), &self.life) {
             life.world().sleep_until(done).await;
             life.alive().await;
         }
+    }
+
+    /// Counts the seek of a request. Returns when the request is done, if the speed of the disk is limited.
+    fn arrive(&self, span: Option<Span>, now: Duration) -> Option<Duration> {
+        self.device.with(|state| {
+            let seeks = state.head.move_over(span);
+            state.counters.seeks += u64::from(seeks);
+            Some(state.head.book(state.speed?, seeks, span.map_or(0, |span| span.bytes), now))
+        })
     }
 
     /// Waits until the device has processed or refused the operation, or has not responded for too long.

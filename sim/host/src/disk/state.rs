@@ -10,6 +10,7 @@ use env::{FileName, Space, StorageError, StorageErrorKind};
 
 use super::content::{Content, Settled, Survival, in_pages};
 use super::faults::{Damage, DiskBugs, DiskCounters, DiskFaults, DiskFilter, DiskSpeed, DiskWitness};
+use super::head::Head;
 use super::names::{FileNumber, Names};
 use super::session::Session;
 use crate::host::Death;
@@ -54,8 +55,7 @@ pub(super) struct State {
     pub(super) occupied_bytes: u64,
     pub(super) faults: DiskFaults,
     pub(super) speed: Option<DiskSpeed>,
-    /// Until when the disk works on the requests so far, if its speed is limited.
-    pub(super) busy_until: Duration,
+    pub(super) head: Head,
     /// Pages of zeros take no memory.
     pub(super) is_sparse: bool,
     pub(super) bugs: DiskBugs,
@@ -66,8 +66,8 @@ pub(super) struct State {
     /// Names of the operations that fail.
     pub(super) failing: BTreeSet<&'static str>,
     pub(super) read_only: bool,
-    /// True if anything was ever damaged at rest, even if it has been overwritten since.
-    pub(super) was_damaged: bool,
+    /// The number of times that anything was damaged at rest, even if it has been overwritten since.
+    pub(super) defects: u64,
     pub(super) removed: bool,
     pub(super) stuck: bool,
     /// The time at which an operation first found the disk stuck.
@@ -355,7 +355,7 @@ impl State {
     /// Damages content at rest. Returns false if there is no such content.
     pub(super) fn damage(&mut self, name: &FileName, damage: &Damage) -> bool {
         let is_done = self.try_damage(name, damage).is_some();
-        self.was_damaged |= is_done;
+        self.defects += u64::from(is_done);
         is_done
     }
 

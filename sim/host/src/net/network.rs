@@ -46,13 +46,29 @@ struct Wire {
     tap: Option<Arc<dyn Tap>>,
     /// The hosts whose bandwidth is limited.
     ports: BTreeMap<HostId, Port>,
+    /// The rack of each host that is behind an uplink.
+    racks: BTreeMap<HostId, u32>,
+    uplinks: BTreeMap<u32, Port>,
 }
 
-/// The network port of a host. Each direction carries one write at a time.
+/// The network port of a host, or the uplink of a rack. Each direction carries one write at a time.
 struct Port {
     bytes_per_s: u64,
     /// Until when the port sends, and until when it receives.
     busy_until: [Duration; 2],
+}
+
+impl Port {
+    fn new(bytes_per_s: u64) -> Self {
+        Self { bytes_per_s, busy_until: [Duration::ZERO; 2] }
+    }
+
+    /// The time at which bytes that come now have passed.
+    fn carry(&mut self, direction: usize, bytes: u64, now: Duration) -> Duration {
+        let busy_until = &mut self.busy_until[direction];
+        *busy_until = (*busy_until).max(now) + time_for(bytes, self.bytes_per_s);
+        *busy_until
+    }
 }
 
 struct LinkState {
@@ -96,18 +112,26 @@ impl Network {
         lock(&self.wire).has_tcp = has_tcp;
     }
 
-    /// Limits the rate at which a host sends, and the rate at which it receives. The switches between hosts set no limit.
+    /// Limits the rate at which a host sends, and the rate at which it receives.
     pub fn set_bandwidth(&self, host: HostId, bytes_per_s: u64) {
-        lock(&self.wire).ports.insert(host, Port { bytes_per_s, busy_until: [Duration::ZERO; 2] });
+        lock(&self.wire).ports.insert(host, Port::new(bytes_per_s));
     }
 
-    /// The time at which bytes that are sent now have passed the ports of both hosts.
+    /// Puts a host into a rack, whose hosts share an uplink for their traffic with all other hosts.
+    pub fn set_rack(&self, host: HostId, rack: u32, uplink_bytes_per_s: u64) {
+        let mut wire = lock(&self.wire);
+        wire.racks.insert(host, rack);
+        wire.uplinks.insert(rack, Port::new(uplink_bytes_per_s));
+    }
+
+    /// The time at which bytes that are sent now have passed the ports of both hosts, and the uplinks between them.
     pub(super) fn carry(&self, from: HostId, to: HostId, bytes: u64, now: Duration) -> Duration {
-        let (ports, mut passed) = (&mut lock(&self.wire).ports, now);
+        let Wire { ports, racks, uplinks, .. } = &mut *lock(&self.wire);
+        let mut passed = now;
         for (direction, host) in [from, to].into_iter().enumerate().filter(|_| from != to) {
-            if let Some(Port { bytes_per_s, busy_until }) = ports.get_mut(&host) {
-                busy_until[direction] = busy_until[direction].max(now) + time_for(bytes, *bytes_per_s);
-                passed = passed.max(busy_until[direction]);
+            let rack = racks.get(&host).filter(|_| racks.get(&from) != racks.get(&to));
+            for port in ports.get_mut(&host).into_iter().chain(rack.and_then(|rack| uplinks.get_mut(rack))) {
+                passed = passed.max(port.carry(direction, bytes, now));
             }
         }
         passed

@@ -1,12 +1,13 @@
 //! An operator announces work on a node or a rack, and switches its nodes off for longer than the cluster waits for a disk.
 //!
 //! No slot may leave these nodes for a repair meanwhile, unless its group has another failure. The maintenance has to end by
-//! itself.
+//! itself. The operator also changes the limits of the nodes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use placement::{AdminState, ClusterMap, Health, SlotState};
+use proto::wire::NodeLimits;
 use proto::wire::can_stop::Daemons;
 use proto::{DiskId, GroupId, NodeId};
 use simhost::Death;
@@ -36,10 +37,16 @@ pub(in super::super) fn maintain(fault: &Fault<'_>) -> Outcome {
     // The work may take longer than announced.
     let announced = if fault.draws.chance(200_000) { away / 2 } else { away + fault.lasting(3_000, 10_000) };
     let [is_forced, is_ended] = [200_000, 500_000].map(|ppm| fault.draws.chance(ppm));
+    let rate = || fault.draws.chance(500_000).then(|| fault.draws.between(8, 64) << 20);
+    let limits = fault
+        .draws
+        .chance(300_000)
+        .then(|| NodeLimits { repair_bytes_per_s: rate(), move_bytes_per_s: rate() });
     let outcome = fault.hits(None, || format!("{daemons:?} for {announced:?}, away for {away:?}"));
     let cluster = fault.cluster.clone();
     operate(fault.cluster, async move {
         let Ok(admin) = cluster.admin().await else { return };
+        admin.set_node_limits(limits).await.ok();
         let started = admin.start_maintenance(daemons.clone(), announced, "a new fan", is_forced).await;
         cluster.world.tell(None, || format!("maintenance of {daemons:?}: {started:?}"));
         if started.is_err() || cluster.faults.is_calm() {

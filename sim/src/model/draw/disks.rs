@@ -35,9 +35,22 @@ pub(crate) fn command(draw: &Draw<'_>, replica: &Replica) -> Action {
         46 | 47 => {
             let of = wire::CanStop { daemons: Some(wire::can_stop::Daemons::Node(node)) };
             let running = draw.any(replica.machine.upkeep().maintenance.iter());
-            match draw.draws.below(4) {
+            let number = Some(draw.draws.below(3));
+            match draw.draws.below(6) {
+                4 => action!(SetNodeLimits {
+                    changes: wire::NodeLimits { repair_bytes_per_s: number, move_bytes_per_s: None },
+                    command_id
+                }),
+                5 => action!(NoteDisk {
+                    disk: node,
+                    smart: wire::Smart { defects: number, ..Default::default() },
+                    became_slow: true
+                }),
                 0 => action!(EndMaintenance { of, command_id }),
-                1 => action!(ExpireMaintenance { node, until_ms: running.map_or(0, |row| row.until_ms) }),
+                1 => action!(ExpireMaintenance {
+                    node: running.map_or(node, |row| row.node),
+                    until_ms: running.map_or(0, |row| row.until_ms)
+                }),
                 _ => action!(StartMaintenance { of, duration_ms: draw.draws.below(3) * 1000, command_id }),
             }
         }

@@ -7,8 +7,10 @@ use proto::ByteSize;
 
 use super::Event;
 
-/// The rate is measured between these percentages of the work, after its start and before its tail.
-const STEADY_PERCENT: [u64; 2] = [15, 75];
+/// The steady rate is measured between these percentages of the work, after its start and before its tail.
+pub(super) const STEADY_PERCENT: [u64; 2] = [15, 75];
+/// The mean rate is measured until the last slot is whole.
+pub(super) const ALL_PERCENT: [u64; 2] = [1, 100];
 
 /// The result of a rehearsal. All bytes are those of the real cluster.
 #[derive(Clone, Debug)]
@@ -19,6 +21,8 @@ pub struct Findings {
     pub measured_bytes: u64,
     /// The steady rate of that work.
     pub bytes_per_s: u64,
+    /// The mean rate until the last slot is whole.
+    pub mean_bytes_per_s: u64,
     /// The shards that the full cluster would rebuild or move.
     pub real_bytes: u64,
     /// The puts and the gets before the event.
@@ -56,10 +60,10 @@ impl Latencies {
     }
 }
 
-/// The rate in the steady part of a work of `bytes`, whose progress in any unit is known at each time of `curve`.
-pub(super) fn steady_rate(curve: &[(Duration, u64)], bytes: u64) -> Option<u64> {
+/// The rate between two percentages of a work of `bytes`, whose progress in any unit is known at each time of `curve`.
+pub(super) fn rate(curve: &[(Duration, u64)], bytes: u64, percentages: [u64; 2]) -> Option<u64> {
     let (first, last) = (curve.first()?.1, curve.last()?.1);
-    let [from, to] = STEADY_PERCENT
+    let [from, to] = percentages
         .map(|percent| curve.iter().position(|(_, made)| (made - first) * 100 >= (last - first) * percent));
     let (from, to) = (curve[from?.saturating_sub(1)], curve[to?]);
     let made = (u128::from(bytes) * u128::from(to.1 - from.1)).checked_div((last - first).into())?;
@@ -67,27 +71,30 @@ pub(super) fn steady_rate(curve: &[(Duration, u64)], bytes: u64) -> Option<u64> 
 }
 
 impl Findings {
-    /// The time from the event until the full cluster has done the work.
-    pub fn real_time(&self) -> Duration {
+    /// The time from the event until the full cluster has done the work at this rate.
+    fn real_time(&self, bytes_per_s: u64) -> Duration {
         let meta::Detection { down_after, out_after, .. } = meta::Detection::default();
         let wait = if self.event == Event::Growth { Duration::ZERO } else { down_after + out_after };
-        wait + Duration::from_secs(self.real_bytes / self.bytes_per_s.max(1))
+        wait + Duration::from_secs(self.real_bytes / bytes_per_s.max(1))
     }
 }
 
 impl fmt::Display for Findings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let minutes = self.real_time().as_secs() / 60;
-        writeln!(
-            f,
-            "{:?}: {} MB/s, measured over {}; {:.1} TB are done after {} h {:02} min",
-            self.event,
-            self.bytes_per_s / 1_000_000,
-            ByteSize(self.measured_bytes >> 20 << 20),
-            self.real_bytes as f64 / 1e12,
-            minutes / 60,
-            minutes % 60,
-        )?;
+        let measured = ByteSize(self.measured_bytes >> 20 << 20);
+        writeln!(f, "{:?}: {:.1} TB, measured over {measured}", self.event, self.real_bytes as f64 / 1e12)?;
+        for (name, rate) in
+            [("steady rate", self.bytes_per_s), ("until the last slot", self.mean_bytes_per_s)]
+        {
+            let minutes = self.real_time(rate).as_secs() / 60;
+            writeln!(
+                f,
+                "{name}: {} MB/s, done after {} h {:02} min",
+                rate / 1_000_000,
+                minutes / 60,
+                minutes % 60
+            )?;
+        }
         write!(
             f,
             "{:<28}{:>8}{:>8}{:>10}{:>10}{:>12}",

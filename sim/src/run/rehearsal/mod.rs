@@ -39,8 +39,10 @@ const STORED_BYTES_OF_DISK: u64 = 9_300_000_000_000;
 const DISK: DiskSpeed = DiskSpeed { seek: Duration::from_millis(8), bytes_per_s: 200_000_000 / SCALE };
 /// A port of 10 Gbit/s.
 const PORT_BYTES_PER_S: u64 = 1_250_000_000 / SCALE;
-/// The simulated capacity of a disk.
-const DISK_BYTES: u64 = 512 << 20;
+/// The uplink of a rack has 25 Gbit/s.
+const UPLINK_BYTES_PER_S: u64 = 3_125_000_000 / SCALE;
+/// The simulated capacity of a disk. A disk that dies has a shard of each stripe.
+const DISK_BYTES: u64 = 4 << 30;
 const OUT_AFTER: Duration = Duration::from_secs(20);
 /// How long clients are observed before the event.
 const CALM: Duration = Duration::from_secs(15);
@@ -53,6 +55,8 @@ const TIME_LIMIT: Duration = Duration::from_hours(1);
 pub enum Event {
     /// A disk dies.
     Disk,
+    /// A disk dies while a new disk is still empty.
+    DiskBesideEmpty,
     /// A node loses its power for good.
     Node,
     /// A rack loses its power for good. An operator drains its nodes, since the cluster takes that for an outage.
@@ -83,12 +87,12 @@ impl Rehearsal {
             .map(|rack| vec![node(12), node(12), node(12), node(12 + usize::from(rack >= 4))])
             .collect();
         plan.profile.slots_per_disk = match event {
-            Event::Disk => placement::SLOTS_PER_DISK,
+            Event::Disk | Event::DiskBesideEmpty => placement::SLOTS_PER_DISK,
             Event::Node => 30,
             Event::Rack | Event::Growth => 8,
         };
         let tunables = &mut plan.tunables;
-        (tunables.scale, tunables.out_after, tunables.repair_stripes) = (Some(SCALE), OUT_AFTER, 4);
+        (tunables.scale, tunables.out_after, tunables.run_shards) = (Some(SCALE), OUT_AFTER, 5);
         Self { event, plan, objects, puts_per_s: 10 }
     }
 }
@@ -116,13 +120,17 @@ async fn play(cluster: &Arc<Cluster>, rehearsal: &Rehearsal) -> Result<Findings,
     fill::groups_on(cluster, &lost, rehearsal.objects).await?;
     let load = SteadyLoad::prepare(cluster, rehearsal.puts_per_s).await?;
     cluster.nodes().iter().for_each(|node| limit_speed(node));
+    if event == Event::DiskBesideEmpty {
+        add_node(cluster, &NodePlan { disks: vec![DISK_BYTES] }).await?;
+    }
     load.begin();
     world.sleep(CALM).await;
 
     let began = world.now();
     strike(cluster, event).await?;
     let (bytes, curve) = follow(cluster, event).await?;
-    let rate = findings::steady_rate(&curve, bytes * SCALE).ok_or("nothing was repaired or moved")?;
+    let rate =
+        |percent| findings::rate(&curve, bytes * SCALE, percent).ok_or("nothing was repaired or moved");
     let (working, ended) =
         (curve.iter().find(|(_, made)| *made > curve[0].1).map_or(began, |(at, _)| *at), world.now());
     let [before, waiting, working] = load.end([Duration::ZERO..began, began..working, working..ended]).await;
@@ -138,7 +146,8 @@ async fn play(cluster: &Arc<Cluster>, rehearsal: &Rehearsal) -> Result<Findings,
     Ok(Findings {
         event,
         measured_bytes: bytes * SCALE,
-        bytes_per_s: rate,
+        bytes_per_s: rate(findings::STEADY_PERCENT)?,
+        mean_bytes_per_s: rate(findings::ALL_PERCENT)?,
         real_bytes,
         before,
         waiting,
@@ -153,13 +162,21 @@ fn devices(node: &NodeHost) -> impl Iterator<Item = DiskDevice> {
 fn limit_speed(node: &NodeHost) {
     let host = node.process.host();
     host.world().network().set_bandwidth(host.id(), PORT_BYTES_PER_S);
+    host.world().network().set_rack(host.id(), node.rack, UPLINK_BYTES_PER_S);
     devices(node).for_each(|disk| disk.set_speed(DISK));
+}
+
+async fn add_node(cluster: &Cluster, plan: &NodePlan) -> Result<(), String> {
+    let node = cluster.add_node(1, plan);
+    devices(&node).for_each(|disk| disk.make_sparse());
+    limit_speed(&node);
+    cluster.wait_for_nodes(&cluster.admin().await.map_err(text)?).await.map(drop)
 }
 
 /// The nodes that the event strikes.
 fn victims(cluster: &Cluster, event: Event) -> Vec<Arc<NodeHost>> {
     let is_struck = |node: &Arc<NodeHost>| match event {
-        Event::Disk | Event::Node => node.id == NodeId(1),
+        Event::Disk | Event::DiskBesideEmpty | Event::Node => node.id == NodeId(1),
         Event::Rack => node.rack == 1,
         Event::Growth => false,
     };
@@ -170,7 +187,7 @@ fn lost_disks(cluster: &Cluster, event: Event) -> Result<BTreeSet<DiskId>, Strin
     let metadata = oracle::metadata(cluster)?;
     let disks = victims(cluster, event).into_iter().flat_map(|node| metadata.machine.map().disks_of(node.id));
     Ok(disks
-        .filter(|disk| event != Event::Disk || disk.name.as_str() == "disk-0")
+        .filter(|disk| matches!(event, Event::Node | Event::Rack) || disk.name.as_str() == "disk-0")
         .map(|disk| disk.id)
         .collect())
 }
@@ -182,17 +199,14 @@ async fn strike(cluster: &Cluster, event: Event) -> Result<(), String> {
     };
     let victims = victims(cluster, event);
     match event {
-        Event::Disk => {
+        Event::Disk | Event::DiskBesideEmpty => {
             victims.iter().flat_map(|node| devices(node)).take(1).for_each(|disk| disk.set_gone(true))
         }
         Event::Node | Event::Rack => {
             victims.iter().for_each(|node| node.process.kill(Death::Power, TIME_LIMIT))
         }
         Event::Growth => {
-            let node = cluster.add_node(1, &cluster.plan.racks[0][0]);
-            devices(&node).for_each(|disk| disk.make_sparse());
-            limit_speed(&node);
-            cluster.wait_for_nodes(&admin).await?;
+            add_node(cluster, &cluster.plan.racks[0][0]).await?;
             begin(TaskKind::Rebalance, NodeId(0)).await.map_err(text)?;
         }
     }

@@ -42,7 +42,7 @@ struct Operation {
 impl SteadyLoad {
     /// Connects the clients, and puts the objects that they will read.
     pub(super) async fn prepare(cluster: &Cluster, puts_per_s: u32) -> Result<Arc<Self>, String> {
-        put_all(cluster, "read/", READ_OBJECTS * u64::from(puts_per_s)).await?;
+        put_all(cluster, "read/", READ_OBJECTS * u64::from(puts_per_s), false).await?;
         let (world, mut buckets) = (cluster.world.clone(), Vec::new());
         for number in 0..MACHINES {
             let host = world

@@ -62,7 +62,7 @@ impl Volume {
         })
     }
 
-    fn is_mounted(&self) -> bool {
+    pub(crate) fn is_mounted(&self) -> bool {
         self.image.is_some() && os::disk::is_mount_point(&self.path).unwrap_or(true)
     }
 

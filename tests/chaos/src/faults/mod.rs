@@ -69,6 +69,7 @@ impl<'a> Injection<'a> {
             Kind::DiskRot => self.rot(),
             Kind::DiskLost | Kind::ReplaceDisk => self.replace_disk(),
             Kind::CertRevoked => self.revoke(),
+            Kind::Maintenance => self.maintain(),
             Kind::Drain => self.drain(),
             Kind::Rebalance => self.rebalance(),
             Kind::ReplaceMeta => self.replace_meta(),

@@ -2,10 +2,12 @@
 //!
 //! A procedure never waits for the cluster while it has claimed a machine: another fault may need that machine to end.
 
-use std::fs;
+use std::time::Duration;
+use std::{fs, thread};
 
 use anyhow::{Context, ensure};
 use history::{ValueId, content};
+use proto::wire;
 use rustix::process::Signal;
 
 use super::Injection;
@@ -13,6 +15,9 @@ use crate::cluster::{DEADLINE, GRACE, Machine, Role, Volume, disks};
 use crate::journal::Promise;
 use crate::schedule::{DISKS, Kind};
 use crate::system::retry;
+
+/// The absence of a node in maintenance. Without the announcement, its disks would be out after 21 s.
+const AWAY: Duration = Duration::from_secs(25);
 
 impl Injection<'_> {
     pub(super) fn rot(&self) -> anyhow::Result<()> {
@@ -45,7 +50,12 @@ impl Injection<'_> {
         }
         let claims = self.claim();
         volume.fail()?;
-        node.restart(|| volume.format())?;
+        // A plain directory cannot be pulled from a running node.
+        if volume.is_mounted() {
+            volume.format()?
+        } else {
+            node.restart(|| volume.format())?
+        }
         drop(claims);
         cluster.operate(&format!("disk replace {id} --yes"))?;
         cluster.operate("rebalance --yes")
@@ -61,6 +71,31 @@ impl Injection<'_> {
         self.last()?;
         let _claims = self.claim();
         self.renew(machine)
+    }
+
+    /// Switches a node off for longer than the cluster waits for its disks.
+    pub(super) fn maintain(&self) -> anyhow::Result<()> {
+        let (cluster, node) = (self.cluster, self.victim()?);
+        self.begin("");
+        cluster.operate(&format!("maintenance start node {} --for 1h", node.id()))?;
+        let out_before = retry(DEADLINE, || cluster.status())?.disks_out;
+        let claims = self.claim();
+        node.restart(|| {
+            thread::sleep(AWAY);
+            // Another fault may have stopped the metadata service, or ended the maintenance with a jump of the clock.
+            let Ok(status) = cluster.status() else { return Ok(()) };
+            let is_given_up = |disk: &&wire::Disk| {
+                status.maintenance_of(disk.node).is_some()
+                    && status.disks_out.contains(&disk.id)
+                    && !out_before.contains(&disk.id)
+            };
+            let given_up = disks(&status)
+                .find(is_given_up)
+                .map(|disk| format!("disk {} is out during its maintenance", disk.id));
+            given_up.map_or(Ok(()), |text| Err(Promise::PROCEDURES.broken(text).into()))
+        })?;
+        drop(claims);
+        cluster.operate(&format!("maintenance end node {}", node.id()))
     }
 
     pub(super) fn drain(&self) -> anyhow::Result<()> {

@@ -34,6 +34,7 @@ async fn servers_of_all_releases_share_the_cluster_of_0_1() {
         mixed.send_snapshot(released, CURRENT).await;
         mixed.send_snapshot(CURRENT, released).await;
     }
+    mixed.fill_runs().await;
     let bucket = mixed.cluster.bucket().await;
     for id in 1..=CURRENT {
         mixed.lead(id).await;
@@ -96,6 +97,17 @@ impl Mixed {
         let has_snapshot = async || (installed(&self.cluster) > before).then_some(());
         eventually(&format!("{name} has a snapshot of meta-{sender}"), has_snapshot).await;
         wait_for_followers(&self.cluster, &self.operator).await;
+    }
+
+    /// A current node misses an extent of several stripes, and reconstructs it from older nodes, which know no runs.
+    async fn fill_runs(&mut self) {
+        let (name, content) = (format!("node-{CURRENT}"), Content::new(1, 13 << 20));
+        self.cluster.kill(&name);
+        let receipt = put(&self.cluster.bucket().await, "mixed/runs", content).await.expect("a new object");
+        assert!(receipt.slots_missing > 0, "{receipt}");
+        self.ledger.acknowledge("mixed/runs", content);
+        self.cluster.spawn(&name);
+        self.cluster.wait_whole(&self.operator, HEALING).await;
     }
 
     async fn lead(&self, id: u64) {

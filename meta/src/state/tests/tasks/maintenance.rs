@@ -29,7 +29,7 @@ fn announce(cluster: &mut Cluster, id: u32, duration_ms: u64, reason: &str) {
     cluster.done(action);
 }
 
-/// A cluster of level 4 with eight nodes, whose bucket has the code 2+2.
+/// A cluster of level 4 with eight nodes, and a profile with the code 2+2.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::with_racks(8);
     cluster.done(Action::RaiseLevel(wire::RaiseLevel { level: 4 }));

@@ -4,15 +4,18 @@
 //! submission ring with direct I/O: buffers are owned and aligned, several transfers form one batch, and no
 //! write is durable before a flush.
 
+mod shares;
+
 use std::fmt;
 use std::future::Future;
 use std::str::FromStr;
 use std::time::Duration;
 
-use proto::InvalidInput;
+use proto::{InvalidInput, wire};
 
 use crate::buf::AlignedBuf;
-use crate::storage::StorageError;
+use crate::storage::{StorageError, StorageErrorKind};
+pub use shares::{Medium, PLACES_MAX, Shares};
 
 /// How long a disk with pending requests may answer none of them. Hard disks retry a bad sector for up to about
 /// twenty seconds.
@@ -30,6 +33,15 @@ pub trait Disks: Clone + Send + Sync + 'static {
     ///
     /// `NotFound`; `Locked` when any process has the disk open, this process included; `Io`.
     fn open(&self, path: &str) -> impl Future<Output = Result<Self::Disk, StorageError>> + Send;
+
+    /// Switches the locator light of a bay, whether it has a working disk or not.
+    ///
+    /// # Errors
+    ///
+    /// `NotFound` when this host has no such light; `Io`.
+    fn locate(&self, _bay: wire::Bay, _is_on: bool) -> impl Future<Output = Result<(), StorageError>> + Send {
+        std::future::ready(Err(StorageError::new(StorageErrorKind::NotFound, "this host has no enclosure")))
+    }
 }
 
 /// One disk.
@@ -55,7 +67,7 @@ pub trait Disk: Clone + Send + Sync + 'static {
     /// All names, in byte order.
     fn list(&self) -> impl Future<Output = Result<Vec<FileName>, StorageError>> + Send;
 
-    /// The name of an entry that somebody has put on the disk and [`list`](Self::list) leaves out, such as a folder.
+    /// The name of an entry that a user has put on the disk and [`list`](Self::list) leaves out, such as a folder.
     fn foreign_entry(&self) -> impl Future<Output = Result<Option<String>, StorageError>> + Send {
         std::future::ready(Ok(None))
     }
@@ -120,6 +132,11 @@ pub trait Disk: Clone + Send + Sync + 'static {
 
     /// Names the engine that serves the disk, and the reason why no better engine is used, for operators.
     fn engine(&self) -> String;
+
+    /// The facts that the host has about the device. The device itself is not asked.
+    fn hardware(&self) -> impl Future<Output = Hardware> + Send {
+        std::future::ready(Hardware::default())
+    }
 }
 
 /// One open file. All clones refer to the same file.
@@ -200,8 +217,19 @@ pub enum Priority {
     Client,
     /// The I/O restores redundancy.
     Repair,
+    /// The I/O copies shards that another disk still has.
+    Move,
     /// No client and no repair waits for the I/O.
     Scrub,
+}
+
+/// The device of a disk, and the last reading of its health. Each is `None` if the host does not know it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Hardware {
+    /// The identity of the device.
+    pub device: Option<wire::Device>,
+    /// The device's own view of its health.
+    pub smart: Option<wire::Smart>,
 }
 
 /// Room on a disk.

@@ -1,0 +1,78 @@
+//! `clusterctl node limit`: the rates at which each node repairs and moves shards.
+
+use proto::{ByteSize, wire};
+use serde_json::json;
+
+use crate::Session;
+use crate::output::note;
+use crate::task::Rate;
+
+/// The changes. Without any, the limits are shown.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// The rate at which each node reconstructs lost shards: 200MB/s, or 0 for no limit.
+    #[arg(long, value_name = "RATE")]
+    repairs: Option<Rate>,
+    /// The rate at which each node receives slots that move, unless their task has a limit: 200MB/s, or 0 for no limit.
+    #[arg(long, value_name = "RATE")]
+    moves: Option<Rate>,
+    /// Return to the limits in the configuration of the metadata servers.
+    #[arg(long, conflicts_with_all = ["repairs", "moves"])]
+    reset: bool,
+}
+
+/// Changes the limits that are given, and prints the limits.
+///
+/// # Errors
+///
+/// When the cluster refuses, or its leader is too old to tell its limits.
+pub(crate) async fn run(
+    session: &Session,
+    Arguments { repairs, moves, reset }: Arguments,
+) -> anyhow::Result<()> {
+    let admin = session.admin().await?;
+    let changes = wire::NodeLimits {
+        repair_bytes_per_s: repairs.map(|rate| rate.0),
+        move_bytes_per_s: moves.map(|rate| rate.0),
+    };
+    if reset || repairs.or(moves).is_some() {
+        admin.set_node_limits((!reset).then_some(changes)).await?;
+    }
+    let status = admin.status().await?;
+    let Some(wire::Throttle { repair_bytes_per_s, move_bytes_per_s, move_bytes_per_s_per_disk }) =
+        status.throttle
+    else {
+        anyhow::bail!("the leader is older than 0.4.0: its limits are in its configuration file");
+    };
+    let set = status.upkeep.and_then(|upkeep| upkeep.node_limits).unwrap_or_default();
+    let json = json!({
+        "repair_bytes_per_s": repair_bytes_per_s, "move_bytes_per_s": move_bytes_per_s,
+        "move_bytes_per_s_per_disk": move_bytes_per_s_per_disk,
+        "repairs_set": set.repair_bytes_per_s.is_some(), "moves_set": set.move_bytes_per_s.is_some(),
+    });
+    session.format.print(&json, || {
+        let line = |name: &str, rate: u64, per_disk: u64, set: Option<u64>| {
+            let limit = match (rate, per_disk) {
+                (0, _) => "no limit".to_owned(),
+                (_, 0) => format!("{}/s for each node", ByteSize(rate)),
+                _ => format!(
+                    "{}/s for each node, or {}/s for each receiving disk",
+                    ByteSize(rate),
+                    ByteSize(per_disk)
+                ),
+            };
+            format!(
+                "{name:<8} {limit} ({})",
+                if set.is_some() { "set by an operator" } else { "the leader's configuration" }
+            )
+        };
+        let moves = line("moves", move_bytes_per_s, move_bytes_per_s_per_disk, set.move_bytes_per_s);
+        format!("{}\n{moves}", line("repairs", repair_bytes_per_s, 0, set.repair_bytes_per_s))
+    });
+    if repair_bytes_per_s > 0 {
+        note(
+            "a limit on repairs leaves data at risk for longer; only groups that tolerate no further failure ignore it",
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,99 @@
+//! Finds the disks that still serve, and whose history says that they will fail.
+
+use proto::limits::DAY_MS;
+use proto::wire;
+use wire::DiskEventKind;
+
+use super::{Problem, Subject};
+use crate::summary::served_disks;
+use crate::text::{count, disk_place, duration};
+
+/// Grown defects are a problem for this many days.
+const DEFECTS_DAYS: u64 = 30;
+/// A disk that became slow `SLOW_TIMES` times within `SLOW_DAYS` is a problem, even while clients avoid it and it looks well.
+const SLOW_TIMES: usize = 3;
+const SLOW_DAYS: u64 = 7;
+
+pub(super) fn worn_disks(status: &wire::GetStatusReply) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for (disk, of_disk) in served_disks(status).filter(|(disk, _)| disk.duty() == wire::Duty::Unspecified) {
+        let age_ms = |event: &wire::DiskEvent| status.cluster_time_ms.saturating_sub(event.time_ms);
+        let recent = |kind, days: u64| {
+            let events = of_disk.history.iter().flat_map(|history| &history.events);
+            Vec::from_iter(events.filter(|event| event.kind() == kind && age_ms(event) / DAY_MS < days))
+        };
+        let mut add = |code, text: String| {
+            let next = format!("clusterctl disk show {0}, then clusterctl disk replace {0}", disk.id);
+            problems.push(Problem {
+                code,
+                subject: Subject::Disk(disk.id),
+                text: format!("{} {text}", disk_place(disk)),
+                next,
+            });
+        };
+        // The report counts, too, since clusters below level 4 keep no history.
+        let smart = of_disk.report.as_ref().and_then(|report| report.smart);
+        if smart.is_some_and(|smart| smart.is_failing)
+            || !recent(DiskEventKind::ExpectsFailure, u64::MAX).is_empty()
+        {
+            add("DISK_WEARING", "has reported through SMART that it is going to fail".to_owned());
+        } else if let Some(last) = recent(DiskEventKind::DefectsGrew, DEFECTS_DAYS).last() {
+            add(
+                "DISK_WEARING",
+                format!(
+                    "has {}, and their number grew {} ago",
+                    count(last.defects, "defect"),
+                    duration(age_ms(last) / 1000)
+                ),
+            );
+        }
+        let slow = recent(DiskEventKind::Slow, SLOW_DAYS).len();
+        if slow >= SLOW_TIMES {
+            add("DISK_OFTEN_SLOW", format!("became slow at least {slow} times in the last {SLOW_DAYS} days"));
+        }
+    }
+    problems
+}
+
+#[cfg(test)]
+mod tests {
+    use DiskEventKind::{DefectsGrew, ExpectsFailure, Slow};
+
+    use super::*;
+    use crate::health::Kind;
+
+    /// The problems last although the disk looks well, end with time or with its service, and delay no maintenance.
+    #[test]
+    fn signs_of_wear_last() {
+        let codes = |kinds: &[DiskEventKind], days_ago: u64, duty: wire::Duty| {
+            let events =
+                kinds.iter().map(|kind| wire::DiskEvent { kind: (*kind).into(), ..Default::default() });
+            let disk = wire::DiskStatus {
+                disk: Some(wire::Disk { duty: duty.into(), ..Default::default() }),
+                history: Some(wire::DiskHistory { events: events.collect(), ..Default::default() }),
+                ..Default::default()
+            };
+            let found = worn_disks(&wire::GetStatusReply {
+                disks: vec![disk],
+                cluster_time_ms: days_ago * DAY_MS,
+                ..Default::default()
+            });
+            assert!(found.iter().all(|problem| problem.kind() == Kind::Wear));
+            Vec::from_iter(found.iter().map(|problem| problem.code)).join(" ")
+        };
+        for (kinds, days_ago, expected) in [
+            (&[Slow, Slow][..], 0, ""),
+            (&[Slow, Slow, Slow, DefectsGrew], 6, "DISK_WEARING DISK_OFTEN_SLOW"),
+            (&[Slow, Slow, Slow, DefectsGrew], 7, "DISK_WEARING"),
+            (&[DefectsGrew], 30, ""),
+            (&[ExpectsFailure], 900, "DISK_WEARING"),
+        ] {
+            assert_eq!(
+                codes(kinds, days_ago, wire::Duty::Unspecified),
+                expected,
+                "{kinds:?}, {days_ago} days ago"
+            );
+            assert_eq!(codes(kinds, days_ago, wire::Duty::Failed), "");
+        }
+    }
+}
