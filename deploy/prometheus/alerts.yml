@@ -461,6 +461,24 @@ groups:
           summary: "{{ $labels.place }}: The operators have announced work on a storage server."
           command: "clusterctl maintenance ls"
           runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#maintenance"
+      - alert: CadoleNodesLimited
+        expr: "max by (code, id, place) (cadole_problem{code=\"NODES_LIMITED\"})"
+        for: 1h
+        labels:
+          severity: info
+        annotations:
+          summary: "{{ $labels.place }}: The operators have slowed down the copying of data between disks."
+          command: "clusterctl node limit"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#nodes_limited"
+      - alert: CadoleSmartStale
+        expr: "max by (code, id, place) (cadole_problem{code=\"SMART_STALE\"})"
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.place }}: The wear of some disks is no longer measured."
+          command: "clusterctl health"
+          runbook_url: "{{ or $externalLabels.cadole_docs \"file:///usr/share/doc/cadole\" }}/health.md#smart_stale"
       - alert: CadoleVaultNoDrill
         expr: "max by (code, id, place) (cadole_problem{code=\"VAULT_NO_DRILL\"})"
         for: 1h

@@ -585,7 +585,7 @@ pub struct DiskHistory {
     /// The device on which the disk was last seen.
     #[prost(message, optional, tag = "1")]
     pub device: ::core::option::Option<Device>,
-    /// The highest count of defects so far.
+    /// The count of defects at the last reading.
     #[prost(uint64, optional, tag = "2")]
     pub defects: ::core::option::Option<u64>,
     /// The last events of each kind, the oldest first.

@@ -225,6 +225,14 @@ fn check_node(node: &Node) -> anyhow::Result<()> {
     node.advertise.iter().try_for_each(|address| check_peer("node.advertise", address))?;
     node.metas.iter().try_for_each(|address| check_peer("node.metas", address))?;
     check_directory("node.data", &node.data)?;
+    for (key, path) in [("node.sysfs", &node.sysfs), ("node.smart", &node.smart)] {
+        if let Some(path) = path.as_ref().filter(|path| !path.is_dir()) {
+            bail!(
+                "{key} is {}, which is not a directory: correct the path, or leave the key out",
+                path.display()
+            );
+        }
+    }
     let real = |path: &Path| {
         path.ancestors()
             .find_map(|there| Some(there.canonicalize().ok()?.join(path.strip_prefix(there).ok()?)))

@@ -44,12 +44,12 @@ pub(crate) async fn locate(session: &Session, id: u32, is_on: bool) -> anyhow::R
     };
     let Some(bay) = of_disk.bay() else { bail!("no enclosure has told the bay of {place}: {by_label}") };
     let is_successor = |(other, of_other): &(&wire::Disk, &wire::DiskStatus)| {
-        other.node == disk.node
-            && other.id > id
-            && of_other.bay() == Some(bay)
-            && of_other.device() != of_disk.device()
+        other.node == disk.node && other.id > id && of_other.bay() == Some(bay)
     };
-    if let Some((other, _)) = monitor::summary::served_disks(&status).find(is_successor).filter(|_| is_on) {
+    if let Some((other, _)) = monitor::summary::served_disks(&status)
+        .find(is_successor)
+        .filter(|_| is_on && disk.health() == wire::Health::Down)
+    {
         bail!("{place} was in {}, which now has disk {}: do not pull that one", bay_name(bay), other.id);
     }
     let mut nodes = status.nodes.iter().flat_map(|status| &status.node);
@@ -154,7 +154,14 @@ fn facts(
     let last_seen =
         if report.device.is_none() && of_disk.device().is_some() { ", when it was last seen" } else { "" };
     let mut facts = vec![
-        ("health", because(health(disk.health), &disk.reason)),
+        (
+            "health",
+            if disk.duty() == wire::Duty::Retired {
+                "-".to_owned()
+            } else {
+                because(health(disk.health), &disk.reason)
+            },
+        ),
         ("duty", because(duty(disk.duty), &disk.duty_reason)),
         (
             "stores",
@@ -171,9 +178,10 @@ fn facts(
         ("bay", of_disk.bay().map_or("-".to_owned(), bay_name)),
         (
             "SMART",
-            report
-                .smart
-                .map_or("no reading; see \"The devices of disks\" in the manual".to_owned(), smart_text),
+            report.smart.map_or(
+                "no valid reading of this device; see \"The devices of disks\" in the manual".to_owned(),
+                smart_text,
+            ),
         ),
     ];
     facts.extend(events(of_disk).map(|event| {
@@ -181,7 +189,7 @@ fn facts(
             DiskEventKind::Slow => "it became slow".to_owned(),
             DiskEventKind::DefectsGrew => format!("its defects grew to {}", event.defects),
             DiskEventKind::ExpectsFailure => "it reported that it is going to fail".to_owned(),
-            DiskEventKind::Unspecified => "an event that this clusterctl does not know".to_owned(),
+            DiskEventKind::Unspecified => "an event of a newer version".to_owned(),
         };
         ("history", format!("{}: {text}", time(event.time_ms)))
     }));

@@ -117,7 +117,8 @@ async fn end(session: &Session, daemons: Daemons) -> anyhow::Result<()> {
     let name = can_stop::name(&daemons);
     session.format.print(&json!({ "ended": ended }), || match ended.as_slice() {
         [] => format!("{name} is not in maintenance"),
-        _ => format!("the maintenance of {name} has ended"),
+        nodes => Vec::from_iter(nodes.iter().map(|node| format!("the maintenance of node {node} has ended")))
+            .join("\n"),
     });
     let is_away = |disk: &wire::Disk| ended.contains(&disk.node) && monitor::summary::is_down(&after, disk);
     if monitor::summary::served_disks(&after).any(|(disk, _)| is_away(disk)) {

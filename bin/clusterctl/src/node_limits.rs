@@ -7,6 +7,9 @@ use crate::Session;
 use crate::output::note;
 use crate::task::Rate;
 
+/// A lower rate lacks its unit.
+const RATE_MIN: u64 = 1_000_000;
+
 /// The changes. Without any, the limits are shown.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct Arguments {
@@ -30,6 +33,14 @@ pub(crate) async fn run(
     session: &Session,
     Arguments { repairs, moves, reset }: Arguments,
 ) -> anyhow::Result<()> {
+    if let Some(Rate(rate)) =
+        [repairs, moves].into_iter().flatten().find(|rate| (1..RATE_MIN).contains(&rate.0))
+    {
+        anyhow::bail!(
+            "at {}/s, the work would hardly advance: write the rate with a unit, such as 200MB/s",
+            ByteSize(rate)
+        );
+    }
     let admin = session.admin().await?;
     let changes = wire::NodeLimits {
         repair_bytes_per_s: repairs.map(|rate| rate.0),

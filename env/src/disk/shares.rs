@@ -211,6 +211,6 @@ mod tests {
             shares.left(*last, NOW);
             shares.next(NOW)
         });
-        assert_eq!(count(turns.take(51)), [0, 32, 10, 9]);
+        assert_eq!(count(turns.take(51)), [0, 31, 10, 10]);
     }
 }

@@ -216,6 +216,12 @@ codes! {
     MAINTENANCE, Notice, Info, "0s", "clusterctl maintenance ls",
         "The operators have announced work on a storage server.",
         "Les exploitants ont annoncé une intervention sur un serveur de stockage.";
+    NODES_LIMITED, Notice, Info, "1h", "clusterctl node limit",
+        "The operators have slowed down the copying of data between disks.",
+        "Les exploitants ont ralenti la copie des données entre les disques.";
+    SMART_STALE, Notice, Warning, "1h", "clusterctl health",
+        "The wear of some disks is no longer measured.",
+        "L’usure de certains disques n’est plus mesurée.";
     VAULT_NO_DRILL, Notice, Warning, "1h", "clusterctl vault status",
         "The operators have never checked that they can open the encrypted copy.",
         "Les exploitants n’ont jamais vérifié qu’ils peuvent ouvrir la copie chiffrée.";

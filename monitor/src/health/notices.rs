@@ -7,7 +7,7 @@ use proto::{Timestamp, wire};
 use super::{Problem, Subject};
 use crate::space::quota_percent;
 use crate::summary::{counted_nodes, is_gateway_up, is_up, served_disks};
-use crate::text::{count, duration};
+use crate::text::{count, duration, size};
 
 /// The timer runs a drill each week.
 const DRILL_AGE_MS_MAX: u64 = 8 * DAY_MS;
@@ -16,7 +16,14 @@ const QUOTA_NEAR_PERCENT: u64 = 90;
 
 /// Returns the notices.
 pub fn notices(status: &wire::GetStatusReply, tenants: &[wire::Tenant]) -> Vec<Problem> {
-    let of_cluster = [purges_held(status), undecided(status), backups(status)].into_iter().flatten();
+    let of_cluster = [
+        purges_held(status),
+        undecided(status),
+        backups(status),
+        node_limits(status),
+        super::wear::stale_readings(status),
+    ];
+    let of_cluster = of_cluster.into_iter().flatten();
     let gateways = status.gateways.iter().filter_map(silent_gateway).chain(super::sealing::notices(status));
     of_cluster
         .chain(status.maintenance().iter().map(maintenance))
@@ -44,6 +51,25 @@ fn maintenance(row: &wire::Maintenance) -> Problem {
         ),
         next: format!("when the work is done: clusterctl maintenance end node {}", row.node),
     }
+}
+
+/// A limit outlasts the reason for which an operator has set it.
+fn node_limits(status: &wire::GetStatusReply) -> Option<Problem> {
+    let set = status.upkeep.as_ref()?.node_limits?;
+    let limit = |(work, rate): (&str, Option<u64>)| {
+        Some(format!("{work} to {}/s", size(rate.filter(|rate| *rate > 0)?)))
+    };
+    let limits =
+        [("repairs", set.repair_bytes_per_s), ("moves", set.move_bytes_per_s)].into_iter().filter_map(limit);
+    let text = format!(
+        "an operator has limited the {} on each node",
+        limits.reduce(|repairs, moves| format!("{repairs} and the {moves}"))?
+    );
+    Some(of_cluster(
+        "NODES_LIMITED",
+        text,
+        "when the limit is no longer needed: clusterctl node limit --reset",
+    ))
 }
 
 fn purges_held(status: &wire::GetStatusReply) -> Option<Problem> {
@@ -161,7 +187,7 @@ mod tests {
     /// Each cause has its notice, and none is a problem.
     #[test]
     fn notices_are_no_problems() {
-        let cases: [(Change, Option<&str>); 11] = [
+        let cases: [(Change, Option<&str>); 13] = [
             (|_| (), None),
             (|status| status.upkeep = None, Some("NO_BACKUP")),
             (|status| upkeep(status).drill_ms = 0, Some("DRILL_OLD")),
@@ -172,6 +198,14 @@ mod tests {
             (|status| upgraded(status, true), Some("FULL_DISKS_UNDECIDED")),
             (|status| upgraded(status, false), None),
             (|status| status.gateways[0].heard_ms_ago = 600_000, Some("GATEWAY_SILENT")),
+            (
+                |status| upkeep(status).node_limits.get_or_insert_default().move_bytes_per_s = Some(1),
+                Some("NODES_LIMITED"),
+            ),
+            (
+                |status| status.disks[0].report.get_or_insert_default().smart = Some(wire::Smart::default()),
+                Some("SMART_STALE"),
+            ),
             (|status| status.disks[7].slots = 0, Some("NO_SLOTS")),
         ];
         for (case, (change, code)) in cases.into_iter().enumerate() {

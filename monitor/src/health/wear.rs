@@ -4,6 +4,7 @@ use proto::limits::DAY_MS;
 use proto::wire;
 use wire::DiskEventKind;
 
+use super::notices::of_cluster;
 use super::{Problem, Subject};
 use crate::summary::served_disks;
 use crate::text::{count, disk_place, duration};
@@ -13,6 +14,26 @@ const DEFECTS_DAYS: u64 = 30;
 /// A disk that became slow `SLOW_TIMES` times within `SLOW_DAYS` is a problem, even while clients avoid it and it looks well.
 const SLOW_TIMES: usize = 3;
 const SLOW_DAYS: u64 = 7;
+
+/// The notice that readings of SMART have stopped. A device without any reading may have no SMART.
+pub(super) fn stale_readings(status: &wire::GetStatusReply) -> Option<Problem> {
+    let is_stale = |(_, of_disk): &(&wire::Disk, &wire::DiskStatus)| {
+        let smart = of_disk.report.as_ref().and_then(|report| report.smart);
+        smart.is_some_and(|smart| smart.read_ms.abs_diff(status.cluster_time_ms) > DAY_MS)
+    };
+    let stale = Vec::from_iter(served_disks(status).filter(is_stale));
+    let (first, _) = stale.first()?;
+    let text = format!(
+        "the SMART data of {} is not from the last day, such as that of {}",
+        count(stale.len() as u64, "disk"),
+        disk_place(first)
+    );
+    Some(of_cluster(
+        "SMART_STALE",
+        text,
+        &format!("on node {}: systemctl status cadole-smart.service", first.node),
+    ))
+}
 
 pub(super) fn worn_disks(status: &wire::GetStatusReply) -> Vec<Problem> {
     let mut problems = Vec::new();
@@ -41,7 +62,7 @@ pub(super) fn worn_disks(status: &wire::GetStatusReply) -> Vec<Problem> {
             add(
                 "DISK_WEARING",
                 format!(
-                    "has {}, and their number grew {} ago",
+                    "has grown to {}, {} ago",
                     count(last.defects, "defect"),
                     duration(age_ms(last) / 1000)
                 ),

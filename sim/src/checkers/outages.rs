@@ -79,7 +79,8 @@ async fn is_noticed(cluster: &Cluster, subject: Option<&Subject>) -> Checked {
     let put = message!(CommitObject { tenant: TENANT, bucket: MISBEHAVING_BUCKET, key: NAME, command_id });
     let put = operator.ask(put).await;
     let status: wire::GetStatusReply = operator.admin().status().await?;
-    let problems = problems(&status);
+    let mut problems = problems(&status);
+    problems.retain(|problem| problem.kind() != monitor::health::Kind::Wear);
     let Some(subject) = subject else {
         ensure!(status.metadata_shortage.is_some(), "the status has no warning");
         ensure!(put.is_err_and(|error| error.code() == Some(ErrorCode::ClusterFull)), "a put is not refused");

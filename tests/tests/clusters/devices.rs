@@ -124,5 +124,6 @@ async fn limits_of_nodes_are_set() {
     assert_eq!(limits(""), [0, 64 << 20, 1000]);
     assert_eq!(limits("--repairs 5MB/s"), [5_000_000, 64 << 20, 1000]);
     assert_eq!(limits("--moves 0"), [5_000_000, 0, 0]);
+    cluster.run("node limit --moves 100").failed_with(&["with a unit"]);
     assert_eq!(limits("--reset"), [0, 64 << 20, 1000]);
 }

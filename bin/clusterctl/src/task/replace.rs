@@ -116,9 +116,9 @@ fn steps(old: &wire::Disk, has_new: bool) -> String {
             "  3. mount the new disk, empty, at the path of {name} in the node's configuration: the running node takes it \
              (a node older than 0.4.0 has to be stopped for steps 2 and 3)"
         ));
+        lines.push("  4. the new disk registers and gets a new id; this command waits".to_owned());
     }
-    lines.push("  4. the new disk registers and gets a new id; this command waits".to_owned());
-    lines.push("  5. the cluster restores full redundancy; this command waits".to_owned());
+    lines.push(format!("  {}. the cluster restores full redundancy; this command waits", lines.len()));
     lines.push("the old disk keeps its data: destroy its encryption key before it leaves the building (docs/security.md)".to_owned());
     lines.join("\n")
 }
@@ -170,7 +170,7 @@ async fn state_of_bay(admin: &Admin<Host>, map: &wire::Map, old: &wire::Disk) ->
     let node = map.nodes.iter().find(|node| node.id == old.node && node.health() == wire::Health::Up)?;
     let info = admin.node_info(&node.address, NodeId(node.id)).await.ok()?;
     match info.disks.into_iter().find(|report| report.name == old.name) {
-        None => Some("the node has no disk of this name open, so the old one can be unmounted".to_owned()),
+        None => Some("the old disk is closed, and can be unmounted".to_owned()),
         Some(report) => Some(report.failure).filter(|failure| !failure.is_empty()),
     }
 }

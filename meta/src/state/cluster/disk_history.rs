@@ -93,8 +93,9 @@ fn with_note(mut history: wire::DiskHistory, note: wire::NoteDisk, time_ms: u64)
             device.model = Some(device.model).filter(|model| !model.is_empty()).unwrap_or(known.model);
             device.bay = device.bay.or(known.bay.filter(|_| is_same));
         } else {
-            // The file system was copied to another device.
-            history = wire::DiskHistory::default();
+            // The file system was copied to another device. The other events age by themselves.
+            history.defects = None;
+            history.events.retain(|event| event.kind() != DiskEventKind::ExpectsFailure);
         }
         history.device = Some(device);
     }
@@ -120,7 +121,7 @@ fn with_note(mut history: wire::DiskHistory, note: wire::NoteDisk, time_ms: u64)
     if smart.is_failing {
         add(DiskEventKind::ExpectsFailure, 0);
     }
-    history.defects = history.defects.max(smart.defects);
+    history.defects = smart.defects.or(history.defects);
     history
 }
 
@@ -145,10 +146,10 @@ mod tests {
         wire::NoteDisk { device: Some(device), ..Default::default() }
     }
 
-    /// Only a new highest count is growth, and many events of one kind displace no others.
+    /// Only a rise of the count is growth, and many events of one kind displace no others.
     #[test]
     fn events_are_news_and_bounded() {
-        let readings = [(5, false), (5, false), (9, false), (7, true), (9, true)]
+        let readings = [(5, false), (5, false), (9, false), (7, true), (7, true)]
             .map(|(count, fails)| reading(count, fails));
         let slow = wire::NoteDisk { became_slow: true, ..Default::default() };
         let history = after(readings.into_iter().chain(std::iter::repeat_n(slow, 20)));
@@ -159,10 +160,10 @@ mod tests {
             (4, DiskEventKind::ExpectsFailure, 0),
             (18, DiskEventKind::Slow, 0),
         ];
-        assert_eq!((&events[..3], events.len(), history.defects), (&first[..], 2 + EVENTS_MAX, Some(9)));
+        assert_eq!((&events[..3], events.len(), history.defects), (&first[..], 2 + EVENTS_MAX, Some(7)));
     }
 
-    /// A device that stops telling its identity keeps it. Another serial number begins another history.
+    /// A device that stops telling its identity keeps it. Another device does not inherit the verdict on the first.
     #[test]
     fn the_identity_outlasts_the_device() {
         let known = seen("sdb", "Z1", Some("Slot 3"));

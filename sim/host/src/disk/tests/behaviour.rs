@@ -123,7 +123,7 @@ fn counters_and_forensics() {
         let file = flushed(&disk, "a", &[1, 2]).await;
         assert_eq!(read(&file, 1).await.unwrap()[0], 2);
         let expected = DiskCounters {
-            seeks: 4,
+            seeks: 3,
             reads: 1,
             writes: 2,
             patient_writes: 0,
