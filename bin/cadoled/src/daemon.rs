@@ -148,7 +148,10 @@ pub fn run_node(file: &Path) -> anyhow::Result<End> {
         let host = Host::start_caching(options, node.cache_bytes())?;
         host.net().use_tcp(config.network.tcp);
         let monitoring = Monitoring::bind(&config.monitor, &host).await?;
-        let server = nodedaemon::start(host.clone(), node.options()?).await?;
+        let options = node.options()?;
+        // Fresh memory for each shard would take a sixth of a repair's processor time.
+        env::buf::allow_growth(usize::try_from(options.repair_bytes_in_flight.0).unwrap_or(usize::MAX));
+        let server = nodedaemon::start(host.clone(), options).await?;
         monitoring.serve(&host, server.local(), ObservedNode);
         info!(id = %node.id, address = server.address(), "storage node started");
         let mut signals = Signals::ready()?;

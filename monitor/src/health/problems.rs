@@ -707,6 +707,10 @@ mod tests {
             vec![wire::Maintenance { node: 1, ..Default::default() }];
         assert_eq!(self::codes(&announced), ["NODE_AWAY"]);
         codes.extend(self::codes(&announced));
+        let limits = wire::NodeLimits { move_bytes_per_s: Some(1), ..Default::default() };
+        announced.upkeep.get_or_insert_default().node_limits = Some(limits);
+        announced.disks[1].report.get_or_insert_default().smart =
+            Some(wire::Smart { read_ms: u64::MAX, ..Default::default() });
         for status in [
             troubled,
             undrilled,

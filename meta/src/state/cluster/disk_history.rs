@@ -163,6 +163,14 @@ mod tests {
         assert_eq!((&events[..3], events.len(), history.defects), (&first[..], 2 + EVENTS_MAX, Some(7)));
     }
 
+    /// The row keeps its format.
+    #[test]
+    fn golden_row() {
+        let history = after([seen("sdb", "Z1", Some("3")), reading(5, false), reading(9, false)]);
+        let golden = b"\x0a\x11\x0a\x03sdb\x1a\x02Z1\x22\x06\x0a\x01e\x12\x013\x10\x09\x1a\x06\x08\x03\x10\x02\x18\x09";
+        assert_eq!(decode::<wire::DiskHistory>(t::UPKEEP, golden[..].into()).unwrap(), history);
+    }
+
     /// A device that stops telling its identity keeps it. Another device does not inherit the verdict on the first.
     #[test]
     fn the_identity_outlasts_the_device() {
