@@ -23,9 +23,12 @@ pub mod speed;
 mod vault;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
+use proto::ErrorCode;
+use proto::text::with_causes;
 use proto::wire::OnFullDisks;
 use proto::wire::change_request::Change;
 use simhost::{Stream, Stuck, World, WorldOptions};
@@ -234,8 +237,13 @@ async fn import(cluster: &Cluster, importer: &Importer) {
     }
     let finished =
         cluster.persist(HEALING_LIMIT, Duration::from_secs(3), async || importer.finish(true).await);
-    if let Err(error) = finished.await {
-        return report(Kind::Liveness, error.to_string());
+    match finished.await {
+        Ok(()) => {}
+        Err(error) if with_causes(&*error).contains(ErrorCode::ClusterFull.name()) => {
+            cluster.findings.excuse(Excuse::NoRoom);
+            return importer.is_postponed.store(true, Ordering::Relaxed);
+        }
+        Err(error) => return report(Kind::Liveness, with_causes(&*error)),
     }
     // The clocks of the source and of the cluster have to agree on the order of the steps.
     let has_right_clocks =
@@ -264,6 +272,13 @@ async fn heal_and_audit(
     // One finding is enough for a planted bug, and the later phases are slow in a cluster that does not heal.
     if options.plant.is_some() && !cluster.findings.is_empty() {
         return;
+    }
+    // Orphaned shards may have filled the disks until their leases ended with the leap.
+    if let Some(importer) = importer.filter(|importer| importer.is_postponed.load(Ordering::Relaxed))
+        && let Err(error) =
+            cluster.persist(HEALING_LIMIT, Duration::from_secs(3), async || importer.finish(true).await).await
+    {
+        cluster.findings.report(&cluster.world, Kind::Liveness, import::NAME, with_causes(&*error));
     }
     proofs::after_healing(cluster).await;
     checkers::scrub(cluster).await;

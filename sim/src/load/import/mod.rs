@@ -4,6 +4,7 @@ pub mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,6 +29,8 @@ const BUCKET: &str = "share";
 
 /// The source, and the machine on which an operator imports.
 pub struct Importer {
+    /// The cluster was full, so the last import has to follow the healing.
+    pub(crate) is_postponed: AtomicBool,
     /// The bucket that is imported.
     pub source: Store,
     /// The checkpoints, which outlive the process.
@@ -55,6 +58,7 @@ impl Importer {
         let source = Store::new(cluster, host.clone(), has_versions);
         (0..changes).for_each(|number| source.change(&key(number % keys)));
         Ok(Self {
+            is_postponed: AtomicBool::new(false),
             source,
             cache: Arc::default(),
             cluster: cluster.clone(),
