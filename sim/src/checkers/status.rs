@@ -234,6 +234,11 @@ fn of(status: &wire::GetStatusReply, id: NodeId) -> Option<&wire::NodeStatus> {
 async fn second_daemon(cluster: &Arc<Cluster>) -> Result<(), String> {
     let mut nodes = cluster.nodes();
     nodes.retain(|node| node.process.is_wanted() && node.process.host().is_alive());
+    // A daemon that has closed all its disks serves nothing, so another one may take its place.
+    let latest = oracle::metadata(cluster)?;
+    let is_open = |disk: &placement::Disk| disk.duty != placement::AdminState::Retired;
+    nodes.retain(|node| latest.machine.map().disks_of(node.id).any(is_open));
+    drop(latest);
     let Some(node) = cluster.world.stream("status").pick(&nodes).cloned() else { return Ok(()) };
     let address = format!("{}:{SECOND_PORT}", node.process.host().address());
     let is_over = Arc::new(AtomicBool::new(false));
