@@ -51,7 +51,8 @@ mod tests {
     fn runs_are_consecutive_and_bounded() {
         let lengths = |shards: &[(u128, u32, usize)]| {
             let shard = |&(extent, stripe, bytes): &(u128, u32, usize)| {
-                let (extent, stripe) = (ExtentId(extent), StripeIndex(stripe));
+                let extent = ExtentId(extent);
+                let stripe = StripeIndex(stripe);
                 ExpectedShard {
                     name: ShardName { group: GroupId(1), extent, stripe, slot: SlotIndex(0) },
                     bytes,

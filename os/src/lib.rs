@@ -63,6 +63,8 @@ mod signature;
 pub mod spawn;
 #[cfg(feature = "daemon")]
 mod storage;
+#[cfg(feature = "disks")]
+mod sysfs;
 #[cfg(feature = "daemon")]
 pub mod syslog;
 pub mod text;

@@ -7,9 +7,10 @@
 //!   or contain them.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+use crate::sysfs::{entries, text};
 
 /// A measured power in milliwatts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,20 +74,14 @@ impl PowerSensors {
     }
 }
 
-fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
-}
-
-fn text(file: &Path) -> Option<String> {
-    fs::read_to_string(file).ok().map(|text| text.trim().to_owned())
-}
-
 fn number(file: &Path) -> Option<u64> {
     text(file)?.parse().ok()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     const TEN_SECONDS: Duration = Duration::from_secs(10);

@@ -72,7 +72,8 @@ pub(crate) async fn disks(session: &Session) -> anyhow::Result<()> {
     let disks = || status.disks.iter().filter_map(|of_disk| Some((of_disk.disk.as_ref()?, of_disk)));
     session.format.print(&disks().map(|(disk, of_disk)| disk_json(&status, disk, of_disk)).collect::<Value>(), || {
         let row = |(disk, of_disk): (&wire::Disk, &wire::DiskStatus)| {
-            let (report, health) = (of_disk.report.clone().unwrap_or_default(), health_of(&status, disk));
+            let report = of_disk.report.clone().unwrap_or_default();
+            let health = health_of(&status, disk);
             let mut row = vec![
                 disk.id.to_string(),
                 disk.node.to_string(),

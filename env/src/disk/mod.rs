@@ -219,7 +219,7 @@ pub enum Priority {
     Repair,
     /// The I/O copies shards that another disk still has.
     Move,
-    /// No client and no repair waits for the I/O.
+    /// The I/O only verifies or tidies stored data.
     Scrub,
 }
 

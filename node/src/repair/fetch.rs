@@ -58,7 +58,8 @@ pub(super) async fn fetch<E: DaemonEnv>(
     priority: Priority,
 ) -> Result<Vec<Fetched>, Failure> {
     let target = Target { address: from.address.clone(), expect: Expect::Exactly(Identity::Node(from.node)) };
-    let (caller, clock) = (node.membership.leader.caller(), node.env.clock());
+    let caller = node.membership.leader.caller();
+    let clock = node.env.clock();
     let mut fetched = Vec::with_capacity(run.len());
     while let rest @ [first, following @ ..] = &run[fetched.len()..] {
         let request = wire::ReadShard {
@@ -87,7 +88,8 @@ fn parse(
     let following = std::mem::take(&mut head.following);
     let mut shards = Vec::new();
     for (head, expected) in std::iter::once(head).chain(following).zip(run) {
-        let (stripe, lengths) = (expected.name.stripe, (head.shard_bytes as usize, payload.len()));
+        let stripe = expected.name.stripe;
+        let lengths = (head.shard_bytes as usize, payload.len());
         if lengths.0 != expected.bytes || lengths.1 < expected.bytes {
             return Err(damaged(format!(
                 "its shard of stripe {stripe} has {lengths:?} bytes, expected {}",
@@ -152,7 +154,8 @@ mod tests {
     /// A slow answer is remembered for longer than a fast one.
     #[test]
     fn latencies_are_forgotten() {
-        let (latencies, at) = (Latencies::default(), |seconds| Monotonic::new(Duration::from_secs(seconds)));
+        let latencies = Latencies::default();
+        let at = |seconds| Monotonic::new(Duration::from_secs(seconds));
         latencies.note(DiskId(1), Duration::from_millis(10), at(0));
         latencies.note(DiskId(1), Duration::from_millis(30), at(0));
         latencies.note(DiskId(2), Duration::from_secs(3), at(0));

@@ -76,6 +76,7 @@ impl<E: DaemonEnv> Search<'_, E> {
             Ok(obtained) => return Ok(obtained),
             Err(failure) => failure,
         };
+        // A doubtful copy is fetched again, since its memory was needed for the reconstruction.
         let mut doubtful = None;
         for source in last_resorts {
             match self.copy(source).await {
@@ -156,11 +157,14 @@ impl<E: DaemonEnv> Search<'_, E> {
         run: &[ExpectedShard],
         wrong: SlotMask,
     ) -> Result<Vec<(SlotIndex, Vec<Fetched>)>, Failure> {
-        let (name, wanted) = (run[0].name, SlotMask::from_iter([self.slot]));
+        let name = run[0].name;
+        let wanted = SlotMask::from_iter([self.slot]);
         let mut waiting = self.placement.donors(self.slot, self.missing, |disk| self.latency(disk));
         waiting.retain(|(slot, _)| !wrong.contains(*slot));
-        let (mut asked, mut came) = (FuturesUnordered::new(), SlotMask::EMPTY);
-        let (mut on_their_way, mut gathered) = (SlotMask::EMPTY, Vec::new());
+        let mut asked = FuturesUnordered::new();
+        let mut came = SlotMask::EMPTY;
+        let mut on_their_way = SlotMask::EMPTY;
+        let mut gathered = Vec::new();
         loop {
             let candidates =
                 came.iter().chain(on_their_way.iter()).chain(waiting.iter().map(|(slot, _)| *slot));
@@ -291,7 +295,8 @@ mod tests {
             let bytes: Vec<u8> = (0..k * 64).map(|i| u8::try_from(i * 7 % 251).unwrap()).collect();
             let all = codec.encode(Bytes::from(bytes)).unwrap().shards().to_vec();
             for lost in 0..all.len() {
-                let (slot, mut shards) = (SlotIndex(u8::try_from(lost).unwrap()), vec![None; all.len()]);
+                let slot = SlotIndex(u8::try_from(lost).unwrap());
+                let mut shards = vec![None; all.len()];
                 let donors = (0..all.len()).rev().filter(|other| *other != lost).take(k as usize);
                 donors.for_each(|other| shards[other] = Some(all[other].clone()));
                 codec.reconstruct(&mut shards, SlotMask::from_iter([slot])).unwrap();
@@ -331,7 +336,9 @@ mod tests {
     /// A reconstructed shard gets the hint of its sources, even if only one of them has it.
     #[test]
     fn hints_are_passed_on() {
-        let (none, a, b) = (Bytes::new(), Bytes::from("a"), Bytes::from("b"));
+        let none = Bytes::new();
+        let a = Bytes::from("a");
+        let b = Bytes::from("b");
         for (said, expected) in [
             (vec![], &none),
             (vec![(0, &none), (5, &none)], &none),

@@ -145,7 +145,8 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
     ) -> Result<Vec<Failure>, Failure> {
         let quarantine = &self.node.repair.quarantine;
         let _place = self.in_flight.spend(bytes_of(run)).await?;
-        let (mut parts, mut failures) = (vec![run], Vec::new());
+        let mut parts = vec![run];
+        let mut failures = Vec::new();
         while failures.len() < STRIPES_FAILED_MAX
             && let Some(part) = parts.pop()
         {
@@ -201,7 +202,8 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
         else {
             return Ok(());
         };
-        let (run, found) = (&run[first..=last], &found[first..=last]);
+        let run = &run[first..=last];
+        let found = &found[first..=last];
         if let Some(pacer) = pacer {
             pacer.wait(node.env.clock(), bytes_of(run) as u64).await;
         }
@@ -224,7 +226,8 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
         }
         let writes = Vec::from_iter(to_write.iter().map(|(name, shard)| self.write(*name, shard, priority)));
         let written = join_all(writes).await;
-        let (mut stored, mut outcome) = (Vec::new(), Ok(()));
+        let mut stored = Vec::new();
+        let mut outcome = Ok(());
         for (shard, result) in to_write.into_iter().zip(written) {
             stored.extend(result.is_ok().then_some(shard));
             outcome = outcome.and(result);
@@ -273,7 +276,7 @@ impl<'a, E: DaemonEnv> ShardRepairer<'a, E> {
                     // The shard must not stay: the next attempt would find it damaged, or be refused because of a conflict.
                     self.store.delete(*name).await?;
                     self.node.repair.lost.push(self.disk(), name, Loss::Damaged);
-                    let text = format!("shard {name}: what was read back is not what was written");
+                    let text = format!("shard {name}: the disk returns other bytes than were written");
                     outcome = outcome.and(Err(Failure::new(ErrorCode::DamagedShard, text)));
                 }
                 Err(error) => outcome = outcome.and(Err(error.into())),

@@ -165,7 +165,8 @@ impl<E: DaemonEnv> Reader<'_, E> {
             Level::Parity => self.compare(run[0].name, run[0].bytes, cursor).await?,
         };
         let now = self.node.env.clock().now();
-        let (bytes, shards) = (slots * bytes_of(run) as u64, slots * run.len() as u64);
+        let bytes = slots * bytes_of(run) as u64;
+        let shards = slots * run.len() as u64;
         cursor.bytes = cursor.bytes.saturating_add(bytes);
         *self.stride = LastRead { bytes, shards, at: now };
         self.node.scrub.read_again.note(self.disk, bytes, now);

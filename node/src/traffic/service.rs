@@ -171,7 +171,8 @@ impl<E: DaemonEnv> ShardService<E> {
         if peer.role() != Role::Node || call.digest || (call.first_block, call.blocks) != (0, 0) {
             return Err(invalid("only storage nodes read following shards, and only whole ones".to_owned()));
         }
-        let (disk, priority) = (DiskId(call.disk), priority_of(&call, peer));
+        let disk = DiskId(call.disk);
+        let priority = priority_of(&call, peer);
         let store = self.store(disk)?;
         let names = std::iter::successors(Some(shard_name(call.shard)?), run::successor);
         let mut asked = Vec::new();

@@ -16,6 +16,7 @@ use env::disk::Hardware;
 use proto::wire;
 
 use super::smart;
+use crate::sysfs::{self, entries};
 
 /// The most layers of partitions and mapped devices that are followed.
 const LAYERS_MAX: usize = 8;
@@ -56,10 +57,11 @@ impl DeviceSources {
 
     /// `None` for a file system without a block device of its own, such as tmpfs, Btrfs and ZFS.
     pub(super) fn device(&self, number: u64) -> Option<wire::Device> {
-        let (major, minor) = (rustix::fs::major(number), rustix::fs::minor(number));
+        let major = rustix::fs::major(number);
+        let minor = rustix::fs::minor(number);
         let top = self.sysfs.join(format!("dev/block/{major}:{minor}")).canonicalize().ok()?;
         let disk = std::iter::successors(Some(top), |layer| layer_under(layer)).take(LAYERS_MAX).last()?;
-        let text = |name: &str| attribute(&disk.join(name), 0);
+        let text = |name: &str| sysfs::text(&disk.join(name));
         // SATA devices all name this vendor. A virtio device has a number here, and no model.
         let vendor = text("device/vendor").filter(|vendor| vendor != "ATA");
         let model =
@@ -68,7 +70,9 @@ impl DeviceSources {
         Some(wire::Device {
             name: name_of(&disk),
             model: model.unwrap_or_default(),
-            serial: serial.or_else(|| attribute(&disk.join("device/vpd_pg80"), 4)).unwrap_or_default(),
+            serial: serial
+                .or_else(|| sysfs::text_behind(&disk.join("device/vpd_pg80"), 4))
+                .unwrap_or_default(),
             bay: bay_of(&disk),
             is_rotating: text("queue/rotational").as_deref() == Some("1"),
         })
@@ -91,7 +95,7 @@ fn layer_under(device: &Path) -> Option<PathBuf> {
         return device.parent().map(Path::to_owned);
     }
     let under = Vec::from_iter(entries(&device.join("slaves")));
-    let is_multipath = attribute(&device.join("dm/uuid"), 0).is_some_and(|uuid| uuid.starts_with("mpath-"));
+    let is_multipath = sysfs::text(&device.join("dm/uuid")).is_some_and(|uuid| uuid.starts_with("mpath-"));
     under.first().filter(|_| under.len() == 1 || is_multipath)?.canonicalize().ok()
 }
 
@@ -103,27 +107,11 @@ fn bay_of(disk: &Path) -> Option<wire::Bay> {
 
 /// The name of an enclosure's directory may change when the machine starts. Its id does not.
 fn id_of(enclosure: &Path) -> String {
-    attribute(&enclosure.join("id"), 0).unwrap_or_else(|| name_of(enclosure))
+    sysfs::text(&enclosure.join("id")).unwrap_or_else(|| name_of(enclosure))
 }
 
 fn name_of(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-/// The entries of a directory, in order.
-fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let mut all =
-        Vec::from_iter(fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()));
-    all.sort();
-    all.into_iter()
-}
-
-/// The text of an attribute behind its header, without padding. `None` if it is empty.
-fn attribute(path: &Path, header_bytes: usize) -> Option<String> {
-    let bytes = fs::read(path).ok()?;
-    let text = String::from_utf8_lossy(bytes.get(header_bytes..)?);
-    Some(text.trim_matches(|letter: char| letter.is_whitespace() || letter == '\0').to_owned())
-        .filter(|text| !text.is_empty())
 }
 
 #[cfg(test)]

@@ -44,7 +44,8 @@ fn slow_down(cluster: &Cluster, disk: DiskId, millis: u64) {
 fn a_move_copies_whole_runs() {
     scenario(runs_of_four(), async |cluster, world| {
         put(cluster, "a", 8).await;
-        let (calls, to) = (Calls::watch(world), spare_disk(cluster));
+        let calls = Calls::watch(world);
+        let to = spare_disk(cluster);
         moved(cluster).await;
         assert_eq!(calls.times("read-shard", node_of(cluster, to).process.host().id()).len(), 2);
         assert!((0..8).all(|stripe| has(cluster, shard(cluster, stripe, 0))));
@@ -69,7 +70,8 @@ fn damaged_shards_cost_no_neighbour() {
 fn a_dying_disk_is_not_waited_for() {
     scenario(runs_of_four(), async |cluster, world| {
         put(cluster, "a", 40).await;
-        let (calls, from) = (Calls::watch(world), shard(cluster, 0, 0).1);
+        let calls = Calls::watch(world);
+        let from = shard(cluster, 0, 0).1;
         slow_down(cluster, from, 2_000);
         let took = moved(cluster).await;
         let asked = calls.received("read-shard", node_of(cluster, from).process.host().id());

@@ -71,7 +71,8 @@ async fn a_disk_is_found_after_its_death() {
             .unwrap_or(Value::Null)
     };
     eventually("the device is known", async || (disk_of(1)["smart"]["defects"] == 2).then_some(())).await;
-    let (id, listed) = (disk_of(1)["id"].clone(), cluster.run("disk ls").ok().out);
+    let id = disk_of(1)["id"].clone();
+    let listed = cluster.run("disk ls").ok().out;
     assert!(
         ["sdb", "SEAGATE ST12000NM002G", "ZL2ABC", "Slot 03"].iter().all(|part| listed.contains(part)),
         "{listed}"

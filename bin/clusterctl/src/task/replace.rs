@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use client::Admin;
 use os::Host;
 use proto::{DiskId, NodeId, wire};
@@ -66,9 +66,12 @@ pub(crate) async fn replace(
             return Ok(());
         }
     }
-    let state = format!(
-        "disk {disk} has no slots any more, and is retired: replace it now, if you have not done so (steps 2 and 3)"
-    );
+    let state = match successor(&admin.map().await?, &old, new) {
+        Some(new) => {
+            format!("disk {disk} has no slots any more, and is retired; disk {} has taken its place", new.id)
+        }
+        None => format!("disk {disk} has no slots any more, and is retired: replace it now (steps 2 and 3)"),
+    };
     if options.no_wait || options.dry_run {
         session.format.print(&json!({ "task": null }), || state);
         return Ok(());
@@ -90,11 +93,6 @@ pub(crate) async fn replace(
         ) + &proof
     });
     Ok(())
-}
-
-fn find(map: &wire::Map, disk: DiskId) -> anyhow::Result<wire::Disk> {
-    let found = map.disks.iter().find(|known| known.id == disk.0);
-    found.cloned().with_context(|| format!("there is no disk {disk}: see `clusterctl disk ls`"))
 }
 
 /// The steps, and who does each: the operator, the cluster or this command.
@@ -148,7 +146,7 @@ async fn wait_for_new(
             return Ok(new.clone());
         }
         if let Some(new) = new
-            && find(&map, new)?.duty() != Duty::Unspecified
+            && device::find(&admin.status().await?, new.0)?.0.duty() != Duty::Unspecified
         {
             bail!("disk {new} is not in service: specify a different one with --new");
         }

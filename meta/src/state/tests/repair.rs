@@ -775,6 +775,26 @@ fn disks_share_a_page() {
     assert_eq!(fills(2), [(3, 10), (4, 2 * half - 10)]);
 }
 
+/// Fills that lack sources keep failing. They do not take the place of another disk's fills that can succeed.
+#[test]
+fn hopeless_fills_come_behind_those_of_other_disks() {
+    let mut cluster = Cluster::with_racks(3);
+    put_without(&mut cluster, "a", 1, 1);
+    put_without(&mut cluster, "b", 5, 2);
+    let first = |cluster: &Cluster| cluster.take(1, 2).fills.remove(0);
+    let fill = first(&cluster);
+    let placement = fill.placement.unwrap();
+    assert_eq!(placement.places[fill.slot as usize].disk, 1);
+    let slot = (fill.slot + 1) % 3;
+    let disk = placement.places[slot as usize].disk;
+    let lost =
+        wire::SlotFilled { group: placement.group, extent: fill.extent, slot, disk, epoch: placement.epoch };
+    let node = cluster.state.map().disks()[&proto::DiskId(disk)].node.0;
+    cluster.done(Action::ReportWork(wire::ReportWork { node, lost: vec![lost], ..Default::default() }));
+    let fill = first(&cluster);
+    assert_eq!(fill.placement.unwrap().places[fill.slot as usize].disk, 2);
+}
+
 /// Deletions that wait for an absent disk do not hide later deletions from other disks.
 #[test]
 fn what_is_left_undone_hides_nothing() {

@@ -63,7 +63,8 @@ pub fn has_work(state: &MetaState, node: NodeId) -> bool {
 /// `cursors` are those of the node's previous request. The reply leaves out work that the node postpones, slots whose move is
 /// paused, drops of whole slots whose new disk is not whole yet, and drops that `batching` holds back.
 ///
-/// Fills without `k` readable slots come last. They succeed only where a shard was taken for lost and is whole all the same.
+/// Fills without `k` readable slots come behind the other fills of all disks. They succeed only where a shard was taken for lost
+/// and is whole all the same.
 ///
 /// # Errors
 ///
@@ -84,8 +85,15 @@ pub fn assign_work(
     let mut reply = wire::TakeWorkReply::default();
     let work = state.work();
     let disks = least_first(state, node, |disk| work.fills(disk).map(|(_, count)| count).sum());
+    let mut without_sources = BTreeMap::new();
+    share_out(disks.clone(), limit.div_ceil(2), &mut reply.fills, |disk, limit, fills| {
+        without_sources.insert(disk, take_fills(state, kv, disk, limit, (cursors, &waiting), fills)?);
+        Ok(())
+    })?;
     share_out(disks, limit.div_ceil(2), &mut reply.fills, |disk, limit, fills| {
-        take_fills(state, kv, disk, limit, (cursors, &waiting), fills)
+        let room = limit.saturating_sub(fills.len());
+        fills.extend(without_sources.remove(&disk).into_iter().flatten().take(room));
+        Ok(())
     })?;
     let disks = least_first(state, node, |disk| work.rebuilds(disk).map(|_| 1_u64).sum());
     let left = limit.saturating_sub(reply.fills.len());
@@ -133,6 +141,7 @@ fn working_disks(state: &MetaState, node: NodeId) -> impl Iterator<Item = DiskId
     state.map().disks_of(node).filter(|disk| disk.health != Health::Down).map(|disk| disk.id)
 }
 
+/// Adds the fills that have enough sources to `fills`. Returns those that have not.
 fn take_fills(
     state: &MetaState,
     kv: &dyn KvRead,
@@ -140,8 +149,7 @@ fn take_fills(
     limit: usize,
     (cursors, waiting): (&mut Cursors, &Waiting),
     fills: &mut Vec<wire::FillExtent>,
-) -> Result<()> {
-    // Without enough sources, a slot can be filled only when its shard was taken for lost and is whole all the same.
+) -> Result<Vec<wire::FillExtent>> {
     let mut without_sources = Vec::new();
     let mut groups = Vec::new();
     for (id, count) in state.work().fills(disk) {
@@ -151,7 +159,7 @@ fn take_fills(
     groups.sort_unstable();
     for (_, id, count) in groups {
         if fills.len() >= limit {
-            return Ok(());
+            break;
         }
         let group = group_of(state, id)?;
         let Some((index, _)) = group.slot_on(disk) else { continue };
@@ -184,13 +192,11 @@ fn take_fills(
                 missing,
             });
             if fills.len() >= limit {
-                return Ok(());
+                break;
             }
         }
     }
-    without_sources.truncate(limit.saturating_sub(fills.len()));
-    fills.append(&mut without_sources);
-    Ok(())
+    Ok(without_sources)
 }
 
 /// The number of further slots that the group may lose now. Slots that only single extents miss are not counted as lost. `None`

@@ -23,7 +23,8 @@ fn adjacent_records_share_a_transfer() {
         assert_eq!(disk.device().counters().reads - before, 2);
         assert!(matches!(read.pop(), Some(Err(StoreError::NoSuchShard(_)))));
         for (name, read) in names.iter().zip(read) {
-            let (read, alone) = (read.unwrap(), store.read(*name, 0, 0, Priority::Repair).await.unwrap());
+            let read = read.unwrap();
+            let alone = store.read(*name, 0, 0, Priority::Repair).await.unwrap();
             assert_eq!((read.bytes, read.block_crcs, read.hint), (alone.bytes, alone.block_crcs, alone.hint));
         }
     });

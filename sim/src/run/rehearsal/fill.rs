@@ -51,8 +51,8 @@ pub(super) async fn put_all(
     is_slow: bool,
 ) -> Result<(), String> {
     let (bucket, content) = (bucket_of(&cluster.operator().await.map_err(text)?)?, content());
-    let (pause, at_once) =
-        if is_slow { (SLOW_PAUSE, SLOW_PUTS_AT_ONCE) } else { (Duration::ZERO, PUTS_AT_ONCE) };
+    let pause = if is_slow { SLOW_PAUSE } else { Duration::ZERO };
+    let at_once = if is_slow { SLOW_PUTS_AT_ONCE } else { PUTS_AT_ONCE };
     let put = async |number| {
         let key = format!("{prefix}{number}").parse().map_err(text)?;
         let source = Paced(cluster.world.clone(), pause, content.clone());

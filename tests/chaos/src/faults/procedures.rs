@@ -75,7 +75,8 @@ impl Injection<'_> {
 
     /// Switches a node off for longer than the cluster waits for its disks.
     pub(super) fn maintain(&self) -> anyhow::Result<()> {
-        let (cluster, node) = (self.cluster, self.victim()?);
+        let cluster = self.cluster;
+        let node = self.victim()?;
         self.begin("");
         cluster.operate(&format!("maintenance start node {} --for 1h", node.id()))?;
         let out_before = retry(DEADLINE, || cluster.status())?.disks_out;

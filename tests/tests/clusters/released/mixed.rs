@@ -101,7 +101,8 @@ impl Mixed {
 
     /// A current node misses an extent of several stripes, and reconstructs it from older nodes, which know no runs.
     async fn fill_runs(&mut self) {
-        let (name, content) = (format!("node-{CURRENT}"), Content::new(1, 13 << 20));
+        let name = format!("node-{CURRENT}");
+        let content = Content::new(1, 13 << 20);
         self.cluster.kill(&name);
         let receipt = put(&self.cluster.bucket().await, "mixed/runs", content).await.expect("a new object");
         assert!(receipt.slots_missing > 0, "{receipt}");
