@@ -86,13 +86,34 @@ impl<D: Disk, K: Kv> LogParts<'_, D, K> {
         if !self.there.is_empty() {
             info!(disk = %self.identity.disk, segments = self.there.len(), "the index is rebuilt from the segments");
         }
-        self.index.wipe().map_err(|error| index_failed(&error))?;
-        let mut tail = match rebuild::rebuild(self).await? {
-            Some(tail) => tail,
-            None => self.begin().await?,
-        };
+        let mut tail = self.rebuild_or_begin().await?;
+        if self.correct_last_header(&tail).await? {
+            // The first rebuild has taken the records of an earlier incarnation, which the log will overwrite.
+            tail = Tail { damaged_records: tail.damaged_records.max(1), ..self.rebuild_or_begin().await? };
+        }
         self.reconcile(&mut tail).await?;
         Ok(Tail { is_rebuilt: true, ..tail })
+    }
+
+    async fn rebuild_or_begin(&mut self) -> Result<Tail, StoreError> {
+        self.index.wipe().map_err(|error| index_failed(&error))?;
+        match rebuild::rebuild(self).await? {
+            Some(tail) => Ok(tail),
+            None => Ok(self.begin().await?),
+        }
+    }
+
+    /// Gives the last segment the incarnation that its seal names, and returns whether its header had an earlier one. A rebuild
+    /// takes the incarnation of a damaged header from the segment's records, which may all be from before the segment was freed.
+    async fn correct_last_header(&self, tail: &Tail) -> Result<bool, StoreError> {
+        let Some(file) = self.open_if_there(tail.segment).await? else { return Ok(false) };
+        let header = read_header(&file, &self.identity, tail.segment).await?;
+        if !header.is_ok_and(|header| header.incarnation < tail.incarnation) {
+            return Ok(false);
+        }
+        let written = self.write_header(&file, tail.segment, tail.incarnation, tail.last).await;
+        written.map_err(|error| StoreError::failed(&error))?;
+        Ok(true)
     }
 
     pub(super) async fn open(&self, segment: SegmentId) -> Result<D::File, StorageError> {

@@ -493,6 +493,36 @@ fn a_rebuild_keeps_a_last_deletion_after_damage() {
     });
 }
 
+/// The log ends in a segment that was freed and used again. Its header and its only new record are lost, so only old records
+/// name an incarnation. The log must go on in the incarnation of the seal, or the next start would not find later shards.
+#[test]
+fn a_rebuild_goes_on_in_a_reused_segment_without_a_header() {
+    let disk = disk();
+    let last = with(&disk, &kv(), async |store| {
+        for number in 0..20 {
+            put(&store, numbered(number), &content(number, BLOCK_BYTES)).await.unwrap();
+            if number == 4 {
+                for old in 0..3 {
+                    store.delete(numbered(old)).await.unwrap();
+                }
+                store.compact().await.unwrap();
+            } else if number > 4 && place(&store, numbered(number)).0 == SEALED {
+                return number;
+            }
+        }
+        panic!("the first segment was not used again");
+    });
+    disk.overwrite(SEALED, 0, &[0; 2 * HEADER_BYTES]);
+    let index = kv();
+    with(&disk, &index, async |store| put(&store, numbered(99), &content(99, 128)).await.unwrap());
+    for index in [&index, &kv()] {
+        with(&disk, index, async |store| {
+            assert_eq!(get(&store, numbered(99)).await, Ok(content(99, 128)));
+            assert_eq!(store.report().await.shards, u64::from(last) - 3 + 1);
+        });
+    }
+}
+
 /// An index from before a seal learns of the records behind it, even if the seal and the record after it are damaged.
 #[test]
 fn a_replay_passes_a_damaged_seal_and_the_next_record() {
