@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use env::Env;
 use proto::limits::DELETE_KEYS_MAX;
+use proto::prost::Message;
 use proto::{BucketName, ErrorCode, Failure, ObjectKey, TenantName, wire};
 
 use crate::error::{DeleteError, Error, GetError, PutError, SourceError};
@@ -17,6 +18,7 @@ use crate::listing::{ListOptions, Listing, VersionsPage};
 use crate::object::{ObjectInfo, ObjectStat, Precondition, Receipt, S3Object, check_metadata};
 use crate::options::{GetOptions, PutOptions};
 use crate::put::Put;
+use crate::put::parts::Parts;
 use crate::session::Session;
 use crate::source::Source;
 
@@ -60,8 +62,8 @@ impl<E: Env> Bucket<E> {
     /// as the receipt says. Before that, no part of the object is visible. A put holds at most three stripes in
     /// memory.
     ///
-    /// The whole put must end within an hour of cluster time, the lifetime of a write lease. If the future is dropped
-    /// before the end, the key stays unchanged, unless the commit was in progress at that moment.
+    /// The put may take up to a week, or an hour in a cluster of level 1. If the future is dropped before the end, the key
+    /// stays unchanged, unless the commit was in progress at that moment.
     ///
     /// # Errors
     ///
@@ -72,11 +74,55 @@ impl<E: Env> Bucket<E> {
         source: S,
         options: PutOptions,
     ) -> Result<Receipt, PutError> {
-        Ok(self.put_with_facts(key, source, options, Bytes::new(), ready(Ok(None))).await?.0)
+        Ok(self.put_described(key, source, options, None).await?.0)
     }
 
-    /// Puts an object like [`put`](Self::put), with its S3 metadata `facts`. Also returns the versioning state
-    /// of the bucket.
+    /// Puts an object like [`put`](Self::put), with its S3 metadata. Also returns the versioning state of the bucket.
+    ///
+    /// # Errors
+    ///
+    /// See [`PutError`].
+    pub async fn put_described<S: Source>(
+        &self,
+        key: &ObjectKey,
+        source: S,
+        options: PutOptions,
+        facts: Option<wire::S3Facts>,
+    ) -> Result<(Receipt, wire::Versioning), PutError> {
+        self.put_with_sums(key, source, options, facts.as_ref(), ready(Ok(facts.clone()))).await
+    }
+
+    /// Puts an object like [`put_described`](Self::put_described), if its checksums are known only at its end.
+    ///
+    /// `known` is the S3 metadata without them. `facts` gives all S3 metadata, and is awaited after the end of the source. It may
+    /// also fail, for example when the bytes are not the announced ones.
+    ///
+    /// # Errors
+    ///
+    /// See [`PutError`]. An error of `facts` becomes [`PutError::Source`].
+    pub async fn put_with_sums<S, F>(
+        &self,
+        key: &ObjectKey,
+        source: S,
+        options: PutOptions,
+        known: Option<&wire::S3Facts>,
+        facts: F,
+    ) -> Result<(Receipt, wire::Versioning), PutError>
+    where
+        S: Source,
+        F: Future<Output = Result<Option<wire::S3Facts>, SourceError>> + Send,
+    {
+        check_metadata(&options.content_type, &options.user_metadata)?;
+        // An object that comes in one request has the salt 0.
+        let encryption = known.and_then(|known| known.encryption.clone());
+        let hint =
+            encryption.map(|encryption| wire::Encryption { salts: vec![0], ..encryption }.encode_to_vec());
+        let put = Put::new(self.session(), &self.tenant, &self.name, key, options);
+        put.encrypted(hint.unwrap_or_default().into()).run(source, Some(Parts::new(known)), facts).await
+    }
+
+    /// Puts an object like [`put_with_sums`](Self::put_with_sums), if none of its S3 metadata is known before its end. Such a put
+    /// has a single commit, so it must end within an hour.
     ///
     /// `facts` is awaited after the end of the source and before the object becomes visible, because some S3
     /// metadata are known only then. `facts` may also fail, for example when the bytes are not the announced
@@ -100,7 +146,7 @@ impl<E: Env> Bucket<E> {
     {
         check_metadata(&options.content_type, &options.user_metadata)?;
         let put = Put::new(self.session(), &self.tenant, &self.name, key, options);
-        put.encrypted(encryption).run(source, facts).await
+        put.encrypted(encryption).run(source, None, facts).await
     }
 
     /// Opens the object under `key`, or a range of it. The stream returns the bytes as they arrive.
@@ -327,6 +373,17 @@ impl<E: Env> Bucket<E> {
     /// yet.
     pub fn list(&self, options: ListOptions) -> Listing<E> {
         Listing::new(self.session().clone(), &self.tenant, &self.name, options)
+    }
+
+    /// The host of this client.
+    #[doc(hidden)]
+    pub fn env(&self) -> &E {
+        &self.session.env
+    }
+
+    /// As [`Cluster::settle`](crate::Cluster::settle).
+    pub async fn settle(&self) {
+        self.session.aborts.closed().await;
     }
 
     pub(crate) fn session(&self) -> &Arc<Session<E>> {

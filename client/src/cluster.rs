@@ -74,6 +74,18 @@ impl<E: Env> Cluster<E> {
         self.session.extent_stripes_max.store(stripes.max(1), Ordering::Relaxed);
     }
 
+    /// Ends the parts of later puts after this time. Simulated puts are far shorter than a real part.
+    #[doc(hidden)]
+    pub fn set_part_time(&self, time: std::time::Duration) {
+        self.session.part_ms.store(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    /// Waits until the slow puts that have failed or were dropped have removed their parts, which takes at most ten seconds. A
+    /// program calls this before it ends. Otherwise the parts stay for a week.
+    pub async fn settle(&self) {
+        self.session.aborts.closed().await;
+    }
+
     /// A handle for one tenant. This method sends no request.
     pub fn tenant(&self, name: TenantName) -> Tenant<E> {
         Tenant::new(self.session.clone(), name)

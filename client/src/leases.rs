@@ -29,6 +29,8 @@ pub(crate) struct WriteLease {
     pub(crate) tenant_created_ms: u64,
     /// The capability token that proves the lease to nodes.
     pub(crate) token: bytes::Bytes,
+    /// The level of the cluster, or 0.
+    pub(crate) level: u32,
     pub(crate) small_bytes_max: usize,
     pub(crate) small_groups: Vec<Group>,
     pub(crate) groups: Vec<Group>,
@@ -140,6 +142,7 @@ mod tests {
     fn lease(groups: u32) -> WriteLease {
         let numbered = |id| Group { id: GroupId(id), ..group(4, 2) };
         WriteLease {
+            level: 0,
             tenant_created_ms: 0,
             token: bytes::Bytes::new(),
             granted: Timestamp::from_millis(5),

@@ -14,6 +14,7 @@
 //!   Missing blocks are reconstructed from verified blocks. The last piece of a whole object is returned only
 //!   when the checksum of the object is correct.
 //! - A put or a get holds at most three stripes in memory, whatever the size of the object.
+//! - A put may take up to a week. A slow put commits its stripes as the parts of a hidden upload.
 //! - One slow or dead disk stops neither a put nor a get. A get asks other shards after three times the median
 //!   latency, at most after a second. A put moves to another group, or continues without the disk as long as
 //!   the profile's `min_durable` shards of each stripe are durable. Failed places are avoided for some seconds,
@@ -67,6 +68,7 @@ mod cluster;
 #[doc(hidden)]
 pub mod copying;
 mod error;
+mod exact;
 mod get;
 mod group;
 mod incident;
@@ -81,6 +83,7 @@ mod options;
 mod portal;
 mod protect;
 mod put;
+mod resumable;
 mod session;
 mod source;
 mod suspects;
@@ -93,10 +96,12 @@ pub use bucket::Bucket;
 pub use cluster::Cluster;
 pub use env::rpc::CallError;
 pub use error::{DeleteError, Error, GetError, PutError, Reasons, SourceError};
+pub use exact::{CopyError, Selection};
 pub use get::ObjectStream;
 pub use listing::{ListOptions, Listing, Page, S3ObjectPage, VersionsPage};
 pub use object::{ObjectInfo, ObjectStat, Precondition, Receipt, S3Object, Tolerance};
 pub use options::{GetOptions, Options, PutOptions};
+pub use resumable::{Resumable, Resumed};
 pub use source::Source;
 pub use tenant::Tenant;
 pub use upload::CreatedVersion;

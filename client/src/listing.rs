@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use env::Env;
-use proto::limits::LIST_PAGE_MAX;
+use proto::limits::{KEY_BYTES_MAX, LIST_PAGE_MAX};
 use proto::{BucketName, TenantName, wire};
 
 use crate::error::Error;
@@ -24,6 +24,21 @@ pub struct ListOptions {
     pub page: Option<usize>,
     /// The [`Page::token`] at which an earlier listing ended; empty to start at the first key.
     pub token: Bytes,
+}
+
+impl ListOptions {
+    /// The options of a listing that begins with the first key after `key`. `None` if no key with the prefix can follow.
+    pub fn after(self, key: &[u8]) -> Option<Self> {
+        // No key lies between a longer text and its first `KEY_BYTES_MAX` bytes.
+        let key = &key[..key.len().min(KEY_BYTES_MAX)];
+        if self.prefix.len() > KEY_BYTES_MAX {
+            None
+        } else if key.starts_with(&self.prefix) {
+            Some(Self { token: Bytes::copy_from_slice(key), ..self })
+        } else {
+            (*key < *self.prefix).then(|| Self { token: Bytes::new(), ..self })
+        }
+    }
 }
 
 /// One page of a listing. A page is always complete: otherwise the listing returns an error.

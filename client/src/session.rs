@@ -7,6 +7,7 @@ use std::time::Duration;
 use env::rpc::{CallError, Caller, Leader, Local};
 use env::{Clock, Env, Lock, NetError, Rng};
 use proto::{ClusterId, CommandId, ErrorCode, ExtentId, GroupId, Request, Timestamp, limits, wire};
+use tokio::sync::watch;
 
 use crate::error::Error;
 use crate::group::{Group, SlotPlace};
@@ -14,6 +15,7 @@ use crate::latency::Latencies;
 use crate::leases::WriteLeases;
 use crate::lookups::Lookups;
 use crate::options::Options;
+use crate::put::parts::PART_TIME;
 use crate::put::shard::ShardRounds;
 use crate::suspects::Suspects;
 
@@ -29,6 +31,10 @@ pub(crate) struct Session<E: Env> {
     is_gateway: bool,
     /// Maximum number of stripes of an extent, if that is less than the format allows.
     pub(crate) extent_stripes_max: Arc<AtomicU64>,
+    /// The longest time of a part of a slow put, in milliseconds.
+    pub(crate) part_ms: Arc<AtomicU64>,
+    /// Each abort that is under way holds a receiver.
+    pub(crate) aborts: watch::Sender<()>,
     /// Counts the extents, so that the ids under one lease are in the order of their puts. A salvage relies on that.
     extents_begun: Arc<AtomicU64>,
     suspects: Arc<Lock<Suspects>>,
@@ -51,6 +57,8 @@ impl<E: Env> Session<E> {
             leader,
             options,
             extent_stripes_max,
+            part_ms: Arc::new(AtomicU64::new(PART_TIME.as_secs() * 1000)),
+            aborts: watch::Sender::new(()),
             extents_begun,
             suspects,
             latencies,
@@ -69,6 +77,8 @@ impl<E: Env> Session<E> {
             shard_rounds: self.shard_rounds.clone(),
             is_gateway: true,
             extent_stripes_max: self.extent_stripes_max.clone(),
+            part_ms: self.part_ms.clone(),
+            aborts: self.aborts.clone(),
             extents_begun: self.extents_begun.clone(),
             suspects: self.suspects.clone(),
             latencies: self.latencies.clone(),

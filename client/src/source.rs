@@ -101,6 +101,8 @@ pub(crate) struct Feed<S> {
     ended: bool,
     size: u64,
     crc32c: Crc32c,
+    /// The checksum of the stripes that were returned.
+    returned: Crc32c,
 }
 
 impl<S: Source> Feed<S> {
@@ -118,6 +120,7 @@ impl<S: Source> Feed<S> {
             ended: false,
             size: 0,
             crc32c,
+            returned: crc32c,
         }
     }
 
@@ -156,7 +159,17 @@ impl<S: Source> Feed<S> {
                 self.join(expected).await?;
             }
         }
-        Ok(self.take(stripe_bytes))
+        let stripe = self.take(stripe_bytes);
+        match &stripe {
+            Some(stripe) if self.held_bytes > 0 => self.returned.update(stripe),
+            _ => self.returned = self.crc32c,
+        }
+        Ok(stripe)
+    }
+
+    /// The checksum of the stripes that were returned.
+    pub(crate) fn returned_crc32c(&self) -> u32 {
+        self.returned.finish()
     }
 
     /// Makes one piece of the next `bytes` bytes, or of all that the source has. Each piece is copied when it arrives, while its
@@ -259,6 +272,9 @@ mod tests {
             while let Some(stripe) = feed.stripe(stripe_bytes).now_or_never().unwrap().unwrap() {
                 prop_assert!(stripe.len() == stripe_bytes || back.len() + stripe.len() == all.len());
                 back.extend_from_slice(&stripe);
+                let mut crc = Crc32c::new();
+                crc.update(&back);
+                prop_assert_eq!(feed.returned_crc32c(), crc.finish());
             }
             let mut crc = Crc32c::new();
             crc.update(&all);

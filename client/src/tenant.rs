@@ -44,7 +44,17 @@ impl<E: Env> Tenant<E> {
         name: &BucketName,
         profile: &ProfileName,
     ) -> Result<wire::Bucket, Error> {
-        self.make_bucket(name, profile, false, false).await
+        self.make_bucket(name, profile.as_str(), false, false).await
+    }
+
+    /// Creates a bucket with the cluster's only profile, unless the bucket exists with any profile. The leader has to be of 0.4.0 or
+    /// newer.
+    ///
+    /// # Errors
+    ///
+    /// `NoSuchProfile`, with the names to choose from, when the cluster has several profiles.
+    pub async fn ensure_bucket(&self, name: &BucketName) -> Result<wire::Bucket, Error> {
+        self.make_bucket(name, "", false, false).await
     }
 
     /// Creates a bucket like [`create_bucket`](Self::create_bucket), but refuses a bucket that exists already.
@@ -57,7 +67,7 @@ impl<E: Env> Tenant<E> {
         name: &BucketName,
         profile: &ProfileName,
     ) -> Result<wire::Bucket, Error> {
-        self.make_bucket(name, profile, true, false).await
+        self.make_bucket(name, profile.as_str(), true, false).await
     }
 
     /// Creates a new bucket with versions and object lock.
@@ -70,13 +80,13 @@ impl<E: Env> Tenant<E> {
         name: &BucketName,
         profile: &ProfileName,
     ) -> Result<wire::Bucket, Error> {
-        self.make_bucket(name, profile, true, true).await
+        self.make_bucket(name, profile.as_str(), true, true).await
     }
 
     async fn make_bucket(
         &self,
         name: &BucketName,
-        profile: &ProfileName,
+        profile: &str,
         must_be_new: bool,
         with_lock: bool,
     ) -> Result<wire::Bucket, Error> {

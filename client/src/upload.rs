@@ -37,9 +37,17 @@ impl<E: Env> Bucket<E> {
         key: &ObjectKey,
         create: wire::CreateUpload,
     ) -> Result<CommandId, Error> {
+        let id = self.session().command_id();
+        self.create_upload_as(id, key, create).await.map(|()| id)
+    }
+
+    pub(crate) async fn create_upload_as(
+        &self,
+        id: CommandId,
+        key: &ObjectKey,
+        create: wire::CreateUpload,
+    ) -> Result<(), Error> {
         check_metadata(&create.content_type, &create.user_metadata)?;
-        let session = self.session();
-        let id = session.command_id();
         let call = wire::CreateUpload {
             tenant: self.tenant().to_string(),
             bucket: self.name().to_string(),
@@ -47,8 +55,7 @@ impl<E: Env> Bucket<E> {
             command_id: id.to_wire(),
             ..create
         };
-        session.ask(call).await?;
-        Ok(id)
+        self.session().ask(call).await.map(drop)
     }
 
     /// Puts a part of an upload like [`put_with_facts`](Self::put_with_facts). A part that was sent before
@@ -72,7 +79,7 @@ impl<E: Env> Bucket<E> {
     {
         let options = PutOptions { size_hint, ..PutOptions::default() };
         let put = Put::new(self.session(), self.tenant(), self.name(), key, options);
-        Ok(put.of_part(upload, number).encrypted(encryption).run(source, facts).await?.0)
+        Ok(put.of_part(upload, number).encrypted(encryption).run(source, None, facts).await?.0)
     }
 
     /// Assembles the object from its parts. `parts` names them with their MD5 digests.
@@ -210,7 +217,7 @@ impl<E: Env> Bucket<E> {
             .map(|object| created(&object, wire::S3Facts { assumes_plain_bucket: false, ..facts })))
     }
 
-    /// Aborts all open uploads, also the hidden ones in which gateways put long objects.
+    /// Aborts all open uploads, also the hidden ones of slow puts.
     pub(crate) async fn abort_uploads(&self) -> Result<(), Error> {
         loop {
             let page = self.uploads(wire::ListUploads { with_hidden: true, ..Default::default() }).await?;

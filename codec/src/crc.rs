@@ -25,6 +25,19 @@ pub(crate) fn append_block(crc: u32, block_crc: u32) -> u32 {
     multiply(crc, BLOCK_SHIFT) ^ block_crc
 }
 
+/// The CRC-32C of the bytes whose checksum is `first`, followed by `second_bytes` bytes whose checksum is `second`.
+pub fn join_checksums(mut first: u32, second: u32, second_bytes: u64) -> u32 {
+    // This is x to the power of the bits of 1, 2, 4, … bytes.
+    let mut power = 1 << 23;
+    for bit in 0..u64::BITS - second_bytes.leading_zeros() {
+        if second_bytes >> bit & 1 == 1 {
+            first = multiply(first, power);
+        }
+        power = multiply(power, power);
+    }
+    first ^ second
+}
+
 /// The product of two polynomials modulo that of Castagnoli. As in checksums, the highest bit is the coefficient of 1.
 const fn multiply(mut left: u32, mut right: u32) -> u32 {
     let mut product = 0;

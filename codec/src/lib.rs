@@ -55,6 +55,7 @@ mod slices;
 pub use checksum::{BlockChecksums, BlockError, Crc32c, block_checksums, verify_blocks};
 pub use codec::{Codec, CodecError, EncodedStripe};
 pub use copy::copy_past_caches;
+pub use crc::join_checksums;
 pub use cutter::{CutStripe, Cutter};
 pub use digest::{Agreement, StripeDigests, agreement, digest};
 pub use geometry::Geometry;

@@ -148,7 +148,7 @@ impl<'a, E: Env, S: SourceStore> Download<'a, E, S> {
         let mut reader = Reader { body, part_ends: &self.part_ends, done, failure: None };
         let stored = if let Some(cipher) = &cipher {
             let is_last = end == self.original.listed.size;
-            let source = cipher.encrypt(import.cluster.env(), &mut reader, 0, piece.range.clone(), is_last);
+            let source = cipher.encrypt(&mut reader, 0, piece.range.clone(), is_last);
             import.bucket.store(Purpose::Bucket, &key, piece, source).await
         } else {
             import.bucket.store(Purpose::Bucket, &key, piece, &mut reader).await

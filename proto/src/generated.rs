@@ -2396,6 +2396,9 @@ pub struct OpenPutReply {
     /// See `ObjectHint`.
     #[prost(uint64, tag = "9")]
     pub tenant_created_ms: u64,
+    /// The level of the cluster. Leaders older than 0.4.0 omit it.
+    #[prost(uint32, tag = "10")]
+    pub level: u32,
 }
 /// A contiguous range of an object's bytes, stored in one group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2758,7 +2761,7 @@ pub struct CreateUpload {
     >,
     #[prost(message, optional, tag = "7")]
     pub s3: ::core::option::Option<S3Facts>,
-    /// The upload is internal: a gateway stores a large single-part object in parts. Such uploads are not listed by default.
+    /// The upload stores a single-part object in parts, since its put takes long. Such uploads are not listed by default.
     #[prost(bool, tag = "8")]
     pub is_hidden: bool,
 }
@@ -3157,6 +3160,7 @@ pub struct CreateBucket {
     pub tenant: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub bucket: ::prost::alloc::string::String,
+    /// For an empty name, leaders from 0.4.0 on take the profile of the existing bucket, or else the only profile.
     #[prost(string, tag = "3")]
     pub profile: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "4")]

@@ -195,6 +195,8 @@ wide_id!(
 
 const RANDOM_BITS: u32 = 80;
 const TIME_BITS: u32 = 128 - RANDOM_BITS;
+/// The 24 bits behind the time.
+const LONG_PUT_MARK: u128 = 0xff_ffff << (RANDOM_BITS - 24);
 
 fn timed(at: Timestamp, random: u128) -> u128 {
     let time = u128::from(at.as_millis() & ((1 << TIME_BITS) - 1));
@@ -223,6 +225,17 @@ impl CommandId {
     /// Makes the id of a command at cluster time `now`, with the low 80 bits of `random`.
     pub fn new(now: Timestamp, random: u128) -> Self {
         Self(timed(now, random))
+    }
+
+    /// Makes the id of an upload whose parts end with full stripes, except for the last one. The id has a mark, and the random bits
+    /// of the put that has written its first part.
+    pub fn of_long_put(now: Timestamp, first: ExtentId) -> Self {
+        Self::new(now, LONG_PUT_MARK | first.0)
+    }
+
+    /// Whether [`of_long_put`](Self::of_long_put) has made the id. One in 16 million other ids has the mark, too.
+    pub fn is_of_long_put(self) -> bool {
+        self.0 & LONG_PUT_MARK == LONG_PUT_MARK
     }
 
     /// The cluster time at which the id was made.
@@ -278,6 +291,14 @@ mod tests {
         assert!(early < late);
         assert_eq!(early.granted(), Timestamp::from_millis(1_000));
         assert_eq!(late.granted(), Timestamp::from_millis(1_001));
+    }
+
+    /// A salvage finds the first part of a long put by the id of its upload, so the id keeps its format.
+    #[test]
+    fn golden_id_of_a_long_put() {
+        let id = CommandId::of_long_put(Timestamp::from_millis(2), ExtentId(0x1_0000_0701_2345_6789_abcd));
+        assert_eq!(id, CommandId(0x2_ffff_ff01_2345_6789_abcd));
+        assert!(id.is_of_long_put() && !CommandId(id.0 ^ 1 << 60).is_of_long_put());
     }
 
     /// Text forms parse back; anything else is refused.

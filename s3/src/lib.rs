@@ -37,7 +37,6 @@ pub mod keys;
 mod limits;
 pub mod list;
 mod locks;
-mod long;
 mod md5_lanes;
 pub mod portal;
 pub mod put;

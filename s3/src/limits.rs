@@ -31,28 +31,19 @@ const DEBT_MAX: Duration = Duration::from_secs(2);
 /// A transfer with a limited rate moves in pieces of at most this length, so that its pauses are short.
 const PACED_BYTES_MAX: u64 = 64 << 10;
 
-/// Sizes and times for the handling of requests. The simulator has smaller ones.
+/// Sizes for the handling of requests. The simulator has smaller ones.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Memory for the data in transit of all requests together.
     pub memory_bytes: u64,
     /// Smallest part of an upload, except for the last one.
     pub part_bytes_min: u64,
-    /// An object of this size or more is stored in parts, even if it comes in one request …
-    pub long_bytes: u64,
-    /// … and each of these parts ends after this time.
-    pub part_time: Duration,
 }
 
 impl Default for Limits {
-    /// 2 GiB of memory, parts of 5 MiB; objects of 64 MiB or more end a part after half an hour.
+    /// 2 GiB of memory, and parts of 5 MiB.
     fn default() -> Self {
-        Self {
-            memory_bytes: 2 << 30,
-            part_bytes_min: 5 << 20,
-            long_bytes: 64 << 20,
-            part_time: Duration::from_mins(30),
-        }
+        Self { memory_bytes: 2 << 30, part_bytes_min: 5 << 20 }
     }
 }
 

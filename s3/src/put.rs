@@ -157,12 +157,7 @@ impl<E: Env> RequestContext<E> {
         attributes: Attributes,
         expected: ExpectedBody,
     ) -> Result<PutResult, Error> {
-        let put = if expected.size.or(expected.size_max).is_some_and(|size| size < self.limits().long_bytes) {
-            Box::pin(self.put_short(target, source, attributes, expected)).await
-        } else {
-            Box::pin(self.put_long(target, source, attributes, expected)).await
-        };
-        match put {
+        match Box::pin(self.send_object(target, source, attributes, expected)).await {
             Err(error) if self.missed_encryption(target.bucket.name(), &error).await => {
                 let text = "default encryption was enabled for the bucket during this request: try again";
                 Err(Error::new(Code::SlowDown, text))
@@ -190,7 +185,7 @@ impl<E: Env> RequestContext<E> {
         }
     }
 
-    async fn put_short<S: Source>(
+    async fn send_object<S: Source>(
         &self,
         Target { bucket, key, precondition }: &Target<E>,
         source: S,
@@ -201,29 +196,18 @@ impl<E: Env> RequestContext<E> {
         let Attributes { content_type, user_metadata, headers, tags, storage_class, lock, .. } = attributes;
         let size_hint = expected.size.or(expected.size_max);
         let (source, sums) = digested(self.gateway(), source, expected);
-        let (source, size_hint) = Encrypted::new(self.env(), source, data_key.as_ref(), 0, size_hint);
+        let (source, size_hint) = Encrypted::new(source, data_key.as_ref(), 0, size_hint);
         let options =
             PutOptions { content_type, user_metadata, precondition: *precondition, size_hint, timeout: None };
-        let hint_encryption =
-            data_key.as_ref().map(|data_key| data_key.encryption_of(0, 0)).unwrap_or_default();
         let encryption = data_key.as_ref().map(|data_key| data_key.encryption.clone());
+        let known = S3Facts { headers, tags, storage_class, lock, ..encrypted(encryption) };
         let mut kept = S3Facts::default();
         let facts = async {
             let S3Facts { md5, checksum_kind, checksum, .. } = sums.await?;
-            kept = S3Facts {
-                md5,
-                checksum_kind,
-                checksum,
-                headers,
-                tags,
-                storage_class,
-                lock,
-                ..encrypted(encryption)
-            };
+            kept = S3Facts { md5, checksum_kind, checksum, ..known.clone() };
             Ok(Some(kept.clone()))
         };
-        let (receipt, versioning) =
-            bucket.put_with_facts(key, source, options, hint_encryption, facts).await?;
+        let (receipt, versioning) = bucket.put_with_sums(key, source, options, Some(&known), facts).await?;
         Ok(PutResult {
             etag: hex(&kept.md5),
             modified: receipt.modified,

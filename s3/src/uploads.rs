@@ -120,9 +120,9 @@ impl<E: Env> RequestContext<E> {
         let salt = if data_key.is_some() { self.env().rng().u64().max(1) } else { 0 };
         let (size, received) = (expected.size, AtomicU64::new(0));
         let (source, sums) = digested(self.gateway(), Counted(source, &received), expected);
-        let (source, size) = Encrypted::new(self.env(), source, data_key.as_ref(), salt, size);
+        let (source, size) = Encrypted::new(source, data_key.as_ref(), salt, size);
         let hint_encryption =
-            data_key.as_ref().map(|data_key| data_key.encryption_of(salt, 0)).unwrap_or_default();
+            data_key.as_ref().map(|data_key| data_key.encryption_of(salt)).unwrap_or_default();
         let encryption =
             data_key.as_ref().map(|data_key| Encryption { salts: vec![salt], ..data_key.encryption.clone() });
         let mut kept = S3Facts::default();

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use client::{Source, SourceError};
 use futures_util::stream::{BoxStream, Stream, StreamExt, TryStreamExt};
 use tokio::fs::File;
-use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncSeekExt};
 
 /// Buffer size for the bytes of a reader. The reader may give fewer bytes at a time.
 const BUFFER_BYTES: usize = 1 << 20;
@@ -47,7 +47,9 @@ impl Body {
             Kind::Bytes(bytes) => Some(bytes.len() as u64),
             // A device or a pipe has a length of 0, and may give any number of bytes.
             Kind::File(Reader { from, .. }) => {
-                from.metadata().await.ok().map(|about| about.len()).filter(|bytes| *bytes > 0)
+                let length =
+                    from.metadata().await.ok().map(|about| about.len()).filter(|bytes| *bytes > 0)?;
+                length.checked_sub(from.stream_position().await.ok()?)
             }
             Kind::Reader(_) | Kind::Stream(_) => None,
         }

@@ -1,16 +1,23 @@
 //! The objects of a bucket.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use client::ObjectInfo;
 use os::Host;
-use proto::{InvalidInput, ObjectKey};
+use proto::{InvalidInput, ObjectKey, Version};
 
 use crate::body::Body;
+use crate::copy::CopyObject;
 use crate::delete::Delete;
 use crate::error::Error;
 use crate::get::Get;
 use crate::list::{Entries, Objects};
+use crate::lock::number;
 use crate::put::Put;
+use crate::reader::Reader;
+use crate::versions::Versions;
+use crate::writer::Written;
 
 /// A bucket. All clones refer to the same bucket.
 ///
@@ -46,6 +53,40 @@ impl Bucket {
         Put::new(self.0.clone(), parse_key(key), body.into())
     }
 
+    /// Puts an object whose bytes the program writes. Awaiting the result gives the [`Writer`](crate::Writer), and sends no request.
+    ///
+    /// ```no_run
+    /// use tokio::io::AsyncWriteExt;
+    ///
+    /// # async fn example(bucket: cadole::Bucket) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut writer = bucket.writer("export.csv").content_type("text/csv").await?;
+    /// writer.write_all(b"name,amount\n").await?;
+    /// let receipt = writer.finish().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn writer(&self, key: impl AsRef<[u8]>) -> Put<Written> {
+        Put::new(self.0.clone(), parse_key(key), Written)
+    }
+
+    /// Opens the latest version of an object for reads at any position. Dropping the future changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// When there is no such object, the object is [encrypted](Error::Encrypted), or no server answers.
+    pub async fn reader(&self, key: impl AsRef<[u8]>) -> Result<Reader, Error> {
+        Ok(Reader::new(self.clone(), self.get(key).await?))
+    }
+
+    /// Like [`reader`](Self::reader), for this version.
+    ///
+    /// # Errors
+    ///
+    /// As [`reader`](Self::reader).
+    pub async fn version_reader(&self, key: impl AsRef<[u8]>, version: Version) -> Result<Reader, Error> {
+        Ok(Reader::new(self.clone(), self.get(key).version(version).await?))
+    }
+
     /// Gets an object, or a range of it. Awaiting the result gives the [`Object`](crate::Object) before its
     /// bytes have arrived.
     ///
@@ -71,12 +112,77 @@ impl Bucket {
         Ok(self.0.head(&key).await?)
     }
 
+    /// Like [`head`](Self::head), for this version.
+    ///
+    /// # Errors
+    ///
+    /// When there is no such version, or no server answers.
+    pub async fn head_version(&self, key: impl AsRef<[u8]>, version: Version) -> Result<ObjectInfo, Error> {
+        let key = parse_key(key)?;
+        Ok(self.0.describe_exact(&key, Some(version)).await?.info)
+    }
+
+    /// Returns the tags of a version, or of the latest one for `None`. Dropping the future changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// When there is no such version, or no server answers.
+    pub async fn tags(
+        &self,
+        key: impl AsRef<[u8]>,
+        version: Option<Version>,
+    ) -> Result<BTreeMap<String, String>, Error> {
+        let key = parse_key(key)?;
+        Ok(self.0.describe_exact(&key, version).await?.facts.tags)
+    }
+
+    /// Replaces the tags of the latest version, or of one that was put with versioning enabled. If the future is dropped, the tags
+    /// may or may not have changed.
+    ///
+    /// # Errors
+    ///
+    /// When there is no such version, there are more than ten tags, or one is too long.
+    pub async fn set_tags(
+        &self,
+        key: impl AsRef<[u8]>,
+        version: Option<Version>,
+        tags: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
+    ) -> Result<(), Error> {
+        let key = parse_key(key)?;
+        Ok(self.0.set_tags(&key, number(version), to_tags(tags)).await?)
+    }
+
+    /// Copies an object with its metadata and tags, but without its lock. Awaiting the result gives the version of the copy.
+    ///
+    /// The copy shares the bytes of its source, so it takes a moment whatever their number. If the copy is dropped before its end,
+    /// it may or may not have been made.
+    pub fn copy(&self, from: impl AsRef<[u8]>, to: impl AsRef<[u8]>) -> CopyObject {
+        CopyObject::new(self.0.clone(), [parse_key(from), parse_key(to)])
+    }
+
     /// Deletes an object. Awaiting the result tells whether there was one.
     ///
     /// If the delete is dropped before its end, the object may or may not have been deleted. Deleting again is
     /// safe.
     pub fn delete(&self, key: impl AsRef<[u8]>) -> Delete {
         Delete::new(self.0.clone(), parse_key(key))
+    }
+
+    /// Deletes any number of objects, a thousand in each step. An absent object counts as deleted. If the future is dropped, any
+    /// number of them may have been deleted.
+    ///
+    /// # Errors
+    ///
+    /// When a key breaks a rule, nothing is deleted. After another error, the first objects may be gone.
+    pub async fn delete_many(&self, keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Result<(), Error> {
+        let keys: Vec<_> =
+            keys.into_iter().map(|key| parse_key(key).map(|key| (key, 0))).collect::<Result<_, _>>()?;
+        Ok(self.0.delete_many(&keys).await.map(drop)?)
+    }
+
+    /// Lists all versions and delete markers whose keys begin with `prefix`, as [`list`](Self::list) does with objects.
+    pub fn versions(&self, prefix: impl AsRef<[u8]>) -> Versions {
+        Versions::new(self.0.clone(), Bytes::copy_from_slice(prefix.as_ref()))
     }
 
     /// Lists all objects whose keys begin with `prefix`, in the order of their keys. No request is sent before
@@ -115,6 +221,12 @@ impl Bucket {
     pub fn client(&self) -> &client::Bucket<Host> {
         &self.0
     }
+}
+
+pub(crate) fn to_tags(
+    tags: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
+) -> BTreeMap<String, String> {
+    tags.into_iter().map(|(name, value)| (name.into(), value.into())).collect()
 }
 
 pub(crate) fn parse_key(key: impl AsRef<[u8]>) -> Result<ObjectKey, InvalidInput> {

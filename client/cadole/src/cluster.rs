@@ -103,6 +103,19 @@ impl Cluster {
         Ok(Bucket::new(tenant.bucket(name)))
     }
 
+    /// Returns a bucket, and creates it with the cluster's only profile if it does not exist. The cluster has to be of 0.4.0 or
+    /// newer. If the future is dropped, the bucket may or may not have been created.
+    ///
+    /// # Errors
+    ///
+    /// When the tenant does not exist, or the cluster has several profiles. The error names them, for
+    /// [`create_bucket`](Self::create_bucket).
+    pub async fn ensure_bucket(&self, name: impl AsRef<str>) -> Result<Bucket, Error> {
+        let name: BucketName = name.as_ref().parse()?;
+        self.own()?.ensure_bucket(&name).await?;
+        self.bucket(name.as_str())
+    }
+
     /// Deletes an empty bucket. If the future is dropped, the bucket may or may not have been deleted.
     ///
     /// # Errors
@@ -124,8 +137,9 @@ impl Cluster {
 
     /// Closes the connections to all servers. Otherwise the servers notice only after some seconds that this
     /// program is gone. This must be the last call: operations that are in progress fail. It takes at most one
-    /// second. If the future is dropped, some servers may notice later.
+    /// second, or ten more while failed puts remove their parts. If the future is dropped, some servers may notice later.
     pub async fn close(self) {
+        self.client.settle().await;
         self.host.stop().await;
     }
 

@@ -16,11 +16,18 @@ pub struct Delete {
     bucket: client::Bucket<Host>,
     key: Result<ObjectKey, InvalidInput>,
     precondition: Precondition,
+    version: Option<Version>,
 }
 
 impl Delete {
     pub(crate) fn new(bucket: client::Bucket<Host>, key: Result<ObjectKey, InvalidInput>) -> Self {
-        Self { bucket, key, precondition: Precondition::None }
+        Self { bucket, key, precondition: Precondition::None, version: None }
+    }
+
+    /// Deletes this version or delete marker, also in a versioned bucket. If it was the latest one, the version before it takes
+    /// its place.
+    pub fn version(self, version: Version) -> Self {
+        Self { version: Some(version), ..self }
     }
 
     /// Deletes the object only if this version is under the key.
@@ -34,6 +41,12 @@ impl IntoFuture for Delete {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { Ok(self.bucket.delete(&self.key?, self.precondition).await?) })
+        Box::pin(async move {
+            let key = self.key?;
+            Ok(match self.version {
+                Some(version) => self.bucket.delete_exact(&key, version, self.precondition).await?,
+                None => self.bucket.delete(&key, self.precondition).await?,
+            })
+        })
     }
 }

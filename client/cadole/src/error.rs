@@ -2,7 +2,7 @@
 
 use client::{DeleteError, GetError, PutError};
 use os::{CredentialsError, StartError};
-use proto::{ErrorCode, InvalidInput, Remedy};
+use proto::{ErrorCode, InvalidInput, ObjectKey, Remedy};
 
 use crate::config::ConfigError;
 
@@ -29,6 +29,14 @@ pub enum Error {
     /// A delete failed.
     #[error(transparent)]
     Delete(#[from] DeleteError),
+    /// An S3 gateway has encrypted the object. Only gateways have the key, since it opens the objects of all tenants.
+    #[error(
+        "object {key:?} was encrypted by an S3 gateway: read it through one, with an S3 client and an access key of its tenant"
+    )]
+    Encrypted {
+        /// The key of the object.
+        key: ObjectKey,
+    },
     /// Another call failed.
     #[error(transparent)]
     Service(#[from] client::Error),
@@ -39,7 +47,7 @@ impl Error {
     /// `Retry` is always safe to follow, also after a put whose outcome is unknown.
     pub fn remedy(&self) -> Remedy {
         let remedy = match self {
-            Self::Config(_) | Self::Credentials(_) => Remedy::FixRequest,
+            Self::Config(_) | Self::Credentials(_) | Self::Encrypted { .. } => Remedy::FixRequest,
             Self::Network(_) => Remedy::AskOperator,
             Self::Put(error) => error.remedy(),
             Self::Get(error) => error.remedy(),
@@ -57,6 +65,7 @@ impl Error {
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Config(_) | Self::Credentials(_) | Self::Network(_) => None,
+            Self::Encrypted { .. } => Some(ErrorCode::InvalidRequest),
             Self::Put(error) => error.code(),
             Self::Get(error) => error.code(),
             Self::Delete(error) => error.code(),
@@ -64,9 +73,14 @@ impl Error {
         }
     }
 
-    /// Returns true if the object, its bucket or its tenant does not exist.
+    /// Returns true if the object, the version, the upload, the bucket or the tenant does not exist.
     pub fn is_not_found(&self) -> bool {
-        let missing = [ErrorCode::NoSuchObject, ErrorCode::NoSuchBucket, ErrorCode::NoSuchTenant];
+        let missing = [
+            ErrorCode::NoSuchObject,
+            ErrorCode::NoSuchUpload,
+            ErrorCode::NoSuchBucket,
+            ErrorCode::NoSuchTenant,
+        ];
         self.code().is_some_and(|code| missing.contains(&code))
     }
 

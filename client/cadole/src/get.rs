@@ -9,10 +9,10 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use client::{GetError, GetOptions, ObjectInfo, ObjectStream};
+use client::{GetError, GetOptions, ObjectInfo, ObjectStream, Selection};
 use futures_util::stream::{BoxStream, Stream, StreamExt, TryStreamExt, unfold};
 use os::Host;
-use proto::{InvalidInput, ObjectKey};
+use proto::{InvalidInput, ObjectKey, Version};
 use tokio::io::{AsyncRead, ReadBuf};
 
 use crate::error::Error;
@@ -27,11 +27,12 @@ pub struct Get {
     bucket: client::Bucket<Host>,
     key: Result<ObjectKey, InvalidInput>,
     options: GetOptions,
+    selection: Selection,
 }
 
 impl Get {
     pub(crate) fn new(bucket: client::Bucket<Host>, key: Result<ObjectKey, InvalidInput>) -> Self {
-        Self { bucket, key, options: GetOptions::default() }
+        Self { bucket, key, options: GetOptions::default(), selection: Selection::default() }
     }
 
     /// Reads only the bytes of `range`, which is cut at the end of the object.
@@ -47,6 +48,27 @@ impl Get {
             Bound::Unbounded => u64::MAX,
         };
         self.options.range = Some(start..end);
+        self.selection.suffix = None;
+        self
+    }
+
+    /// Reads only the last `bytes` bytes, or all of a shorter object. This replaces a range.
+    pub fn suffix(mut self, bytes: u64) -> Self {
+        self.options.range = None;
+        self.selection.suffix = Some(bytes);
+        self
+    }
+
+    /// Reads this version, which may be an older one. Two ranges of one version always fit together.
+    pub fn version(mut self, version: Version) -> Self {
+        self.selection.version = Some(version);
+        self
+    }
+
+    /// Reads the object only if it still has this version. Otherwise the error
+    /// [`is_precondition_failed`](Error::is_precondition_failed).
+    pub fn if_version(mut self, version: Version) -> Self {
+        self.selection.if_version = Some(version);
         self
     }
 
@@ -62,7 +84,14 @@ impl IntoFuture for Get {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move { Ok(Object::new(self.bucket.get(&self.key?, self.options).await?)) })
+        Box::pin(async move {
+            let key = self.key?;
+            let stream = self.bucket.select(&key, self.selection, self.options).await?;
+            if stream.s3_object().facts.encryption.is_some() {
+                return Err(Error::Encrypted { key });
+            }
+            Ok(Object::new(stream))
+        })
     }
 }
 
@@ -101,6 +130,12 @@ impl Object {
             Some((next.map_err(Error::from).transpose()?, Some(stream)))
         });
         Self { info, range, stream: stream.fuse().boxed(), rest: Bytes::new() }
+    }
+
+    /// Skips bytes if they have arrived already, and returns whether they have.
+    pub(crate) fn skip_at_hand(&mut self, bytes: u64) -> bool {
+        let at_hand = usize::try_from(bytes).ok().filter(|bytes| *bytes <= self.rest.len());
+        at_hand.map(|bytes| self.rest.split_to(bytes)).is_some()
     }
 
     /// The metadata of the object.

@@ -24,7 +24,7 @@
 //!   same time from now on. Before that, no part of the object is visible.
 //! - A get returns correct bytes or an error, never wrong bytes.
 //! - A put or get holds at most three stripes in memory (12 MiB with the profile `rs-4-2`), whatever the size
-//!   of the object.
+//!   of the object. A put may have 5 TiB, and take a week.
 //! - Every operation may be dropped at any time. Its documentation says what may have happened by then.
 //! - [`Error::remedy`] says what the caller may do: repeat the operation, correct the request, or call an operator.
 //!
@@ -45,23 +45,30 @@ mod body;
 mod bucket;
 mod cluster;
 mod config;
+mod copy;
 mod delete;
 mod error;
 mod get;
 mod list;
 mod lock;
 mod put;
+mod reader;
+mod settings;
 #[cfg(feature = "object_store")]
 pub mod store;
+mod upload;
+mod versions;
+mod writer;
 
 pub use body::Body;
 pub use bucket::Bucket;
 pub use client::{
-    CallError, DeleteError, Error as ServiceError, GetError, ObjectInfo, PutError, Reasons, Receipt,
+    CallError, DeleteError, Error as ServiceError, GetError, ObjectInfo, PutError, Reasons, Receipt, Resumed,
     SourceError, Tolerance,
 };
 pub use cluster::Cluster;
 pub use config::{Config, ConfigError, S3, Tls};
+pub use copy::CopyObject;
 pub use delete::Delete;
 pub use error::Error;
 pub use get::{Get, Object};
@@ -73,6 +80,18 @@ pub use proto::{
     Timestamp, Version,
 };
 pub use put::Put;
+pub use reader::Reader;
+pub use settings::{ExpiryRule, Settings};
+pub use upload::{Upload, UploadId};
+pub use versions::{ObjectVersion, Versions};
+pub use writer::Writer;
+
+/// The kinds of a [`Put`], which decide about its options. A program need not name them.
+pub mod kind {
+    pub use crate::put::{Commits, Describes};
+    pub use crate::upload::{Later, Rest};
+    pub use crate::writer::Written;
+}
 
 #[cfg(test)]
 mod tests {
@@ -91,6 +110,13 @@ mod tests {
             bucket.get("").into_future(),
             bucket.delete("").into_future(),
         ));
+        is_send((bucket.writer("").into_future(), bucket.reader(""), bucket.versions(""), bucket.settings()));
+        is_send((
+            bucket.create_upload("").into_future(),
+            bucket.copy("", "").into_future(),
+            bucket.uploads(""),
+        ));
+        is_send((bucket.delete_many([""]), bucket.set_tags("", None, [("", "")]), bucket.set_expiry([])));
         is_send(object.bytes());
     }
 }

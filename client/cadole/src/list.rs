@@ -12,7 +12,7 @@ use os::Host;
 use crate::error::Error;
 
 /// Objects in the order of their keys: see [`Bucket::list`](crate::Bucket::list). After an error the stream ends.
-pub struct Objects(BoxStream<'static, Result<ObjectInfo, Error>>);
+pub struct Objects(Listed<ObjectInfo>);
 
 /// An entry of a folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,29 +25,75 @@ pub enum Entry {
 
 /// The entries of a folder, in the order of their keys: see
 /// [`Bucket::list_folder`](crate::Bucket::list_folder). After an error the stream ends.
-pub struct Entries(BoxStream<'static, Result<Entry, Error>>);
+pub struct Entries(Listed<Entry>);
+
+/// The items of a listing, and the means to begin it elsewhere.
+struct Listed<T> {
+    bucket: client::Bucket<Host>,
+    options: ListOptions,
+    items: fn(Page) -> Vec<T>,
+    stream: BoxStream<'static, Result<T, Error>>,
+}
+
+impl<T: Send + 'static> Listed<T> {
+    fn new(
+        bucket: client::Bucket<Host>,
+        options: ListOptions,
+        items: fn(Page) -> Vec<T>,
+        after: Option<&[u8]>,
+    ) -> Self {
+        let first = after.map_or(Some(options.clone()), |key| options.clone().after(key));
+        let stream = pages(&bucket, first).map_ok(move |page| iter(items(page.into()).into_iter().map(Ok)));
+        Self { stream: stream.try_flatten().boxed(), bucket, options, items }
+    }
+
+    fn after(self, key: &[u8]) -> Self {
+        Self::new(self.bucket, self.options, self.items, Some(key))
+    }
+}
 
 impl Objects {
     pub(crate) fn new(bucket: &client::Bucket<Host>, prefix: Bytes) -> Self {
-        let objects = pages(bucket, ListOptions { prefix, ..ListOptions::default() });
-        Self(objects.map_ok(|page| iter(Page::from(page).objects.into_iter().map(Ok))).try_flatten().boxed())
+        Self(Listed::new(
+            bucket.clone(),
+            ListOptions { prefix, ..ListOptions::default() },
+            |page| page.objects,
+            None,
+        ))
+    }
+
+    /// Goes on with the first key after `key`, which need not exist. With the last key that it has seen, a program continues a
+    /// listing after an error or a restart.
+    #[must_use]
+    pub fn start_after(self, key: impl AsRef<[u8]>) -> Self {
+        Self(self.0.after(key.as_ref()))
     }
 }
 
 impl Entries {
     pub(crate) fn new(bucket: &client::Bucket<Host>, prefix: Bytes) -> Self {
         let delimiter = Bytes::from_static(b"/");
-        let pages = pages(bucket, ListOptions { prefix, delimiter, ..ListOptions::default() });
-        Self(pages.map_ok(|page| iter(entries(page.into()).into_iter().map(Ok))).try_flatten().boxed())
+        Self(Listed::new(
+            bucket.clone(),
+            ListOptions { prefix, delimiter, ..ListOptions::default() },
+            entries,
+            None,
+        ))
+    }
+
+    /// Goes on with the first entry after `key`. A key in a subfolder skips that whole folder.
+    #[must_use]
+    pub fn start_after(self, key: impl AsRef<[u8]>) -> Self {
+        Self(self.0.after(key.as_ref()))
     }
 }
 
-/// The pages of a listing. The stream ends after an error.
+/// The pages of a listing, or none without options. The stream ends after an error.
 pub(crate) fn pages(
     bucket: &client::Bucket<Host>,
-    options: ListOptions,
+    options: Option<ListOptions>,
 ) -> impl Stream<Item = Result<S3ObjectPage, Error>> + Send + use<> {
-    unfold(Some(bucket.list(options)), |listing| async move {
+    unfold(options.map(|options| bucket.list(options)), |listing| async move {
         let mut listing = listing?;
         match listing.next_s3_page().await.transpose()? {
             Ok(page) => Some((Ok(page), Some(listing))),
@@ -80,7 +126,7 @@ impl Stream for Objects {
     type Item = Result<ObjectInfo, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_next_unpin(context)
+        self.0.stream.poll_next_unpin(context)
     }
 }
 
@@ -88,7 +134,7 @@ impl Stream for Entries {
     type Item = Result<Entry, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_next_unpin(context)
+        self.0.stream.poll_next_unpin(context)
     }
 }
 

@@ -35,6 +35,10 @@ pub struct Lock {
 }
 
 impl LockMode {
+    pub(crate) fn of(mode: wire::LockMode) -> Self {
+        if mode == wire::LockMode::Compliance { Self::Compliance } else { Self::Governance }
+    }
+
     fn to_wire(self) -> i32 {
         match self {
             Self::Governance => wire::LockMode::Governance,
@@ -67,8 +71,7 @@ impl Bucket {
     ///
     /// When the period is longer than the bucket allows, or a weaker default takes two operators.
     pub async fn enable_lock(&self, default: Option<(LockMode, Duration)>) -> Result<(), Error> {
-        let versioning = Some(wire::Versioning::Enabled.into());
-        self.client().set(wire::SetBucket { versioning, ..Default::default() }).await?;
+        self.set_versioning(true).await?;
         let default = default.map(|(mode, period)| wire::DefaultRetention {
             mode: mode.to_wire(),
             period_ms: u64::try_from(period.as_millis()).unwrap_or(u64::MAX),
@@ -86,11 +89,7 @@ impl Bucket {
         let key = parse_key(key)?;
         let lock = self.client().describe(&key, number(version)).await?.0.facts.lock.unwrap_or_default();
         let retention = lock.retention.map(|retention| Retention {
-            mode: if retention.mode() == wire::LockMode::Compliance {
-                LockMode::Compliance
-            } else {
-                LockMode::Governance
-            },
+            mode: LockMode::of(retention.mode()),
             until: Timestamp::from_millis(retention.until_ms),
         });
         Ok(Lock { retention, is_held: lock.is_held() })
@@ -122,6 +121,6 @@ impl Bucket {
     }
 }
 
-fn number(version: Option<Version>) -> u64 {
+pub(crate) fn number(version: Option<Version>) -> u64 {
     version.map_or(0, |version| version.0)
 }

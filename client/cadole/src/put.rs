@@ -1,6 +1,6 @@
 //! Putting an object.
 
-use std::future::{Future, IntoFuture, ready};
+use std::future::{Future, IntoFuture};
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -13,25 +13,34 @@ use crate::error::Error;
 use crate::lock::Retention;
 
 /// A put that begins when it is awaited: see [`Bucket::put`](crate::Bucket::put).
+///
+/// [`Bucket::writer`](crate::Bucket::writer), [`Bucket::create_upload`](crate::Bucket::create_upload) and
+/// [`Upload::put`](crate::Upload::put) return a put with another `B`, which has only the options that apply there.
 #[must_use = "nothing is stored before this is awaited"]
 #[derive(Debug)]
-pub struct Put {
-    bucket: client::Bucket<Host>,
-    key: Result<ObjectKey, InvalidInput>,
-    body: Body,
-    options: PutOptions,
-    lock: Option<wire::Lock>,
+pub struct Put<B = Body> {
+    pub(crate) bucket: client::Bucket<Host>,
+    pub(crate) key: Result<ObjectKey, InvalidInput>,
+    pub(crate) body: B,
+    pub(crate) options: PutOptions,
+    pub(crate) facts: Option<wire::S3Facts>,
 }
 
-impl Put {
-    pub(crate) fn new(
-        bucket: client::Bucket<Host>,
-        key: Result<ObjectKey, InvalidInput>,
-        body: Body,
-    ) -> Self {
-        Self { bucket, key, body, options: PutOptions::default(), lock: None }
-    }
+/// The puts that give an object its metadata.
+pub trait Describes {}
+/// The puts that make an object visible.
+pub trait Commits {}
 
+impl Describes for Body {}
+impl Commits for Body {}
+
+impl<B> Put<B> {
+    pub(crate) fn new(bucket: client::Bucket<Host>, key: Result<ObjectKey, InvalidInput>, body: B) -> Self {
+        Self { bucket, key, body, options: PutOptions::default(), facts: None }
+    }
+}
+
+impl<B: Describes> Put<B> {
     /// The object's MIME type, at most 255 bytes.
     pub fn content_type(mut self, mime: impl Into<String>) -> Self {
         self.options.content_type = mime.into();
@@ -44,34 +53,45 @@ impl Put {
         self
     }
 
-    /// Puts the object only if there is no object under the key. Of two such puts at the same time, one
+    /// Gives the object one of at most ten tags. Unlike metadata, tags can be [changed](crate::Bucket::set_tags) later.
+    pub fn tag(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.facts.get_or_insert_default().tags.insert(name.into(), value.into());
+        self
+    }
+
+    /// Gives the object this retention instead of its bucket's default. The bucket must have object lock.
+    pub fn retain(mut self, retention: Retention) -> Self {
+        self.lock().retention = Some(retention.into());
+        self
+    }
+
+    /// Puts the object under a legal hold. The bucket must have object lock.
+    pub fn legal_hold(mut self) -> Self {
+        self.lock().set_hold(wire::Hold::Set);
+        self
+    }
+
+    fn lock(&mut self) -> &mut wire::Lock {
+        self.facts.get_or_insert_default().lock.get_or_insert_default()
+    }
+}
+
+impl<B: Commits> Put<B> {
+    /// Puts the object only if there is no object under the key at the end. Of two such puts at the same time, one
     /// succeeds.
     pub fn if_absent(mut self) -> Self {
         self.options.precondition = Precondition::IfAbsent;
         self
     }
 
-    /// Puts the object only if this version is under the key, so that no change by another program is lost.
+    /// Puts the object only if this version is under the key at the end, so that no change by another program is lost.
     pub fn if_version(mut self, version: Version) -> Self {
         self.options.precondition = Precondition::IfVersion(version);
         self
     }
 
-    /// Gives the object this retention instead of its bucket's default. The bucket must have object lock.
-    pub fn retain(mut self, retention: Retention) -> Self {
-        self.lock.get_or_insert_default().retention = Some(retention.into());
-        self
-    }
-
-    /// Puts the object under a legal hold. The bucket must have object lock.
-    pub fn legal_hold(mut self) -> Self {
-        self.lock.get_or_insert_default().set_hold(wire::Hold::Set);
-        self
-    }
-
-    /// Sets how long the put may make no progress before it fails. The default is 30 seconds. This limit covers
-    /// the body, too: the put fails when the body gives no bytes for this time. The whole put may take up to an
-    /// hour.
+    /// Sets how long the put may make no progress before it fails. The default is 30 seconds, and the maximum ten minutes. This
+    /// limit covers the body, too: the put fails when the body gives no bytes for this time. The whole put may take up to a week.
     pub fn timeout(mut self, idle: Duration) -> Self {
         self.options.timeout = Some(idle);
         self
@@ -83,12 +103,11 @@ impl IntoFuture for Put {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let Self { bucket, key, mut body, mut options, lock } = self;
+        let Self { bucket, key, mut body, mut options, facts } = self;
         Box::pin(async move {
             let key = key?;
             options.size_hint = body.size().await;
-            let facts = lock.is_some().then(|| wire::S3Facts { lock, ..Default::default() });
-            Ok(bucket.put_with_facts(&key, body, options, bytes::Bytes::new(), ready(Ok(facts))).await?.0)
+            Ok(bucket.put_described(&key, body, options, facts).await?.0)
         })
     }
 }

@@ -18,12 +18,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use codec::Crc32c;
 use env::{BackOff, Clock, Env, Monotonic, Spawn, Task};
-use futures_util::future::BoxFuture;
-use proto::{BucketName, ObjectKey, Remedy, TenantName, TenantTag, wire};
+use futures_util::future::{BoxFuture, TryFutureExt};
+use proto::{BucketName, ErrorCode, Failure, ObjectKey, Remedy, TenantName, TenantTag, wire};
 use tokio::sync::{Mutex, oneshot};
 use tracing::Instrument;
 
 use crate::error::{Error, GetError};
+use crate::exact::{self, Selection};
 use crate::object::{ObjectInfo, S3Object, Tolerance};
 use crate::options::GetOptions;
 use crate::session::Session;
@@ -63,7 +64,8 @@ pub struct ObjectStream<E: Env> {
     /// Offset in the object up to which the bytes have been returned or are in `ready`.
     arrived_to: u64,
     crc32c: Crc32c,
-    started: bool,
+    /// The stream may not change to another version, as after its first piece.
+    is_pinned: bool,
     ended: bool,
     replans: u32,
     /// The time since which the front part has failed to arrive.
@@ -119,18 +121,35 @@ impl<E: Env> ObjectStream<E> {
         version: Option<u64>,
         options: GetOptions,
     ) -> Result<Self, GetError> {
-        let call = wire::GetObject {
-            tenant: tenant.to_string(),
-            bucket: bucket.to_string(),
-            key: key.as_bytes().clone(),
-            from: options.range.as_ref().map_or(0, |range| range.start),
-            version: version.unwrap_or_default(),
-            markers: version.is_some(),
-            extents_max: EXTENTS_ASKED,
-            ..Default::default()
-        };
+        let call = first_call(tenant, bucket, key, version, &options);
         let plan = ask_plan(&session, call.clone(), session.limit(options.timeout)).await?;
         Self::planned(session, TenantTag::of(tenant), call, plan, options)
+    }
+
+    /// Opens a stream that stays on the selected version.
+    pub(crate) async fn select(
+        session: Arc<Session<E>>,
+        tenant: &TenantName,
+        bucket: &BucketName,
+        key: &ObjectKey,
+        selection: Selection,
+        mut options: GetOptions,
+    ) -> Result<Self, GetError> {
+        let timeout = session.limit(options.timeout);
+        let ask = |version| {
+            let call = first_call(tenant, bucket, key, Some(version), &options);
+            ask_plan(&session, call.clone(), timeout).map_ok(|plan| (plan, call))
+        };
+        let (plan, call) = exact::find(key, (selection.version, false), ask, |found| &found.0.object).await?;
+        let ObjectInfo { version, size, .. } = plan.object.info;
+        if let Some(expected) = selection.if_version.filter(|expected| *expected != version) {
+            let text = format!("{key:?} has version {version}, not {expected}");
+            return Err(Error::Refused(Failure::new(ErrorCode::PreconditionFailed, text)).into());
+        }
+        options.range = selection.suffix.map(|bytes| size.saturating_sub(bytes)..size).or(options.range);
+        let mut stream = Self::planned(session, TenantTag::of(tenant), call, plan, options)?;
+        stream.is_pinned = true;
+        Ok(stream)
     }
 
     /// Opens the object that `reply` describes. The metadata service is asked only when its places fail, or for further extents.
@@ -168,7 +187,7 @@ impl<E: Env> ObjectStream<E> {
             under_way: VecDeque::with_capacity(AHEAD_STRIPES),
             ready: VecDeque::new(),
             crc32c: Crc32c::new(),
-            started: false,
+            is_pinned: false,
             ended: false,
             replans: 0,
             trouble_since: None,
@@ -226,7 +245,7 @@ impl<E: Env> ObjectStream<E> {
     /// See [`GetError`]. The bytes that were returned before an error are correct, but incomplete.
     pub async fn next(&mut self) -> Result<Option<Bytes>, GetError> {
         let next = self.advance().await;
-        self.started |= matches!(next, Ok(Some(_)));
+        self.is_pinned |= matches!(next, Ok(Some(_)));
         if !matches!(next, Ok(Some(_))) {
             self.ended = true;
             self.under_way.clear();
@@ -379,17 +398,17 @@ impl<E: Env> ObjectStream<E> {
     async fn replan(&mut self) -> Result<bool, GetError> {
         let version = self.plan.object.info.version;
         self.call.from = self.arrived_to;
-        if self.started && self.plan.object.is_named {
+        if self.is_pinned && self.plan.object.is_named {
             // The bytes of a named version are kept even if another version has replaced it.
             self.call.version = version.0;
         }
         let plan = match ask_plan(&self.session, self.call.clone(), self.timeout).await {
             Ok(plan) => plan,
-            Err(GetError::NoSuchObject(_)) if self.started => return Err(GetError::Changed { version }),
+            Err(GetError::NoSuchObject(_)) if self.is_pinned => return Err(GetError::Changed { version }),
             Err(error) => return Err(error),
         };
         let is_same = plan.object.info.version == version;
-        if !is_same && self.started {
+        if !is_same && self.is_pinned {
             return Err(GetError::Changed { version });
         }
         let is_news = !is_same || plan.differs(&self.plan);
@@ -403,6 +422,25 @@ impl<E: Env> ObjectStream<E> {
         self.under_way.clear();
         self.fetched_to = self.arrived_to;
         Ok(is_news)
+    }
+}
+
+fn first_call(
+    tenant: &TenantName,
+    bucket: &BucketName,
+    key: &ObjectKey,
+    version: Option<u64>,
+    options: &GetOptions,
+) -> wire::GetObject {
+    wire::GetObject {
+        tenant: tenant.to_string(),
+        bucket: bucket.to_string(),
+        key: key.as_bytes().clone(),
+        from: options.range.as_ref().map_or(0, |range| range.start),
+        version: version.unwrap_or_default(),
+        markers: version.is_some(),
+        extents_max: EXTENTS_ASKED,
+        ..Default::default()
     }
 }
 

@@ -6,7 +6,7 @@ use proto::hint::{matrix, with_digests};
 use proto::{BucketName, CommandId, ExtentId, ObjectHint, ObjectKey, TenantName};
 
 /// The facts about an object that are known before its first stripe is sent.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ObjectFacts<'a> {
     pub(super) tenant: &'a TenantName,
     /// See [`ObjectHint::tenant_created_ms`].
@@ -20,7 +20,7 @@ pub(super) struct ObjectFacts<'a> {
     /// The upload and the part number, if the put is a part of an upload.
     pub(super) part: Option<(CommandId, u32)>,
     /// See [`ObjectHint::encryption`].
-    pub(super) encryption: &'a Bytes,
+    pub(super) encryption: Bytes,
 }
 
 /// The back-references of one extent. Apart from the digests, all stripes have equal back-references, except for the last stripe of
@@ -34,9 +34,17 @@ pub(super) struct BackReferences {
 impl BackReferences {
     /// Creates the back-references of an extent that begins `before` bytes into the object. The put has begun `begun`
     /// extents before this one.
-    pub(super) fn new(facts: ObjectFacts<'_>, put: ExtentId, begun: u32, before: u64) -> Self {
-        let ObjectFacts { tenant, tenant_created_ms, bucket, key, geometry, object_bytes, part, encryption } =
-            facts;
+    pub(super) fn new(facts: &ObjectFacts<'_>, put: ExtentId, begun: u32, before: u64) -> Self {
+        let ObjectFacts {
+            tenant,
+            tenant_created_ms,
+            bucket,
+            key,
+            geometry,
+            object_bytes,
+            part,
+            ref encryption,
+        } = *facts;
         let hint = ObjectHint {
             tenant: tenant.clone(),
             tenant_created_ms,
@@ -95,9 +103,9 @@ mod tests {
             geometry,
             object_bytes: Some(600_000),
             part: None,
-            encryption: &Bytes::from_static(b"key"),
+            encryption: Bytes::from_static(b"key"),
         };
-        let mut back_references = BackReferences::new(facts, ExtentId(9), 1, 262_144);
+        let mut back_references = BackReferences::new(&facts, ExtentId(9), 1, 262_144);
         let digests = [1, 2].map(|byte| {
             let stripe = Bytes::from(vec![byte; 262_144]);
             StripeDigests::of(&Codec::new(geometry), &stripe).unwrap()

@@ -17,6 +17,7 @@ use proto::{
 use super::back_references::BackReferences;
 use super::choice::Choice;
 use super::detour::Detour;
+use super::parts::Due;
 use super::progress::Progress;
 use super::shard::{SMALL_SHARD_BYTES, ShardDone, ShardWrite, Unsent};
 use crate::error::{PutError, Reasons};
@@ -38,6 +39,8 @@ pub(super) struct Limits {
     pub(super) timeout: Duration,
     /// Whether to try another group while all stripes of the extent are still in memory.
     pub(super) may_restart: bool,
+    /// The end of the part that has the extent.
+    pub(super) due: Due,
 }
 
 /// The written part of an extent.
@@ -54,6 +57,8 @@ pub(super) enum End {
     Source,
     /// The extent has its maximum length.
     Full,
+    /// The part that has the extent is due.
+    Due,
     /// Shards are overdue in this group. The stripes in memory must be written under this lease.
     Overdue(GroupId, WriteLease),
     /// Too few disks stored the shards. The stripes in memory must be written to another group.
@@ -90,12 +95,14 @@ pub(super) struct ExtentWriter<'a, E: Env> {
     refreshes: u32,
     reasons: Vec<String>,
     misses_node: bool,
+    /// The extent takes no further stripe from the source.
+    is_due: bool,
 }
 
 enum Event {
     Stripe(Option<Result<Bytes, PutError>>),
     Shard(ShardDone),
-    Laggards,
+    Timer,
     Detour(WriteLease),
 }
 
@@ -125,6 +132,7 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
             refreshes: 0,
             reasons: Vec::new(),
             misses_node: false,
+            is_due: false,
         }
     }
 
@@ -155,13 +163,21 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
                 self.begin(bytes)?.into_iter().for_each(|shard| writes.push(write(shard)));
                 continue;
             }
-            let read = has_room && !stripes.is_terminated();
-            if self.window.is_empty() && !read {
-                return self.finish(if is_full { End::Full } else { End::Source });
-            }
-            let laggards_due = self.progress.laggards_due(self.limits.timeout);
+            let now = clock.now();
+            self.is_due |= self.limits.due.has_come(now);
+            let read = has_room && !self.is_due && !stripes.is_terminated();
+            let timer = if !self.window.is_empty() {
+                self.progress.laggards_due(self.limits.timeout)
+            } else if read {
+                self.limits.due.patience(now).map(|patience| now.after(patience))
+            } else if stripes.is_terminated() && backlog.is_empty() {
+                return self.finish(End::Source);
+            } else {
+                let end = if self.is_due { End::Due } else { End::Full };
+                return self.finish(end);
+            };
             let lease = detour.find(&self.group, self.progress.awaited().filter(|_| self.limits.may_restart));
-            let event = next_event(clock, stripes, read, &mut writes, laggards_due, lease);
+            let event = next_event(clock, stripes, read, &mut writes, timer, lease);
             let broken = match idle.wait(clock, event).await? {
                 Event::Stripe(None) => false,
                 Event::Stripe(Some(bytes)) => {
@@ -176,7 +192,11 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
                     }
                     ShardOutcome::Broken => true,
                 },
-                Event::Laggards => self.give_up_laggards(),
+                Event::Timer if self.window.is_empty() => {
+                    self.is_due = true;
+                    false
+                }
+                Event::Timer => self.give_up_laggards(),
                 Event::Detour(lease) => {
                     self.give_back(backlog);
                     let end = End::Overdue(self.group.id, lease);
@@ -293,6 +313,8 @@ impl<'a, E: Env> ExtentWriter<'a, E> {
             }
         };
         let moved = fresh.changed_since(self.epoch);
+        // Once its stripes are committed, the cluster fills the slot, and a further move does no harm.
+        self.is_due |= !moved.is_empty() && self.limits.due.may_come_early();
         for slot in moved.iter() {
             self.fail(StripeIndex(0), slot, "the slot moved to another disk");
         }
@@ -376,7 +398,7 @@ async fn next_event<C, S, F>(
     stripes: &mut S,
     read: bool,
     writes: &mut FuturesUnordered<F>,
-    laggards_due: Option<env::Monotonic>,
+    timer: Option<env::Monotonic>,
     detour: impl Future<Output = WriteLease>,
 ) -> Event
 where
@@ -388,7 +410,7 @@ where
         biased;
         Some(done) = writes.next(), if !writes.is_empty() => Event::Shard(done),
         stripe = stripes.next(), if read => Event::Stripe(stripe),
-        () = clock.sleep_until(laggards_due.unwrap_or_default()), if laggards_due.is_some() => Event::Laggards,
+        () = clock.sleep_until(timer.unwrap_or_default()), if timer.is_some() => Event::Timer,
         lease = detour => Event::Detour(lease),
     }
 }

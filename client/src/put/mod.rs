@@ -5,11 +5,13 @@
 //! extent. When too few disks store their shards, the stripes that are still in memory begin another extent in
 //! another group. One commit at the end makes the whole object visible. The commit names the slots that miss
 //! shards, including the slots that moved during the put. While shards are overdue, a [`Detour`] looks for a better group.
+//! A slow put commits [`Parts`] on its way.
 
 mod back_references;
 mod choice;
 mod detour;
 mod extent;
+pub(crate) mod parts;
 mod progress;
 pub(crate) mod shard;
 
@@ -17,6 +19,8 @@ use std::collections::VecDeque;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::fmt::Display;
 use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -42,6 +46,7 @@ use back_references::{BackReferences, ObjectFacts};
 use choice::{BadPlaces, Choice, choose};
 use detour::Detour;
 use extent::{End, ExtentWriter, Limits, Written, slots_missing};
+use parts::{Due, Parts};
 
 /// Number of consecutive extents without any written stripe, before the put fails.
 const FAILED_EXTENTS_MAX: u32 = 6;
@@ -55,6 +60,8 @@ const RESTARTS_MAX: u32 = 3;
 const BACK_OFF: BackOff = BackOff::new(Duration::from_millis(500), Duration::from_secs(2));
 /// Number of commits that are refused because groups changed, before the put fails.
 const STALE_COMMITS_MAX: u32 = 4;
+/// A lease that has waited this long for the first stripe is requested again.
+const LEASE_AGE_MAX: Duration = Duration::from_mins(1);
 /// Maximum number of groups that are avoided.
 const AVOID_MAX: usize = 64;
 /// Maximum length of a short object. Its bytes stay in memory until its commit, so that it can be written again.
@@ -62,7 +69,7 @@ const SHORT_BYTES_MAX: usize = 1 << 20;
 
 /// One put.
 pub(crate) struct Put<'a, E: Env> {
-    session: &'a Session<E>,
+    session: &'a Arc<Session<E>>,
     tenant: &'a TenantName,
     bucket: &'a BucketName,
     key: &'a ObjectKey,
@@ -79,13 +86,18 @@ enum Size {
     Known(u64),
     /// The source has given this many bytes so far.
     AtLeast(u64),
+    /// This size only selects the kind of group for a further extent. It says nothing about quotas.
+    OfKind(u64),
 }
 
 /// The written bytes of an object.
 #[derive(Default)]
 struct Body {
     inline: Bytes,
+    /// The extents that are not committed yet.
     extents: Vec<wire::Extent>,
+    /// The missing slots of the other extents.
+    slots_missing: usize,
     below_policy: bool,
     size: u64,
     crc32c: u32,
@@ -96,9 +108,18 @@ struct Body {
     is_lease_kept: bool,
 }
 
+/// The stripes of a source.
+struct Stripes<'a, S> {
+    stream: S,
+    /// Stripes that were read, but not written.
+    backlog: VecDeque<Bytes>,
+    /// The checksum of all stripes that were read.
+    crc32c: &'a AtomicU32,
+}
+
 impl<'a, E: Env> Put<'a, E> {
     pub(crate) fn new(
-        session: &'a Session<E>,
+        session: &'a Arc<Session<E>>,
         tenant: &'a TenantName,
         bucket: &'a BucketName,
         key: &'a ObjectKey,
@@ -129,15 +150,25 @@ impl<'a, E: Env> Put<'a, E> {
         Self { encryption, ..self }
     }
 
-    /// Runs the put. `facts` is awaited after the end of the source and before the commit.
-    pub(crate) async fn run<S, F>(self, source: S, facts: F) -> Result<(Receipt, wire::Versioning), PutError>
+    /// Runs the put. `facts` is awaited after the end of the source and before the commit. Without `parts`, the put has a single
+    /// commit, however long it takes.
+    pub(crate) async fn run<S, F>(
+        self,
+        source: S,
+        mut parts: Option<Parts<'_, E>>,
+        facts: F,
+    ) -> Result<(Receipt, wire::Versioning), PutError>
     where
         S: Source,
         F: Future<Output = Result<Option<wire::S3Facts>, SourceError>> + Send,
     {
-        let mut body = self.store(source, true).await?;
+        let mut body = self.store(source, true, parts.as_mut()).await?;
         body.facts = self.moving(async { Ok(facts.await?) }).await?;
-        self.commit(body).await
+        match parts.filter(Parts::has_upload) {
+            // Few puts get here, so the others need no room for this future.
+            Some(parts) => Box::pin(parts.complete(&self, body)).await,
+            None => self.commit(body).await,
+        }
     }
 
     /// Runs the put up to its commit.
@@ -146,12 +177,18 @@ impl<'a, E: Env> Put<'a, E> {
         purpose: Purpose,
         source: S,
     ) -> Result<Stored, PutError> {
-        let Body { inline, extents, size, crc32c, .. } = Self { purpose, ..self }.store(source, true).await?;
+        let Body { inline, extents, size, crc32c, .. } =
+            Self { purpose, ..self }.store(source, true, None).await?;
         Ok(Stored { inline, extents, size, crc32c })
     }
 
     /// Writes all bytes of the source. In its first attempt, a short object may use a kept lease.
-    async fn store<S: Source>(&self, source: S, is_first: bool) -> Result<Body, PutError> {
+    async fn store<S: Source>(
+        &self,
+        source: S,
+        is_first: bool,
+        parts: Option<&mut Parts<'_, E>>,
+    ) -> Result<Body, PutError> {
         let mut feed = Feed::new(source, self.idle.clone());
         let mut early = None;
         if let Some(bytes) = self.options.size_hint.filter(|bytes| *bytes > INLINE_BYTES_MAX as u64) {
@@ -166,7 +203,8 @@ impl<'a, E: Env> Put<'a, E> {
             feed.begin_with(first_bytes, bytes);
         }
         // Parts are never inline, because an upload joins the extents of its parts.
-        if self.part.is_none() && self.moving(feed.ends_within(INLINE_BYTES_MAX)).await? {
+        let is_part = self.part.is_some() || parts.as_ref().is_some_and(|parts| parts.has_upload());
+        if !is_part && self.moving(feed.ends_within(INLINE_BYTES_MAX)).await? {
             let inline = self.moving(feed.stripe(INLINE_BYTES_MAX)).await?.unwrap_or_default();
             let (size, crc32c) = feed.totals();
             return Ok(Body { inline, size, crc32c, ..Body::default() });
@@ -186,19 +224,24 @@ impl<'a, E: Env> Put<'a, E> {
         let geometry = lease.offered(is_small).first().ok_or_else(no_group)?.geometry();
         // A small object has been read to its end.
         let object_bytes = if is_small { Some(feed.totals().0) } else { self.options.size_hint };
-        let Self { tenant, bucket, key, part, ref encryption, .. } = *self;
+        let Self { tenant, bucket, key, part, .. } = *self;
+        let encryption = self.encryption.clone();
         let tenant_created_ms = lease.tenant_created_ms;
-        let facts =
+        let mut facts =
             ObjectFacts { tenant, tenant_created_ms, bucket, key, geometry, object_bytes, part, encryption };
+        parts.iter().for_each(|parts| parts.describe(&mut facts));
         let mut body = Body { again, is_lease_kept, ..Body::default() };
         {
             let stripe_bytes = geometry.stripe_bytes();
-            let stripes = unfold(&mut feed, move |feed| async move {
+            let crc32c = &AtomicU32::new(0);
+            let stream = unfold(&mut feed, move |feed| async move {
                 let stripe = feed.stripe(stripe_bytes).await.transpose()?;
+                crc32c.store(feed.returned_crc32c(), Ordering::Relaxed);
                 Some((stripe, feed))
             });
-            let stripes = pin!(stripes.fuse());
-            self.write(lease, is_small, facts, stripes, &mut body).await?;
+            let stream = pin!(stream.fuse());
+            let stripes = Stripes { stream, backlog: VecDeque::new(), crc32c };
+            self.write(lease, is_small, facts, stripes, &mut body, parts.filter(|_| !is_small)).await?;
         }
         (body.size, body.crc32c) = feed.totals();
         Ok(body)
@@ -239,35 +282,47 @@ impl<'a, E: Env> Put<'a, E> {
         &self,
         mut lease: WriteLease,
         is_small: bool,
-        facts: ObjectFacts<'_>,
-        mut stripes: S,
+        mut facts: ObjectFacts<'_>,
+        mut stripes: Stripes<'_, S>,
         body: &mut Body,
+        mut parts: Option<&mut Parts<'_, E>>,
     ) -> Result<(), PutError>
     where
         S: Stream<Item = Result<Bytes, PutError>> + FusedStream + Unpin + Send,
     {
-        let size = Size::Known(lease.size_of_kind(is_small));
+        let size = Size::OfKind(lease.size_of_kind(is_small));
         let (mut begun, mut put_id) = (0, None);
-        let mut backlog = VecDeque::new();
         let mut avoid: Vec<GroupId> = Vec::new();
         let clock = self.session.env.clock();
         let (mut fruitless, mut awaits_node_until) = (0, None);
+        // The time of the first lease of the uncommitted extents.
+        let mut since = clock.now();
+        if !self.await_stripe(&mut stripes).await? {
+            return Ok(());
+        }
+        if clock.now().since(since) > LEASE_AGE_MAX {
+            lease = self.open(size, &[]).await?;
+        }
         loop {
+            since = if body.extents.is_empty() { clock.now() } else { since };
+            let due =
+                parts.as_ref().map_or(Due::default(), |parts| parts.due(self.session, since, lease.level));
             let offered = if is_small { lease.small_groups } else { lease.groups };
             let may_restart = fruitless < RESTARTS_MAX;
             let choice = self.choose(offered, facts.geometry, &avoid, may_restart).ok_or_else(no_group)?;
-            let limits =
-                Limits { idle: self.idle.clone(), timeout: self.session.options.shard_timeout, may_restart };
+            let timeout = self.session.options.shard_timeout;
+            let limits = Limits { idle: self.idle.clone(), timeout, may_restart, due };
             let id = self.session.extent_id(lease.granted);
             let before = body.extents.iter().map(|extent| extent.length).sum();
-            let back_references = BackReferences::new(facts, *put_id.get_or_insert(id), begun, before);
+            let first = *put_id.get_or_insert(id);
+            let back_references = BackReferences::new(&facts, first, begun, before);
             begun += 1;
             let tag = TenantTag::of(self.tenant);
             let writer =
                 ExtentWriter::new(self.session, tag, lease.token, id, choice, back_references, limits);
             let detour = Detour { put: self, is_small, size, has_moved: !avoid.is_empty() };
             let Written { extent, below_policy, end } =
-                writer.run(&mut stripes, &mut backlog, detour).await?;
+                writer.run(&mut stripes.stream, &mut stripes.backlog, detour).await?;
             (fruitless, awaits_node_until) =
                 if extent.is_some() { (0, None) } else { (fruitless + 1, awaits_node_until) };
             if matches!(end, End::Broken { misses_node: true, .. }) {
@@ -279,10 +334,25 @@ impl<'a, E: Env> Put<'a, E> {
             body.extents.extend(extent);
             match end {
                 End::Source => return Ok(()),
-                End::Full => match self.moving_next(&mut stripes, &backlog).await? {
-                    Some(stripe) => backlog.extend(stripe),
-                    None => return Ok(()),
-                },
+                End::Full | End::Due => {
+                    let patience = if matches!(end, End::Due) {
+                        Some(Duration::ZERO)
+                    } else {
+                        due.patience(clock.now())
+                    };
+                    if let Some((parts, patience)) = parts.as_mut().zip(patience)
+                        && let Some(crc32c) = self.ends_part(&mut stripes, patience).await?
+                    {
+                        Box::pin(parts.checkpoint(self, body, crc32c, (first, since))).await?;
+                        if body.extents.is_empty() {
+                            parts.describe(&mut facts);
+                            (begun, put_id) = (0, None);
+                        }
+                    }
+                    if !self.await_stripe(&mut stripes).await? {
+                        return Ok(());
+                    }
+                }
                 End::Overdue(group, better) => {
                     self.leave(group, &"shards are overdue", &mut avoid);
                     lease = better;
@@ -331,24 +401,37 @@ impl<'a, E: Env> Put<'a, E> {
         }
     }
 
-    /// Looks for more bytes after a full extent. Returns `None` at the end of the source, and `Some(None)` when
-    /// the backlog has the next bytes already.
-    async fn moving_next<S>(
-        &self,
-        stripes: &mut S,
-        backlog: &VecDeque<Bytes>,
-    ) -> Result<Option<Option<Bytes>>, PutError>
+    /// Waits until the backlog has a stripe. Returns false at the end of the source. Dropping the future loses nothing.
+    async fn await_stripe<S>(&self, stripes: &mut Stripes<'_, S>) -> Result<bool, PutError>
     where
         S: Stream<Item = Result<Bytes, PutError>> + FusedStream + Unpin + Send,
     {
-        if !backlog.is_empty() {
-            return Ok(Some(None));
+        if stripes.backlog.is_empty() {
+            let next = self.moving(async { stripes.stream.next().await.transpose() }).await?;
+            stripes.backlog.extend(next);
         }
-        if stripes.is_terminated() {
+        Ok(!stripes.backlog.is_empty())
+    }
+
+    /// Decides between two extents whether a part ends there. It does if the source has not ended, and the `patience` for the next
+    /// stripe has run out. Returns the checksum of the written stripes then.
+    async fn ends_part<S>(
+        &self,
+        stripes: &mut Stripes<'_, S>,
+        patience: Duration,
+    ) -> Result<Option<u32>, PutError>
+    where
+        S: Stream<Item = Result<Bytes, PutError>> + FusedStream + Unpin + Send,
+    {
+        if !stripes.backlog.is_empty() {
             return Ok(None);
         }
-        let next = async { stripes.next().await.transpose() };
-        Ok(self.moving(next).await?.map(Some))
+        let crc32c = stripes.crc32c.load(Ordering::Relaxed);
+        let ends = match self.session.env.clock().timeout(patience, self.await_stripe(stripes)).await {
+            Ok(has_more) => has_more? && patience.is_zero(),
+            Err(env::Elapsed) => true,
+        };
+        Ok(ends.then_some(crc32c))
     }
 
     /// Requests a lease for an object. Groups and disks that failed are avoided, unless no group would be left.
@@ -364,7 +447,7 @@ impl<'a, E: Env> Put<'a, E> {
         late_disks: Vec<u32>,
     ) -> Result<WriteLease, PutError> {
         let is_late = !late_disks.is_empty();
-        let (Size::Known(bytes_hint) | Size::AtLeast(bytes_hint)) = size;
+        let (Size::Known(bytes_hint) | Size::AtLeast(bytes_hint) | Size::OfKind(bytes_hint)) = size;
         let call = wire::OpenPut {
             tenant: self.tenant.to_string(),
             bucket: self.bucket.to_string(),
@@ -372,7 +455,7 @@ impl<'a, E: Env> Put<'a, E> {
             size_unknown: matches!(size, Size::AtLeast(_)),
             avoid_groups: avoid.iter().map(|group| group.0).collect(),
             avoid_disks: self.session.failed_disks(),
-            key: self.key.as_bytes().clone(),
+            key: if matches!(size, Size::OfKind(_)) { Bytes::new() } else { self.key.as_bytes().clone() },
             part: self.part_of(),
             for_vault: self.purpose == Purpose::Vault,
             is_restore: self.purpose == Purpose::Restore,
@@ -398,58 +481,73 @@ impl<'a, E: Env> Put<'a, E> {
             granted: Timestamp::from_millis(reply.granted_ms),
             tenant_created_ms: reply.tenant_created_ms,
             token: reply.grant,
+            level: reply.level,
             small_bytes_max: reply.small_bytes_max as usize,
             small_groups: parse(reply.small_groups)?,
             groups: parse(reply.groups)?,
         })
     }
 
-    /// Makes the object visible. When the commit is refused because slots of a group moved, the client commits
-    /// again and names these slots as missing, as long as enough slots remain. Otherwise a short object is written again.
+    /// Makes the object visible. A short object is written again if too many of its slots have moved.
     async fn commit(&self, mut body: Body) -> Result<(Receipt, wire::Versioning), PutError> {
-        let mut command_id = self.session.command_id();
-        for _ in 0..STALE_COMMITS_MAX {
-            let call = self.commit_call(&body, command_id);
-            let (error, may_repeat) = match self.session.ask_within(call, self.idle.limit).await {
-                Ok(reply) => return Ok((receipt(&reply, &body), reply.versioning())),
-                Err(Error::Refused(failure)) if failure.code == ErrorCode::StaleEpoch => {
-                    match self.mark_moved(&mut body.extents, &failure).await {
-                        Ok(()) => continue,
-                        Err(error @ PutError::PlacementChanged(_)) => (error, true),
-                        Err(error) => return Err(error),
-                    }
-                }
-                Err(error) => {
-                    // The bucket may have been created anew, with another profile, since its lease was kept.
-                    let may_repeat = body.is_lease_kept && is_invalid(&error);
-                    (commit_error(error), may_repeat)
-                }
+        loop {
+            let call = wire::CommitObject {
+                precondition: self.options.precondition.to_wire(),
+                size: body.size,
+                crc32c: body.crc32c,
+                content_type: self.options.content_type.clone(),
+                user_metadata: self.options.user_metadata.clone(),
+                inline: body.inline.clone(),
+                s3: body.facts.take(),
+                part: self.part_of(),
+                ..self.new_commit()
             };
+            let facts = body.again.as_ref().and_then(|_| call.s3.clone());
+            let error = match self.send(call, &mut body.extents).await {
+                Ok(reply) => return Ok((receipt(&reply, &body), reply.versioning())),
+                Err(error) => error,
+            };
+            // The bucket may have been created anew, with another profile, since its lease was kept.
+            let may_repeat =
+                matches!(error, PutError::PlacementChanged(_)) || body.is_lease_kept && is_invalid(&error);
             self.session.leases().forget(self.tenant, self.bucket);
             let Some(source) = body.again.take().filter(|_| may_repeat) else { return Err(error) };
-            body = Body { facts: body.facts, ..self.store(source, false).await? };
-            command_id = self.session.command_id();
+            body = Body { facts, ..self.store(source, false, None).await? };
         }
-        let text = "groups kept changing";
-        Err(PutError::PlacementChanged(Failure::new(ErrorCode::StaleEpoch, text)))
     }
 
-    fn commit_call(&self, body: &Body, command_id: CommandId) -> wire::CommitObject {
+    /// A commit with a new id, and without content.
+    fn new_commit(&self) -> wire::CommitObject {
         wire::CommitObject {
             tenant: self.tenant.to_string(),
             bucket: self.bucket.to_string(),
             key: self.key.as_bytes().clone(),
-            command_id: command_id.to_wire(),
-            precondition: self.options.precondition.to_wire(),
-            size: body.size,
-            crc32c: body.crc32c,
-            content_type: self.options.content_type.clone(),
-            user_metadata: self.options.user_metadata.clone(),
-            inline: body.inline.clone(),
-            extents: body.extents.clone(),
-            s3: body.facts.clone(),
-            part: self.part_of(),
+            command_id: self.session.command_id().to_wire(),
+            ..Default::default()
         }
+    }
+
+    /// Commits the extents. When that is refused because slots of a group moved, the client commits again and names these slots as
+    /// missing, as long as enough slots remain.
+    async fn send(
+        &self,
+        call: wire::CommitObject,
+        extents: &mut [wire::Extent],
+    ) -> Result<wire::CommitObjectReply, PutError> {
+        // No slot can move under a commit without extents, so it needs no copy.
+        if extents.is_empty() {
+            return self.session.ask_within(call, self.idle.limit).await.map_err(commit_error);
+        }
+        for _ in 0..STALE_COMMITS_MAX {
+            let call = wire::CommitObject { extents: extents.to_vec(), ..call.clone() };
+            match self.session.ask_within(call, self.idle.limit).await {
+                Err(Error::Refused(failure)) if failure.code == ErrorCode::StaleEpoch => {
+                    self.mark_moved(extents, &failure).await?;
+                }
+                other => return other.map_err(commit_error),
+            }
+        }
+        Err(PutError::PlacementChanged(Failure::new(ErrorCode::StaleEpoch, "groups kept changing")))
     }
 
     fn part_of(&self) -> Option<wire::PartOf> {
@@ -498,8 +596,8 @@ fn with_moved(extent: &wire::Extent, group: &Group) -> Option<u32> {
 }
 
 /// Returns true if the metadata service refuses the commit as it is.
-fn is_invalid(error: &Error) -> bool {
-    matches!(error, Error::Refused(failure) if failure.code == ErrorCode::InvalidRequest)
+fn is_invalid(error: &PutError) -> bool {
+    matches!(error, PutError::Service(Error::Refused(failure)) if failure.code == ErrorCode::InvalidRequest)
 }
 
 fn no_group() -> PutError {
@@ -507,7 +605,7 @@ fn no_group() -> PutError {
     Error::Refused(Failure::new(ErrorCode::NoLegalPlace, text)).into()
 }
 
-fn commit_error(error: Error) -> PutError {
+pub(crate) fn commit_error(error: Error) -> PutError {
     match error {
         Error::Refused(failure) if failure.code == ErrorCode::PreconditionFailed => {
             PutError::PreconditionFailed(failure)

@@ -90,10 +90,17 @@ impl<E: DaemonEnv> ServerState<E> {
         self.propose_as(action, command).await
     }
 
-    /// Removes the fields that a request may have, but the log must not have at the cluster's level.
+    /// Fills in defaults, and removes the fields that a request may have, but the log must not have at the cluster's level.
     async fn known_to_all(&self, mut action: Action) -> Result<Action, Failure> {
         if let Action::AddAccessKey(wire::AddAccessKey { key: Some(key), .. }) = &mut action {
             *key = std::mem::take(key).into_new();
+        }
+        if let Action::CreateBucket(create) = &mut action
+            && create.profile.is_empty()
+        {
+            self.raft.linearize().await?;
+            create.profile =
+                self.read_local(|state| state.default_profile(&create.tenant, &create.bucket))?;
         }
         let is_early = || self.read_local(MetaState::level) < Level::RECHECKS;
         if action.level() >= Level::RECHECKS && is_early() {

@@ -6,62 +6,46 @@
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use client::{Source, SourceError};
-use env::{AlignedBuf, Clock, Env};
+use env::AlignedBuf;
 
 use super::segments::{FULL_BYTES, PLAIN_BYTES, SegmentKey, TAG_BYTES};
 use super::{Cipher, DataKey, StreamKey, length};
 
 /// The longest piece, which is the largest size of the pool.
 const PIECE_BYTES_MAX: usize = 8 << 20;
-/// After this time a piece ends with its next segment, so that the parts of a slow put can end in time.
-const COLLECT_FOR: Duration = Duration::from_secs(2);
 
 /// A source whose bytes are encrypted, if the object has a key.
-pub(crate) struct Encrypted<E, S> {
+pub(crate) struct Encrypted<S> {
     source: S,
-    encryptor: Option<Box<(E, Encryptor)>>,
-    /// The number of bytes returned so far.
-    pub(crate) offset: u64,
+    encryptor: Option<Box<Encryptor>>,
 }
 
-impl<E: Env, S> Encrypted<E, S> {
+impl<S> Encrypted<S> {
     /// A whole stream. Also converts the hint of its plain size into a hint of its stored size.
-    pub(crate) fn new(
-        env: &E,
-        source: S,
-        key: Option<&DataKey>,
-        salt: u64,
-        size: Option<u64>,
-    ) -> (Self, Option<u64>) {
+    pub(crate) fn new(source: S, key: Option<&DataKey>, salt: u64, size: Option<u64>) -> (Self, Option<u64>) {
         let size = size.map(|size| key.map_or(size, |key| key.cipher.stored_size(size)));
         let encryptor = key.map(|key| Encryptor::new(&key.cipher, salt, 0..size.unwrap_or(u64::MAX), true));
-        (Self::with(env, source, encryptor), size)
+        (Self::with(source, encryptor), size)
     }
 
-    pub(super) fn with(env: &E, source: S, encryptor: Option<Encryptor>) -> Self {
-        Self { source, encryptor: encryptor.map(|encryptor| Box::new((env.clone(), encryptor))), offset: 0 }
+    pub(super) fn with(source: S, encryptor: Option<Encryptor>) -> Self {
+        Self { source, encryptor: encryptor.map(Box::new) }
     }
 }
 
-impl<E: Env, S: Source> Source for Encrypted<E, S> {
+impl<S: Source> Source for Encrypted<S> {
     async fn read(&mut self, max: usize) -> Result<Option<Bytes>, SourceError> {
-        let piece = match self.encryptor.as_deref_mut() {
-            Some((env, encryptor)) => {
-                let deadline = env.clock().now().after(COLLECT_FOR);
-                Box::pin(encryptor.read(&mut self.source, max, || env.clock().now() >= deadline)).await?
-            }
-            None => self.source.read(max).await?,
-        };
-        self.offset += piece.as_ref().map_or(0, |piece| piece.len() as u64);
-        Ok(piece)
+        match &mut self.encryptor {
+            Some(encryptor) => Box::pin(encryptor.read(&mut self.source, max)).await,
+            None => self.source.read(max).await,
+        }
     }
 
     fn count_progress_in(&mut self, counter: &Arc<AtomicU64>) {
-        if let Some((_, encryptor)) = self.encryptor.as_deref_mut() {
+        if let Some(encryptor) = &mut self.encryptor {
             encryptor.input.progress = Some(counter.clone());
         }
     }
@@ -96,7 +80,6 @@ impl Encryptor {
         &mut self,
         source: &mut impl Source,
         max: usize,
-        is_late: impl Fn() -> bool,
     ) -> Result<Option<Bytes>, SourceError> {
         let key = match &self.key {
             StreamKey::Segments(key) => key,
@@ -115,7 +98,7 @@ impl Encryptor {
             for segment in buffer.as_mut_slice().chunks_mut(FULL_BYTES) {
                 filled +=
                     self.input.seal_next(source, key, self.stored.start + filled as u64, segment).await?;
-                if self.input.has_ended || is_late() {
+                if self.input.has_ended {
                     break;
                 }
             }

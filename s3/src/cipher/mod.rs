@@ -21,7 +21,6 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use client::Source;
-use env::Env;
 use proto::wire::{Encryption, S3Facts};
 
 use crate::digest::md5;
@@ -109,15 +108,14 @@ impl Cipher {
     ///
     /// The piece begins at the border of a segment, and ends at one unless it ends the stream. A repeated call must get the same
     /// bytes: two different texts under one key, salt and offset reveal their difference, and allow forgeries.
-    pub fn encrypt<E: Env, S: Source>(
+    pub fn encrypt<S: Source>(
         &self,
-        env: &E,
         source: S,
         salt: u64,
         stored: Range<u64>,
         ends_stream: bool,
-    ) -> impl Source + use<E, S> {
-        Encrypted::with(env, source, Some(Encryptor::new(self, salt, stored, ends_stream)))
+    ) -> impl Source + use<S> {
+        Encrypted::with(source, Some(Encryptor::new(self, salt, stored, ends_stream)))
     }
 
     /// Begins to decrypt the range `plain` of an object, or all of it. `facts` are the stored ones of a get.

@@ -18,9 +18,9 @@ pub(crate) struct DataKey {
 }
 
 impl DataKey {
-    /// The encryption parameters that are stored with the shards of a part: its salt, and its stored offset `from` in the stream.
-    pub(crate) fn encryption_of(&self, salt: u64, from: u64) -> Bytes {
-        Encryption { salts: vec![salt], from, ..self.encryption.clone() }.encode_to_vec().into()
+    /// The encryption parameters that are stored with the shards of a part that has this salt.
+    pub(crate) fn encryption_of(&self, salt: u64) -> Bytes {
+        Encryption { salts: vec![salt], ..self.encryption.clone() }.encode_to_vec().into()
     }
 }
 

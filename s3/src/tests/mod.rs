@@ -59,9 +59,7 @@ fn access_key(ring: &KeyRing) -> AccessKey {
 /// The source gives pieces of `piece_bytes`, and the put asks for `max` bytes at a time.
 fn encrypt(mut encryptor: Encryptor, plain: &[u8], piece_bytes: usize, max: usize) -> Vec<Bytes> {
     let mut source: VecDeque<_> = plain.chunks(piece_bytes).map(Bytes::copy_from_slice).collect();
-    let read = || match pin!(encryptor.read(&mut source, max, || false))
-        .poll(&mut Context::from_waker(Waker::noop()))
-    {
+    let read = || match pin!(encryptor.read(&mut source, max)).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(piece) => piece.unwrap(),
         Poll::Pending => unreachable!("the source is in memory"),
     };

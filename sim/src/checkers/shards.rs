@@ -25,9 +25,20 @@ pub(super) const NAME: &str = "shards";
 /// Computes the shards of a commit that has succeeded, and compares them with those that nodes have acknowledged.
 pub(super) fn check_commit(state: &mut State, commit: &wire::CommitObject) -> Checked {
     let is_recorded = commit.tenant == TENANT && commit.bucket == BUCKET;
-    let Some(value) = commit.user_metadata.get(VALUE).filter(|_| is_recorded) else { return Ok(()) };
-    let value = ValueId(value.parse()?);
+    let mut value = commit.user_metadata.get(VALUE);
     let mut offset = 0;
+    if let Some(part) = &commit.part
+        && let Some((of_upload, sizes)) = state.uploads.get_mut(&part.upload)
+    {
+        sizes.insert(part.number, commit.size);
+        // The parts of a resumable upload may be replaced, so each names its offset.
+        let named =
+            commit.s3.as_ref().and_then(|facts| facts.md5.first_chunk().copied()).map(u64::from_le_bytes);
+        offset = named.unwrap_or(sizes.range(..part.number).map(|(_, size)| size).sum());
+        value = Some(of_upload);
+    }
+    let Some(value) = value.filter(|_| is_recorded) else { return Ok(()) };
+    let value = ValueId(value.parse()?);
     for extent in &commit.extents {
         let geometry =
             state.places.geometry(extent.group).ok_or("a commit names a group that no lease has named")?;

@@ -113,6 +113,7 @@ impl Session {
             let client = Client::connect(self.env.clone(), options).await.ok()?;
             let client = if self.is_gateway { client.acting_for("") } else { client };
             client.set_extent_stripes_max(tunables.extent_stripes_max);
+            client.set_part_time(tunables.part_time);
             let (tenant, bucket) = (TENANT.parse().ok()?, BUCKET.parse().ok()?);
             current.number += 1;
             current.bucket = Some(client.tenant(tenant).bucket(bucket));

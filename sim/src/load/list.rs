@@ -4,6 +4,7 @@ use client::{Bucket, ListOptions};
 use simhost::SimEnv;
 
 use super::availability::Need;
+use super::choice::key_name;
 use super::outcome;
 use super::running::{Limit, RunningKind, RunningOperation};
 use super::worker::{Service, Worker};
@@ -19,14 +20,12 @@ impl Worker {
     /// Lists the bucket or a prefix, page by page.
     pub(super) async fn list(&self, bucket: &Bucket<SimEnv>) -> Service {
         let (prefix, delimiter, page) = self.choice.listing(&self.stream);
-        let mut request =
-            PageRequest { bucket: super::workload::BUCKET, prefix, delimiter, token: bytes::Bytes::new() };
-        let mut listing = bucket.list(ListOptions {
-            prefix: request.prefix.clone(),
-            delimiter: request.delimiter.clone(),
-            page: Some(page),
-            token: bytes::Bytes::new(),
-        });
+        let all = ListOptions { prefix, delimiter, page: Some(page), token: bytes::Bytes::new() };
+        let after = self.stream.chance(200_000).then(|| key_name(self.choice.key(&self.stream)).name);
+        let options = after.and_then(|key| all.clone().after(key.as_bytes())).unwrap_or(all);
+        let ListOptions { prefix, delimiter, token, .. } = options.clone();
+        let mut request = PageRequest { bucket: super::workload::BUCKET, prefix, delimiter, token };
+        let mut listing = bucket.list(options);
         let mut retries = 0;
         for _ in 0..PAGES_MAX {
             let begun = self.begin_page(request.clone());

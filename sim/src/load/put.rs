@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use client::{Bucket, PutError, PutOptions, Receipt};
+use client::{Bucket, PutError, PutOptions, Receipt, Resumable, Resumed};
 use env::{Clock, Env};
+use futures_util::future::OptionFuture;
+use proto::wire;
 use simhost::SimEnv;
 
 use super::availability::Need;
@@ -19,6 +22,9 @@ use crate::world::excuse::Excuse;
 use crate::world::fault_class::FaultClass;
 use crate::world::process::lock;
 
+/// The share of the puts that are resumable uploads, in a million.
+const RESUMABLE_PPM: u32 = 40_000;
+
 impl Worker {
     /// Puts a new value of `size` bytes, with a random arrival pattern of its bytes.
     pub(super) async fn put(
@@ -28,6 +34,9 @@ impl Worker {
         size: u64,
         condition: Condition,
     ) -> Service {
+        if self.stream.chance(RESUMABLE_PPM) {
+            return self.put_resumably(bucket, number, size, condition).await;
+        }
         let key = key_name(number);
         let behaviour = self.choice.behaviour(&self.stream, size);
         let value = lock(&self.cluster.ledger).new_value();
@@ -64,6 +73,65 @@ impl Worker {
                 self.failed(begun, outcome::of_put(&error), &error)
             }
         }
+    }
+
+    /// Puts a new value as an upload, whose first put is given up at a random time.
+    async fn put_resumably(
+        &self,
+        bucket: &Bucket<SimEnv>,
+        number: u64,
+        size: u64,
+        condition: Condition,
+    ) -> Service {
+        let key = key_name(number);
+        let value = lock(&self.cluster.ledger).new_value();
+        let limit = self.limit(self.timeout(), size.max(1 << 20), 2 * size, 6 * self.timeout());
+        let begun = self.begin(&key, Op::Put { value, size, condition }, limit);
+        let PutOptions { user_metadata, precondition, .. } = self.put_options(value, size, condition);
+        let put = async |upload: Resumable<SimEnv>| {
+            let source = ValueSource::new(value, size, SourceBehaviour::Plain, self.env.clock().clone());
+            let offset = upload.offset();
+            upload
+                .put(
+                    source.skip(offset),
+                    PutOptions { precondition, size_hint: Some(size - offset), ..PutOptions::default() },
+                )
+                .await
+        };
+        let mut id = None;
+        let both = async {
+            let upload = bucket
+                .create_resumable(&key.name, wire::CreateUpload { user_metadata, ..Default::default() })
+                .await?;
+            let id = *id.insert(upload.id());
+            if let Ok(ended) = self
+                .env
+                .clock()
+                .timeout(Duration::from_micros(self.stream.skewed(1, 500_000)), put(upload))
+                .await
+            {
+                return ended.map(Some);
+            }
+            let Resumed::Open(upload) = bucket.resume(&key.name, id).await? else { return Ok(None) };
+            if upload.offset() > 0 {
+                self.cluster.world.probe("an upload was resumed behind its stored parts");
+            }
+            put(upload).await.map(Some)
+        };
+        match both.await {
+            Ok(Some(receipt)) => {
+                self.check_receipt(number, value, size, SourceBehaviour::Plain, &receipt);
+                begun.end(Outcome::Acknowledged(ledger_receipt(&receipt)));
+            }
+            // The first put may have completed the upload, whatever the second one is told.
+            Ok(None) => drop(begun),
+            Err(error) => {
+                self.check_put_error(&begun, &error);
+                drop(begun);
+                OptionFuture::from(id.map(|id| bucket.abort_upload(&key.name, id))).await;
+            }
+        }
+        Service::Reached
     }
 
     fn put_options(&self, value: ValueId, size: u64, condition: Condition) -> PutOptions {

@@ -3,8 +3,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use client::{Bucket, GetError, GetOptions, ObjectInfo, ObjectStream};
+use client::{Bucket, GetError, GetOptions, ObjectInfo, ObjectStream, Selection};
 use env::{Clock, Env};
+use proto::ErrorCode;
 use simhost::SimEnv;
 
 use super::availability::Need;
@@ -44,7 +45,26 @@ impl Worker {
         let limit = Limit::call(self.timeout());
         let begun = self.begin(&key, Op::Get { range: range.clone() }, limit);
         let options = GetOptions { range: range.clone(), timeout: None };
-        let mut stream = match bucket.get(&key.name, options).await {
+        let opened = match self.selection(number, range.as_ref()) {
+            Some(selection) => match bucket.select(&key.name, selection, options).await {
+                Ok(stream) if selection.version.or(selection.if_version) != Some(stream.info().version) => {
+                    self.broken(format!("{key}: {selection:?} has found {}", stream.info().version));
+                    return Service::Reached;
+                }
+                // The key has another version now, or none.
+                Err(error)
+                    if matches!(
+                        error.code(),
+                        Some(ErrorCode::NoSuchObject | ErrorCode::PreconditionFailed)
+                    ) =>
+                {
+                    return Service::Reached;
+                }
+                opened => opened,
+            },
+            None => bucket.get(&key.name, options).await,
+        };
+        let mut stream = match opened {
             Ok(stream) => stream,
             Err(error) => return self.get_failed(begun, number, range.as_ref(), &error),
         };
@@ -93,6 +113,18 @@ impl Worker {
         }
         begun.end(Outcome::Read(found));
         Service::Reached
+    }
+
+    /// Some gets ask for the version that was seen last, and name a range at its end as a suffix.
+    fn selection(&self, number: u64, range: Option<&Range<u64>>) -> Option<Selection> {
+        let (version, size) = self.seen(number);
+        let size = size.filter(|_| self.stream.chance(150_000))?;
+        let mut selection = Selection::default();
+        *if self.stream.chance(500_000) { &mut selection.version } else { &mut selection.if_version } =
+            version;
+        selection.suffix =
+            range.filter(|range| range.start < size && range.end >= size).map(|range| size - range.start);
+        Some(selection)
     }
 
     /// Gets the metadata of the object.

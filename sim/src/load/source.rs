@@ -61,6 +61,16 @@ impl<C: Clock> ValueSource<C> {
         }
     }
 
+    /// Leaves out the first bytes.
+    pub(super) fn skip(mut self, bytes: u64) -> Self {
+        while let Some(piece) =
+            self.content.next_piece(usize::try_from(bytes - self.given).unwrap_or(usize::MAX))
+        {
+            self.given += piece.len() as u64;
+        }
+        self
+    }
+
     /// The flag that is set when the source has ended.
     pub(super) fn ended(&self) -> Ended {
         self.ended.clone()

@@ -207,7 +207,7 @@ impl Worker {
     }
 
     /// The newest version of a key that was seen, and its size.
-    fn seen(&self, number: u64) -> (Option<Version>, Option<u64>) {
+    pub(super) fn seen(&self, number: u64) -> (Option<Version>, Option<u64>) {
         let seen = lock(&self.workload.seen).get(&number).copied();
         (seen.map(|(version, _)| version), seen.map(|(_, size)| size))
     }

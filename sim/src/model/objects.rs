@@ -23,12 +23,27 @@ impl State {
 
     /// A request may use a quota up, and may always replace data with data that is not larger.
     pub(super) fn exceeds_quota(&self, bucket: &BucketRow, added: Quantity, freed: Quantity) -> bool {
+        self.exceeds_quota_by(bucket, added, freed, 0)
+    }
+
+    /// Whether the request exceeds a quota by more than `credit` bytes.
+    pub(super) fn exceeds_quota_by(
+        &self,
+        bucket: &BucketRow,
+        added: Quantity,
+        freed: Quantity,
+        credit: u64,
+    ) -> bool {
         let is_over = |limit: Option<u64>, used: u64, added: u64, freed: u64| {
             added > freed && limit.is_some_and(|limit| used.saturating_add(added - freed) > limit)
         };
         let exceeds = |quota: wire::Quota, used: Quantity| {
-            is_over(quota.bytes, used.bytes, added.bytes, freed.bytes)
-                || is_over(quota.objects, used.versions, added.versions, freed.versions)
+            is_over(
+                quota.bytes.map(|limit| limit.saturating_add(credit)),
+                used.bytes,
+                added.bytes,
+                freed.bytes,
+            ) || is_over(quota.objects, used.versions, added.versions, freed.versions)
         };
         let tenant = self.names(bucket.id).0;
         bucket.quota.is_some_and(|quota| exceeds(quota, self.usage(|row| row.id == bucket.id)))

@@ -101,7 +101,8 @@ impl Replica {
         )?;
         let listed = uploads::list_uploads(machine, rows, &message!(ListUploads { tenant, bucket }))?.uploads;
         let listed = BTreeSet::from_iter(listed.iter().map(|it| &it.id));
-        same("listed uploads", listed, state.open_uploads(row.id).map(|(id, _)| id).collect())?;
+        let shown = state.open_uploads(row.id).filter(|(_, upload)| !upload.is_hidden);
+        same("listed uploads", listed, shown.map(|(id, _)| id).collect())?;
         let list = message!(ListParts { tenant, bucket, key: key.clone(), upload: upload.clone() });
         let open = state.upload(row.id, key, upload).filter(|it| it.completed_ms.is_none());
         let parts = uploads::list_parts(machine, rows, &list).ok().map(|reply| reply.parts.len());

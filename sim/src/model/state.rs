@@ -45,6 +45,7 @@ pub(crate) struct Upload {
     /// The attributes of the future object. They are empty after the completion.
     pub(crate) object: Version,
     pub(crate) completed_ms: Option<u64>,
+    pub(crate) is_hidden: bool,
 }
 
 /// The freeze, the limit and the alarm of a tenant. They outlive the tenant.
@@ -256,7 +257,13 @@ impl State {
                 set(
                     &mut self.uploads,
                     key,
-                    Upload { bucket: row.bucket, key: row.key, object, completed_ms },
+                    Upload {
+                        bucket: row.bucket,
+                        key: row.key,
+                        object,
+                        completed_ms,
+                        is_hidden: row.is_hidden,
+                    },
                     adds,
                 );
             }

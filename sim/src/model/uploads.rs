@@ -47,7 +47,13 @@ impl Step<'_> {
         self.refuse_if(is_known, InvalidRequest, "another upload has this id");
         self.decide()?;
         let object = Version::new(0, &create.content_type, &create.s3);
-        let upload = Upload { bucket: bucket.id, key: create.key.clone(), object, completed_ms: None };
+        let upload = Upload {
+            bucket: bucket.id,
+            key: create.key.clone(),
+            object,
+            completed_ms: None,
+            is_hidden: create.is_hidden,
+        };
         self.state.uploads.insert(create.command_id.clone(), upload);
         Ok(())
     }
@@ -59,16 +65,18 @@ impl Step<'_> {
         part: &wire::PartOf,
     ) -> Ruled {
         self.check_open(bucket.id, &put.key, &part.upload);
+        let mut credit = 0;
         if let Some(upload) = self.state.upload(bucket.id, &put.key, &part.upload) {
             self.check_encryption(bucket.id, upload.object.tenant_key);
+            if upload.is_hidden && self.state.level >= 4 {
+                credit = self.state.freed_by_put(bucket, &put.key).bytes;
+            }
         }
         let name = (part.upload.clone(), part.number);
         let freed = self.state.parts.get(&name).map_or(0, |part| part.0);
-        self.check_quota(
-            bucket,
-            Quantity { versions: 0, bytes: put.size },
-            Quantity { versions: 0, bytes: freed },
-        );
+        let bytes = |bytes| Quantity { versions: 0, bytes };
+        let exceeds = self.state.exceeds_quota_by(bucket, bytes(put.size), bytes(freed), credit);
+        self.refuse_if(exceeds, QuotaExceeded, "a quota has no room");
         self.decide()?;
         self.state.parts.insert(name, part_of(put.size, put.s3.clone()));
         Ok(())

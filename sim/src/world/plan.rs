@@ -148,6 +148,8 @@ pub struct Tunables {
     pub shard_timeout: Duration,
     /// The most stripes of an extent.
     pub extent_stripes_max: u64,
+    /// The longest time of a part of a put.
+    pub part_time: Duration,
     /// How long deleted objects can be restored.
     pub grace: Duration,
     /// The versions that one step of a restore handles; 0 for the default.
@@ -307,6 +309,7 @@ impl Plan {
                 timeout: Duration::from_secs(10),
                 shard_timeout: Duration::from_secs(4),
                 extent_stripes_max: u64::MAX,
+                part_time: Duration::from_mins(2),
                 grace: Duration::ZERO,
                 restore_step_versions: 0,
                 follower_reads: false,
@@ -501,6 +504,7 @@ impl Tunables {
             scale: None,
             page_max: [1, 2, 2, 3, 5, 1_000][stream.index(6)],
             extent_stripes_max: [1, 2, 5, u64::MAX][stream.fork("extents").index(4)],
+            part_time: Duration::from_millis([0, 20, 120_000, 120_000][stream.fork("parts").index(4)]),
         }
     }
 }

@@ -33,6 +33,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("the model compared a restore with the past", "no other command had changed the tenant meanwhile"),
     ("a revoked certificate was tried", "at a metadata server and at a node"),
     ("a range was read while its object was replaced", "the get and the put began at the same moment"),
+    ("an upload was resumed behind its stored parts", "its first put had been given up"),
     ("the end of an idle log was damaged", "on a copy, whose index was then rebuilt"),
     ("a pack was torn", "a power failure left only a part of its pages at the end of a log"),
     ("parts became an object", "an upload through the gateway was completed"),

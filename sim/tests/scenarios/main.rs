@@ -6,6 +6,7 @@ mod calls;
 mod catch_up;
 mod import;
 mod keys;
+mod long_puts;
 mod outlook;
 mod overdue;
 mod portal;

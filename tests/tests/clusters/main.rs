@@ -30,6 +30,7 @@ mod rehearsal;
 mod released;
 mod rights;
 mod s3;
+mod services;
 mod stalls;
 mod stores;
 mod systemd;

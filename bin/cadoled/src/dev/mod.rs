@@ -8,6 +8,7 @@ pub mod ports;
 mod process;
 mod restarts;
 mod starting;
+mod temporary;
 mod vault;
 
 use std::fs::{self, File};
@@ -46,6 +47,9 @@ pub struct Arguments {
     /// Also run a second site in DIR/vault, which is the vault of the first.
     #[arg(long)]
     vault: bool,
+    /// For tests: run no gateway, and end with the standard input. DIR must not exist, and is removed at the end.
+    #[arg(long, conflicts_with = "vault")]
+    temporary: bool,
     #[command(subcommand)]
     command: Option<Command>,
     #[command(flatten)]
@@ -102,6 +106,8 @@ enum Command {
 pub fn run(arguments: &Arguments) -> anyhow::Result<String> {
     let dir = std::path::absolute(&arguments.dir)?;
     match &arguments.command {
+        None | Some(Command::Up) if arguments.temporary => temporary::run(&dir, &arguments.shape.shape()),
+        _ if arguments.temporary => bail!("--temporary starts a new cluster: leave it out for this command"),
         None | Some(Command::Up) => up(&dir, &arguments.shape.shape(), arguments.vault),
         Some(Command::Kill { names }) => {
             let daemons = select(&dir, names)?;

@@ -1,5 +1,6 @@
 //! `clusterctl object put`.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -11,6 +12,8 @@ use os::Host;
 use proto::limits::INLINE_BYTES_MAX;
 use proto::{ObjectKey, Version, printable};
 use serde_json::{Value, json};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::Path;
 use super::many::{Outcome, Tally};
@@ -97,7 +100,44 @@ impl Arguments {
 ///
 /// When the file cannot be read, or the cluster refuses. For a tree, only errors that concern the whole tree.
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    if arguments.recursive { put_tree(session, arguments).await } else { put_one(session, arguments).await }
+    // A mistake in the name of the file is reported even if the cluster does not answer.
+    let bucket = OnceCell::new();
+    let connect = async || {
+        let found = arguments.target.bucket(session).await?;
+        Ok(bucket.get_or_init(|| found).clone())
+    };
+    let put = async {
+        if arguments.recursive {
+            put_tree(session, arguments, connect).await
+        } else {
+            put_one(session, arguments, connect).await
+        }
+    };
+    let ended = tokio::select! {
+        biased;
+        signal = stop_signal(SIGINT) => Err(signal),
+        signal = stop_signal(SIGTERM) => Err(signal),
+        signal = stop_signal(SIGHUP) => Err(signal),
+        outcome = put => Ok(outcome),
+    };
+    // Slow puts that have not ended remove their parts.
+    if let Some(bucket) = bucket.get() {
+        bucket.settle().await;
+    }
+    ended.or_else(|signal| {
+        signal_hook::low_level::emulate_default_handler(signal).map(|()| Ok(ExitCode::FAILURE))
+    })?
+}
+
+/// Waits for a signal, unless the parent process has had it ignored.
+async fn stop_signal(number: i32) -> i32 {
+    if !crate::part::is_ignored(number)
+        && let Ok(mut signal) = signal(SignalKind::from_raw(number))
+        && signal.recv().await.is_some()
+    {
+        return number;
+    }
+    std::future::pending().await
 }
 
 /// Puts files into a bucket, with the same options for all.
@@ -147,10 +187,14 @@ impl Putter {
     }
 }
 
-async fn put_one(session: &Session, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+async fn put_one(
+    session: &Session,
+    arguments: &Arguments,
+    connect: impl AsyncFn() -> anyhow::Result<Bucket<Host>>,
+) -> anyhow::Result<ExitCode> {
     let key = arguments.key()?;
     let input = Input::open(&arguments.source)?;
-    let bucket = arguments.target.bucket(session).await?;
+    let bucket = connect().await?;
     let bar = bar(key.as_str(), input.size.unwrap_or_default());
     let stored = Putter::new(session, arguments, bucket.clone(), bar.clone()).put(&key, input).await;
     bar.finish_and_clear();
@@ -190,9 +234,13 @@ fn receipt_json(key: &ObjectKey, receipt: &Receipt) -> Value {
     })
 }
 
-async fn put_tree(session: &Session, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+async fn put_tree(
+    session: &Session,
+    arguments: &Arguments,
+    connect: impl AsyncFn() -> anyhow::Result<Bucket<Host>>,
+) -> anyhow::Result<ExitCode> {
     let tree = Tree::read(&arguments.source)?;
-    let bucket = arguments.target.bucket(session).await?;
+    let bucket = connect().await?;
     let bar = bar("storing", tree.files.iter().map(|file| file.size).sum());
     let mut tally = Tally::new(bar.clone());
     for (path, error) in &tree.unreadable {

@@ -14,7 +14,6 @@ mod upload;
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::future::ready;
 use std::ops::Range;
 
 use async_trait::async_trait;
@@ -30,16 +29,16 @@ use object_store::{
     UpdateVersion,
 };
 use os::Host;
-use proto::limits::{KEY_BYTES_MAX, LIST_PAGE_MAX, NULL_VERSION};
+use proto::limits::{LIST_PAGE_MAX, NULL_VERSION};
 use proto::wire::Versioning;
-use proto::{ErrorCode, ObjectKey, Timestamp, Version};
+use proto::{ObjectKey, Timestamp, Version};
 
 use crate::get::Object;
 use crate::list::pages;
 use attributes::StoredMetadata;
 use errors::{at, elsewhere, keeps_changing, not_found, refused};
 
-/// How often a get or a copy begins while other programs replace its object.
+/// How often a get begins while other programs replace its object.
 const ATTEMPTS_MAX: u32 = 4;
 
 /// A bucket for programs that use [`ObjectStore`]: see [`Bucket::object_store`](crate::Bucket::object_store).
@@ -78,8 +77,7 @@ impl BucketStore {
         let meta = meta(&found)?;
         options.check_preconditions(&meta)?;
         if found.facts.encryption.is_some() {
-            let text = format!("object {key:?} was encrypted by an S3 gateway: read it through one");
-            return Err(object_store::Error::NotSupported { source: text.into() });
+            return Err(object_store::Error::NotSupported { source: crate::Error::Encrypted { key }.into() });
         }
         if let Some(range) = &options.range {
             let range = range.as_range(meta.size).map_err(elsewhere)?;
@@ -100,8 +98,7 @@ impl BucketStore {
 
     /// Returns the objects whose keys begin with `prefix`, from the first key after `offset`.
     fn metas(&self, prefix: Bytes, offset: &str) -> BoxStream<'static, Result<ObjectMeta>> {
-        let Some(token) = first_token(&prefix, offset) else { return empty().boxed() };
-        let pages = pages(&self.0, ListOptions { prefix, token, ..ListOptions::default() });
+        let pages = pages(&self.0, ListOptions { prefix, ..ListOptions::default() }.after(offset.as_bytes()));
         let metas = |page: S3ObjectPage| iter(page.objects.into_iter().map(|object| meta(&object)));
         pages.map_ok(metas).map_err(elsewhere).try_flatten().boxed()
     }
@@ -133,7 +130,7 @@ impl ObjectStore for BucketStore {
         };
         let pieces: VecDeque<Bytes> = payload.into_iter().collect();
         let key = key(location)?;
-        let put = self.0.put_with_facts(&key, pieces, put, Bytes::new(), ready(Ok(facts)));
+        let put = self.0.put_described(&key, pieces, put, facts);
         let (receipt, versioning) = put.await.map_err(|error| refused(location, is_create, error))?;
         Ok(put_result(receipt.version, versioning))
     }
@@ -192,8 +189,8 @@ impl ObjectStore for BucketStore {
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
         let (prefix, delimiter) = (folder(prefix), Bytes::from_static(b"/"));
         let mut all = S3ObjectPage::default();
-        let Some(token) = first_token(&prefix, "") else { return list_result(&all) };
-        let mut listing = self.0.list(ListOptions { prefix, delimiter, token, page: None });
+        let options = ListOptions { prefix, delimiter, ..ListOptions::default() }.after(b"");
+        let Some(mut listing) = options.map(|options| self.0.list(options)) else { return list_result(&all) };
         while let Some(page) = listing.next_s3_page().await.map_err(elsewhere)? {
             all.objects.extend(page.objects);
             all.prefixes.extend(page.prefixes);
@@ -203,21 +200,12 @@ impl ObjectStore for BucketStore {
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
         let is_create = matches!(options.mode, CopyMode::Create);
-        let precondition = if is_create { Precondition::IfAbsent } else { Precondition::None };
-        for _ in 0..ATTEMPTS_MAX {
-            let mut object = self.describe(from, None).await?;
-            object.facts.lock = None;
-            let Err(error) = self.0.copy(&key(to)?, &self.0, object, precondition).await else {
-                return Ok(());
-            };
-            // The cluster gives one code for a target that exists and for a source that was replaced meanwhile.
-            let is_source_replaced = error.code() == Some(ErrorCode::PreconditionFailed)
-                && !(is_create && self.describe(to, None).await.is_ok());
-            if !is_source_replaced {
-                return Err(refused(to, is_create, error));
-            }
+        let copy = crate::Bucket::new(self.0.clone()).copy(from.as_ref(), to.as_ref());
+        match if is_create { copy.if_absent() } else { copy }.await {
+            Ok(_) => Ok(()),
+            Err(error @ crate::Error::Get(_)) => Err(at(from, error)),
+            Err(error) => Err(refused(to, is_create, error)),
         }
-        Err(keeps_changing(from))
     }
 }
 
@@ -230,12 +218,14 @@ impl PaginatedListStore for BucketStore {
     ) -> Result<PaginatedListResult> {
         let prefix = Bytes::copy_from_slice(prefix.unwrap_or_default().as_bytes());
         let delimiter = options.delimiter.unwrap_or_default().into_owned().into();
-        let first = || first_token(&prefix, &options.offset.unwrap_or_default());
-        let page = match options.page_token.map(Bytes::from).or_else(first) {
-            Some(token) => {
-                let mut listing =
-                    self.0.list(ListOptions { prefix, delimiter, page: options.max_keys, token });
-                listing.next_s3_page().await.map_err(elsewhere)?.unwrap_or_default()
+        let all = ListOptions { prefix, delimiter, page: options.max_keys, token: Bytes::new() };
+        let selected = match options.page_token {
+            Some(token) => Some(ListOptions { token: token.into(), ..all }),
+            None => all.after(options.offset.unwrap_or_default().as_bytes()),
+        };
+        let page = match selected {
+            Some(selected) => {
+                self.0.list(selected).next_s3_page().await.map_err(elsewhere)?.unwrap_or_default()
             }
             None => S3ObjectPage::default(),
         };
@@ -255,19 +245,6 @@ fn key(location: &Path) -> Result<ObjectKey> {
 fn folder(prefix: Option<&Path>) -> Bytes {
     let prefix = prefix.map(Path::as_ref).filter(|prefix| !prefix.is_empty());
     prefix.map(|prefix| format!("{prefix}/").into()).unwrap_or_default()
-}
-
-/// The token with which a listing of `prefix` begins after `offset`. `None` if no key with the prefix can follow the offset.
-fn first_token(prefix: &[u8], offset: &str) -> Option<Bytes> {
-    // No key lies between a longer offset and its first `KEY_BYTES_MAX` bytes.
-    let offset: Bytes = offset.bytes().take(KEY_BYTES_MAX).collect();
-    if prefix.len() > KEY_BYTES_MAX {
-        None
-    } else if offset.starts_with(prefix) {
-        Some(offset)
-    } else {
-        (*offset < *prefix).then(Bytes::new)
-    }
 }
 
 fn path(key: &[u8]) -> Result<Path> {

@@ -46,12 +46,14 @@ pub(super) struct Candidate<'a> {
 
 impl<'a> Candidate<'a> {
     pub(super) fn new(version: &'a Version, mut stored: Option<StoredParts>) -> Self {
-        let Some((_, puts)) = &version.upload else {
+        let Some((id, puts)) = &version.upload else {
             let has_end =
                 version.missing.first().map_or(Ok(version.end != End::Open), |gap| Err(gap.to_string()));
             return Self { version, stored, bytes: version.bytes, has_end };
         };
         let mut parts = puts.clone();
+        // The metadata does not say whether a part of a long put was its last one.
+        let end = if id.is_of_long_put() { End::Open } else { End::Certain };
         if let Some(stored) = &mut stored {
             let is_sent_again = |part: &wire::Part| {
                 puts.get(&part.number).is_some_and(|put| put.is_whole && !is_older(put.put, part.modified_ms))
@@ -59,14 +61,16 @@ impl<'a> Candidate<'a> {
             stored.retain(|_, part| !is_sent_again(part));
             for part in stored.values() {
                 let (put, bytes) = (version.put, part.size);
-                parts.insert(
-                    part.number,
-                    PartPut { put, bytes, end: End::Certain, announced: None, is_whole: true },
-                );
+                parts.insert(part.number, PartPut { put, bytes, end, announced: None, is_whole: true });
             }
         }
         let bytes = parts.values().fold(0, |sum: u64, part| sum.saturating_add(part.bytes));
-        Self { version, stored, bytes, has_end: upload_has_end(&parts, bytes, version.plain_size(bytes)) }
+        let has_end = if id.is_of_long_put() {
+            long_put_has_end(&parts, bytes)
+        } else {
+            upload_has_end(&parts, bytes, version.plain_size(bytes))
+        };
+        Self { version, stored, bytes, has_end }
     }
 }
 
@@ -75,17 +79,28 @@ fn is_older(put: proto::ExtentId, changed_ms: u64) -> bool {
     put.granted().as_millis() + LEASE_MS < changed_ms
 }
 
+fn check_parts(parts: &BTreeMap<u32, PartPut>) -> Result<(), String> {
+    let gap = (1..).zip(parts).find(|(next, (number, part))| next != *number || !part.is_whole);
+    gap.map_or(Ok(()), |(number, _)| Err(format!("part {number} of its upload is missing or incomplete")))
+}
+
+/// Only the last part of a long put can end within a stripe. The first part announces the size of the whole object.
+fn long_put_has_end(parts: &BTreeMap<u32, PartPut>, bytes: u64) -> Result<bool, String> {
+    check_parts(parts)?;
+    match parts.get(&1).and_then(|first| first.announced) {
+        _ if parts.last_key_value().is_some_and(|(_, last)| last.end == End::Certain) => Ok(true),
+        Some(announced) if announced > bytes => Err(format!("bytes {bytes} to {announced} were not found")),
+        announced => Ok(announced == Some(bytes)),
+    }
+}
+
 /// Clients number their parts from 1, and cut them at one round size. So an upload very likely ends with a part of another size.
 /// `sent` is the size that the client has sent, if the upload has only one part.
 fn upload_has_end(parts: &BTreeMap<u32, PartPut>, bytes: u64, sent: u64) -> Result<bool, String> {
-    if let Some((number, _)) =
-        (1..).zip(parts).find(|(next, (number, part))| next != *number || !part.is_whole)
-    {
-        return Err(format!("part {number} of its upload is missing or incomplete"));
-    }
+    check_parts(parts)?;
     let parts: Vec<&PartPut> = parts.values().collect();
     let (Some(first), Some((last, others))) = (parts.first(), parts.split_last()) else { return Ok(false) };
-    // A gateway stores a long put as an upload, whose first part announces the size of the whole object.
+    // Gateways older than 0.4.0 store a large put as an upload, whose first part announces the size of the whole object.
     match first.announced.filter(|announced| *announced > first.bytes) {
         Some(announced) if announced > bytes => {
             return Err(format!("bytes {bytes} to {announced} were not found"));
@@ -250,6 +265,33 @@ mod tests {
         assert_eq!(has_end(&[(1, PART + 1)], PART + 1), Some(true));
         assert_eq!(has_end(&[(1, 7), (2, PART)], PART + 7), Some(true));
         assert_eq!(has_end(&[(1, PART), (2, 7)], 2 * PART), None);
+    }
+
+    /// The first part of a long put names no upload, and is found by the upload's id. The put ends as a single one does.
+    #[test]
+    fn long_puts_are_joined() {
+        let has_end = |object_bytes, numbers: &[u32], is_short: bool| {
+            let first = ObjectHint { object_bytes, ..hint("a", 10_000) };
+            let id = CommandId::of_long_put(proto::Timestamp::from_millis(15_000), first.put);
+            let later = |number: &u32| ObjectHint {
+                part: Some((id, *number)),
+                object_bytes: None,
+                ..hint("a", 10_000 * u64::from(*number))
+            };
+            let mut hints = Vec::from_iter([first].into_iter().chain(numbers.iter().map(later)));
+            if let Some(last) = hints.last_mut().filter(|_| is_short) {
+                *last = short(last);
+            }
+            let [version] = &versions(&hints)[..] else { panic!("the parts are not one version") };
+            let has_end = Candidate::new(version, None).has_end.ok();
+            assert_eq!(has_end == Some(true), version.end != End::Open, "an offline salvage disagrees");
+            has_end
+        };
+        assert_eq!(has_end(None, &[2, 3], true), Some(true));
+        assert_eq!(has_end(None, &[2, 3], false), Some(false));
+        assert_eq!(has_end(Some(3 * FULL), &[2, 3], false), Some(true));
+        assert_eq!(has_end(Some(3 * FULL), &[2], false), None);
+        assert_eq!(has_end(None, &[3], true), None);
     }
 
     /// The parts from before the backup complete an upload. A part that was sent again since replaces the stored one.

@@ -56,12 +56,12 @@ impl<E: Env, D: Disks> Put<'_, E, D> {
     async fn whole(&self, user_metadata: BTreeMap<String, String>) -> Result<Version, PutError> {
         let (size_hint, precondition) = (Some(size_of_stripes(self.stripes)), self.precondition);
         let options = PutOptions { user_metadata, precondition, size_hint, ..PutOptions::default() };
-        let (hinted, encryption) = encryption_of(self.stripes)?;
-        let (source, facts) = (Stripes::new(self.disks, self.stripes), ready(Ok(with_key(encryption))));
-        Ok(self.bucket.put_with_facts(self.key, source, options, hinted, facts).await?.0.version)
+        let facts = with_key(encryption_of(self.stripes)?.1);
+        let source = Stripes::new(self.disks, self.stripes);
+        Ok(self.bucket.put_described(self.key, source, options, facts).await?.0.version)
     }
 
-    /// Puts the version as a new upload with the same parts, since one put may last only an hour.
+    /// Puts the version as a new upload with the same parts, since each part may have a salt of its own.
     async fn upload(&self, user_metadata: BTreeMap<String, String>) -> Result<Version, PutError> {
         let s3 = with_key(encryption_of(self.stripes)?.1);
         let create = wire::CreateUpload { user_metadata, s3, is_hidden: true, ..Default::default() };

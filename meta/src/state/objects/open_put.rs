@@ -89,6 +89,7 @@ pub fn open_put(state: &MetaState, open: &wire::OpenPut, options: OpenOptions<'_
         expires_ms: granted.saturating_add(GRANT_MS),
         inline_bytes_max: u32::try_from(INLINE_BYTES_MAX).unwrap_or(u32::MAX),
         small_bytes_max: small_max,
+        level: state.level().number(),
         ..Default::default()
     };
     let wanted = [

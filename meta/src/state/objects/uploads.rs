@@ -154,8 +154,14 @@ impl MetaState {
         let key = ObjectKey::parse(upload.key.clone())?;
         let (bucket, part_key) = (BucketId(upload.bucket), t::part_key(id, part.number));
         let before = tx.row::<wire::PartRow>(t::PARTS, &part_key)?;
-        self.check_quota(bucket, Usage::part(commit.size), || {
-            Ok(Usage::part(before.as_ref().map_or(0, |part| part.size)))
+        self.check_quota_on_credit(bucket, Usage::part(commit.size), || {
+            let goes = Usage::part(before.as_ref().map_or(0, |part| part.size));
+            if !upload.is_hidden || self.level() < Level::LONG_PUTS {
+                return Ok((goes, 0));
+            }
+            // A put that fits a quota in one commit fits it in parts, too.
+            let latest = ObjectEntry::read(tx, bucket, &upload.key)?.row;
+            Ok((goes, self.replaced(&tx.view(), bucket, &upload.key, latest.as_ref())?.bytes))
         })?;
         self.count_part(tx, id, upload, before.as_ref(), commit)?;
         let before = before.unwrap_or_default();

@@ -217,6 +217,20 @@ impl MetaState {
         Ok(profile.ok_or_else(missing)?.id())
     }
 
+    /// The profile for a creation that names none: that of the existing bucket, or else the only one.
+    pub(crate) fn default_profile(&self, tenant: &str, bucket: &str) -> Result<String, proto::Failure> {
+        if let Ok(known) = self.bucket(tenant, bucket) {
+            return Ok(self.profile_name(ProfileId(known.profile)));
+        }
+        let names = self.map.profiles().values().map(|profile| profile.name().as_str());
+        let sentence = match Vec::from_iter(names.filter(|name| !name.ends_with(SMALL_SUFFIX)))[..] {
+            [only] => return Ok(only.to_owned()),
+            [] => "the cluster has no profile yet: ask an operator to create one".to_owned(),
+            ref names => format!("the cluster has several profiles: name one of {}", names.join(", ")),
+        };
+        Err(proto::Failure::new(ErrorCode::NoSuchProfile, sentence))
+    }
+
     fn profile_name(&self, profile: ProfileId) -> String {
         let known = self.map.profiles().get(&profile);
         known.map_or_else(|| profile.to_string(), |profile| profile.name().to_string())

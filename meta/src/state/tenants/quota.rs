@@ -145,13 +145,23 @@ impl MetaState {
         comes: Usage,
         goes: impl FnOnce() -> Result<Usage, StorageError>,
     ) -> Result<()> {
+        self.check_quota_on_credit(bucket, comes, || Ok((goes()?, 0)))
+    }
+
+    /// Like [`check_quota`](Self::check_quota), but `goes` also returns the bytes by which the usage may exceed the quota for now.
+    pub(crate) fn check_quota_on_credit(
+        &self,
+        bucket: BucketId,
+        comes: Usage,
+        goes: impl FnOnce() -> Result<(Usage, u64), StorageError>,
+    ) -> Result<()> {
         let mut quotas = self.quotas(bucket).peekable();
         if quotas.peek().is_none() {
             return Ok(());
         }
-        let goes = goes()?;
+        let (goes, credit_bytes) = goes()?;
         for (name, used, quota) in quotas {
-            let after = used.plus(comes).minus(goes);
+            let after = used.plus(comes).minus(goes).minus(Usage::part(credit_bytes));
             if comes.bytes > goes.bytes
                 && let Some(limit) = quota.bytes.filter(|limit| after.bytes > *limit)
             {

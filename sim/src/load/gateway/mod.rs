@@ -35,9 +35,8 @@ use worker::Worker;
 /// The name of this checker in [`crate::checkers::TABLE`].
 pub(crate) const NAME: &str = "s3";
 const KEY: &str = "CADOLESIM";
-/// Smaller than the limits of real gateways, so that many objects are long, and each of their pieces becomes a part.
-const LIMITS: Limits =
-    Limits { memory_bytes: 1 << 24, part_bytes_min: 100, long_bytes: 60_000, part_time: Duration::ZERO };
+/// Smaller than the limits of real gateways.
+const LIMITS: Limits = Limits { memory_bytes: 1 << 24, part_bytes_min: 100 };
 /// Objects and uploads under this prefix expire after `EXPIRY_MS`, and so do older versions and markers.
 const EXPIRING: &str = "e/";
 const EXPIRY_MS: u64 = 2_000;
@@ -111,6 +110,7 @@ pub(super) async fn connect(cluster: &Cluster, env: SimEnv) -> Option<Gateway<Si
     options.shard_timeout = tunables.shard_timeout;
     let client = Client::connect(env.clone(), options).await.ok()?;
     client.set_extent_stripes_max(tunables.extent_stripes_max);
+    client.set_part_time(tunables.part_time);
     let settings = Settings { profile: PROFILE.parse().ok()?, public: BTreeMap::new(), limits: LIMITS };
     Some(Gateway::new(env, client, lock(&cluster.sealing).clone(), settings))
 }

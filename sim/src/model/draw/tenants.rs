@@ -94,7 +94,15 @@ pub(super) fn upload(draw: &Draw<'_>, mut target: Target) -> Call {
     let chosen = draw.any(own.filter(|(_, upload)| upload.completed_ms.is_none() || draw.chance(5)));
     let Some((id, upload)) = chosen.filter(|_| draw.chance(85)) else {
         let (s3, Target { tenant, bucket, key, command_id, .. }) = (facts(draw, &target), target);
-        return call!(CreateUpload { tenant, bucket, key, command_id, s3, content_type: label(draw) });
+        return call!(CreateUpload {
+            tenant,
+            bucket,
+            key,
+            command_id,
+            s3,
+            content_type: label(draw),
+            is_hidden: draw.chance(30)
+        });
     };
     let right = Target { upload: id.clone(), ..draw.target_at(&(upload.bucket, upload.key.clone(), 0)) };
     target = match draw.draws.below(12) {

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{Bucket, PutOptions};
-use proto::ObjectKey;
 use proto::limits::{DAY_MS, NULL_VERSION};
 use proto::wire::{self, Collection, LockMode, Versioning};
+use proto::{ObjectKey, Version};
 use simhost::{SimEnv, Stream};
 
 use super::model::rows_of;
@@ -104,9 +104,14 @@ impl Sites {
             }
             0..45 => self.put(&bucket, &key).await?,
             45..55 => drop(bucket.delete(&key, Default::default()).await?),
-            55..70 => drop(bucket.delete_version(&old, id, Default::default()).await?),
+            55..62 => drop(bucket.delete_exact(&old, Version(row.version), Default::default()).await?),
+            62..70 => drop(bucket.delete_version(&old, id, Default::default()).await?),
             70..80 => bucket.set_tags(&old, id, tags(draws)).await?,
-            80..89 => {
+            80..84 => {
+                let to = self.bucket(site, (tenant, [name, "plain"][draws.index(2)]))?;
+                to.copy_object(&key, (&bucket, &old, Some(Version(row.version))), Default::default()).await?;
+            }
+            84..89 => {
                 let copy = message!(CopyObject {
                     tenant,
                     command_id,

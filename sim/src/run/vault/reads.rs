@@ -159,6 +159,8 @@ fn objects(rows: &Rows) -> BTreeMap<&[u8], wire::ObjectRow> {
     let mut objects = BTreeMap::new();
     for ((key, _), row) in rows.iter().filter(|(name, _)| name.1 != 0) {
         let s3 = row.s3.clone().map(|facts| wire::S3Facts { lock: None, ..facts });
+        // Empty facts say the same as none.
+        let s3 = s3.filter(|facts| *facts != wire::S3Facts::default());
         objects.insert(
             &key[..],
             wire::ObjectRow { version: 0, modified_ms: 0, named: false, s3, ..(**row).clone() },

@@ -70,6 +70,8 @@ pub(crate) struct State {
     pub(crate) acknowledged: BTreeMap<ShardName, Vec<u32>>,
     /// The checksums that the shards of the ledger's committed puts must have.
     pub(crate) committed: BTreeMap<ShardName, Vec<u32>>,
+    /// For each upload of a value, that value and the sizes of the committed parts.
+    pub(crate) uploads: BTreeMap<Bytes, (String, BTreeMap<u32, u64>)>,
     reported: ReportedWork,
     old_work: Option<OldWork>,
     pub(crate) odd_answers: Option<OddAnswers>,
@@ -197,6 +199,11 @@ impl State {
                 .extend(ShardName::try_from(shard.clone()).map(|name| (name, write.block_crc32c.clone())));
             *self.written.entry(Bytes::copy_from_slice(&shard.extent)).or_default() |=
                 1_u32.unbounded_shl(shard.slot);
+        }
+        if let Call::CreateUpload(create) = asked
+            && let Some(value) = create.user_metadata.get(crate::history::verify::VALUE)
+        {
+            self.uploads.entry(create.command_id.clone()).or_insert((value.clone(), BTreeMap::new()));
         }
         match reply {
             Reply::GetNodeMap(map) => {

@@ -23,13 +23,7 @@ pub(super) type Client = client::Cluster<SimEnv>;
 
 /// The name of a tenant is also the id of its access key.
 pub(super) const TENANTS: [&str; 3] = ["dijon", "beaune", "autun"];
-/// A slow put of a few segments is stored in parts.
-const LIMITS: Limits = Limits {
-    memory_bytes: 1 << 26,
-    part_bytes_min: 0,
-    long_bytes: 140_000,
-    part_time: Duration::from_secs(1),
-};
+const LIMITS: Limits = Limits { memory_bytes: 1 << 26, part_bytes_min: 0 };
 
 pub(super) struct Site {
     pub(super) cluster: Arc<Cluster>,
@@ -72,6 +66,8 @@ impl Site {
     /// A gateway that sends no reports, and so learns nothing from their replies.
     pub(super) async fn silent_gateway(&self, name: &str, ring: &KeyRing) -> Gateway<SimEnv> {
         let client = connect(&self.cluster, "gateway", name).await;
+        // Each stripe of a put becomes a part.
+        client.set_part_time(Duration::ZERO);
         let settings = Settings { profile: PROFILE.parse().unwrap(), public: [].into(), limits: LIMITS };
         Gateway::new(client.env().clone(), client, ring.clone(), settings)
     }

@@ -15,7 +15,7 @@ use codec::{Geometry, SlotMask};
 use proto::limits::OBJECT_BYTES_MAX;
 use proto::prost::Message;
 use proto::wire::{Encryption, S3Facts};
-use proto::{BucketName, CommandId, ExtentId, ObjectHint, ObjectKey, SlotIndex, TenantName};
+use proto::{BucketName, CommandId, ExtentId, ObjectHint, ObjectKey, SlotIndex, TenantName, Timestamp};
 
 use super::inventory::{Inventory, Shard, StripeName};
 use super::owners::LastOwners;
@@ -269,9 +269,14 @@ impl Object {
     fn new(name: ObjectName, removed_tenant: Option<u64>, puts: BTreeMap<ExtentId, Building>) -> Self {
         let mut all = Vec::new();
         let mut uploads: BTreeMap<CommandId, BTreeMap<u32, Version>> = BTreeMap::new();
+        let ids = BTreeSet::from_iter(puts.values().filter_map(|building| Some(building.hint.part?.0)));
+        // The first part of a long put was written before its upload existed.
+        let link = |put: ExtentId| CommandId::of_long_put(Timestamp::ZERO, put);
+        let long_ids = ids.into_iter().filter(|id| id.is_of_long_put());
+        let long_ids = BTreeMap::from_iter(long_ids.map(|id| (link(ExtentId(id.0)), id)));
         for (put, building) in puts {
-            let part = building.hint.part;
-            let version = building.judge(put);
+            let part = building.hint.part.or_else(|| Some((*long_ids.get(&link(put))?, 1)));
+            let version = building.judge(put, part);
             match part {
                 None => all.push(version),
                 // If a part was sent again, the last one counts.
@@ -280,9 +285,9 @@ impl Object {
                 }
             }
         }
-        all.extend(
-            uploads.into_values().filter_map(|parts| parts.into_values().reduce(Version::followed_by)),
-        );
+        let joined =
+            uploads.into_values().filter_map(|parts| parts.into_values().reduce(Version::followed_by));
+        all.extend(joined.map(Version::ended_if_long));
         all.sort_by_key(|version| std::cmp::Reverse(version.put));
         let (mut versions, lost): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|version| version.missing.is_empty());
@@ -314,6 +319,33 @@ impl Version {
     pub(super) fn plain_size(&self, stored: u64) -> u64 {
         let encryption = self.parts.first().and_then(Part::parsed_encryption);
         s3::cipher::plain_size(stored, &S3Facts { encryption, ..Default::default() })
+    }
+
+    /// Compares the length with the one that the client has announced.
+    fn expect(&mut self, announced: Option<u64>) {
+        if let (End::Open, Some(announced)) = (self.end, announced) {
+            match announced.cmp(&self.bytes) {
+                std::cmp::Ordering::Equal => self.end = End::Announced,
+                std::cmp::Ordering::Greater => {
+                    self.missing.push(Missing::Bytes { from: self.bytes, to: announced })
+                }
+                // The client announced a wrong length.
+                std::cmp::Ordering::Less => {}
+            }
+        }
+    }
+
+    /// A long put ends as a single put does, if all its parts were found.
+    fn ended_if_long(mut self) -> Self {
+        let Some((_, puts)) = self.upload.as_ref().filter(|(id, _)| id.is_of_long_put()) else { return self };
+        self.end = End::Open;
+        if let Some((first, (&count, last))) = puts.get(&1).zip(puts.last_key_value())
+            && count as usize == puts.len()
+        {
+            self.end = last.end;
+            self.expect(first.announced);
+        }
+        self
     }
 
     /// Adds the next part of the same upload. Only the metadata had the number of parts.
@@ -357,7 +389,7 @@ impl Missing {
 }
 
 impl Building {
-    fn judge(self, put: ExtentId) -> Version {
+    fn judge(self, put: ExtentId, part: Option<(CommandId, u32)>) -> Version {
         let (geometry, k) = (self.geometry, self.geometry.k());
         let is_whole =
             |copy: &Copy| geometry.local_groups().determine(k, geometry.m(), copy.slots().to_wire());
@@ -379,21 +411,16 @@ impl Building {
             bytes = offset + u64::from(length);
             end = if u64::from(length) < full { End::Certain } else { End::Open };
             let encryption = self.hint.encryption.clone();
-            let number = self.hint.part.map_or(0, |(_, number)| number);
+            let number = part.map_or(0, |(_, number)| number);
             parts.push(Part { offset, number, in_put: offset, encryption, bytes: length, geometry, copies });
         }
-        if let (End::Open, Some(announced)) = (end, self.hint.object_bytes) {
-            match announced.cmp(&bytes) {
-                std::cmp::Ordering::Equal => end = End::Announced,
-                std::cmp::Ordering::Greater => missing.push(Missing::Bytes { from: bytes, to: announced }),
-                // The client announced a wrong length.
-                std::cmp::Ordering::Less => {}
-            }
-        }
+        let ObjectHint { tenant_created_ms, object_bytes: announced, .. } = *self.hint;
+        let mut version = Version { put, tenant_created_ms, parts, bytes, end, missing, upload: None };
+        // The first part of a long put announces the length of the whole object.
+        version.expect(announced.filter(|_| part.is_none_or(|(upload, _)| !upload.is_of_long_put())));
         let of_part =
-            PartPut { put, bytes, end, announced: self.hint.object_bytes, is_whole: missing.is_empty() };
-        let upload = self.hint.part.map(|(upload, number)| (upload, [(number, of_part)].into()));
-        Version { put, tenant_created_ms: self.hint.tenant_created_ms, parts, bytes, end, missing, upload }
+            PartPut { put, bytes, end: version.end, announced, is_whole: version.missing.is_empty() };
+        Version { upload: part.map(|(upload, number)| (upload, [(number, of_part)].into())), ..version }
     }
 }
 

@@ -1,0 +1,160 @@
+//! Writing an object through [`AsyncWrite`].
+
+use std::future::{Future, IntoFuture, Ready, ready};
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::{PutError, Receipt, Source, SourceError};
+use env::{Clock, Env, Spawn};
+use os::Host;
+use proto::InvalidInput;
+use tokio::io::{AsyncWrite, DuplexStream, duplex};
+use tokio::sync::oneshot;
+
+use crate::body::Body;
+use crate::error::Error;
+use crate::put::{Commits, Describes, Put};
+
+/// The bytes that a writer accepts before its put takes them.
+const BUFFER_BYTES: usize = 1 << 20;
+/// The longest interval at which a put learns that its idle writer is still there.
+const HEARTBEAT_MAX: Duration = Duration::from_secs(1);
+
+/// The body of a put that gives a [`Writer`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Written;
+
+impl Describes for Written {}
+impl Commits for Written {}
+
+/// Writes an object, which becomes visible at [`finish`](Self::finish): see [`Bucket::writer`](crate::Bucket::writer).
+///
+/// **A writer that is dropped stores nothing**, and the key stays unchanged. Neither `flush` nor `shutdown` makes bytes visible or
+/// durable. The program may pause between two writes, but has to finish within a week.
+///
+/// When the put fails, the next write returns an [`io::Error`] that has the [`Error`] inside.
+#[must_use = "nothing is stored before `finish`"]
+#[derive(Debug)]
+pub struct Writer {
+    pipe: DuplexStream,
+    is_finished: Arc<AtomicBool>,
+    is_shut_down: bool,
+    /// `None` once a write has returned the error of the put.
+    outcome: Option<oneshot::Receiver<Result<Receipt, PutError>>>,
+}
+
+impl IntoFuture for Put<Written> {
+    type Output = Result<Writer, Error>;
+    type IntoFuture = Ready<Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let Self { bucket, key, options, facts, .. } = self;
+        let key = match key {
+            Ok(key) => key,
+            Err(error) => return ready(Err(error.into())),
+        };
+        let (pipe, other_end) = duplex(BUFFER_BYTES);
+        let (sender, outcome) = oneshot::channel();
+        let is_finished = Arc::<AtomicBool>::default();
+        let host = bucket.env().clone();
+        let source = Pipe {
+            body: Body::reader(other_end),
+            is_finished: is_finished.clone(),
+            host: host.clone(),
+            heartbeat: options.timeout.map_or(HEARTBEAT_MAX, |idle| HEARTBEAT_MAX.min(idle / 2)),
+            progress: Arc::default(),
+        };
+        // The put has a task of its own, since it has to go on while the program does not write.
+        host.spawn().spawn("writer", async move {
+            let put = bucket.put_described(&key, source, options, facts).await;
+            drop(sender.send(put.map(|(receipt, _)| receipt)));
+        });
+        ready(Ok(Writer { pipe, is_finished, is_shut_down: false, outcome: Some(outcome) }))
+    }
+}
+
+impl Writer {
+    /// Makes the object visible. If the future is dropped after its first poll, the object may still become visible.
+    ///
+    /// # Errors
+    ///
+    /// As for a put.
+    pub async fn finish(self) -> Result<Receipt, Error> {
+        self.is_finished.store(true, Ordering::Release);
+        drop(self.pipe);
+        Ok(self.outcome.ok_or_else(has_failed)?.await.map_err(|_| has_failed())??)
+    }
+
+    /// Returns the error of a put that has ended, since no put succeeds before `finish`.
+    fn poll_failure(&mut self, context: &mut Context<'_>) -> Poll<io::Error> {
+        let Some(outcome) = &mut self.outcome else { return Poll::Ready(io::Error::other(has_failed())) };
+        let error = ready!(Pin::new(outcome).poll(context)).ok().and_then(Result::err);
+        self.outcome = None;
+        Poll::Ready(io::Error::other(error.map_or_else(has_failed, Error::from)))
+    }
+}
+
+fn has_failed() -> Error {
+    InvalidInput::new("the put of this writer has failed before: write the object again").into()
+}
+
+impl AsyncWrite for Writer {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        if self.is_shut_down {
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::BrokenPipe, "the writer is shut down")));
+        }
+        match ready!(Pin::new(&mut self.pipe).poll_write(context, bytes)) {
+            Ok(written) => Poll::Ready(Ok(written)),
+            Err(_) => self.poll_failure(context).map(Err),
+        }
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(match self.poll_failure(context) {
+            Poll::Ready(error) => Err(error),
+            Poll::Pending => Ok(()),
+        })
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.is_shut_down = true;
+        self.poll_flush(context)
+    }
+}
+
+/// The bytes of a writer, as the source of its put.
+struct Pipe {
+    body: Body,
+    is_finished: Arc<AtomicBool>,
+    host: Host,
+    heartbeat: Duration,
+    progress: Arc<AtomicU64>,
+}
+
+impl Source for Pipe {
+    async fn read(&mut self, max: usize) -> Result<Option<Bytes>, SourceError> {
+        loop {
+            match self.host.clock().timeout(self.heartbeat, self.body.read(max)).await {
+                Ok(Ok(None)) if !self.is_finished.load(Ordering::Acquire) => {
+                    return Err(SourceError::new("the writer was dropped"));
+                }
+                Ok(piece) => return piece,
+                Err(env::Elapsed) => _ = self.progress.fetch_add(1, Ordering::Relaxed),
+            }
+        }
+    }
+
+    fn count_progress_in(&mut self, counter: &Arc<AtomicU64>) {
+        self.progress = counter.clone();
+    }
+}

@@ -1,0 +1,213 @@
+//! A real Cadole cluster for the tests of a service: three metadata servers, and six storage nodes in three racks.
+//!
+//! ```no_run
+//! # async fn test() -> Result<(), Box<dyn std::error::Error>> {
+//! let test = cadole_test::TestCluster::start().await?;
+//! test.bucket().put("a", "some text").await?;
+//! test.kill("rack-1").await?;
+//! assert_eq!(test.bucket().get("a").await?.bytes().await?, "some text");
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! The daemons are processes of the program `cadoled`, which has to be in `PATH` or in the variable `CADOLED`. Each cluster has its own
+//! ports on loopback, so tests can run in parallel.
+
+#![allow(
+    clippy::disallowed_methods,
+    reason = "this crate starts real processes, and never runs in the simulator"
+)]
+
+use std::ffi::{OsStr, OsString};
+use std::io::{self, BufRead, BufReader, Read};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use cadole::{Bucket, Cluster, Config};
+
+const HOW_TO_GET: &str = "install the Debian package `cadole`, or run `cargo install --locked --git URL cadole-cadoled` with the URL of \
+                          this crate; or name the program in the variable CADOLED";
+
+/// A cluster did not start, or did not follow a command.
+#[derive(thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// `cadoled` is not installed.
+    #[error("cannot run {}: {reason}; {HOW_TO_GET}", program.display())]
+    Missing {
+        /// The program that was tried.
+        program: OsString,
+        /// The error of the operating system.
+        reason: io::Error,
+    },
+    /// `cadoled` has failed with this message.
+    #[error("cadoled dev has failed: {0}")]
+    Failed(String),
+    /// The cluster runs, and the library cannot use it.
+    #[error(transparent)]
+    Client(#[from] cadole::Error),
+}
+
+/// A failed test prints this form.
+impl std::fmt::Debug for Error {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, f)
+    }
+}
+
+/// A running cluster with the profile `rs-4-2`, the tenant `demo`, and the empty bucket `files`.
+///
+/// Dropping it kills the daemons and removes their data, also during a panic. So does the end of the test's process.
+#[derive(Debug)]
+pub struct TestCluster {
+    cluster: Cluster,
+    bucket: Bucket,
+    supervisor: Supervisor,
+}
+
+impl TestCluster {
+    /// Starts a cluster, and waits until it serves. Its data is in the directory for temporary files.
+    ///
+    /// # Errors
+    ///
+    /// When `cadoled` is missing or older than 0.4.0, or a daemon does not start.
+    pub async fn start() -> Result<Self, Error> {
+        Self::start_with(
+            std::env::var_os("CADOLED").filter(|path| !path.is_empty()).unwrap_or("cadoled".into()),
+        )
+        .await
+    }
+
+    /// Like [`start`](Self::start), with this `cadoled`.
+    ///
+    /// # Errors
+    ///
+    /// As [`start`](Self::start).
+    pub async fn start_with(cadoled: impl AsRef<OsStr>) -> Result<Self, Error> {
+        let cadoled = cadoled.as_ref().to_owned();
+        let (supervisor, config) = blocking(|| Supervisor::start(cadoled)).await?;
+        let cluster = Cluster::connect(config).await?;
+        Ok(Self { bucket: cluster.bucket("files")?, cluster, supervisor })
+    }
+
+    /// The cluster, with the certificate and the rights of the tenant.
+    pub fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+
+    /// The bucket `files`.
+    pub fn bucket(&self) -> Bucket {
+        self.bucket.clone()
+    }
+
+    /// The tenant's configuration file, for `CADOLE_CONFIG` of a service in another process.
+    pub fn config_file(&self) -> PathBuf {
+        config_file(self.directory())
+    }
+
+    /// The directory of the cluster. It has the `log` of each daemon, and `clusterctl.toml` for an operator.
+    pub fn directory(&self) -> &Path {
+        &self.supervisor.directory
+    }
+
+    /// Kills daemons with SIGKILL, and waits until they are gone: `rack-1` to `rack-3`, `node-1` to `node-6`, `meta-1` to `meta-3`,
+    /// `nodes`, `metas` or `all`. A rack has two storage nodes.
+    ///
+    /// # Errors
+    ///
+    /// When the name selects no daemon.
+    pub async fn kill(&self, daemons: &str) -> Result<(), Error> {
+        self.run("kill", daemons).await
+    }
+
+    /// Starts killed daemons again with their data, and waits until they serve. The names are those of [`kill`](Self::kill).
+    ///
+    /// # Errors
+    ///
+    /// When the name selects no daemon, or a daemon does not start.
+    pub async fn restart(&self, daemons: &str) -> Result<(), Error> {
+        self.run("start", daemons).await
+    }
+
+    async fn run(&self, verb: &str, daemons: &str) -> Result<(), Error> {
+        let mut command = dev(&self.supervisor.program, self.directory());
+        command.args([verb, "--", daemons]);
+        let output = blocking(move || command.output().map_err(failed)).await?;
+        if output.status.success() {
+            Ok(())
+        } else {
+            Err(failed(String::from_utf8_lossy(&output.stderr).trim()))
+        }
+    }
+}
+
+/// The process of `cadoled dev --temporary`, which cleans up when its standard input is closed.
+#[derive(Debug)]
+struct Supervisor {
+    program: OsString,
+    directory: PathBuf,
+    child: Child,
+}
+
+impl Supervisor {
+    fn start(program: OsString) -> Result<(Self, Config), Error> {
+        static COUNT: AtomicU32 = AtomicU32::new(0);
+        let nanos = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().subsec_nanos();
+        let name =
+            format!("cadole-test-{}-{}-{nanos}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
+        let directory = std::path::absolute(std::env::temp_dir().join(name)).map_err(failed)?;
+        let mut command = dev(&program, &directory);
+        command.args(["--temporary", "--base-port=0", "--disks=1"]);
+        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let child = child.map_err(|reason| Error::Missing { program: program.clone(), reason })?;
+        let mut supervisor = Self { program, directory, child };
+        let stdout = supervisor.child.stdout.take();
+        if stdout.and_then(|stdout| BufReader::new(stdout).lines().next()).is_none() {
+            let mut said = String::new();
+            supervisor
+                .child
+                .stderr
+                .iter_mut()
+                .try_for_each(|stderr| stderr.read_to_string(&mut said).map(drop))
+                .map_err(failed)?;
+            let is_old = said.contains("unexpected argument '--temporary'");
+            return Err(failed(if is_old {
+                format!("it is older than 0.4.0; {HOW_TO_GET}")
+            } else {
+                said.trim().to_owned()
+            }));
+        }
+        // `Config::open` would let variables such as CADOLE_METAS lead a test to another cluster.
+        let text = std::fs::read_to_string(config_file(&supervisor.directory)).map_err(failed)?;
+        Ok((supervisor, toml::from_str(&text).map_err(failed)?))
+    }
+}
+
+impl Drop for Supervisor {
+    fn drop(&mut self) {
+        // This closes the standard input first.
+        drop(self.child.wait());
+    }
+}
+
+fn dev(program: &OsStr, directory: &Path) -> Command {
+    let mut command = Command::new(program);
+    command.args(["dev", "--dir"]).arg(directory);
+    command
+}
+
+fn config_file(directory: &Path) -> PathBuf {
+    directory.join("service.toml")
+}
+
+fn failed(reason: impl ToString) -> Error {
+    Error::Failed(reason.to_string())
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    tokio::task::spawn_blocking(work).await.map_err(failed)?
+}
