@@ -16,11 +16,12 @@ import tempfile
 import time
 from pathlib import Path
 
+import counts
 import report
 from cases import CASES, SMALL, Loads, write_inputs
 from client import Failure
 from processes import FAILURES, cpu_seconds, run
-from systems import HOST, SYSTEMS
+from systems import HOST, SYSTEMS, Before, Cadole
 
 CLONE_NEWNET = 0x40000000
 BEGAN = time.monotonic()
@@ -46,6 +47,9 @@ class Meter:
             names = {"SYSTEM": self.system.home.name, "CASE": self.case, "PIDS": ",".join(map(str, self.pids))}
             self.beside = subprocess.Popen(f"exec {OPTIONS.beside}", shell=True, env=os.environ | names)
             time.sleep(1)  # A profiler needs time to attach.
+        self.counter = OPTIONS.count and isinstance(self.system, Cadole) and counts.Counter(self.system)
+        if self.counter:
+            self.counter.__enter__()
         self.before = self.read()
         return self.result
 
@@ -54,6 +58,9 @@ class Meter:
             self.result |= {name: value - self.before[name] for name, value in self.read().items()}
             self.result["memory_mib"] = self.system.memory_mib()
         finally:
+            if self.counter:
+                self.counter.__exit__()
+                self.result["counts"] = counts.by_role(self.counter.counts)
             if OPTIONS.beside:
                 self.beside.send_signal(signal.SIGINT)
                 self.beside.wait()
@@ -137,6 +144,8 @@ def compare(scratch):
     run(f"ip address add {HOST}/32 dev lo", scratch)
     write_inputs(scratch / "files", OPTIONS.cases)
     systems = [SYSTEMS[name](scratch / name, OPTIONS.bin if "cadole" in name else OPTIONS.peers) for name in OPTIONS.only]
+    if OPTIONS.before:
+        systems.insert(0, Before(scratch / "cadole-before", OPTIONS.before))
     for number in range(OPTIONS.rounds):
         say(f"round {number + 1} of {OPTIONS.rounds}")
         figures, disk = {}, {}
@@ -169,6 +178,8 @@ def options():
     parser = argparse.ArgumentParser(prog="cargo xtask bench s3", description=__doc__)
     add = parser.add_argument
     add("--bin", type=path, required=True, help="the directory with Cadole's programs; xtask builds them by default")
+    add("--before", type=path, metavar="DIR", help="also measure the programs in this directory, and compare Cadole with them")
+    add("--count", action="store_true", help="count allocations, system calls and wake-ups in each process, which spoils the times")
     add("--dir", type=path, required=True, help="a directory on the disk to measure; xtask uses .cadole/bench by default")
     add("--out", type=path, default=".cadole/results", help="the directory for s3.json, s3.md and s3.svg (default: %(default)s)")
     add("--only", metavar="SYSTEMS", **some_of(SYSTEMS))

@@ -3,7 +3,7 @@
 import html
 import math
 
-OURS, ENCRYPTED = "Cadole", "Cadole, encrypted"
+OURS, ENCRYPTED, BEFORE = "Cadole", "Cadole, encrypted", "Cadole, before"
 INK, GREY, BLUE, RED = "#1f2328", "#636c76", "#2f6fde", "#c4432b"
 # The marks differ in shape, too, for readers who cannot tell the colours apart.
 MARKS = {

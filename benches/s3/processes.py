@@ -44,7 +44,7 @@ class System:
     variables, start, cases, stop_signal = {}, None, None, signal.SIGKILL
 
     def __init__(self, home, programs):
-        self.home, self.daemons = home, []
+        self.home, self.programs, self.daemons = home, programs, []
         self.variables = self.variables | {"PATH": f"{programs}:{os.defpath}"}
 
     def __enter__(self):

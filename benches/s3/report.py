@@ -6,8 +6,9 @@ import sys
 from pathlib import Path
 
 import chart
+import counts
 from cases import CASES
-from chart import ENCRYPTED, OURS, number
+from chart import BEFORE, ENCRYPTED, OURS, number
 
 
 def speed(case, result):
@@ -36,17 +37,30 @@ class Row:
         self.ratio = self.medians[OURS] / self.medians[self.best] if OURS in self.medians and self.medians.get(self.best) else None
 
 
-def turns(results, is_encrypted=False):
-    return [turn for each in results["rounds"] for turn in each["systems"].items() if (turn[0] == ENCRYPTED) == is_encrypted]
+def turns(results, variant=None):
+    """The turns of one variant of Cadole, or those of Cadole and its peers."""
+    wanted = {variant} if variant else set(chart.MARKS)
+    return [turn for each in results["rounds"] for turn in each["systems"].items() if turn[0] in wanted]
 
 
-def encryption(results):
-    """Compares encrypted objects with Cadole's plain ones."""
+def compared(results, title, one, other):
+    """Compares a variant of Cadole with Cadole."""
     for case in results["cases"]:
-        samples = [(system, turn[case]) for system, turn in turns(results) + turns(results, True) if case in turn]
+        samples = [(system, turn[case]) for system, turn in turns(results, one) + turns(results, other) if case in turn]
         rate, cpu = (Row("", "", [(system, figure(case, each)) for system, each in samples if CASES[case].size]).medians for figure in (speed, cpu_s_per_gb))
-        if {OURS, ENCRYPTED} <= rate.keys():
-            yield f"Encrypted, {CASES[case].title}: {rate[ENCRYPTED] / rate[OURS]:.0%} of the speed, and {cpu[ENCRYPTED] / cpu[OURS]:.0%} of the CPU time."
+        if {one, other} <= rate.keys():
+            yield f"{title}, {CASES[case].title}: {rate[one] / rate[other]:.0%} of the speed, and {cpu[one] / cpu[other]:.0%} of the CPU time."
+
+
+def counted(results):
+    """The table of events for each operation, in the last round."""
+    lines = []
+    for case in results["cases"]:
+        for system, turn in results["rounds"][-1]["systems"].items():
+            for role, each in turn.get(case, {}).get("counts", {}).items():
+                lines.append([system, CASES[case].title, role, *(number(each.get(title, 0) / turn[case]["operations"]) for title in counts.TITLES)])
+    head = [["for each operation", "case", "process", *counts.TITLES], ["---"] * 3 + ["---:"] * len(counts.TITLES)]
+    return [markdown_table(head + lines)] if lines else []
 
 
 def rows(results, figure, cases, best=max):
@@ -68,6 +82,10 @@ def table(title, figures):
     for row in figures:
         cells = [number(row.medians[system]) if system in row.medians else "–" for system in systems]
         lines.append([row.title + (row.unit and f", {row.unit}"), *cells, f"{row.ratio:.2f}" if row.ratio else "–"])
+    return markdown_table(lines)
+
+
+def markdown_table(lines):
     return "\n".join(f"| {' | '.join(line)} |" for line in lines)
 
 
@@ -81,8 +99,9 @@ def markdown(results):
     notes = [f"{system}: {version}" for system, version in results["versions"].items()]
     disk = Row("", "", [rate for each in results["rounds"] for rate in each["disk_mb_per_s"].items()])
     notes += [f"fio {direction}s {rate:.0f} MB/s." for direction, rate in disk.medians.items()]
-    notes += encryption(results)
-    for system, turn in turns(results) + turns(results, True):
+    notes += compared(results, "Encrypted", ENCRYPTED, OURS)
+    notes += compared(results, "Compared with the programs before", OURS, BEFORE)
+    for system, turn in turns(results) + turns(results, ENCRYPTED) + turns(results, BEFORE):
         notes += [f"{system}, {case}: {each['errors']} failed requests are not counted." for case, each in turn.items() if each.get("errors")]
     notes += [f"No result for {gap}" for gap in results["gaps"]]
     parts = [
@@ -90,6 +109,7 @@ def markdown(results):
         table("speed", rows(results, speed, cases)),
         table("servers' CPU-s/GB", rows(results, cpu_s_per_gb, [case for case in cases if CASES[case].size], min)),
         table("servers' anonymous memory, MiB", memory(results)),
+        *counted(results),
         "\n".join(f"- {note}" for note in notes),
     ]
     return "\n\n".join(parts)

@@ -7,7 +7,7 @@ import signal
 import uuid
 
 from ceph import Ceph
-from chart import ENCRYPTED
+from chart import BEFORE, ENCRYPTED
 from client import REGION, Bucket, Failure
 from processes import KEY, SECRET, System
 
@@ -57,6 +57,12 @@ class Encrypted(Cadole):
         for name in "SSEAlgorithm", "ApplyServerSideEncryptionByDefault", "Rule", "ServerSideEncryptionConfiguration":
             setting = f"<{name}>{setting}</{name}>"
         bucket.call("PUT", query="encryption=", body=setting.encode())
+
+
+class Before(Cadole):
+    """The same cluster with other programs, such as those of the last release."""
+
+    title = BEFORE
 
 
 class Minio(System):

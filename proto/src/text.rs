@@ -64,7 +64,10 @@ pub fn quoted(bytes: impl AsRef<[u8]>) -> String {
 
 /// Encodes each byte as two hexadecimal digits in lower case.
 pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    let mut text = String::with_capacity(bytes.len().saturating_mul(2));
+    text.extend(digits.filter_map(|digit| char::from_digit(digit.into(), 16)));
+    text
 }
 
 /// Decodes pairs of hexadecimal digits. Returns `None` for any other text.

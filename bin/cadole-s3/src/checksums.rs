@@ -114,7 +114,9 @@ impl Checksums {
     pub(crate) fn of(headers: &HeaderMap, trailers: Option<TrailingHeaders>) -> Result<Self, Error> {
         let mut expected = Vec::new();
         for name in headers.keys() {
-            if let Some((algorithm, text)) = algorithm_of(name.as_str()).zip(text::header(headers, name)) {
+            if let Some(algorithm) = algorithm_of(name.as_str())
+                && let Some(text) = text::header(headers, name)
+            {
                 expected.push((algorithm?, Some(value(&text)?)));
             }
         }

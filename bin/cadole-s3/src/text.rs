@@ -19,9 +19,8 @@ pub(crate) fn header(headers: &HeaderMap, name: impl AsHeaderName) -> Option<Str
         Ok(text) => text.to_owned(),
         Err(_) => value.as_bytes().iter().copied().map(char::from).collect(),
     };
-    let values: Vec<String> =
-        headers.get_all(name).iter().map(decode).filter(|text| !text.is_empty()).collect();
-    (!values.is_empty()).then(|| values.join(", "))
+    let values = headers.get_all(name).into_iter().filter(|value| !value.is_empty());
+    values.map(decode).reduce(|list, next| list + ", " + &next)
 }
 
 /// Any text as the value of a header, in UTF-8. Control characters become spaces.

@@ -16,6 +16,7 @@ use proto::prost::Message;
 use proto::{ErrorCode, Failure, Identity, InvalidInput, MetaId, wire};
 
 use super::level::may_follow;
+use super::outline::count_object_commands;
 use super::replica::{Live, Replica, voters_of};
 use super::root::RaftStore;
 use super::types::{Entry, LogId, Membership, SnapshotMeta};
@@ -79,6 +80,7 @@ impl<E: DaemonEnv> Guard<E> {
             let lie = |problem: &dyn Display| self.alarm(leader, &format!("entry {}", log_id.index), problem);
             match payload {
                 EntryPayload::Blank => {}
+                EntryPayload::Normal(proposal) if count_object_commands(&proposal.0).is_some() => {}
                 EntryPayload::Normal(proposal) => {
                     let wire::Command { action, following, .. } =
                         Message::decode(proposal.0.clone()).unwrap_or_default();

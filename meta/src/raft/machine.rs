@@ -7,10 +7,9 @@ use env::{Batch, Kv, Kvs};
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
-use proto::prost::Message;
-use proto::wire;
 
 use super::handle::{User, io_error};
+use super::outline::count_object_commands;
 use super::progress::Progress;
 use super::replica::{Live, Replica, number_of};
 use super::root::RaftStore;
@@ -191,13 +190,11 @@ impl<S: Kvs> RaftStateMachine<TypeConfig> for StateMachine<S> {
 /// Whether the entries take so little time that other tasks may wait for them. Applying each batch beside the tasks would cost a
 /// sixth more processor time.
 fn is_quick(entries: &[Entry]) -> bool {
-    let mut commands = 0;
-    entries.iter().all(|entry| {
-        let EntryPayload::Normal(proposal) = &entry.payload else { return false };
-        let first = wire::Command::decode(proposal.0.clone()).unwrap_or_default();
-        commands += 1 + first.following.len();
-        first.is_of_one_object() && commands <= QUICK_COMMANDS_MAX
-    })
+    let counts = entries.iter().map(|entry| match &entry.payload {
+        EntryPayload::Normal(proposal) => count_object_commands(&proposal.0),
+        EntryPayload::Blank | EntryPayload::Membership(_) => None,
+    });
+    counts.sum::<Option<usize>>().is_some_and(|commands| commands <= QUICK_COMMANDS_MAX)
 }
 
 fn size_of_entry(entry: &Entry) -> usize {

@@ -23,6 +23,7 @@ mod log;
 pub mod machine;
 pub mod network;
 pub(crate) mod node;
+mod outline;
 pub mod peers;
 mod progress;
 mod recent;

@@ -78,11 +78,9 @@ impl Call {
     /// The content type, the headers and the tags of a new object.
     pub(super) fn attributes(&self) -> Result<Attributes, Error> {
         let stored = |name: &str| {
-            let text = self.header(name);
-            Some((
-                name.to_owned(),
-                if name == "content-encoding" { requests::encoding(&text?) } else { text }?,
-            ))
+            let text = self.header(name)?;
+            let text = if name == "content-encoding" { requests::encoding(&text)? } else { text };
+            Some((name.to_owned(), text))
         };
         let tags = self.header("x-amz-tagging").unwrap_or_default();
         Ok(Attributes {
@@ -96,7 +94,10 @@ impl Call {
     /// The conditions of a read; with the prefix `x-amz-copy-source-`, those on the source of a copy. RFC 9110, section 13.1, says
     /// that an invalid date is ignored.
     pub(super) fn conditions(&self, prefix: &str) -> Conditions {
-        let header = |name: &str| self.header(&format!("{prefix}{name}"));
+        let header = |name: &str| match prefix {
+            "" => self.header(name),
+            _ => self.header(&format!("{prefix}{name}")),
+        };
         let validator = |text: String| {
             text::date(&text)
                 .map_or_else(|| Validator::Etag(Matches::parse(&text, false)), Validator::Modified)

@@ -70,6 +70,10 @@ pub(super) fn element(response: &Response<Body>, name: &str) -> Option<String> {
     Some(quick_xml::escape::unescape(rest.split_once('<')?.0).ok()?.into_owned())
 }
 
+pub(super) fn wrong_sha256() -> Error {
+    Error::new(Code::BadDigest, "the request body does not match x-amz-content-sha256")
+}
+
 /// The error for a body that could not be read to its end.
 pub(crate) fn of_body(error: &(dyn std::error::Error + 'static)) -> Error {
     let causes = || std::iter::successors(Some(error), |error| (*error).source());
@@ -80,7 +84,7 @@ pub(crate) fn of_body(error: &(dyn std::error::Error + 'static)) -> Error {
     let code = chunked
         .or_else(|| error.downcast_ref::<UploadStreamError>().map(UploadStreamError::to_s3_error_code));
     let (code, text) = match code.as_ref().map(s3s::S3ErrorCode::as_str) {
-        Some("BadDigest") => (Code::BadDigest, "the request body does not match x-amz-content-sha256"),
+        Some("BadDigest") => return wrong_sha256(),
         Some("SignatureDoesNotMatch") => {
             (Code::SignatureDoesNotMatch, "the signature of a chunk does not match the request body")
         }

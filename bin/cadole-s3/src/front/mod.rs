@@ -15,6 +15,7 @@ mod head;
 mod policy;
 mod record;
 mod routes;
+mod shortcut;
 mod signature;
 
 use std::convert::Infallible;

@@ -1,7 +1,8 @@
 //! Signatures in headers and URLs.
 //!
-//! `s3s` checks version 4: each request takes a custom route, which hands it back with its decoded body. Version 2 is checked here,
-//! because it leaves parts of the query unsigned, and `s3s` acts on those parts.
+//! Most requests of version 4 take a [shortcut](super::shortcut). `s3s` checks the others: they take a custom route, which hands
+//! them back with their decoded bodies. Version 2 is checked here, because it leaves parts of the query unsigned, and `s3s` acts on
+//! those parts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,12 +23,13 @@ use subtle::ConstantTimeEq;
 use super::errors::{ErrorResponse, through};
 use super::head::Head;
 use super::routes::Route;
+use super::shortcut::Claim;
 use crate::text;
 
 /// A chunk with a signature of its own is held in memory until that has been checked.
 const SIGNED_CHUNK_BYTES_MAX: usize = 16 << 20;
 /// The greatest difference between the time of a request and the gateway's.
-const SKEW_MAX: Duration = Duration::from_mins(15);
+pub(super) const SKEW_MAX: Duration = Duration::from_mins(15);
 
 /// Checks signatures.
 pub(super) struct Verifier {
@@ -71,20 +73,25 @@ pub(super) fn compare(given: &str, right: &str) -> Result<(), Error> {
     Err(Error::new(Code::SignatureDoesNotMatch, text))
 }
 
+/// The service that checks a signature, and hands the request back.
+pub(super) fn service_of_version_4(secrets: impl S3Auth) -> S3Service {
+    let mut config = S3Config::default();
+    config.aws_chunked_stream_max_chunk_size = SIGNED_CHUNK_BYTES_MAX;
+    config.custom_route_max_body_size = None;
+    config.allow_post_signature = false;
+    // `s3s` takes more content types for forms than the gateway does, and would buffer their fields.
+    (config.form_max_field_size, config.form_max_fields_size, config.form_max_parts) = (0, 0, 0);
+    config.sig_v4_allowed_services = vec!["s3".to_owned()];
+    let mut builder = S3ServiceBuilder::new(PassThrough);
+    builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
+    builder.set_auth(secrets);
+    builder.set_route(PassThrough);
+    builder.build()
+}
+
 impl Verifier {
     pub(super) fn new(gateway: Gateway<Host>, accepts_version_2: bool) -> Self {
-        let mut config = S3Config::default();
-        config.aws_chunked_stream_max_chunk_size = SIGNED_CHUNK_BYTES_MAX;
-        config.custom_route_max_body_size = None;
-        config.allow_post_signature = false;
-        // `s3s` takes more content types for forms than the gateway does, and would buffer their fields.
-        (config.form_max_field_size, config.form_max_fields_size, config.form_max_parts) = (0, 0, 0);
-        config.sig_v4_allowed_services = vec!["s3".to_owned()];
-        let mut builder = S3ServiceBuilder::new(PassThrough);
-        builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
-        builder.set_auth(Secrets(gateway.clone()));
-        builder.set_route(PassThrough);
-        Self { gateway, version_4: builder.build(), accepts_version_2 }
+        Self { version_4: service_of_version_4(Secrets(gateway.clone())), gateway, accepts_version_2 }
     }
 
     /// Checks the signature. Afterwards `head` also has the headers that its query carries.
@@ -114,6 +121,14 @@ impl Verifier {
         {
             // `s3s` compares the body only with the header.
             head.parts.headers.insert("x-amz-content-sha256", sha256);
+        }
+        if let Some(claim) = Claim::of(head, &body, self.gateway.env().clock().wall()) {
+            let signer = self.gateway.signer(claim.access_key()).await?;
+            if claim.is_signed_with(&signer.secret) {
+                let body = claim.guard(body);
+                head.adopt_query()?;
+                return Ok(Verified { caller: Some(signer.caller.clone()), body, trailers: None });
+            }
         }
         let (parts, body) =
             through(&self.version_4, Request::from_parts(head.parts.clone(), body)).await?.into_parts();

@@ -202,7 +202,9 @@ const NUMBER_BYTES: usize = PARTITION_BYTES + size_of::<u32>();
 const EXTENT_KEY_BYTES: usize = NUMBER_BYTES + size_of::<u128>();
 
 pub(crate) fn key(parts: &[&[u8]]) -> Bytes {
-    let mut key = PARTITION.0.to_be_bytes().to_vec();
+    // With its exact capacity, the key takes a single allocation.
+    let mut key = Vec::with_capacity(PARTITION_BYTES + parts.iter().map(|part| part.len()).sum::<usize>());
+    key.extend_from_slice(&PARTITION.0.to_be_bytes());
     parts.iter().for_each(|part| key.extend_from_slice(part));
     key.into()
 }
