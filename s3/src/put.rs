@@ -29,6 +29,9 @@ pub const STORED_HEADERS: [&str; 6] = [
     "x-amz-website-redirect-location",
 ];
 
+/// The length of a form is a bound for that of its file. Above this length, it is no hint, since it may be any number.
+const BOUND_AS_HINT_MAX: u64 = 64 << 20;
+
 /// A condition on the object that a put replaces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Condition {
@@ -194,7 +197,7 @@ impl<E: Env> RequestContext<E> {
     ) -> Result<PutResult, Error> {
         let data_key = self.new_data_key(bucket.name(), &attributes.encryption).await?;
         let Attributes { content_type, user_metadata, headers, tags, storage_class, lock, .. } = attributes;
-        let size_hint = expected.size.or(expected.size_max);
+        let size_hint = expected.size.or(expected.size_max.filter(|bytes| *bytes < BOUND_AS_HINT_MAX));
         let (source, sums) = digested(self.gateway(), source, expected);
         let (source, size_hint) = Encrypted::new(source, data_key.as_ref(), 0, size_hint);
         let options =

@@ -227,7 +227,7 @@ mod tests {
             Sender { age: Duration::from_mins(16), ..usual() },
             Sender { sha256: "STREAMING-UNSIGNED-PAYLOAD-TRAILER".to_owned(), ..usual() },
             Sender { unsigned_header: ("x-amz-bypass-governance-retention", "true"), ..usual() },
-            Sender { unsigned_header: ("host", "other.s3.example.org"), ..usual() },
+            Sender { unsigned_header: ("host", "other.example"), ..usual() },
             Sender { unsigned_header: (CONTENT_SHA256, "UNSIGNED-PAYLOAD"), ..usual() },
             Sender { url: "/files/a?X-Amz-Signature=0", ..usual() },
             Sender { sent_url: Some("/files/b?partNumber=1&uploadId=a%2Bb"), ..usual() },

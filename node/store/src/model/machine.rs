@@ -331,8 +331,9 @@ async fn look(store: Store) -> Look {
             held.push((group, through, hold(&store, group, through)));
         }
     }
-    let (groups, used_bytes) = (store.groups(), store.used_bytes());
     let report = store.report().await;
+    // A compaction may change the padding of packed shards while the report waits for the disk.
+    let (groups, used_bytes) = (store.groups(), store.used_bytes());
     Look { reads, listed, held, groups, used_bytes, report }
 }
 
