@@ -156,7 +156,7 @@ pub enum GetError {
     #[error("{0}")]
     NoSuchBucket(Failure),
     /// The range begins after the end of the object, or ends before its own start.
-    #[error("bytes {start} to {end} of an object of {size} bytes")]
+    #[error("the range begins at byte {start}, {}: ask for bytes between 0 and {size}", if start > end { "after its own end" } else { "beyond the object" })]
     BadRange {
         /// First byte of the range.
         start: u64,

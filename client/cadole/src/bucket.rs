@@ -136,8 +136,8 @@ impl Bucket {
         Ok(self.0.describe_exact(&key, version).await?.facts.tags)
     }
 
-    /// Replaces the tags of the latest version, or of one that was put with versioning enabled. If the future is dropped, the tags
-    /// may or may not have changed.
+    /// Replaces the tags of a version that was put with versioning enabled, or of the latest one for `None`. If the future is dropped,
+    /// the tags may or may not have changed.
     ///
     /// # Errors
     ///
@@ -149,7 +149,16 @@ impl Bucket {
         tags: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
     ) -> Result<(), Error> {
         let key = parse_key(key)?;
-        Ok(self.0.set_tags(&key, number(version), to_tags(tags)).await?)
+        let tags = to_tags(tags);
+        if let Some(version) = version
+            && !self.0.describe_exact(&key, Some(version)).await?.is_named
+        {
+            let text = format!(
+                "version {version} of {key:?} was put without versioning, so a change cannot name it: pass `None` for the latest version"
+            );
+            return Err(InvalidInput::new(text).into());
+        }
+        Ok(self.0.set_tags(&key, number(version), tags).await?)
     }
 
     /// Copies an object with its metadata and tags, but without its lock. Awaiting the result gives the version of the copy.
@@ -160,7 +169,7 @@ impl Bucket {
         CopyObject::new(self.0.clone(), [parse_key(from), parse_key(to)])
     }
 
-    /// Deletes an object. Awaiting the result tells whether there was one.
+    /// Deletes an object. Awaiting the result tells whether there was one. A versioned bucket gets a delete marker in either case.
     ///
     /// If the delete is dropped before its end, the object may or may not have been deleted. Deleting again is
     /// safe.

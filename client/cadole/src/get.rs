@@ -35,7 +35,8 @@ impl Get {
         Self { bucket, key, options: GetOptions::default(), selection: Selection::default() }
     }
 
-    /// Reads only the bytes of `range`, which is cut at the end of the object.
+    /// Reads only the bytes of `range`, which is cut at the end of the object. A range that begins beyond that end is
+    /// [refused](GetError::BadRange).
     pub fn range(mut self, range: impl RangeBounds<u64>) -> Self {
         let start = match range.start_bound() {
             Bound::Included(first) => *first,

@@ -43,7 +43,8 @@ pub struct Settings {
     pub upload_bytes: u64,
 }
 
-/// A rule by which the cluster deletes old objects. A rule that an S3 client has set keeps all its filters.
+/// A rule by which the cluster deletes old objects. The cluster looks for them every hour, so an object may outlast its
+/// age by that time. A rule that an S3 client has set keeps all its filters.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ExpiryRule(wire::ExpiryRule);
 
@@ -62,7 +63,18 @@ impl ExpiryRule {
         &self.0.id
     }
 
-    /// Deletes objects at this age. A versioned bucket keeps them as older versions.
+    /// The rule is for the keys that begin with these bytes.
+    pub fn prefix(&self) -> &[u8] {
+        &self.0.prefix
+    }
+
+    /// The ages at which the rule deletes objects, older versions and uploads, in this order.
+    pub fn ages(&self) -> [Option<Duration>; 3] {
+        let ages = [self.0.after_ms, self.0.older_after_ms, self.0.uploads_after_ms];
+        ages.map(|ms| (ms > 0).then(|| Duration::from_millis(ms)))
+    }
+
+    /// Deletes objects at this age, which is at least a millisecond. A versioned bucket keeps them as older versions.
     pub fn objects_after(self, age: Duration) -> Self {
         Self(wire::ExpiryRule { after_ms: millis(age), ..self.0 })
     }

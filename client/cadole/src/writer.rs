@@ -25,6 +25,9 @@ const BUFFER_BYTES: usize = 1 << 20;
 /// The longest interval at which a put learns that its idle writer is still there.
 const HEARTBEAT_MAX: Duration = Duration::from_secs(1);
 
+/// The cause of a put's end without an outcome.
+const STOPPED: &str = "the runtime has stopped";
+
 /// The body of a put that gives a [`Writer`].
 #[derive(Debug)]
 #[non_exhaustive]
@@ -45,8 +48,8 @@ pub struct Writer {
     pipe: DuplexStream,
     is_finished: Arc<AtomicBool>,
     is_shut_down: bool,
-    /// `None` once a write has returned the error of the put.
-    outcome: Option<oneshot::Receiver<Result<Receipt, PutError>>>,
+    /// The text of the put's error, once a write has returned that.
+    outcome: Result<oneshot::Receiver<Result<Receipt, PutError>>, String>,
 }
 
 impl IntoFuture for Put<Written> {
@@ -75,7 +78,7 @@ impl IntoFuture for Put<Written> {
             let put = bucket.put_described(&key, source, options, facts).await;
             drop(sender.send(put.map(|(receipt, _)| receipt)));
         });
-        ready(Ok(Writer { pipe, is_finished, is_shut_down: false, outcome: Some(outcome) }))
+        ready(Ok(Writer { pipe, is_finished, is_shut_down: false, outcome: Ok(outcome) }))
     }
 }
 
@@ -88,20 +91,24 @@ impl Writer {
     pub async fn finish(self) -> Result<Receipt, Error> {
         self.is_finished.store(true, Ordering::Release);
         drop(self.pipe);
-        Ok(self.outcome.ok_or_else(has_failed)?.await.map_err(|_| has_failed())??)
+        let outcome = self.outcome.map_err(|cause| has_failed(&cause))?;
+        Ok(outcome.await.map_err(|_| has_failed(STOPPED))??)
     }
 
     /// Returns the error of a put that has ended, since no put succeeds before `finish`.
     fn poll_failure(&mut self, context: &mut Context<'_>) -> Poll<io::Error> {
-        let Some(outcome) = &mut self.outcome else { return Poll::Ready(io::Error::other(has_failed())) };
-        let error = ready!(Pin::new(outcome).poll(context)).ok().and_then(Result::err);
-        self.outcome = None;
-        Poll::Ready(io::Error::other(error.map_or_else(has_failed, Error::from)))
+        let outcome = match &mut self.outcome {
+            Ok(outcome) => ready!(Pin::new(outcome).poll(context)),
+            Err(cause) => return Poll::Ready(io::Error::other(has_failed(cause))),
+        };
+        let error = outcome.ok().and_then(Result::err);
+        self.outcome = Err(error.as_ref().map_or(STOPPED.to_owned(), ToString::to_string));
+        Poll::Ready(io::Error::other(error.map_or_else(|| has_failed(STOPPED), Error::from)))
     }
 }
 
-fn has_failed() -> Error {
-    InvalidInput::new("the put of this writer has failed before: write the object again").into()
+fn has_failed(cause: &str) -> Error {
+    InvalidInput::new(format!("the put of this writer has failed before: {cause}")).into()
 }
 
 impl AsyncWrite for Writer {

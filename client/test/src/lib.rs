@@ -23,9 +23,13 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cadole::{Bucket, Cluster, Config};
+use proto::wire;
+
+/// The time in which a leader is elected, and hears of all nodes.
+const HEARTBEATS: Duration = Duration::from_secs(15);
 
 const HOW_TO_GET: &str = "install the Debian package `cadole`, or run `cargo install --locked --git URL cadole-cadoled` with the URL of \
                           this crate; or name the program in the variable CADOLED";
@@ -43,7 +47,7 @@ pub enum Error {
         reason: io::Error,
     },
     /// `cadoled` has failed with this message.
-    #[error("cadoled dev has failed: {0}")]
+    #[error("test cluster: {0}")]
     Failed(String),
     /// The cluster runs, and the library cannot use it.
     #[error(transparent)]
@@ -97,7 +101,7 @@ impl TestCluster {
         &self.cluster
     }
 
-    /// The bucket `files`.
+    /// The bucket `files`. It works only while this value lives, so keep the `TestCluster` in a variable.
     pub fn bucket(&self) -> Bucket {
         self.bucket.clone()
     }
@@ -113,13 +117,14 @@ impl TestCluster {
     }
 
     /// Kills daemons with SIGKILL, and waits until they are gone: `rack-1` to `rack-3`, `node-1` to `node-6`, `meta-1` to `meta-3`,
-    /// `nodes`, `metas` or `all`. A rack has two storage nodes.
+    /// `nodes`, `metas` or `all`. A rack has two storage nodes. Without one rack, all objects can be read, but only those of
+    /// up to 64 KiB can be put.
     ///
     /// # Errors
     ///
     /// When the name selects no daemon.
     pub async fn kill(&self, daemons: &str) -> Result<(), Error> {
-        self.run("kill", daemons).await
+        self.run(&["kill", "--", daemons]).await.map(drop)
     }
 
     /// Starts killed daemons again with their data, and waits until they serve. The names are those of [`kill`](Self::kill).
@@ -128,15 +133,36 @@ impl TestCluster {
     ///
     /// When the name selects no daemon, or a daemon does not start.
     pub async fn restart(&self, daemons: &str) -> Result<(), Error> {
-        self.run("start", daemons).await
+        self.run(&["start", "--", daemons]).await?;
+        // Without a majority of the metadata servers, nobody can count the nodes.
+        tokio::time::timeout(HEARTBEATS, self.await_running_nodes()).await.unwrap_or(Ok(()))
     }
 
-    async fn run(&self, verb: &str, daemons: &str) -> Result<(), Error> {
+    /// Waits until the leader counts all disks of running nodes as up. Until then, it offers them to no put.
+    async fn await_running_nodes(&self) -> Result<(), Error> {
+        let listing = self.run(&["ps"]).await?;
+        let running: Vec<&str> =
+            listing.lines().filter_map(|line| Some(line.split_once(" runs ")?.0.trim())).collect();
+        let operator = Cluster::connect(read_config(&self.directory().join("clusterctl.toml"))?).await?;
+        let is_awaited = |disk: &wire::Disk| {
+            disk.health() != wire::Health::Up && running.contains(&&*format!("node-{}", disk.node))
+        };
+        loop {
+            let status = operator.client().admin().status().await;
+            if status.is_ok_and(|status| !status.disks.iter().flat_map(|it| &it.disk).any(is_awaited)) {
+                return Ok(());
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    /// Runs a command of `cadoled dev`, and returns its output.
+    async fn run(&self, words: &[&str]) -> Result<String, Error> {
         let mut command = dev(&self.supervisor.program, self.directory());
-        command.args([verb, "--", daemons]);
+        command.args(words);
         let output = blocking(move || command.output().map_err(failed)).await?;
         if output.status.success() {
-            Ok(())
+            Ok(String::from_utf8_lossy(&output.stdout).into_owned())
         } else {
             Err(failed(String::from_utf8_lossy(&output.stderr).trim()))
         }
@@ -179,9 +205,8 @@ impl Supervisor {
                 said.trim().to_owned()
             }));
         }
-        // `Config::open` would let variables such as CADOLE_METAS lead a test to another cluster.
-        let text = std::fs::read_to_string(config_file(&supervisor.directory)).map_err(failed)?;
-        Ok((supervisor, toml::from_str(&text).map_err(failed)?))
+        let config = read_config(&config_file(&supervisor.directory))?;
+        Ok((supervisor, config))
     }
 }
 
@@ -200,6 +225,16 @@ fn dev(program: &OsStr, directory: &Path) -> Command {
 
 fn config_file(directory: &Path) -> PathBuf {
     directory.join("service.toml")
+}
+
+/// `Config::open` would let variables such as `CADOLE_METAS` lead a test to another cluster.
+fn read_config(path: &Path) -> Result<Config, Error> {
+    let mut config: Config =
+        toml::from_str(&std::fs::read_to_string(path).map_err(failed)?).map_err(failed)?;
+    for file in [&mut config.tls.ca, &mut config.tls.certificate, &mut config.tls.key] {
+        *file = path.parent().unwrap_or(path).join(&*file);
+    }
+    Ok(config)
 }
 
 fn failed(reason: impl ToString) -> Error {

@@ -43,7 +43,10 @@ async fn a_test_cluster_cleans_up() {
         content.difference(&test.bucket().get("a").await.expect("found").bytes().await.expect("read")),
         None
     );
+    test.bucket().put("small", vec![1; 64 << 10]).await.expect("two copies are enough");
+    test.bucket().put("b", content.bytes()).await.expect_err("four shards are too few");
     test.restart("rack-1").await.expect("started");
+    test.bucket().put("b", content.bytes()).await.expect("the rack serves at once");
     let wrong = test.kill("rack-9").await.expect_err("no such rack");
     assert!(wrong.to_string().contains("names no daemon"), "{wrong}");
 
@@ -121,6 +124,9 @@ async fn versions_are_read_and_deleted(bucket: &Bucket) {
     {
         assert!(absent.await.expect_err("no object").is_not_found());
     }
+    bucket.set_tags("a", Some(second), [("read", "yes")]).await.expect("set");
+    let unnamed = bucket.set_tags("a", Some(before_versioning), [("read", "no")]).await.expect_err("refused");
+    assert!(unnamed.to_string().contains("put without versioning"), "{unnamed}");
     for (version, existed) in [(marker, true), (third, true), (third, false), (before_versioning, true)] {
         assert_eq!(bucket.delete("a").version(version).await.expect("deleted"), existed, "{version}");
     }
@@ -148,6 +154,7 @@ async fn listings_go_on_and_many_are_deleted(bucket: &Bucket) {
 async fn settings_read_back(bucket: &Bucket) {
     let day = Duration::from_hours(24);
     let rule = ExpiryRule::new("logs", "logs/").objects_after(30 * day).older_versions_after(day);
+    assert_eq!((rule.prefix(), rule.ages()), (&b"logs/"[..], [Some(30 * day), Some(day), None]));
     bucket.set_expiry([rule.clone()]).await.expect("set");
     bucket.set_expiry([ExpiryRule::new("no age", "")]).await.expect_err("the rule does nothing");
     bucket.set_bucket_tags([("owner", "archives")]).await.expect("set");
